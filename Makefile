@@ -17,19 +17,19 @@ export GOFLAGS += -tags=$(GO_TAGS)
 GO_BUILD    := CGO_ENABLED=0 go build -trimpath -ldflags "$(if $(VERSION),-X main.version=$(VERSION)) $(if $(COMMIT),-X main.commit=$(COMMIT))"
 # The cluster tests are excluded, because they need the CPUs to themselves. The slowest packages are listed
 # first, so that they start first.
-UNIT         = $$(go list ./store ./node ./transport ./... | grep -v -e /cluster-tests$$ -e /cluster-tests/sim$$)
+UNIT         = $$(go list ./readreplica/edge ./internal/cli/... ./store ./node ./transport ./... | grep -v -e /cluster-tests$$ -e /cluster-tests/sim$$)
 
 # Tests sync thousands of small files, which is slow on a busy disk. So they use /dev/shm if it has 4 GB free,
 # unless TMPDIR is set.
 IN_MEMORY := $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/ { print $$2 }' /proc/mounts 2>/dev/null | tail -n 1)
 IN_MEMORY := $(if $(IN_MEMORY),$(shell df -Pk $(IN_MEMORY) | awk 'NR == 2 && $$4 > 4000000 { print $$6 }'))
-unit-test sim-test cluster-test race race-quick: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
+test unit-test sim-test cluster-test race race-quick: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
 
 # Tests use the same build flags as the binary, so that they share compiled packages with `make build` and
 # with the binaries that they build. vet is off because lint runs it. Results are not cached, because most
 # tests are randomized.
-unit-test sim-test cluster-test: export CGO_ENABLED := 0
-unit-test sim-test cluster-test: export GOFLAGS += -trimpath -vet=off -count=1
+test unit-test sim-test cluster-test: export CGO_ENABLED := 0
+test unit-test sim-test cluster-test: export GOFLAGS += -trimpath -vet=off -count=1
 
 # Tests with real processes are idle half of the time, so run two per CPU.
 WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
@@ -38,7 +38,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-scale bench-switchover bench-feed bench-watch bench-backup bench-quotas bench-security bench-idle bench-edges bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
+.PHONY: help build dev test test-long unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-scale bench-switchover bench-feed bench-watch bench-backup bench-quotas bench-security bench-idle bench-edges bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -49,17 +49,24 @@ build: ## build bin/holdfast
 dev: build ## run a three-site cluster on this machine until Ctrl-C; EDGES=n adds edges
 	bin/holdfast dev $(if $(EDGES),--edges $(EDGES))
 
+# Many tests mostly wait, so more packages run at once than there are CPUs. Half of the time goes into
+# compiling and linking, which are faster with less garbage collection.
+test: export GOGC ?= 400
+test: ## run the tests that are quick, in at most 8 minutes on two cores
+	go test -short -timeout 10m -p $(WAITERS) $(UNIT)
+	go test -run '^Test(Sim|Imports_.*|ImportMap_.*)$$' -short ./cluster-tests ./cluster-tests/sim
+
 # Tests with real processes are idle half of the time, but need the CPUs at once otherwise. The simulation
 # runs beside them at low priority. Unit tests have real deadlines, so they run afterwards.
-test: ## run all tests except those with Docker, in about 25 minutes on two cores
+test-long: ## run all tests in full, except those with Docker
 	nice $(MAKE) --no-print-directory sim-test & rest=$$!; \
 	clusters=0; $(MAKE) --no-print-directory cluster-test || clusters=$$?; \
 	wait $$rest && exit $$clusters
 	$(MAKE) --no-print-directory unit-test
 	$(MAKE) --no-print-directory page-test
 
-unit-test: ## run the tests of all packages
-	go test -timeout 20m -p 3 $(UNIT)
+unit-test: ## run the tests of all packages in full
+	go test -timeout 20m -p 4 $(UNIT)
 
 sim-test: ## run several hundred simulated clusters, each with different faults
 	go test -timeout 20m ./cluster-tests/sim
@@ -103,7 +110,7 @@ race: ## run all tests with the race detector, including the clusters' processes
 	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## run the race detector on the most concurrent packages
-	$(RACE) -parallel 2 -timeout 30m ./readreplica/... ./node/... ./transport ./http ./client ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
+	$(RACE) -parallel 2 -timeout 30m ./readreplica/... ./node/... ./transport ./http/... ./client ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
 	$(MAKE) --no-print-directory race-sim SEEDS=8
 
 # The simulation is one package, so it runs as two halves to use a second CPU.

@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // The Go programs in docs/reference/go-client.md must compile as written.
 func TestAPIDocs_GoProgramsCompile(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	manual, err := os.ReadFile("../docs/reference/go-client.md")
 	if err != nil {
 		t.Fatal(err)

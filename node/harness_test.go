@@ -26,6 +26,7 @@ import (
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -1186,6 +1187,7 @@ func (c *counted) Read(b []byte) (int, error) {
 
 // Over a slow link, a state transfer may outlast the leadership of its sender.
 func TestStateTransfer_SurvivesLeaderChange(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		checkSingleTransfer(t, 8<<20, func(c *cluster) {
 			if err := c.leader().n.Load().TransferLeader(c.timeoutContext(), c.followers()[0].name); err != nil {
@@ -1263,6 +1265,7 @@ func (c *cluster) forgetTheLog(size int) {
 // A voter learns that it is rejected when it requests votes. A learner that no node contacts any
 // more must also contact the voters to find out.
 func TestCheck_RejectsRolledBackDisk(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	t.Run("of a voter", func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -1441,6 +1444,7 @@ func (c *cluster) saveHome() (rollBack func()) {
 // All voters are rolled back to one backup, but a learner is not. When the learner reconnects,
 // either it is ahead of the voters, or they have advanced past it with different writes.
 func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	put := func(c *cluster, key string, n int) (last uint64) {
 		for i := range n {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -217,6 +218,7 @@ func TestLinks_PreferredVoterWithAFaultyLinkDoesNotTakeLeadershipBack(t *testing
 
 // Probes are at most 128 KiB, so they pass over these links while the large write does not.
 func TestLinks_LeaderWhoseReplicationFailsIsReplaced(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		old := c.settled()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -40,6 +41,7 @@ func (s failedSilence) Replication(id string) peerproto.Replication {
 }
 
 func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	silences := map[*member]*silence{}
 	c := newClusterOf(t, shortHeartbeat, func(m *member) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -101,6 +102,7 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 
 // However the delta fails, the member catches up from the log.
 func TestStartupDelta_FallsBackToLog(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	c := newCluster(t, nil)
 	c.awaitInSync()

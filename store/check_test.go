@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/marker"
@@ -283,7 +284,7 @@ func dataFiles(t testing.TB, dir string) (files []string) {
 }
 
 func TestCheck_FlippedBitIsReportedOrHarmless(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	const samples = 80
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		dir := stoppedNode(t, kind, 3)

@@ -16,10 +16,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -90,7 +90,7 @@ func streamsOf(t *testing.T, s *State) map[string]func(io.Writer) error {
 }
 
 func TestHoldForStream_StalledReceiverHoldsBoundedHistoryAndStillFinishes(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	for name := range streamsOf(t, nil) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

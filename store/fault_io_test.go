@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -54,7 +54,7 @@ func runWithFault(t *testing.T, l *scenario, facts []durableFacts, fault faultfs
 // Whichever operation fails, the node must report or tolerate the failure without panicking, and
 // the next start must find all acknowledged data.
 func TestIOFault_LosesNoDurableData(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	seed := faultSeed(t)
 	for _, c := range []struct {
 		name  string
@@ -113,7 +113,7 @@ func TestIOFault_FullDiskDoesNotBlockClose(t *testing.T) {
 // A first start that was interrupted by a full disk or a power loss must not prevent the next
 // start.
 func TestIOFault_InterruptedFirstStartIsRetried(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	l := newScenario(crashEntry, start(raftlog.WAL), stop())
 	rec := record(t, l)
 	for op := range rec.ops[1] {

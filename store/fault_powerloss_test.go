@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // recorded is a scenario that ran without faults, together with the number of disk operations after
@@ -60,7 +60,7 @@ func (r *recorded) losePower(t *testing.T, op int, seed uint64) {
 // was never written. The test drops all unsynced writes first, and then keeps random subsets of
 // them.
 func TestPowerLoss_LosesNoDurableData(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	seed := faultSeed(t)
 	for _, c := range []struct {
 		name string

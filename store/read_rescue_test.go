@@ -11,12 +11,13 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 func TestSettings_SurviveAnyTornPageAndNeverComeFromAnOutdatedSpare(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	s, model := openTestState(t, StateConfig{Rescue: true}), map[string]string{}
 	read := func(name string) []byte {
 		b, err := os.ReadFile(filepath.Join(s.cfg.Dir, name))

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -339,7 +339,7 @@ func (p *edgePair) compare() {
 }
 
 func TestEdgeReplica_ReadsLikeAMember(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := newEdgePair(t, seed)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
@@ -28,7 +29,7 @@ func openReadOnly(t testing.TB, dir string) *State {
 }
 
 func TestOpenStateReadOnly_ServesIntactKeysWhicheverPageIsTorn(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	const keys = 60
 	value := func(i int) string { return fmt.Sprint(i, strings.Repeat(".", 300)) }
 	from := openTestState(t, StateConfig{})
@@ -145,7 +146,7 @@ func TestOpenState_ReportsTornPageAsCorruptionWhileChecksumsAreBehind(t *testing
 }
 
 func TestOpenStateReadOnly_ServesAFileThatHasLostBothHeaders(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	s := openTestState(t, StateConfig{})
 	for i := range 30 {
 		value := strings.Repeat("v", 1000*i)

@@ -17,11 +17,11 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -701,7 +701,7 @@ func TestBeginEpoch_CompactsHistoryThatWasNotBackfilled(t *testing.T) {
 
 // The test applies random operations to a new replica and to its source.
 func TestBackfill_RandomOperationsKeepReplicaEqual(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 22))

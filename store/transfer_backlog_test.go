@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 const testBacklog = 100 * (16 << 10)
@@ -25,7 +25,7 @@ func writeBacklog(t *testing.T, s *State, keys int) {
 }
 
 func TestTransfer_SendsCurrentValuesBeforeOverwrittenBacklog(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	for _, event := range []string{"none", "interrupted", "sender compacts", "both compacted", "restart", "behind history"} {
 		t.Run(event, func(t *testing.T) {
 			from := stateWithRandomValues(t)

@@ -23,11 +23,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // twins returns two states with the same contents.
@@ -201,7 +201,7 @@ func beforeChanges(t testing.TB, s *State, rev uint64) uint64 {
 
 // The test flushes, compacts, restarts and transfers in random order.
 func TestTransfer_RandomOperationsKeepReplicaEqual(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 21))
@@ -306,7 +306,7 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 }
 
 func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	from, to := twins(t)
 	for i := range 100 {
 		putKey(t, from, fmt.Sprint("more", i), strings.Repeat("x", 100<<10))
@@ -671,7 +671,7 @@ func TestOpenState_AppliesSavedDelta(t *testing.T) {
 // A crash before the last transaction of a delta leaves the old state, and a crash after it leaves
 // the new state.
 func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	from, to := twins(t)
 	old := openTestState(t, StateConfig{Dir: copyOfFiles(t, to)})
 	putKey(t, from, "k1", "new")

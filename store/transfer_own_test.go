@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/internal/keysort"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // openLearner returns a complete replica of from, whose file may be corrupted.
@@ -46,7 +46,7 @@ func replaceFrom(t *testing.T, from, to *State) (sent int) {
 }
 
 func TestTransfer_ReusesOwnRecords(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	for _, fault := range []string{"behind history", "large leaf", "first leaf", "compacted", "lost history", "replaced directory"} {
 		t.Run(fault, func(t *testing.T) {
 			from := stateWithRandomValues(t)
@@ -91,7 +91,7 @@ func TestTransfer_ReusesOwnRecords(t *testing.T) {
 }
 
 func TestTransfer_FinishesIfNoOwnRecordIsUsable(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	from := someState(t)
 	for i := range maxOfferGaps + 3 {
 		putKey(t, from, fmt.Sprint(i), "large value"+strings.Repeat("x", transferPage))
@@ -103,7 +103,7 @@ func TestTransfer_FinishesIfNoOwnRecordIsUsable(t *testing.T) {
 }
 
 func TestTransfer_ReusesOwnRecordsAcrossOutages(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	defer func(n int) { keysort.MemoryLimit = n }(keysort.MemoryLimit)
 	keysort.MemoryLimit = 256 << 10
 	random := mathrand.New(mathrand.NewPCG(1, 2))

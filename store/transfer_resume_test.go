@@ -14,13 +14,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 func TestTransfer_ResumesAfterRestart(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	for _, kind := range []string{"full", "current", "delta"} {
 		for _, end := range []string{"stop", "power loss"} {
 			t.Run(kind+"/"+end, func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestSeed_RejectsCorruptState(t *testing.T) {
 
 // A rollback can replace revisions after the anchor, which earlier pages already include.
 func TestTransfer_DoesNotMixHistoriesWhenItResumes(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	for name, lose := range map[string]func(*testing.T, *State){
 		"put":    func(t *testing.T, s *State) { putKey(t, s, "large3", "lost!") },
 		"delete": func(t *testing.T, s *State) { deleteKey(t, s, "large3") },

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // The names of the keys alone exceed what the link carries between two outages.
@@ -43,7 +43,7 @@ func outliveHistory(t *testing.T, s *State, n int) {
 }
 
 func TestTransfer_ReusesRecordsAfterHistoryIsCompacted(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	const linkBytes = 600 << 10
 	for _, kind := range []string{"first", "current", "replacement"} {
 		for _, restart := range []bool{false, true} {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func pair(t testing.TB, h Handler) (n1, n2 *Transport, b *addrBook) {
@@ -264,6 +265,7 @@ func TestCall_SucceedsAfterPeerRestart(t *testing.T) {
 
 // Callers that arrive during a dial share that dial and its error.
 func TestCall_ConcurrentCallersShareOneDial(t *testing.T) {
+	long.Skip(t)
 	b := newAddrBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 	n2, err := Listen(testConfig(t, b, hello("n2"))) // Serve is never called

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // east returns the identity of a learner at the remote site.
@@ -217,6 +218,7 @@ func TestPartition_CallsAndReplicationDetectDeadPeer(t *testing.T) {
 // A dial into a partition blocks until the partition heals or the dial times out, and no data
 // reaches the other side.
 func TestPartition_BlocksOutgoingDial(t *testing.T) {
+	long.Skip(t)
 	n1, e1, b := faulty(t, nil, func(c *Config) { c.DialTimeout = 200 * time.Millisecond })
 	var passed atomic.Int64
 	b.set("e1", newRelay(t, e1.Addr(), func(_ bool, b []byte) int { passed.Add(1); return len(b) }).addr())

@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // Every message survives encoding with all of its fields. This test fails if hashicorp/raft adds a
@@ -531,6 +533,7 @@ func assertHeld(t *testing.T, held <-chan error, tries *atomic.Int64, n int64) {
 // Replication is also held for a peer that accepts connections but never responds, like a stopped
 // process.
 func TestAppendEntries_IsHeldForUnresponsivePeer(t *testing.T) {
+	long.Skip(t)
 	b := newAddrBook()
 	cfg := testConfig(t, b, hello("n1"))
 	cfg.DialTimeout = 50 * time.Millisecond

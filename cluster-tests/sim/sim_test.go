@@ -38,7 +38,11 @@ func TestSim(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	runSeeds(t, *seeds, options{faults: chosen})
+	n := *seeds
+	if testing.Short() {
+		n = min(n, 10)
+	}
+	runSeeds(t, n, options{faults: chosen})
 }
 
 // TestSimOnDisks runs fewer seeds than TestSim, because its disks are served by another process,

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestKVList_WarnsWithoutToken(t *testing.T) {
@@ -46,9 +47,7 @@ func TestACLTokenCreate_PointsToPolicyList(t *testing.T) {
 }
 
 func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	free := clitest.FreeAddresses(t, 3)
 	cfg, r := clitest.ParseAgent(t, "--node=n1", "--site=home", "--home", "--log-level=error", "--bootstrap-expect=3",
 		"--join", free[2], "--data-dir", t.TempDir(), "--http", free[0], "--raft", free[1])

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // commandFlags declares how the flags of one command are checked.
@@ -88,9 +89,7 @@ func eachFlag(cmd *cobra.Command, fn func(command string, f *pflag.Flag)) {
 }
 
 func TestFlags_EmptyValuesAreRejectedOnlyWhereDeclared(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	eachFlag(newRoot(nil), func(command string, f *pflag.Flag) {
 		declared, ok := declaredCommands[command]
 		if !ok {
@@ -201,9 +200,7 @@ func stubInput(command string) string {
 }
 
 func TestFlags_HaveAnEffectOrAreRejected(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	t.Chdir(t.TempDir())
 	n, timing := clitest.NewStubNode(t, nil), regexp.MustCompile(` in \S+ \(.*/s\)`)
 	observe := func(command string, flags ...string) string {

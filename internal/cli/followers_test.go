@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // runningFollower is one follower of the key of a followedCluster.
@@ -138,9 +139,7 @@ func (s *situation) hasNotWarned() {
 }
 
 func TestFollowers_BehaveAlike(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	startsAtNext := func(state nodeState) func(*situation) {
 		return func(s *situation) {
 			s.set(s.a, state)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // expectAnonymous waits until the hosts respond with the status to a read without a token.
@@ -68,6 +69,7 @@ func TestACLMode_IsEnforcedByNodesWithoutTheFlag(t *testing.T) {
 }
 
 func TestACLMode_IsRaisedByAMajorityAndLoweredByAnOperator(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(3)
 		n2, n3, edge := w.voters[1], w.voters[2], w.startEdge("shop")
@@ -214,6 +216,7 @@ func TestACLMode_FollowsTheVotersBeforeTheBootstrap(t *testing.T) {
 }
 
 func TestRecovery_LeavesWitnessesTheirRestrictions(t *testing.T) {
+	long.Skip(t)
 	t.Run("rollback", func(t *testing.T) { testKeptRestrictions(t, false) })
 	t.Run("promotion", func(t *testing.T) { testKeptRestrictions(t, true) })
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -158,6 +159,7 @@ func TestReconciler_RevocationsOvertakeAdditions(t *testing.T) {
 // older or a newer state than its policies. The test gives the first policy a new revision with each
 // change, so that it identifies the state.
 func TestReconciler_StoresOnlySafeStatesWhileTheCatalogChanges(t *testing.T) {
+	long.Skip(t)
 	const clock = policyEntries + "clock"
 	for seed := range uint64(8) {
 		r, l := rand.New(rand.NewPCG(seed, 3)), &catalogLink{T: t}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -61,6 +62,7 @@ func (w *world) awaitConnected(hosts ...*host) {
 }
 
 func TestWrongClock_SiteServesAndReconnects(t *testing.T) {
+	long.Skip(t)
 	// A clock that is 100 days ahead is plausible, and makes every certificate look expired.
 	for name, skew := range map[string]time.Duration{"1970": to1970, "100 days ahead": 100 * day, "years ahead": yearsAhead} {
 		t.Run(name, func(t *testing.T) {
@@ -238,6 +240,7 @@ func TestTokens_ExpireByTheHomeSitesTime(t *testing.T) {
 }
 
 func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		w.useTLS()
 		n1 := w.startHomeWithACLs()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // clone adds a host with a copy of an edge's data directory, without starting it.
@@ -168,6 +169,7 @@ func TestClone_IsReportedIfTheHostsTakeTurns(t *testing.T) {
 }
 
 func TestClone_OutlastsRestartsOfTheMembersUntilItIsForgotten(t *testing.T) {
+	long.Skip(t)
 	for name, add := range map[string]func(*world, *host, ...*host) *host{"a copy": (*world).clone, "the same name": (*world).namesake} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {

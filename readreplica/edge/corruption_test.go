@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // corrupt changes one byte of each occurrence of text in an edge's replica, which may be open.
@@ -234,6 +235,7 @@ func TestLearner_ReportsACorruptKeyWhileCutOff(t *testing.T) {
 }
 
 func TestLearner_KeepsAnUnreadableStateFileAndRecoversWithTheLink(t *testing.T) {
+	long.Skip(t)
 	size := os.Getpagesize()
 	for name, c := range map[string]struct {
 		spoil func([]byte) []byte

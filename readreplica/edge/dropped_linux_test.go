@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // impairedLearner starts a learner at the site east, and gives it the named fault.
@@ -36,6 +37,7 @@ func (w *world) impairedLearner(home *host, fault string) *host {
 }
 
 func TestDroppedLearner_IsListedAndLearnsOfRevocationsAndItsLockout(t *testing.T) {
+	long.Skip(t)
 	for _, fault := range []string{"read-only", "paused", "name taken", "site restricted"} {
 		t.Run(fault, func(t *testing.T) {
 			simulate(t, func(w *world) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // byAdvertisedAddress lets a client reach each host at the HTTP address that it advertises.
@@ -66,6 +67,7 @@ var failoverOperations = map[string]func(ctx context.Context, c *client.Client, 
 }
 
 func TestClient_FailsOverUnlessTheResultDependsOnTheSite(t *testing.T) {
+	long.Skip(t)
 	for state, fail := range map[string]func(*host){
 		"dead":    (*host).kill,
 		"cut off": func(h *host) { h.w.cut([]*host{h}, append(h.w.at("home"), h.w.at("shop")[1])) },

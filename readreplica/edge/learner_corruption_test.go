@@ -12,10 +12,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestLearner_LosesOnlyTheKeysOnATornPage(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		const keys = 200
 		n1 := w.startHomeWithACLs()

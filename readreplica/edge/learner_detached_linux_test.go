@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestLearner_WithUnwritableDiskReportsAndForwards(t *testing.T) {
+	long.Skip(t)
 	for cause, events := range map[string][]string{
 		"read-only": {"replaced voter", "promotion and new leader"},
 		"no space":  {"restarted voter", "promotion"},

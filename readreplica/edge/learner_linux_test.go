@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestLearner_HonorsRevocationsThatItCannotApply(t *testing.T) {
@@ -163,6 +164,7 @@ func TestLearner_LearnsOfRevocationsOfUnusedTokens(t *testing.T) {
 }
 
 func TestLearner_KeepsRevocationsOnAFullDiskAndReportsTheirLoss(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHomeWithACLs()
 		n1.put("key", "value")

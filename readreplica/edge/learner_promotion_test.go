@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // expectFailedButForwarding checks that the home site names the cause of a learner's failure, and
@@ -46,6 +47,7 @@ func (h *host) expectFailedButForwarding(cause string) {
 }
 
 func TestPromotion_LearnerThatIsAheadKeepsServingAndRejoins(t *testing.T) {
+	long.Skip(t)
 	for _, name := range []string{"fast copy", "slow copy", "slow copy beside the old home"} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {

@@ -17,11 +17,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 func TestLearner_ServesAndKeepsLostWritesUntilItCanSaveThem(t *testing.T) {
+	long.Skip(t)
 	for history, writes := range map[string]int{"ahead": 0, "overtaken": 40, "compacted": 40} {
 		for _, disk := range []string{"healthy", "read-only", "full"} {
 			t.Run(history+"/"+disk, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // tearPages zeroes each page of a stopped edge's replica that contains text.
@@ -62,6 +63,7 @@ func (h *host) lockForever(key, value string) {
 }
 
 func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
+	long.Skip(t)
 	for _, recovery := range []string{"rollback", "promotion"} {
 		for name, c := range map[string]struct {
 			corrupt, torn  string // a text in the record or the page
@@ -167,6 +169,7 @@ func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
 }
 
 func TestEdge_ReportsThatItsFullDiskHasMissedLostLocks(t *testing.T) {
+	long.Skip(t)
 	for _, recovery := range []string{"rollback", "promotion"} {
 		t.Run(recovery, func(t *testing.T) {
 			simulate(t, func(w *world) {

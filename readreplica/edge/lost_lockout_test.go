@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRollback_RepeatedLockoutSparesTheReplacement(t *testing.T) {
+	long.Skip(t)
 	for _, repeat := range []string{"node", "site", "automatic"} {
 		t.Run(repeat, func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -58,6 +60,7 @@ func TestRollback_RepeatedLockoutSparesTheReplacement(t *testing.T) {
 }
 
 func TestRollback_RepeatedLockoutSparesAnAbsentReplacement(t *testing.T) {
+	long.Skip(t)
 	for repeat, trusted := range map[string]string{"automatic": "shop", "manual": ""} {
 		t.Run(repeat, func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -103,6 +106,7 @@ func TestRollback_RepeatedLockoutSparesAnAbsentReplacement(t *testing.T) {
 }
 
 func TestRollback_LockoutBeforeAnyReportDoesNotEraseTheReplacement(t *testing.T) {
+	long.Skip(t)
 	for _, repeat := range []string{"node", "site", "forced"} {
 		t.Run(repeat, func(t *testing.T) {
 			simulate(t, func(w *world) {

@@ -9,9 +9,11 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRollback_LeavesEdgesThePrefixesOfALostPolicy(t *testing.T) {
+	long.Skip(t)
 	for name, c := range map[string]struct {
 		lost               []string
 		method, path, body string

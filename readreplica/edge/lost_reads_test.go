@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // readEveryWay returns a summary of each kind of local read of the prefix a/. The key a/key was written
@@ -82,6 +83,7 @@ func (h *host) readEveryWay(first, last uint64) map[string]string {
 }
 
 func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
+	long.Skip(t)
 	for _, name := range []string{
 		"promotion/lost prefix", "promotion/slow copy", "promotion/full disk", "promotion/copying learner",
 		"rollback/lost prefix", "rollback/slow copy", "rollback/full disk", "rollback/copying learner",

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // corruptWithSpares corrupts text in a learner's state file and in the spare copy of its settings.
@@ -26,6 +27,7 @@ func (h *host) corruptWithSpares(text string) {
 }
 
 func TestWitness_ReportsLostWritesOrThatItCannot(t *testing.T) {
+	long.Skip(t)
 	const incomplete = "unknown records"
 	for _, recovery := range []string{"rollback", "promotion"} {
 		for name, c := range map[string]struct {
@@ -124,6 +126,7 @@ func TestEdge_WithoutACommitReportsNoLossAfterARestartAtHome(t *testing.T) {
 }
 
 func TestEdge_ReportsLostLocksOnce(t *testing.T) {
+	long.Skip(t)
 	for _, recovery := range []string{"rollback", "promotion"} {
 		for _, state := range []string{"paused", "lost prefix", "full disk"} {
 			t.Run(recovery+"/"+state, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -43,6 +44,7 @@ func (h *host) expectReadOnly(want bool) {
 }
 
 func TestRecovery_EnforcesLostChangesAsFarAsTheWitnessIsTrusted(t *testing.T) {
+	long.Skip(t)
 	for _, witness := range []string{"edge", "learner", "learner with the secret", "former voter"} {
 		t.Run(witness, func(t *testing.T) {
 			simulate(t, func(w *world) {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -31,6 +32,7 @@ func (w *world) rollBack(voter *host, lose func()) {
 }
 
 func TestRollback_ListsLostSecurityChanges(t *testing.T) {
+	long.Skip(t)
 	for _, witness := range []string{"edge", "learner"} {
 		t.Run(witness, func(t *testing.T) {
 			simulate(t, func(w *world) {

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRollback_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
+	long.Skip(t)
 	type change = command.SitePolicyChange
 	keys, other := &[]string{"key", "other"}, &[]string{"other"}
 	for limit, lost := range map[string]change{"read-only": {ReadOnly: new(true)}, "write prefixes": {WritePrefixes: other}} {
@@ -60,6 +62,7 @@ func TestRollback_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 }
 
 func TestRollback_KeepsWriteLimitsUnderAPolicyThatPrecedesTheReport(t *testing.T) {
+	long.Skip(t)
 	type change = command.SitePolicyChange
 	key, other := &[]string{"key"}, &[]string{"other"}
 	for name, c := range map[string]struct {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -254,6 +255,7 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 func TestCatalogs_UpdatesAgreeWithAFullRebuild(t *testing.T) {
+	long.Skip(t)
 	for seed := range uint64(5) {
 		r, state := rand.New(rand.NewPCG(seed, 0)), newFakeState()
 		c, err := readCatalogs(state)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // flap lets the link of an edge carry the given number of bytes, and then breaks it.
@@ -85,6 +86,7 @@ func TestEdge_GetsRevocationsWhileALargeValueArrives(t *testing.T) {
 }
 
 func TestSite_ResumesATransferAtTheEdgeThatBeganIt(t *testing.T) {
+	long.Skip(t)
 	const size = 500_000
 	for name, held := range map[string][]string{"an added prefix": {"config/"}, "a held value": {"config/", "menu/"}} {
 		t.Run(name, func(t *testing.T) {

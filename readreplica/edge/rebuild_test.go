@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // replaceCluster starts the only voter again as a cluster with a new ID.
@@ -77,6 +78,7 @@ func (w *world) expectServesRejected(h *host, value string, cause *command.Error
 }
 
 func TestForeignNodes_HomeNamesThemUntilTheyJoin(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		w.useTLS()
 		n1 := w.startHome(1)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // startCorrupt returns a member, and an edge that is cut off and has lost the given ones of 60 versions of
@@ -34,6 +36,7 @@ func (w *world) slowLink(e *host) {
 }
 
 func TestRepair_DoesNotWaitForALongHistory(t *testing.T) {
+	long.Skip(t)
 	for name, c := range map[string]struct{ from, to, maxBytes int }{
 		"the current version": {59, 60, 60_000},
 		"an old version":      {30, 31, 60_000},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -16,6 +17,7 @@ import (
 )
 
 func TestReplica_ReportsAndAwaitsRoomForANewCopy(t *testing.T) {
+	long.Skip(t)
 	for _, role := range []command.Role{command.RoleLearner, command.RoleEdge} {
 		t.Run(string(role), func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -77,6 +79,7 @@ func TestReplica_ReportsAndAwaitsRoomForANewCopy(t *testing.T) {
 }
 
 func TestEdge_GivesUpADownloadThatDoesNotFit(t *testing.T) {
+	long.Skip(t)
 	for _, c := range []struct {
 		name                             string
 		keys, versions                   int
@@ -238,6 +241,7 @@ func TestEdge_RepairsItselfOnceANarrowerPolicyFits(t *testing.T) {
 }
 
 func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
+	long.Skip(t)
 	for _, remedy := range []string{"withdrawal", "late withdrawal", "shorter history", "withdrawal after corruption"} {
 		t.Run(remedy, func(t *testing.T) {
 			simulate(t, func(w *world) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -41,6 +42,7 @@ func (h *host) setAside() (changes []string) {
 }
 
 func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
+	long.Skip(t)
 	for name, c := range map[string]struct {
 		writes                int
 		rolledBack, compacted bool
@@ -150,6 +152,7 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 }
 
 func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
+	long.Skip(t)
 	intact := func(*host, string) {}
 	record := func(h *host, file string) { h.corruptIn(file, "to be corrupted") }
 	headers := func(h *host, file string) {

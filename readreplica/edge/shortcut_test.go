@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // missedBytes is the size of the values that overwriteMenu writes. They take 25 s at slowLink.
@@ -36,6 +37,7 @@ func (w *world) awaitEvents(limit time.Duration, s *watch, want ...string) {
 }
 
 func TestEdge_GetsCurrentValuesBeforeMissedChanges(t *testing.T) {
+	long.Skip(t)
 	for _, outage := range []bool{false, true} {
 		t.Run(fmt.Sprintf("outage=%t", outage), func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -73,6 +75,7 @@ func TestEdge_GetsCurrentValuesBeforeMissedChanges(t *testing.T) {
 }
 
 func TestEdge_CompletesAnInterruptedReplay(t *testing.T) {
+	long.Skip(t)
 	// Each function returns the keys that it has changed.
 	for name, interrupt := range map[string]func(w *world, n1 *host, shop []*host) []string{
 		"a restart": func(w *world, _ *host, shop []*host) []string { stop(shop...); w.start(shop...); return nil },
@@ -171,6 +174,7 @@ func TestEdge_ReportsAStreamAsStaleUntilItsReplayEnds(t *testing.T) {
 }
 
 func TestEdge_KeepsItsStreamsWhenItReturnsToAReplayingSibling(t *testing.T) {
+	long.Skip(t)
 	for name, meanwhile := range map[string]func(w *world, n1 *host){
 		"connected": func(w *world, _ *host) { w.heal() },
 		"cut off":   func(w *world, _ *host) { w.heal(); w.cutOff("shop") },

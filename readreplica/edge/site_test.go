@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestSite_SharesOneLinkAfterASimultaneousStart(t *testing.T) {
@@ -274,6 +275,7 @@ func TestReports_NameTheEdgesThatAreGone(t *testing.T) {
 }
 
 func TestLock_MovesFromAFrozenLearnerToAnEdgeOfItsSite(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		w.startHomeWithACLs()
 		learner := w.startLearner("east")

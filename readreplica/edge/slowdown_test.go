@@ -5,10 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
 func TestEdge_RevocationsFlowAfterTheLinkSlowsDown(t *testing.T) {
+	long.Skip(t)
 	for name, c := range map[string]struct {
 		limit    time.Duration
 		transfer func(w *world, n1, e *host)

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // awaitProblemOfOnlyEdge waits until the member lists the edge with a problem that contains want.
@@ -21,6 +22,7 @@ func (w *world) awaitProblemOfOnlyEdge(member *host, want string) {
 }
 
 func TestStranded_HomeNamesTheNodesThatMissedARotation(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		w.useTLS()
 		n1 := w.startHome(1)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -195,6 +196,7 @@ func TestSubset_WithdrawalDoesNotWaitForAddedKeys(t *testing.T) {
 
 // Compaction during the comparison makes the withdrawal take a synchronization, which the next policy interrupts.
 func TestSubset_FetchesAPrefixThatReturnsDuringItsWithdrawal(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		w.keepHistory(100)
 		n1 := w.startHome(1)
@@ -347,6 +349,7 @@ func TestSynchronize_ResumesAnInterruptedFirstCopy(t *testing.T) {
 }
 
 func TestSubset_UsesMostOfASlowLinkForAnAddedPrefix(t *testing.T) {
+	long.Skip(t)
 	for _, latency := range []time.Duration{25 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond} {
 		t.Run(latency.String(), func(t *testing.T) {
 			simulate(t, func(w *world) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 var syncSeeds = flag.Uint64("sync-seeds", 4, "number of seeds for TestSynchronize_ConvergesAfterRandomIncidents")
@@ -19,6 +20,7 @@ var syncSeeds = flag.Uint64("sync-seeds", 4, "number of seeds for TestSynchroniz
 // Policies, outages and restarts interrupt each other's synchronizations on a slow link. Whatever an
 // edge serves meanwhile must be the state at its revision, and in the end it must have all history.
 func TestSynchronize_ConvergesAfterRandomIncidents(t *testing.T) {
+	long.Skip(t)
 	subsets := [][]string{{"a/"}, {"a/", "b/"}, {"a/1", "c/"}, {"a/", "b/", "c/"}, {"b/2", "c/"}}
 	for seed := range *syncSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

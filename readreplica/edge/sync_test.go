@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
@@ -157,6 +158,7 @@ func TestSynchronize_FinishesHoweverShortHistoryIs(t *testing.T) {
 }
 
 func TestSynchronize_FetchesOnlyTheKeysThatDiffer(t *testing.T) {
+	long.Skip(t)
 	// Each function prepares an incident, and returns what makes it happen once the keys have changed.
 	for name, prepare := range map[string]func(w *world, n1 *host) func(){
 		"a restore": func(_ *world, n1 *host) func() { return n1.save() },
@@ -268,6 +270,7 @@ func TestSubset_HeldKeysFlowWhileALargeValueIsAdded(t *testing.T) {
 }
 
 func TestSubset_HeldKeysFlowWhileAnAddedPrefixIsWritten(t *testing.T) {
+	long.Skip(t)
 	const size = 600_000
 	for name, write := range map[string]func(n1 *host){
 		"small values":  func(n1 *host) { n1.fill("menu/", size/1000, 1000) },
@@ -332,6 +335,7 @@ func TestSubset_AddsAPrefixWhoseLargeValueKeepsChanging(t *testing.T) {
 }
 
 func TestSubset_AddsAPrefixAcrossOutagesThatOutlastHistory(t *testing.T) {
+	long.Skip(t)
 	for _, written := range []string{"config/price", "other"} {
 		for _, restart := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s restart=%t", written, restart), func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metadb"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
@@ -102,7 +103,7 @@ func TestOpenLogs_ConvertsEmptyLog(t *testing.T) {
 // The test stops the conversion after each step in turn, and then opens the directory with each
 // kind of log.
 func TestOpenLogs_ConversionSurvivesCrashAtAnyStep(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	crash := errors.New("crash")
 	for _, c := range conversions {
 		for _, then := range []string{c.from, c.to} {

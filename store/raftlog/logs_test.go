@@ -26,9 +26,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
@@ -109,7 +109,7 @@ func TestLogs_StoresEntryLargerThanSegment(t *testing.T) {
 }
 
 func TestLogs_DoesNotRetainLargeEntriesInMemory(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	bothStores(t, func(t *testing.T, l *Logs, _ func() *Logs) {
 		const size = 3 << 20
 		before := allocs.HeapBytes()

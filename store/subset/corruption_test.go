@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
@@ -116,7 +117,7 @@ func (f *intactFile) wantRightOrDamaged(t *testing.T, r *Replica, what string) {
 }
 
 func TestReplica_ReportsCorruptionAfterOpen(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	f, dir := newIntactFile(t), t.TempDir()
 	path := filepath.Join(dir, replicaName)
 	try := func(what string, corrupt func()) {

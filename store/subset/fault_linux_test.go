@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // durableSteps are writes that each change the replica and sync it.
@@ -67,7 +67,7 @@ func runDurableSteps(t *testing.T, disk *faultfs.FS) (summaries []string, ops []
 }
 
 func TestReplica_SurvivesAPowerLossAtAnyPoint(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	disk := faultfs.Mount(t)
 	summaries, ops := runDurableSteps(t, disk)
 	for at := range ops[len(ops)-1] + 1 {
@@ -81,7 +81,7 @@ func TestReplica_SurvivesAPowerLossAtAnyPoint(t *testing.T) {
 }
 
 func TestReplica_RecoversFromAnyFailedOperation(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	summaries, ops := runDurableSteps(t, faultfs.Mount(t))
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
 		for at := ops[0] + 1; at <= ops[len(ops)-1]; at++ {

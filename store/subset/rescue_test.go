@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
@@ -298,7 +299,7 @@ func TestOpen_LosesOnlyAKeyWhoseNameIsCorruptEverywhere(t *testing.T) {
 }
 
 func TestOpen_SurvivesAFlippedBitInThePageStructure(t *testing.T) {
-	storetest.Long(t)
+	long.Skip(t)
 	sp, random := newSpecimen(t, 0), rand.New(rand.NewPCG(7, 8))
 	sp.eachPage(func(offset, size int) {
 		for _, at := range []int{0, 8, 10, 12, 16, 20, 24, 28} { // each field of the header and of the first element

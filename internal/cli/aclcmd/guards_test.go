@@ -18,12 +18,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestAdministration_StopsLikelyMistakes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	l := clitest.StartWithACL(t, "--bootstrap-expect=1")
 	l.Request("GET", "/readyz", "")
 	l.WaitMember()

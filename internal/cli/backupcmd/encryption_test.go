@@ -7,12 +7,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestBackupSet_ReportsWrongKeyAndUnencryptedFiles(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	dir := t.TempDir()
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	right, wrong := filepath.Join(dir, "right"), filepath.Join(dir, "wrong")
@@ -37,9 +36,7 @@ func TestBackupSet_ReportsWrongKeyAndUnencryptedFiles(t *testing.T) {
 }
 
 func TestBackupSet_ReportsADroppedEarlierKey(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	dir := t.TempDir()
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	old, next := filepath.Join(dir, "old"), filepath.Join(dir, "next")

@@ -11,12 +11,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	type cell struct{ fork, lost, now clitest.KeyState }
 	cells := map[string]cell{}
 	for _, fork := range clitest.KeyStates("a") {

@@ -4,12 +4,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRestoreDir_StopsInStrictModeIfTheBackupHasMoved(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	old, next := t.TempDir(), t.TempDir()
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	clitest.Succeed(t, "backup", "set", "--to", old)

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // output is a buffer that a test can read while a process writes to it.
@@ -106,9 +107,7 @@ func (d *devRun) nodes() map[string]devcluster.NodeState {
 func alive(pid int) bool { return syscall.Kill(pid, 0) == nil }
 
 func TestDev_RunsACluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	dir := filepath.Join(shortDir(t), "cluster")
 	httpPort, raftPort := clitest.FreePorts(t, 5), clitest.FreePorts(t, 5)
 	ports := []string{"--http-port", strconv.Itoa(httpPort), "--raft-port", strconv.Itoa(raftPort)}

@@ -5,12 +5,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestDoctor_AdaptsItsRemedyForLostWritesToARestore(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	l, dir := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k")
 	clitest.FollowWithJournal(t, "vault", dir)()

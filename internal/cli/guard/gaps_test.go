@@ -10,14 +10,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // TestCoverage_GuardsEveryCommandThatDeletes crosses each kind of source that lacks keys with each command that
 // deletes the keys which its source lacks. Add new sources, commands and ways to select keys here.
 func TestCoverage_GuardsEveryCommandThatDeletes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	const keys = "m/in/a m/in/b m/in/c m/z/x"
 	t.Chdir(clitest.DirWith(t, map[string]string{"keys": strings.ReplaceAll(keys, " ", "\n"), "covered": "m/in/a", "empty.json": "[]"}))
 	empty, except, narrow, owner := clitest.NewNode(t), clitest.NewNode(t), clitest.NewNode(t), clitest.NewNode(t)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // copyHazards are the columns of copyMatrix. Each is also the prefix under which the test sets it up.
@@ -148,9 +149,7 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 }
 
 func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	f := newCopyFixture(t)
 	for pattern, row := range copyMatrix() {
 		for i, cell := range row {
@@ -183,9 +182,7 @@ func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
 }
 
 func TestBulkCopies_CheckTheOriginOnlyWhereItMatters(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	f := newCopyFixture(t)
 	clitest.SucceedLines(t, "kv put foreign/other 1")
 	clitest.WantNoWarning(t, "kv import foreign.json", "kv import foreign.json", "kv import foreign.json --prefix new/", "kv import partial.json",

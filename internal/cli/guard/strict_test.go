@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestStrict_YesDoesNotConfirmLikelyMistakes(t *testing.T) {
@@ -53,9 +54,7 @@ func TestStrict_RestoreDoesNotExposeProtectedKeys(t *testing.T) {
 }
 
 func TestExport_NewRunTellsARestoreFromDeletes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "replaced/old")
 	target := os.Getenv("HOLDFAST_HTTP_ADDR")
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestJobs_RememberWhatAnEarlierJobLeftOut(t *testing.T) {
@@ -135,9 +136,7 @@ func TestSend_GuardsMovingRequiredKeysToAnotherCluster(t *testing.T) {
 }
 
 func TestJobs_GuardATargetWhoseSourceWasRebuilt(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	b := "http://" + clitest.StartMirrorPair(t, "m/a m/b m/old/k p/a p/b p/late p/secret/k")
 	clitest.SucceedLines(t, "send m/old/ --mode move --yes --to "+b, "send m/ --to "+b, "mirror p/ --except p/secret/ --id p --to "+b, "jobs switch p")
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "m/a", "m/b", "p/a", "p/b", "p/secret/k")
@@ -160,9 +159,7 @@ func TestJobs_AreComparedWithThoseThatTheTokenCannotList(t *testing.T) {
 }
 
 func TestJobs_GuardTheFirstCopyAfterARebuild(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	b := " --to http://" + clitest.StartMirrorPair(t, "a/1 a/secret/k n/1 n/2")
 	clitest.SucceedLines(t, "send a/ --except a/secret/"+b, "snapshot save s.snap", "kv put n/late 1", "send n/"+b)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
@@ -188,9 +185,7 @@ func TestJobs_TakeNoConfirmationFromBeforeARecovery(t *testing.T) {
 }
 
 func TestJobs_GuardCopiesThatTheSourceHasLost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	for name, lose := range map[string]func(t *testing.T, rollBack func()){
 		"restore":     func(t *testing.T, _ func()) { clitest.SucceedLines(t, "snapshot restore s.snap --yes") },
 		"new cluster": func(t *testing.T, _ func()) { clitest.StartNodeWithKeys(t, clitest.NewNode(t), "n/1", "n/2") },

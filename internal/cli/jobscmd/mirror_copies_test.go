@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestSend_RejectsAMoveIntoAMirror(t *testing.T) {
@@ -22,9 +23,7 @@ func TestSend_RejectsAMoveIntoAMirror(t *testing.T) {
 }
 
 func TestRepair_ChecksWhatAMirrorCovers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	b := clitest.StartMirrorPair(t, "n/a n/b n/secret/a k/sub/a k/sub/b k/c p/a p/b c/a c/b")
 	for _, line := range []string{
 		"send n/ --to here/n2/", "send k/ --to here/k2/", "mirror n/ --except n/secret/ --to http://" + b, "mirror k/sub/ --to http://" + b,

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // startMigration starts a source in which m/member ends with its session, and then the target. It returns the
@@ -92,9 +93,7 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 }
 
 func TestJobsSwitch_StopsIfFencingTokensWouldGoBack(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	source := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, source, "switched/a", "forced/a", "ended/a")
 	clitest.SucceedLines(t, "lock switched/job -- true", "operator advance-revision --yes", "operator lock-pause end --yes")
@@ -116,9 +115,7 @@ func TestJobsSwitch_StopsIfFencingTokensWouldGoBack(t *testing.T) {
 }
 
 func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	source := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, source, "free/a", "timed/a", "held/a", "revoked/a", "deleted/a")
 	for _, id := range []string{"timed", "held", "revoked", "deleted"} {

@@ -9,12 +9,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	c := clitest.StartLocalMirror(t)
 	ctx, stall := context.WithCancel(t.Context())
 	acknowledge := func() {

@@ -8,12 +8,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestCopy_GuardsMirroredKeysThatMayEndWithASession(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	source := startMigration(t)
 	t.Chdir(t.TempDir())
 	clitest.Succeed(t, "mirror", "m/", "--id", "m", "--from", "http://"+source)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestKVHistory_ListsTheChangesThatARestoreHasDiscarded(t *testing.T) {
@@ -41,9 +42,7 @@ func TestKVHistory_ListsTheChangesThatARestoreHasDiscarded(t *testing.T) {
 }
 
 func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	l.Config.History.Age, l.Config.History.Changes = time.Second, 5
 	clitest.StartNodeWithKeys(t, l, "other")
@@ -106,9 +105,7 @@ func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 }
 
 func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	l.Config.History.Age, l.Config.History.Changes = time.Second, 5
 	clitest.StartNodeWithKeys(t, l, "other")

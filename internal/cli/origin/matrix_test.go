@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // fileCommands are the columns of originMatrix. The prefix @ has the keys a, b, c and sub/a in two clusters.
@@ -69,9 +70,7 @@ func prepareFiles(t *testing.T, steps, command, prefix, other string) {
 }
 
 func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	clitest.StartStrictWithKeys(t, "k")
 	other := os.Getenv("HOLDFAST_HTTP_ADDR")
 	clitest.StartStrictWithKeys(t, "k")

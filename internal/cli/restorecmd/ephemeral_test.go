@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
@@ -119,9 +120,7 @@ func TestKVImport_ObjectsToAKeyThatMayBeEphemeral(t *testing.T) {
 }
 
 func TestMirror_DoesNotSilentlyMakeEphemeralKeysPermanent(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "m/plain")
 	for _, behavior := range []string{"delete", "release"} {

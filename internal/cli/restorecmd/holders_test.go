@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -42,9 +43,7 @@ func savedState(t *testing.T, l *clitest.Node) (revision uint64, pause command.L
 }
 
 func TestRestore_ProtectsHoldersFromEverySourceInEveryTarget(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	for _, source := range []string{"snapshot", "newest", "newest after a restore", "earlier", "output", "output of output"} {
 		t.Run(source, func(t *testing.T) {
 			old := clitest.NewNode(t)

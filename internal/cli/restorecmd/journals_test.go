@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRestoreDir_NamesALaterRequirement(t *testing.T) {
@@ -26,9 +27,7 @@ func TestRestoreDir_NamesALaterRequirement(t *testing.T) {
 }
 
 func TestJournal_IsNotStoppedByMistake(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	clitest.StartStrictWithACLs(t, "t/a")
 	clitest.SucceedLines(t, "snapshot save before")
 	token := clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix=t/")

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRestore_ProtectsTheLocksAndLifetimesOfALostTimeline(t *testing.T) {
@@ -73,9 +74,7 @@ func runRemedy(t *testing.T, message string) {
 }
 
 func TestRestore_PrintsACommandThatRestoresAKeptKey(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	l, dir := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k", "held")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
@@ -116,9 +115,7 @@ func TestRestore_ObjectsToARebuildFromAFileIfJournalsWereRequired(t *testing.T) 
 }
 
 func TestRestore_DoesNotRepeatAPauseThatTheClusterHasEnded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	l, dir := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k", "l/a")
 	rollBack := clitest.SaveDisk(clitest.NewKeyStager(t, l.Config.HTTP), l)

@@ -9,12 +9,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRestore_AllowsForQuarantinedRevisions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	old, backup, file := clitest.NewNode(t), t.TempDir(), filepath.Join(t.TempDir(), "file")
 	check := func(err error) {
 		t.Helper()

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // saveHolders acquires locks, and returns a journal and a snapshot that show them.
@@ -33,9 +34,7 @@ func wantHoldersCovered(t *testing.T, l *clitest.Node, route string) {
 }
 
 func TestRestore_PausesLostLocksOnEveryRoute(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "k", "l/a")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // wantPauseOnEveryRoute restores source, and a file that is made from it, into new clusters. All locks must be
@@ -52,9 +53,7 @@ func wantPauseOnEveryRoute(t *testing.T, source string, length time.Duration, wi
 }
 
 func TestRestore_RemembersALostEnd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	for _, corruption := range []string{"corrupt", "purged", "missing", "no manifest"} {
 		t.Run(corruption, func(t *testing.T) {
 			old, backup := clitest.NewNode(t), t.TempDir()
@@ -103,9 +102,7 @@ func TestRestore_RemembersALostEnd(t *testing.T) {
 }
 
 func TestRestore_ContinuesARunningPause(t *testing.T) {
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
+	long.Skip(t)
 	old, backup, file := clitest.NewNode(t), t.TempDir(), filepath.Join(t.TempDir(), "file")
 	clitest.StartNodeWithKeys(t, old, "a", "l/k")
 	clitest.Succeed(t, "backup", "set", "--to", backup)

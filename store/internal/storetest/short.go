@@ -2,14 +2,6 @@ package storetest
 
 import "testing"
 
-// Long skips the test under -short.
-func Long(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("this test runs in make test-long")
-	}
-}
-
 // Rounds returns the number of rounds of a randomized test, which is n, or a quarter of it under -short.
 func Rounds[N int | uint64](n N) N {
 	if testing.Short() {
