@@ -146,7 +146,7 @@ func (pm *Promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 	return pm.state.BeginEpoch(ctx, command.EpochStart{
 		Fork: command.Fork{
 			Epoch: p.Epoch, Site: pm.Cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.Cfg.Clock.Wall().UTC(),
-			EarlierTerms: pm.localLog.EarlierTerms(p.Applied, storage.Entry{index, term}),
+			EarlierTerms: pm.localLog.EarlierTerms(p.Applied, storage.Entry{Index: index, Term: term}),
 		},
 		Term: highest + 1, Voter: pm.ID, PauseLocks: p.PauseLocks,
 	})

@@ -23,7 +23,7 @@ type JournalAcks struct {
 
 // AckJournal implements node.Node.AckJournal.
 func (ja *JournalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return core.AskLeader(ctx, ja.router, core.MethodAckJournal, storage.NamedAck{name, ack}, ja.AnswerAck)
+	return core.AskLeader(ctx, ja.router, core.MethodAckJournal, storage.NamedAck{Name: name, Ack: ack}, ja.AnswerAck)
 }
 
 // AnswerAck serves MethodAckJournal.
