@@ -73,7 +73,7 @@ func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn fu
 
 // WriteSnapshot writes a snapshot file of this node's state. It calls begin with the snapshot's revision,
 // and writes to the writer that begin returns. It fails in the same cases as [Node.View], and with
-// the errors of [StateReader.WriteSnapshot].
+// the errors of [core.StateReader.WriteSnapshot].
 func (n *Node) WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	return n.stack.Guard.WriteSnapshot(ctx, begin)
 }
@@ -233,22 +233,6 @@ func (n *Node) MayStand() bool { return n.stack.Detector.MayStand() }
 func (n *Node) TransferLeader(ctx context.Context, to string) error {
 	return n.stack.Handover.TransferLeader(ctx, to)
 }
-
-// StepDown transfers leadership to another voter, and returns when there is a new leader. It does
-// nothing if this node is not the leader or is the only voter. Writes in flight are finished first.
-// Writes that arrive in the meantime wait and are sent to the new leader, so no write fails because
-// of the transfer.
-func (n *Node) StepDown(ctx context.Context) error { return n.stack.Handover.StepDown(ctx) }
-
-// Ineligible returns the reason why this node must not lead even if Raft elects it: it is fenced, it has
-// failed, or its disk is down. It returns nil if there is none. The other voters replace a leader
-// that reports such a reason immediately, even if it can no longer transfer leadership itself.
-func (n *Node) Ineligible() error { return n.stack.Handover.Ineligible() }
-
-// MayLead reports whether this node may become the leader. It must be a voter in its latest
-// configuration, [Node.Ineligible] must return nil, its state must not be known to be wrong, and
-// [Node.Leave] must not have been called.
-func (n *Node) MayLead() bool { return n.stack.Handover.MayLead() }
 
 // RemovePeer permanently removes the member with the given ID or node address from the cluster. If
 // the member is running, it learns of its removal, and it cannot rejoin under its old identity. A
@@ -525,7 +509,7 @@ func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
 	return n.stack.Journals.Journals(ctx)
 }
 
-// Leave is like [Node.StepDown], for a node that is about to stop. It also keeps the node from
+// Leave transfers leadership away from a node that is about to stop. It also keeps the node from
 // being chosen as the leader again while it finishes its remaining work.
 func (n *Node) Leave(ctx context.Context) error {
 	return n.stack.Handover.Leave(ctx)

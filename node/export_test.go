@@ -59,3 +59,9 @@ func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
 	}
 	return n.stack.Disk.BetterDiskVoter(d)
 }
+
+func (n *Node) StepDown(ctx context.Context) error { return n.stack.Handover.StepDown(ctx) }
+
+func (n *Node) Ineligible() error { return n.stack.Handover.Ineligible() }
+
+func (n *Node) MayLead() bool { return n.stack.Handover.MayLead() }

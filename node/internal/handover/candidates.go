@@ -6,7 +6,9 @@ import (
 	"strings"
 )
 
-// Ineligible implements node.Node.Ineligible.
+// Ineligible returns the reason why this node must not lead even if Raft elects it: it is fenced, it has
+// failed, or its disk is down. It returns nil if there is none. The other voters replace a leader
+// that reports such a reason immediately, even if it can no longer transfer leadership itself.
 func (ho *Handover) Ineligible() error {
 	if err := ho.Facts.FencedOff(); err != nil {
 		return err
@@ -17,7 +19,9 @@ func (ho *Handover) Ineligible() error {
 	return ho.disk.DiskProblem()
 }
 
-// MayLead implements node.Node.MayLead.
+// MayLead reports whether this node may become the leader. It must be a voter in its latest
+// configuration, [Handover.Ineligible] must return nil, its state must not be known to be wrong, and
+// [Handover.Leave] must not have been called.
 func (ho *Handover) MayLead() bool {
 	if !ho.raft.Running() || ho.leaving.Load() || !ho.Facts.StateTrusted() || ho.Ineligible() != nil {
 		return false

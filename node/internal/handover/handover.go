@@ -115,7 +115,10 @@ func (ho *Handover) resolveTarget(ctx context.Context, to string) (id string, er
 	}
 }
 
-// StepDown implements node.Node.StepDown.
+// StepDown transfers leadership to another voter, and returns when there is a new leader. It does
+// nothing if this node is not the leader or is the only voter. Writes in flight are finished first.
+// Writes that arrive in the meantime wait and are sent to the new leader, so no write fails because
+// of the transfer.
 func (ho *Handover) StepDown(ctx context.Context) error {
 	if !ho.cluster.IsLeader() {
 		return nil
