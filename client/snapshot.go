@@ -83,8 +83,8 @@ func (s *snapshotReader) Close() error {
 //
 // It returns [command.ErrSnapshotFile] if the file was rejected and nothing has changed, and
 // [command.ErrOutcomeUnknown] if the restore may have happened.
-func (c *Client) Restore(ctx context.Context, snapshotFile io.ReadSeeker) (Meta, error) {
-	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: snapshotFile, contentType: "application/x-gzip", write: true}
+func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, error) {
+	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: archive, contentType: "application/x-gzip", write: true}
 	var meta Meta
 	err := c.doLong(ctx, r, func(s server, res *http.Response) error {
 		if meta = parseMeta(s, res.Header); meta.Index == 0 {
