@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -310,7 +311,10 @@ func TestHistoryStart_IgnoresMissingHistory(t *testing.T) {
 	}
 }
 
-func TestBackfill_ResumesAfterInterruption(t *testing.T) {
+// In real time, a busy machine ends pages early (see transferPageTime), which changes how much an interruption wastes.
+func TestBackfill_ResumesAfterInterruption(t *testing.T) { synctest.Test(t, resumeBackfill) }
+
+func resumeBackfill(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
 	other := openTestState(t, StateConfig{})
 	syncState(t, from, other)
