@@ -215,16 +215,18 @@ func (sg *ShareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, err := pacer.Wait(ctx, func(int64) time.Duration { return gap })
-	return err == nil || urgent && (size <= share.LargestUrgent || sg.isDue(w.Command))
+	return err == nil || urgent && size <= share.LargestUrgent || sg.isDue(w.Command)
 }
 
-// isDue reports whether c writes a key that has used up a third of its TTL. c must write some key.
-func (sg *ShareGate) isDue(c command.Command) bool {
+// isDue reports whether c writes a key that has used up a third of its TTL.
+func (sg *ShareGate) isDue(c command.Command) (due bool) {
 	now := sg.Cfg.Clock.Wall()
-	return !sg.gate.everyPut(c, func(_ *command.TxnOp, rec *command.Record) bool {
+	sg.gate.everyPut(c, func(_ *command.TxnOp, rec *command.Record) bool {
 		left := rec.Expires.Sub(now)
-		return rec.TTL == 0 || rec.TTL*2/3 < left && left <= rec.TTL // more is left only if a clock is wrong
+		due = rec.TTL != 0 && (left <= rec.TTL/3*2 || left > rec.TTL) // more is left only if a clock is wrong
+		return !due
 	})
+	return due
 }
 
 // PurgeLoop deletes expired results and lock-delays while this node leads, until the node stops.
