@@ -95,7 +95,9 @@ func (n *Node) VerifyHistory(ctx context.Context) error { return n.stack.Verifie
 
 // BeforeAppend returns nil once this node may accept entries from the given leader. A learner first
 // makes sure that they do not overwrite writes that the voters have lost.
-func (n *Node) BeforeAppend(leader string) error { return n.stack.Verifier.BeforeAppend(leader) }
+func (n *Node) BeforeAppend(leader string, term uint64) error {
+	return n.stack.Verifier.BeforeAppend(leader, term)
+}
 
 // MarkDiverged makes reads fail, and tells open streams to start over. The owner of a read-only node
 // calls it before it replaces the state with one that has a different history.

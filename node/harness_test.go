@@ -290,7 +290,7 @@ func (p peerSide) EntryTerm(index uint64) (uint64, bool) { return p.m.logs.Entry
 func (p peerSide) Paused() bool                          { n := p.m.n.Load(); return n != nil && n.Paused() }
 func (p peerSide) MayStand() bool                        { n := p.m.n.Load(); return n != nil && n.MayStand() }
 func (p peerSide) Muted() bool                           { n := p.m.n.Load(); return n != nil && n.Muted() }
-func (p peerSide) BeforeAppend(leader string) error      { return p.m.n.Load().BeforeAppend(leader) }
+func (p peerSide) BeforeAppend(l string, t uint64) error { return p.m.n.Load().BeforeAppend(l, t) }
 
 func (p peerSide) BeforeInstall(ctx context.Context, to string) error {
 	return p.m.n.Load().OfferTransfer(ctx, to)
@@ -1496,6 +1496,27 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 			if o := c.members[name].disk.Identity().Outdated; o != nil {
 				t.Errorf("%s is outdated: %+v", name, o)
 			}
+		}
+	})
+	t.Run("its term is ahead too", func(t *testing.T) {
+		c, e1, rollBack := begin(t)
+		for range 4 {
+			c.saveHome() // only for the election that follows
+			last := put(c, "a", 1)
+			eventually(t, "e1 has it", func() bool { return e1.state.Revision() >= last })
+		}
+		e1.stop()
+		for _, name := range home {
+			c.members[name].stop()
+		}
+		rollBack()
+		for _, name := range home {
+			c.members[name].start()
+		}
+		put(c, "b", 1)
+		e1.start()
+		if v, err := firstResponse(e1); !errors.Is(err, command.ErrAhead) {
+			t.Fatalf("a consistent read says %q, %v", v, err)
 		}
 	})
 	for name, stopped := range map[string]bool{"it was stopped meanwhile": true, "it was cut off meanwhile": false} {

@@ -296,5 +296,5 @@ func (nopNode) Muted() bool                                 { return false }
 func (nopNode) InTerm(_ uint64, fn func()) bool             { fn(); return true }
 func (nopNode) EntryTerm(uint64) (term uint64, ok bool)     { return 0, false }
 func (nopNode) HoldsEntry(_, _ uint64) bool                 { return false }
-func (nopNode) BeforeAppend(string) error                   { return nil }
+func (nopNode) BeforeAppend(string, uint64) error           { return nil }
 func (nopNode) BeforeInstall(context.Context, string) error { return nil }

@@ -63,7 +63,7 @@ type Node interface {
 	HoldsEntry(index, term uint64) bool
 	// BeforeAppend runs before an AppendEntries request other than a heartbeat reaches Raft. If it returns
 	// an error, the connection is closed, and the leader retries as if this node were unreachable.
-	BeforeAppend(leader string) error
+	BeforeAppend(leader string, term uint64) error
 	// BeforeInstall runs on the leader before it sends an InstallSnapshot request. It makes the
 	// peer fetch a full state transfer, which may take hours. Its context is canceled by
 	// SetLeading(false), by Disconnect of the peer, and by Close. If it returns an error, the

@@ -179,7 +179,7 @@ func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResp
 			return await(c, response)
 		}
 		if !isHeartbeat(req) {
-			if err := t.cfg.Node.BeforeAppend(c.remote.ID); err != nil {
+			if err := t.cfg.Node.BeforeAppend(c.remote.ID, req.Term); err != nil {
 				return raft.RPCResponse{}, err
 			}
 		}

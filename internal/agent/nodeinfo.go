@@ -203,12 +203,12 @@ func (a *nodeInfo) Paused() bool {
 	return n != nil && n.Paused()
 }
 
-func (a *nodeInfo) BeforeAppend(leader string) error {
+func (a *nodeInfo) BeforeAppend(leader string, term uint64) error {
 	n := a.node.Load()
 	if n == nil {
 		return command.ErrNotReady
 	}
-	return n.BeforeAppend(leader)
+	return n.BeforeAppend(leader, term)
 }
 
 func (a *nodeInfo) Condition() peerproto.Condition {

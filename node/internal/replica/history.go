@@ -42,7 +42,17 @@ func (vf *Verifier) historyInDoubt(leader string) bool {
 }
 
 // BeforeAppend implements node.Node.BeforeAppend.
-func (vf *Verifier) BeforeAppend(leader string) error {
+func (vf *Verifier) BeforeAppend(leader string, term uint64) error {
+	// Raft rejects a request of an earlier term, and only that response makes rolled-back voters catch up
+	// with this node's term. Until they do, this node knows no leader to which it could report.
+	if term < vf.cluster.CurrentTerm() {
+		return nil
+	}
+	return vf.awaitSharedHistory(leader)
+}
+
+// awaitSharedHistory returns nil once this node may accept entries or a state transfer from the leader.
+func (vf *Verifier) awaitSharedHistory(leader string) error {
 	if !vf.historyInDoubt(leader) {
 		return nil
 	}

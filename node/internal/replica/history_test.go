@@ -13,7 +13,7 @@ func TestBeforeAppend_RefusesEntriesUntilTheLeaderHasTheLearnersRevision(t *test
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		leader, _ := newPeer(t, n)
 		n.Put("k", "v")
-		done := coretest.Go(func() error { return l.Verifier.BeforeAppend("n2") })
+		done := coretest.Go(func() error { return l.Verifier.BeforeAppend("n2", n.Raft.CurrentTerm()) })
 		coretest.Equal(t, "requests admitted", len(done), 0)
 		leader.Put("k", "v")
 		coretest.Must(t, <-done)
@@ -27,7 +27,7 @@ func TestBeforeAppend_RecognizesALostWriteByItsTimeAfterCompaction(t *testing.T)
 		n.Transport.Respond(core.MethodOrigins, core.Origins{Outages: command.Outages{
 			{Revision: revision - 1, From: now.Add(-time.Hour).UnixNano(), Until: now.Add(time.Hour).UnixNano()},
 		}})
-		coretest.Is(t, l.Verifier.BeforeAppend("n2"), command.ErrAhead)
+		coretest.Is(t, l.Verifier.BeforeAppend("n2", n.Raft.CurrentTerm()), command.ErrAhead)
 		coretest.Is(t, n.Facts.FencedOff(), command.ErrAhead)
 	}, coretest.AsLearner)
 }
@@ -37,8 +37,8 @@ func TestAnswerOffer_AcceptsOnlyTheLeadersMatchingLineage(t *testing.T) {
 		own := reportOf(n).Lineage
 		coretest.Must(t, coretest.Err(l.Verifier.AnswerOffer("n3", own[:])))
 		coretest.Must(t, coretest.Err(l.Verifier.AnswerOffer("n2", make([]byte, len(own)))))
-		coretest.Is(t, l.Verifier.BeforeAppend("n2"), coretest.ErrUnreachable)
+		coretest.Is(t, l.Verifier.BeforeAppend("n2", n.Raft.CurrentTerm()), coretest.ErrUnreachable)
 		coretest.Must(t, coretest.Err(l.Verifier.AnswerOffer("n2", own[:])))
-		coretest.Must(t, l.Verifier.BeforeAppend("n2"))
+		coretest.Must(t, l.Verifier.BeforeAppend("n2", n.Raft.CurrentTerm()))
 	}, coretest.AsLearner)
 }

@@ -94,7 +94,7 @@ func (tr *StateTransfer) Fetch(ctx context.Context, from string, journalsCanWait
 		defer tr.mu.Unlock()
 		ctx, err := tr.pauser.Syncing()
 		if err == nil {
-			err = tr.verifier.BeforeAppend(tr.fetchFrom.Load().(string))
+			err = tr.verifier.awaitSharedHistory(tr.fetchFrom.Load().(string))
 		}
 		if err == nil {
 			err = tr.verifier.setAsideIfDiverged(ctx, tr.fetchFrom.Load().(string), false)
