@@ -59,7 +59,7 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 		jobs, err = guard.CopyJobs(cmd, c, flags...)
 	}
 	for i := 0; i < len(stores) && err == nil; i++ {
-		s := stores[i]
+		s, unknown := stores[i], error(nil)
 		err = guard.Read(cmd, "the cluster's jobs", func(ctx context.Context) error {
 			h, err := s.history(ctx, c)
 			h.Jobs = slices.DeleteFunc(h.Jobs, func(j command.Job) bool {
@@ -73,8 +73,14 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 				f.unconfirmed.sourceIndex = h.RecoveredIndex
 				f.unconfirmed.exports = slices.ContainsFunc(targets, func(to jobStore) bool { return !to.sharesCluster(from) })
 			}
-			return f.noteUnknownJobs(cmd, &next.JobSpec, s, err)
+			if errors.Is(err, errOnlyNodesReach) || errors.Is(err, command.ErrForbidden) && !s.Local() {
+				unknown, err = err, nil
+			}
+			return err
 		}, flags...)
+		if unknown != nil {
+			err = f.noteUnknownJobs(cmd, &next.JobSpec, s, unknown)
+		}
 	}
 	slices.SortStableFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
 	for i := 0; i < len(targets) && err == nil; i++ {
@@ -85,15 +91,15 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 	return err
 }
 
-// noteUnknownJobs guards all deletes of a job if err says that the jobs of another cluster can never be read from
-// here. It returns any other error.
+// noteUnknownJobs guards a job because the jobs of the cluster s can never be read from here, for the reason in err.
 func (f *jobFlags) noteUnknownJobs(cmd *cobra.Command, spec *command.JobSpec, s jobStore, err error) error {
 	cause, advice := "the token may not list the jobs of", "give the token operator:read" // at an older cluster
 	if errors.Is(err, errOnlyNodesReach) {
 		cause, advice = "this host cannot read the jobs of", "run the command on a host that reaches both clusters"
-		cliutil.Warner(cmd)(fmt.Sprintf("%s %v, so their exclusions are not checked", cause, s.Endpoint))
-	} else if !errors.Is(err, command.ErrForbidden) || s.Local() {
-		return err
+		hazard := fmt.Sprintf("%s %v, so this may copy keys that one of them has left out", cause, s.Endpoint)
+		if err := cliutil.Guard(cmd, "allow-wider", hazard, advice); err != nil {
+			return err
+		}
 	}
 	if replaysDeletes(spec) {
 		f.gaps = append(f.gaps, &guard.SourceGap{

@@ -11,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
@@ -220,4 +223,15 @@ func TestSend_StopsIfThePreviewHasLostItsResults(t *testing.T) {
 	repair := "send n/ --mode repair --yes --to " + b + " --http-addr " + proxy.URL
 	clitest.WantLine(t, repair, 1, "preview is incomplete")
 	clitest.SucceedLines(t, repair+" --force")
+}
+
+func TestNoteUnknownJobs_GuardsTheExclusionsOfAClusterThatOnlyNodesReach(t *testing.T) {
+	t.Setenv("HOLDFAST_STRICT", "1")
+	for _, confirmed := range []bool{false, true} {
+		cmd := &cobra.Command{}
+		cmd.Flags().Bool("allow-wider", confirmed, "")
+		if err := new(jobFlags).noteUnknownJobs(cmd, &command.JobSpec{}, jobStore{}, errOnlyNodesReach); (err == nil) != confirmed {
+			t.Errorf("--allow-wider=%t: %v", confirmed, err)
+		}
+	}
 }
