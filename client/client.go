@@ -282,9 +282,11 @@ type Meta struct {
 	// Oldest is the oldest revision that has not been compacted. It is zero in responses that do
 	// not involve history.
 	Oldest uint64
-	// Touched is set by [Client.History] after a site promotion or a rollback. It is the revision of a write that
+	// Touched is set by [Client.History]. It is the revision of a write that
 	// history does not show: a renewal of the key, or a delete that has probably covered it while it did not exist.
 	Touched uint64
+	// ReportsTouched is false if the node cannot know Touched, because it is an edge or a member has not been upgraded.
+	ReportsTouched bool
 	// Node and Site are the name and the site of the responding node.
 	Node, Site string
 	// Staleness is an upper bound on the age of the result. It is valid only if StalenessKnown is

@@ -28,7 +28,7 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 		case "X-Holdfast-Applied":
 			m.Applied = number(value)
 		case "X-Holdfast-Touched":
-			m.Touched = number(value)
+			m.Touched, m.ReportsTouched = number(value), true
 		case "X-Holdfast-Oldest":
 			m.Oldest = number(value)
 		case "X-Holdfast-Next":

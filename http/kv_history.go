@@ -150,7 +150,7 @@ func (s *Server) getHistory(x *exchange) error {
 		x.closeList()
 		return cmp.Or(err, c.err)
 	}, &index)
-	if err == nil && info.Revision >= command.MinJump {
+	if err == nil {
 		err = x.touchedHeader(key)
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 // recoveredView is implemented by the views of members, but not by those of edges. Package store describes the methods.
 type recoveredView interface {
 	Revision() uint64
+	Members() ([]command.Member, error)
 	Touched(key string) (revision uint64, err error)
 	LastRecovery() (revision uint64, at time.Time)
 }
@@ -28,10 +30,12 @@ func (x *exchange) readRecovered(fn func(recoveredView) error) error {
 // touchedHeader reports a delete or a renewal of key that its history does not show. The client must be allowed to read the key.
 func (x *exchange) touchedHeader(key string) error {
 	return x.readRecovered(func(v recoveredView) error {
-		revision, err := v.Touched(x.root() + key)
-		if revision > 0 {
-			x.setHeader("X-Holdfast-Touched", strconv.FormatUint(revision, 10))
+		members, err := v.Members()
+		if err != nil || slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets }) {
+			return err // such writes are not recorded yet
 		}
+		revision, err := v.Touched(x.root() + key)
+		x.setHeader("X-Holdfast-Touched", strconv.FormatUint(revision, 10))
 		return err
 	})
 }

@@ -134,10 +134,8 @@ func (f *recovery) run(cmd *cobra.Command) error {
 			return err
 		}
 	}
-	if !f.force {
-		if err := guardRecoveryAtEdge(cmd, c); err != nil {
-			return err
-		}
+	if err := guardUnverified(cmd, keys); err != nil {
+		return err
 	}
 	if err := f.keepLaterRecoveries(cmd, c, keys); err != nil {
 		return err
@@ -222,10 +220,13 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	return problem.New(remedy, "kept %s", units.Plural(conflicts, "conflict"))
 }
 
-// guardRecoveryAtEdge objects if the node is an edge, which knows too little of the later writes.
-func guardRecoveryAtEdge(cmd *cobra.Command, c *client.Client) error {
-	if _, meta, _ := c.ReplicaStatus(cmd.Context()); meta.Edge { // the comparison has shown that the node responds
-		return cliutil.Guard(cmd, "", "an edge cannot show which lost keys have been deleted or renewed since", "run the command at a voter or a learner")
+// guardUnverified objects to the recovery of a key whose later writes the node may not know.
+func guardUnverified(cmd *cobra.Command, keys []*LostKey) error {
+	for _, k := range keys {
+		if k.unverified && k.Conflict == "" && k.Action != "none" {
+			return cliutil.Guard(cmd, "", fmt.Sprintf("the node cannot show whether lost keys such as %q have been deleted or renewed since", k.Key),
+				"run the command at a voter or a learner, after all members have been upgraded")
+		}
 	}
 	return nil
 }

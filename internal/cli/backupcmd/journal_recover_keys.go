@@ -44,6 +44,8 @@ type LostKey struct {
 	settled bool
 	// recovered is set if the key has changed after an earlier run had recovered it.
 	recovered bool
+	// unverified is set if the node could not report the renewals and deletes that history does not show.
+	unverified bool
 	// maybeEphemeral is store.AsideChange.MaybeEphemeral, unless --allow-permanent is set.
 	maybeEphemeral bool
 }
@@ -140,10 +142,11 @@ func (k *LostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
+	k.unverified = !meta.ReportsTouched
 	if meta.Touched > k.fork && !slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Index >= meta.Touched && !ch.Expired() }) {
 		k.recovered, k.Conflict = slices.ContainsFunc(changes, k.isRecoveredBy), "renewed or written again since"
 		if k.Current == 0 && (len(changes) == 0 || changes[0].Index < meta.Touched) {
-			k.Conflict = "deleted since, or very many missing keys with its prefix were"
+			k.Conflict = "probably deleted since"
 		}
 		return nil
 	}

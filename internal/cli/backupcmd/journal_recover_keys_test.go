@@ -3,11 +3,14 @@ package backupcmd
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -96,6 +99,31 @@ func TestJournalRecover_DoesNotCountExpiryAsAChange(t *testing.T) {
 		clitest.Eventually(t, "the key expires", func() bool { return s.State(run[0]) == clitest.AbsentKey })
 		if r := clitest.Succeed(t, "journal", "recover", file, "--yes"); !strings.Contains(r.Out, run[1]) {
 			t.Errorf("%+v", r)
+		}
+	}
+}
+
+func TestJournalRecover_ObjectsAtANodeThatCannotReportDeletesAndRenewals(t *testing.T) {
+	t.Setenv("HOLDFAST_STRICT", "1")
+	for _, reports := range []bool{false, true} {
+		clitest.NewStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+			if w.Header().Set("X-Consul-Index", "9"); reports {
+				w.Header().Set("X-Holdfast-Touched", "0")
+			}
+			w.WriteHeader(http.StatusNotFound)
+			return true
+		})
+		c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		k := &LostKey{Key: "k", Action: "put", fork: 5}
+		if err := k.Compare(t.Context(), c, false); err != nil {
+			t.Fatal(err)
+		}
+		if err := guardUnverified(&cobra.Command{}, []*LostKey{k}); (err == nil) != reports {
+			t.Errorf("the node reports such writes: %t; the guard returns %v", reports, err)
 		}
 	}
 }
