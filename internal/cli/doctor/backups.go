@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -49,12 +50,7 @@ type Backups struct {
 	UnrecordedMoves int `json:",omitempty"`
 }
 
-func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
-	c, err := dial(address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (b *Backups) fetch(ctx context.Context, c *client.Client) error {
 	backup, err := c.Backup(ctx)
 	if err != nil {
 		return err

@@ -59,6 +59,16 @@ type Node struct {
 // Dial returns a client for one address.
 type Dial func(address string) (*client.Client, error)
 
+// ask calls fetch with a client for the node at address, and then closes the client.
+func (dial Dial) ask(ctx context.Context, address string, fetch func(context.Context, *client.Client) error) error {
+	c, err := dial(address)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return fetch(ctx, c)
+}
+
 // nodesAtOnce limits the number of nodes that are queried concurrently.
 const nodesAtOnce = 64
 
@@ -105,17 +115,17 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
 		c.Backups = Backups{}
-		if err := c.Backups.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+		if err := dial.ask(ctx, c.Nodes[i].Address, c.Backups.fetch); err != nil {
 			c.Backups.Unexamined, c.Backups.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
-		if err := c.Jobs.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+		if err := dial.ask(ctx, c.Nodes[i].Address, c.Jobs.fetch); err != nil {
 			c.Jobs.Unexamined, c.Jobs.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
 		if c.Nodes[i].Replica.TLS != nil {
-			if err := c.Lockouts.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+			if err := dial.ask(ctx, c.Nodes[i].Address, c.Lockouts.fetch); err != nil {
 				c.Lockouts.Unexamined = cliutil.Plain(err.Error())
 			}
-			if err := c.Readmissions.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+			if err := dial.ask(ctx, c.Nodes[i].Address, c.Readmissions.fetch); err != nil {
 				c.Readmissions.Unexamined = cliutil.Plain(err.Error())
 			}
 		}
@@ -124,14 +134,14 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 			c.Placeholders.Unexamined, c.Placeholders.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
 		c.Access = fetchAccess(ctx, dial, c.Nodes[i].Address)
-		if err := c.Quotas.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+		if err := dial.ask(ctx, c.Nodes[i].Address, c.Quotas.fetch); err != nil {
 			c.Quotas.Unexamined = cliutil.Plain(err.Error())
 		}
 		// Other checks report an older member, and a token without operator:read.
-		if err := c.Usage.fetch(ctx, dial, c.Nodes[i].Address); err != nil && !older && !errors.Is(err, command.ErrForbidden) {
+		if err := dial.ask(ctx, c.Nodes[i].Address, c.Usage.fetch); err != nil && !older && !errors.Is(err, command.ErrForbidden) {
 			c.Usage.Unexamined = cliutil.Plain(err.Error())
 		}
-		if err := c.Logins.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+		if err := dial.ask(ctx, c.Nodes[i].Address, c.Logins.fetch); err != nil {
 			c.Logins.Unexamined = cliutil.Plain(err.Error())
 		}
 	}

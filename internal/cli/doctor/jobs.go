@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -30,12 +31,7 @@ type Job struct {
 // mirrorLagLimit is the lag above which a mirror is reported. The alerting rules use the same limit.
 const mirrorLagLimit = 5 * time.Minute
 
-func (j *Jobs) fetch(ctx context.Context, dial Dial, address string) error {
-	c, err := dial(address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (j *Jobs) fetch(ctx context.Context, c *client.Client) error {
 	jobs, err := c.Jobs(ctx)
 	for _, job := range jobs {
 		summary := Job{ID: job.ID, Kind: job.Kind, State: job.State, Troubled: job.Problem != ""}

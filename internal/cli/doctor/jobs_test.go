@@ -29,7 +29,7 @@ func TestJobs_ReportsMirrorsThatFallBehind(t *testing.T) {
 		dial := func(address string) (*client.Client, error) {
 			return client.New(client.Config{Addresses: []string{address}})
 		}
-		if err := cluster.Jobs.fetch(t.Context(), dial, server.URL); err != nil {
+		if err := Dial(dial).ask(t.Context(), server.URL, cluster.Jobs.fetch); err != nil {
 			t.Fatal(err)
 		}
 		server.Close()

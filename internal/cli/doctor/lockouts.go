@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
@@ -15,12 +16,7 @@ type Lockouts struct {
 	All        []command.Lockout `json:",omitempty"`
 }
 
-func (l *Lockouts) fetch(ctx context.Context, dial Dial, address string) error {
-	c, err := dial(address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (l *Lockouts) fetch(ctx context.Context, c *client.Client) (err error) {
 	l.All, _, err = c.Lockouts(ctx)
 	return err
 }

@@ -23,12 +23,7 @@ type Logins struct {
 	Issuers, Rules []string `json:",omitempty"`
 }
 
-func (l *Logins) fetch(ctx context.Context, dial Dial, address string) error {
-	c, err := dial(address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (l *Logins) fetch(ctx context.Context, c *client.Client) error {
 	// A failure would also affect the next request, which reports it.
 	decisions, _, _ := c.Authorize(ctx, client.Anonymous, client.Permission{Resource: "acl", Access: "write"})
 	l.AnonymousManagement = len(decisions) == 1 && decisions[0].Allow

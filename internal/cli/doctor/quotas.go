@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -15,12 +16,7 @@ type Quotas struct {
 	Full int `json:",omitempty"`
 }
 
-func (q *Quotas) fetch(ctx context.Context, dial Dial, address string) error {
-	c, err := dial(address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (q *Quotas) fetch(ctx context.Context, c *client.Client) error {
 	all, _, err := c.Quotas(ctx)
 	for _, quota := range all {
 		if isFull(quota) {

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -15,12 +16,7 @@ type Readmissions struct {
 	Waiting    []command.ExpiredNode `json:",omitempty"`
 }
 
-func (a *Readmissions) fetch(ctx context.Context, dial Dial, address string) error {
-	c, err := dial(address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (a *Readmissions) fetch(ctx context.Context, c *client.Client) error {
 	all, _, err := c.Readmissions(ctx)
 	a.Waiting = all.Waiting
 	return err

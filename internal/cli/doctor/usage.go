@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
@@ -19,12 +20,7 @@ type Usage struct {
 	scarce []command.ResourceUsage
 }
 
-func (u *Usage) fetch(ctx context.Context, dial Dial, address string) error {
-	c, err := dial(address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (u *Usage) fetch(ctx context.Context, c *client.Client) error {
 	all, _, err := c.Usage(ctx)
 	u.scarce = slices.DeleteFunc(all.Resources, func(r command.ResourceUsage) bool { return r.Ratio() < command.ScarceAt })
 	return err
