@@ -398,27 +398,21 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 }
 
 func newTokenDelete() *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
 		Use:     "delete ACCESSOR",
 		Short:   "Delete (revoke) an ACL token",
 		Example: `  holdfast acl token delete 6a1253d2-1785-24fd-91c2-f8e78c745511`,
 		Args:    cliutil.Args(1, 1),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err
 		}
-		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the token "+accessor); err != nil {
-			return err
-		}
-		meta, err := c.DeleteToken(cmd.Context(), accessor)
-		if err != nil {
-			return err
-		}
-		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted token %s", accessor)
+		return confirmAndDelete(cmd, conn, "delete the token "+accessor, "token "+accessor, func() (client.Meta, error) {
+			return c.DeleteToken(cmd.Context(), accessor)
+		})
 	})
 }
 

@@ -236,15 +236,10 @@ func newMethodDelete() *cobra.Command {
 		Example: `  holdfast acl auth-method delete ci`,
 		Args:    cliutil.Args(1, 1),
 	}
-	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, *yes), "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens"); err != nil {
-			return err
-		}
-		meta, err := c.DeleteAuthMethod(cmd.Context(), args[0])
-		if err != nil {
-			return err
-		}
-		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted auth method %s", args[0])
+		return confirmAndDelete(cmd, conn, "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens", "auth method "+args[0], func() (client.Meta, error) {
+			return c.DeleteAuthMethod(cmd.Context(), args[0])
+		})
 	})
 }

@@ -127,16 +127,11 @@ func newBindingDelete() *cobra.Command {
 		Example: `  holdfast acl binding-rule delete "$ID"`,
 		Args:    cliutil.Args(1, 1),
 	}
-	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	addAllowWiderGrants(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, *yes), "delete the binding rule "+cliutil.Printable(args[0])); err != nil {
-			return err
-		}
-		meta, err := deleteChecked(cmd, c.DeleteBindingRule, args[0])
-		if err != nil {
-			return err
-		}
-		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted binding rule %s", args[0])
+		return confirmAndDelete(cmd, conn, "delete the binding rule "+cliutil.Printable(args[0]), "binding rule "+args[0], func() (client.Meta, error) {
+			return deleteChecked(cmd, c.DeleteBindingRule, args[0])
+		})
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
@@ -43,6 +44,19 @@ func deleteChecked(cmd *cobra.Command, remove func(context.Context, string) (cli
 		return id, meta, err
 	}, id)
 	return meta, err
+}
+
+// confirmAndDelete has the user confirm the action if necessary, calls remove, and reports that the record is deleted.
+func confirmAndDelete(cmd *cobra.Command, conn *cliutil.Conn, action, record string, remove func() (client.Meta, error)) error {
+	yes, _ := cmd.Flags().GetBool("yes")
+	if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), action); err != nil {
+		return err
+	}
+	meta, err := remove()
+	if err != nil {
+		return err
+	}
+	return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted %s", record)
 }
 
 // checkTokenKeepsSites requires --allow-token-loss if a site would reject a token whose selectors change from old to next.

@@ -136,7 +136,6 @@ func findPolicy(cmd *cobra.Command, c *client.Client, name string) (p client.Pol
 }
 
 func newPolicyDelete() *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a policy",
@@ -144,21 +143,16 @@ func newPolicyDelete() *cobra.Command {
 		Example: `  holdfast acl policy delete app-write`,
 		Args:    cliutil.Args(1, 1),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	addAllowWiderGrants(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
 			return err
 		}
-		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the policy "+cliutil.Printable(p.Name)); err != nil {
-			return err
-		}
-		meta, err := deleteChecked(cmd, c.DeletePolicy, p.ID)
-		if err != nil {
-			return err
-		}
-		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted policy %s", args[0])
+		return confirmAndDelete(cmd, conn, "delete the policy "+cliutil.Printable(p.Name), "policy "+args[0], func() (client.Meta, error) {
+			return deleteChecked(cmd, c.DeletePolicy, p.ID)
+		})
 	})
 }
 
@@ -227,7 +221,6 @@ func newRolePut() *cobra.Command {
 }
 
 func newRoleDelete() *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a role",
@@ -235,20 +228,15 @@ func newRoleDelete() *cobra.Command {
 		Example: `  holdfast acl role delete ops`,
 		Args:    cliutil.Args(1, 1),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	addAllowWiderGrants(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		r, _, err := c.Role(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
 			return err
 		}
-		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the role "+cliutil.Printable(r.Name)); err != nil {
-			return err
-		}
-		meta, err := deleteChecked(cmd, c.DeleteRole, r.ID)
-		if err != nil {
-			return err
-		}
-		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted role %s", args[0])
+		return confirmAndDelete(cmd, conn, "delete the role "+cliutil.Printable(r.Name), "role "+args[0], func() (client.Meta, error) {
+			return deleteChecked(cmd, c.DeleteRole, r.ID)
+		})
 	})
 }
