@@ -99,9 +99,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 				return err
 			}
 			p.Name, p.Rules = args[0], rules
-			if cmd.Flags().Changed("description") {
-				p.Description = description
-			}
+			cliutil.SetIfGiven(cmd, "description", &p.Description, description)
 			if p, _, err = putChecked(cmd, c.PutPolicy, p); err != nil {
 				return err
 			}
@@ -207,12 +205,8 @@ func newRolePut() *cobra.Command {
 				r, done = there, "updated"
 			}
 		}
-		if cmd.Flags().Changed("description") {
-			r.Description = description
-		}
-		if cmd.Flags().Changed("policy") {
-			r.Policies = linksByName(policies)
-		}
+		cliutil.SetIfGiven(cmd, "description", &r.Description, description)
+		cliutil.SetIfGiven(cmd, "policy", &r.Policies, linksByName(policies))
 		if r, _, err = putChecked(cmd, c.PutRole, r); err != nil {
 			return err
 		}

@@ -228,12 +228,8 @@ func ignoringPlacement(b command.Backup) *command.Backup {
 func mergeBackupSettings(cmd *cobra.Command, current, given *command.BackupSettings) *command.BackupSettings {
 	s := *cmp.Or(current, &command.BackupSettings{})
 	s.To, s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(given.To, s.To), cmp.Or(given.BaseEvery, s.BaseEvery), cmp.Or(given.Keep, s.Keep), cmp.Or(given.CheckAt, s.CheckAt)
-	if cmd.Flags().Changed("recipient") {
-		s.Recipients = given.Recipients
-	}
-	if cmd.Flags().Changed("identity-file") {
-		s.IdentityFile = given.IdentityFile
-	}
+	cliutil.SetIfGiven(cmd, "recipient", &s.Recipients, given.Recipients)
+	cliutil.SetIfGiven(cmd, "identity-file", &s.IdentityFile, given.IdentityFile)
 	s.Override = false
 	return &s
 }

@@ -171,14 +171,6 @@ func (r Result) WantResult(t *testing.T, status int, parts ...string) {
 	}
 }
 
-// WantDiagnostic runs a command, and checks its exit status and a part of its standard error.
-func WantDiagnostic(t *testing.T, status int, text string, args ...string) {
-	t.Helper()
-	if r := Run(t, "", args...); r.Status != status || !strings.Contains(r.Err, text) {
-		t.Errorf("%q: %+v, want status %d and %q", args, r, status, text)
-	}
-}
-
 // Succeed runs a command that must exit with status 0.
 func Succeed(t *testing.T, args ...string) Result {
 	t.Helper()

@@ -32,9 +32,9 @@ func startMigration(t *testing.T) string {
 
 func TestImport_NamesTheKeysThatItLeavesOut(t *testing.T) {
 	from := "consul://" + startMigration(t) + "/m/"
-	clitest.WantDiagnostic(t, 0, "m/member", "import", "--once", "--from", from, "--prefix", "once/", "--json")
+	clitest.WantOnStderr(t, 0, "m/member", "import", "--once", "--from", from, "--prefix", "once/", "--json")
 	clitest.Succeed(t, "import", "--id", "m", "--from", from)
-	clitest.WantDiagnostic(t, 0, "m/member", "jobs", "switch", "m")
+	clitest.WantOnStderr(t, 0, "m/member", "jobs", "switch", "m")
 	clitest.Succeed(t, "import", "--once", "--from", from, "--prefix", "once/", "--allow-permanent")
 	clitest.Succeed(t, "kv", "get", "once/member")
 }
@@ -52,10 +52,10 @@ func TestImport_GuardsKeysOfUnknownSessions(t *testing.T) {
 	for i, from := range []string{"consul://" + consul.Listener.Addr().String(), file} {
 		args := []string{"import", "--once", "--yes", "--from", from, "--from-prefix", "m/", "--prefix"}
 		t.Setenv(cliutil.StrictVariable, "0")
-		clitest.WantDiagnostic(t, 0, "m/member", append(args, fmt.Sprint(i, "/warned/"))...)
+		clitest.WantOnStderr(t, 0, "m/member", append(args, fmt.Sprint(i, "/warned/"))...)
 		t.Setenv(cliutil.StrictVariable, "1")
-		clitest.WantDiagnostic(t, 1, "m/member", append(args, fmt.Sprint(i, "/refused/"))...)
-		clitest.WantDiagnostic(t, 0, "", append(args, fmt.Sprint(i, "/allowed/"), "--allow-permanent")...)
+		clitest.WantOnStderr(t, 1, "m/member", append(args, fmt.Sprint(i, "/refused/"))...)
+		clitest.WantOnStderr(t, 0, "", append(args, fmt.Sprint(i, "/allowed/"), "--allow-permanent")...)
 		clitest.Succeed(t, "kv", "get", fmt.Sprint(i, "/allowed/member"))
 		if r := clitest.Run(t, "", "kv", "get", fmt.Sprint(i, "/refused/member")); r.Status == 0 {
 			t.Errorf("%s: the key was written", from)
@@ -66,8 +66,8 @@ func TestImport_GuardsKeysOfUnknownSessions(t *testing.T) {
 func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 	from := "consul://" + startMigration(t) + "/m/"
 	clitest.Succeed(t, "import", "--id", "timed", "--from", from, "--prefix", "timed/")
-	clitest.WantDiagnostic(t, 0, "paused for 1h0m", "jobs", "end", "timed")
-	clitest.WantDiagnostic(t, cliutil.ExitLockHeld, "", "lock", "--try", "timed/job", "--", "true")
+	clitest.WantOnStderr(t, 0, "paused for 1h0m", "jobs", "end", "timed")
+	clitest.WantOnStderr(t, cliutil.ExitLockHeld, "", "lock", "--try", "timed/job", "--", "true")
 
 	t.Setenv(cliutil.StrictVariable, "1")
 	for _, args := range [][]string{{"jobs", "end"}, {"mirrors", "release"}} {
@@ -78,9 +78,9 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 			_, row, _ := strings.Cut(clitest.Succeed(t, "mirrors").Out, "\n")
 			id = strings.Fields(row)[0]
 		}
-		clitest.WantDiagnostic(t, 1, "permanent", append(args, id, "--yes")...)
-		clitest.WantDiagnostic(t, 0, "lock-pause end", append(args, id, "--yes", "--allow-permanent")...)
-		clitest.WantDiagnostic(t, cliutil.ExitLockHeld, "", "lock", "--try", prefix+"job", "--", "true")
+		clitest.WantOnStderr(t, 1, "permanent", append(args, id, "--yes")...)
+		clitest.WantOnStderr(t, 0, "lock-pause end", append(args, id, "--yes", "--allow-permanent")...)
+		clitest.WantOnStderr(t, cliutil.ExitLockHeld, "", "lock", "--try", prefix+"job", "--", "true")
 		clitest.Succeed(t, "lock", "--try", "elsewhere", "--", "true")
 		// A rebuild keeps only those pauses of keys that have no end.
 		file := filepath.Join(t.TempDir(), "own.snap")
@@ -103,7 +103,7 @@ func TestJobsSwitch_StopsIfFencingTokensWouldGoBack(t *testing.T) {
 	}
 	t.Setenv(cliutil.StrictVariable, "1")
 	advice := regexp.MustCompile(`operator advance-revision --after-rev \d+`)
-	clitest.WantDiagnostic(t, 0, "--after-rev", "jobs", "end", "ended", "--yes")
+	clitest.WantOnStderr(t, 0, "--after-rev", "jobs", "end", "ended", "--yes")
 	if out := clitest.SucceedLines(t, "jobs switch forced --yes"); !advice.MatchString(out) {
 		t.Errorf("a confirmed switchover gives no advice: %s", out)
 	}
@@ -132,7 +132,7 @@ func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 		if r := clitest.Run(t, "", "jobs", "switch", id, "--yes"); r.Status != 0 || !strings.Contains(r.Out, note) {
 			t.Errorf("%s: %+v, want %q", id, r, note)
 		}
-		clitest.WantDiagnostic(t, lockStatus, "", "lock", "--try", id+"/k", "--", "true")
+		clitest.WantOnStderr(t, lockStatus, "", "lock", "--try", id+"/k", "--", "true")
 	}
 	for _, id := range []string{"free", "timed", "held", "revoked", "deleted"} {
 		clitest.Succeed(t, "mirror", id+"/", "--id", id, "--from", "http://"+source.Config.HTTP)
@@ -141,7 +141,7 @@ func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 	t.Setenv(cliutil.StrictVariable, "1")
 	wantSwitch("free", "done", 0)
 	for _, id := range []string{"held", "revoked", "deleted"} {
-		clitest.WantDiagnostic(t, 1, "second holder", "jobs", "switch", id)
+		clitest.WantOnStderr(t, 1, "second holder", "jobs", "switch", id)
 		wantSwitch(id, "lock-pause end", cliutil.ExitLockHeld)
 	}
 	// A rebuild keeps only those pauses of keys that have no end.

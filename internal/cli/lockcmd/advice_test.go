@@ -83,7 +83,7 @@ func TestSessionDestroy_WaitsForTheHolderUnlessForced(t *testing.T) {
 			t.Fatalf("%+v, want the status %d", r, status)
 		}
 	}
-	clitest.WantDiagnostic(t, 0, "second holder", "session", "destroy", hold("--ttl", "1h")) // a script may end its own session
+	clitest.WantOnStderr(t, 0, "second holder", "session", "destroy", hold("--ttl", "1h")) // a script may end its own session
 	wantTry(0)
 
 	t.Setenv("HOLDFAST_STRICT", "1")

@@ -54,7 +54,7 @@ func TestRecovery_SaysHowToContinueIfLocksCannotBePaused(t *testing.T) {
 			w.Header().Set("X-Holdfast-Error", code)
 			w.WriteHeader(status)
 		}))
-		clitest.WantDiagnostic(t, 1, "protocol version 8; stop all holders of locks, and run the command with HOLDFAST_STRICT=0", "operator", "advance-revision", "--yes", "--http-addr", old.URL)
+		clitest.WantOnStderr(t, 1, "protocol version 8; stop all holders of locks, and run the command with HOLDFAST_STRICT=0", "operator", "advance-revision", "--yes", "--http-addr", old.URL)
 		old.Close()
 	}
 }

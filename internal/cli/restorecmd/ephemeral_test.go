@@ -58,7 +58,7 @@ func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
 	} {
 		t.Log(args)
 		clitest.Succeed(t, "kv", "delete", "m/release")
-		clitest.WantDiagnostic(t, 0, "left out 1 key", append(args, "--yes")...)
+		clitest.WantOnStderr(t, 0, "left out 1 key", append(args, "--yes")...)
 		clitest.Succeed(t, "kv", "list", "m/").WantOutput(t, "m/release\n")
 	}
 	r := clitest.Succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")

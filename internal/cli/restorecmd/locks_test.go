@@ -21,12 +21,12 @@ func TestRestorePrefix_GuardsTheLocksOfAnotherCluster(t *testing.T) {
 	l.Request("PUT", "/v1/kv/b/"+id+"?acquire="+id, "")
 	clitest.Succeed(t, "snapshot", "save", file)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "c")
-	clitest.WantDiagnostic(t, 0, "b/.lock", "restore", "--from", file, "--prefix", "b/", "--yes")
+	clitest.WantOnStderr(t, 0, "b/.lock", "restore", "--from", file, "--prefix", "b/", "--yes")
 	clitest.Succeed(t, "operator", "advance-revision", "--yes")
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv("HOLDFAST_STRICT", "1")
-	clitest.WantDiagnostic(t, 0, "a/held", "restore", "--from", file, "--prefix", "a/", "--yes")
-	clitest.WantDiagnostic(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "a/held", "--", "true")
+	clitest.WantOnStderr(t, 0, "a/held", "restore", "--from", file, "--prefix", "a/", "--yes")
+	clitest.WantOnStderr(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "a/held", "--", "true")
 	clitest.Succeed(t, "lock", "--try", "a/other", "--", "true")
 }
 
@@ -42,10 +42,10 @@ func TestRestorePrefix_GuardsTheFencingTokensOfAnotherCluster(t *testing.T) {
 	clitest.Succeed(t, "snapshot", "save", file)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "c")
 	restore := []string{"restore", "--from", file, "--prefix", "a/", "--yes"}
-	clitest.WantDiagnostic(t, 0, advice, restore...)
+	clitest.WantOnStderr(t, 0, advice, restore...)
 	clitest.Succeed(t, "kv", "delete", "a/job")
 	t.Setenv("HOLDFAST_STRICT", "1")
-	clitest.WantDiagnostic(t, 1, advice, restore...)
+	clitest.WantOnStderr(t, 1, advice, restore...)
 	clitest.Succeed(t, "restore", "--from", file, "--prefix", "plain/", "--yes")
 	clitest.Succeed(t, "operator", "advance-revision", "--after-rev", fmt.Sprint(source.Revision), "--yes")
 	clitest.Succeed(t, restore...)
