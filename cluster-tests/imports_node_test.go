@@ -89,6 +89,7 @@ var nodeImports = []rule{
 		"it has the fakes for the tests of the layers"},
 	{"node", []string{
 		"command", "internal/peerproto", "internal/util/retry", "node/internal/core", "node/internal/failover",
+		"node/internal/fleet", "node/internal/handover",
 		"node/internal/membership", "node/internal/replica", "node/internal/request", "node/internal/rollback",
 		"node/internal/service", "node/internal/status", "node/internal/storage",
 	},

@@ -4,9 +4,9 @@
 //
 // # Layers
 //
-// [Node] only builds, starts and stops components, and routes calls to them: api.go has the exported methods,
-// and calls.go the requests of other nodes. The components are in a stack of packages under internal, each of
-// which imports only those below it:
+// [Node] only builds, starts and stops components, and routes calls to them: api.go embeds those that serve its
+// owner, and calls.go has the requests of other nodes. The components are in a stack of packages under internal,
+// each of which imports only those below it:
 //
 //	status      freshness probes, and reports for operators
 //	service     the leader's own work: terms, sessions, expiry, compaction and restores

@@ -11,6 +11,7 @@ import (
 // Node is one running member of a cluster. It builds, starts and stops its components, and routes
 // calls to them (api.go, calls.go). The components own all other state.
 type Node struct {
+	api
 	env      *core.Env
 	parts    Parts
 	started  chan struct{} // closed by Start; calls from other nodes wait for it
@@ -21,6 +22,7 @@ type Node struct {
 // assemble builds the components of a node and connects them.
 func assemble(cfg Config, p Parts) *Node {
 	n := &Node{env: core.NewEnv(cfg), parts: p, started: make(chan struct{})}
+	n.api = apiOf(&n.stack)
 	n.stack.Assemble(n.env, p, core.Callbacks{AdmitWrite: n.stack.Gate.AdmitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.Tracer.Applied})
 	p.FSM.Observe(n.applied)
 	p.FSM.Awaited(n.awaited)
@@ -74,7 +76,7 @@ func (n *Node) Start() {
 }
 
 // Stop shuts down Raft and waits for the node's goroutines to exit. Writes in flight fail with
-// command.ErrOutcomeUnknown; call [Node.Leave] first to let them finish. Stop does not close the
+// command.ErrOutcomeUnknown; call Leave first to let them finish. Stop does not close the
 // node's [Parts], which belong to the caller.
 func (n *Node) Stop() error {
 	var err error

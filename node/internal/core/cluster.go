@@ -82,7 +82,7 @@ func (cv *ClusterView) Server(id string) (raft.Server, bool) {
 	return raft.Server{}, false
 }
 
-// IsVoter implements node.Node.IsVoter.
+// IsVoter reports whether the member with the given ID is a voter in the latest Raft configuration.
 func (cv *ClusterView) IsVoter(id string) bool {
 	s, ok := cv.Server(id)
 	return ok && s.Suffrage == raft.Voter
@@ -115,7 +115,9 @@ func (cv *ClusterView) AllVoters() []string {
 	return voters
 }
 
-// Learner implements node.Node.Learner.
+// Learner reports whether this node acts as a learner, which serves default reads from its local
+// state. That is true of a node that was started as a learner, and of a spare while it is not a
+// voter.
 func (cv *ClusterView) Learner() bool {
 	if cv.Cfg.Self.Role != command.RoleSpare {
 		return cv.Cfg.Self.Role == command.RoleLearner

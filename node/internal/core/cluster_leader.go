@@ -46,10 +46,12 @@ func (cv *ClusterView) RaftTerm() (term uint64, leader string) {
 	}
 }
 
-// KnowsLeader implements node.Node.KnowsLeader.
+// KnowsLeader reports whether this node currently knows which node is the leader.
 func (cv *ClusterView) KnowsLeader() bool { return cv.LeaderID() != "" }
 
-// LastContact implements node.Node.LastContact.
+// LastContact returns the time since this node last heard from a leader, or 0 if it is the leader.
+// If it has never heard from one, LastContact returns the time since the node started, and ok is
+// false.
 func (cv *ClusterView) LastContact() (since time.Duration, ok bool) {
 	if cv.IsLeader() {
 		return 0, true

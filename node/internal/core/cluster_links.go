@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
-// RoundTrip implements node.Node.RoundTrip.
+// RoundTrip returns the measured round-trip time from this node to the home site. It is 0 for a
+// node at the home site.
 func (cv *ClusterView) RoundTrip() time.Duration { return time.Duration(cv.homeRoundTrip.Load()) }
 
 // RemoteTimeout extends a timeout that suits the home site by the given number of round trips to it.

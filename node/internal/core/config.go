@@ -46,7 +46,7 @@ type Config struct {
 	// one.
 	Heartbeat time.Duration
 	// CommitInterval is how often an idle leader sends its commit index to the followers. Reads do
-	// not wait for it; see node.Node.Await.
+	// not wait for it; see request.Reader.Await.
 	CommitInterval time.Duration
 	// Wait is the maximum time that a request waits for a leader, and that a write waits for its
 	// outcome. At a remote site it is extended by a few round trips.
@@ -114,7 +114,7 @@ type Config struct {
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified
 	// author, or command.ErrForbidden.
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
-	// Login, if set, is called on the leader for each request of node.Node.Login, on any node.
+	// Login, if set, is called on the leader for each request of request.Authorizer.Login, on any node.
 	Login func(ctx context.Context, l command.Login) (json.RawMessage, error)
 	// CheckTokens serves Node.CheckTokens on the leader, from the view v.
 	CheckTokens func(v command.View, req []byte) ([]byte, error)

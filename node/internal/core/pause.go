@@ -28,7 +28,8 @@ type Pauser struct {
 	end     context.CancelFunc
 }
 
-// Paused implements node.Node.Paused.
+// Paused reports whether replication to this node is paused. A voter or a spare is never paused,
+// because the cluster may need it at any time.
 func (ps *Pauser) Paused() bool { return ps.on.Load() && ps.mayPause() == nil }
 
 // mayPause returns the reason why this node cannot be paused, or nil.
@@ -55,12 +56,15 @@ func (ps *Pauser) initPause() {
 	}
 }
 
-// Pause implements node.Node.Pause.
+// Pause stops replication to this node, including any state transfer in progress. The node stays
+// paused across restarts. Pausing a paused node has no effect. Pause returns command.ErrNotLearner
+// if this node is not a learner.
 func (ps *Pauser) Pause(context.Context) error {
 	return ps.setPaused(true)
 }
 
-// Resume implements node.Node.Resume.
+// Resume undoes [Pauser.Pause] and contacts the voters, so that the leader continues replication
+// immediately. It returns command.ErrNotLearner if this node is not a learner.
 func (ps *Pauser) Resume(ctx context.Context) error {
 	if err := ps.setPaused(false); err != nil {
 		return err

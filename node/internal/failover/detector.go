@@ -383,7 +383,8 @@ func (fd *FailureDetector) checkVoter(id string) error {
 	return nil
 }
 
-// Condition implements node.Node.Condition.
+// Condition returns the status that this node reports to the peers that ping it: its term, whether
+// it is the leader, and the reason why it must not lead, if there is one.
 func (fd *FailureDetector) Condition() peerproto.Condition {
 	c := peerproto.Condition{Term: fd.cluster.CurrentTerm()}
 	c.Leads = fd.cluster.IsLeader() // read after the term, so that the leader of that term never denies leading it

@@ -184,7 +184,11 @@ func (fd *FailureDetector) reserveTerm(id string, f LeaderView) bool {
 	return true
 }
 
-// MayStand implements node.Node.MayStand.
+// MayStand reports whether this node may start an election now. If it may, the node reserves the
+// current term for itself, and rejects other voters' requests to reserve that term. The transport
+// calls MayStand for each TimeoutNow message and drops the message if the result is false. Without
+// this check, hashicorp/raft would make even a learner a candidate, and would make a leader or a
+// candidate start a new election.
 func (fd *FailureDetector) MayStand() bool {
 	if !fd.handover.MayLead() || fd.cluster.State() != raft.Follower {
 		return false

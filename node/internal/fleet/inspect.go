@@ -21,7 +21,9 @@ type memberInquiry struct {
 	Member string
 }
 
-// InspectEdge implements node.Node.InspectEdge.
+// InspectEdge passes an inquiry to the edge that it names, and returns the response. The
+// inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
+// command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
 func (er *EdgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInquiry) (result command.EdgeInspection, _ error) {
 	name := inquiry.Name
 	stored, err := er.stored(name)

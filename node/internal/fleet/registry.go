@@ -30,7 +30,18 @@ type EdgeRegistry struct {
 	names nameLocks
 }
 
-// RegisterEdge implements node.Node.RegisterEdge.
+// RegisterEdge records an edge that has connected to this node, and does nothing if the record is
+// unchanged. It ignores r.Barred, r.Replaced and r.Clone. An edge with a new ID replaces the one with the same name and
+// site, unless that one is connected. This node's own state may not show the record yet when
+// RegisterEdge returns.
+//
+// Besides command.ErrNoLeader and command.ErrPaused, it returns these errors:
+//
+//   - command.ErrInvalidCommand: a field is malformed.
+//   - command.ErrCommandLevel: a member does not support edges.
+//   - command.ErrRemoved: the edge was removed.
+//   - command.ErrNameInUse: a member, an edge of another site or a connected edge has the name.
+//   - command.ErrForbidden: a policy restricts this node's site, so it may not feed edges.
 func (er *EdgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
 	if err := validateEdge(r); err != nil {
 		return err
@@ -245,7 +256,8 @@ type edgeRemoval struct {
 	Again bool `json:"again,omitempty"`
 }
 
-// RemoveEdge implements node.Node.RemoveEdge.
+// RemoveEdge permanently removes the edge with the given name, which cannot register again under its
+// old ID. It returns command.ErrNoTarget if there is no such edge.
 func (er *EdgeRegistry) RemoveEdge(ctx context.Context, name string) error {
 	r := edgeRemoval{Name: name}
 	return er.router.WithLeader(ctx, func(ctx context.Context, leader string) error {

@@ -54,7 +54,12 @@ type Handover struct {
 	Count   atomic.Uint64 // the leadership transfers that have succeeded
 }
 
-// TransferLeader implements node.Node.TransferLeader.
+// TransferLeader transfers leadership to the voter with the given ID or name, or to the best
+// candidate if to is empty. It returns when that voter is the leader. Writes that arrive in the
+// meantime wait, and are then sent to the new leader.
+//
+// It returns command.ErrNoTarget if the member may not lead, is not caught up, or did not take
+// over, and command.ErrNoLeader if no leader was found.
 func (ho *Handover) TransferLeader(ctx context.Context, to string) error {
 	_, err := ho.router.AtLeader(ctx, core.MethodHandover, []byte(to), ho.AnswerHandover)
 	return err
@@ -148,7 +153,8 @@ func (ho *Handover) YieldLeadership(ctx context.Context) error {
 	return nil
 }
 
-// Leave implements node.Node.Leave.
+// Leave transfers leadership away from a node that is about to stop. It also keeps the node from
+// being chosen as the leader again while it finishes its remaining work.
 func (ho *Handover) Leave(ctx context.Context) error {
 	ho.leaving.Store(true)
 	return ho.StepDown(ctx)

@@ -35,12 +35,14 @@ type HealthSource interface {
 	LeaderHealth() (command.Health, error)
 }
 
-// Health implements node.Node.Health.
+// Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
+// leader was found.
 func (hm *HealthMonitor) Health(ctx context.Context) (command.Health, error) {
 	return core.QueryLeader(ctx, hm.router, core.MethodHealth, hm.LeaderHealth)
 }
 
-// LocalHealth implements node.Node.LocalHealth.
+// LocalHealth is like [HealthMonitor.Health], but uses only this node's Raft configuration and omits the
+// fields that only the leader knows. It works without a leader.
 func (hm *HealthMonitor) LocalHealth() (command.Health, error) {
 	_, members, err := hm.cluster.ClusterTable()
 	if err != nil {

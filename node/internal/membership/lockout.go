@@ -40,24 +40,30 @@ type Lockouts struct {
 	roster   *Roster
 }
 
-// LockOut implements node.Node.LockOut.
+// LockOut removes a host or all hosts of a site from the cluster, and invalidates their certificates and join tokens.
+// It can be repeated after any error.
+//
+// Errors: command.ErrNoTarget if no member or edge matches, or the cluster needs the voter for its majority;
+// command.ErrCommandLevel if a member would ignore the lockout.
 func (lo *Lockouts) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
 	return lo.AskAdmission(ctx, AdmissionChange{LockOut: &r})
 }
 
-// LiftLockout implements node.Node.LiftLockout.
+// LiftLockout deletes the lockout with the given name. The members that it removed stay removed.
 func (lo *Lockouts) LiftLockout(ctx context.Context, name string) error {
 	_, err := lo.AskAdmission(ctx, AdmissionChange{Lift: name})
 	return err
 }
 
-// RecordJoinToken implements node.Node.RecordJoinToken.
+// RecordJoinToken registers a join token, revokes it if t.Revoked is set, or marks it as used if
+// t.UsedBy is set. A revocation or a use is never undone. Using a token that is revoked or already
+// used fails with command.ErrWrongCertificate.
 func (lo *Lockouts) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
 	_, err := lo.AskAdmission(ctx, AdmissionChange{Token: &t})
 	return err
 }
 
-// RevokeJoinToken implements node.Node.RevokeJoinToken.
+// RevokeJoinToken revokes a join token that the cluster has a record of.
 func (lo *Lockouts) RevokeJoinToken(ctx context.Context, id string) error {
 	_, err := lo.AskAdmission(ctx, AdmissionChange{Revoke: id})
 	return err

@@ -95,7 +95,17 @@ func (pe *Peers) pruneNonMembers() {
 	pe.watchdog.Prune(gone)
 }
 
-// Check implements node.Node.Check.
+// Check validates the handshake of a peer. It returns an error if the peer was removed, if its
+// certificate is for another site than the member's, or if its disk was rolled back.
+//
+// A peer that reports fewer starts or fewer entries than this node has seen from it may have
+// forgotten a vote or a write that it acknowledged. A node counts each start durably before it
+// contacts any peer, so two processes with the same start count must come from a disk and from an
+// older copy of that disk.
+//
+// A disk can only be rolled back between processes, so each incarnation is checked once, at its
+// first connection. Its later handshakes may arrive out of order, so a lower index in one of them
+// proves nothing.
 func (pe *Peers) Check(peer command.Hello) error {
 	if removed, err := pe.cluster.IsRemoved(peer.ID); err == nil && removed {
 		return command.ErrRemoved.With("%s", peer.Name)
@@ -225,7 +235,10 @@ func (pe *Peers) mayReject(id string) bool {
 	return pe.cluster.Votes() || known && s.Suffrage != raft.Voter
 }
 
-// Refused implements node.Node.Refused.
+// Refused records that a peer has rejected this node's handshake, and why. The peer may have seen
+// more starts or log entries from this node than this node's disk records. This node then concludes
+// that its disk was rolled back, and marks itself as outdated. A voter draws that conclusion only
+// if the peer is a voter too.
 func (pe *Peers) Refused(by command.Hello, reason error) {
 	pe.Facts.NoteRefusal(by.Name, by.RaftAddr, reason)
 	// A learner that has failed or is paused may send no join request, from which others learn of their removal.
@@ -261,7 +274,9 @@ func (pe *Peers) Run() {
 // PruneLoop forgets nodes that are not members, until the node stops.
 func (pe *Peers) PruneLoop() { retry.Every(pe.Ctx, prunePeriod, pe.pruneNonMembers) }
 
-// NoteSecretReplaced implements node.Node.NoteSecretReplaced.
+// NoteSecretReplaced records that the cluster secret has been replaced, and that no earlier
+// certificate authority is trusted any more. Until a member connects again, this node does not know
+// whether the member holds the new secret. The caller must then close all encrypted connections.
 func (pe *Peers) NoteSecretReplaced() {
 	for _, m := range pe.state.Members() {
 		if onlyLearns, _ := pe.learnerCertificates.Load(m.ID); onlyLearns != true && m.ID != pe.ID {

@@ -20,24 +20,27 @@ type readmissionChange struct {
 	Renewed string                      `json:"renewed,omitempty"`
 }
 
-// Readmit implements node.Node.Readmit.
+// Readmit lets a learner or an edge, or all those of a site, renew an expired certificate for a
+// limited time. It returns command.ErrNoTarget if the request matches no such node.
 func (lo *Lockouts) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
 	return lo.askReadmission(ctx, readmissionChange{Readmit: &r})
 }
 
-// CancelReadmission implements node.Node.CancelReadmission.
+// CancelReadmission deletes the readmission of a node, or all those at a site. Certificates that were
+// renewed meanwhile stay valid.
 func (lo *Lockouts) CancelReadmission(ctx context.Context, name string) error {
 	_, err := lo.askReadmission(ctx, readmissionChange{Cancel: name})
 	return err
 }
 
-// CheckReadmitted implements node.Node.CheckReadmitted.
+// CheckReadmitted reports whether a node may renew its expired certificate. If it may not, the leader
+// records that it is waiting. The error is command.ErrWrongCertificate if the node cannot be readmitted.
 func (lo *Lockouts) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
 	r, err := lo.askReadmission(ctx, readmissionChange{Expired: &e})
 	return err == nil && r.Site != "", err
 }
 
-// ForgetExpired implements node.Node.ForgetExpired.
+// ForgetExpired deletes the record that the node with the given name is waiting for a readmission.
 func (lo *Lockouts) ForgetExpired(ctx context.Context, name string) error {
 	_, err := lo.askReadmission(ctx, readmissionChange{Renewed: name})
 	return err

@@ -12,7 +12,13 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// RemovePeer implements node.Node.RemovePeer.
+// RemovePeer permanently removes the member with the given ID or node address from the cluster. If
+// the member is running, it learns of its removal, and it cannot rejoin under its old identity. A
+// leader that is being removed transfers leadership first. If a removal is interrupted, this leader
+// or a later one completes it.
+//
+// RemovePeer returns command.ErrNoTarget if there is no such member, or if the remaining voters
+// would have no healthy majority, and command.ErrNoLeader if no leader was found.
 func (ro *Roster) RemovePeer(ctx context.Context, id, address string) error {
 	r := removal{ID: id, Address: address}
 	return ro.router.WithLeader(ctx, func(ctx context.Context, leader string) error {

@@ -74,7 +74,24 @@ type Promotion struct {
 	scrub     *seedScrub // guarded by accepting
 }
 
-// PromoteSite implements node.Node.PromoteSite.
+// PromoteSite makes site the new home site after the current one is permanently lost. One of its
+// learners, the seed, starts a new epoch from the data of the most advanced learner.
+//
+// If confirm is empty, PromoteSite only returns the plan. Otherwise confirm must equal the plan's
+// confirmation text. The seed has then stored the request durably when PromoteSite returns, and
+// completes the promotion by itself, even after a crash.
+//
+// With force, the promotion proceeds although some voters of the home site are reachable, as long
+// as they are not a majority. Data that only those voters have is set aside later.
+//
+// After these errors, nothing has changed:
+//
+//   - command.ErrNoTarget: the site has no learner that could be the seed.
+//   - command.ErrHomeReachable: voters of the home site still respond.
+//   - command.ErrPlanChanged: confirm does not match the current plan.
+//   - An error with which the seed rejected the request.
+//
+// After command.ErrOutcomeUnknown, the seed may have accepted the request.
 func (pm *Promotion) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
 	plan, request, err := pm.planPromotion(ctx, site, force)
 	if err != nil || confirm == "" {

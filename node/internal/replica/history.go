@@ -41,7 +41,8 @@ func (vf *Verifier) historyInDoubt(leader string) bool {
 	return vf.currentDivergence() == nil && !vf.cluster.Votes()
 }
 
-// BeforeAppend implements node.Node.BeforeAppend.
+// BeforeAppend returns nil once this node may accept entries from the given leader. A learner first
+// makes sure that they do not overwrite writes that the voters have lost.
 func (vf *Verifier) BeforeAppend(leader string, term uint64) error {
 	// Raft rejects a request of an earlier term, and only that response makes rolled-back voters catch up
 	// with this node's term. Until they do, this node knows no leader to which it could report.

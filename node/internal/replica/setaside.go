@@ -29,7 +29,7 @@ func (vf *Verifier) setAside(ctx context.Context, d *core.Divergence) error {
 }
 
 // setAsideIfDiverged calls setAside if the state differs from a member's. The leader may offer a state
-// transfer before any probe has compared the two. Voters check each other's disks in node.Node.Check.
+// transfer before any probe has compared the two. Voters check each other's disks in membership.Peers.Check.
 // If mayLag is set, being ahead of the member does not in itself count as a difference.
 func (vf *Verifier) setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error {
 	if d := vf.currentDivergence(); vf.Cfg.SetAside == nil || d != nil && d.Saved.Load() || d == nil && vf.cluster.Votes() {

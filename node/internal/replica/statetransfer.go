@@ -57,7 +57,7 @@ type StateTransfer struct {
 	nextFetch time.Time  // guarded by mu; see deferralPause
 }
 
-// ServeTransfer implements node.Node.ServeTransfer.
+// ServeTransfer serves a peer's request for a state transfer, by writing the transfer to w.
 func (tr *StateTransfer) ServeTransfer(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
 	if err := tr.guard.StateError(); err != nil {
 		return err
@@ -72,7 +72,16 @@ func (tr *StateTransfer) ServeTransfer(ctx context.Context, from command.Hello, 
 	return tr.state.WriteTransfer(ctx, req, tr.traffic.CountTransfer(w, from.ID))
 }
 
-// OfferTransfer implements node.Node.OfferTransfer.
+// OfferTransfer tells a member to fetch the state that it lacks from this node, and returns when the
+// member has received and verified it. The transport calls OfferTransfer before it sends a Raft
+// snapshot. The snapshot itself is then only a small descriptor, so it blocks the receiver's Raft
+// main loop only while the files are swapped. OfferTransfer may be called for several members
+// concurrently.
+//
+// Until OfferTransfer returns, this node keeps more of its log than usual, because the member will need
+// the entries that follow the transfer. The log is still bounded, so that a transfer that takes
+// hours cannot fill the disk. If those entries are gone by the end, the member is offered a second
+// transfer, which is a small delta.
 func (tr *StateTransfer) OfferTransfer(ctx context.Context, to string) error {
 	defer tr.logKeeper.ExtendLog()()
 	_, err := tr.transport.Call(ctx, to, core.MethodFetch, tr.shortcuts.fetchRequest(to))
@@ -292,10 +301,11 @@ func (tr *StateTransfer) completed(c command.CatchUp, bytes uint64, began time.D
 	return c
 }
 
-// CaughtUp implements node.Node.CaughtUp.
+// CaughtUp records how this node caught up with the leader, for [StateTransfer.CatchUp] to return.
 func (tr *StateTransfer) CaughtUp(c command.CatchUp) { tr.catchUp.Store(&c) }
 
-// CatchUp implements node.Node.CatchUp.
+// CatchUp returns how this node last caught up with the leader: from the log or by a state
+// transfer. It returns the zero value if nothing has been recorded since the node started.
 func (tr *StateTransfer) CatchUp() command.CatchUp { return core.LoadOrZero(&tr.catchUp) }
 
 // FetchMissing fetches the data that this node lacks from a member, and installs it while Raft is

@@ -53,7 +53,7 @@ type Verifier struct {
 // current data. The voters' disks may have been rolled back while they were down, and the voters
 // may since have advanced past this node. Replication could then continue on top of a different
 // state. One comparison is therefore needed after each start of a voter or of this node. Voters
-// skip it, because they check each other's disks in node.Node.Check.
+// skip it, because they check each other's disks in membership.Peers.Check.
 func (vf *Verifier) CheckWithLeader(ctx context.Context, leader string) error {
 	starts := vf.voterStarts.Load()
 	err := vf.compareOnce(ctx, leader)
@@ -67,7 +67,10 @@ func (vf *Verifier) CheckWithLeader(ctx context.Context, leader string) error {
 // errNotComparable means that the leader's history does not include this node's revision.
 var errNotComparable = command.ErrBehind.With("it must catch up before its replica can be compared with the leader's")
 
-// VerifyHistory implements node.Node.VerifyHistory.
+// VerifyHistory checks that the revisions of a non-voter are the cluster's, and not those of a
+// history that the voters have lost. It asks the leader only once after each start of this node or
+// of a voter, and does nothing while no leader is known. It returns command.ErrDiverged if the
+// histories differ, and command.ErrBehind if the leader no longer has this node's revision.
 func (vf *Verifier) VerifyHistory(ctx context.Context) error {
 	if leader := vf.cluster.LeaderID(); leader != "" {
 		return vf.compareOnce(ctx, leader)

@@ -134,7 +134,9 @@ func (r *SiteRules) origin(a *command.Author, c command.Command, node, site stri
 	return &with
 }
 
-// MayRunJobs implements node.Node.MayRunJobs.
+// MayRunJobs reports whether the leader would let this node run a job. The writes argument is true
+// for a job that changes this cluster. A job cannot present the secret of its ACL token to the
+// leader, so when ACLs are enabled, only voters and spares may run such a job.
 func (az *Authorizer) MayRunJobs(writes bool) bool {
 	rules, err := az.CurrentSiteRules()
 	if site := az.Cfg.Self.Site; err != nil || rules.forWrites(rules.Restriction(site), site, false) != nil {

@@ -16,7 +16,10 @@ import (
 // response from holding up the response to the client.
 const WriteWait = time.Second
 
-// AwaitWrite implements node.Node.AwaitWrite.
+// AwaitWrite waits until this node's state reflects a result that [Proposer.Propose] returned. It
+// returns false if that does not happen within about a second, or if this node is paused, has
+// failed, or is still behind an earlier write for which the wait timed out. The result is final in
+// either case.
 func (pr *Proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 	shows := func() bool { return pr.state.Revision() >= res.Revision }
 	if shows() {

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// Login implements node.Node.Login.
+// Login passes a login or a logout to Config.Login on the leader, and returns its response.
 func (az *Authorizer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
 	return core.AskLeader(ctx, az.router, core.MethodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
 		return az.AnswerLogin(ctx, az.Self(), l)
@@ -37,7 +37,7 @@ func (az *Authorizer) AnswerLogin(ctx context.Context, from command.Hello, l com
 // TokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
 const TokenCheckTimeout = 2 * time.Second
 
-// PausedReport is embedded in the JSON request of node.Node.CheckTokens, because a paused learner sends no [core.Report].
+// PausedReport is embedded in the JSON request of status.TokenChecker.CheckTokens, because a paused learner sends no [core.Report].
 type PausedReport struct {
 	// Problem has the same meaning as in command.Server.
 	Problem string `json:"problem,omitempty"`

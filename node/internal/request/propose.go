@@ -49,7 +49,28 @@ type CommandProposer interface {
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 }
 
-// Propose implements node.Node.Propose.
+// Propose executes a write exactly once, on whichever node is the leader, and returns its result.
+// It waits up to Config.Wait for a leader and for the outcome. When it returns a result, a majority
+// of the voters has the write on disk.
+//
+// If the response is lost because the leader or the connection failed, Propose sends the write
+// again only once it is certain that the first attempt has not been applied and never will be (see
+// package pending). Applying a write twice could undo another client's write in between.
+//
+// After these errors, nothing was written:
+//
+//   - command.ErrNoLeader: no leader was found, or the leader cannot commit.
+//   - command.ErrDataFull, command.ErrDiskFull: the leader has no room for the write.
+//   - command.ErrAnswerTooLarge: the write would return too much data.
+//   - command.ErrBusy: the write timed out in the leader's queue.
+//
+// After command.ErrOutcomeUnknown, the write may or may not take effect. It means that the leader
+// or the connection failed while the write was in flight, and this node did not learn the outcome
+// in time.
+//
+// If ctx names an edge (see command.WithEdge), the leader authorizes the write for that edge, even
+// if this node is the leader. It rejects the write with command.ErrForbidden, command.ErrNotOnEdge
+// or command.ErrOutsideSubset, after which nothing was written.
 func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	if err := command.Validate(c); err != nil {
 		return command.Result{}, err

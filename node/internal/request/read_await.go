@@ -10,7 +10,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Await implements node.Node.Await.
+// Await blocks until this node has applied p.Index.
+//
+// A follower may have the entry in its log without knowing yet that it is committed. The leader's
+// response to ReadIndex proves that it is, so Await has the transport deliver to Raft the empty
+// AppendEntries that the leader would send next. Raft treats that message as a sign that the leader
+// is alive. It is therefore delivered at most once for each last index of the log, and only while
+// this node follows that leader in that term. Otherwise a waiting read could prevent the
+// replacement of a dead leader.
+//
+// After this node or any voter has started, a non-voter also compares its state with the leader's,
+// because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
+// states differ.
 func (rd *Reader) Await(ctx context.Context, p ReadIndex) error {
 	if err := rd.awaitIndex(ctx, p); err != nil {
 		return err
@@ -52,7 +63,7 @@ func (rd *Reader) awaitIndex(ctx context.Context, p ReadIndex) error {
 }
 
 // awaitAsFollower waits for an index on a node that is not the leader. Once the log has the entry,
-// it tells Raft that the entry is committed. See node.Node.Await.
+// it tells Raft that the entry is committed. See [Reader.Await].
 func (rd *Reader) awaitAsFollower(ctx context.Context, p ReadIndex) error {
 	delivered := uint64(0) // last index of the log at the last delivery
 	began := time.Now()

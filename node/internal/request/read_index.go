@@ -223,7 +223,12 @@ type ReadIndex struct {
 	AsOf core.Instant
 }
 
-// ReadIndex implements node.Node.ReadIndex.
+// ReadIndex asks the leader for the index that a read must wait for with [Reader.Await]. If lease is
+// false, the leader confirms its leadership after the request has arrived, so the read is
+// linearizable. If lease is true, the leader may reuse a confirmation that began up to Config.Lease
+// ago. Concurrent callers on one node share one request.
+//
+// ReadIndex waits up to Config.Wait for a leader, and then returns command.ErrNoLeader.
 func (rd *Reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	var p ReadIndex
 	err := rd.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {

@@ -21,7 +21,9 @@ type JournalAcks struct {
 	writes    *request.Proposer
 }
 
-// AckJournal implements node.Node.AckJournal.
+// AckJournal tells the leader how much history the named journal has stored. It returns the highest
+// revision that any writer has waited for the journals to store. The call is a long poll: it
+// returns as soon as a writer waits for a revision that this journal lacks, or else after a second.
 func (ja *JournalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
 	return core.AskLeader(ctx, ja.router, core.MethodAckJournal, storage.NamedAck{Name: name, Ack: ack}, ja.AnswerAck)
 }

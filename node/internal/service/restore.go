@@ -57,7 +57,23 @@ type Restorer struct {
 	open []*endedLocks // one per restore in progress; mu guards the slice and its elements
 }
 
-// Restore implements node.Node.Restore.
+// Restore replaces the cluster's keys and settings on all nodes with the contents of a snapshot
+// file, and returns the revision of the restore. Current sessions and the keys that they hold are
+// kept. All other keys are restored unlocked.
+//
+// This node first verifies the whole file. The file then passes through the log in chunks, from
+// which each member builds the new state next to its current one. A final entry swaps the states on
+// all members. When Restore returns, the leader has applied that entry, and so has this node unless
+// its disk is full.
+//
+// After these errors, nothing has changed:
+//
+//   - command.ErrSnapshotFile: the file is invalid, or another restore interfered.
+//   - command.ErrNoLeader: no leader was found.
+//   - command.ErrDataFull, command.ErrDiskFull: the cluster has no room for the file.
+//   - The context's error, or an error from reading the file.
+//
+// After command.ErrOutcomeUnknown, the restore may have taken effect.
 func (rs *Restorer) Restore(ctx context.Context, snapshotFile io.Reader) (revision uint64, err error) {
 	ended := rs.begin()
 	defer rs.end(ended)

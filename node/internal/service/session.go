@@ -68,7 +68,13 @@ func (ss *Sessions) newSessionTimers() *sessiontimer.Timers {
 	})
 }
 
-// RenewSession implements node.Node.RenewSession.
+// RenewSession restarts a session's timer on the leader and returns the session, which will then
+// not expire for at least its TTL. A renewal writes nothing to the log. A session without a TTL is
+// only looked up.
+//
+// RenewSession returns command.ErrSessionNotFound if the session has expired or was destroyed, and
+// command.ErrNoLeader if no leader was found. If ctx names an edge, the renewal is authorized like
+// a write in request.Proposer.Propose.
 func (ss *Sessions) RenewSession(ctx context.Context, id string) (command.Session, error) {
 	var session command.Session
 	err := ss.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {

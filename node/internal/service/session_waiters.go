@@ -84,13 +84,17 @@ func (ws *WaiterList) List(now time.Duration) command.Waiters {
 	return found
 }
 
-// NoteWaiter implements node.Node.NoteWaiter.
+// NoteWaiter registers a client that is waiting for the lock on key. The caller calls the returned
+// function when the client stops waiting. [Sessions.Waiters] lists the client until then, and afterward
+// for the duration that is passed to the function.
 func (ss *Sessions) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
 	w.Node = ss.Cfg.Self.Name
 	return ss.LockWaiters.Note(key, w, ss.Cfg.Clock.Monotonic)
 }
 
-// Waiters implements node.Node.Waiters.
+// Waiters returns the clients that are waiting for locks at any node. The leader collects them,
+// because remote sites may be unable to reach each other. If no leader responds, the result has
+// only this node's waiters and is marked as partial.
 func (ss *Sessions) Waiters(ctx context.Context) command.Waiters {
 	var all command.Waiters
 	if !ss.router.AskLeaderBriefly(ctx, core.MethodAllWaiters, &all) {

@@ -50,7 +50,9 @@ func (l *lagLog) History() command.LagHistory {
 	return h
 }
 
-// RecordLag implements node.Node.RecordLag.
+// RecordLag periodically samples the staleness of replicas until ctx is done. own returns this
+// node's staleness in milliseconds. Each voter records all members, so that the history survives a
+// change of leader. A learner records only itself, which causes no traffic between sites.
 func (re *Reporter) RecordLag(ctx context.Context, own func() int64) {
 	retry.Every(ctx, lagInterval, func() {
 		sample := lagSample{at: time.Now(), staleness: map[string]int64{re.Cfg.Self.Name: own()}}
@@ -69,7 +71,8 @@ func (re *Reporter) RecordLag(ctx context.Context, own func() int64) {
 	})
 }
 
-// LagHistory implements node.Node.LagHistory.
+// LagHistory returns the leader's lag samples of the last hour, or this node's own if no leader
+// responds.
 func (re *Reporter) LagHistory(ctx context.Context) command.LagHistory {
 	var h command.LagHistory
 	if re.router.AskLeaderBriefly(ctx, core.MethodLag, &h) {

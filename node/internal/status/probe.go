@@ -36,7 +36,10 @@ type Prober struct {
 	availability *core.Availability
 }
 
-// Probe implements node.Node.Probe.
+// Probe is like request.Reader.ReadIndex with a lease, but makes a single attempt. It also sends this
+// node's status to the leader, and learns whether this node's state matches the leader's. The
+// staleness argument is the age of this node's state, and is ignored if the known argument is
+// false.
 func (pb *Prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p request.ReadIndex, err error) {
 	began, leaderSays := time.Now(), ""
 	defer func() { pb.availability.RecordProbe(began, p.Index, leaderSays, err) }()

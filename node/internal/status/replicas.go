@@ -16,7 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
-// Replicas implements node.Node.Replicas.
+// Replicas returns the leader's view of each learner. It returns command.ErrNoLeader if no leader
+// was found, and command.ErrPaused if this node is paused.
 func (re *Reporter) Replicas(ctx context.Context) ([]command.Replica, error) {
 	return core.QueryLeader(ctx, re.router, core.MethodReplicas, re.LeaderReplicas)
 }

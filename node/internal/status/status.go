@@ -54,7 +54,7 @@ func knownFree(d command.Disk) uint64 {
 	return d.Free
 }
 
-// Status implements node.Node.Status.
+// Status returns this node's current view of itself and of the cluster.
 func (re *Reporter) Status() command.NodeStatus {
 	s := command.NodeStatus{
 		ID: re.ID, Name: re.Cfg.Self.Name, Site: re.Cfg.Self.Site, HTTPAddr: re.Cfg.Self.HTTPAddr, RaftAddr: re.Cfg.Self.RaftAddr,
@@ -159,7 +159,10 @@ type SitesAnswer struct {
 	Revision uint64         `json:"revision"`
 }
 
-// Sites implements node.Node.Sites.
+// Sites returns the sites with their members, and the revision of the members table. It works on
+// any node. The fields that only the leader knows, such as lag and last contact, are fetched from
+// the leader if it responds within a second plus two round trips, and are otherwise reported as
+// unknown. A paused node does not contact the leader.
 func (re *Reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	if re.cluster.IsLeader() {
 		return re.LeaderSites()

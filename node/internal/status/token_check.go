@@ -31,18 +31,21 @@ type TokenChecker struct {
 	turn atomic.Uint64
 }
 
-// CannotApply implements node.Node.CannotApply.
+// CannotApply reports whether a failed, stalled or full disk, corruption or a pause may keep this node from applying entries.
 func (tc *TokenChecker) CannotApply() bool {
 	return tc.Failure() != nil || tc.disk.DiskProblem() != nil || tc.disk.Disk().State == command.DiskFull || tc.Facts.RepairAwaited.Load() || tc.pauser.Paused()
 }
 
-// Trails implements node.Node.Trails.
+// Trails reports whether this node has been behind the leader, or unable to tell, for a few seconds.
+// responds reports whether the leader has responded to the last freshness probe.
 func (tc *TokenChecker) Trails() (trails, responds bool) {
 	r := tc.availability.Results(time.Now())
 	return r.Trails(), r.Failure == nil
 }
 
-// CheckTokens implements node.Node.CheckTokens.
+// CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response. It does
+// not wait for a leader, and does not retry. If search is set, a learner that no leader contacts, as after
+// autopilot has dropped it, tries one of the voters' addresses. That is slow while the learner is cut off.
 func (tc *TokenChecker) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(tc.transport, request.TokenCheckTimeout))
 	defer cancel()

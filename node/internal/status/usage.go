@@ -9,12 +9,12 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// Usage implements node.Node.Usage.
+// Usage reports who uses the shared resources of the cluster and of all members.
 func (re *Reporter) Usage(ctx context.Context) (command.Usage, error) {
 	return core.AskLeader(ctx, re.router, core.MethodAllUsage, struct{}{}, re.GatherUsage)
 }
 
-// LocalUsage implements node.Node.LocalUsage.
+// LocalUsage reports who uses this node and, on the leader, the resources of the whole cluster.
 func (re *Reporter) LocalUsage(ctx context.Context) (command.Usage, error) {
 	u := re.Cfg.Meter.Report(re.Cfg.Self.Name)
 	if !re.cluster.IsLeader() {

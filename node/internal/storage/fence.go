@@ -79,7 +79,10 @@ func (fc *Fence) lastEntry() (Entry, error) {
 	return Entry{index, term}, err
 }
 
-// Newer implements node.Node.Newer.
+// Newer notifies this node of the epochs that another node knows. A new epoch begins each time a
+// site is promoted to be the home site. If any of the epochs is later than this node's own, Newer
+// stores that fact durably before it returns, and this node no longer votes, leads or accepts
+// writes.
 func (fc *Fence) Newer(forks []command.Fork) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()

@@ -150,7 +150,9 @@ func (sg *StateGuard) ShareState() (unlock func()) {
 	return sg.stateMu.RUnlock
 }
 
-// View implements node.Node.View.
+// View opens a view of this node's current state. It returns command.ErrDiverged while the state is
+// known to differ from the leader's, and command.ErrAhead if the state has entries that the cluster
+// has lost.
 func (sg *StateGuard) View() (command.View, error) {
 	sg.stateMu.RLock()
 	defer sg.stateMu.RUnlock()
@@ -160,7 +162,8 @@ func (sg *StateGuard) View() (command.View, error) {
 	return sg.state.View()
 }
 
-// Export implements node.Node.Export.
+// Export calls fn for every record under prefix, as of the given revision. Revision 0 means the
+// latest one. Export fails in the same cases as [StateGuard.View].
 func (sg *StateGuard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
 	if err := sg.StateError(); err != nil {
 		return err
@@ -168,7 +171,9 @@ func (sg *StateGuard) Export(ctx context.Context, prefix string, revision uint64
 	return sg.state.Export(ctx, prefix, revision, fn)
 }
 
-// WriteSnapshot implements node.Node.WriteSnapshot.
+// WriteSnapshot writes a snapshot file of this node's state. It calls begin with the snapshot's revision,
+// and writes to the writer that begin returns. It fails in the same cases as [StateGuard.View], and with
+// the errors of [core.StateReader.WriteSnapshot].
 func (sg *StateGuard) WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	if err := sg.StateError(); err != nil {
 		return err

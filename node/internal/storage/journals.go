@@ -162,7 +162,9 @@ func (jr *JournalTracker) KnowsJournals(names []string) error {
 	return command.KnowsJournals(v, names)
 }
 
-// AwaitJournals implements node.Node.AwaitJournals.
+// AwaitJournals waits until enough of the named journals have the given revision on disk, and
+// returns the names of the journals that have it. The need argument is the number of journals
+// required, and the wait argument is the timeout.
 func (jr *JournalTracker) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
 	end := time.Now().Add(wait)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // leave time for the last response to arrive
@@ -228,7 +230,7 @@ func (jr *JournalTracker) awaitRunning(ctx context.Context, all []command.Journa
 	return jr.AwaitJournals(ctx, names, len(names), revision, wait)
 }
 
-// Journals implements node.Node.Journals.
+// Journals returns the leader's view of each journal.
 func (jr *JournalTracker) Journals(ctx context.Context) ([]command.Journal, error) {
 	return core.AskLeader(ctx, jr.router, core.MethodJournals, struct{}{}, jr.ListJournals)
 }

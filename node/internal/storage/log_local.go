@@ -44,7 +44,13 @@ func (ll *LocalLog) logEnds() ([]Entry, error) {
 	return all, nil
 }
 
-// HoldsEntry implements node.Node.HoldsEntry.
+// HoldsEntry reports whether the local state is known to end with the entry that has the given
+// index and term, and the Raft log starts after that entry. The node can then accept the following
+// entries without leaving a gap.
+//
+// HoldsEntry returns false if the log still has an entry at that index. If the log's entry has a
+// different term, earlier entries may conflict too, so Raft must replace the log from the first
+// conflict.
 func (ll *LocalLog) HoldsEntry(index, term uint64) bool {
 	_, last, err := ll.logs.Bounds()
 	if err != nil || index == 0 || last < index || !errors.Is(ll.logStore.GetLog(index, new(raft.Log)), raft.ErrLogNotFound) {
