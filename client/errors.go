@@ -74,6 +74,9 @@ func (e *Error) throttled() bool {
 
 // temporary reports whether a retry may succeed. An exceeded quota is not temporary, because someone
 // must act on it.
+//
+// The status decides, because proxies and newer nodes send errors that have no known class. Besides, a
+// class tells whether another node can help: waiting ends idempotency_full, but not outside_subset.
 func (e *Error) temporary() bool {
 	if e.Code == command.ErrQuotaExceeded.Code {
 		return false

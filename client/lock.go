@@ -79,7 +79,7 @@ func isTemporary(err error) bool {
 	case errors.As(err, &unreachable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, command.ErrOutcomeUnknown):
 		return true
 	case errors.As(err, &apiErr):
-		return apiErr.temporary() && !errors.Is(err, command.ErrInvalidSession)
+		return apiErr.temporary() && !errors.Is(err, command.ErrInvalidSession) // It has status 500, as in Consul.
 	}
 	return false
 }

@@ -32,6 +32,9 @@ const (
 
 	// ClassesElsewhere holds the errors of requests that had no effect, and that another node may serve.
 	ClassesElsewhere = ClassLeaderless | ClassDelayed | ClassUnavailable | ClassExcluded | ClassOutdated
+	// ClassesInterrupted holds the errors that a change of leader can cause. A request that is safe to
+	// repeat may succeed at the next leader. Do not use it on a client error, where any unknown code is ErrPeer.
+	ClassesInterrupted = ClassLeaderless | ClassUncertain
 	// ClassesCannotJoin holds the errors of joining that would occur again on the next attempt.
 	ClassesCannotJoin = ClassMisconfigured | ClassExcluded | ClassOutdated
 )

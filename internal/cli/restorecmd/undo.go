@@ -393,7 +393,7 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 		_, sum, err = c.Undo(cmd.Context(), prefix, o)
 		sum = withEarlierAttempts(sum, earlier)
 		started = started || far.Done > 0 || errors.Is(err, command.ErrOutcomeUnknown)
-		if !errors.Is(err, command.ErrOutcomeUnknown) && !errors.Is(err, command.ErrStopping) && !errors.Is(err, command.ErrNoLeader) {
+		if !command.ClassLeaderless.Has(err) && !errors.Is(err, command.ErrOutcomeUnknown) {
 			break
 		}
 	}

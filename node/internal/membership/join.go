@@ -115,13 +115,13 @@ func (jn *Joiner) logWaiting(because string) {
 // An error about the peer, such as that its disk was rolled back or that it is in an older epoch,
 // says nothing about this node. The same errors about this node are not permanent either: the
 // handshake has already reported them to Node.Newer or Node.Refused, which decide what happens
-// next.
+// next. ErrForbidden has the class of a client's error, but AdmitMember also rejects nodes with it.
 func permanent(err error) bool {
 	var refusal interface{ OfPeer() bool }
 	if errors.As(err, &refusal) && refusal.OfPeer() || command.ClassOutdated.Has(err) {
 		return false
 	}
-	return command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrForbidden) // see AdmitMember
+	return command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrForbidden)
 }
 
 // isFatal reports whether the node has to exit after a request to join has failed with err. Another

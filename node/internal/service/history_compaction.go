@@ -1,7 +1,6 @@
 package service
 
 import (
-	"errors"
 	"math"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -51,7 +50,7 @@ func (cp *Compactor) Run() {
 		switch {
 		case err == nil:
 			logged = ""
-		case errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), errors.Is(err, command.ErrStopping):
+		case command.ClassesInterrupted.Has(err):
 		case err.Error() != logged:
 			logged = err.Error()
 			cp.Log.Warn("cannot compact history", "error", err)

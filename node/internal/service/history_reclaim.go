@@ -1,7 +1,6 @@
 package service
 
 import (
-	"errors"
 	"math"
 	"time"
 
@@ -53,7 +52,7 @@ func (cp *Compactor) ReclaimLoop() {
 			since = cp.Cfg.Clock.Monotonic()
 		}
 		switch {
-		case err == nil, errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), cp.Ctx.Err() != nil:
+		case err == nil, command.ClassesInterrupted.Has(err), cp.Ctx.Err() != nil:
 		case err.Error() != reported:
 			reported = err.Error()
 			cp.Log.Warn("cannot free disk space", "error", err)
