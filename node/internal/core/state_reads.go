@@ -3,6 +3,7 @@ package core
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -37,3 +38,31 @@ func ReadRecord(state StateReader, key string) (command.Record, error) {
 	rec.Value = slices.Clone(rec.Value)
 	return rec, err
 }
+
+// SettingsCache holds a value that is derived from the cluster's settings. The zero value is empty.
+type SettingsCache[T any] struct{ last atomic.Pointer[derived[T]] }
+
+type derived[T any] struct {
+	changed uint64 // StateReader.SettingsChanged before the value was read
+	value   T
+}
+
+// Get returns the cached value, or the results of read if a setting may have changed. It caches no failure.
+func (c *SettingsCache[T]) Get(state StateReader, read func(command.View) (T, error)) (value T, err error) {
+	changed := state.SettingsChanged()
+	if last := c.last.Load(); last != nil && last.changed == changed {
+		return last.value, nil
+	}
+	view, err := state.View()
+	if err != nil {
+		return value, err
+	}
+	defer view.Close()
+	if value, err = read(view); err == nil {
+		c.last.Store(&derived[T]{changed, value})
+	}
+	return value, err
+}
+
+// Last returns the cached value even if it is out of date. Get must have succeeded before.
+func (c *SettingsCache[T]) Last() T { return c.last.Load().value }

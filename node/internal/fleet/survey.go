@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -32,7 +31,7 @@ type EdgeSurvey struct {
 	pauser     *core.Pauser
 	authorizer *request.Authorizer
 
-	registry atomic.Pointer[registeredEdges]
+	registry core.SettingsCache[registeredEdges]
 	// viaLeader and direct share concurrent surveys of the same sites. They are separate so that two
 	// nodes that each take the other for the leader do not wait for each other.
 	viaLeader, direct flight.Keyed[edgeReports]
@@ -41,7 +40,6 @@ type EdgeSurvey struct {
 
 // registeredEdges caches the registry until a setting changes.
 type registeredEdges struct {
-	changed      uint64       // State.SettingsChanged before the records were read
 	records      []StoredEdge // ordered by site and name
 	readmissions command.Readmissions
 }
@@ -78,7 +76,7 @@ func (es *EdgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, e
 
 // awaitsReadmission reports whether an edge was waiting for a readmission at the last call of Registered.
 func (es *EdgeSurvey) awaitsReadmission(id string) bool {
-	return slices.ContainsFunc(es.registry.Load().readmissions.Waiting, func(n command.ExpiredNode) bool { return n.ID == id })
+	return slices.ContainsFunc(es.registry.Last().readmissions.Waiting, func(n command.ExpiredNode) bool { return n.ID == id })
 }
 
 func edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
@@ -88,22 +86,16 @@ func edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
 // Registered returns the records of the edges whose site matches a name or a pattern, ordered by
 // site and name.
 func (es *EdgeSurvey) Registered(sites string) (matching []StoredEdge, err error) {
-	changed, cached := es.state.SettingsChanged(), es.registry.Load()
-	if cached == nil || cached.changed != changed {
-		view, err := es.state.View()
-		if err != nil {
-			return nil, err
+	cached, err := es.registry.Get(es.state, func(v command.View) (r registeredEdges, err error) {
+		if r.records, err = ReadStoredEdges(v); err != nil {
+			return r, err
 		}
-		defer view.Close()
-		cached = &registeredEdges{changed: changed}
-		if cached.records, err = ReadStoredEdges(view); err != nil {
-			return nil, err
-		}
-		if cached.readmissions, err = command.StoredReadmissions(view); err != nil {
-			return nil, err
-		}
-		slices.SortStableFunc(cached.records, func(a, b StoredEdge) int { return cmp.Compare(a.Site, b.Site) })
-		es.registry.Store(cached)
+		slices.SortStableFunc(r.records, func(a, b StoredEdge) int { return cmp.Compare(a.Site, b.Site) })
+		r.readmissions, err = command.StoredReadmissions(v)
+		return r, err
+	})
+	if err != nil {
+		return nil, err
 	}
 	for _, r := range cached.records {
 		if command.MatchSite(sites, r.Site) {

@@ -3,7 +3,6 @@ package request
 import (
 	"bytes"
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -40,13 +39,7 @@ type ShareGate struct {
 
 	Ledger       *ledger.Ledger
 	small, large *share.Pacer // for the writes that displace history
-	quotas       atomic.Pointer[cachedQuotas]
-}
-
-// cachedQuotas holds the hourly quotas as of a value of State.SettingsChanged.
-type cachedQuotas struct {
-	changed uint64
-	*ledger.Quotas
+	quotas       core.SettingsCache[*ledger.Quotas]
 }
 
 func (sg *ShareGate) newLedger() *ledger.Ledger {
@@ -62,18 +55,9 @@ func (sg *ShareGate) newLedger() *ledger.Ledger {
 
 // hourlyQuotas returns those that can be read. The state machine rejects writes while any cannot.
 func (sg *ShareGate) hourlyQuotas() *ledger.Quotas {
-	changed := sg.state.SettingsChanged()
-	if c := sg.quotas.Load(); c != nil && c.changed == changed {
-		return c.Quotas
-	}
-	view, err := sg.state.View()
-	if err != nil {
+	quotas, _ := sg.quotas.Get(sg.state, ledger.ReadQuotas)
+	if quotas == nil {
 		return &ledger.Quotas{}
-	}
-	defer view.Close()
-	quotas, err := ledger.ReadQuotas(view)
-	if err == nil {
-		sg.quotas.Store(&cachedQuotas{changed, quotas})
 	}
 	return quotas
 }

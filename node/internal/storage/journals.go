@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -41,7 +40,7 @@ type JournalTracker struct {
 	guard   *StateGuard
 
 	acked, wanted wake.Signal
-	required      atomic.Pointer[cachedRequirements]
+	required      core.SettingsCache[[]command.JournalRequirement]
 
 	mu   sync.Mutex
 	term *core.ClusterTime      // guarded by mu; the leadership in which the acknowledgements arrived

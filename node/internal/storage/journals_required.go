@@ -16,28 +16,12 @@ import (
 // because that member sees the write's result even if the leader changes. The member's replica may be
 // too old to have the requirement, so the leader marks the results to which one applies.
 
-// cachedRequirements holds the requirements as of a value of State.SettingsChanged.
-type cachedRequirements struct {
-	changed uint64
-	all     []command.JournalRequirement
-}
-
 // requirements returns the requirements in this node's replica.
 func (jr *JournalTracker) requirements() ([]command.JournalRequirement, error) {
-	changed := jr.state.SettingsChanged()
-	if c := jr.required.Load(); c != nil && c.changed == changed {
-		return c.all, nil
-	}
-	v, err := jr.state.View()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	all, _, err := command.ReadJournalRequirements(v)
-	if err == nil {
-		jr.required.Store(&cachedRequirements{changed, all})
-	}
-	return all, err
+	return jr.required.Get(jr.state, func(v command.View) ([]command.JournalRequirement, error) {
+		all, _, err := command.ReadJournalRequirements(v)
+		return all, err
+	})
 }
 
 // MayRequire reports whether a requirement in this node's replica applies to c, or might because it
