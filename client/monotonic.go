@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -26,12 +27,7 @@ func (s *revisionTracker) note(revision uint64) {
 
 // isDefaultMode reports whether q contains no parameter that selects a consistency mode.
 func isDefaultMode(q query) bool {
-	for _, mode := range []string{"stale", "consistent", "max_stale", "min_index", "rev"} {
-		if q.Has(mode) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc([]string{"stale", "consistent", "max_stale", "min_index", "rev"}, q.Has)
 }
 
 // send is like sendOnce, but ensures monotonic reads (see tryMonotonic).

@@ -2,6 +2,7 @@ package command
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"time"
 )
@@ -81,12 +82,7 @@ type Member struct {
 
 // AllSupport reports whether every one of the members supports a command level.
 func AllSupport(members []Member, level uint32) bool {
-	for i := range members {
-		if members[i].Level < level {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(members, func(m Member) bool { return m.Level < level })
 }
 
 // Cluster is the identity of a cluster. Init sets it.

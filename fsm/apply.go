@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"cmp"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -29,9 +31,7 @@ func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Resu
 		res = command.Result{Err: refusal}
 	}
 	revision := b.Step()
-	if res.Revision == 0 {
-		res.Revision = revision
-	}
+	res.Revision = cmp.Or(res.Revision, revision)
 	return res, nil
 }
 

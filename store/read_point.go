@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -14,9 +15,7 @@ func (s *State) PointOf(rev uint64) (command.PointInTime, error) {
 		return command.PointInTime{}, err
 	}
 	defer v.Close()
-	if rev == 0 {
-		rev = max(v.Revision(), 1)
-	}
+	rev = cmp.Or(rev, v.Revision(), 1)
 	return v.pointOf(rev)
 }
 

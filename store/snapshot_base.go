@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -40,9 +41,7 @@ func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest
 	if want.Earliest {
 		rev = v.timelineStart(want.After)
 	}
-	if rev == 0 {
-		rev = max(m.Revision, 1)
-	}
+	rev = cmp.Or(rev, m.Revision, 1)
 	base := command.Base{Follows: rev - 1}
 	if i := slices.IndexFunc(m.Forks, func(f command.Fork) bool { return f.Begins == rev }); i >= 0 {
 		base.Follows = m.Forks[i].Revision

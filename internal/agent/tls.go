@@ -499,12 +499,7 @@ func (c *certificates) setRequired(required bool) error {
 // allEncrypted reports whether this node has an encrypted connection to every other member.
 func (r *nodeRun) allEncrypted() bool {
 	peers := r.transport.Peers()
-	for _, m := range r.state.Members() {
-		if m.ID != r.info.self.ID && !peers[m.ID].Encrypted {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.state.Members(), func(m command.Member) bool { return m.ID != r.info.self.ID && !peers[m.ID].Encrypted })
 }
 
 // clientTLSConfig returns the TLS configuration of the HTTPS port. Handshakes fail until the node
