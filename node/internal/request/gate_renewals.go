@@ -47,13 +47,16 @@ func (wg *WriteGate) rewritesExpiringKeys(c command.Command) bool {
 // locks without adding data.
 func (wg *WriteGate) spaceToRenew(c command.Command) (space uint64, ok bool) {
 	ok = wg.everyPut(c, func(op *command.TxnOp, rec *command.Record) bool {
-		if space += ExpirySpace; op.Verb == command.VerbUnlock || op.TTL != 0 && op.TTL != rec.TTL {
+		if space += ExpirySpace; op.Verb == command.VerbUnlock || changesTTL(op, rec) {
 			space += uint64(len(rec.Value)) // the record is written again
 		}
 		return renewsOrReleases(op, rec)
 	})
 	return space, ok
 }
+
+// changesTTL reports whether op gives the key of rec another TTL.
+func changesTTL(op *command.TxnOp, rec *command.Record) bool { return op.TTL != 0 && op.TTL != rec.TTL }
 
 // everyPut reports whether c stores or renews any key, and accept returns true for each such operation.
 // accept also gets the key's current record, which is empty if the key does not exist.

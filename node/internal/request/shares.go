@@ -137,26 +137,28 @@ func (sg *ShareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledge
 		}
 	}
 	if quotas.Any() {
-		for op := range command.Ops(w.Command) {
-			if op.Verb.Writes() && !op.Verb.Deletes() {
-				quotas.Add(&claim.Hourly, op.Key, len(op.Key)+len(op.Value)+sg.rewrittenBytes(op))
-			}
-		}
+		sg.estimateHourly(&claim, w.Command, quotas)
 	}
 	return claim
 }
 
-// rewrittenBytes returns the size of the value that a renewal stores again because it changes the key's TTL.
-func (sg *ShareGate) rewrittenBytes(op command.TxnOp) (size int) {
-	if op.Verb == command.VerbRenew && op.TTL != 0 {
-		sg.gate.everyPut(&command.Txn{Ops: []command.TxnOp{op}}, func(op *command.TxnOp, rec *command.Record) bool {
-			if op.TTL != rec.TTL {
-				size = len(rec.Value)
+// estimateHourly adds to claim the bytes that c writes, including the values that its renewals store again.
+func (sg *ShareGate) estimateHourly(claim *ledger.Claim, c command.Command, quotas *ledger.Quotas) {
+	mayRewrite := false
+	for op := range command.Ops(c) {
+		if op.Verb.Writes() && !op.Verb.Deletes() {
+			quotas.Add(&claim.Hourly, op.Key, len(op.Key)+len(op.Value))
+		}
+		mayRewrite = mayRewrite || op.Verb == command.VerbRenew && op.TTL != 0
+	}
+	if mayRewrite {
+		sg.gate.everyPut(c, func(op *command.TxnOp, rec *command.Record) bool {
+			if op.Verb == command.VerbRenew && changesTTL(op, rec) {
+				quotas.Add(&claim.Hourly, op.Key, len(rec.Value))
 			}
 			return true
 		})
 	}
-	return size
 }
 
 // resultSize estimates the records in the stored result of c, which has their keys but not their values.
