@@ -33,8 +33,10 @@ type api struct {
 	*request.Authorizer
 	*request.Proposer
 	*request.Reader
+	*request.TaskLeases
 	*failover.FailureDetector
 	*fleet.EdgeRegistry
+	*membership.Joiner
 	*membership.Lockouts
 	*membership.Peers
 	*membership.Promotion
@@ -53,10 +55,10 @@ func apiOf(l *status.Layer) api {
 		Handover: &l.Handover, HealthMonitor: &l.Health,
 		Fence: &l.Fence, JournalTracker: &l.Journals, LocalLog: &l.LocalLog, StateGuard: &l.Guard,
 		StateTransfer: &l.Transfers, Verifier: &l.Verifier,
-		Authorizer: &l.Authorizer, Proposer: &l.Writes, Reader: &l.Reads,
+		Authorizer: &l.Authorizer, Proposer: &l.Writes, Reader: &l.Reads, TaskLeases: &l.Tasks,
 		FailureDetector: &l.Detector,
 		EdgeRegistry:    &l.Edges,
-		Lockouts:        &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
+		Joiner:          &l.Joiner, Lockouts: &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
 		JournalAcks: &l.Acks, Restorer: &l.Restorer, Sessions: &l.Sessions,
 		Prober: &l.Prober, Reporter: &l.Reporter, TokenChecker: &l.Tokens,
 	}
@@ -108,13 +110,6 @@ func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
 	return n.stack.Survey.Selected(ctx, sites)
 }
 
-// Mistaken records that a node of another cluster, which is a voter if votes is set, expects its member want at this
-// node's address. If this node has that member's name, it may have started a second cluster by mistake. It then stops
-// serving, so that clients neither read the wrong store nor write to it.
-func (n *Node) Mistaken(by command.Hello, want string, votes bool) {
-	n.stack.Joiner.Mistaken(by, want, votes)
-}
-
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
 // none did.
 func (n *Node) RefusedBecause() string { return n.env.Facts.RefusedBecause() }
@@ -122,26 +117,9 @@ func (n *Node) RefusedBecause() string { return n.env.Facts.RefusedBecause() }
 // WrongCluster reports whether a peer has recently rejected this node as a member of another cluster.
 func (n *Node) WrongCluster() bool { return n.env.Facts.WrongCluster() }
 
-// Claim acquires or renews the lease on a task, and reports whether this node holds it. If report
-// is not empty and the lease is granted, the leader stores it for [Node.TaskLeases]. Every node that
-// could run the task calls Claim about once a second. The leader prefers learners, but a learner
-// whose round trip to the leader is too long never claims a lease.
-//
-// A lease does not guarantee mutual exclusion. A holder that was cut off or suspended may still be
-// working when the next holder starts.
-func (n *Node) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
-	return n.stack.Tasks.Claim(ctx, task, report)
-}
-
 // TaskLeases returns the tasks that the current leader has leased out, sorted by name.
 func (n *Node) TaskLeases(ctx context.Context) ([]command.TaskLease, error) {
 	return n.stack.Tasks.TaskLeases(ctx)
-}
-
-// AskJobs passes a request to the Config.Jobs function of the member with the given ID, which may
-// be this node, and returns the response.
-func (n *Node) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
-	return n.stack.Tasks.AskJobs(ctx, member, question)
 }
 
 // ReportWitness tells the leader of a revision that the cluster may have lost. If it has, the leader

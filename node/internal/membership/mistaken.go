@@ -29,7 +29,9 @@ func (jn *Joiner) justFormed() bool {
 	return time.Since(jn.forming.at) < mistakeWindow
 }
 
-// Mistaken implements node.Node.Mistaken.
+// Mistaken records that a node of another cluster, which is a voter if votes is set, expects its member want at this
+// node's address. If this node has that member's name, it may have started a second cluster by mistake. It then stops
+// serving, so that clients neither read the wrong store nor write to it.
 func (jn *Joiner) Mistaken(by command.Hello, want string, votes bool) {
 	name := jn.Cfg.Self.Name
 	if by.ClusterID == "" || len(want) != len(jn.ID) || !strings.HasPrefix(want, name+"-") {

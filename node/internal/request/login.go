@@ -37,7 +37,8 @@ func (az *Authorizer) AnswerLogin(ctx context.Context, from command.Hello, l com
 // TokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
 const TokenCheckTimeout = 2 * time.Second
 
-// PausedReport is embedded in the JSON request of status.TokenChecker.CheckTokens, because a paused learner sends no [core.Report].
+// PausedReport is embedded in the JSON request of status.TokenChecker.CheckTokens, because a paused learner
+// sends no [core.Report].
 type PausedReport struct {
 	// Problem has the same meaning as in command.Server.
 	Problem string `json:"problem,omitempty"`

@@ -58,7 +58,13 @@ type TaskClaim struct {
 	Report []byte `json:"report"`
 }
 
-// Claim implements node.Node.Claim.
+// Claim acquires or renews the lease on a task, and reports whether this node holds it. If report
+// is not empty and the lease is granted, the leader stores it for [TaskLeases.TaskLeases]. Every node that
+// could run the task calls Claim about once a second. The leader prefers learners, but a learner
+// whose round trip to the leader is too long never claims a lease.
+//
+// A lease does not guarantee mutual exclusion. A holder that was cut off or suspended may still be
+// working when the next holder starts.
 func (tk *TaskLeases) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
 	// The backup, mirrors and jobs read history, so they would stall until the end of a backfill.
 	lacksHistory := tk.Cfg.Self.Role == command.RoleLearner && tk.state.HistoryFrom() > 0
@@ -179,7 +185,8 @@ func (tk *TaskLeases) ListTasks(context.Context, struct{}) (all []command.TaskLe
 	return all, err
 }
 
-// AskJobs implements node.Node.AskJobs.
+// AskJobs passes a request to the Config.Jobs function of the member with the given ID, which may
+// be this node, and returns the response.
 func (tk *TaskLeases) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
 	return tk.router.CallOn(ctx, member, core.MethodJobs, question, tk.AnswerJobs)
 }
