@@ -67,11 +67,12 @@ type fakeNode struct {
 	operated            []string // log of operator requests
 	operatorErr         error    // returned for operator requests
 
-	asked    command.ReadOptions // options of the last read
-	proposed []command.Command
-	author   []byte           // author of the last proposal
-	awaited  []command.Result // recorded by AwaitWrite, which fails while behind is set
-	behind   bool
+	asked       command.ReadOptions // options of the last read
+	askedBefore command.ReadOptions
+	proposed    []command.Command
+	author      []byte           // author of the last proposal
+	awaited     []command.Result // recorded by AwaitWrite, which fails while behind is set
+	behind      bool
 }
 
 func newFakeNode() *fakeNode {
@@ -215,7 +216,7 @@ func (n *fakeNode) Read(ctx context.Context, o command.ReadOptions, fn func(comm
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.asked = o
+	n.askedBefore, n.asked = n.asked, o
 	info := n.info
 	info.Revision, info.Oldest = n.revision, n.oldest
 	if late != nil {

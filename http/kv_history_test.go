@@ -217,14 +217,15 @@ func TestGetHistory_ListsChangesNewestFirst(t *testing.T) {
 
 func TestHistoryAndChanges_SupportReadModes(t *testing.T) {
 	n, s := nodeWithHistory(t)
-	for _, path := range []string{"/v1/history/a/1?", "/v1/changes/a/?from=1&"} {
+	// A history is followed by a local read for X-Holdfast-Touched.
+	for path, asked := range map[string]*command.ReadOptions{"/v1/history/a/1?": &n.askedBefore, "/v1/changes/a/?from=1&": &n.asked} {
 		for query, exp := range map[string]command.ReadOptions{
 			"":                       {},
 			"consistent&min_index=7": {Mode: command.ReadConsistent, MinRevision: 7, FromClient: true},
 			"max_stale=2s&wait=1s":   {Mode: command.ReadStale, MaxStale: 2 * time.Second, Wait: time.Second},
 		} {
-			if changesOf(t, ask(t, s, "GET", path+query, nil)); n.asked != exp {
-				t.Errorf("%s%s asked for %+v", path, query, n.asked)
+			if changesOf(t, ask(t, s, "GET", path+query, nil)); *asked != exp {
+				t.Errorf("%s%s asked for %+v", path, query, *asked)
 			}
 		}
 	}
