@@ -1,0 +1,87 @@
+package command
+
+import "time"
+
+// RolloutSpec describes a rollout.
+type RolloutSpec struct {
+	// ID is generated if it is empty.
+	ID string `json:",omitempty"`
+	// From is the prefix of the new version. To is the prefix of each site, and contains SitePlaceholder.
+	From, To string
+	// Sites lists site selectors.
+	Sites []string
+	// Waves says which sites have the version after each wave: a number, a percentage such as "10%", or
+	// a site selector. A last wave with the remaining sites is implied.
+	Waves []string
+	// Bake, such as "10m", is how long the sites of a wave must stay healthy.
+	Bake string
+	// MinReports is the percentage of a wave's sites that must report success. The default is 80.
+	MinReports int `json:",omitempty"`
+	// Manual makes each wave after the first wait for an approval.
+	Manual bool `json:",omitempty"`
+	// Force confirms the rollout's hazards.
+	Force bool `json:",omitempty"`
+}
+
+// RolloutState is the state of a rollout.
+type RolloutState string
+
+// These are the states of a rollout.
+const (
+	RolloutPlanned          RolloutState = "planned" // the result of a dry run
+	RolloutRunning          RolloutState = "running"
+	RolloutPaused           RolloutState = "paused"
+	RolloutAwaitingApproval RolloutState = "awaiting-approval"
+	RolloutRollingBack      RolloutState = "rolling-back"
+	RolloutRolledBack       RolloutState = "rolled-back"
+	RolloutComplete         RolloutState = "complete"
+)
+
+// Over reports whether the rollout has completed or has been rolled back.
+func (s RolloutState) Over() bool { return s == RolloutComplete || s == RolloutRolledBack }
+
+// RolloutAction is an operator's instruction to a rollout.
+type RolloutAction string
+
+// These are the actions on a rollout.
+const (
+	RolloutPause    RolloutAction = "pause"
+	RolloutResume   RolloutAction = "resume"
+	RolloutApprove  RolloutAction = "approve"
+	RolloutRollBack RolloutAction = "rollback"
+)
+
+// Rollout is the status of a rollout.
+type Rollout struct {
+	RolloutSpec
+	State   RolloutState
+	Created time.Time
+	// Index is the revision at which the version was read. Keys and Bytes are its size.
+	Index       uint64
+	Keys, Bytes int
+	// Wave is the number of the current wave, counted from 1.
+	Wave int
+	// Halted is set if a site's failure has caused the rollback.
+	Halted bool `json:",omitempty"`
+	// Reason says what the rollout is waiting for, or why it was paused or rolled back.
+	Reason string `json:",omitempty"`
+	// Hazards lists, in a dry run, the likely mistakes for which the rollout needs Force.
+	Hazards []string `json:",omitempty"`
+	// Counts is the number of sites in each state.
+	Counts map[SiteState]int
+	// Targets is omitted from lists of rollouts.
+	Targets []RolloutTarget `json:",omitempty"`
+}
+
+// RolloutTarget is the status of one site in a rollout.
+type RolloutTarget struct {
+	Site string
+	// Wave is only a forecast until that wave begins.
+	Wave  int
+	State SiteState
+	// Index is the revision at which the site's prefix got the version, or 0.
+	Index  uint64 `json:",omitempty"`
+	Reason string `json:",omitempty"`
+	// A dry run counts the keys that the rollout would change.
+	Creates, Updates, Deletes int `json:",omitempty"`
+}
