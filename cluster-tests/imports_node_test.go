@@ -54,7 +54,7 @@ var nodeImports = []rule{
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/fleet", []string{
-		"command", "internal/util/bytesutil", "internal/util/flight", "node/internal/core", "node/internal/failover",
+		"command", "internal/sitereport", "internal/util/retry", "internal/util/bytesutil", "internal/util/flight", "node/internal/core", "node/internal/failover",
 		"node/internal/request",
 	},
 		"it is a layer of a node, and may use only those below it"},

@@ -28,6 +28,8 @@ var sharedImports = []rule{
 		"it defines the reports that transport produces and node acts on"},
 	{"internal/share", []string{"command", "internal/util/retry"},
 		"it divides resources among owners, whatever the resources are"},
+	{"internal/sitereport", []string{"command", "internal/util/retry", "internal/util/wake"},
+		"it serves members and edges alike, whatever connects them to the leader"},
 	{"ui", nil,
 		"it embeds the web UI, which uses only the HTTP API"},
 	{"docs", nil,

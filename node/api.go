@@ -36,6 +36,7 @@ type api struct {
 	*request.TaskLeases
 	*failover.FailureDetector
 	*fleet.EdgeRegistry
+	*fleet.SiteReports
 	*membership.Joiner
 	*membership.Lockouts
 	*membership.Peers
@@ -57,8 +58,8 @@ func apiOf(l *status.Layer) api {
 		StateTransfer: &l.Transfers, Verifier: &l.Verifier,
 		Authorizer: &l.Authorizer, Proposer: &l.Writes, Reader: &l.Reads, TaskLeases: &l.Tasks,
 		FailureDetector: &l.Detector,
-		EdgeRegistry:    &l.Edges,
-		Joiner:          &l.Joiner, Lockouts: &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
+		EdgeRegistry:    &l.Edges, SiteReports: &l.SiteReports,
+		Joiner: &l.Joiner, Lockouts: &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
 		JournalAcks: &l.Acks, Restorer: &l.Restorer, Sessions: &l.Sessions,
 		Prober: &l.Prober, Reporter: &l.Reporter, TokenChecker: &l.Tokens,
 	}

@@ -176,6 +176,10 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return core.AnswerWith(ctx, req, n.stack.Survey.Gather)
 	case core.MethodInspectEdge:
 		return core.AnswerWith(ctx, req, n.stack.Edges.AnswerInspect)
+	case core.MethodSendReports:
+		return core.AnswerWith(ctx, req, n.stack.SiteReports.ReceiverFor(from))
+	case core.MethodListReports:
+		return core.AnswerWith(ctx, req, n.stack.SiteReports.AnswerListReports)
 	case core.MethodLogin:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
 			return n.stack.Authorizer.AnswerLogin(ctx, from, l)

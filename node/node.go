@@ -35,6 +35,7 @@ func (n *Node) Start() {
 	n.stack.Raft.ObserveLeader(n.leaderChanged)
 	n.stack.Raft.RaftLog.SetHooks(n.stack.Raft.MayWriteLater, n.stack.Shortcuts.WithholdEntry)
 	close(n.started)
+	n.env.Spawn(n.stack.SiteReports.SendLoop)
 	if n.env.ReadOnly != nil {
 		n.env.Spawn(n.stack.Disk.Run) // it finds the leader, to which writes are forwarded
 		n.env.Spawn(n.stack.Fence.RunReadOnly)
@@ -59,6 +60,7 @@ func (n *Node) Start() {
 		n.stack.LogKeeper.TrimLoop,
 		n.stack.Reporter.WarnLoop,
 		n.stack.Events.Run,
+		n.stack.SiteReports.SweepLoop,
 		n.stack.Repairer.Run,
 		func() { n.stack.Transfers.BackfillLoop(n.stack.Availability.Results) },
 		func() { n.stack.Transfers.ReleaseLoop(n.stack.Availability.Results) },

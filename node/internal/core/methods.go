@@ -56,6 +56,8 @@ const (
 	MethodAllEdgeReports  uint8 = 113 // site or pattern -> edgeReports of all members; sent to the leader
 	MethodInspectEdge     uint8 = 114 // memberInquiry -> command.EdgeInspection
 	MethodDeflatedReports uint8 = 115 // like MethodEdgeReports, with the response as a DEFLATE stream
+	MethodSendReports     uint8 = 116 // sitereport.Message -> sitereport.Response; leader only
+	MethodListReports     uint8 = 117 // prefix -> []command.SiteReport; leader only
 	MethodLogin           uint8 = 120 // command.Login -> the response of Config.Login; leader only
 	MethodCheckTokens     uint8 = 121 // the request and response of Config.CheckTokens; leader only
 	MethodUsage           uint8 = 130 // nothing -> command.Usage of the called node

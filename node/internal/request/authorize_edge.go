@@ -36,6 +36,29 @@ func (az *Authorizer) CheckFeeder(rules *SiteRules, member command.Hello, edgeSi
 	return command.CheckFeeder(command.Member{Name: name, Site: site}, az.votesAtHome(member, rules.Home), rules.Restriction(site), edgeSite, az.state.Members())
 }
 
+// IdentifyReporter returns the node and the site for which the reports from a member count. They are the
+// member's own if edge is zero. It fails on any node but the leader.
+func (az *Authorizer) IdentifyReporter(member command.Hello, edge command.EdgeOrigin) (node, site string, _ error) {
+	rules, err := az.LeaderRules()
+	if err != nil {
+		return "", "", err
+	}
+	if edge == (command.EdgeOrigin{}) {
+		node, site = az.nameAndSite(member)
+		return node, site, nil
+	}
+	v, err := az.guard.View()
+	if err != nil {
+		return "", "", err
+	}
+	defer v.Close()
+	registered, err := isEdgeOf(v, edge.Node, edge.Site)
+	if err == nil && !registered {
+		err = command.ErrForbidden.With("%.80q is not a registered edge of site %.80q", edge.Node, edge.Site)
+	}
+	return edge.Node, edge.Site, cmp.Or(err, az.CheckFeeder(rules, member, edge.Site))
+}
+
 // checkEdgeRequest applies the rules that hold for every edge, with or without a site policy.
 func (az *Authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.Subset, c command.Command) error {
 	v, err := az.guard.View()
