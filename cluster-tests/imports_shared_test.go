@@ -61,6 +61,8 @@ var sharedImports = []rule{
 		"it holds a task lease, whatever the task is"},
 	{"internal/keyplan", []string{"command"},
 		"it plans conditional writes, and leaves reading and sending to its callers"},
+	{"internal/valueschema", []string{"command", "internal/share"},
+		"it validates values outside the state machine"},
 	{"internal/keycopy", []string{"command", "internal/keyplan"},
 		"it plans ordinary transactions, so that ACLs apply to them"},
 	{"internal/backup/undo", []string{"command", "internal/keyplan"},

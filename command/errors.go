@@ -162,6 +162,9 @@ var (
 	// ErrQuotaExceeded means that a write would exceed the quota of a prefix. It has changed nothing.
 	ErrQuotaExceeded = sentinel("quota_exceeded", ClassFailed, "quota exceeded", "delete keys under that prefix, or have an operator raise its quota")
 
+	// ErrSchemaViolation means that a key or its value does not satisfy a schema. The write has changed nothing.
+	ErrSchemaViolation = sentinel("schema_violation", ClassFailed, "schema violation", "correct the key or its value; holdfast schema list shows the schemas")
+
 	// ErrDiskFull means that the leader's disk is full and no other voter can take over. Nothing
 	// was proposed. A node also uses this error when its own disk has no room for a write.
 	ErrDiskFull = sentinel("disk_full", ClassNoSpace, "disk is full",

@@ -12,6 +12,7 @@ import (
 func IsFleetSetting(name string, value []byte) bool {
 	s := Setting{Name: name, Value: value}
 	return strings.HasPrefix(name, SettingsOfSiteLabels) || isFleetPolicy(s) || isPerSite(s) || bindsToSites(s) || isUnflagged(s) ||
+		strings.HasPrefix(name, SettingsOfSchemas) ||
 		name == SettingRequiredJournals || strings.HasPrefix(name, SettingsOfQuotas) && bytes.Contains(value, []byte(`"MaxBytesPerHour"`))
 }
 

@@ -212,7 +212,7 @@ func (c *SettingsChange) traits() Traits {
 		return !strings.HasPrefix(s.Name, SettingsOfUses) && !strings.HasPrefix(s.Name, SettingsOfOutcomes)
 	})
 	t := Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: !others, Settings: c.Changes, Level: levelOfChanges(c.Changes)}
-	if len(c.Changes) == 1 && strings.HasPrefix(c.Changes[0].Name, SettingsOfSiteLabels) {
+	if len(c.Changes) == 1 && (strings.HasPrefix(c.Changes[0].Name, SettingsOfSiteLabels) || strings.HasPrefix(c.Changes[0].Name, SettingsOfSchemas)) {
 		t.Right = RightOperator
 	}
 	return t

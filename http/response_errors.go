@@ -105,7 +105,8 @@ var errorTable = map[string]errorRow{
 
 	command.ErrNotStored.Code: {status: nethttp.StatusInsufficientStorage},
 
-	command.ErrQuotaExceeded.Code: {status: nethttp.StatusInsufficientStorage},
+	command.ErrQuotaExceeded.Code:   {status: nethttp.StatusInsufficientStorage},
+	command.ErrSchemaViolation.Code: {status: nethttp.StatusUnprocessableEntity},
 
 	command.ErrNotANumber.Code:  {status: nethttp.StatusConflict},
 	command.ErrOutOfBounds.Code: {status: nethttp.StatusConflict},

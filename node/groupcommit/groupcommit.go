@@ -85,6 +85,9 @@ type Write struct {
 
 	Restore   string // the ID of the restore that the write commits, if any
 	Restricts bool   // the write changes a restriction that a restore must not undo
+
+	// SchemaVersion identifies the schemas against which the write was validated. It is 0 if none can apply.
+	SchemaVersion uint64
 }
 
 // proposal is a write that is pending or in flight, together with its result.

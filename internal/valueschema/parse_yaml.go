@@ -1,0 +1,123 @@
+package valueschema
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// parseYAML returns the documents of a stream, without the empty ones.
+func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
+	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node // decoding into a Node does not expand aliases
+		switch err := decoder.Decode(&document); {
+		case errors.Is(err, io.EOF) && len(documents) == 0:
+			return nil, violation("", "the value has no YAML document")
+		case errors.Is(err, io.EOF):
+			return documents, nil
+		case err != nil:
+			reason := strings.TrimPrefix(err.Error(), "yaml: ")
+			if line, rest, ok := strings.Cut(reason, ": "); ok && strings.HasPrefix(line, "line ") {
+				return nil, violation(line, "invalid YAML: %s", rest)
+			}
+			return nil, violation("", "invalid YAML: %s", reason)
+		}
+		for _, root := range document.Content {
+			value, v := fromYAML(root, l, 0)
+			if v != nil {
+				return nil, v
+			}
+			if value != nil || root.Value != "" {
+				documents = append(documents, value)
+			}
+		}
+	}
+}
+
+func fromYAML(n *yaml.Node, l *limits, depth int) (value any, v *command.Violation) {
+	switch v = l.add(1+len(n.Value)/bytesPerStep, depth); {
+	case v != nil:
+	case n.Kind == yaml.AliasNode:
+		value, v = fromYAML(n.Alias, l, depth)
+	case n.Kind == yaml.MappingNode:
+		value, v = fromYAMLMapping(n, l, depth+1)
+	case n.Kind == yaml.SequenceNode:
+		items := []any{} // not allocated in advance, because a list may contain itself
+		for i := 0; i < len(n.Content) && v == nil; i++ {
+			value, v = fromYAML(n.Content[i], l, depth+1)
+			items = append(items, value)
+		}
+		value = items
+	default:
+		value, v = fromYAMLScalar(n)
+	}
+	if v != nil && v.Place == "" {
+		v.Place = lineAndColumn(n.Line, n.Column)
+	}
+	return value, v
+}
+
+func fromYAMLScalar(n *yaml.Node) (value any, _ *command.Violation) {
+	if n.Decode(&value) != nil {
+		return nil, violation("", "the value is not a valid %s", n.ShortTag())
+	}
+	switch value := value.(type) {
+	case int:
+		return int64(value), nil
+	case float64:
+		return fromFloat(value), nil
+	case nil, bool, int64, uint64:
+		return value, nil
+	}
+	return n.Value, nil // timestamps and binary data are strings in JSON
+}
+
+func fromYAMLMapping(n *yaml.Node, l *limits, depth int) (_ any, v *command.Violation) {
+	object, merges := map[string]any{}, false
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		at := n.Content[i]
+		key := cmp.Or(at.Alias, at)
+		if key.Kind != yaml.ScalarNode {
+			return nil, violation(lineAndColumn(at.Line, at.Column), "a key must not be a list or a map")
+		}
+		if _, ok := object[key.Value]; ok {
+			return nil, violation(lineAndColumn(at.Line, at.Column), "duplicate key %.80q", key.Value)
+		}
+		l.elements += len(key.Value) / bytesPerStep
+		if object[key.Value], v = fromYAML(n.Content[i+1], l, depth); v != nil {
+			return nil, v
+		}
+		merges = merges || key.ShortTag() == "!!merge"
+	}
+	if merges {
+		v = mergeYAML(object)
+	}
+	return object, v
+}
+
+// mergeYAML replaces the key << with those members of its maps that object does not have yet.
+func mergeYAML(object map[string]any) *command.Violation {
+	sources, ok := object["<<"].([]any)
+	if !ok {
+		sources = []any{object["<<"]}
+	}
+	delete(object, "<<")
+	for _, source := range sources {
+		members, ok := source.(map[string]any)
+		if !ok {
+			return violation("", "the key << can merge only maps")
+		}
+		for name, value := range members {
+			if _, ok := object[name]; !ok {
+				object[name] = value
+			}
+		}
+	}
+	return nil
+}

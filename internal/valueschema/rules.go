@@ -1,0 +1,156 @@
+package valueschema
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"path"
+	"regexp"
+	"regexp/syntax"
+	"strings"
+	"unicode"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// The limits on the parts of a schema, in bytes.
+const maxPrefix, maxMatch, maxPattern = 1 << 10, 128, 2 << 10
+
+// maxPatternSize limits the total compiled size of a schema's regular expressions.
+const maxPatternSize = 50_000
+
+// rules is a compiled schema. A nil parse, schema or names requires nothing.
+type rules struct {
+	parse   parser
+	schema  *jsonschema.Schema
+	names   *pattern
+	counter *counterRange // nil unless the valid integers are known to form a range
+}
+
+func compile(s command.Schema) (r *rules, err error) {
+	if err := checkScope(s); err != nil {
+		return nil, err
+	}
+	r = &rules{parse: parsers[s.Format], counter: &counterRange{math.MinInt64, math.MaxInt64}}
+	if r.parse == nil && (s.Format != "" || s.KeyPattern == "" || len(s.JSONSchema) > 0) {
+		return nil, fmt.Errorf("the format must be json, yaml, toml or int, not %.40q", s.Format)
+	}
+	if s.KeyPattern != "" {
+		if r.names, err = compilePattern(s.KeyPattern, maxPatternSize); err != nil {
+			return nil, fmt.Errorf("the key pattern is not a usable regular expression: %w", err)
+		}
+		r.names.Longest()
+	}
+	if len(s.JSONSchema) > 0 {
+		if r.schema, r.counter, err = compileJSONSchema(s.JSONSchema); err != nil {
+			return nil, err
+		}
+	}
+	if s.Format == "toml" { // a document is always a table
+		r.counter = nil
+	}
+	return r, nil
+}
+
+// checkScope checks the prefix and the glob of a schema.
+func checkScope(s command.Schema) error {
+	switch _, err := path.Match(s.Match, ""); {
+	case len(s.Prefix) > maxPrefix || len(s.Match) > maxMatch:
+		return fmt.Errorf("the prefix is limited to %d bytes, and the glob to %d", maxPrefix, maxMatch)
+	case strings.HasPrefix(s.Prefix, "/"):
+		return errors.New("the prefix begins with a slash")
+	case strings.Contains(s.Prefix, "*"):
+		return errors.New(`a prefix has no wildcards; to select keys such as "*.json", match them with a glob`)
+	case err != nil || strings.ContainsAny(s.Match, "/{},|"):
+		return fmt.Errorf("%q must be one glob for the last segment of a key, such as *.json", s.Match)
+	}
+	if _, err := command.CheckPlaceholders(s.Prefix); err != nil || !command.HasSitePlaceholder(s.Prefix) {
+		return err
+	}
+	return command.ValidatePerSiteQuota(s.Prefix)
+}
+
+func (r *rules) checkName(rest string) *command.Violation {
+	if r.names == nil {
+		return nil
+	}
+	if at := r.names.FindStringIndex(rest); at == nil || at[1]-at[0] != len(rest) {
+		return violation("", "the name %.80q does not match the key pattern %s", rest, r.names)
+	}
+	return nil
+}
+
+func (r *rules) checkValue(value []byte) *command.Violation {
+	if r.parse == nil {
+		return nil
+	}
+	documents, v := parse(r.parse, value, maxElements)
+	if v != nil || r.schema == nil {
+		return v
+	}
+	steps := budget(maxSteps)
+	for i, document := range documents {
+		if !steps.spendOn(r.schema, document, 0) {
+			return violation("", "validation would take more than %d steps; split the value, or simplify the JSON Schema", maxSteps)
+		}
+		if err := r.schema.Validate(document); err != nil {
+			if v = explain(err); len(documents) > 1 {
+				v.Reason += fmt.Sprintf(" (in document %d)", i+1)
+			}
+			return v
+		}
+	}
+	return nil
+}
+
+// violation returns a violation without a key, whose texts have a bounded length and no control characters.
+func violation(place, format string, args ...any) *command.Violation {
+	clean := func(text string) string {
+		return strings.Map(func(c rune) rune {
+			if unicode.IsControl(c) {
+				return ' '
+			}
+			return c
+		}, fmt.Sprintf("%.300s", text))
+	}
+	return &command.Violation{Place: clean(place), Reason: clean(fmt.Sprintf(format, args...))}
+}
+
+// pattern is a regular expression. A match takes time proportional to size and to the length of the text.
+type pattern struct {
+	*regexp.Regexp
+	size int
+}
+
+func compilePattern(text string, maxSize int) (*pattern, error) {
+	if len(text) > maxPattern {
+		return nil, fmt.Errorf("it is longer than %d bytes", maxPattern)
+	}
+	tree, err := syntax.Parse(text, syntax.Perl)
+	if err != nil {
+		return nil, err
+	}
+	p := &pattern{size: patternSize(tree)}
+	if p.size > maxSize {
+		return nil, errors.New("it repeats too much, alone or together with the other patterns")
+	}
+	p.Regexp, err = regexp.Compile(text)
+	return p, err
+}
+
+// patternSize estimates the number of instructions that an expression compiles to.
+func patternSize(re *syntax.Regexp) int {
+	size := 1 + len(re.Rune)
+	if re.Op == syntax.OpCharClass { // the ranges take memory, but little time
+		size = 1 + len(re.Rune)/64
+	}
+	for _, sub := range re.Sub {
+		size += patternSize(sub)
+	}
+	if re.Op == syntax.OpRepeat {
+		size *= max(1, re.Min, re.Max)
+	}
+	return size
+}

@@ -1,0 +1,145 @@
+package valueschema
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
+)
+
+func compiled(format, schema string) (*Set, error) {
+	return new(Cache).Compile(command.Schema{SchemaRules: command.SchemaRules{Format: format, JSONSchema: []byte(schema)}})
+}
+
+// expect checks that err contains want, or is nil if want is empty.
+func expect(t *testing.T, input string, err error, want string) {
+	t.Helper()
+	if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("%.80q: got %v, want %q", input, err, want)
+	}
+}
+
+func nested(depth int) string { return strings.Repeat("[", depth) + strings.Repeat("]", depth) }
+
+func TestValidate_Values(t *testing.T) {
+	const port = `{"required":["port"],"properties":{"port":{"type":"integer","maximum":9}}}`
+	aliases := "a0: &a0 [x]\n"
+	for i := range 30 {
+		aliases += fmt.Sprintf("a%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
+	}
+	for _, tt := range []struct{ format, schema, value, want string }{
+		{"json", port, "{\"port\": 1}\r\n", ""},
+		{"json", port, `{"port":10}`, `"k" at /port: maximum`},
+		{"json", port, `{}`, "top level: missing property"},
+		{"json", "", "{\n\"é\": x}", "line 2, column 6"},
+		{"json", "", `{"a":1,"\u0061":2}`, "duplicate key"},
+		{"json", "", `{} {}`, "column 4"},
+		{"json", "", " \n", "empty"},
+		{"json", "", "\"\xff\"", "UTF-8"},
+		{"json", "", "\ufeff{}", "byte order mark"},
+		{"json", "", "\xff\xfe1\x00", "UTF-16"},
+		{"json", "", nested(100), "levels deep"},
+		{"json", `{"minimum":0}`, "1e999999999", "too large"},
+		{"json", `{"minimum":0}`, "1e-999999999", ""},
+		{"json", `{"multipleOf":0.01}`, "19.99", ""},
+		{"json", `{"format":"ipv4"}`, `"x"`, "not a valid ipv4"},
+		{"json", `{"uniqueItems":true}`, `[{"a":1,"b":2},{"b":2,"a":1.0}]`, "are equal"},
+		{"json", `{"uniqueItems":true}`, `[1,-1,"1"]`, ""},
+		{"json", `{"items":{"allOf":[{"$ref":"#"},{"$ref":"#"}]}}`, nested(60), "steps"},
+		{"json", `{"items":{"$ref":"#"}}`, nested(60), ""},
+		{"json", `{"items":` + port + `}`, "[" + strings.Repeat(`{"port":1},`, 40_000) + "1]", ""},
+		{"json", `{"pattern":"a{1,1000}b"}`, `"` + strings.Repeat("a", 100_000) + `"`, "steps"},
+		{"yaml", port, "a: &a {port: 1}\n<<: *a\n---\n", ""},
+		{"yaml", port, "port: 1\n---\nport: x", "document 2"},
+		{"yaml", port, "port: .nan", "finite"},
+		{"yaml", "", "a: 1\na: 2", "line 2, column 1: duplicate"},
+		{"yaml", "", "a: 1\nb: c: d", "line 2"},
+		{"yaml", "", "# nothing", "no YAML document"},
+		{"yaml", "", "&a [*a]", "levels deep"},
+		{"yaml", "", aliases, "elements"},
+		{"toml", port, "port = 1\nday = 2020-01-01", ""},
+		{"toml", port, "port = inf", "/port"},
+		{"toml", "", "a = 1\na = 2", "line 2"},
+		{"toml", "", strings.Repeat("a.", 20_000) + "a = 1", "at most"},
+		{"int", "", "-5\n", ""},
+		{"int", "", "5.0", "integer"},
+	} {
+		set, err := compiled(tt.format, tt.schema)
+		if err != nil {
+			t.Fatal(tt.schema, err)
+		}
+		expect(t, tt.value, set.Validate(t.Context(), "k", []byte(tt.value)), tt.want)
+	}
+}
+
+func TestCompile_RejectsUnusableJSONSchemas(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "other.json")
+	if err := os.WriteFile(file, []byte("{}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for schema, want := range map[string]string{
+		`{"$ref":"file://` + filepath.ToSlash(file) + `"}`:     "never fetched",
+		`{"$ref":"other.json"}`:                                "never fetched",
+		`{"$ref":"#"}`:                                         "cycle",
+		`{"items":{"$dynamicRef":"#"}}`:                        "not supported",
+		`{"type":"text"}`:                                      "/type",
+		`{"pattern":"(?=a)"}`:                                  "/pattern",
+		`{"pattern":"` + strings.Repeat("a{1000}", 100) + `"}`: "/pattern",
+	} {
+		_, err := compiled("json", schema)
+		expect(t, schema, err, want)
+	}
+}
+
+func TestCounterRange_MatchesTheSchema(t *testing.T) {
+	for schema, want := range map[string]string{
+		`{"minimum":-2.5,"exclusiveMaximum":7}`: "-2 6 <nil>",
+		`{"minimum":0,"maximum":1e30}`:          "0 9223372036854775807 <nil>",
+		`{"multipleOf":2}`:                      "check-and-set",
+		`{"type":"object"}`:                     "check-and-set",
+	} {
+		set, _ := compiled("int", schema)
+		if got := fmt.Sprint(set.CounterRange(t.Context(), "k")); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", schema, got, want)
+		}
+	}
+}
+
+// stored maps MATCH/PREFIX to the rules of a schema.
+type stored map[string]string
+
+func (stored) Setting(string) ([]byte, uint64, error) { return nil, 0, errors.ErrUnsupported }
+
+func (s stored) Settings(prefix, _ string, fn func(command.Setting) bool) error {
+	for name, value := range s {
+		fn(command.Setting{Name: prefix + name, Value: []byte(value)})
+	}
+	return nil
+}
+
+func TestValidate_AppliesEverySchemaOfAKey(t *testing.T) {
+	set, _ := new(Cache).Read(stored{
+		"*.json/s/": `{"Format":"json"}`, "/s/{site}/app/": `{"KeyPattern":"a|a\\.json|ab"}`, "/future/": `{"Format":"xml"}`,
+	})
+	for key, want := range map[string]string{
+		"s/1/app/a.json": "empty", "s/1/app/ab": "", "s/1/app/abc": "key pattern", "s/1/abc": "", "s/1/app/folder/": "", "future/a": "set again",
+	} {
+		expect(t, key, set.Validate(t.Context(), key, nil), want)
+	}
+}
+
+func TestValidate_DoesNotWaitForABusyNeighbor(t *testing.T) {
+	set, _ := new(Cache).Read(stored{"/a": `{"Format":"int"}`, "/b": `{"Format":"int"}`})
+	busy, other := set.entries[0], set.entries[1]
+	for busy.turns.TryAcquire(share.User{}, 1) {
+		set.turns.TryAcquire(share.User{}, 1)
+	}
+	expect(t, "another schema", set.Validate(t.Context(), other.Prefix, []byte("1")), "")
+	token := command.WithAuthor(t.Context(), &command.Author{Accessor: command.UUID{0: 1, 15: 1}})
+	expect(t, "another token", set.Validate(token, busy.Prefix, []byte("1")), "")
+}
