@@ -76,6 +76,11 @@ var cliImports = []rule{
 		"transport",
 	},
 		"it maintains members and their data directories"},
+	{"internal/cli/rolloutcmd", []string{
+		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/guard", "internal/util/problem",
+		"internal/util/retry", "internal/util/units",
+	},
+		"it starts and follows rollouts through the client"},
 	{"internal/cli/lockcmd", []string{
 		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/display",
 		"internal/cli/follow", "internal/cli/guard", "internal/cli/proctree", "internal/util/problem",
@@ -135,7 +140,7 @@ var cliImports = []rule{
 		"client", "command", "internal/cli/aclcmd", "internal/cli/agentcmd", "internal/cli/backupcmd",
 		"internal/cli/cliutil", "internal/cli/consistency", "internal/cli/devcmd", "internal/cli/display",
 		"internal/cli/doctor", "internal/cli/execcmd", "internal/cli/jobscmd", "internal/cli/kvcmd", "internal/cli/lockcmd",
-		"internal/cli/operatorcmd", "internal/cli/proctree", "internal/cli/quotacmd", "internal/cli/restorecmd",
+		"internal/cli/operatorcmd", "internal/cli/proctree", "internal/cli/quotacmd", "internal/cli/restorecmd", "internal/cli/rolloutcmd",
 		"internal/cli/sitescmd", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
 	},
 		"it assembles the command groups"},

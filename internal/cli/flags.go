@@ -163,6 +163,7 @@ var flagsThatNeedValues = flagsByCommand{
 	"operator lockout add":     {"node", "site"},
 	"operator transfer-leader": {"id"},
 	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file", "key"},
+	"rollout start":            {"from", "to", "sites", "waves", "bake", "id"},
 	"send":                     {"to", "keys", "file"},
 	"undo":                     {"from", "to", "since", "until", "author", "identity-file"},
 }

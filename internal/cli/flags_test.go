@@ -77,6 +77,8 @@ var declaredCommands = map[string]commandFlags{
 	"edges": {}, "edges remove": {}, "edges log": {}, "edges collect": {}, "edges status": {}, "sites set": {}, "sites unset": {}, "sites policies": {}, "sites label": {},
 	"kv sync": {notEmpty: "await journaled exclude"}, "kv pull": {notEmpty: "exclude mode"}, "kv load": {notEmpty: "await journaled"}, "kv render": {notEmpty: "output"},
 	"operator readmit": {notEmpty: "node"}, "operator readmit list": {}, "operator readmit cancel": {},
+	"rollout start": {notEmpty: "from to sites waves bake id"}, "rollout status": {}, "rollout pause": {}, "rollout resume": {},
+	"rollout approve": {}, "rollout rollback": {}, "rollout delete": {},
 	"doctor": {}, "support-bundle": {}, "version": {},
 }
 

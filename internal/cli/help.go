@@ -23,7 +23,7 @@ var commandGroups = []struct {
 	commands []string
 }{
 	{"Run nodes", []string{"dev", "agent"}},
-	{"Read and write data", []string{"kv", "txn", "exec", "lock", "session", "login", "logout"}},
+	{"Read and write data", []string{"kv", "txn", "rollout", "exec", "lock", "session", "login", "logout"}},
 	{"Monitor and troubleshoot", []string{"status", "sites", "replicas", "edges", "top", "doctor", "support-bundle", "check", "bench"}},
 	{"Manage the cluster", []string{"operator", "acl", "quota", "replica", "rejoin"}},
 	{"Back up and restore", []string{"backup", "snapshot", "journal", "journals", "restore", "undo"}},

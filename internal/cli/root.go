@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/operatorcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/quotacmd"
 	"github.com/holdfast-db/holdfast/internal/cli/restorecmd"
+	"github.com/holdfast-db/holdfast/internal/cli/rolloutcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/sitescmd"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -63,6 +64,7 @@ HOLDFAST_TOKEN.`,
 		operatorcmd.NewCommand(), operatorcmd.NewRejoinCommand(),
 		quotacmd.NewCommand(),
 		restorecmd.NewCommand(), restorecmd.NewSnapshotCommand(), restorecmd.NewUndoCommand(),
+		rolloutcmd.NewCommand(),
 		sitescmd.NewCommand(), sitescmd.NewEdgesCommand(), sitescmd.NewReplicaCommand(),
 		sitescmd.NewReplicasCommand(), sitescmd.NewStatusCommand(), sitescmd.NewTopCommand(),
 		newMan(), newVersion(),

@@ -13,7 +13,7 @@ import (
 
 // longRunning lists the commands that may run for hours without --watch or --renew. It omits the agent,
 // whose warnings go to its log.
-var longRunning = []string{"exec", "lock", "journal", "kv watch", "jobs follow", "mirror", "send", "import", "export", "compare"}
+var longRunning = []string{"exec", "lock", "journal", "kv watch", "jobs follow", "mirror", "send", "import", "export", "compare", "rollout start"}
 
 // warnOfVisibleSecrets warns if a long-running command has a secret on its command line. It never
 // refuses, because the host may have no other users.
