@@ -17,7 +17,7 @@ var httpImports = []rule{
 	{"http", []string{
 		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc", "http/internal/kvjson", "internal/backup/undo",
 		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/remotecopy",
-		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "ui",
+		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/sitereport", "ui",
 	},
 		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
 }

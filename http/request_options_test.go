@@ -73,6 +73,8 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/backup/required/*prefix":    "cas",
 	"DELETE /v1/backup/required/*prefix": "",
 	"POST /v1/journaled/*prefix":         "",
+	"GET /v1/report/*prefix":             "",
+	"PUT /v1/report/*prefix":             "",
 	"DELETE /v1/backup/losses/*name":     "",
 
 	"GET /v1/jobs":             boundedRead,

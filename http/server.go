@@ -125,6 +125,8 @@ type Config struct {
 
 	// Edges serves the routes that list and remove edges. If it is nil, the cluster has no edges.
 	Edges EdgeRegistry
+	// Reports serves the routes for reports. If it is nil, no report is delivered.
+	Reports SiteReports
 	// Edge is set if the node is an edge, and is nil on members.
 	Edge EdgeNode
 
@@ -167,6 +169,9 @@ func (c *Config) fill() {
 	fill(&c.Meter, &share.Meter{})
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
+	}
+	if c.Reports == nil {
+		c.Reports = noReports{}
 	}
 	if c.Edges == nil {
 		c.Edges = noEdges{}

@@ -105,6 +105,8 @@ var routeTable = []route{
 	{"PUT", "/v1/bulk/*prefix", (*Server).putBulk, ruleData, options{params: paramsOfWaits, edge: true}},
 	{"GET", "/v1/history/*key", (*Server).getHistory, ruleData, options{params: paramsOfReads | set(paramFrom, paramTo, paramLimit, paramIn, paramRecurse), edge: true}},
 	{"GET", "/v1/changes/*prefix", (*Server).getChanges, ruleData, options{params: paramsOfReads | set(paramFrom, paramTo, paramLimit, paramStream, paramInit, paramHeld), edge: true}},
+	{"GET", "/v1/report/*prefix", (*Server).getReports, ruleData, options{edge: true}},
+	{"PUT", "/v1/report/*prefix", (*Server).putReport, ruleData, options{edge: true, routine: true}},
 
 	// Locks and sessions.
 	{"GET", "/v1/locks/*prefix", (*Server).getLocks, ruleData, options{params: paramsOfReads | set(paramHeld), edge: true}},

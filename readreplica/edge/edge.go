@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
+	"github.com/holdfast-db/holdfast/internal/sitereport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -83,6 +84,7 @@ type Edge struct {
 	relay  *relay
 	server *Server
 	finder finder
+	outbox *sitereport.Outbox
 	// process is as in command.EdgeHost.
 	process string
 
@@ -138,6 +140,7 @@ func New(cfg Config) *Edge {
 	e.relay.lastChange.Store(cfg.Replica.State().Head.Revision)
 	e.server = newServer(cfg.Self.Name, e, e.relay, cfg.Log)
 	e.finder = finder{edge: e, siblings: cfg.Siblings, avoided: map[string]time.Time{}}
+	e.outbox = sitereport.NewOutbox(cfg.Clock.Monotonic, sitereport.Link{Send: e.sendReports, Route: e.routeOfReports})
 	e.status.start(cfg.Log)
 	e.status.noteDisk(cfg.Replica.DiskError())
 	e.paused.Store(cfg.Paused)
@@ -158,6 +161,7 @@ func (e *Edge) Run(ctx context.Context) error {
 	})
 	running.Go(func() { e.accept(&running) })
 	running.Go(func() { e.checkReplica(e.ctx) })
+	running.Go(func() { e.outbox.Run(e.ctx) })
 	for e.ctx.Err() == nil {
 		changed, run := e.pauseChanged.Wait(), e.replicate
 		if e.Paused() {

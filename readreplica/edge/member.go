@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/sitereport"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -36,6 +37,8 @@ type Member interface {
 	HomeTime(ctx context.Context) (time.Time, error)
 	Edges(ctx context.Context, sites string) (command.Edges, error)
 	Login(ctx context.Context, l command.Login) (json.RawMessage, error)
+	SendReports(ctx context.Context, m sitereport.Message) (sitereport.Response, error)
+	ListReports(ctx context.Context, prefix string) ([]command.SiteReport, error)
 }
 
 // MemberView is a view of a member's state. *store.View implements it.
@@ -236,6 +239,10 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 			return nil, err
 		}
 		return toJSON[any](nil, m.reportWitness(ctx, site, w))
+	case querySendReports:
+		return m.sendReports(ctx, site, q.Arg)
+	case queryListReports:
+		return m.listReports(ctx, site, q.Arg)
 	case querySession:
 		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}

@@ -196,6 +196,9 @@ const (
 	queryLogin    = "login"    // command.Login as JSON -> the leader's response
 	queryWitness  = "witness"  // command.Witness as JSON -> null
 	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
+
+	querySendReports = "report"  // sitereport.Message as JSON -> sitereport.Response
+	queryListReports = "reports" // prefix -> []command.SiteReport
 )
 
 // fromJSON decodes the response to a call, unless the call has failed.

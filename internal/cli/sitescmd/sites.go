@@ -37,7 +37,7 @@ Sites with edges follow in a second table, and so do sites that have labels but
 no nodes yet. See "holdfast edges" for details.`,
 		Example: `  holdfast sites`,
 	}
-	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies(), newSitesLabel())
+	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies(), newSitesLabel(), newSitesReports())
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		sites, meta, err := allSites(cmd, c)
 		if err != nil {
