@@ -93,6 +93,7 @@ const (
 	KindSessionRevoke       Kind = 28
 	KindSessionExpire       Kind = 29
 	KindPurge               Kind = 30
+	KindRolloutStep         Kind = 31
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

@@ -240,6 +240,10 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &Unlock{Key: body.string(), Session: body.string()}
 	case KindWithdraw:
 		c = &Withdraw{Mode: WithdrawMode(body.Byte()), Key: body.string(), Session: body.string()}
+	case KindRolloutStep:
+		if c, err = decodeRolloutStep(&body); err != nil {
+			return nil, nil, err
+		}
 	case KindPurge:
 		c = &Purge{}
 	case KindAdvanceLocks:

@@ -43,6 +43,10 @@ var everyCommand = []Command{
 	&Unlock{Key: "a", Session: "s"},
 	&AdvanceLocks{},
 	&Purge{},
+	&RolloutStep{
+		Planned: 9, Record: "r", Keys: Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "a", Value: []byte("v")}}},
+		Settings: SettingsChange{Changes: []SettingChange{{Name: "s", Value: []byte("{}")}}},
+	},
 	&Put{Key: "a", Value: []byte("v"), TTL: time.Minute},
 	&Txn{Ops: []TxnOp{{Verb: VerbRenew, Key: "a", Value: []byte{}, TTL: MaxTTL}}},
 	&QuotaSet{Prefix: "a/", Limits: QuotaLimits{MaxKeys: 1, MaxBytes: 2}},

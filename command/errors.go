@@ -201,6 +201,13 @@ var (
 
 	// Errors of reads.
 
+	// ErrInvalidRollout means that a rollout cannot start as specified.
+	ErrInvalidRollout = sentinel("invalid_rollout", ClassFailed, "rollout cannot start", "nothing was changed; correct the rollout, and check it with --dry-run")
+	// ErrRolloutNotFound means that no rollout has the given ID.
+	ErrRolloutNotFound = sentinel("rollout_not_found", ClassFailed, "no such rollout", "list the rollouts with holdfast rollout status")
+	// ErrRolloutConflict means that the state of a rollout does not allow the request.
+	ErrRolloutConflict = sentinel("rollout_conflict", ClassFailed, "request conflicts with a rollout", "check the rollout with holdfast rollout status")
+
 	// ErrKeyNotFound means that the key does not exist in the state that was read.
 	ErrKeyNotFound = sentinel("not_found", ClassFailed, "key not found", "")
 	// ErrTooStale means that the node could not obtain a state within the requested staleness

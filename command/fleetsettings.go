@@ -13,6 +13,7 @@ func IsFleetSetting(name string, value []byte) bool {
 	s := Setting{Name: name, Value: value}
 	return strings.HasPrefix(name, SettingsOfSiteLabels) || isFleetPolicy(s) || isPerSite(s) || bindsToSites(s) || isUnflagged(s) ||
 		strings.HasPrefix(name, SettingsOfSchemas) ||
+		strings.HasPrefix(name, SettingsOfRollouts) ||
 		name == SettingRequiredJournals || strings.HasPrefix(name, SettingsOfQuotas) && bytes.Contains(value, []byte(`"MaxBytesPerHour"`))
 }
 

@@ -107,6 +107,9 @@ func AsJournalBarrier(c Command) (prefix string, revision uint64, ok bool) {
 // AppliesTo reports whether c may change a key under the prefix, or is a JournalBarrier for such a key.
 // A renewal that keeps the TTL changes only a deadline, which journals do not store.
 func (r JournalRequirement) AppliesTo(c Command) bool {
+	if _, ok := c.(*RolloutStep); ok {
+		return false // a rollout waits for the journals at the end of each wave
+	}
 	if prefix, _, ok := AsJournalBarrier(c); ok {
 		return strings.HasPrefix(prefix, r.Prefix) || strings.HasPrefix(r.Prefix, prefix)
 	}

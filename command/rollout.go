@@ -1,6 +1,9 @@
 package command
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // RolloutSpec describes a rollout.
 type RolloutSpec struct {
@@ -84,4 +87,9 @@ type RolloutTarget struct {
 	Reason string `json:",omitempty"`
 	// A dry run counts the keys that the rollout would change.
 	Creates, Updates, Deletes int `json:",omitempty"`
+}
+
+// HaltStands reports whether a failure has halted r, and none of the later rollouts has completed at the same target.
+func (r *Rollout) HaltStands(later []Rollout) bool {
+	return r.Halted && !slices.ContainsFunc(later, func(l Rollout) bool { return l.State == RolloutComplete && l.To == r.To })
 }

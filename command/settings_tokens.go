@@ -28,6 +28,7 @@ func IsSettingOfOneToken(name string) bool {
 // OutdatesSettings reports whether a change of a setting may make anything wrong that a node has
 // derived from the settings, such as the identity of a client. A new token does not, because no node
 // remembers that a token is unknown, and neither does the record of a token's last use.
+// Nor do the records of rollouts, which change for every site and which no node caches.
 func OutdatesSettings(name string, created bool) bool {
-	return !(created && IsSettingOfOneToken(name)) && !strings.HasPrefix(name, SettingsOfUses)
+	return !(created && IsSettingOfOneToken(name)) && !strings.HasPrefix(name, SettingsOfUses) && !strings.HasPrefix(name, SettingsOfRollouts)
 }

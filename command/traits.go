@@ -59,6 +59,8 @@ const (
 	RightACL
 	// RightOperator needs operator:write. A restricted site cannot use it.
 	RightOperator
+	// RightLeader is granted to no token and no site. The leader does not accept the command from another node.
+	RightLeader
 )
 
 // Growth says how a command can increase the space that the cluster uses.

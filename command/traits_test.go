@@ -49,7 +49,7 @@ var notKeys = []string{
 	"Member.ID", "Member.Name", "Member.Site", "Member.Role", "Member.RaftAddr", "Member.HTTPAddr", "Member.Version",
 	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Unlock.Session", "Withdraw.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
 	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID", "SessionDeadline.ID",
-	"RemoteCopy.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
+	"RolloutStep.Record", "RemoteCopy.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
 	"QuotaSet.Prefix", // the command changes a setting, and no key
 	"Scope.Except",    // relative to the prefix
 }

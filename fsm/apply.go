@@ -18,7 +18,7 @@ func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Resu
 	t := command.TraitsOf(c)
 	b.UseLevel(t.Level)
 	// Quotas do not stop a mirror, which must follow its source, or the handover of a lock.
-	if t.Right == command.RightKeys && t.Growth == command.GrowsData && t.Mirror == "" {
+	if (t.Right == command.RightKeys || t.Right == command.RightLeader) && t.Growth == command.GrowsData && t.Mirror == "" {
 		if err := b.BeginQuotas(); err != nil {
 			return command.Result{}, err
 		}
@@ -101,6 +101,8 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res, err = putSetting(b, c)
 	case *command.SettingsChange:
 		res, err = changeSettings(b, c)
+	case *command.RolloutStep:
+		res, err = rolloutStep(b, c)
 	case *command.RemoteCopy:
 		res, err = remoteCopy(b, c)
 	case *command.MirrorSet:
@@ -120,7 +122,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res = command.Result{Err: command.ErrInvalidCommand.With("kind %d", c.Kind())}
 	}
 	switch c.(type) {
-	case *command.Delete, *command.DeleteTree, *command.Txn:
+	case *command.Delete, *command.DeleteTree, *command.Txn, *command.RolloutStep:
 		if err == nil && res.OK {
 			err = b.MarkDeletes(c)
 		}

@@ -115,7 +115,11 @@ var errorTable = map[string]errorRow{
 	command.ErrKeyLocked.Code:   {status: nethttp.StatusConflict},
 	command.ErrContended.Code:   {status: nethttp.StatusConflict},
 
-	command.ErrMirrored.Code:    {status: nethttp.StatusLocked},
+	command.ErrMirrored.Code:        {status: nethttp.StatusLocked},
+	command.ErrInvalidRollout.Code:  {status: nethttp.StatusBadRequest},
+	command.ErrRolloutNotFound.Code: {status: nethttp.StatusNotFound},
+	command.ErrRolloutConflict.Code: {status: nethttp.StatusConflict},
+
 	command.ErrInvalidJob.Code:  {status: nethttp.StatusBadRequest},
 	command.ErrJobNotFound.Code: {status: nethttp.StatusNotFound},
 	command.ErrRemote.Code:      {status: nethttp.StatusBadGateway},

@@ -172,3 +172,9 @@ func (v *View) LastRecovery() (revision uint64, at time.Time) {
 	}
 	return revision, time.Unix(0, m.Wall-int64(m.Stamp)) // too late by the length of all outages
 }
+
+// RecoveredAfter reports whether a promotion, a jump or a restore has happened after a revision.
+func (b *Batch) RecoveredAfter(revision uint64) bool {
+	forks := b.meta.Forks
+	return b.meta.Restored.Revision > revision || len(forks) > 0 && forks[len(forks)-1].Begins > revision
+}

@@ -175,6 +175,9 @@ func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f comma
 	if err != nil {
 		return nil, err
 	}
+	if command.TraitsOf(f.Command).Right == command.RightLeader {
+		return nil, command.ErrForbidden.With("only the leader can issue this command")
+	}
 	if edge := command.EdgeIn(ctx); edge != nil {
 		return az.authorizeEdge(ctx, rules, from, *edge, f)
 	}

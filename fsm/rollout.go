@@ -1,0 +1,24 @@
+package fsm
+
+import (
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// rolloutStep applies the keys and the settings of c if all conditions hold, and otherwise nothing.
+func rolloutStep(b *store.Batch, c *command.RolloutStep) (command.Result, error) {
+	if at, _, err := b.Modified(store.SpaceSettings + c.Record); err != nil || at != c.Index || b.RecoveredAfter(c.Planned) {
+		return command.Result{}, err
+	}
+	d := newDraft(b, len(c.Keys.Ops))
+	for i := range c.Keys.Ops {
+		if what, err := d.do(&c.Keys.Ops[i], func(command.Record) bool { return true }); err != nil || what != "" {
+			return command.Result{Txn: &command.TxnResult{Errors: []command.TxnError{{Op: i, What: what}}}}, err
+		}
+	}
+	res, err := changeSettings(b, &c.Settings)
+	if err != nil || !res.OK {
+		return res, err
+	}
+	return res, d.apply()
+}
