@@ -15,6 +15,7 @@ var httpImports = []rule{
 	{"http/internal/feed", []string{"command", "http/internal/jsonenc", "http/internal/kvjson", "internal/httpwire/compact", "internal/util/retry", "internal/util/wake"},
 		"it reads and encodes changes once for all streams, and leaves connections and tokens to http"},
 	{"http", []string{
+		"internal/rollout",
 		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc", "http/internal/kvjson", "internal/backup/undo",
 		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/remotecopy",
 		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/sitereport", "ui",

@@ -63,6 +63,8 @@ var sharedImports = []rule{
 		"it plans conditional writes, and leaves reading and sending to its callers"},
 	{"internal/valueschema", []string{"command", "internal/share"},
 		"it validates values outside the state machine"},
+	{"internal/rollout", []string{"command", "internal/keyplan", "internal/util/bytesutil", "internal/util/retry", "internal/util/units", "internal/util/wake", "internal/valueschema"},
+		"it decides from a view and the reports, so that it can be tested without a node"},
 	{"internal/keycopy", []string{"command", "internal/keyplan"},
 		"it plans ordinary transactions, so that ACLs apply to them"},
 	{"internal/backup/undo", []string{"command", "internal/keyplan"},

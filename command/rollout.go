@@ -1,7 +1,6 @@
 package command
 
 import (
-	"slices"
 	"time"
 )
 
@@ -66,6 +65,8 @@ type Rollout struct {
 	Wave int
 	// Halted is set if a site's failure has caused the rollback.
 	Halted bool `json:",omitempty"`
+	// Resolved is set if it was halted, and a later rollout to the same target has completed.
+	Resolved bool `json:",omitempty"`
 	// Reason says what the rollout is waiting for, or why it was paused or rolled back.
 	Reason string `json:",omitempty"`
 	// Hazards lists, in a dry run, the likely mistakes for which the rollout needs Force.
@@ -87,9 +88,4 @@ type RolloutTarget struct {
 	Reason string `json:",omitempty"`
 	// A dry run counts the keys that the rollout would change.
 	Creates, Updates, Deletes int `json:",omitempty"`
-}
-
-// HaltStands reports whether a failure has halted r, and none of the later rollouts has completed at the same target.
-func (r *Rollout) HaltStands(later []Rollout) bool {
-	return r.Halted && !slices.ContainsFunc(later, func(l Rollout) bool { return l.State == RolloutComplete && l.To == r.To })
 }

@@ -87,9 +87,20 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/jobs/:id/pause":   "",
 	"PUT /v1/jobs/:id/resume":  "",
 	"PUT /v1/jobs/:id/switch":  "",
-	"GET /v1/mirrors":          boundedRead,
-	"DELETE /v1/mirrors/*id":   "",
-	"POST /v1/transfer":        "",
+
+	"GET /v1/rollouts":              boundedRead,
+	"POST /v1/rollouts":             "",
+	"POST /v1/rollouts/plan":        "",
+	"GET /v1/rollouts/:id":          boundedRead,
+	"DELETE /v1/rollouts/:id":       "",
+	"PUT /v1/rollouts/:id/pause":    "",
+	"PUT /v1/rollouts/:id/resume":   "",
+	"PUT /v1/rollouts/:id/approve":  "",
+	"PUT /v1/rollouts/:id/rollback": "",
+
+	"GET /v1/mirrors":        boundedRead,
+	"DELETE /v1/mirrors/*id": "",
+	"POST /v1/transfer":      "",
 
 	"PUT /v1/acl/bootstrap":           waitingWrite,
 	"GET /v1/acl/replication":         ofConsul,

@@ -125,6 +125,8 @@ type Config struct {
 
 	// Edges serves the routes that list and remove edges. If it is nil, the cluster has no edges.
 	Edges EdgeRegistry
+	// Rollouts serves the routes for rollouts. If it is nil, they do not exist.
+	Rollouts Rollouts
 	// Reports serves the routes for reports. If it is nil, no report is delivered.
 	Reports SiteReports
 	// Edge is set if the node is an edge, and is nil on members.

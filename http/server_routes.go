@@ -7,9 +7,11 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/rollout"
 )
 
 // keyPath is the path prefix of requests for keys.
@@ -171,6 +173,17 @@ var routeTable = []route{
 	{"PUT", "/v1/undo/*prefix", (*Server).undo, ruleData, options{params: paramsOfUndo, tolerated: paramsOfConsistency, needsBackups: true}},
 	{"POST", "/v1/restore/*prefix", (*Server).restorePrefix, ruleACLWrite, options{params: paramsOfRestore, needsBackups: true, action: loggedElsewhere}}, // only a preview, which is not logged
 	{"PUT", "/v1/restore/*prefix", (*Server).restorePrefix, ruleACLWrite, options{params: paramsOfRestore, needsBackups: true, action: loggedElsewhere}},
+
+	// Rollouts. The handlers also check the access to the source and to all possible targets.
+	{"GET", "/v1/rollouts", rolloutHandler(rollout.List, listRollouts), ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true}},
+	{"POST", "/v1/rollouts", rolloutHandler(rollout.Start, startRollout), ruleOperatorWrite, options{action: loggedElsewhere}},
+	{"POST", "/v1/rollouts/plan", rolloutHandler(rollout.Plan, startRollout), ruleOperatorWrite, options{action: "planned a rollout"}},
+	{"GET", "/v1/rollouts/:id", rolloutHandler(rollout.Get, getRollout), ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true}},
+	{"DELETE", "/v1/rollouts/:id", rolloutHandler(rollout.Delete, controlRollout), ruleOperatorWrite, options{action: loggedElsewhere}},
+	{"PUT", "/v1/rollouts/:id/pause", rolloutHandler(command.RolloutPause, controlRollout), ruleOperatorWrite, options{action: loggedElsewhere}},
+	{"PUT", "/v1/rollouts/:id/resume", rolloutHandler(command.RolloutResume, controlRollout), ruleOperatorWrite, options{action: loggedElsewhere}},
+	{"PUT", "/v1/rollouts/:id/approve", rolloutHandler(command.RolloutApprove, controlRollout), ruleOperatorWrite, options{params: set(paramForce), action: "approved a wave of a rollout"}},
+	{"PUT", "/v1/rollouts/:id/rollback", rolloutHandler(command.RolloutRollBack, controlRollout), ruleOperatorWrite, options{params: set(paramForce), action: loggedElsewhere}},
 
 	// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
 	// connect to any address that it names.

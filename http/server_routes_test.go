@@ -52,7 +52,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "lock-queue", "locks", "txn", "journaled", "report", "copy", "copies", "move", "transfer", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
-		`operator = "?" `:                     {"operator", "jobs", "ended-jobs", "mirrors", "site-policies", "site-labels", "quotas", "usage", "edges"},
+		`operator = "?" `:                     {"operator", "rollouts", "jobs", "ended-jobs", "mirrors", "site-policies", "site-labels", "quotas", "usage", "edges"},
 		`acl = "?" `:                          {"acl", "snapshot"},
 	} {
 		access := "write"

@@ -44,6 +44,7 @@ type api struct {
 	*membership.Roster
 	*service.JournalAcks
 	*service.Restorer
+	*service.Rollouts
 	*service.Sessions
 	*status.Prober
 	*status.Reporter
@@ -60,7 +61,7 @@ func apiOf(l *status.Layer) api {
 		FailureDetector: &l.Detector,
 		EdgeRegistry:    &l.Edges, SiteReports: &l.SiteReports,
 		Joiner: &l.Joiner, Lockouts: &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
-		JournalAcks: &l.Acks, Restorer: &l.Restorer, Sessions: &l.Sessions,
+		JournalAcks: &l.Acks, Restorer: &l.Restorer, Rollouts: &l.Rollouts, Sessions: &l.Sessions,
 		Prober: &l.Prober, Reporter: &l.Reporter, TokenChecker: &l.Tokens,
 	}
 }

@@ -186,6 +186,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		})
 	case core.MethodCheckTokens:
 		return n.stack.Authorizer.AnswerCheckTokens(from, req)
+	case core.MethodReadRollouts, core.MethodChangeRollout:
+		return n.stack.Rollouts.AnswerRollouts(ctx, from, req)
 	case core.MethodJobs:
 		return n.stack.Tasks.AnswerJobs(ctx, req)
 	case core.MethodTasks:

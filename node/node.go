@@ -70,6 +70,7 @@ func (n *Node) Start() {
 		n.stack.Sessions.Run,
 		n.stack.Sessions.RunQueues,
 		n.stack.Expirer.Run,
+		n.stack.Rollouts.Run,
 		n.stack.Shares.PurgeLoop,
 		func() { n.stack.Shares.Ledger.Run(n.env.Ctx) },
 	} {

@@ -103,6 +103,7 @@ var rejectionCodes = map[string]bool{
 	command.ErrNotLearner.Code: true, command.ErrPlanChanged.Code: true, command.ErrSessionNotFound.Code: true,
 	command.ErrOutsideSubset.Code: true, command.ErrNotOnEdge.Code: true,
 	command.ErrInvalidJob.Code: true, command.ErrJobNotFound.Code: true, command.ErrMirrored.Code: true,
+	command.ErrInvalidRollout.Code: true, command.ErrRolloutNotFound.Code: true, command.ErrRolloutConflict.Code: true,
 	command.ErrNotANumber.Code: true, command.ErrOutOfBounds.Code: true, command.ErrNoTTL.Code: true,
 	command.ErrKeyExists.Code: true, command.ErrKeyLocked.Code: true, command.ErrContended.Code: true,
 	command.ErrQuotaExceeded.Code: true, command.ErrUnknownEdge.Code: true, command.ErrEdgeTooOld.Code: true,

@@ -63,4 +63,6 @@ const (
 	MethodUsage           uint8 = 130 // nothing -> command.Usage of the called node
 	MethodAllUsage        uint8 = 131 // nothing -> command.Usage of the cluster; leader only
 	MethodRestoring       uint8 = 132 // nothing -> whether the called node is running a restore
+	MethodReadRollouts    uint8 = 140 // rollout.Request -> []command.Rollout; leader only
+	MethodChangeRollout   uint8 = 141 // like MethodReadRollouts, for a request that must not be repeated
 )

@@ -127,7 +127,7 @@ func (rt *Router) CallOn(ctx context.Context, id string, method uint8, req []byt
 // therefore be retried if its response is lost.
 func isIdempotent(method uint8) bool {
 	return method == MethodHealth || method == MethodReplicas || method == MethodJournals || method == MethodTasks || method == MethodAckJournal ||
-		method == MethodRequired || method == MethodSendReports || method == MethodListReports
+		method == MethodReadRollouts || method == MethodRequired || method == MethodSendReports || method == MethodListReports
 }
 
 // IsRetryable reports whether err means that a request had no effect, and that a retry, perhaps

@@ -22,7 +22,7 @@ const (
 )
 
 // onBehalfMethods lists the methods that may be wrapped.
-var onBehalfMethods = []uint8{MethodPropose, MethodProposeTraced, MethodRenew, MethodHandover, MethodRemove, MethodRemoveEdge, MethodAdmission, MethodAckJournal}
+var onBehalfMethods = []uint8{MethodPropose, MethodProposeTraced, MethodRenew, MethodHandover, MethodRemove, MethodRemoveEdge, MethodAdmission, MethodAckJournal, MethodChangeRollout}
 
 // CallMember sends a request to another member. If ctx has a client's credentials and the method is
 // in onBehalfMethods, the request includes them. Likewise, it names the edge in ctx if the method is

@@ -31,15 +31,22 @@ type SiteReports struct {
 	urgent atomic.Pointer[func(site string) bool]
 }
 
-// Of returns the reports of a site that this node has received as the leader. It returns none if it
-// cannot read its state, so the site then counts as silent.
-func (sr *SiteReports) Of(site string) []command.SiteReport {
-	v, err := sr.state.View()
-	if err != nil {
-		return nil
-	}
-	defer v.Close()
-	return sr.table.Of(site, v)
+// OfAt returns the reports of a site that this node has received as the leader. It uses the caller's view to
+// recognize indexes that a recovery has lost.
+func (sr *SiteReports) OfAt(v command.View, site string) []command.SiteReport {
+	return sr.table.Of(site, liveHistory{v, sr.state})
+}
+
+// liveHistory extends a view by the revisions since it was opened, so that a report of one does not seem lost.
+type liveHistory struct {
+	command.View
+	state core.StateReader
+}
+
+func (h liveHistory) Revision() uint64 { return h.state.Revision() }
+
+func (h liveHistory) Given(revision uint64) error {
+	return h.View.Given(min(revision, h.View.Revision()))
 }
 
 // Changed returns a channel that is closed at the next change of a report's state or index.

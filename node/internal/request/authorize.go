@@ -259,3 +259,19 @@ func (az *Authorizer) AuthorizeCall(ctx context.Context, from command.Hello, met
 	_, err = az.authorize(ctx, from, f)
 	return err
 }
+
+// AuthorizeRollout authorizes a change of a rollout that a peer has forwarded, and returns its verified author.
+// The client needs the right to change settings as an operator, and the access to keys that access needs.
+func (az *Authorizer) AuthorizeRollout(ctx context.Context, from command.Hello, by command.Author, access command.Command) (command.Author, error) {
+	if from.MayOnlyLearn {
+		return by, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot change rollouts", from.Name)
+	}
+	for _, c := range []command.Command{&command.SettingPut{Name: command.SettingsOfRollouts}, access} {
+		verified, err := az.authorize(ctx, from, command.Forwarded{Command: c, Author: &by})
+		if err != nil {
+			return by, err
+		}
+		by = *verified
+	}
+	return by, nil
+}

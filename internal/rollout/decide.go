@@ -1,0 +1,292 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// batchLimit limits the sites that are written concurrently. Failures are looked for between batches.
+var batchLimit = keyplan.Size{Keys: 128, Bytes: 4 << 20}
+
+// decide returns the next steps of a rollout, which may be committed concurrently, or none if it has to wait.
+func (d *round) decide(r *record) ([]*step, error) {
+	if r.State.Over() && (!r.current() || d.successors(r) > 0) {
+		return d.wait(r, false, "")
+	}
+	if err := d.loadSites(r); err != nil {
+		return nil, err
+	}
+	if r.State == command.RolloutRollingBack {
+		return d.rollBack(r)
+	} else if r.State == command.RolloutComplete {
+		return d.serveNewSites(r)
+	}
+	if steps, err := d.haltIfFailed(r); steps != nil || err != nil {
+		return steps, err
+	}
+	switch {
+	case r.Recovery != d.recovery && r.State != command.RolloutPaused:
+		return d.pause(*r, "the cluster was recovered to an earlier state, and may have lost a rollback; resume the rollout if its version is good"), nil
+	case r.State != command.RolloutRunning:
+		for _, p := range d.memory[r.ID].sites {
+			p.applied = time.Time{} // time in which the sites are not watched does not count
+		}
+		return d.wait(r, true, "")
+	case d.online == nil:
+		return d.wait(r, true, "finding out which sites are online")
+	}
+	return d.advance(r)
+}
+
+// wait records why r has no next step, and returns none.
+func (d *round) wait(r *record, stuck bool, reason string) ([]*step, error) {
+	p := d.memory[r.ID]
+	if p.waitsFor, p.stuckSince = reason, cmp.Or(p.stuckSince, d.now); !stuck {
+		p.stuckSince = time.Time{}
+	}
+	return nil, nil
+}
+
+func (d *round) held(r *record) bool { return d.now.Before(d.memory[r.ID].heldUntil) }
+
+const heldReason = "waiting for the sites to report to the new leader"
+
+func (s *state) pause(r record, reason string) []*step {
+	r.State, r.Reason = command.RolloutPaused, reason
+	return s.update(r, "paused a rollout")
+}
+
+// haltIfFailed returns the step that begins the rollback if a written site has failed, and otherwise nil.
+func (d *round) haltIfFailed(r *record) ([]*step, error) {
+	var from uint64
+	if r.Recovery != d.recovery {
+		from = d.recovery // an earlier failure may concern a version that the recovery has removed
+	}
+	next := *r
+	var failed []command.SettingChange
+	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
+		reason, err := d.failure(r, site, from)
+		if err != nil {
+			return nil, err
+		}
+		if rec := r.sites[site]; reason != "" {
+			rec.Failure, next.Cause = reason, cmp.Or(next.Cause, fmt.Sprintf("site %s has failed: %s", site, reason))
+			failed = append(failed, r.putSite(site, rec))
+		}
+	}
+	if failed == nil {
+		return nil, nil
+	}
+	next.State, next.Halted, next.Reason = command.RolloutRollingBack, true, next.Cause
+	next.Counts = map[command.SiteState]int{command.SiteFailed: len(failed)}
+	return d.update(next, "halted a rollout", failed...), nil
+}
+
+// advance writes the sites of the current wave, passes the wave, or completes the rollout.
+func (d *round) advance(r *record) ([]*step, error) {
+	forecast, err := d.forecast(r, d.rank(r))
+	if err != nil {
+		return nil, err
+	}
+	due := slices.DeleteFunc(slices.Clone(forecast[r.Wave]), func(site string) bool { return !r.Proven && !d.online[site] })
+	switch {
+	case len(due) == 0 && !r.Proven:
+		return d.bake(r, forecast)
+	case d.held(r):
+		return d.wait(r, true, heldReason)
+	case !d.fresh:
+		return d.wait(r, true, "finding out which sites are online")
+	case len(due) == 0:
+		return d.finish(*r, command.RolloutComplete, "", "completed a rollout")
+	}
+	steps, problem, err := d.batch(r, due, d.give)
+	if problem != "" {
+		return d.pause(*r, problem), nil
+	}
+	d.memory[r.ID].waitsFor = fmt.Sprintf("writing wave %d", r.Wave)
+	return steps, err
+}
+
+// batch returns the steps for as many of the sites as fit into a batch. It also describes the first site that cannot be written.
+func (d *round) batch(r *record, sites []string, write func(*record, string) (*step, error)) (steps []*step, problem string, err error) {
+	var size keyplan.Size
+	for _, site := range sites {
+		p := d.memory[r.ID].site(site)
+		if !d.now.Before(p.retry) {
+			switch st, err := write(r, site); {
+			case isObstacle(err):
+				p.problem = err.Error()
+			case err != nil:
+				return nil, "", err
+			default:
+				p.problem, steps = "", append(steps, st)
+				size.Add(st.size())
+			}
+		}
+		if p.problem != "" && problem == "" {
+			problem = fmt.Sprintf("cannot write site %s: %s", site, p.problem)
+		}
+		if size.Reaches(batchLimit) {
+			break
+		}
+	}
+	return steps, problem, nil
+}
+
+func (st *step) size() (bytes int) {
+	for _, op := range st.Keys.Ops {
+		bytes += len(op.Key) + len(op.Value)
+	}
+	for _, c := range st.Settings.Changes {
+		bytes += len(c.Value)
+	}
+	return bytes
+}
+
+// bake passes the current wave if its reports suffice. All of its online sites must have been written.
+func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
+	t, err := d.tally(r, forecast)
+	if err != nil {
+		return nil, err
+	}
+	switch need := t.needed(r.MinReports, r.Passed > 0); {
+	case d.held(r):
+		return d.wait(r, true, heldReason)
+	case t.applied < need:
+		return d.wait(r, true, fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed", r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need))
+	case t.baked < need || !d.fresh:
+		return d.wait(r, !d.fresh, fmt.Sprintf("wave %d is baking for %s", r.Wave, r.Bake))
+	case t.checking > 0:
+		return d.wait(r, false, fmt.Sprintf("wave %d is waiting for %s to check the version", r.Wave, units.Plural(t.checking, "site")))
+	}
+	return d.pass(*r, !r.Manual)
+}
+
+func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
+	bake, err := time.ParseDuration(r.Bake)
+	unwritten, last := len(forecast[r.Wave]), nextWave(forecast, r.Wave) == 0
+	t := tally{size: unwritten, offline: unwritten, excused: unwritten}
+	for site, rec := range r.sites {
+		if rec.Wave != r.Wave {
+			continue
+		}
+		v, err := d.assess(r, site)
+		if err != nil {
+			return t, err
+		}
+		t.size++
+		switch p := d.memory[r.ID].site(site); {
+		case v.checking:
+			t.checking++
+		case v.state == command.SiteApplied:
+			if t.applied++; v.heard.Sub(p.applied) >= bake {
+				t.baked++
+			}
+		case v.state == command.SiteOffline:
+			// The version may have cut the site off, so the site gets time to recover and say so.
+			if t.offline++; last && d.now.Sub(p.written) >= max(bake, checkTimeout) {
+				t.excused++
+			}
+		}
+	}
+	return t, err
+}
+
+// pass ends the current wave. If approved is set, it also begins the next one that has any sites.
+func (d *round) pass(r record, approved bool) ([]*step, error) {
+	r.State, r.Reason, r.Passed = command.RolloutRunning, "", r.Wave
+	forecast, err := d.forecast(&r, d.rank(&r))
+	if err != nil {
+		return nil, err
+	}
+	switch next := nextWave(forecast, r.Wave); {
+	case next == 0:
+		r.Proven = true
+		return d.update(r, "the last wave of a rollout has passed"), nil
+	case approved:
+		r.Wave = next
+		return d.update(r, "began the next wave of a rollout"), nil
+	}
+	r.State, r.Reason = command.RolloutAwaitingApproval, fmt.Sprintf("wave %d has passed, and the next one needs an approval", r.Wave)
+	return d.update(r, "a rollout is waiting for an approval"), nil
+}
+
+// finish ends a rollout, and stores its counts so that a list of rollouts need not read their sites.
+func (d *round) finish(r record, state command.RolloutState, reason, event string) ([]*step, error) {
+	status, err := d.status(&r)
+	if err != nil {
+		return nil, err
+	}
+	r.State, r.Reason, r.Counts = state, reason, status.Counts
+	return d.update(r, event), nil
+}
+
+// rollBack restores the next batch of sites, or ends the rollback. A site that cannot be written holds up no other.
+func (d *round) rollBack(r *record) ([]*step, error) {
+	var due []string
+	var inexact sample
+	var example string
+	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
+		if rec := r.sites[site]; !rec.Restored || r.Overwrite && !rec.Forced && rec.Remains != "" {
+			due = append(due, site)
+		} else if rec.Remains != "" {
+			inexact.add(site)
+			example = cmp.Or(example, site+": "+rec.Remains)
+		}
+	}
+	if len(due) > 0 {
+		return d.writeAll(r, due, d.restore)
+	}
+	reason := r.Cause
+	if inexact.count > 0 {
+		reason += fmt.Sprintf("; check the keys at %s (%s)", &inexact, example)
+	}
+	return d.finish(*r, command.RolloutRolledBack, reason, "rolled back a rollout")
+}
+
+// writeAll returns the next batch of sites, and waits if none of them can be written.
+func (d *round) writeAll(r *record, sites []string, write func(*record, string) (*step, error)) ([]*step, error) {
+	steps, problem, err := d.batch(r, sites, write)
+	if steps != nil || err != nil {
+		return steps, err
+	}
+	return d.wait(r, problem != "", problem)
+}
+
+// serveNewSites gives the version of a completed rollout to the sites that it has come to select since.
+func (d *round) serveNewSites(r *record) ([]*step, error) {
+	sites, err := d.newSites(r)
+	if err != nil {
+		return nil, err
+	}
+	if len(sites) > 0 && d.held(r) { // a disk rollback may yet come to light
+		return d.wait(r, true, heldReason)
+	}
+	return d.writeAll(r, sites, d.give)
+}
+
+// newSites returns the sites that lack the version of the completed rollout r, and for which no later one replaces it.
+func (s *state) newSites(r *record) (sites []string, err error) {
+	later := s.after(r)
+	for _, site := range s.unwritten(r) {
+		if r.Retired || slices.ContainsFunc(later, func(o *record) bool {
+			return o.current() && o.selects(site, s.labels[site]) && strings.HasPrefix(r.prefix(site), o.prefix(site))
+		}) {
+			continue
+		}
+		if writers, err := s.writers(r, site, later); err != nil {
+			return nil, err
+		} else if len(writers) == 0 {
+			sites = append(sites, site)
+		}
+	}
+	return sites, nil
+}

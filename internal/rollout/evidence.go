@@ -1,0 +1,221 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
+)
+
+const (
+	// checkTimeout is how long after a site's write its wave waits for a live program that has not reported the version.
+	checkTimeout = 2 * time.Minute
+	// firstReportTimeout is the same for an online site that has no reports at all. It may just have reconnected.
+	firstReportTimeout = 5 * time.Second
+)
+
+// round holds all inputs of one decision.
+type round struct {
+	*state
+	now     time.Time
+	reports func(site string) []command.SiteReport
+	// online holds the sites that the last survey has found in contact. It is nil if there was none, and fresh is
+	// set if it is recent.
+	online map[string]bool
+	fresh  bool
+	memory map[string]*progress // by the rollout's ID
+}
+
+// progress is a leader's own knowledge of a rollout, which a failover loses.
+type progress struct {
+	// heldUntil is the time by which the nodes have sent this leader the reports that an earlier one had.
+	heldUntil time.Time
+	sites     map[string]*siteProgress
+	// waitsFor describes the condition for the next step. stuckSince is set unless time alone will meet it.
+	waitsFor   string
+	stuckSince time.Time
+}
+
+type siteProgress struct {
+	// written and applied are the times since which this leader has seen the site in those states.
+	written, applied time.Time
+	// index is the last change of the site's prefix, and modified says whether the prefix then differed from the
+	// version. Both were determined when the revision of all keys was examined.
+	index, examined uint64
+	modified        bool
+	// problem is the reason why the last write has failed. The site is not written again before retry.
+	problem  string
+	retry    time.Time
+	attempts int
+}
+
+func (p *progress) site(name string) *siteProgress {
+	if p.sites == nil {
+		p.sites = map[string]*siteProgress{}
+	}
+	if p.sites[name] == nil {
+		p.sites[name] = &siteProgress{}
+	}
+	return p.sites[name]
+}
+
+// rank orders the sites by how soon they can test a version.
+func (d *round) rank(r *record) func(site string) int {
+	return func(site string) int {
+		if !d.online[site] {
+			return 2
+		}
+		if slices.ContainsFunc(d.reports(site), func(rep command.SiteReport) bool {
+			return rep.State != command.SiteSilent && overlap(rep.Prefix, r.prefix(site))
+		}) {
+			return 0
+		}
+		return 1
+	}
+}
+
+// firstIndex returns the lowest index at which a report about prefix concerns r's version at a written site, or 0
+// if no such report does.
+func (s *state) firstIndex(r *record, site, prefix string) (uint64, error) {
+	rec, target := r.sites[site], r.prefix(site)
+	if strings.HasPrefix(target, prefix) {
+		return rec.Index, nil
+	}
+	part, within := strings.CutPrefix(prefix, target)
+	if !within {
+		return 0, nil
+	}
+	given, err := s.version(r.Version)
+	if err != nil {
+		return 0, err
+	}
+	previous, err := s.version(rec.Previous)
+	if err != nil {
+		return 0, err
+	}
+	for _, keys := range []version{given, previous} {
+		for name := range keys {
+			switch {
+			case !strings.HasPrefix(name, part):
+			case rec.Previous == r.Version: // no key has changed, so each stands for the version
+				return lastChange(s.view, prefix)
+			case !keyplan.Same(given[name], previous[name]):
+				return rec.Index, nil
+			}
+		}
+	}
+	return 0, nil
+}
+
+// failure returns the reason of a failure of r's version at a written site, or "". It ignores those below the index from.
+func (d *round) failure(r *record, site string, from uint64) (string, error) {
+	for _, rep := range d.reports(site) {
+		if rep.FailedIndex == 0 {
+			continue
+		}
+		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
+			return "", err
+		} else if first != 0 && rep.FailedIndex >= max(first, from) {
+			return cmp.Or(rep.Failure, "no reason was given"), nil
+		}
+	}
+	return "", nil
+}
+
+// examine determines whether a written site still has r's version. Any change restarts its bake time.
+func (d *round) examine(r *record, site string, p *siteProgress) error {
+	if p.examined == d.view.KVRevision() {
+		return nil
+	}
+	index, err := lastChange(d.view, r.prefix(site))
+	if err != nil {
+		return err
+	}
+	// Once history is compacted, a later delete no longer shows in the index.
+	written, compacted := r.sites[site].Index, p.examined < d.view.OldestRevision() && index <= d.view.OldestRevision()
+	if index > max(p.index, written) || compacted {
+		want, err := d.version(r.Version)
+		if err != nil {
+			return err
+		}
+		have, err := readVersion(d.view, r.prefix(site))
+		if err != nil && !isObstacle(err) {
+			return err
+		}
+		p.modified = err != nil || !maps.EqualFunc(have, want, keyplan.Same)
+	}
+	if index > p.index {
+		p.index, p.applied = index, time.Time{}
+	}
+	p.examined = d.view.KVRevision()
+	return nil
+}
+
+// verdict is the evidence about one written site, apart from failures.
+type verdict struct {
+	state  command.SiteState
+	reason string
+	// heard is the time up to which all programs of an applied site are known to have been healthy.
+	heard time.Time
+	// checking is set while a report can be expected soon.
+	checking bool
+}
+
+// assess returns the verdict on a written site, and keeps track of its bake time.
+func (d *round) assess(r *record, site string) (v verdict, err error) {
+	p := d.memory[r.ID].site(site)
+	p.written = cmp.Or(p.written, d.now)
+	switch err = d.examine(r, site, p); {
+	case err != nil:
+	case !d.online[site]:
+		v = verdict{state: command.SiteOffline}
+	case p.modified:
+		v = verdict{state: command.SiteSilent, reason: "its keys have been changed and differ from the version, so its reports do not count"}
+	default:
+		v, err = d.weighReports(r, site, p)
+	}
+	if p.applied = cmp.Or(p.applied, d.now); v.state != command.SiteApplied {
+		p.applied = time.Time{}
+	}
+	return v, err
+}
+
+func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, error) {
+	v, rec, applied := verdict{state: command.SiteSilent, heard: d.now}, r.sites[site], false
+	for _, rep := range d.reports(site) {
+		first, err := d.firstIndex(r, site, rep.Prefix)
+		if err == nil && first != 0 && p.index > rec.Index { // the keys were changed, and changed back
+			first, err = lastChange(d.view, max(rep.Prefix, r.prefix(site)))
+		}
+		switch heard := d.now.Add(-rep.Age); {
+		case err != nil:
+			return v, err
+		case first == 0:
+		case rep.State == command.SiteApplied && rep.Index >= first:
+			if applied = true; heard.Before(v.heard) {
+				v.heard = heard
+			}
+		case rep.State != command.SiteSilent:
+			v.reason, v.checking = reporter(rep)+" has not reported the version yet", d.now.Sub(p.written) < checkTimeout
+		case heard.After(p.written), rep.Index >= first && rec.Previous != r.Version: // the version may have stopped it
+			v.reason = reporter(rep) + " has stopped reporting"
+		}
+	}
+	switch {
+	case v.reason != "":
+	case applied:
+		v.state = command.SiteApplied
+	default:
+		v.reason, v.checking = "no program reports on the changed keys", d.now.Sub(p.written) < firstReportTimeout
+	}
+	return v, nil
+}
+
+func reporter(rep command.SiteReport) string {
+	return fmt.Sprintf("%s on %s", cmp.Or(rep.Name, "a program"), rep.Node)
+}

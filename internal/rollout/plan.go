@@ -1,0 +1,238 @@
+package rollout
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	defaultMinReports = 80
+	maxID             = 40
+	maxWaves          = 32
+	// maxPreviousBytes limits the total size of the different versions that the sites have when a rollout starts.
+	maxPreviousBytes = 64 << 20
+)
+
+// checkSpec returns an error if spec is wrong whatever the state of the cluster is.
+func checkSpec(spec *command.RolloutSpec) error {
+	if _, err := command.CheckPlaceholders(spec.To); err != nil {
+		return err
+	}
+	for _, prefix := range []string{spec.From, spec.To} {
+		if !strings.HasSuffix(prefix, "/") || prefix[0] == '/' || strings.Contains(prefix, "//") || command.Validate(&command.DeleteTree{Prefix: prefix}) != nil {
+			return fmt.Errorf("%.80q is not a prefix such as release/app/, which ends with one slash and does not begin with one", prefix)
+		}
+	}
+	switch bake, err := time.ParseDuration(spec.Bake); {
+	case spec.ID != "" && (!command.NamePattern.MatchString(spec.ID) || len(spec.ID) > maxID || spec.ID == "plan"):
+		return fmt.Errorf("the ID %.80q must have up to %d letters, digits, dots, dashes and underscores, and must not be \"plan\"", spec.ID, maxID)
+	case !command.HasSitePlaceholder(spec.To):
+		return fmt.Errorf("the target %q lacks %s, so all sites would get the version at once", spec.To, command.SitePlaceholder)
+	case command.MentionsSite(spec.From):
+		return fmt.Errorf("the source %q cannot depend on the site", spec.From)
+	case err != nil || bake < 0:
+		return fmt.Errorf("it needs a bake time such as 10m, but has %.80q", spec.Bake)
+	case spec.MinReports < 0 || spec.MinReports > 100:
+		return errors.New("the share of sites that must report is not a percentage from 1 to 100")
+	case len(spec.Sites) == 0:
+		return errors.New("it needs a site selector such as shop-*")
+	case len(spec.Waves) == 0 || len(spec.Waves) > maxWaves:
+		return fmt.Errorf("it needs 1 to %d waves, such as 1,10%%,100%%", maxWaves)
+	}
+	for _, selector := range spec.Sites {
+		if err := command.ValidateSiteSelector(selector); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkSelection returns an error if a selector or a wave of r makes no sense for the selected sites.
+func (s *state) checkSelection(r *record, sites []string) error {
+	matches := func(selector string) bool {
+		return slices.ContainsFunc(sites, func(site string) bool { return command.SelectsSite(selector, site, s.labels[site]) })
+	}
+	for _, selector := range r.Sites {
+		if !matches(selector) {
+			return fmt.Errorf("the selector %q matches no remote site", selector)
+		}
+	}
+	waves, err := parseWaves(r.Waves)
+	reached := 0
+	for i, w := range waves {
+		switch {
+		case w.selector != "" && !matches(w.selector):
+			return fmt.Errorf("the wave %q matches none of the selected sites", w.selector)
+		case w.selector == "" && w.reach(len(sites)) < reached:
+			return errDecreasing(r.Waves[i])
+		}
+		reached = max(reached, w.reach(len(sites)))
+	}
+	return err
+}
+
+// targets returns the prefixes that r has written, and those that it has yet to write.
+func (s *state) targets(r *record) (command.Subset, error) {
+	err := s.loadSites(r)
+	var prefixes []string
+	for site := range r.sites {
+		prefixes = append(prefixes, r.prefix(site))
+	}
+	if r.advancing() {
+		for _, site := range s.unwritten(r) {
+			prefixes = append(prefixes, r.prefix(site))
+		}
+	}
+	return command.NewSubset(prefixes...), err
+}
+
+// checkConflicts returns an error if the new rollout r has the ID of another, or shares keys with an unfinished one.
+func (s *state) checkConflicts(r *record) error {
+	own, err := s.targets(r)
+	if err != nil {
+		return err
+	}
+	own = command.NewSubset(append(own, r.From)...)
+	for _, o := range s.rollouts {
+		if o.ID == r.ID {
+			return command.ErrRolloutConflict.With("rollout %s exists already", o.ID)
+		}
+		if o.State.Over() {
+			continue
+		}
+		if theirs, err := s.targets(o); err != nil {
+			return err
+		} else if both := own.Intersect(theirs); len(both) > 0 {
+			return command.ErrRolloutConflict.With("rollout %s also writes to %q and is %s; let it finish, or roll it back", o.ID, both[0], o.State)
+		}
+	}
+	return nil
+}
+
+// plan is a rollout that has been checked, but not stored.
+type plan struct {
+	record
+	encoded []byte // the version
+	changes map[string]command.RolloutTarget
+
+	previous      map[string]bool // the hashes of the sites' versions
+	previousBytes int
+	// These are the sites that each hazard concerns.
+	mostlyDeleted, shrunk sample
+}
+
+// plan checks a rollout at all of its sites. It returns an obstacle if the rollout is invalid. The function
+// validate checks one write against the schemas.
+func (s *state) plan(spec command.RolloutSpec, validate func(key string, value []byte) error) (*plan, error) {
+	if err := checkSpec(&spec); err != nil {
+		return nil, obstacleError{err}
+	}
+	spec.MinReports = cmp.Or(spec.MinReports, defaultMinReports)
+	p := &plan{changes: map[string]command.RolloutTarget{}, previous: map[string]bool{}, record: record{
+		Rollout:  command.Rollout{RolloutSpec: spec, State: command.RolloutPlanned, Index: s.view.Revision(), Wave: 1},
+		Recovery: s.recovery, sites: map[string]siteRecord{},
+	}}
+	sites := s.unwritten(&p.record)
+	if err := s.checkSelection(&p.record, sites); err != nil {
+		return nil, obstacleError{err}
+	}
+	if err := s.checkConflicts(&p.record); err != nil {
+		return nil, err
+	}
+	want, err := s.readSource(p)
+	if err != nil {
+		return nil, err
+	}
+	for _, site := range sites {
+		if err := s.planSite(p, site, want, validate); isObstacle(err) {
+			return nil, obstaclef("at site %s, %w", site, err)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if p.mostlyDeleted.count > 0 {
+		p.Hazards = append(p.Hazards, "the target may be the wrong prefix, because the rollout would delete most of its keys, which no rollout has written, at "+p.mostlyDeleted.String())
+	}
+	if p.shrunk.count > 0 {
+		p.Hazards = append(p.Hazards, "the source may be incomplete, because it has less than half as many keys as the target at "+p.shrunk.String())
+	}
+	return p, nil
+}
+
+// readSource returns the new version, and describes it in p.
+func (s *state) readSource(p *plan) (version, error) {
+	want, err := readVersion(s.view, p.From)
+	if err != nil {
+		return nil, err
+	} else if len(want) == 0 {
+		return nil, obstaclef("the source %q has no keys", p.From)
+	}
+	for _, m := range s.mirrors {
+		if m.Copy.Unfinished && m.Overlaps(command.Scope{Prefix: p.From}) {
+			return nil, obstaclef("a mirror has not finished copying the source %q", p.From)
+		}
+	}
+	for _, name := range names(want) {
+		rec := want[name]
+		if rec.TTL != 0 || rec.Session != "" {
+			return nil, obstaclef("the source key %q has a TTL or a lock, which a rollout cannot copy", rec.Key)
+		}
+		p.Keys, p.Bytes = p.Keys+1, p.Bytes+len(name)+len(rec.Value)
+	}
+	p.encoded, p.Version = want.encode()
+	return want, nil
+}
+
+func (s *state) planSite(p *plan, site string, want version, validate func(key string, value []byte) error) error {
+	have, err := s.readTarget(&p.record, site)
+	if err != nil {
+		return err
+	}
+	ops, err := s.replace(p.prefix(site), have, want)
+	if err != nil {
+		return err
+	}
+	if encoded, hash := have.encode(); !p.previous[hash] {
+		p.previous[hash] = true
+		if p.previousBytes += len(encoded); p.previousBytes > maxPreviousBytes {
+			return obstaclef("the previous versions of the sites exceed the limit of %d MiB; select fewer sites", maxPreviousBytes>>20)
+		}
+	}
+	var t command.RolloutTarget
+	for _, op := range ops {
+		if op.Verb.Puts() {
+			if err := validate(op.Key, op.Value); err != nil {
+				return err
+			}
+		}
+		switch {
+		case op.Verb.Deletes():
+			t.Deletes++
+		case op.Verb.Puts() && op.Index == 0:
+			t.Creates++
+		case op.Verb.Puts():
+			t.Updates++
+		}
+	}
+	p.changes[site] = t
+	if 2*len(want) < len(have) {
+		p.shrunk.add(site)
+	}
+	if t.Deletes > 0 {
+		own, err := s.ownKeys(&p.record, site, have, want)
+		if err != nil {
+			return err
+		}
+		lost := len(slices.DeleteFunc(own, func(name string) bool { return want[name] != nil }))
+		if 2*lost > len(have) || lost > 0 && t.Deletes == len(have) {
+			p.mostlyDeleted.add(site)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,172 @@
+package rollout
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
+)
+
+// These are the actions of a Request, in addition to those in package command.
+const (
+	List     command.RolloutAction = "list"
+	Get      command.RolloutAction = "get"
+	Describe command.RolloutAction = "describe" // like Get, but only for the stored part of the status
+	Plan     command.RolloutAction = "plan"
+	Start    command.RolloutAction = "start"
+	Delete   command.RolloutAction = "delete"
+)
+
+// Request is a client's request to the leader.
+type Request struct {
+	Action command.RolloutAction
+	// Spec names the rollout. If the request changes it, Spec must also have its prefixes, by which it is authorized.
+	Spec   command.RolloutSpec
+	Force  bool
+	Author command.Author
+}
+
+// Changes reports whether the request may change anything.
+func (q *Request) Changes() bool {
+	return q.Action != List && q.Action != Get && q.Action != Describe && q.Action != Plan
+}
+
+// TargetRoot returns the prefix that contains the targets of all sites that a rollout may ever have.
+func TargetRoot(spec command.RolloutSpec) string {
+	root, _, _ := strings.Cut(spec.To, command.SitePlaceholder)
+	return root
+}
+
+// Access returns a command that needs the same access to keys as the request. It must never be proposed.
+func (q *Request) Access() command.Command {
+	root := TargetRoot(q.Spec)
+	return &command.Txn{Ops: []command.TxnOp{{Verb: command.VerbGetTree, Key: q.Spec.From}, {Verb: command.VerbDeleteTree, Key: root}}}
+}
+
+// Serve carries out an authorized request. It returns all rollouts for List, none for Delete, and otherwise one.
+func (e *Engine) Serve(ctx context.Context, q Request) ([]command.Rollout, error) {
+	switch q.Action {
+	case List, Get, Describe:
+		return e.report(ctx, q.Action, q.Spec.ID)
+	case Plan, Start:
+		return e.start(ctx, q)
+	case Delete, command.RolloutPause, command.RolloutResume, command.RolloutApprove, command.RolloutRollBack:
+		if err := e.change(ctx, func(d *round) ([]*step, error) { return d.act(q) }); err != nil || q.Action == Delete {
+			return nil, err
+		}
+		return e.reportChange(ctx, q.Spec.ID)
+	}
+	return nil, command.ErrInvalidCommand.With("rollout action %.40q", q.Action)
+}
+
+func (e *Engine) report(ctx context.Context, action command.RolloutAction, id string) ([]command.Rollout, error) {
+	if action == Get || action == List && e.Metrics().Active > 0 {
+		if err := e.survey(ctx); err != nil {
+			return nil, err
+		}
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	all := []command.Rollout{}
+	err := e.withRound(func(d *round) (err error) {
+		for _, r := range d.rollouts {
+			if action != List && r.ID != id {
+				continue
+			}
+			status := d.summary(r)
+			if action == Get || action == List && !r.State.Over() {
+				if status, err = d.status(r); err != nil {
+					return err
+				}
+			}
+			if action == List {
+				status.Targets = nil
+			}
+			all = append(all, status)
+		}
+		return nil
+	})
+	if err == nil && action != List && len(all) == 0 {
+		err = command.ErrRolloutNotFound.With("%.80q", id)
+	}
+	return all, err
+}
+
+// reportChange returns the status after a change. Its errors must not cause a retry, which could approve a second wave.
+func (e *Engine) reportChange(ctx context.Context, id string) ([]command.Rollout, error) {
+	status, err := e.report(ctx, Get, id)
+	if err != nil {
+		return nil, command.ErrOutcomeUnknown.With("the request for rollout %s was carried out, but its status is unknown: %v", id, err)
+	}
+	return status, nil
+}
+
+// change commits the step of an operator's request.
+func (e *Engine) change(ctx context.Context, decide func(*round) ([]*step, error)) error {
+	defer wake.TrySend(e.wake, struct{}{})
+	_, err := e.execute(ctx, decide)
+	return err
+}
+
+func (e *Engine) start(ctx context.Context, q Request) ([]command.Rollout, error) {
+	p, status, err := e.plan(ctx, q.Spec)
+	switch {
+	case isObstacle(err):
+		return nil, command.ErrInvalidRollout.With("%v", err)
+	case err != nil || q.Action == Plan:
+		return []command.Rollout{status}, err
+	case len(p.Hazards) > 0 && !p.Force:
+		return nil, command.ErrInvalidRollout.With("%s; if that is intended, use --force (Force in the API)", strings.Join(p.Hazards, "; "))
+	}
+	p.ID, p.Author, p.Created = cmp.Or(p.ID, strings.ToLower(rand.Text()[:8])), q.Author, time.Now().UTC()
+	if err := e.change(ctx, func(d *round) ([]*step, error) {
+		if err := d.readFleet(); err != nil {
+			return nil, err
+		}
+		return d.start(p)
+	}); err != nil {
+		return nil, err
+	}
+	return e.reportChange(ctx, p.ID)
+}
+
+// plan reads every site. It does not hold e.mu, so that it cannot delay the halt of another rollout.
+func (e *Engine) plan(ctx context.Context, spec command.RolloutSpec) (p *plan, status command.Rollout, err error) {
+	if err := e.survey(ctx); err != nil {
+		return nil, status, err
+	}
+	d, err := e.newRound()
+	if err != nil {
+		return nil, status, err
+	}
+	defer d.view.Close()
+	if err := d.readFleet(); err != nil {
+		return nil, status, err
+	}
+	schemas, err := e.schemas.Read(d.view)
+	if err != nil {
+		return nil, status, err
+	}
+	if p, err = d.plan(spec, func(key string, value []byte) error {
+		err := schemas.Validate(ctx, key, value)
+		if v, ok := errors.AsType[*command.Violation](err); ok {
+			return v.Unwrap()
+		}
+		return cmp.Or(err, ctx.Err())
+	}); err != nil {
+		return nil, status, err
+	}
+	d.memory = map[string]*progress{p.ID: {}}
+	status, err = d.status(&p.record)
+	for i := range status.Targets {
+		t := &status.Targets[i]
+		c := p.changes[t.Site]
+		t.Creates, t.Updates, t.Deletes = c.Creates, c.Updates, c.Deletes
+	}
+	return p, status, err
+}
