@@ -27,6 +27,9 @@ var (
 	errListed = errors.New("the listing is complete")
 )
 
+// maxUnpublished limits the time for which a cache collects a backlog of changes before it shows them.
+const maxUnpublished = 30 * time.Second
+
 // needsReload reports whether err is no failure of the cluster, but calls for a new listing.
 func needsReload(err error) bool {
 	return errors.Is(err, errReload) || errors.Is(err, command.ErrCompacted)
@@ -38,6 +41,10 @@ type cacheFollower struct {
 	cache   *Cache
 	options CacheOptions
 	state   *cacheState // nil until the first load is complete
+	// backlog is the revision that the node had when it sent the first unpublished change, which was at
+	// the time backlogSince. It is 0 if all changes are published.
+	backlog      uint64
+	backlogSince time.Time
 }
 
 // cacheState is the follower's own, modifiable version of the cache's contents.
@@ -119,11 +126,21 @@ func (f *cacheFollower) report(err error) {
 // follow waits for changes for up to one heartbeat, and publishes the result.
 func (f *cacheFollower) follow(ctx context.Context) error {
 	began, before := time.Now(), f.state.revision
-	changed, err := f.advance(ctx, f.state, Wait(f.options.Heartbeat))
+	wait := f.options.Heartbeat
+	if f.backlog > 0 {
+		wait = min(wait, minRetryDelay) // the rest of the backlog may not concern the prefix
+	}
+	changed, err := f.advance(ctx, f.state, Wait(wait))
 	if err != nil {
 		return err
 	}
-	f.publish(changed)
+	if changed && f.backlog == 0 {
+		f.backlog, f.backlogSince = max(f.state.revision, f.state.last.meta.Applied), time.Now()
+	}
+	// A backlog may take several lists, and the states between them may have been rolled back since.
+	if f.state.revision >= f.backlog || time.Since(f.backlogSince) >= maxUnpublished {
+		f.publish(f.backlog > 0)
+	}
 	if f.state.revision == before {
 		// A node that is stopping responds at once.
 		retry.Sleep(ctx, min(minRetryDelay, f.options.Heartbeat)-time.Since(began))
@@ -164,6 +181,7 @@ func (f *cacheFollower) load(ctx context.Context) (err error) {
 
 func (f *cacheFollower) publish(changed bool) {
 	s := f.state
+	f.backlog = 0
 	f.cache.publish(CacheView{records: s.records.Copy(), revision: s.revision, freshAsOf: s.freshAsOf}, changed)
 }
 

@@ -115,8 +115,8 @@ func (s *Server) getKey(x *exchange) error {
 	// A past revision never changes, so the read does not block.
 	if x.read.past > 0 {
 		info, err = x.store.Read(x.r.Context(), opts, evaluate)
-	} else {
-		info, err = x.block(target, opts, evaluate, &x.read.index)
+	} else if info, err = x.block(target, opts, evaluate, &x.read.index); err == nil && x.q.has(paramIndex) {
+		info, err = x.skipBacklog(opts, info, evaluate)
 	}
 	if err != nil {
 		return x.failRead(&info, err)

@@ -199,7 +199,7 @@ func (s *Server) getChanges(x *exchange) error {
 	}
 	var index uint64 // the response is complete up to this revision
 	deadline := x.start.Add(opts.Wait)
-	for waiting := opts.Wait > 0; ; {
+	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.q.has(paramTo); ; {
 		info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 			x.clusterHeader(v.Cluster().ID)
 			c.begin()
@@ -223,6 +223,19 @@ func (s *Server) getChanges(x *exchange) error {
 			c.from = c.next
 			waiting = x.whileListed(func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
 			continue
+		}
+		if mayHold && c.count > 0 {
+			switch outcome, _, err := x.awaitBacklog(opts, info, c.at, deadline); {
+			case err != nil:
+				return err
+			case outcome == holdEnded:
+				mayHold = false
+				continue
+			case outcome == stillHeld:
+				c.begin()
+				x.closeList()
+				index, c.next = c.from-1, c.from
+			}
 		}
 		x.markRules(prefix) // The token may have lost a right while the request was waiting.
 		x.readHeaders(&info, max(index, 1))

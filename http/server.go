@@ -129,6 +129,8 @@ type Config struct {
 	Rollouts Rollouts
 	// Reports serves the routes for reports. If it is nil, no report is delivered.
 	Reports SiteReports
+	// HoldBack, which may be nil, keeps waiting clients from seeing the middle of a backlog.
+	HoldBack HoldBackFunc
 	// Edge is set if the node is an edge, and is nil on members.
 	Edge EdgeNode
 

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -63,6 +64,8 @@ type Reader struct {
 	clock     node.Clock
 	deadlines deadline.Source
 	proof     freshnessProof
+	backlog   backlog
+	proved    wake.Signal
 }
 
 // NewReader returns a Reader of a node and its state.
@@ -74,7 +77,7 @@ func NewReader(cfg Config, n Source, state State) *Reader {
 	if cfg.Log == nil {
 		cfg.Log = hclog.NewNullLogger()
 	}
-	return &Reader{node: n, state: state, cfg: cfg, clock: n.Clock()}
+	return &Reader{node: n, state: state, cfg: cfg, clock: n.Clock(), backlog: backlog{settled: state.Revision()}}
 }
 
 // persistInterval is how far the freshness proof on disk may lag behind the one in memory. Every
@@ -85,11 +88,19 @@ const persistInterval = 10 * time.Millisecond
 // process has no proof yet.
 func (r *Reader) Proof() (t node.Instant, ok bool) { return r.proof.get() }
 
+// Proved returns a channel that is closed when a learner or an edge next gets a freshness proof.
+func (r *Reader) Proved() <-chan struct{} { return r.proved.Wait() }
+
 // Prove records that the state has every write that was acknowledged before t. It also persists the
 // wall-clock time of that proof, for use after a restart. That time replaces a later one, which
 // came from a clock that was ahead.
 func (r *Reader) Prove(t node.Instant) {
-	if !r.proof.prove(t) {
+	newer := r.proof.prove(t)
+	if r.node.Learner() {
+		r.settle(t) // also for an older proof, which an edge may get with a new change
+		r.proved.Notify()
+	}
+	if !newer {
 		return
 	}
 	wall := t.Wall

@@ -40,6 +40,11 @@ func (e *Edge) Read(ctx context.Context, o command.ReadOptions, fn func(command.
 	return info, err
 }
 
+// HoldBack is as readreplica.Reader.HoldBack.
+func (e *Edge) HoldBack(o command.ReadOptions, info command.ReadInfo, index uint64) (ended <-chan struct{}, settled command.ReadInfo) {
+	return e.reader.HoldBack(o, info, index)
+}
+
 // View opens a view of the replica.
 func (e *Edge) View() (command.View, error) {
 	v, err := e.cfg.Replica.View()

@@ -211,6 +211,8 @@ func (m *memberSource) transfer() (copying, interrupted bool) { return false, fa
 
 func (m *memberSource) rerouted() <-chan struct{} { return nil }
 
+func (m *memberSource) proved() <-chan struct{} { return nil }
+
 func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte, error) {
 	switch q.Kind {
 	case querySites:

@@ -138,6 +138,8 @@ func (r *relay) transfer() (copying, interrupted bool) {
 
 func (r *relay) rerouted() <-chan struct{} { return r.edge.rerouted.Wait() }
 
+func (r *relay) proved() <-chan struct{} { return r.edge.reader.Proved() }
+
 func (r *relay) query(ctx context.Context, _ string, q query) ([]byte, error) {
 	return r.edge.ask(ctx, q)
 }

@@ -49,6 +49,9 @@ type source interface {
 	// rerouted returns a channel that is closed when the route may have changed. It is nil if no such
 	// change is urgent.
 	rerouted() <-chan struct{}
+	// proved returns a channel that is closed at the next freshness proof. It is nil if a proof is not
+	// worth an update of its own, as between sites.
+	proved() <-chan struct{}
 	query(ctx context.Context, site string, q query) ([]byte, error)
 }
 

@@ -77,8 +77,11 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 		if clock.Monotonic()-arrived > pageIdleTime {
 			req.maxBytes = min(req.maxBytes, initialPage)
 		}
-		hurry, rerouted := ss.hurry.Wait(), ss.source.rerouted()
+		hurry, rerouted, proved := ss.hurry.Wait(), ss.source.rerouted(), ss.source.proved()
 		proof, proven := ss.backend.Proof() // before the view, so that it holds for the view
+		// A relay may pass on a change just before it records the proof that came with it. The sibling's
+		// blocking queries then wait for that proof.
+		due = due || proved != nil && proven && proof.Monotonic-ss.feed.offered.proof.Monotonic > siblingWait
 		u, changed, err := ss.nextUpdate(ctx, req.maxBytes, ss.nudged.Swap(false) || due)
 		switch {
 		case err != nil:
@@ -99,6 +102,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 		case <-changed:
 		case <-hurry:
 		case <-rerouted:
+		case <-proved:
 		case <-timeout.C:
 			due = true
 		case <-ctx.Done():
