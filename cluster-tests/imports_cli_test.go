@@ -27,6 +27,11 @@ var cliImports = []rule{
 		"it only formats values"},
 	{"internal/cli/proctree", []string{"internal/cli/cliutil"},
 		"it manages processes, whatever they run"},
+	{"internal/cli/hooks", []string{
+		"client", "command", "internal/cli/cliutil", "internal/cli/proctree", "internal/util/atomicfile",
+		"internal/util/problem", "internal/util/retry", "internal/util/wake",
+	},
+		"it tests and reports a version, whether that consists of files or variables"},
 	{"internal/cli/follow", []string{"client", "command", "internal/cli/cliutil", "internal/cli/display"},
 		"it only reports the health of a follower"},
 	{"internal/cli/kvexport", []string{"client", "command", "internal/cli/cliutil"},
@@ -89,7 +94,7 @@ var cliImports = []rule{
 		"it holds locks through the client"},
 	{"internal/cli/execcmd", []string{
 		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/follow",
-		"internal/cli/guard", "internal/cli/proctree", "internal/configfiles/document", "internal/util/problem",
+		"internal/cli/guard", "internal/cli/hooks", "internal/cli/proctree", "internal/configfiles/document", "internal/util/problem",
 		"internal/util/retry", "internal/util/units", "internal/util/wake",
 	},
 		"it supervises a command"},
@@ -119,8 +124,8 @@ var cliImports = []rule{
 		"it starts jobs, or runs their tasks itself"},
 	{"internal/cli/filescmd", []string{
 		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/follow",
-		"internal/cli/guard", "internal/cli/origin", "internal/cli/undohint", "internal/configfiles/document",
-		"internal/configfiles/keydir", "internal/configfiles/keysync", "internal/remotecopy", "internal/util/bytesutil",
+		"internal/cli/guard", "internal/cli/hooks", "internal/cli/origin", "internal/cli/undohint", "internal/configfiles/document",
+		"internal/configfiles/keydir", "internal/configfiles/keysync", "internal/remotecopy", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it leaves planning and file formats to configfiles"},

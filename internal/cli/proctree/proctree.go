@@ -103,3 +103,16 @@ func ShellStatus(s syscall.WaitStatus) int {
 	}
 	return s.ExitStatus()
 }
+
+// KillGroup kills the processes of a process group, and those of their descendants that have left it.
+func KillGroup(group int) {
+	_ = syscall.Kill(-group, syscall.SIGSTOP) // They must not start more children while they are listed.
+	isMember := func(p process) bool {
+		id, err := syscall.Getpgid(p.pid)
+		return err == nil && id == group
+	}
+	for _, p := range processTrees(isMember, nil) {
+		_ = syscall.Kill(p.pid, syscall.SIGKILL)
+	}
+	_ = syscall.Kill(-group, syscall.SIGKILL)
+}
