@@ -2,13 +2,11 @@ package filescmd
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -17,7 +15,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
@@ -133,138 +130,6 @@ func formatOf(flag, path string) (document.Format, error) {
 		return format, nil
 	}
 	return "", problem.New("use yaml, json or env", "unknown --format %q", flag)
-}
-
-// NewRenderCommand returns the command "holdfast kv render".
-func NewRenderCommand() *cobra.Command {
-	var (
-		flags                        followFlags
-		formatFlag, modeFlag, output string
-	)
-	cmd := &cobra.Command{
-		Use:   "render PREFIX",
-		Short: "Print the keys under a prefix as YAML, JSON or .env",
-		Long: `Print the keys under PREFIX as one document. Keys from holdfast kv load get their
-original types back, and all other keys are strings. A file that --output names
-is replaced atomically, and only if its contents differ.
-
-` + follow.Help + "\n\n" + newerFilesHelp,
-		Example: `  holdfast kv render app/
-  holdfast kv render --format env app/env/
-  holdfast kv render --watch --output /etc/app/config.json app/`,
-		Args: cliutil.Args(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			prefix, err := folderPrefix(args[0])
-			if err != nil {
-				return err
-			}
-			format, err := formatOf(formatFlag, output)
-			switch {
-			case err != nil:
-				return err
-			case flags.conn.JSON && cmp.Or(format, document.JSON) != document.JSON:
-				return problem.New("remove --json", "--json cannot be used with the format %s", format)
-			case flags.conn.JSON:
-				format = document.JSON
-			}
-			if flags.watch && output == "-" {
-				return problem.New("name a file with --output", "--watch needs a file to keep current")
-			}
-			mode, err := parseFileMode(modeFlag)
-			if err != nil {
-				return err
-			}
-			if mode != 0 && output == "-" {
-				return problem.New("name a file with --output", "--mode does not apply to standard output")
-			}
-			return flags.run(cmd, prefix, flags.renderTarget(cmd, cmp.Or(format, document.YAML), prefix, output, mode))
-		},
-	}
-	flags.add(cmd, "file")
-	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
-	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
-	cmd.Flags().Bool("force", false, "confirm replacing a file that has local edits, or comes from another cluster, site or prefix")
-	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
-	return cmd
-}
-
-// renderTarget returns the target that writes keys as one document to output.
-func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, prefix, output string, mode os.FileMode) followTarget {
-	path := output
-	if output == "-" {
-		path = ""
-	}
-	differs := func(records []command.Record) bool {
-		if output == "-" || isEmptyFile(output) && !f.allowEmpty {
-			return false
-		}
-		text, err := document.Render(format, records, prefix)
-		current, _ := origin.CutComments(origin.RegularContents(output))
-		return err == nil && !cliutil.FileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(origin.PartialComment+"\n")), text)
-	}
-	return followTarget{
-		path:  path,
-		typed: format != document.Env,
-		write: func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
-			text, err := document.Render(format, records, prefix)
-			o := renderedOrigin(format, records, prefix)
-			if format != document.JSON && cliutil.Strict() {
-				text, o.Newest = f.source(origin.Record{Partial: meta.Filtered, Newest: origin.NewestRevision(records), Omitted: o.Omitted}).Commented(path, format, text)
-			}
-			wasProtected := origin.At(path).Mode.Enforces()
-			if err == nil && (output == "-" || !cliutil.FileHolds(output, text) || mode != 0 && !hasMode(output, mode)) {
-				err = cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
-					_, err := w.Write(text)
-					return err
-				})
-			}
-			if err == nil {
-				o.Digest = origin.ContentDigest(text)
-				wrote(o)
-				if cliutil.Strict() && mode == 0 && !wasProtected && origin.At(path).Mode.Enforces() {
-					cliutil.WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets")
-				}
-			}
-			return err
-		},
-		changes: func(records []command.Record) []fileChange {
-			if !differs(records) {
-				return nil
-			}
-			return []fileChange{{path: output}}
-		},
-		replaced: func(records []command.Record) []replacedFile {
-			if !differs(records) {
-				return nil
-			}
-			file, stored := replacedDocument(output), storedValues{client: f.client, prefix: prefix, current: records, format: format}
-			file.unstored = func() (bool, bool) {
-				if cliutil.CheckReplaceable(output) != nil || cliutil.IsSnapshot(cliutil.FileHead(output)) {
-					return false, false // The write has its own check.
-				}
-				return stored.lackDocument(cmd.Context(), output)
-			}
-			return []replacedFile{file}
-		},
-	}
-}
-
-// renderedOrigin describes a rendered file. A .env file omits the keys whose variables have other names,
-// because loading it does not bring those keys back.
-func renderedOrigin(format document.Format, records []command.Record, prefix string) origin.Record {
-	o := origin.Record{Keys: len(records)}
-	for _, r := range records {
-		if name := r.Key[len(prefix):]; format == document.Env && document.VariableName(name) != name {
-			o.Omit(name)
-		}
-	}
-	return o
-}
-
-// hasMode reports whether the file at path has the given permissions.
-func hasMode(path string, mode os.FileMode) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.Mode().Perm() == mode
 }
 
 // checkVariableNames guards loading a .env file. That copies a key such as secret/pw to secret_pw, which other

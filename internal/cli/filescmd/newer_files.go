@@ -1,6 +1,7 @@
 package filescmd
 
 import (
+	"context"
 	"fmt"
 	"hash/crc32"
 	"os"
@@ -8,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -68,19 +67,19 @@ func hasLaterPull(dir, prefix string, meta client.Meta) bool {
 // fileTimeResolution is the coarsest resolution of modification times, that of FAT.
 const fileTimeResolution = 2 * time.Second
 
-// protectNewerFiles checks whether writing l would undo a change that was made to the files after l was last
-// known to be current, or that is recorded to come from a later revision. If so, it replaces l with a
+// protectNewerFiles checks whether writing v would undo a change that was made to the files after v was last
+// known to be current, or that is recorded to come from a later revision. If so, it calls confirm to get a
 // listing that the leader has confirmed, or returns an error. With --stale it only warns.
-func (f *followFlags) protectNewerFiles(cmd *cobra.Command, prefix string, l *client.Listing, target followTarget) error {
+func (f *follower) protectNewerFiles(v version, freshAsOf time.Time, confirm func(context.Context) error) error {
 	var newer []string
-	behind := max(l.Meta.Index, l.Meta.Applied) < origin.At(target.path).Revision
-	pulledLater := hasLaterPull(target.path, prefix, l.Meta)
-	for _, c := range target.changes(l.Records) {
+	behind := max(v.meta.Index, v.meta.Applied) < origin.At(f.target.path).Revision
+	pulledLater := hasLaterPull(f.target.path, f.prefix, v.meta)
+	for _, c := range f.target.changes(v.records) {
 		switch info, err := os.Stat(c.path); {
 		case c.missing && pulledLater: // a later revision may have deleted its key
 			newer = append(newer, c.path+" (missing)")
 		case err != nil || !info.Mode().IsRegular():
-		case behind || !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf) && !isEarlierOutput(c.path, info, l.Meta):
+		case behind || !info.ModTime().Add(fileTimeResolution).Before(freshAsOf) && !isEarlierOutput(c.path, info, v.meta):
 			newer = append(newer, c.path)
 		}
 	}
@@ -89,12 +88,16 @@ func (f *followFlags) protectNewerFiles(cmd *cobra.Command, prefix string, l *cl
 	}
 	names := cliutil.Printable(cliutil.Some(newer, cliutil.NamesShown))
 	if f.reads.Stale {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the keys at node %s may be older than %s, which --stale replaces\n", l.Meta.Node, names)
+		fmt.Fprintf(f.cmd.ErrOrStderr(), "warning: the keys at node %s may be older than %s, which --stale replaces\n", v.meta.Node, names)
 		return nil
 	}
-	if err := l.Confirm(cmd.Context()); err == nil || !cliutil.IsUnavailable(err) || cmd.Context().Err() != nil {
+	if err := confirm(f.cmd.Context()); err == nil || !cliutil.IsUnavailable(err) || f.cmd.Context().Err() != nil {
 		return err
 	}
 	return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("wait until the node can reach the leader, or add --stale to replace the files anyway",
-		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", l.Meta.Node, names)))
+		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", v.meta.Node, names)))
 }
+
+// newerFilesHelp is the part of the help that the commands that write keys to files share.
+const newerFilesHelp = `If the keys may be older than the existing files, and no leader can confirm them,
+nothing is written unless --stale is set.`

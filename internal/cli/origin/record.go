@@ -69,6 +69,29 @@ func SetFileNote(path, attribute, value string) {
 	}
 }
 
+// FileNotes returns all extended attributes of path.
+func FileNotes(path string) map[string]string {
+	var list [maxNote]byte
+	n, _ := unix.Listxattr(path, list[:])
+	notes := map[string]string{}
+	for attribute := range strings.FieldsFuncSeq(string(list[:max(n, 0)]), func(r rune) bool { return r == 0 }) {
+		notes[attribute] = FileNote(path, attribute)
+	}
+	return notes
+}
+
+// RestoreFileNotes gives path a result of FileNotes if possible, and removes the attributes that Holdfast has added since.
+func RestoreFileNotes(path string, notes map[string]string) {
+	for attribute := range FileNotes(path) {
+		if notes[attribute] == "" && strings.HasPrefix(attribute, "user.holdfast.") {
+			_ = unix.Removexattr(path, attribute)
+		}
+	}
+	for attribute, value := range notes {
+		SetFileNote(path, attribute, value)
+	}
+}
+
 // HeadDigest returns a digest of the start of a file.
 func HeadDigest(path string) string { return fmt.Sprintf("%x", sha256.Sum256(cliutil.FileHead(path))) }
 

@@ -58,9 +58,7 @@ type Failure struct{ Name, Reason string }
 // Write updates the directory, and creates it if needed. A file that cannot be written is listed in
 // the result, and does not hold up the others.
 func (w *Writer) Write(records []command.Record) (*Result, error) {
-	if w.known == nil {
-		w.known, w.former = map[string][sha256.Size]byte{}, map[string]*atomicfile.Permissions{}
-	}
+	w.init()
 	if w.lstat == nil {
 		w.lstat = (*os.Root).Lstat
 	}
@@ -87,6 +85,28 @@ func (w *Writer) Write(records []command.Record) (*Result, error) {
 
 // Holds reports whether Write has left the named file with the given value.
 func (w *Writer) Holds(name string, value []byte) bool { return w.known[name] == sha256.Sum256(value) }
+
+// SetHolds sets the result of Holds for a file that the caller has restored or removed.
+func (w *Writer) SetHolds(name string, value []byte, holds bool) {
+	if w.init(); holds {
+		w.known[name] = sha256.Sum256(value)
+	} else {
+		delete(w.known, name)
+	}
+}
+
+// Clone returns an independent Writer that knows of the same earlier calls.
+func (w *Writer) Clone() *Writer {
+	c := *w
+	c.known, c.former = maps.Clone(w.known), maps.Clone(w.former)
+	return &c
+}
+
+func (w *Writer) init() {
+	if w.known == nil {
+		w.known, w.former = map[string][sha256.Size]byte{}, map[string]*atomicfile.Permissions{}
+	}
+}
 
 // pass holds the state of one call of Write.
 type pass struct {

@@ -1,0 +1,174 @@
+package filescmd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
+)
+
+// pullWithHooks returns a command line for a program that logs each value of app/v that it loads. A value that
+// names a hook fails that hook, and so does --health while a file down-VALUE exists.
+func pullWithHooks(work string, flags ...string) []string {
+	return append([]string{
+		"kv", "pull", "app/", work + "/conf", "--health-grace=0", "--health-interval=20ms",
+		`--check=! grep check "$HOLDFAST_STAGED/v"`,
+		`--reload=cd "$WORK"; printf '%s,' $(cat conf/v) >>loaded; ! grep reload conf/v`,
+		`--health=cd "$WORK"; ! grep health conf/v && ! test -e down-$(cat conf/v)`,
+	}, flags...)
+}
+
+func awaitFile(t *testing.T, path, want string) {
+	t.Helper()
+	clitest.Eventually(t, path+" holds "+want, func() bool { return clitest.FileEquals(path, []byte(want)) })
+}
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func describeTree(t *testing.T, dir string) (text string) {
+	must(t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		text += fmt.Sprintln(path, info.Mode(), string(clitest.ContentsOf(path)), origin.FileNotes(path))
+		return err
+	}))
+	return text
+}
+
+func TestKVPull_FailedHookLeavesTheLastGoodVersion(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	for _, key := range []string{"app/v", "app/gone/x", "app/kind"} {
+		s.Put(key, "1")
+	}
+	line := pullWithHooks(work, "--prune", "--yes", "--force")
+	clitest.Succeed(t, line...)
+	must(t, os.Chmod(work+"/conf/gone/x", 0o440), os.Chmod(work+"/conf/gone", 0o750), os.Symlink("v", work+"/conf/link"))
+	good := describeTree(t, work+"/conf")
+	clitest.SucceedLines(t, "kv delete app/gone/x", "kv delete app/kind", "kv put app/kind/sub/x 2", "kv put app/new 2")
+	for _, hook := range []string{"check", "reload", "health"} {
+		index := s.Put("app/v", hook)
+		for range 2 {
+			clitest.Run(t, "", line...).WantResult(t, 1, "--"+hook+" failed (exit status 1): "+hook)
+		}
+		if s.AwaitReport("app/", index, hook); describeTree(t, work+"/conf") != good {
+			t.Errorf("after --%s:\n%swant:\n%s", hook, describeTree(t, work+"/conf"), good)
+		}
+	}
+	awaitFile(t, work+"/loaded", "1,reload,1,health,1,")
+}
+
+func TestKVPull_CheckSeesLocalFilesAndLinks(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	s.Put("app/v", "new")
+	dir := clitest.DirWith(t, map[string]string{"local": "own"})
+	must(t, os.Symlink(dir+"/v", dir+"/link"))
+	clitest.Succeed(t, "kv", "pull", "app/", dir, "--state-dir", work, `--check=cd "$HOLDFAST_STAGED"; cat local link >"$WORK/seen"`)
+	awaitFile(t, work+"/seen", "ownnew")
+	if left, _ := filepath.Glob(work + "/*/staged"); left != nil {
+		t.Errorf("%q remains", left)
+	}
+}
+
+func TestKVPull_WatchUndoesALateFailureWhileCutOff(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	index := s.Put("app/v", "1")
+	p := clitest.StartProcess(t, pullWithHooks(work, "--watch")...)
+	s.AwaitReport("app/", index, "")
+	index = s.Put("app/v", "2")
+	s.AwaitReport("app/", index, "")
+	s.CutOff.Store(true)
+	must(t, os.WriteFile(work+"/down-2", nil, 0o600))
+	awaitFile(t, work+"/loaded", "1,2,1,")
+	s.AwaitReport("app/", index, "--health")
+	s.Put("app/v", "replayed")
+	p.Await("until the leader confirms")
+	index = s.Put("app/v", "1")
+	s.CutOff.Store(false)
+	s.AwaitReport("app/", index, "")
+	awaitFile(t, work+"/loaded", "1,2,1,")
+}
+
+func TestKVPull_OutageBringsNoOldVersionBack(t *testing.T) {
+	for flag, versions := range map[string]string{"--revert-within=0": "2,1", "--revert-within=1h": "1,2,1"} {
+		t.Run(versions, func(t *testing.T) {
+			s, work := clitest.StartSite(t)
+			runUntilCleanup(t, pullWithHooks(work, "--watch", flag)...)
+			for v := range strings.SplitSeq(versions, ",") {
+				s.AwaitReport("app/", s.Put("app/v", v), "")
+			}
+			must(t, os.WriteFile(work+"/down-fix", nil, 0o600), os.WriteFile(work+"/down-1", nil, 0o600))
+			s.AwaitReport("app/", 0, "--health")
+			index := s.Put("app/v", "fix")
+			s.AwaitReport("app/", index, "--health")
+			must(t, os.Remove(work+"/down-fix"))
+			s.AwaitReport("app/", index, "")
+			awaitFile(t, work+"/loaded", versions+",fix,")
+		})
+	}
+}
+
+func TestKVPull_ResumesAfterAKillWithoutANode(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	s.Put("app/v", "1")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	s.Put("app/v", "health")
+	p := clitest.StartProcess(t, pullWithHooks(work, "--watch", "--health-grace=1h")...)
+	awaitFile(t, work+"/loaded", "1,health,")
+	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "another holdfast command")
+	must(t, p.Cmd.Process.Kill())
+	_ = p.Cmd.Wait()
+	clitest.ServeFixed(t, 503, nil, "")
+	clitest.StartProcess(t, pullWithHooks(work, "--watch")...)
+	awaitFile(t, work+"/loaded", "1,health,health,1,")
+}
+
+func TestKVRender_LayersPrefixesAndReportsOnEach(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	clitest.Run(t, "{a: 1, b: 1, l: [1, 2]}", "kv", "load", "--format=yaml", "-", "base/").WantResult(t, 0)
+	clitest.Run(t, "{b: 2, l: [3]}", "kv", "load", "--format=yaml", "-", "own/").WantResult(t, 0)
+	clitest.Run(t, "", "kv", "render", "--format=env", "base/", "own/").WantOutput(t, "a=1\nb=2\nl_0=3\n")
+	clitest.Succeed(t, "kv", "pull", "own/", work+"/copy")
+	clitest.Succeed(t, "kv", "render", "base/", "own/", "-o", work+"/past.env", "--check=true", fmt.Sprint("--rev=", s.Put("other", "")))
+	if reports, err := s.Client.Reports(t.Context(), ""); len(reports) > 0 || err != nil {
+		t.Errorf("single runs have reported %v, %v", reports, err)
+	}
+	runUntilCleanup(t, "kv", "render", "--watch", "base/", "own/", "-o", work+"/app.env", `--check=test -s "${HOLDFAST_STAGED%.*}.env"`, `--reload=! grep bad "$WORK/app.env"`)
+	s.AwaitReport("base/", s.Put("base/a", "4"), "")
+	s.AwaitReport("own/", s.Put("own/b", "5"), "")
+	s.AwaitReport("own/", s.Put("own/b", "bad"), "b=bad")
+	s.AwaitReport("own/", s.Put("own/b/c", "6"), "own/b")
+	awaitFile(t, work+"/app.env", "a=4\nb=5\nl_0=3\n")
+}
+
+func TestKVPull_WatchReportsWithoutHooks(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	runUntilCleanup(t, "kv", "pull", "--watch", "app/", work)
+	s.AwaitReport("app/", 0, "there are no keys")
+	s.AwaitReport("app/", s.Put("app/v", "1"), "")
+	s.AwaitReport("app/", s.Put("app/v/x", "1"), "cannot update v")
+}
+
+func TestHookFlags_AreRejectedWhereTheyCannotWork(t *testing.T) {
+	clitest.ServeFixed(t, 400, nil, "")
+	t.Chdir(t.TempDir())
+	for line, want := range map[string]string{
+		"kv pull a/ d --check=":                               "--check is empty",
+		"kv pull a/ d --reload=true --dry-run":                "--dry-run cannot",
+		"kv pull a/ d --reload=true --health-grace=1s":        "only apply to --health",
+		"kv pull a/ d --state-dir=s":                          "only apply to a hook",
+		"kv render a/ --check=true":                           "need a file",
+		"kv render a/ out.yaml":                               "--output",
+		"exec --prefix a/ --health=true --signal=HUP -- true": "needs --restart",
+	} {
+		clitest.WantLine(t, line, 1, want)
+	}
+}

@@ -1,0 +1,97 @@
+package filescmd
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/configfiles/document"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
+)
+
+// layer is one of the prefixes that a command reads. Only kv render can have several.
+type layer struct {
+	prefix  string
+	records []command.Record
+	meta    client.Meta
+	held    int // the result of count when the target was last written
+
+	// checkAccess maintains the remaining fields.
+	checked, filtered, partial bool
+	previous                   []command.Record
+	gaps                       *remotecopy.MirrorGaps
+}
+
+func (l *layer) isCopying() bool { return l.gaps != nil && l.gaps.Unfinished }
+
+// count returns the number of keys, without a folder that the web UI has created for the prefix itself.
+func (l *layer) count() int {
+	if slices.ContainsFunc(l.records, func(r command.Record) bool { return r.Key == l.prefix && r.Flags == 0 }) {
+		return len(l.records) - 1
+	}
+	return len(l.records)
+}
+
+// version holds the merged keys of all layers at one revision.
+type version struct {
+	records []command.Record
+	meta    client.Meta
+	indexes hooks.Indexes
+	digest  string // covers names, flags and values, so a rollback brings an earlier digest back
+}
+
+// mergedPrefix returns the prefix of merged keys. For several layers it equals none of theirs, so that kv load does
+// not take the output for a copy of one layer.
+func mergedPrefix(prefixes []string) string { return strings.Join(prefixes, "+") }
+
+// readLayers takes the listing of one layer, and reads the others at its revision.
+func (f *follower) readLayers(ctx context.Context, listed *layer, listing *client.Listing) (_ version, err error) {
+	for _, l := range f.layers {
+		if l == listed {
+			l.records, l.meta = listing.Records, listing.Meta
+		} else if l.records, l.meta, err = f.client.List(ctx, l.prefix, client.AtRevision(listing.Meta.Applied, 0)); err != nil {
+			return version{}, err
+		}
+	}
+	f.revision = listing.Meta.Applied
+	return f.merge(), nil
+}
+
+// merge returns the version that the layers hold.
+func (f *follower) merge() version {
+	v := version{meta: f.layers[0].meta, indexes: hooks.Indexes{}}
+	for _, l := range f.layers {
+		v.indexes[l.prefix] = l.meta.Index
+		v.meta.Index, v.meta.Filtered = max(v.meta.Index, l.meta.Index), v.meta.Filtered || l.meta.Filtered
+		v.records = l.overlay(v.records, f.prefix)
+	}
+	hash := sha256.New()
+	for _, r := range v.records {
+		fmt.Fprintf(hash, "%q %d %d %s", r.Key, r.Flags, len(r.Value), r.Value)
+	}
+	v.digest = string(hash.Sum(nil))
+	return v
+}
+
+// overlay moves the keys of l to prefix, and puts them over base as kv load would: maps are merged, and lists replaced.
+func (l *layer) overlay(base []command.Record, prefix string) []command.Record {
+	records := slices.Clone(l.records)
+	for i, r := range records {
+		records[i].Key = prefix + strings.TrimPrefix(r.Key, l.prefix)
+	}
+	if len(base) == 0 {
+		return records
+	}
+	superseded := document.Superseded(records, base, prefix)
+	for _, r := range records {
+		superseded[r.Key] = true
+	}
+	records = append(records, slices.DeleteFunc(base, func(r command.Record) bool { return superseded[r.Key] })...)
+	slices.SortFunc(records, func(a, b command.Record) int { return strings.Compare(a.Key, b.Key) })
+	return records
+}

@@ -1,0 +1,168 @@
+package filescmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// versionsSearched is the number of a key's earlier values that wasPulled compares with a file.
+const versionsSearched = 100
+
+// wasPulled reports whether the named file holds an earlier value of its key. That identifies the files of
+// releases that did not set origin.PulledAttribute. The result known is false if history is too short to tell.
+func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool) {
+	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
+	defer cancel()
+	changes, meta, err := p.client.History(ctx, p.writer.Prefix+name, client.Span{Limit: versionsSearched}, client.Stale())
+	pulled = slices.ContainsFunc(changes, func(c client.Change) bool {
+		return c.Op != client.OpDelete && cliutil.FileHolds(p.path(name), c.Record.Value)
+	})
+	complete := (err == nil || errors.Is(err, command.ErrKeyNotFound)) && meta.Oldest <= 1 && len(changes) < versionsSearched
+	// If the directory has an origin, noteFiles has marked the files that came from keys.
+	return pulled, pulled || complete || origin.At(p.writer.Dir).Revision != 0
+}
+
+// trial returns what the first write of records would do.
+func (p *puller) trial(records []command.Record) (*keydir.Result, error) {
+	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: p.writer.Prune, DryRun: true}
+	return w.Write(records)
+}
+
+// replaced implements followTarget.replaced.
+func (p *puller) replaced(ctx context.Context, records []command.Record) (files []replacedFile) {
+	r, err := p.trial(records)
+	if err != nil {
+		return nil // The write fails in the same way.
+	}
+	stored := storedValues{client: p.client, prefix: p.writer.Prefix, current: records}
+	for i, name := range slices.Concat(r.Deleted, r.Updated) {
+		if file := p.path(name); !isLink(file) && origin.KeyNoteAt(file).Name == "" && cliutil.StrayKind(file, origin.RegularContents(file)) != "" {
+			continue // Writer.Protect has a stricter check.
+		}
+		inHistory := func() bool { pulled, _ := p.wasPulled(ctx, name); return pulled }
+		file := replacedIn(p.writer.Dir, name, i < len(r.Deleted), inHistory)
+		file.unstored = func() (bool, bool) {
+			if kept := len(r.Updated) + r.Unchanged; p.prunesAll(r) || file.deleted && 0 < kept && kept < len(r.Deleted) {
+				return false, false // confirmPrune objects to these deletions.
+			}
+			return stored.lack(ctx, file.path, command.Record{Key: p.writer.Prefix + name, Value: origin.RegularContents(file.path)})
+		}
+		files = append(files, file)
+	}
+	return files
+}
+
+// reportLeftovers names the files of earlier pulls that have no key.
+func (p *puller) reportLeftovers(cmd *cobra.Command, records []command.Record) {
+	if origin.At(p.writer.Dir).Revision == 0 {
+		return
+	}
+	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: true, DryRun: true}
+	if r, err := w.Write(records); err == nil {
+		if left := slices.DeleteFunc(r.Deleted, func(name string) bool { return origin.KeyNoteAt(p.path(name)).Name != name }); len(left) > 0 {
+			fmt.Fprintln(cmd.ErrOrStderr(), describeSkipped(left, "kept "+units.Plural(len(left), "file")+" from an earlier pull that --prune would delete: "))
+		}
+	}
+}
+
+// warnIfPublic warns in strict mode when a file that all users can read first gets the value of a protected key.
+func (p *puller) warnIfPublic(cmd *cobra.Command, name string, value []byte) {
+	o, note := p.source(origin.Record{}), origin.KeyNoteAt(p.path(name))
+	if cliutil.Strict() && len(value) > 0 && p.writer.Mode == 0 && o.Mode.Enforces() && (note.Cluster != o.Cluster || note.Prefix != o.Prefix) {
+		cliutil.WarnIfPublic(cmd, p.path(name), "set --mode to 0600 if it holds secrets")
+	}
+}
+
+// changes implements followTarget.changes.
+func (p *puller) changes(records []command.Record) (changes []fileChange) {
+	r, err := p.trial(records)
+	if err != nil {
+		return nil // The write fails in the same way.
+	}
+	for _, name := range slices.Concat(r.Updated, r.Deleted) {
+		changes = append(changes, fileChange{path: p.path(name)})
+	}
+	if len(r.Created) == 0 || !p.isPopulated() {
+		return changes
+	}
+	for _, name := range r.Created {
+		changes = append(changes, fileChange{path: p.path(name), missing: true})
+	}
+	return changes
+}
+
+// isPopulated reports whether the directory has a file that is neither skipped nor empty.
+func (p *puller) isPopulated() (found bool) {
+	_ = fs.WalkDir(os.DirFS(p.writer.Dir), ".", func(name string, e fs.DirEntry, err error) error {
+		switch skipped := name != "." && p.writer.Filter.Skips(name); {
+		case err != nil: // as for lost+found
+		case skipped && e.IsDir():
+			return fs.SkipDir
+		case !skipped && !e.IsDir() && !isEmptyFile(p.path(name)):
+			found = true
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found
+}
+
+// prunesAll reports whether r keeps none of the existing files, and no flag allows that.
+func (p *puller) prunesAll(r *keydir.Result) bool {
+	return len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty)
+}
+
+// confirmPrune guards against a mistyped directory, prefix or address before any file is deleted.
+func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) error {
+	r, err := p.trial(records)
+	if err != nil || len(r.Deleted) == 0 {
+		return err
+	}
+	if p.prunesAll(r) {
+		err := problem.New("check the path and the prefix, or add --force", "none of the files in %s has a key under %q, so --prune would delete all %d of them", p.writer.Dir, cmp.Or(p.writer.Prefix, "/"), len(r.Deleted))
+		if !p.writer.DryRun {
+			return err
+		}
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
+	}
+	if !p.force {
+		if err := checkPruneShare(cmd, len(r.Deleted), len(r.Updated)+r.Unchanged, "files in "+p.writer.Dir); err != nil {
+			return err
+		}
+	}
+	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, cliutil.NamesShown)))
+	return cliutil.Confirm(cmd, p.writer.DryRun || !cliutil.MustConfirm(cmd, p.yes), question)
+}
+
+// checkLateEdits stops the first write if it destroys a file that was changed while a prompt waited, after the other checks.
+func (p *puller) checkLateEdits(cmd *cobra.Command, records []command.Record) error {
+	if p.last != nil || p.writer.DryRun || !cliutil.Interactive(cmd) {
+		return nil
+	}
+	r, err := p.trial(records)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Concat(r.Updated, r.Deleted) {
+		if info, err := os.Lstat(p.path(name)); err == nil && info.ModTime().After(p.began) && time.Since(info.ModTime()) >= 0 {
+			return problem.New("run the command again", "nothing was changed, because %s was written after this command had started", p.path(name))
+		}
+	}
+	return nil
+}
