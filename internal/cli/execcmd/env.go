@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -38,13 +39,6 @@ var protectedVariables = []string{
 	"CLASSPATH", "JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS", "DOTNET_STARTUP_HOOKS",
 	"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE",
 	"HOLDFAST_*", "CONSUL_*",
-}
-
-// credentialVariables hold or locate the credentials of this process.
-var credentialVariables = []string{
-	cliutil.EnvName("token"), cliutil.EnvName("client-cert"), cliutil.EnvName("client-key"),
-	cliutil.EnvName("auth-method"), cliutil.EnvName("bearer-token-file"), cliutil.EnvName("fallback-token-file"),
-	"CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY",
 }
 
 // envFlags determine how keys become an environment.
@@ -93,9 +87,7 @@ func (f *envFlags) inherit(environ []string, token string) map[string]string {
 	variables := map[string]string{}
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")
-		// A script may have passed the token from a variable of its own, as in --token "$SECRET".
-		secret := slices.Contains(credentialVariables, name) || token != "" && cliutil.TrimWord(value) == token
-		if !f.clean && (!secret || f.passToken) {
+		if !f.clean && (!hooks.IsCredential(entry, token) || f.passToken) {
 			variables[name] = value
 		}
 	}

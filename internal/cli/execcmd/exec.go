@@ -2,8 +2,11 @@
 package execcmd
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -19,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -32,6 +36,7 @@ const (
 // execFlags are the flags of exec.
 type execFlags struct {
 	envFlags
+	hooks               hooks.Hooks
 	restart             bool
 	signal              string
 	debounce, killAfter time.Duration
@@ -58,6 +63,10 @@ it gets a signal instead. A signal cannot change the environment of a running
 process, so COMMAND must then read the new values from Holdfast itself. COMMAND
 keeps running while the cluster is unreachable.
 
+With --restart and --health, COMMAND gets its last good variables back if it
+becomes unhealthy or exits after a change. With --restart or --signal, the result
+of each change is reported to the cluster.
+
 ` + follow.Help + `
 
 Exit status: that of COMMAND, or 128 plus the signal number if a signal killed
@@ -77,6 +86,7 @@ it is not found; 1 if the command line is invalid.`,
 	}
 	conn.Add(cmd)
 	flags.envFlags.add(cmd)
+	flags.hooks.AddHealthFlags(cmd, "only in memory")
 	set := cmd.Flags()
 	set.BoolVar(&flags.restart, "restart", false, "restart the command when its variables change")
 	set.StringVar(&flags.signal, "signal", "", "`name` of a signal, such as HUP, to send to the command when its variables change")
@@ -96,6 +106,8 @@ func (f *execFlags) validate(cmd *cobra.Command) (syscall.Signal, error) {
 	switch {
 	case f.restart && f.signal != "":
 		return 0, problem.New("remove one of them", "--restart cannot be used with --signal")
+	case f.hooks.HasHealth() && !f.restart:
+		return 0, problem.New("use --restart, or remove --health", "--health needs --restart, because only a restart can restore the last good variables")
 	case f.signal != "" && sig == 0:
 		return 0, problem.New("use a name such as HUP or USR1", "--signal %q is not the name of a signal", f.signal)
 	case !f.follows() && (given("debounce") || given("kill-after")):
@@ -105,7 +117,7 @@ func (f *execFlags) validate(cmd *cobra.Command) (syscall.Signal, error) {
 	case given("max-stale") && f.maxStale <= 0:
 		return 0, problem.New("use a duration such as 5s", "--max-stale must be positive, not %v", f.maxStale)
 	}
-	return sig, f.envFlags.validate()
+	return sig, cmp.Or(f.hooks.Validate(cmd), f.envFlags.validate())
 }
 
 func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []string) error {
@@ -139,7 +151,17 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	}
 	source.c, source.inherited = c, flags.inherit(os.Environ(), token)
 	defer source.close()
+	source.confirmer = hooks.Confirmer{Client: c, Prefix: flags.prefixes[0], Required: flags.hooks.Any()}
+	versions := &versions{hooks: &flags.hooks, log: source.log}
+	if flags.follows() {
+		flags.hooks.Inherit(token)
+		versions.reporter = hooks.NewReporter(cmd.Context(), c.Report, subject(line, flags.prefixes), true)
+	}
+	defer versions.close()
 	env, err := source.open(cmd.Context())
+	if flags.follows() {
+		env, err = versions.begin(cmd.Context(), source, change{env, source.indexes, err})
+	}
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)
 	}
@@ -157,14 +179,19 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	}
 	// A signal such as SIGHUP cancels cmd's context, but the command may well survive it.
 	ctx, stop := context.WithCancel(context.WithoutCancel(cmd.Context()))
-	updates, done := make(chan []string), make(chan struct{})
+	updates, done := make(chan change), make(chan struct{})
 	go func() {
 		defer close(done)
-		source.follow(ctx, env, updates)
+		source.follow(ctx, updates)
 	}()
 	defer func() { stop(); <-done }()
-	s := supervisor{line: line, env: env, onChange: sig, killAfter: flags.killAfter, log: cmd.ErrOrStderr()}
+	s := supervisor{line: line, env: env, versions: versions, onChange: sig, killAfter: flags.killAfter, log: cmd.ErrOrStderr()}
 	return s.run(cmd.Context(), updates)
+}
+
+// subject identifies a command among those of its host. Its arguments may hold secrets, so it has only their checksum.
+func subject(line, prefixes []string) string {
+	return fmt.Sprintf("exec %s %.4x", line[0], sha256.Sum256(fmt.Appendf(nil, "%q %q", line, prefixes)))
 }
 
 // findCommand returns the path of a program. It searches the PATH of this process, which keys cannot

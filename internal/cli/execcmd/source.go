@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
+	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -43,6 +44,26 @@ type envSource struct {
 	// counts has the number of each prefix's keys in the last environment, or 0 if it had none at the start.
 	counts  []int
 	started bool // the keys have been read once
+
+	confirmer hooks.Confirmer
+	// views and indexes describe the last read. The views are nil if that read must be repeated.
+	views   []*client.CacheView
+	indexes hooks.Indexes
+	// recent holds the last two environments if --health is set. A rollback to one of them may well remove most keys.
+	recent [2]countedEnv
+}
+
+// countedEnv is an environment with its value of envSource.counts.
+type countedEnv struct {
+	env    []string
+	counts []int
+}
+
+// change is a version of the keys, with its environment or the reason why it has none.
+type change struct {
+	env     []string
+	indexes hooks.Indexes
+	err     error
 }
 
 // open loads the keys, and returns the first environment.
@@ -76,7 +97,7 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 			return nil, problem.New("check the node with holdfast status", "%w", command.ErrTooStale.With("%s, and --max-stale is %v", describeKeyAge(age, known), limit))
 		}
 	}
-	return s.read(ctx)
+	return s.read(ctx, 0)
 }
 
 func (s *envSource) close() {
@@ -86,30 +107,70 @@ func (s *envSource) close() {
 }
 
 // read returns the environment for the current keys. All prefixes are read at the same revision, so
-// the command never gets half of a transaction.
-func (s *envSource) read(ctx context.Context) ([]string, error) {
+// the command never gets half of a transaction. That revision is not below atLeast.
+func (s *envSource) read(ctx context.Context, atLeast uint64) ([]string, error) {
 	views, revisions := make([]*client.CacheView, len(s.caches)), make([]uint64, len(s.caches))
 	for i, cache := range s.caches {
 		views[i] = cache.View()
 		revisions[i] = views[i].Revision()
 	}
-	records, err := s.recordsAt(ctx, views, slices.Max(revisions))
+	revision := max(slices.Max(revisions), atLeast)
+	records, err := s.recordsAt(ctx, views, revision)
 	if err != nil && !s.started { // A node that is cut off may be the only one that serves a prefix.
-		records, err = s.recordsAt(ctx, views, slices.Min(revisions))
+		revision = slices.Min(revisions)
+		records, err = s.recordsAt(ctx, views, revision)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.started = true
+	s.started, s.views, s.indexes = true, views, hooks.Indexes{}
+	for _, prefix := range s.flags.prefixes {
+		s.indexes[prefix] = revision
+	}
 	// A command that uses Holdfast itself must get the keys of the same site.
 	if site := s.c.RootSite(); site != "" && (s.flags.passToken || !s.flags.clean) {
 		s.inherited[cliutil.EnvName("root-site")] = site
 	}
 	env, err := s.flags.environment(records, s.inherited, s.line)
-	if err == nil && !s.flags.allowEmpty {
-		err = s.checkEmpty(records)
+	if err != nil || s.flags.allowEmpty {
+		return env, err
+	}
+	if slices.Equal(env, s.recent[1].env) {
+		s.counts = s.recent[1].counts
+	}
+	if err = s.checkEmpty(records); err == nil && s.flags.hooks.HasHealth() && !slices.Equal(env, s.recent[0].env) {
+		s.recent = [2]countedEnv{{env, s.counts}, s.recent[0]}
 	}
 	return env, err
+}
+
+// readConfirmed is like read, but skips the versions that the node may still be replaying.
+func (s *envSource) readConfirmed(ctx context.Context) change {
+	s.views = nil
+	var current uint64
+	if err := s.confirmer.Confirm(ctx, func(ctx context.Context) error {
+		_, meta, err := s.c.Keys(ctx, s.flags.prefixes[0], "", client.Consistent(), client.Limit(1))
+		if err == nil {
+			current = meta.Applied
+		}
+		return err
+	}); err != nil {
+		return change{err: fmt.Errorf("%w: %w", errKeysUnavailable, err)}
+	}
+	env, err := s.read(ctx, current)
+	return change{env, s.indexes, err}
+}
+
+// isOutdated reports whether the keys must be read again.
+func (s *envSource) isOutdated() bool {
+	for _, view := range s.views {
+		select {
+		case <-view.Changed():
+			return true
+		default:
+		}
+	}
+	return s.views == nil
 }
 
 // recordsAt returns the records of each prefix at a revision. It uses the views that have that revision.
@@ -163,12 +224,12 @@ func (s *envSource) checkEmpty(records []iter.Seq[command.Record]) error {
 	return nil
 }
 
-// follow sends each environment that differs from the one before it to updates, until ctx is done.
-func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []string) {
+// follow sends each new version of the keys to updates, until ctx is done.
+func (s *envSource) follow(ctx context.Context, updates chan<- change) {
 	changed := make(chan struct{}, 1)
 	for _, cache := range s.caches {
 		go func() {
-			// The first report covers the changes since env was read.
+			// The first report covers the changes since the last read.
 			for view, err := cache.View(), error(nil); err == nil; view, err = cache.Wait(ctx, view) {
 				wake.TrySend(changed, struct{}{})
 			}
@@ -180,29 +241,33 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 			return
 		case <-changed:
 		}
-		debounce(ctx, changed, s.flags.debounce)
-		next, err := s.read(ctx)
-		if err == nil {
-			_, err = findCommand(s.line[0])
+		if debounce(ctx, changed, s.flags.debounce); !s.isOutdated() {
+			continue
+		}
+		next := s.readConfirmed(ctx)
+		if next.err == nil {
+			_, next.err = findCommand(s.line[0])
 		}
 		switch {
 		case ctx.Err() != nil:
 			return
-		case err != nil:
-			s.warnings.Warn(err)
-			// Nothing else announces that the cluster or the program is back.
-			if errors.Is(err, errKeysUnavailable) || cliutil.ExitStatus(err) > execFailed {
-				retry.Sleep(ctx, execRetryDelay)
-				wake.TrySend(changed, struct{}{})
-			}
-			continue
+		case next.err != nil:
+			s.warnings.Warn(next.err)
+		default:
+			s.warnings.Succeeded()
 		}
-		if s.warnings.Succeeded(); !slices.Equal(next, env) {
+		unavailable := errors.Is(next.err, errKeysUnavailable)
+		if !unavailable { // An outage is no failure of a version.
 			select {
 			case updates <- next:
-				env = next
 			case <-ctx.Done():
 			}
+		}
+		// Nothing else announces that the cluster or the program is back.
+		if unavailable || next.err != nil && cliutil.ExitStatus(next.err) > execFailed {
+			s.views = nil
+			retry.Sleep(ctx, execRetryDelay)
+			wake.TrySend(changed, struct{}{})
 		}
 	}
 }

@@ -51,7 +51,7 @@ func TestEnvSource_StartsAtTheRevisionOfALaggingPrefix(t *testing.T) {
 		cache.Close()
 		s.caches = append(s.caches, cache)
 	}
-	if env, err := s.read(t.Context()); !slices.Contains(env, "V=old") {
+	if env, err := s.read(t.Context(), 0); !slices.Contains(env, "V=old") {
 		t.Errorf("got %q and %v", env, err)
 	}
 }

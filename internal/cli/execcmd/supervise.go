@@ -29,6 +29,7 @@ type supervisor struct {
 	onChange  syscall.Signal // 0 means to restart the command
 	killAfter time.Duration
 	log       io.Writer
+	versions  *versions
 
 	witness *witness
 	pid     int
@@ -39,11 +40,13 @@ type supervisor struct {
 	terminated bool
 	// restarting is set while the command is exiting in order to be started again.
 	restarting bool
+	// stopping is set if the user has sent a signal that is meant to end the command.
+	stopping bool
 }
 
 // run returns when the command has exited by itself or at the user's request. ctx matters only until
 // the command has started.
-func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
+func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 	signals, exits := make(chan os.Signal, 16), make(chan os.Signal, 1)
 	signal.Notify(signals, cliutil.StopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH)...)
 	defer signal.Stop(signals)
@@ -56,15 +59,19 @@ func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
 	defer s.witness.stop()
 	proctree.Track()
 	proctree.HideMemory()
-	if err := s.start(); err != nil {
+	if err := s.start(ctx); err != nil {
 		return err
 	}
 	for {
 		select {
 		case sig := <-signals:
 			s.forward(sig.(syscall.Signal))
-		case env := <-updates:
-			s.update(env)
+		case next := <-updates:
+			s.versions.offer(next)
+			s.update(ctx)
+		case result := <-s.versions.health:
+			s.versions.conclude(result)
+			s.update(ctx)
 		case <-s.kill:
 			fmt.Fprintf(s.log, "warning: killing %s, which has not exited within %v\n", s.line[0], s.killAfter)
 			proctree.Signal(syscall.SIGKILL)
@@ -74,10 +81,13 @@ func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
 				continue
 			}
 			s.cleanUp(signals)
+			if !s.restarting && !s.stopping && s.versions.exited(status) {
+				s.env, s.restarting = s.versions.Current, true
+			}
 			if !s.restarting {
 				return commandResult(status)
 			}
-			if err := s.start(); err != nil {
+			if err := s.start(ctx); err != nil {
 				return err
 			}
 		}
@@ -92,12 +102,13 @@ func commandResult(status syscall.WaitStatus) error {
 	return nil
 }
 
-func (s *supervisor) start() error {
+func (s *supervisor) start(ctx context.Context) (err error) {
+	defer func() { s.versions.started(ctx, err) }()
 	path, err := findCommand(s.line[0])
 	if err != nil {
 		return err
 	}
-	s.killAt, s.kill, s.terminated, s.restarting = time.Time{}, nil, false, false
+	s.killAt, s.kill, s.terminated, s.restarting, s.stopping = time.Time{}, nil, false, false, false
 	if s.pid, err = syscall.ForkExec(path, s.line, &syscall.ProcAttr{Env: s.env, Files: []uintptr{0, 1, 2}}); err != nil {
 		return cannotRun(s.line[0], err)
 	}
@@ -135,6 +146,7 @@ func (s *supervisor) cleanUp(signals <-chan os.Signal) {
 
 // beginExit starts the time that the command has to exit, unless it is already running.
 func (s *supervisor) beginExit() {
+	s.versions.stopMonitor()
 	if s.killAt.IsZero() {
 		s.killAt, s.kill = time.Now().Add(s.killAfter), time.After(s.killAfter)
 	}
@@ -166,8 +178,12 @@ func (s *supervisor) signal(sig syscall.Signal) {
 	}
 }
 
-// update reacts to a new environment.
-func (s *supervisor) update(env []string) {
+// update restarts or signals the command if it should have another environment.
+func (s *supervisor) update(ctx context.Context) {
+	env := s.versions.Current
+	if slices.Equal(env, s.env) {
+		return
+	}
 	names := cliutil.Some(changedVariables(s.env, env), 5)
 	s.env = env
 	switch {
@@ -175,6 +191,7 @@ func (s *supervisor) update(env []string) {
 	case s.onChange != 0:
 		fmt.Fprintf(s.log, "holdfast: sending %s to %s, because %s changed\n", unix.SignalName(s.onChange), s.line[0], names)
 		s.signal(s.onChange)
+		s.versions.started(ctx, nil)
 	default:
 		fmt.Fprintf(s.log, "holdfast: restarting %s, because %s changed\n", s.line[0], names)
 		s.restarting = true
@@ -185,7 +202,7 @@ func (s *supervisor) update(env []string) {
 // forward passes on a signal that this process has received.
 func (s *supervisor) forward(sig syscall.Signal) {
 	if sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT || sig == syscall.SIGHUP && s.pid == 0 {
-		s.restarting = false
+		s.restarting, s.stopping = false, true
 	}
 	// The command must not get a signal twice, because many programs then exit uncleanly.
 	switch sig {

@@ -1,0 +1,76 @@
+package execcmd
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+)
+
+// startWithHealth runs a program that logs its value of V. It is unhealthy while a file down-VALUE exists.
+func startWithHealth(t *testing.T, flags ...string) *clitest.Process {
+	const health = `cd "$WORK"; until kill -0 $(cat pid); do sleep 0.01; done; ! test -e down-$(tail -n 1 started)`
+	const program = `cd "$WORK"; echo $V >>started; [ $V = crash ] && exit 3; echo $$ >pid; exec sleep 600`
+	line := strings.Fields("exec --prefix app/ --restart --debounce=0 --health-grace=0 --health-interval=20ms")
+	return clitest.StartProcess(t, slices.Concat(line, flags, []string{"--health", health, "--", "sh", "-c", program})...)
+}
+
+func awaitStarts(t *testing.T, work, want string) {
+	t.Helper()
+	clitest.Eventually(t, "the program has started with "+want, func() bool {
+		return slices.Equal(strings.Fields(string(clitest.ContentsOf(work+"/started"))), strings.Fields(want))
+	})
+}
+
+func TestExec_GoesBackToTheLastGoodVariables(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	index := s.Put("app/v", "1")
+	p := startWithHealth(t)
+	s.AwaitReport("app/", index, "")
+	s.AwaitReport("app/", s.Put("app/v", "crash"), "exited with status 3")
+	awaitStarts(t, work, "1 crash 1")
+	index = s.Put("app/v", "2")
+	s.AwaitReport("app/", index, "")
+	s.CutOff.Store(true)
+	if err := os.WriteFile(work+"/down-2", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.AwaitReport("app/", index, "--health failed")
+	s.Put("app/v", "replayed")
+	p.Await("until the leader confirms")
+	index = s.Put("app/v", "1")
+	s.CutOff.Store(false)
+	s.AwaitReport("app/", index, "")
+	s.AwaitReport("app/", s.Put("app/path", "x"), "protected variable")
+	awaitStarts(t, work, "1 crash 1 2 1")
+}
+
+func TestExec_KeepsTheLastGoodVariablesAcrossRestarts(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	for _, step := range []struct{ value, reason, starts string }{
+		{"1", "", "1"}, {"crash", "status 3", "1 crash 1"}, {"crash", "status 3", "1 crash 1 1"}, {"2", "", "1 crash 1 1 2"},
+	} {
+		index := s.Put("app/v", step.value)
+		p := startWithHealth(t, "--state-dir", work, "--pass-token")
+		s.AwaitReport("app/", index, step.reason)
+		awaitStarts(t, work, step.starts)
+		_ = p.Cmd.Process.Signal(syscall.SIGTERM)
+		p.WantExit(128+int(syscall.SIGTERM), "")
+	}
+	if saved, _ := filepath.Glob(work + "/*/state"); len(saved) != 1 || bytes.Contains(clitest.ContentsOf(saved[0]), []byte("HOLDFAST_TOKEN")) {
+		t.Errorf("the state %q is missing or has the token", saved)
+	}
+}
+
+func TestExec_ReportsWithoutHooks(t *testing.T) {
+	s, _ := clitest.StartSite(t)
+	index := s.Put("app/v", "1")
+	clitest.StartExec(t, "--prefix app/ --restart --debounce=0", "sleep", "600")
+	s.AwaitReport("app/", index, "")
+	s.AwaitReport("app/", s.Put("app/v", "2"), "")
+}
