@@ -1,0 +1,5 @@
+upstream shop {
+{{- range file (print (env "KEYS") "/servers.json") | parseJSON }}
+  server {{ . }};
+{{- end }}
+}
