@@ -26,7 +26,7 @@ import (
 //   - A consistent response includes every write acknowledged before the request. A default
 //     response may miss only the last 100 ms.
 //   - A query is woken: it does not return long after the node had the change that it was waiting
-//     for.
+//     for. A learner or an edge may first catch up.
 //   - At the end, every watcher soon sees the final value.
 type Watches struct{}
 
@@ -43,6 +43,8 @@ const (
 	// wakeLimit is how long a node may take to wake a blocking query while it is serving other
 	// requests. It allows for a heavily loaded machine.
 	wakeLimit = 3 * time.Second
+	// holdAbove is the staleness above which a learner or an edge may hold changes back.
+	holdAbove = 3 * time.Second
 )
 
 // Wait is the Op.In of a blocking query that waits for an index above Index. Mode is the effective
@@ -58,6 +60,8 @@ type Wait struct {
 type WaitResult struct {
 	Index, Applied uint64
 	Entries        []Entry
+	// Behind is set if a learner or an edge was so stale that it may hold changes back.
+	Behind bool `json:",omitempty"`
 }
 
 func watchKey(dir, key int) string { return fmt.Sprintf("watches/%d/%d", dir, key) }
@@ -151,6 +155,11 @@ func (w *Watches) wait(ctx context.Context, e *Env, n *Node, client int, in Wait
 		if seen.Applied, err = a.Applied(); err != nil {
 			return nil, err
 		}
+		staleness, known, err := a.Staleness()
+		if err != nil {
+			return nil, err
+		}
+		seen.Behind = !n.Voter && (!known || staleness > holdAbove)
 		seen.Entries, err = a.Entries()
 		return seen, err
 	}, http.StatusNotFound) == history.Decided
@@ -218,7 +227,7 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 	if past == nil {
 		return found
 	}
-	responses := map[string]*nodeResponses{}
+	responses, caughtUp := map[string]*nodeResponses{}, map[string]*nodeResponses{}
 	var acknowledged watermark
 	for _, o := range ops {
 		if index, ok := o.Out.(uint64); ok {
@@ -226,13 +235,17 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 		}
 		if seen, ok := o.Out.(WaitResult); ok {
 			if responses[o.Incarnation()] == nil {
-				responses[o.Incarnation()] = &nodeResponses{}
+				responses[o.Incarnation()], caughtUp[o.Incarnation()] = &nodeResponses{}, &nodeResponses{}
 			}
 			responses[o.Incarnation()].add(o, seen.Applied)
+			if !seen.Behind {
+				caughtUp[o.Incarnation()].add(o, seen.Applied)
+			}
 		}
 	}
 	acknowledged.prepare()
-	for _, s := range responses {
+	for node, s := range responses {
+		caughtUp[node].prepare()
 		s.prepare()
 	}
 	// Only a put is sure to create the index in its response. A delete of a missing key returns the
@@ -273,7 +286,10 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 		// Look for a late wake-up. Only stale queries are checked, because the others may be
 		// waiting for a leader.
 		if wake := past.next(in.Target, in.Index); in.Mode == stale && in.Index > 0 && wake > 0 && wake <= seen.Applied {
-			at := max(responses[o.Incarnation()].applied.first(wake), o.Call)
+			at := max(caughtUp[o.Incarnation()].applied.first(wake), o.Call)
+			if at == math.MaxInt64 {
+				continue
+			}
 			proof := responses[o.Incarnation()].firstResponseAfter(at + wakeLimit)
 			if looked := clock.notBefore(seen.Applied + 1); proof < math.MaxInt64 && looked > proof+time.Second {
 				found = append(found, anomaly("missed wake-up", fmt.Sprintf("the node had index %d at %v, and looked after %v", wake, at, looked), o))
