@@ -43,7 +43,7 @@ var nodeImports = []rule{
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/request", []string{
 		"command", "internal/share", "internal/tasklease", "internal/util/bytesutil", "internal/util/deadline",
-		"internal/util/flight", "internal/util/retry", "node/groupcommit", "node/internal/core", "node/internal/ledger",
+		"internal/util/flight", "internal/util/retry", "internal/valueschema", "node/groupcommit", "node/internal/core", "node/internal/ledger",
 		"node/internal/pending", "node/internal/replica", "node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},

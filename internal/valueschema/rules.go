@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The limits on the parts of a schema, in bytes.
-const maxPrefix, maxMatch, maxPattern = 1 << 10, 128, 2 << 10
+// maxPattern is the maximum length of a regular expression in bytes.
+const maxPattern = 2 << 10
 
 // maxPatternSize limits the total compiled size of a schema's regular expressions.
 const maxPatternSize = 50_000
@@ -57,8 +57,8 @@ func compile(s command.Schema) (r *rules, err error) {
 // checkScope checks the prefix and the glob of a schema.
 func checkScope(s command.Schema) error {
 	switch _, err := path.Match(s.Match, ""); {
-	case len(s.Prefix) > maxPrefix || len(s.Match) > maxMatch:
-		return fmt.Errorf("the prefix is limited to %d bytes, and the glob to %d", maxPrefix, maxMatch)
+	case len(s.SettingName()) > command.MaxSettingName:
+		return fmt.Errorf("the prefix and the glob together are limited to %d bytes", command.MaxSettingName-len(command.SettingsOfSchemas+"/"))
 	case strings.HasPrefix(s.Prefix, "/"):
 		return errors.New("the prefix begins with a slash")
 	case strings.Contains(s.Prefix, "*"):

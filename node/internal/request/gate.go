@@ -51,6 +51,9 @@ type WriteGate struct {
 	restricting chan struct{} // semaphore of size 1; see submitInTurn
 	restoring   atomic.Bool   // see submitRestore
 
+	// schemaVersion increases whenever this leader may have changed a schema, and is even during a change; see SchemaGate.
+	schemaVersion atomic.Uint64
+
 	raisedIn atomic.Pointer[core.ClusterTime] // the last tenure in which raiseLevelFor has committed its command
 }
 
@@ -154,6 +157,9 @@ func (wg *WriteGate) AdmitWrite(w groupcommit.Write) error {
 	}
 	if wg.restoring.Load() && mayChangeLocks(w) {
 		return errRestoring
+	}
+	if w.SchemaVersion != 0 && w.SchemaVersion != wg.schemaVersion.Load() {
+		return errSchemasChanging
 	}
 	if w.Grows && wg.state.Revision() == 0 { // undo needs a revision before the first key
 		return command.ErrNotLeader.With("the new cluster has not recorded itself yet")

@@ -41,6 +41,7 @@ func (wg *WriteGate) IsRestoring() bool { return wg.restoring.Load() }
 func (wg *WriteGate) submitRestore(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	wg.restoring.Store(true)
 	defer wg.restoring.Store(false)
+	defer wg.schemaVersion.Add(2) // the restore replaces the schemas
 	clock := wg.cluster.Tenure()
 	if clock == nil {
 		return command.Result{}, command.ErrNotLeader

@@ -1,7 +1,7 @@
 // Package request serves reads and writes.
 //
 // The [Proposer] forwards a write unless this node leads. On the leader, the [Authorizer] checks a forwarded
-// command, and every write passes the [WriteTracer], the [ShareGate] and the [WriteGate]. It then shares a log
+// command, and every write passes the [WriteTracer], the [SchemaGate], the [ShareGate] and the [WriteGate]. It then shares a log
 // entry with concurrent writes. If the response is lost, the proposer learns the outcome from the entries
 // that this node applies.
 //
@@ -25,6 +25,7 @@ type Layer struct {
 	Witnesses  WitnessGate // holds back locks while a rollback may come to light
 	Gate       WriteGate   // applies the quota, the disk reserve and the limits on large writes
 	Shares     ShareGate   // keeps each team within its shares
+	Schemas    SchemaGate  // rejects the values that violate a schema
 	Tracer     WriteTracer // passes every write on, and records the spans of traced ones
 	Writes     Proposer    // sends writes to the leader, and resolves lost responses
 }
@@ -48,7 +49,9 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.Shares = ShareGate{Env: e, state: p.State, cluster: &l.Cluster, gate: &l.Gate, small: share.NewPacer(), large: share.NewPacer()}
 	l.Shares.Ledger = l.Shares.newLedger()
-	l.Tracer = WriteTracer{Env: e, state: p.State, gate: &l.Shares, router: &l.Router, notices: map[string]int{}}
+	l.Schemas = SchemaGate{Env: e, state: p.State, cluster: &l.Cluster, shares: &l.Shares, gate: &l.Gate}
+	l.Gate.schemaVersion.Store(1)
+	l.Tracer = WriteTracer{Env: e, state: p.State, gate: &l.Schemas, router: &l.Router, notices: map[string]int{}}
 	l.Writes = Proposer{
 		Env: e, state: p.State, transport: p.Transport, group: l.Group, PendingWrites: pending.NewTracker(),
 		cluster: &l.Cluster, router: &l.Router, pauser: &l.Pauser, reads: &l.Reads, authorizer: &l.Authorizer,
