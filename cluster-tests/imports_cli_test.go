@@ -74,6 +74,11 @@ var cliImports = []rule{
 		"internal/util/units",
 	},
 		"it manages quotas through the client"},
+	{"internal/cli/schemacmd", []string{
+		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/guard", "internal/util/problem",
+		"internal/util/units", "internal/valueschema",
+	},
+		"it manages schemas through the client"},
 	{"internal/cli/operatorcmd", []string{
 		"client", "command", "internal/agent", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display",
 		"internal/cli/guard", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem",
@@ -145,7 +150,7 @@ var cliImports = []rule{
 		"client", "command", "internal/cli/aclcmd", "internal/cli/agentcmd", "internal/cli/backupcmd",
 		"internal/cli/cliutil", "internal/cli/consistency", "internal/cli/devcmd", "internal/cli/display",
 		"internal/cli/doctor", "internal/cli/execcmd", "internal/cli/jobscmd", "internal/cli/kvcmd", "internal/cli/lockcmd",
-		"internal/cli/operatorcmd", "internal/cli/proctree", "internal/cli/quotacmd", "internal/cli/restorecmd", "internal/cli/rolloutcmd",
+		"internal/cli/operatorcmd", "internal/cli/proctree", "internal/cli/quotacmd", "internal/cli/schemacmd", "internal/cli/restorecmd", "internal/cli/rolloutcmd",
 		"internal/cli/sitescmd", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
 	},
 		"it assembles the command groups"},

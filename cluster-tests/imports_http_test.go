@@ -18,7 +18,7 @@ var httpImports = []rule{
 		"internal/rollout",
 		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc", "http/internal/kvjson", "internal/backup/undo",
 		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/remotecopy",
-		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/sitereport", "ui",
+		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/sitereport", "internal/valueschema", "ui",
 	},
 		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
 }

@@ -334,6 +334,7 @@ func (g *tokenGuard) Submit(ctx context.Context, c command.Command) (command.Res
 	}
 	res, err := g.Unguarded.Propose(command.WithAuthor(ctx, &a), c)
 	res.Err = g.x.visibleQuotaError(res.Err)
+	res.Err = g.x.visibleViolation(res.Err)
 	return res, g.x.visibleSubsetError(err)
 }
 

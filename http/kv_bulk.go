@@ -54,7 +54,7 @@ func (s *Server) putBulk(x *exchange) error {
 	// context.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(x.r.Context()))
 	release := context.AfterFunc(s.requests, cancel)
-	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: s.uploadWindow(x.root() + prefix), groups: make(chan []uploaded), ended: make(chan struct{})}
+	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: x.uploadWindow(x.root() + prefix), groups: make(chan []uploaded), ended: make(chan struct{})}
 	var unread error // the reader's error; valid once groups is closed
 	// whole reports whether the body was read to its end. It is valid once the channel below is
 	// closed.
@@ -90,10 +90,13 @@ func (s *Server) putBulk(x *exchange) error {
 	return nil
 }
 
-// uploadWindow returns the number of chunks that an upload to prefix may have in flight. A quota may
+// uploadWindow returns the number of chunks that an upload to prefix may have in flight. A quota or a schema may
 // reject one chunk and accept the next, so such an upload must wait for each result to stop in order.
-func (s *Server) uploadWindow(prefix string) int {
-	quotas, _ := s.cfg.Quotas() // if they cannot be read, acknowledge still reports what was written
+func (x *exchange) uploadWindow(prefix string) int {
+	if schemas, err := x.readSchemas(command.ReadStale); err != nil || schemas.MayCover(prefix) {
+		return 1
+	}
+	quotas, _ := x.s.cfg.Quotas() // if they cannot be read, acknowledge still reports what was written
 	if slices.ContainsFunc(quotas, func(q command.Quota) bool {
 		return strings.HasPrefix(q.Prefix, prefix) || strings.HasPrefix(prefix, q.Prefix)
 	}) {

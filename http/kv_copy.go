@@ -73,6 +73,11 @@ func (x *exchange) copyKeys(move bool) error {
 			refusal.Hint = "copy at a voter or learner of the cluster that owns the key, or confirm with holdfast kv cp --allow-permanent"
 			return refusal
 		}
+		if req.After == "" && step.Result.After != "" {
+			if err := x.validateCopy(&req.CopyRequest, step.Result.After); err != nil {
+				return err
+			}
+		}
 		if failure, err = x.commitStep(&step, w); err != nil {
 			return err
 		} else if failure == "" {

@@ -166,6 +166,11 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/quotas":                 boundedRead,
 	"PUT /v1/quotas/*prefix":         "cas",
 	"DELETE /v1/quotas/*prefix":      "cas",
+	"GET /v1/schemas":                boundedRead,
+	"PUT /v1/schemas/*prefix":        "cas",
+	"DELETE /v1/schemas/*prefix":     "cas",
+	"POST /v1/schema-check/*prefix":  "~after",
+	"POST /v1/validate/*prefix":      "",
 	"PUT /v1/site-labels/*name":      "",
 	"PUT /v1/site-policies/*name":    "cas ~dry_run",
 	"DELETE /v1/site-policies/*name": "cas ~dry_run",
@@ -305,7 +310,8 @@ func optionAsker(t *testing.T, rt route) func(option string) *httptest.ResponseR
 		"/v1/acl/mode":     `{"Mode": "deny"}`,
 		"/v1/operator/tls": `{"Nodes": "optional"}`,
 
-		"/v1/quotas/*prefix": `{"MaxKeys": 1}`,
+		"/v1/quotas/*prefix":  `{"MaxKeys": 1}`,
+		"/v1/schemas/*prefix": `{"Format": "int"}`,
 	}[rt.path], "{}")
 	if base, open := rt.base(); open && strings.HasPrefix(base, "/v1/acl/") {
 		target, body = base, `{"Name": "x"}`

@@ -26,6 +26,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 // Default values for the fields of Config.
@@ -217,6 +218,7 @@ type Server struct {
 	barriers       barriers
 	feeds          *feed.Hub
 	pageSlots      *share.Semaphore // see newPageSlots
+	schemas        valueschema.Cache
 	responseMemory *share.Semaphore // bytes of large transaction results not yet sent
 	copies         *share.Semaphore // steps of copies and moves in progress
 	admission      admission

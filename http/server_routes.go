@@ -234,6 +234,13 @@ var routeTable = []route{
 	{"PUT", joinTokensPath, lockoutHandler(putJoinToken), ruleOperatorWrite, options{action: loggedElsewhere}},
 	{"DELETE", "/v1/operator/join-tokens/*id", lockoutHandler(deleteJoinToken), ruleOperatorWrite, options{action: "revoked a join token"}},
 
+	// Schemas.
+	{"GET", schemasPath, (*Server).getSchemas, ruleData, options{params: paramsOfConsistency, readBarrier: true}},
+	{"PUT", "/v1/schemas/*prefix", (*Server).putSchema, ruleOperatorWrite, options{params: set(paramCAS, paramMatch), action: loggedElsewhere}},
+	{"DELETE", "/v1/schemas/*prefix", (*Server).deleteSchema, ruleOperatorWrite, options{params: set(paramCAS, paramMatch), action: loggedElsewhere}},
+	{"POST", "/v1/schema-check/*prefix", (*Server).postSchemaCheck, ruleData, options{params: set(paramMatch, paramAfter)}},
+	{"POST", "/v1/validate/*prefix", (*Server).postValidate, ruleData, options{}},
+
 	// Quotas and usage.
 	{"GET", "/v1/usage", (*Server).getUsage, ruleOperatorRead, options{edge: true}},
 	{"GET", quotasPath, (*Server).getQuotas, ruleData, options{params: paramsOfConsistency, readBarrier: true}},

@@ -45,14 +45,14 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		area = "agent"
 	}
 	enough, less := "write", "read"
-	if method == "GET" && area != "snapshot" || area == "journaled" || area == "report" {
+	if method == "GET" && area != "snapshot" || area == "journaled" || area == "validate" || area == "report" {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "lock-queue", "locks", "txn", "journaled", "report", "copy", "copies", "move", "transfer", "bulk", "history", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "lock-queue", "locks", "txn", "journaled", "report", "copy", "copies", "move", "transfer", "bulk", "history", "validate", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
-		`operator = "?" `:                     {"operator", "rollouts", "jobs", "ended-jobs", "mirrors", "site-policies", "site-labels", "quotas", "usage", "edges"},
+		`operator = "?" `:                     {"operator", "rollouts", "jobs", "ended-jobs", "mirrors", "site-policies", "site-labels", "quotas", "schemas", "schema-check", "usage", "edges"},
 		`acl = "?" `:                          {"acl", "snapshot"},
 	} {
 		access := "write"
@@ -64,7 +64,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	if right == "" {
 		t.Fatal("no rule is known for it")
 	}
-	if area == "quotas" && method == "GET" { // reading the keys is enough, too
+	if (area == "quotas" || area == "schemas") && method == "GET" { // reading the keys is enough, too
 		weak = ""
 	}
 	if area == "lock" && method == "DELETE" { // it also destroys the session
@@ -96,12 +96,16 @@ func tryTokens(t *testing.T, method, path string) {
 		"/v1/move":                   `{"From": "first", "To": "moved"}`,
 		"/v1/transfer":               `{"Apply": {"Mirror": "m"}}`,
 		"/v1/bulk/{prefix}":          `{"Key": "a"}`,
+		"/v1/validate/{prefix}":      `[{"Key": "a"}]`,
+		"/v1/schema-check/{prefix}":  `{"Format": "int"}`,
 		"/v1/internal/acl/authorize": `[{"Resource": "key", "Access": "write", "Segment": "a"}]`,
 	}[path]
 	target := strings.NewReplacer("{key}", "planted", "{prefix}", "", "{id}", id, "{name}", "n1").Replace(path)
 	area := strings.Split(path+"/", "/")[2]
 	query := "?token="
 	switch area {
+	case "schemas":
+		s.json(new(any), s.root, "PUT", "/v1/schemas/planted", `{"Format": "int"}`)
 	case "changes":
 		query = "?from=1&token="
 	case "lock", "lock-queue":
@@ -110,7 +114,7 @@ func tryTokens(t *testing.T, method, path string) {
 	served := func(who, secret string, want bool) {
 		w := ask(t, s, method, target+query+secret, cmp.Or(body, "{}"))
 		got := !strings.Contains(w.Body.String(), "Permission denied") && !strings.Contains(w.Body.String(), `"Allow":false`)
-		if method == "GET" && slices.Contains([]string{"kv", "search", "locks", "session", "bulk", "changes", "quotas"}, area) {
+		if method == "GET" && slices.Contains([]string{"kv", "search", "locks", "session", "bulk", "changes", "quotas", "schemas"}, area) {
 			got = got && strings.Contains(w.Body.String(), "planted") // lists omit hidden items instead of failing
 		}
 		if got != want {

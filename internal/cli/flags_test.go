@@ -47,6 +47,11 @@ var declaredCommands = map[string]commandFlags{
 	"top":             {},
 	"quota list":      {},
 	"quota delete":    {},
+	"schema set":      {},
+	"schema list":     {},
+	"schema show":     {},
+	"schema check":    {},
+	"schema unset":    {},
 	"session list":    {args: []string{}},
 	"session destroy": {notEmpty: "await journaled", args: []string{"id"}},
 	"undo":            {notEmpty: "await journaled from to since until author identity-file", args: []string{"a", "--rev", "1"}, unobservable: "all allow-empty allow-foreign allow-narrower allow-permanent allow-wider partial"}, // need an empty prefix, and an empty, foreign, mirrored or protected source

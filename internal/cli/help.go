@@ -25,7 +25,7 @@ var commandGroups = []struct {
 	{"Run nodes", []string{"dev", "agent"}},
 	{"Read and write data", []string{"kv", "txn", "rollout", "exec", "lock", "session", "login", "logout"}},
 	{"Monitor and troubleshoot", []string{"status", "sites", "replicas", "edges", "top", "doctor", "support-bundle", "check", "bench"}},
-	{"Manage the cluster", []string{"operator", "acl", "quota", "replica", "rejoin"}},
+	{"Manage the cluster", []string{"operator", "acl", "quota", "schema", "replica", "rejoin"}},
 	{"Back up and restore", []string{"backup", "snapshot", "journal", "journals", "restore", "undo"}},
 	{"Migrate, copy and mirror", []string{"import", "export", "send", "mirror", "mirrors", "compare", "jobs"}},
 	{"Other commands", []string{"version", "completion", "man", "help"}},

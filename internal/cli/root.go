@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/quotacmd"
 	"github.com/holdfast-db/holdfast/internal/cli/restorecmd"
 	"github.com/holdfast-db/holdfast/internal/cli/rolloutcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/schemacmd"
 	"github.com/holdfast-db/holdfast/internal/cli/sitescmd"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -63,6 +64,7 @@ HOLDFAST_TOKEN.`,
 		lockcmd.NewCommand(), lockcmd.NewSessionCommand(),
 		operatorcmd.NewCommand(), operatorcmd.NewRejoinCommand(),
 		quotacmd.NewCommand(),
+		schemacmd.NewCommand(),
 		restorecmd.NewCommand(), restorecmd.NewSnapshotCommand(), restorecmd.NewUndoCommand(),
 		rolloutcmd.NewCommand(),
 		sitescmd.NewCommand(), sitescmd.NewEdgesCommand(), sitescmd.NewReplicaCommand(),

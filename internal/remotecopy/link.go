@@ -258,7 +258,7 @@ func (l *Link) ResponseError(res *http.Response) error {
 	detail := func(e *command.Error) string {
 		return "at " + l.Endpoint.String() + ": " + strings.TrimPrefix(said.Message, e.Message+": ")
 	}
-	for _, e := range []*command.Error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored, command.ErrQuotaExceeded} {
+	for _, e := range []*command.Error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored, command.ErrQuotaExceeded, command.ErrSchemaViolation} {
 		if said.Error == e.Code {
 			return e.With("%s", detail(e))
 		}

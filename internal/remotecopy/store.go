@@ -254,7 +254,7 @@ type Retry func(ctx context.Context, do func() error) error
 // IsPermanent reports whether a call that failed with err would fail in the same way if it were
 // retried. This package's own errors have no code, and so no class.
 func IsPermanent(err error) bool {
-	return command.ClassImpossible.Has(err) || errors.Is(err, ErrNoHistory) || errors.Is(err, errFenced)
+	return command.ClassImpossible.Has(err) || errors.Is(err, command.ErrSchemaViolation) || errors.Is(err, ErrNoHistory) || errors.Is(err, errFenced)
 }
 
 // retrying is a Store that runs each call to the underlying store through retry.

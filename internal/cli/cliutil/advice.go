@@ -79,6 +79,7 @@ var adviceByCode = map[string]string{
 	"peer_failed":            "see the leader's log for the cause",
 	"plan_changed":           "run the command without --confirm to review the current plan",
 	"quota_exceeded":         "delete keys under that prefix, or raise its quota with holdfast quota set",
+	"schema_violation":       "correct the key or its value; holdfast schema list shows the schemas",
 	"issuer_unavailable":     "check that the voters can reach the auth method's issuer; the leader's log has the cause",
 	"remote_failed":          "check that the other store's address has its client port, and that the node that runs the job can reach it; for HTTPS, also check the CA certificate",
 	"removed":                "start the node with an empty --data-dir to join again" + command.KeepDataDir,

@@ -153,6 +153,11 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 	if err := f.show(cmd, report); err != nil {
 		return err
 	}
+	if f.dryRun || report.Transactions > 1 {
+		if err := f.checkSchemas(cmd, c, prefix, plan); err != nil {
+			return err
+		}
+	}
 	if f.atomic && report.Transactions > 1 {
 		return problem.New("deploy fewer changes at a time, or remove --atomic", "nothing was changed, because %s", describeSteps(report))
 	}

@@ -105,6 +105,9 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if err := check.start(in); err != nil {
 				return err
 			}
+			if err := check.checkSchemas(in.File()); err != nil {
+				return err
+			}
 			buffered := bufio.NewReader(in)
 			if start, _ := buffered.Peek(len(asideStart)); string(start) == asideStart {
 				const hazard = "importing a set-aside file overwrites newer values, and brings back keys that should end with their session"

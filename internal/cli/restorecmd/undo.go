@@ -397,6 +397,13 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 			break
 		}
 	}
+	if errors.Is(err, command.ErrSchemaViolation) {
+		state := "the undo has changed nothing"
+		if started {
+			state = fmt.Sprintf("the undo has stopped after the first %s of its plan", units.Plural(far.Records, "key"))
+		}
+		return sum, problem.New(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err)
+	}
 	if err == nil || cliutil.ExitStatus(err) != cliutil.ExitUnavailable && !started {
 		return sum, err
 	}
@@ -435,6 +442,8 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 		again = "free some space, then " + again
 	} else if errors.Is(cause, command.ErrQuotaExceeded) {
 		again = "raise the quota or delete other keys under its prefix, then " + again
+	} else if errors.Is(cause, command.ErrSchemaViolation) {
+		again = "relax the schema or remove it with holdfast schema unset, then " + again
 	}
 	if plan.Source != "history" {
 		return again

@@ -1,0 +1,65 @@
+package schemacmd
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+)
+
+// join starts a node of a remote site in this process.
+func join(t *testing.T, leader *clitest.Node, role string) *clitest.Node {
+	free := clitest.FreeAddresses(t, 2)
+	args := []string{"--node", role, "--site", role, "--role", role, "--join", leader.Config.Raft, "--log-level=error", "--data-dir", filepath.Join(t.TempDir(), role), "--http", free[0]}
+	if role != "edge" {
+		args = append(args, "--raft", free[1])
+	}
+	cfg, r := clitest.ParseAgent(t, args...)
+	r.WantResult(t, 0)
+	n := &clitest.Node{T: t, Config: cfg}
+	n.Start()
+	t.Cleanup(func() { _ = n.Stop() })
+	return n
+}
+
+func TestSchemas_RejectOnEveryRouteAndKindOfNode(t *testing.T) {
+	leader := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, leader)
+	clitest.SucceedLines(t, "kv put from x")
+	leader.Request("PUT", "/v1/schemas/c/", `{"Format":"json","JSONSchema":{"maximum":5}}`)
+	for _, n := range []*clitest.Node{leader, join(t, leader, "learner"), join(t, leader, "edge")} {
+		n.Request("GET", "/v1/kv/from?consistent", "")
+		session := strings.Split(n.Request("PUT", "/v1/session/create", `{"TTL":"1h"}`), `"`)[3]
+		for path, body := range map[string]string{
+			"kv/c/k":                              "x",
+			"kv/c/k?cas=0":                        "x",
+			"kv/c/k?incr=6":                       "",
+			"kv/c/k?acquire=" + session:           "x",
+			"kv/c/k?release=" + session:           "x",
+			"lock/c/k?wait=1s&session=" + session: "x",
+			"txn":                                 `[{"KV":{"Verb":"set","Key":"c/a","Value":"MQ=="}},{"KV":{"Verb":"set","Key":"c/k","Value":"eA=="}}]`,
+			"bulk/c/":                             `{"Key":"k","Value":"eA=="}`,
+			"copy":                                `{"From":"from","To":"c/k"}`,
+			"move":                                `{"From":"from","To":"c/k"}`,
+		} {
+			req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+n.Config.HTTP+"/v1/"+path, strings.NewReader(body))
+			req.Close = true
+			res, err := http.DefaultClient.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text, err := io.ReadAll(res.Body)
+			if errors.Join(err, res.Body.Close()) != nil || res.StatusCode != http.StatusUnprocessableEntity || !strings.Contains(string(text), `"c/k" at `) {
+				t.Errorf("%s: %d %s", req.URL, res.StatusCode, text)
+			}
+		}
+		at := " --http-addr " + n.Config.HTTP
+		clitest.WantLine(t, "kv put c/k x"+at, 1, `"c/k" at line 1, column 1`)
+		clitest.SucceedLines(t, "kv sync --dry-run "+clitest.DirWith(t, map[string]string{"k": "1"})+" c/"+at)
+	}
+	clitest.WantLine(t, "schema check c/", 0, "no stored key")
+}
