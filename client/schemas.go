@@ -66,12 +66,13 @@ func (c *Client) ValidateValues(ctx context.Context, prefix string, values iter.
 	}
 	batch, size := []command.KV{}, 0
 	send := func() (hasSchemas bool, err error) {
-		reply, _, err := callJSON[struct{ HasSchemas bool }](ctx, c, r, batch)
+		// The field is a pointer, because a response with only zero values would seem not to be from Holdfast.
+		reply, _, err := callJSON[struct{ HasSchemas *bool }](ctx, c, r, batch)
 		if hasCode(err, "unknown_path") || errors.Is(err, command.ErrNotOnEdge) {
 			err = fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 		}
 		batch, size = batch[:0], 0
-		return reply.HasSchemas, err
+		return reply.HasSchemas != nil && *reply.HasSchemas, err
 	}
 	if hasSchemas, err := send(); err != nil || !hasSchemas {
 		return err

@@ -23,12 +23,6 @@ type RolloutStep struct {
 	Settings SettingsChange
 }
 
-// IsRollback reports whether c gives a site the keys that it had before a rollout.
-func IsRollback(c Command) bool {
-	step, ok := c.(*RolloutStep)
-	return ok && step.Restores
-}
-
 // Kind implements Command.
 func (*RolloutStep) Kind() Kind { return KindRolloutStep }
 

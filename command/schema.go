@@ -85,16 +85,15 @@ func ValidatedOps(c Command) iter.Seq2[int, TxnOp] {
 	}
 }
 
-// exemptFromSchemas reports whether operation i of c keeps the key's value, or belongs to a mirror, which
-// must follow its source.
+// exemptFromSchemas reports whether operation i of c keeps the key's value, or belongs to a rollout, or to a
+// mirror, which must follow its source.
 func exemptFromSchemas(c Command, i int) bool {
-	if IsRollback(c) {
-		return true // the previous version may be older than the schema
-	}
 	switch c := c.(type) {
 	case *Once:
 		return exemptFromSchemas(c.Command, i)
 	case *Unlock, *Withdraw:
+		return true
+	case *RolloutStep: // its version was validated at the start, and a rollback must not be stopped
 		return true
 	case *RemoteCopy:
 		return c.Mirror != "" || c.Writes[i].Touch
