@@ -99,7 +99,7 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 	switch {
 	case n.state == down:
 		panic(http.ErrAbortHandler)
-	case path == "/v1/multiplex":
+	case path == "/v1/multiplex", strings.HasPrefix(path, "/v1/report/"): // as in an earlier release
 		fail(http.StatusNotFound, "unknown_path", false)
 		return
 	case n.state == otherSite:
