@@ -26,6 +26,8 @@ const openSite = "yard"
 type edgePlan struct {
 	// limited and open are the numbers of edges at workload.LimitedSite and at openSite.
 	limited, open int
+	// shops is the number of sites named shop-1, shop-2 and so on, which have one edge each.
+	shops int
 	// joinLearners and joinSiblings add those nodes to the voters in each edge's join list.
 	joinLearners, joinSiblings bool
 	// verifyPeriod is how often an edge compares its data with its upstream's, or 0 for never.
@@ -43,6 +45,9 @@ func drawEdges(r *rand.Rand) edgePlan {
 func (p edgePlan) members() (edges []*member) {
 	for i := range p.limited {
 		edges = append(edges, &member{Name: fmt.Sprint("k", i+1), Site: workload.LimitedSite, Edge: true})
+	}
+	for i := range p.shops {
+		edges = append(edges, &member{Name: fmt.Sprint("till", i+1), Site: fmt.Sprint("shop-", i+1), Edge: true})
 	}
 	for i := range p.open {
 		edges = append(edges, &member{Name: fmt.Sprint("y", i+1), Site: openSite, Edge: true})
