@@ -121,3 +121,12 @@ tests:
       - expr: count by (alertname, job) (ALERTS{alertname=~"HoldfastVoterMissing|HoldfastNoLeader", alertstate="firing"})
         eval_time: 8m
         exp_samples: [{labels: '{alertname="HoldfastVoterMissing", job="holdfast-a"}', value: 1}]
+  - name: only the leader reports a halted rollout
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_rollouts_halted{job="holdfast", instance="n1"}', values: 1x10}
+      - {series: 'holdfast_rollouts_halted{job="holdfast", instance="n2"}', values: 0x10}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HoldfastRolloutHalted", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{}', value: 1}]

@@ -339,6 +339,22 @@ alerts:
     summary: The backup has had no trial restore for more than a day.
     cause: No node can write the backup, or the trial restore does not finish.
     remedy: Run `holdfast backup status` to find the node that writes the backup, and read that node's log.
+  - name: HoldfastRolloutHalted
+    severity: warning
+    expr: max by (job) (holdfast_rollouts_halted) > 0
+    for: 1m
+    summary: A site has reported a failure, which has halted a rollout.
+    cause: The new version has failed a check, a reload or a health check at a site.
+    remedy: >-
+      Run `holdfast rollout status` to see the failure and whether the rollback is complete. The alert ends when a later
+      rollout to the same target completes, or when you delete the halted one.
+  - name: HoldfastRolloutWaiting
+    severity: warning
+    expr: max by (job) (holdfast_rollouts_waiting_seconds) > 1800
+    for: 1m
+    summary: A rollout has waited for reports or for an operator for more than 30 minutes.
+    cause: Too few sites of a wave report, a site cannot be written, or the rollout is paused or needs an approval.
+    remedy: Run `holdfast rollout status` to see the reason. Fix it, or resume, approve or roll back the rollout.
   - name: HoldfastJobTroubled
     severity: warning
     expr: max by (job) (holdfast_jobs_troubled) > 0 or max by (job) (holdfast_mirror_lag_seconds) > 300

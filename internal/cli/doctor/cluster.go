@@ -76,6 +76,7 @@ func (c Cluster) diagnose(r reporter) {
 	c.Jobs.diagnose(r)
 	c.Placeholders.diagnose(r)
 	c.Quotas.diagnose(r)
+	c.Rollouts.diagnose(r)
 	c.Usage.diagnose(r)
 	c.Logins.diagnose(r)
 	c.diagnoseAccess(r)

@@ -27,6 +27,7 @@ type Cluster struct {
 	Logins       Logins       `json:",omitzero"`
 	Usage        Usage        `json:",omitzero"`
 	Quotas       Quotas       `json:",omitzero"`
+	Rollouts     Rollouts     `json:",omitzero"`
 	Access       Access       `json:",omitzero"`
 	Rotation     Rotation     `json:",omitzero"`
 	// Readmissions and Lockouts are examined only if the cluster uses TLS.
@@ -138,6 +139,9 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 			c.Quotas.Unexamined = cliutil.Plain(err.Error())
 		}
 		// Other checks report an older member, and a token without operator:read.
+		if err := dial.ask(ctx, c.Nodes[i].Address, c.Rollouts.fetch); err != nil && !older && !errors.Is(err, command.ErrForbidden) {
+			c.Rollouts.Unexamined = cliutil.Plain(err.Error())
+		}
 		if err := dial.ask(ctx, c.Nodes[i].Address, c.Usage.fetch); err != nil && !older && !errors.Is(err, command.ErrForbidden) {
 			c.Usage.Unexamined = cliutil.Plain(err.Error())
 		}

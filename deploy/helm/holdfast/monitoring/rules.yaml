@@ -280,6 +280,22 @@ groups:
         for: 1h
         labels:
           severity: warning
+      - alert: HoldfastRolloutHalted
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastrollouthalted
+          summary: A site has reported a failure, which has halted a rollout.
+        expr: max by (job) (holdfast_rollouts_halted) > 0
+        for: 1m
+        labels:
+          severity: warning
+      - alert: HoldfastRolloutWaiting
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastrolloutwaiting
+          summary: A rollout has waited for reports or for an operator for more than 30 minutes.
+        expr: max by (job) (holdfast_rollouts_waiting_seconds) > 1800
+        for: 1m
+        labels:
+          severity: warning
       - alert: HoldfastJobTroubled
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastjobtroubled

@@ -1,0 +1,38 @@
+package http
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/rollout"
+)
+
+type oneRollout struct{ changes int }
+
+func (o *oneRollout) ServeRollouts(_ context.Context, q rollout.Request) ([]command.Rollout, error) {
+	if q.Changes() {
+		o.changes++
+	}
+	return []command.Rollout{{
+		RolloutSpec: command.RolloutSpec{ID: "r", From: "vault/", To: "shops/{site}/"}, Reason: "vault", Targets: []command.RolloutTarget{{Reason: "vault"}},
+	}}, nil
+}
+
+func TestRollouts_NeedAccessToTheSourceAndAllTargets(t *testing.T) {
+	const source, targets = ` key_prefix "vault/" { policy = "read" }`, ` key_prefix "shops/" { policy = "write" }`
+	for rules, want := range map[string]int{source + targets: 3, source: 0, targets: 0, source + targets + ` key "shops/9/a" { policy = "read" }`: 0} {
+		s, leader := newGuarded(t), &oneRollout{}
+		s.cfg.Rollouts = leader
+		token, _ := s.token(`operator = "write"` + rules)
+		ask(t, s, "POST", rolloutsPath, []byte(`{"From":"vault/","To":"shops/{site}/"}`), "X-Consul-Token", token)
+		var shown strings.Builder
+		for _, r := range [][2]string{{"PUT", "/r/rollback"}, {"DELETE", "/r"}, {"GET", "/r"}, {"GET", ""}} {
+			shown.WriteString(ask(t, s, r[0], rolloutsPath+r[1], nil, "X-Consul-Token", token).Body.String())
+		}
+		if leader.changes != want || rules == targets && strings.Contains(shown.String(), "vault") {
+			t.Errorf("%s: %d changes, want %d; the responses are %s", rules, leader.changes, want, &shown)
+		}
+	}
+}
