@@ -17,10 +17,11 @@ type Rollouts interface {
 const rolloutsPath = "/v1/rollouts"
 
 func rolloutHandler(action command.RolloutAction, respond func(*exchange, rollout.Request) (any, error)) handlerFunc {
-	return func(s *Server, x *exchange) (err error) {
-		q := rollout.Request{Action: action}
+	return func(s *Server, x *exchange) error {
+		by, err := x.author(x.identity())
+		q := rollout.Request{Action: action, Author: rollout.OperatorOf(by)}
 		q.Spec.ID, _, _ = strings.Cut(strings.TrimPrefix(x.r.URL.Path, rolloutsPath+"/"), "/")
-		if q.Author, err = x.author(x.identity()); err != nil {
+		if err != nil {
 			return err
 		} else if s.cfg.Rollouts == nil {
 			return s.noRoute(x)

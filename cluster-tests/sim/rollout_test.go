@@ -54,7 +54,7 @@ func TestSimRollouts(t *testing.T) {
 	}
 }
 
-// A restore brings back a running rollout, whose rollback no schema has stopped.
+// A restore brings back a running rollout, whose rollback no schema or hourly quota has stopped.
 func TestRollout_PausesAfterARestore(t *testing.T) {
 	withShops(t, 1, agent.ACL{}, func(c *shopCluster) {
 		c.startRollout("bad")
@@ -62,6 +62,8 @@ func TestRollout_PausesAfterARestore(t *testing.T) {
 		snapshot, err := c.Save(c.ctx)
 		c.must(err)
 		_, err = c.home.SetSchema(c.ctx, command.Schema{Prefix: "shops/", SchemaRules: command.SchemaRules{Format: "int"}})
+		c.must(err)
+		_, err = c.home.SetQuota(c.ctx, "shops/", command.QuotaLimits{MaxBytesPerHour: 1})
 		c.must(err)
 		_, err = c.home.ControlRollout(c.ctx, "bad", command.RolloutRollBack, false)
 		c.must(err)
@@ -77,19 +79,16 @@ func TestRollout_PausesAfterARestore(t *testing.T) {
 
 func TestRollout_NamesTheTokenThatStartedItAtAFollower(t *testing.T) {
 	withShops(t, 1, agent.ACL{Enabled: true, Allow: true}, func(c *shopCluster) {
-		token, _, err := c.home.BootstrapACL(c.ctx, "")
-		c.must(err)
 		follower := c.members[0]
 		if leader, _ := c.Leader(c.ctx); leader == follower.Name {
 			follower = c.members[1]
 		}
-		c.home, err = client.New(client.Config{Addresses: []string{follower.cfg.HTTP}, HTTP: c.operator, Token: token.SecretID})
-		c.must(err)
+		c.home = c.connect(follower)
 		c.startRollout("good")
 		c.await("good", func(r command.Rollout) bool { return r.Targets[0].Index != 0 })
 		history, _, err := c.home.History(c.ctx, "shops/shop-1/only-good", client.Span{}, client.Consistent())
 		c.must(err)
-		if by := history[0].Author; by.Accessor.String() != token.AccessorID || by.Reason != "rollout good" {
+		if by := history[0].Author; by.Accessor.String() != c.token.AccessorID || by.Reason != "rollout good" {
 			c.t.Errorf("the author is %+v", by)
 		}
 	})
@@ -98,9 +97,10 @@ func TestRollout_NamesTheTokenThatStartedItAtAFollower(t *testing.T) {
 // shopCluster has three voters, and one edge at each of several sites.
 type shopCluster struct {
 	*Cluster
-	t    *testing.T
-	ctx  context.Context
-	home *client.Client
+	t     *testing.T
+	ctx   context.Context
+	home  *client.Client
+	token client.Token // zero without ACLs
 }
 
 func (c *shopCluster) must(err error) {
@@ -111,7 +111,7 @@ func (c *shopCluster) must(err error) {
 }
 
 func (c *shopCluster) connect(members ...*member) *client.Client {
-	cfg := client.Config{HTTP: c.operator}
+	cfg := client.Config{HTTP: c.operator, Token: c.token.SecretID}
 	for _, m := range members {
 		cfg.Addresses = append(cfg.Addresses, m.cfg.HTTP)
 	}
@@ -146,6 +146,9 @@ func withShops(t *testing.T, seed uint64, acl agent.ACL, test func(*shopCluster)
 		for _, m := range c.members[:3] {
 			c.start(m)
 		}
+		if acl.Enabled {
+			c.eventually(func() (err error) { c.token, _, err = c.connect(c.members[0]).BootstrapACL(c.ctx, ""); return err })
+		}
 		c.home = c.connect(c.members[:3]...)
 		c.eventually(func() error {
 			_, err := c.home.SetSitePolicy(c.ctx, command.SitePolicy{Site: "shop-*", ReadOnly: true, Prefixes: []string{"shops/{site}/"}})
@@ -157,7 +160,12 @@ func withShops(t *testing.T, seed uint64, acl agent.ACL, test func(*shopCluster)
 		for _, m := range c.edges() {
 			c.write("shops/"+m.Site+"/", m.Site)
 			c.start(m)
-			c.eventually(func() error { _, _, err := c.connect(m).Get(c.ctx, "shops/"+m.Site+"/name"); return err })
+			c.eventually(func() error {
+				if !c.Ready(c.ctx, m.Name) {
+					return fmt.Errorf("%s is not ready", m.Name)
+				}
+				return nil
+			})
 		}
 		test(c)
 	})

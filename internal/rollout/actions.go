@@ -55,7 +55,7 @@ func (d *round) act(q Request) ([]*step, error) {
 	return nil, nil
 }
 
-func byOperator(what string, a command.Author) string {
+func byOperator(what string, a Operator) string {
 	if a.Reason != "" {
 		return what + " by an operator: " + a.Reason
 	}

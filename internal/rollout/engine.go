@@ -267,7 +267,7 @@ func (e *Engine) execute(ctx context.Context, decide func(*round) ([]*step, erro
 var errOutdated = command.ErrRolloutConflict.With("the rollout has changed concurrently")
 
 func (e *Engine) commit(ctx context.Context, st *step) error {
-	author, reason := st.rollout.Author, "rollout "+st.rollout.ID
+	author, reason := st.rollout.Author.author(), "rollout "+st.rollout.ID
 	if st.Restores {
 		reason = "rollback of " + reason
 	} else if author.Reason != "" {

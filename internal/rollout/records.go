@@ -24,7 +24,7 @@ type record struct {
 	Order   uint64
 	Version string
 	// Author has started the rollout, or has asked for its rollback.
-	Author command.Author
+	Author Operator
 	// Passed is the number of the last wave that has passed. Proven is set once all have.
 	Passed int  `json:",omitempty"`
 	Proven bool `json:",omitempty"`

@@ -28,7 +28,22 @@ type Request struct {
 	// Spec names the rollout. If the request changes it, Spec must also have its prefixes, by which it is authorized.
 	Spec   command.RolloutSpec
 	Force  bool
-	Author command.Author
+	Author Operator
+}
+
+// Operator is a command.Author whose encoding keeps the fields that decide which share its writes use.
+type Operator struct {
+	command.Author
+	Exempt bool          `json:",omitempty"`
+	Share  command.Owner `json:",omitempty"`
+}
+
+// OperatorOf returns the Operator for a verified author.
+func OperatorOf(a command.Author) Operator { return Operator{a, a.Administrator, a.Team} }
+
+func (o Operator) author() command.Author {
+	o.Administrator, o.Team = o.Exempt, o.Share
+	return o.Author
 }
 
 // Changes reports whether the request may change anything.

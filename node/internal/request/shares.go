@@ -64,6 +64,9 @@ func (sg *ShareGate) hourlyQuotas() *ledger.Quotas {
 
 // submit commits a client's write. A refusal is returned as the write's result, which all releases treat as final.
 func (sg *ShareGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	if step, ok := w.Command.(*command.RolloutStep); ok && (step.Restores || len(step.Keys.Ops) == 0) {
+		return sg.gate.submit(ctx, w) // no share or hourly quota may hold up a halt or a rollback
+	}
 	quotas := sg.hourlyQuotas()
 	claim := sg.estimate(&w, quotas)
 	if claim.Owner == 0 && !quotas.Any() || sg.state.Level() < command.LevelFleets {

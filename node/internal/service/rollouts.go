@@ -85,11 +85,13 @@ func (ro *Rollouts) ServeRollouts(ctx context.Context, q rollout.Request) ([]com
 
 // AnswerRollouts serves MethodReadRollouts and MethodChangeRollout.
 func (ro *Rollouts) AnswerRollouts(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
-	return core.AnswerWith(ctx, req, func(ctx context.Context, q rollout.Request) (_ []command.Rollout, err error) {
+	return core.AnswerWith(ctx, req, func(ctx context.Context, q rollout.Request) ([]command.Rollout, error) {
 		if q.Changes() {
-			if q.Author, err = ro.authorizer.AuthorizeRollout(ctx, from, q.Author, q.Access()); err != nil {
+			by, err := ro.authorizer.AuthorizeRollout(ctx, from, q.Author.Author, q.Access())
+			if err != nil {
 				return nil, err
 			}
+			q.Author = rollout.OperatorOf(by)
 		}
 		return ro.serve(ctx, q)
 	})
