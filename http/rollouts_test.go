@@ -26,7 +26,7 @@ func TestRollouts_NeedAccessToTheSourceAndAllTargets(t *testing.T) {
 		s, leader := newGuarded(t), &oneRollout{}
 		s.cfg.Rollouts = leader
 		token, _ := s.token(`operator = "write"` + rules)
-		ask(t, s, "POST", rolloutsPath, []byte(`{"From":"vault/","To":"shops/{site}/"}`), "X-Consul-Token", token)
+		ask(t, s, "POST", rolloutsPath, `{"From":"vault/","To":"shops/{site}/"}`, "X-Consul-Token", token)
 		var shown strings.Builder
 		for _, r := range [][2]string{{"PUT", "/r/rollback"}, {"DELETE", "/r"}, {"GET", "/r"}, {"GET", ""}} {
 			shown.WriteString(ask(t, s, r[0], rolloutsPath+r[1], nil, "X-Consul-Token", token).Body.String())
