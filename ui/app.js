@@ -18,7 +18,7 @@ import showTree from "./views/tree.js";
 
 const prefixesShown = 4;
 
-const sections = { keys: "Data", changes: "Changes", sites: "Cluster", locks: "Locks", jobs: "Jobs", admin: "Admin" };
+const sections = { keys: "Data", changes: "Changes", sites: "Cluster", locks: "Locks", jobs: "Jobs", admin: "Admin", rollouts: "Rollouts" };
 
 /** later returns a view function that loads its module on first use. */
 const later = (file) => async (view) => (await import(`./views/${file}.js`)).default(view);
@@ -34,6 +34,7 @@ const views = new Map(Object.entries({
   sites: { show: later("cluster") },
   locks: { show: later("locks") },
   jobs: { show: later("jobs") },
+  rollouts: { show: later("rollouts") },
   admin: { show: later("admin") },
 }));
 
@@ -83,7 +84,7 @@ async function open() {
     if (!views.has(route.view)) throw new Error("Page not found. Check the link.");
     const { show, ofKey } = views.get(route.view);
     const section = route.view in sections ? route.view : "keys";
-    if (section !== "admin") opened.folder = ofKey ? parentOf(route.key) : route.key;
+    if (section !== "admin" && section !== "rollouts") opened.folder = ofKey ? parentOf(route.key) : route.key;
     document.title = `${route.key || sections[section]} · Holdfast`;
     render($("#sections"), Object.entries(sections).map(([view, label], i) =>
       h("a", { href: link(view), "aria-current": view === section && "page", "aria-keyshortcuts": i + 1 }, label)));

@@ -12,7 +12,7 @@ const shortcuts = [
   ["t", "Go to the tree"],
   ["u", "Up one folder"],
   ["x", "Select the row"],
-  ["1 2 3 4 5 6", "Data, changes, cluster, locks, jobs, admin"],
+  ["1 2 3 4 5 6 7", "Data, changes, cluster, locks, jobs, admin, rollouts"],
   ["w", "Turn editing on or off"],
   ["n e", "New key; edit the value"],
   ["v h", "Value; history"],
