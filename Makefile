@@ -181,7 +181,7 @@ bench-security: ## measure the cost of TLS and ACLs
 bench-idle: ## measure the WAN traffic of an idle site (needs root)
 	go test -run '^TestMeasureIdle$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
-bench-edges: ## measure 1,000 edge sites, and the WAN traffic and memory of an edge (needs root)
+bench-edges: ## measure 1,000 edge sites, a rollout to them, and the WAN traffic and memory of an edge (needs root)
 	go test -run '^TestMeasureEdge' -count 1 -timeout 30m -v ./cluster-tests -measure
 
 bench-leader: peers ## measure the pause in writes when the leader fails, beside etcd and Consul

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/readreplica/edge"
 )
 
-var fleetSize = flag.Int("edge-sites", 1000, "number of edge sites in TestMeasureEdgeFleet")
+var fleetSize = flag.Int("edge-sites", 1000, "number of edge sites in TestMeasureEdgeFleet and TestMeasureEdgeRollout")
 
 const (
 	// The load is ownRate writes per second to the prefixes of single sites, and one to the prefix that
@@ -52,7 +52,7 @@ func TestMeasureEdgeFleet(t *testing.T) {
 	alone := leaderCost()
 
 	began := time.Now()
-	f.start()
+	f.start(f.stream)
 	fmt.Printf("\n%d edges were ready after %v\n", *fleetSize, time.Since(began).Round(time.Second))
 	f.observe(true)
 	feeders := c.learners()
@@ -105,8 +105,8 @@ func newFleet(t *testing.T, c *cluster, leader *node) *fleet {
 	return &fleet{t: t, c: c, home: home}
 }
 
-// start starts the edges and a stream at each, and returns when all streams are open.
-func (f *fleet) start() {
+// start starts the edges and runs program at each. It returns when all programs are ready.
+func (f *fleet) start(program func(ctx context.Context, site int, c *client.Client, ready func())) {
 	// Each real edge has a disk of its own, so a thousand of them must not share the voters' disk.
 	dir, err := os.MkdirTemp("/dev/shm", "hf-edges-")
 	f.c.must(err)
@@ -125,8 +125,15 @@ func (f *fleet) start() {
 				f.t.Errorf("%s: %v", cfg.Node, err)
 			}
 		})
+		c, err := client.New(client.Config{Addresses: []string{cfg.HTTP}})
+		f.c.must(err)
 		open.Add(1)
-		running.Go(func() { f.stream(ctx, cfg.HTTP, sync.OnceFunc(open.Done)) })
+		running.Go(func() {
+			defer c.Close()
+			ready := sync.OnceFunc(open.Done)
+			defer ready()
+			program(ctx, i, c, ready)
+		})
 	}
 	open.Wait()
 	f.expected.Store(0)
@@ -146,14 +153,8 @@ func (f *fleet) edgeConfig(i int, dir string) agent.Config {
 }
 
 // stream follows the changes at one edge, and calls opened once it has the current state.
-func (f *fleet) stream(ctx context.Context, address string, opened func()) {
-	defer opened()
-	c, err := client.New(client.Config{Addresses: []string{address}})
-	if err != nil {
-		f.t.Error(err)
-		return
-	}
-	defer c.Close()
+func (f *fleet) stream(ctx context.Context, site int, c *client.Client, opened func()) {
+	var err error
 	for synced := false; !synced && ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
 		err = c.Watch(ctx, "", client.Start{Init: true}, func(e client.Event) error {
 			if synced {
@@ -165,7 +166,7 @@ func (f *fleet) stream(ctx context.Context, address string, opened func()) {
 		}, client.Stale(), client.Held())
 	}
 	if ctx.Err() == nil {
-		f.t.Errorf("the stream at %s has ended: %v", address, err)
+		f.t.Errorf("the stream at shop-%d has ended: %v", site, err)
 	}
 }
 
