@@ -14,21 +14,23 @@ import (
 	"time"
 )
 
-const tutorialPage = "../docs/getting-started/tutorial.md"
-
-// TestTutorial runs the commands of the tutorial in one bash shell, as a reader does. Every command
-// must succeed, and every block must print the output that the page shows for it.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
-	for _, tool := range []string{"bash", "curl"} {
+	followPage(t, "../docs/getting-started/tutorial.md", "", map[string]string{}, "bash", "curl")
+}
+
+// followPage runs prelude and then the commands of a page in one bash shell, as a reader does. Every command
+// must succeed, and every block must print the output that the page shows for it. free holds
+// the replacements that the caller has chosen for the page's addresses.
+func followPage(t *testing.T, path, prelude string, free map[string]string, tools ...string) {
+	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("the tutorial needs %s: %v", tool, err)
 		}
 	}
-	steps := readTutorial(t)
+	steps := readTutorial(t, path)
 
 	// Replace each address on the page with a free one.
-	free := map[string]string{}
 	localize := func(text string) string {
 		return tutorialAddress.ReplaceAllStringFunc(text, func(addr string) string {
 			if free[addr] == "" {
@@ -44,7 +46,7 @@ func TestTutorial(t *testing.T) {
 		fmt.Fprintf(&script, "exec > %q 2>&1\n%s", outputFile(s), localize(s.commands))
 	}
 
-	err := runTutorialScript(t, home, script.String())
+	err := runTutorialScript(t, home, prelude+script.String())
 
 	var last tutorialStep
 	var lastOutput string
@@ -55,15 +57,16 @@ func TestTutorial(t *testing.T) {
 		}
 		last, lastOutput = s, optionalLine.ReplaceAllString(string(printed), "")
 		if !matchesShownOutput(localize(s.output), lastOutput) {
-			t.Errorf("%s:%d: the commands\n%sprinted\n%sbut the page shows\n%s", tutorialPage, s.line, s.commands, lastOutput, s.output)
+			t.Errorf("%s:%d: the commands\n%sprinted\n%sbut the page shows\n%s", path, s.line, s.commands, lastOutput, s.output)
 		}
 	}
 	if err != nil {
 		logs, _ := filepath.Glob(filepath.Join(home, "*", "*.log"))
-		for _, log := range logs {
-			t.Logf("end of %s:\n%s", filepath.Base(log), lastLines(log, 8))
+		deeper, _ := filepath.Glob(filepath.Join(home, "*", "*", "*.log"))
+		for _, log := range append(logs, deeper...) {
+			t.Logf("end of %s:\n%s", strings.TrimPrefix(log, home), lastLines(log, 8))
 		}
-		t.Fatalf("%s:%d: a command failed (%v) in\n%sOutput:\n%s", tutorialPage, last.line, err, last.commands, lastOutput)
+		t.Fatalf("%s:%d: a command failed (%v) in\n%sOutput:\n%s", path, last.line, err, last.commands, lastOutput)
 	}
 
 	// The tutorial's last step must have stopped all nodes and deleted all files.
@@ -89,22 +92,22 @@ var (
 	fencedBlock     = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 	tutorialAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 	// optionalLine matches the lines that depend on timing: bash's report that a background process was
-	// killed, and the warning at a site that has been cut off for a while.
-	optionalLine = regexp.MustCompile(`(?m)^(.*: line \d+: +\d+ Killed|warning: the keys may be out of date).*\n`)
+	// killed, the warning at a site that has been cut off for a while, and the progress of a rollout.
+	optionalLine = regexp.MustCompile(`(?m)^(.*: line \d+: +\d+ Killed|warning: the keys may be out of date|[\d:]{8}  wave \d+ is ).*\n`)
 )
 
 // readTutorial returns the steps of the tutorial. It fails the test if the page has a code block
 // that would go unchecked.
-func readTutorial(t *testing.T) (steps []tutorialStep) {
+func readTutorial(t *testing.T, path string) (steps []tutorialStep) {
 	t.Helper()
-	content, err := os.ReadFile(tutorialPage)
+	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	page := string(content)
 	blocks := fencedBlock.FindAllStringSubmatchIndex(page, -1)
 	if fences := strings.Count(page, "```"); fences == 0 || fences != 2*len(blocks) {
-		t.Fatalf("%s has %d code fences, but %d blocks that start at the left margin", tutorialPage, fences, len(blocks))
+		t.Fatalf("%s has %d code fences, but %d blocks that start at the left margin", path, fences, len(blocks))
 	}
 	for _, m := range blocks {
 		line := 1 + strings.Count(page[:m[0]], "\n")
@@ -114,7 +117,7 @@ func readTutorial(t *testing.T) (steps []tutorialStep) {
 		case language == "text" && len(steps) > 0 && steps[len(steps)-1].output == "":
 			steps[len(steps)-1].output = body
 		default:
-			t.Fatalf(`%s:%d: want an "sh" block, or one "text" block with the output of an "sh" block`, tutorialPage, line)
+			t.Fatalf(`%s:%d: want an "sh" block, or one "text" block with the output of an "sh" block`, path, line)
 		}
 	}
 	return steps
