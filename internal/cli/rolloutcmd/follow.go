@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -126,5 +127,7 @@ func (p *progress) next(r command.Rollout, now time.Time) string {
 		}
 	}
 	p.last, p.printed = r, now
-	return fmt.Sprintf("%s  wave %d is %s", now.Format(time.TimeOnly), r.Wave, describeState(r))
+	subject := fmt.Sprintf("wave %d is ", r.Wave)
+	r.Reason = strings.TrimPrefix(r.Reason, subject)
+	return now.Format(time.TimeOnly) + "  " + subject + describeState(r)
 }
