@@ -34,7 +34,10 @@ func newRollback() *cobra.Command {
 	cmd := &cobra.Command{
 		Short: "Give the sites of a rollout their previous version",
 		Long: `Stop a rollout, or take back a completed one, and wait until the previous keys of
-all its sites are restored. A site that is offline gets them when it reconnects.`,
+all its sites are restored. A site that is offline gets them when it reconnects.
+
+Keys that others have changed since stay as they are, and make the command fail.
+To overwrite them, repeat it with --force.`,
 	}
 	cmd.Flags().Bool("force", false, "also overwrite keys that have been changed since the rollout wrote them")
 	return control(command.RolloutRollBack, cmd)
@@ -43,7 +46,17 @@ all its sites are restored. A site that is offline gets them when it reconnects.
 // control makes cmd send an action to a rollout.
 func control(action command.RolloutAction, cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.Example, cmd.Args = string(action)+" ID", "  holdfast rollout "+string(action)+" release-14", idArgs(1)
-	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	conn := new(cliutil.Conn)
+	conn.Add(cmd)
+	if action == command.RolloutPause || action == command.RolloutRollBack {
+		cmd.Flags().StringVar(&conn.Reason, "reason", "", "reason to show in the status of the rollout, such as a ticket number")
+	}
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		c, err := conn.Open()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
 		send := func() (command.Rollout, error) {
 			return c.ControlRollout(cmd.Context(), args[0], action, cliutil.AllSet(cmd, "force"))
 		}
@@ -61,7 +74,8 @@ func control(action command.RolloutAction, cmd *cobra.Command) *cobra.Command {
 			return err
 		}
 		return printState(cmd, conn, r)
-	})
+	}
+	return cmd
 }
 
 func newDelete() *cobra.Command {

@@ -54,6 +54,8 @@ func TestRollout_SucceedsOnlyWithTheResultThatWasAskedFor(t *testing.T) {
 	running, complete, rolledBack := rollout(command.RolloutRunning), rollout(command.RolloutComplete), rollout(command.RolloutRolledBack)
 	halted, replaced := rolledBack, complete
 	halted.Halted, halted.Reason, replaced.Created = true, "shop-7 failed: \x1b[2J\nbad", time.Unix(1, 0)
+	partly := rolledBack
+	partly.Reason = "rolled back by an operator; check the keys at shop-7"
 	for name, c := range map[string]struct {
 		line      string
 		responses []any
@@ -72,6 +74,7 @@ func TestRollout_SucceedsOnlyWithTheResultThatWasAskedFor(t *testing.T) {
 		"unknown outcome":    {startLine, []any{lost{}, 403}, 1, "may have taken effect"},
 		"lost approval":      {"rollout approve r1", []any{lost{}, running}, 2, "may or may not"},
 		"lost rollback":      {"rollout rollback r1", []any{lost{}, 400, rollout(command.RolloutRollingBack), rolledBack}, 0, "r1 is rolled back"},
+		"partial rollback":   {"rollout rollback r1", []any{partly}, 1, "shop-7"},
 		"unconfirmed delete": {"rollout delete r1", []any{complete}, 1, "--yes"},
 		"delete":             {"rollout delete r1", []any{rolledBack, true}, 0, "deleted"},
 		"empty ID":           {`rollout status ""`, []any{complete}, 1, "not a valid ID"},
