@@ -38,13 +38,14 @@ var metricSections = []struct{ title, prefixes, note string }{
 	{"HTTP", "http_", ""},
 	{"TLS", "tls_", "Only nodes that use TLS export these metrics. For alerts, prefer the timestamp to the number of days."},
 	{"Jobs and mirrors", "jobs_ mirror_", "A job is reported by the node that runs it."},
+	{"Rollouts", "rollout", ""},
 	{"Backups and journals", "journal_ coverage_ backup_", "The ~source~ label is history, the backup or a journal. The ~backup_check~ metrics exist only while a backup is\n" +
 		"configured. See [Backups](../concepts/backups.md) for journals and coverage."},
 }
 
 func TestReference_Metrics(t *testing.T) {
 	// The components may be nil, because no value is read.
-	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), jobMetrics(nil), new(certificates).metrics(), new(nodeRun).clockMetrics()))
+	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), jobMetrics(nil), rolloutMetrics(nil), new(certificates).metrics(), new(nodeRun).clockMetrics()))
 	seen := map[string]bool{} // members and edges export some of the same metrics
 	all = slices.DeleteFunc(all, func(m http.MetricInfo) bool {
 		repeated := seen[m.Name]
