@@ -54,10 +54,9 @@ func TestExitStatus_IsStableForEveryCode(t *testing.T) {
 	known := append(sourceCodes(t), cliutil.CodeUnreachable, cliutil.CodeInterrupted, cliutil.CodeCondition, cliutil.CodeFailed)
 	for status, list := range map[int]string{
 		1: `acl_disabled answer_too_large bad_request broken_journal changed command_level compacted condition_failed contended edge_too_old failed forbidden
-			home_reachable idempotency_key_reused invalid_archive invalid_command invalid_job invalid_key invalid_session job_not_found key_exists key_locked
-			invalid_rollout rollout_conflict rollout_not_found
+			home_reachable idempotency_key_reused invalid_archive invalid_command invalid_job invalid_key invalid_rollout invalid_session job_not_found key_exists key_locked
 			method_not_allowed mirrored name_in_use no_datacenter no_moment no_target no_ttl not_a_number not_found not_home not_learner not_on_edge
-			out_of_bounds outside_subset plan_changed quota_exceeded removed reply_too_large schema_violation session_not_found stale_epoch tls_required too_large
+			out_of_bounds outside_subset plan_changed quota_exceeded removed reply_too_large rollout_conflict rollout_not_found schema_violation session_not_found stale_epoch tls_required too_large
 			unconfirmed unknown_edge unknown_journal unknown_path unknown_site went_back wrong_certificate wrong_cluster wrong_identity`,
 		cliutil.ExitUnavailable: `ahead behind busy cut_off damaged data_full disk_full diverged edge_unreachable fenced history_away idempotency_full internal
 			interrupted issuer_unavailable lock_unconfirmed no_leader not_answered not_journaled not_leader not_ready not_stored outcome_unknown paused peer_failed remote_failed request_cancelled
