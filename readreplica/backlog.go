@@ -25,6 +25,9 @@ type backlog struct {
 	settled uint64       // guarded by mu
 	asOf    node.Instant // guarded by mu
 	hold    *hold        // guarded by mu; nil if no result is held back
+	// gaveUp is set from a hold's timeout until the next recent proof. A node that gets changes but no proofs, as
+	// behind a one-way firewall, would otherwise delay every change.
+	gaveUp bool // guarded by mu
 }
 
 // hold is the wait that all held results of a node share.
@@ -48,7 +51,7 @@ func (r *Reader) HoldBack(o command.ReadOptions, info command.ReadInfo, index ui
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
-	case info.StalenessKnown && info.Staleness <= r.awayAfter():
+	case b.gaveUp, info.StalenessKnown && info.Staleness <= r.awayAfter():
 		b.settled = max(b.settled, info.Revision)
 		return nil, info
 	case info.Revision < b.settled: // the node has caught up since the read
@@ -83,7 +86,7 @@ func (r *Reader) settle(t node.Instant) {
 		limit += age(b.hold.began, r.clock)
 	}
 	if age(t, r.clock) <= limit {
-		b.settled, b.asOf = r.state.Revision(), t
+		b.settled, b.asOf, b.gaveUp = r.state.Revision(), t, false
 		b.endHold()
 	}
 }
@@ -93,7 +96,7 @@ func (b *backlog) giveUp(h *hold) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.hold == h {
-		b.settled = max(b.settled, h.revision)
+		b.settled, b.gaveUp = max(b.settled, h.revision), true
 		b.endHold()
 	}
 }

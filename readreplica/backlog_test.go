@@ -33,6 +33,9 @@ func TestHoldBack_DoesNotStarveASlowNode(t *testing.T) {
 			if ended, _ := r.HoldBack(command.ReadOptions{}, info, 7); ended != nil {
 				t.Error("the result is held back again")
 			}
+			if ended, _ := r.HoldBack(command.ReadOptions{}, command.ReadInfo{Revision: 10}, 10); (ended == nil) != (want == maxHold) {
+				t.Errorf("with a lag of %v, the hold of the next change is %v", lag, ended)
+			}
 		})
 	}
 }
