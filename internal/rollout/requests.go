@@ -167,6 +167,7 @@ func (e *Engine) plan(ctx context.Context, spec command.RolloutSpec) (p *plan, s
 	if err != nil {
 		return nil, status, err
 	}
+	schemas = schemas.Remembering() // all sites get the same values
 	if p, err = d.plan(spec, func(key string, value []byte) error {
 		err := schemas.Validate(ctx, key, value)
 		if v, ok := errors.AsType[*command.Violation](err); ok {

@@ -37,6 +37,20 @@ type Cache struct {
 type Set struct {
 	entries []*entry
 	turns   *share.Semaphore
+	valid   map[checkedValue]bool // nil unless the set is from Remembering
+}
+
+// checkedValue identifies a value by its address, together with the rules that it was checked against.
+type checkedValue struct {
+	rules  *rules
+	first  *byte
+	length int
+}
+
+// Remembering returns a copy of s that checks a slice only once for each schema, however many keys it is the
+// value of. The slices must not change, and the copy is not safe for concurrent use.
+func (s *Set) Remembering() *Set {
+	return &Set{entries: s.entries, turns: s.turns, valid: map[checkedValue]bool{}}
 }
 
 // entry is a schema that is compiled at its first use. If that fails, only its own keys are rejected.
@@ -149,7 +163,16 @@ func (s *Set) Validate(ctx context.Context, key string, value []byte) error {
 	if len(value) == 0 && strings.HasSuffix(key, "/") {
 		return nil
 	}
-	return s.each(ctx, key, func(r *rules) *command.Violation { return r.checkValue(value) })
+	return s.each(ctx, key, func(r *rules) (v *command.Violation) {
+		if s.valid == nil || len(value) == 0 {
+			return r.checkValue(value)
+		}
+		if id := (checkedValue{r, &value[0], len(value)}); !s.valid[id] {
+			v = r.checkValue(value)
+			s.valid[id] = v == nil
+		}
+		return v
+	})
 }
 
 // CounterRange returns the range of integers that are valid values of key. It returns a *command.Violation if
