@@ -200,6 +200,7 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 			if applied = true; heard.Before(v.heard) {
 				v.heard = heard
 			}
+		case rep.TTL == "" && rep.Index < first && d.now.Sub(p.written) >= checkTimeout: // it may never run again
 		case rep.State != command.SiteSilent:
 			v.reason, v.checking = reporter(rep)+" has not reported the version yet", d.now.Sub(p.written) < checkTimeout
 		case heard.After(p.written), rep.Index >= first && rec.Previous != r.Version: // the version may have stopped it
