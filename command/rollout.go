@@ -69,6 +69,10 @@ type Rollout struct {
 	Resolved bool `json:",omitempty"`
 	// Reason says what the rollout is waiting for, or why it was paused or rolled back.
 	Reason string `json:",omitempty"`
+	// Inexact is set if a rollback has left a site with other keys than it had before, or with the rollout's version.
+	Inexact bool `json:",omitempty"`
+	// Discards names, in a dry run, the sites' own keys and edits that the rollout would remove.
+	Discards string `json:",omitempty"`
 	// Hazards lists, in a dry run, the likely mistakes for which the rollout needs Force.
 	Hazards []string `json:",omitempty"`
 	// Counts is the number of sites in each state.

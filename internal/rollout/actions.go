@@ -24,7 +24,7 @@ func (d *round) start(p *plan) ([]*step, error) {
 		return nil, err
 	}
 	r := p.record
-	r.State, r.Order, r.Hazards = command.RolloutRunning, d.view.Revision(), nil
+	r.State, r.Order, r.Hazards, r.Discards = command.RolloutRunning, d.view.Revision(), nil, ""
 	d.memory[r.ID] = &progress{} // no earlier leader has had reports on it
 	return d.update(r, "started a rollout", append(changes, command.SettingChange{Name: settingsOfVersions + p.Version, Value: p.encoded})...), nil
 }

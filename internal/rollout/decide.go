@@ -232,7 +232,7 @@ func (d *round) finish(r record, state command.RolloutState, reason, event strin
 // rollBack restores the next batch of sites, or ends the rollback. A site that cannot be written holds up no other.
 func (d *round) rollBack(r *record) ([]*step, error) {
 	var due []string
-	var inexact sample
+	var inexact, emptied sample
 	var example string
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
 		if rec := r.sites[site]; !rec.Restored || r.Overwrite && !rec.Forced && rec.Remains != "" {
@@ -240,16 +240,21 @@ func (d *round) rollBack(r *record) ([]*step, error) {
 		} else if rec.Remains != "" {
 			inexact.add(site)
 			example = cmp.Or(example, site+": "+rec.Remains)
+		} else if rec.Emptied {
+			emptied.add(site)
 		}
 	}
 	if len(due) > 0 {
 		return d.writeAll(r, due, d.restore)
 	}
-	reason := r.Cause
-	if inexact.count > 0 {
+	next, reason := *r, r.Cause
+	if emptied.count > 0 {
+		reason += fmt.Sprintf("; there was no previous version at %s, whose programs may keep this one until the next rollout", &emptied)
+	}
+	if next.Inexact = inexact.count > 0; next.Inexact {
 		reason += fmt.Sprintf("; check the keys at %s (%s)", &inexact, example)
 	}
-	return d.finish(*r, command.RolloutRolledBack, reason, "rolled back a rollout")
+	return d.finish(next, command.RolloutRolledBack, reason, "rolled back a rollout")
 }
 
 // writeAll returns the next batch of sites, and waits if none of them can be written.

@@ -241,3 +241,42 @@ func TestStart_RejectsMistakes(t *testing.T) {
 		})
 	}
 }
+
+func TestPlan_NamesTheOwnKeysAndEditsThatItDiscards(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		want := func(discards string) {
+			p, _, err := f.engine.plan(f.t.Context(), spec("r", "1"))
+			if f.must(err); p.Discards != discards {
+				f.t.Errorf("got %s, want %s", p.Discards, discards)
+			}
+		}
+		want("") // the first rollout is meant to replace the values
+		f.complete("first", "a=1", "s*")
+		f.put("shops/", "s1/a=hotfix s2/own=x")
+		want(`"shops/s1/a", "shops/s2/own"`)
+	})
+}
+
+func TestRollback_NamesTheSitesThatHadNoVersion(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.commit(&command.DeleteTree{Prefix: "shops/"})
+		f.complete("first", "a=1", "s*")
+		f.must(f.act("first", command.RolloutRollBack, false))
+		f.wantState("first", command.RolloutRolledBack, `no previous version at "s1"`)
+	})
+}
+
+func TestEngine_OutlastsTheReportOfASingleRun(t *testing.T) {
+	for ttl, wave := range map[string]int{"": 2, "30s": 1} {
+		withFleet(t, 2, func(f *fleet) {
+			old := f.applied("shops/s1/")
+			old.TTL = ttl
+			f.start(spec("r", "1"))
+			f.report("s1", old, f.applied("shops/s1/"))
+			time.Sleep(2 * checkTimeout)
+			if r := f.wantState("r", command.RolloutRunning, ""); r.Wave != wave {
+				f.t.Errorf("with the TTL %q, the rollout is in wave %d", ttl, r.Wave)
+			}
+		})
+	}
+}

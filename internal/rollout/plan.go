@@ -125,6 +125,7 @@ type plan struct {
 	previousBytes int
 	// These are the sites that each hazard concerns.
 	mostlyDeleted, shrunk sample
+	discarded             sample // the keys of Discards
 }
 
 // plan checks a rollout at all of its sites. It returns an obstacle if the rollout is invalid. The function
@@ -156,6 +157,7 @@ func (s *state) plan(spec command.RolloutSpec, validate func(key string, value [
 			return nil, err
 		}
 	}
+	p.Discards = p.discarded.String()
 	if p.mostlyDeleted.count > 0 {
 		p.Hazards = append(p.Hazards, "the target may be the wrong prefix, because the rollout would delete most of its keys, which no rollout has written, at "+p.mostlyDeleted.String())
 	}
@@ -224,15 +226,27 @@ func (s *state) planSite(p *plan, site string, want version, validate func(key s
 	if 2*len(want) < len(have) {
 		p.shrunk.add(site)
 	}
-	if t.Deletes > 0 {
-		own, err := s.ownKeys(&p.record, site, have, want)
-		if err != nil {
-			return err
+	return s.noteOwnKeys(p, site, have, want)
+}
+
+// noteOwnKeys records the keys of a site that no rollout has written, and that p would remove.
+func (s *state) noteOwnKeys(p *plan, site string, have, want version) error {
+	own, err := s.ownKeys(&p.record, site, have, want)
+	if err != nil || len(own) == 0 {
+		return err
+	}
+	earlier, err := s.writers(&p.record, site, s.rollouts)
+	deleted := 0
+	for _, name := range own {
+		if want[name] == nil {
+			deleted++
 		}
-		lost := len(slices.DeleteFunc(own, func(name string) bool { return want[name] != nil }))
-		if 2*lost > len(have) || lost > 0 && t.Deletes == len(have) {
-			p.mostlyDeleted.add(site)
+		if want[name] == nil || len(earlier) > 0 { // a site's first rollout is meant to replace its values
+			p.discarded.add(have[name].Key)
 		}
 	}
-	return nil
+	if 2*deleted > len(have) || deleted > 0 && p.changes[site].Deletes == len(have) {
+		p.mostlyDeleted.add(site)
+	}
+	return err
 }

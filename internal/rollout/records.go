@@ -52,6 +52,8 @@ type siteRecord struct {
 	Restored bool   `json:",omitempty"`
 	Forced   bool   `json:",omitempty"`
 	Remains  string `json:",omitempty"`
+	// Emptied is set if a rollback had no version to go back to.
+	Emptied bool `json:",omitempty"`
 }
 
 func (r *record) prefix(site string) string { return command.ExpandSite(r.To, site) }

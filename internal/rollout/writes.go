@@ -165,7 +165,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 			kept.add(prefix + name)
 		}
 	}
-	rec.Restored, rec.Forced, rec.Remains = true, r.Overwrite, ""
+	rec.Restored, rec.Forced, rec.Remains, rec.Emptied = true, r.Overwrite, "", len(previous) == 0
 	if kept.count > 0 {
 		rec.Remains = "kept the keys that others have changed since: " + kept.String()
 	} else if rec.Previous == r.Version {

@@ -14,7 +14,7 @@ export const isOver = ({ State }) => State === "complete" || State === "rolled-b
 export function rolloutActions(r) {
   const target = path("rollouts", r.ID);
   const is = (...states) => states.includes(r.State);
-  const restored = is("rolled-back") && !r.Reason?.includes("; check the keys at "); // the leader's note about keys that it has kept
+  const restored = is("rolled-back") && !r.Inexact;
   const control = (action) => ({ force, signal }) => send("PUT", `${target}/${action}`, { query: { force: Boolean(force) }, signal });
   const offer = (label, run, text, { kind, option } = {}) => rowButton(label, r.ID, () => dialog({
     title: `${label} the rollout ${r.ID}?`, content: [h("p", text), option], choices: [{ label, kind, run }], writes: true,

@@ -98,7 +98,7 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 		}
 		r = next
 	}
-	if r.State == want && !isPartlyRestored(r) {
+	if r.State == want && !r.Inexact {
 		return printState(cmd, conn, r)
 	}
 	if conn.JSON {
@@ -107,11 +107,6 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 		}
 	}
 	return problem.New("see holdfast rollout status "+cliutil.ShellQuote(r.ID), "%s", describeFailure(r))
-}
-
-// isPartlyRestored reports whether the leader has noted sites that a rollback could not restore exactly.
-func isPartlyRestored(r command.Rollout) bool {
-	return r.State == command.RolloutRolledBack && strings.Contains(r.Reason, "; check the keys at ")
 }
 
 // progress selects the statuses of a rollout that are worth a line.

@@ -26,6 +26,14 @@ func serve(t *testing.T, responses ...any) <-chan command.RolloutSpec {
 	var requests atomic.Int32
 	specs := make(chan command.RolloutSpec, 10)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/rollouts/plan" { // a plan uses up no response
+			plan, ok := responses[0].(command.Rollout)
+			if !ok {
+				plan = rollout(command.RolloutPlanned)
+			}
+			_ = json.NewEncoder(w).Encode(plan)
+			return
+		}
 		var spec command.RolloutSpec
 		if r.URL.Path == "/v1/rollouts" && json.NewDecoder(r.Body).Decode(&spec) == nil {
 			specs <- spec
@@ -55,7 +63,7 @@ func TestRollout_SucceedsOnlyWithTheResultThatWasAskedFor(t *testing.T) {
 	halted, replaced := rolledBack, complete
 	halted.Halted, halted.Reason, replaced.Created = true, "shop-7 failed: \x1b[2J\nbad", time.Unix(1, 0)
 	partly := rolledBack
-	partly.Reason = "rolled back by an operator; check the keys at shop-7"
+	partly.Inexact, partly.Reason = true, "rolled back by an operator; check the keys at shop-7"
 	for name, c := range map[string]struct {
 		line      string
 		responses []any
@@ -124,4 +132,15 @@ func TestRollout_SummarizesAThousandSites(t *testing.T) {
 	if len(specs) > 0 {
 		t.Error("the dry run has started a rollout")
 	}
+}
+
+func TestStart_ObjectsToDiscardingASitesOwnKeys(t *testing.T) {
+	t.Setenv("HOLDFAST_STRICT", "1")
+	r := rollout(command.RolloutComplete)
+	r.Discards = "shops/shop-1/own"
+	specs := serve(t, r)
+	if clitest.WantLine(t, startLine, 1, r.Discards); len(specs) > 0 {
+		t.Error("the rollout has started")
+	}
+	clitest.WantLine(t, startLine+" --force", 0, "is complete")
 }

@@ -3,14 +3,13 @@ package rolloutcmd
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-
-	"crypto/rand"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -68,8 +67,12 @@ The command exits with status 0 only if the rollout completes, unless you give
 		if err := checkUnused(cmd.Context(), c, spec.ID); err != nil {
 			return err
 		}
+		plan, err := checkPlan(cmd, c, spec)
+		if err != nil {
+			return err
+		}
 		if dryRun {
-			return showPlan(cmd, &conn, c, spec)
+			return showPlan(cmd, &conn, plan)
 		}
 		r, err := start(cmd, c, spec)
 		if err != nil {
@@ -129,11 +132,16 @@ func start(cmd *cobra.Command, c *client.Client, spec command.RolloutSpec) (comm
 		})
 }
 
-func showPlan(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, spec command.RolloutSpec) error {
-	r, err := c.PlanRollout(cmd.Context(), spec)
-	if err != nil {
-		return err
+// checkPlan returns the plan of a rollout, and objects if it discards keys or edits of the sites.
+func checkPlan(cmd *cobra.Command, c *client.Client, spec command.RolloutSpec) (command.Rollout, error) {
+	plan, err := c.PlanRollout(cmd.Context(), spec)
+	if err == nil && plan.Discards != "" {
+		err = cliutil.Guard(cmd, "force", "this deletes or overwrites values that no rollout has written: "+plan.Discards, "add them to the release, or move them out of the target")
 	}
+	return plan, err
+}
+
+func showPlan(cmd *cobra.Command, conn *cliutil.Conn, r command.Rollout) error {
 	for _, hazard := range r.Hazards {
 		cliutil.Warner(cmd)("the rollout needs --force: " + cliutil.Printable(hazard))
 	}
