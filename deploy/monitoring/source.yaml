@@ -341,9 +341,9 @@ alerts:
     remedy: Run `holdfast backup status` to find the node that writes the backup, and read that node's log.
   - name: HoldfastRolloutHalted
     severity: warning
-    expr: max by (job) (holdfast_rollouts_halted) > 0
+    expr: max by (job) (holdfast_rollouts_halted) > 0 or max by (job) (holdfast_rollout_sites_failed) > 0
     for: 1m
-    summary: A site has reported a failure, which has halted a rollout.
+    summary: A failure at a site has halted a rollout, or a completed version is failing.
     cause: The new version has failed a check, a reload or a health check at a site.
     remedy: >-
       Run `holdfast rollout status` to see the failure and whether the rollback is complete. The alert ends when a later

@@ -13,7 +13,7 @@ func rolloutMetrics(n *node.Node) []http.Metric {
 			Value: func() float64 { return float64(n.RolloutMetrics().Halted) }},
 		{Name: "holdfast_rollouts_waiting_seconds", Help: "Longest time for which a rollout has waited for reports or an operator, without bake times. It is 0 except on the leader.",
 			Value: func() float64 { return n.RolloutMetrics().Waiting.Seconds() }},
-		{Name: "holdfast_rollout_sites_failed", Help: "Sites whose failure has halted the rollouts in holdfast_rollouts_halted.",
+		{Name: "holdfast_rollout_sites_failed", Help: "Sites whose failure has halted the rollouts in holdfast_rollouts_halted, or at which the version of a completed rollout is failing.",
 			Value: func() float64 { return float64(n.RolloutMetrics().FailedSites) }},
 	}
 }

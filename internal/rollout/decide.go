@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -18,6 +17,7 @@ var batchLimit = keyplan.Size{Keys: 128, Bytes: 4 << 20}
 
 // decide returns the next steps of a rollout, which may be committed concurrently, or none if it has to wait.
 func (d *round) decide(r *record) ([]*step, error) {
+	d.memory[r.ID].failing = 0
 	if r.State.Over() && (!r.current() || d.successors(r) > 0) {
 		return d.wait(r, false, "")
 	}
@@ -27,7 +27,7 @@ func (d *round) decide(r *record) ([]*step, error) {
 	if r.State == command.RolloutRollingBack {
 		return d.rollBack(r)
 	} else if r.State == command.RolloutComplete {
-		return d.serveNewSites(r)
+		return d.maintain(r)
 	}
 	if steps, err := d.haltIfFailed(r); steps != nil || err != nil {
 		return steps, err
@@ -264,34 +264,4 @@ func (d *round) writeAll(r *record, sites []string, write func(*record, string) 
 		return steps, err
 	}
 	return d.wait(r, problem != "", problem)
-}
-
-// serveNewSites gives the version of a completed rollout to the sites that it has come to select since.
-func (d *round) serveNewSites(r *record) ([]*step, error) {
-	sites, err := d.newSites(r)
-	if err != nil {
-		return nil, err
-	}
-	if len(sites) > 0 && d.held(r) { // a disk rollback may yet come to light
-		return d.wait(r, true, heldReason)
-	}
-	return d.writeAll(r, sites, d.give)
-}
-
-// newSites returns the sites that lack the version of the completed rollout r, and for which no later one replaces it.
-func (s *state) newSites(r *record) (sites []string, err error) {
-	later := s.after(r)
-	for _, site := range s.unwritten(r) {
-		if r.Retired || slices.ContainsFunc(later, func(o *record) bool {
-			return o.current() && o.selects(site, s.labels[site]) && strings.HasPrefix(r.prefix(site), o.prefix(site))
-		}) {
-			continue
-		}
-		if writers, err := s.writers(r, site, later); err != nil {
-			return nil, err
-		} else if len(writers) == 0 {
-			sites = append(sites, site)
-		}
-	}
-	return sites, nil
 }

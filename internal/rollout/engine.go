@@ -106,7 +106,7 @@ func (e *Engine) Urgent(site string) bool {
 	return urgent == nil || urgent[site]
 }
 
-// Run advances the rollouts until ctx ends. While none has work left, it only waits for new sites.
+// Run advances the rollouts until ctx ends. While none has work left, it only waits for new sites and reports.
 func (e *Engine) Run(ctx context.Context) {
 	var surveyor sync.WaitGroup
 	defer surveyor.Wait()
@@ -122,7 +122,7 @@ func (e *Engine) Run(ctx context.Context) {
 		if failing = err != nil; failing || !stepped {
 			due := time.After(roundInterval)
 			if !failing && !e.published.Load().waits {
-				due, reported = nil, nil
+				due = nil
 			}
 			retry.Sleep(ctx, roundPause)
 			select {
@@ -169,10 +169,14 @@ func (e *Engine) newRound() (*round, error) {
 		return nil, err
 	}
 	s, err := readState(v, e.cluster.LastJump())
+	if err == nil {
+		s.schemas, err = e.schemas.Read(v)
+	}
 	if err != nil {
 		v.Close()
 		return nil, err
 	}
+	s.schemas = s.schemas.Remembering() // all sites get the same values
 	reports := func(site string) []command.SiteReport { return e.reports.OfAt(v, site) }
 	last := e.surveyed.Load()
 	return &round{state: s, now: time.Now(), reports: reports, online: last.online, fresh: time.Since(last.at) < surveyExpiry}, nil

@@ -280,3 +280,54 @@ func TestEngine_OutlastsTheReportOfASingleRun(t *testing.T) {
 		})
 	}
 }
+
+func TestEngine_WaitsForAProgramThatDiedBeforeItReportedTheVersion(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		till := f.applied("shops/s1/")
+		till.Name, till.TTL = "till", "10s"
+		f.report("s1", till)
+		f.start(spec("r", "1"))
+		f.failOver()
+		f.apply("s1") // only the other program is left
+		time.Sleep(2 * checkTimeout)
+		f.wantKeys("s1/a=1 s2/a=0")
+		till.Index = f.Revision()
+		f.report("s1", till)
+		f.apply()
+		f.wantKeys("s1/a=1 s2/a=1")
+	})
+}
+
+func TestEngine_ReportsLateFailuresAndKeepsAFailingVersionFromNewSites(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.complete("r", "a=1", "s*")
+		r := f.applied("shops/s1/")
+		r.State, r.FailedIndex = command.SiteFailed, r.Index
+		f.report("s1", r)
+		if f.apply(); f.engine.Metrics().FailedSites != 1 {
+			f.t.Errorf("after the failure: %+v", f.engine.Metrics())
+		}
+		f.label("s2", "main")
+		f.apply()
+		f.wantState("r", command.RolloutComplete, `failing at "s1"`)
+		f.wantKeys("s1/a=1")
+		r.State = command.SiteApplied
+		f.report("s1", r)
+		if f.apply(); f.engine.Metrics() != (Metrics{}) {
+			f.t.Errorf("after the recovery: %+v", f.engine.Metrics())
+		}
+		f.wantKeys("s1/a=1 s2/a=1")
+	})
+}
+
+func TestEngine_PausesAtASchemaThatIsSetAfterItsStart(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.start(spec("r", "1"))
+		s := command.Schema{Prefix: "shops/", SchemaRules: command.SchemaRules{Format: "toml"}}
+		f.commit(&command.SettingPut{Name: s.SettingName(), Value: bytesutil.MustJSON(s.SchemaRules)})
+		f.apply("s1")
+		f.wantState("r", command.RolloutPaused, "shops/s2/a")
+		f.must(f.act("r", command.RolloutRollBack, false))
+		f.wantKeys("s1/a=0 s2/a=0")
+	})
+}

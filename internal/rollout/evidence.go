@@ -39,6 +39,8 @@ type progress struct {
 	// waitsFor describes the condition for the next step. stuckSince is set unless time alone will meet it.
 	waitsFor   string
 	stuckSince time.Time
+	// failing counts the sites at which the version of a completed rollout is failing.
+	failing int
 }
 
 type siteProgress struct {
@@ -187,7 +189,15 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 
 func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, error) {
 	v, rec, applied := verdict{state: command.SiteSilent, heard: d.now}, r.sites[site], false
-	for _, rep := range d.reports(site) {
+	reports := d.reports(site)
+	for _, want := range rec.Programs {
+		if first, err := d.firstIndex(r, site, want.Prefix); err != nil {
+			return v, err
+		} else if first != 0 && r.advancing() && !slices.ContainsFunc(reports, want.isHeardIn) {
+			v.reason = want.Name + " has stopped reporting"
+		}
+	}
+	for _, rep := range reports {
 		first, err := d.firstIndex(r, site, rep.Prefix)
 		if err == nil && first != 0 && p.index > rec.Index { // the keys were changed, and changed back
 			first, err = lastChange(d.view, max(rep.Prefix, r.prefix(site)))
@@ -219,4 +229,24 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 
 func reporter(rep command.SiteReport) string {
 	return fmt.Sprintf("%s on %s", cmp.Or(rep.Name, "a program"), rep.Node)
+}
+
+// program identifies the sender of reports at a site.
+type program struct{ Name, Prefix string }
+
+// maxPrograms limits the programs in a siteRecord.
+const maxPrograms = 32
+
+func (p program) isHeardIn(rep command.SiteReport) bool {
+	return rep.State != command.SiteSilent && rep.Prefix == p.Prefix && reporter(rep) == p.Name
+}
+
+// runningPrograms returns the programs that follow a site's prefix. A version may kill one before it can report that.
+func (d *round) runningPrograms(site, prefix string) (all []program) {
+	for _, rep := range d.reports(site) {
+		if rep.TTL != "" && rep.State != command.SiteSilent && overlap(rep.Prefix, prefix) && len(all) < maxPrograms {
+			all = append(all, program{reporter(rep), rep.Prefix})
+		}
+	}
+	return all
 }

@@ -128,9 +128,8 @@ type plan struct {
 	discarded             sample // the keys of Discards
 }
 
-// plan checks a rollout at all of its sites. It returns an obstacle if the rollout is invalid. The function
-// validate checks one write against the schemas.
-func (s *state) plan(spec command.RolloutSpec, validate func(key string, value []byte) error) (*plan, error) {
+// plan checks a rollout at all of its sites. It returns an obstacle if the rollout is invalid.
+func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
 	if err := checkSpec(&spec); err != nil {
 		return nil, obstacleError{err}
 	}
@@ -151,7 +150,7 @@ func (s *state) plan(spec command.RolloutSpec, validate func(key string, value [
 		return nil, err
 	}
 	for _, site := range sites {
-		if err := s.planSite(p, site, want, validate); isObstacle(err) {
+		if err := s.planSite(p, site, want); isObstacle(err) {
 			return nil, obstaclef("at site %s, %w", site, err)
 		} else if err != nil {
 			return nil, err
@@ -191,12 +190,15 @@ func (s *state) readSource(p *plan) (version, error) {
 	return want, nil
 }
 
-func (s *state) planSite(p *plan, site string, want version, validate func(key string, value []byte) error) error {
+func (s *state) planSite(p *plan, site string, want version) error {
 	have, err := s.readTarget(&p.record, site)
 	if err != nil {
 		return err
 	}
 	ops, err := s.replace(p.prefix(site), have, want)
+	if err == nil {
+		err = s.validate(ops)
+	}
 	if err != nil {
 		return err
 	}
@@ -208,11 +210,6 @@ func (s *state) planSite(p *plan, site string, want version, validate func(key s
 	}
 	var t command.RolloutTarget
 	for _, op := range ops {
-		if op.Verb.Puts() {
-			if err := validate(op.Key, op.Value); err != nil {
-				return err
-			}
-		}
 		switch {
 		case op.Verb.Deletes():
 			t.Deletes++

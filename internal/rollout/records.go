@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 const (
@@ -48,6 +49,8 @@ type siteRecord struct {
 	// Index is the revision since which the site has the version. If it is stored as 0, it is that of the record.
 	Index   uint64 `json:",omitempty"`
 	Failure string `json:",omitempty"`
+	// Programs lists those that were running at the write, and had promised to keep reporting.
+	Programs []program `json:",omitempty"`
 	// Restored is set by a rollback, and Forced by a forced one. Remains describes the keys that it has left.
 	Restored bool   `json:",omitempty"`
 	Forced   bool   `json:",omitempty"`
@@ -85,6 +88,7 @@ type state struct {
 	recovery uint64
 	rollouts []*record // oldest first
 	versions map[string]version
+	schemas  *valueschema.Set
 
 	// readFleet sets these fields.
 	labels   command.SiteLabels

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"strings"
 	"time"
 
@@ -163,18 +162,7 @@ func (e *Engine) plan(ctx context.Context, spec command.RolloutSpec) (p *plan, s
 	if err := d.readFleet(); err != nil {
 		return nil, status, err
 	}
-	schemas, err := e.schemas.Read(d.view)
-	if err != nil {
-		return nil, status, err
-	}
-	schemas = schemas.Remembering() // all sites get the same values
-	if p, err = d.plan(spec, func(key string, value []byte) error {
-		err := schemas.Validate(ctx, key, value)
-		if v, ok := errors.AsType[*command.Violation](err); ok {
-			return v.Unwrap()
-		}
-		return cmp.Or(err, ctx.Err())
-	}); err != nil {
+	if p, err = d.plan(spec); err != nil {
 		return nil, status, err
 	}
 	d.memory = map[string]*progress{p.ID: {}}

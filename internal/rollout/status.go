@@ -86,7 +86,8 @@ func (d *round) siteStatus(r *record, site string) (command.SiteState, string, e
 type Metrics struct {
 	// Active counts the rollouts that are not over.
 	Active int
-	// Halted counts the rollouts whose halt stands, and FailedSites the sites that have halted them.
+	// Halted counts the rollouts whose halt stands, and FailedSites the sites that have halted them, or at
+	// which a completed version is failing.
 	Halted, FailedSites int
 	// Waiting is the longest time for which a rollout has needed reports or an operator.
 	Waiting time.Duration
@@ -100,6 +101,7 @@ func (d *round) metrics() (m Metrics) {
 		if d.haltStands(r) {
 			m.Halted, m.FailedSites = m.Halted+1, m.FailedSites+r.Counts[command.SiteFailed]
 		}
+		m.FailedSites += d.memory[r.ID].failing
 		m.Waiting = max(m.Waiting, d.now.Sub(cmp.Or(d.memory[r.ID].stuckSince, d.now)))
 	}
 	return m

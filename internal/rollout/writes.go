@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -68,34 +69,56 @@ func (s *state) replace(prefix string, have, want version) ([]command.TxnOp, err
 }
 
 // give returns the step that gives a site r's version, and stores the previous one.
-func (s *state) give(r *record, site string) (*step, error) {
-	have, err := s.readTarget(r, site)
+func (d *round) give(r *record, site string) (*step, error) {
+	have, err := d.readTarget(r, site)
 	if err != nil {
 		return nil, err
 	}
-	want, err := s.version(r.Version)
+	want, err := d.version(r.Version)
 	if err == nil && r.State == command.RolloutComplete {
-		want, err = s.withOwnKeys(r, site, have, want)
+		want, err = d.withOwnKeys(r, site, have, want)
 	}
 	if err != nil {
 		return nil, err
 	}
 	previous, hash := have.encode()
-	rec := siteRecord{Wave: r.Wave, Previous: hash}
+	rec := siteRecord{Wave: r.Wave, Previous: hash, Programs: d.runningPrograms(site, r.prefix(site))}
 	if maps.EqualFunc(have, want, keyplan.Same) {
-		if rec.Index, err = lastChange(s.view, r.prefix(site)); err != nil {
+		if rec.Index, err = lastChange(d.view, r.prefix(site)); err != nil {
 			return nil, err
 		}
 	}
-	st := s.newStep(r, r.putSite(site, rec))
+	st := d.newStep(r, r.putSite(site, rec))
 	st.site, st.Settings.Changes[0].CAS = site, true // a repeat must not replace the previous version
-	if _, stored, err := s.view.Setting(settingsOfVersions + hash); err != nil {
+	if _, stored, err := d.view.Setting(settingsOfVersions + hash); err != nil {
 		return nil, err
 	} else if stored == 0 {
 		st.Settings.Changes = append(st.Settings.Changes, command.SettingChange{Name: settingsOfVersions + hash, Value: previous})
 	}
-	st.Keys.Ops, err = s.replace(r.prefix(site), have, want)
+	if st.Keys.Ops, err = d.replace(r.prefix(site), have, want); err != nil {
+		return nil, err
+	}
+	if err = d.validate(st.Keys.Ops); errors.Is(err, command.ErrSchemaViolation) { // the schema is newer than the plan
+		err = obstacleError{err}
+	}
 	return st, err
+}
+
+// validate checks the values of ops against the schemas. The leader's gate would do that anew for each site.
+func (s *state) validate(ops []command.TxnOp) error {
+	for _, op := range ops {
+		if !op.Verb.Puts() {
+			continue
+		}
+		// The wait for a turn needs no deadline, because each validation is bounded.
+		err := s.schemas.Validate(context.Background(), op.Key, op.Value)
+		if v, ok := errors.AsType[*command.Violation](err); ok {
+			return v.Unwrap()
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // ownKeys returns the names of the keys in have that want would change, and whose contents no rollout has written.

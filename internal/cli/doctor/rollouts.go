@@ -41,6 +41,6 @@ func (ro Rollouts) diagnose(r reporter) {
 		r.add(Warning, check, "see holdfast rollout status "+id+", and then roll out a corrected version or delete the rollout", "a site's failure has halted rollout %s", id)
 	}
 	for _, id := range ro.Waiting {
-		r.add(Warning, check, "see the reason with holdfast rollout status "+id, "rollout %s is paused, or has sites that it has yet to write", id)
+		r.add(Warning, check, "see the reason with holdfast rollout status "+id, "rollout %s is paused, or has sites that are failing or that it has yet to write", id)
 	}
 }

@@ -36,10 +36,10 @@ func newRollback() *cobra.Command {
 		Long: `Stop a rollout, or take back a completed one, and wait until the previous keys of
 all its sites are restored. A site that is offline gets them when it reconnects.
 
-Keys that others have changed since stay as they are, and make the command fail.
-To overwrite them, repeat it with --force.`,
+Keys that others have changed or added since stay as they are, and make the
+command fail. To discard those changes, repeat it with --force.`,
 	}
-	cmd.Flags().Bool("force", false, "also overwrite keys that have been changed since the rollout wrote them")
+	cmd.Flags().Bool("force", false, "also overwrite or delete the keys that others have changed or added since the rollout")
 	return control(command.RolloutRollBack, cmd)
 }
 

@@ -283,8 +283,8 @@ groups:
       - alert: HoldfastRolloutHalted
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastrollouthalted
-          summary: A site has reported a failure, which has halted a rollout.
-        expr: max by (job) (holdfast_rollouts_halted) > 0
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}A failure at a site has halted a rollout, or a completed version is failing.'
+        expr: max by (job) (holdfast_rollouts_halted) > 0 or max by (job) (holdfast_rollout_sites_failed) > 0
         for: 1m
         labels:
           severity: warning
