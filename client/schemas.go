@@ -58,7 +58,7 @@ func (c *Client) CheckSchema(ctx context.Context, s command.Schema, after string
 
 // ValidateValues returns [command.ErrSchemaViolation] if a schema would reject one of the values, whose keys
 // are relative to prefix. It stores nothing, and does not read the values if no schema can apply. At an
-// edge, or a node of an earlier version, it returns [errors.ErrUnsupported].
+// edge whose site may not write a key, or a node of an earlier version, it returns [errors.ErrUnsupported].
 func (c *Client) ValidateValues(ctx context.Context, prefix string, values iter.Seq2[string, []byte]) error {
 	r, err := schemaRequest(http.MethodPost, "/v1/validate", command.Schema{Prefix: prefix})
 	if err != nil {

@@ -99,7 +99,7 @@ var nodeImports = []rule{
 		"it wraps a node, and reaches the store only through that node"},
 	{"readreplica/edge", []string{
 		"command", "internal/homeclock", "internal/security/acl", "internal/util/bytesutil", "internal/util/flight", "internal/util/retry",
-		"internal/sitereport", "internal/util/wake", "node", "readreplica", "store/disk", "store/subset", "transport",
+		"internal/sitereport", "internal/util/wake", "internal/valueschema", "node", "readreplica", "store/disk", "store/subset", "transport",
 	},
 		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
 	{"internal/agent", []string{

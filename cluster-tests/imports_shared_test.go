@@ -86,7 +86,7 @@ var sharedImports = []rule{
 	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
 	{"internal/remotecopy", []string{
-		"command", "internal/keyplan", "internal/security/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "store/disk",
+		"command", "internal/keyplan", "internal/security/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "internal/valueschema", "store/disk",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
 	{"internal/remotecopy/foreign", []string{

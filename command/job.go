@@ -180,6 +180,8 @@ type Job struct {
 	// Unjournaled lists the prefixes of a move's source whose writes would wait for no journal at a target. It is set
 	// only in the response that creates the job or its preview.
 	Unjournaled []string `json:",omitempty"`
+	// Unvalidated is set in the response that creates a mirror if its target has a schema, which mirrors bypass.
+	Unvalidated bool `json:",omitempty"`
 	// Clusters identifies the source and then each target, as they were when the job was created.
 	Clusters []string `json:",omitempty"`
 	// Ended is set for a job that the cluster only remembers.

@@ -20,6 +20,7 @@ const (
 	ConflictOthers    = "changed by others"
 	ConflictLocked    = "locked"
 	ConflictMeanwhile = "changed meanwhile"
+	ConflictSchema    = "schema violation"
 )
 
 // UndoPlan identifies the two states that an undo compares.
@@ -130,6 +131,8 @@ type UndoStep struct {
 	Action UndoAction
 	// Conflict, if not empty, is the reason why the action is not taken.
 	Conflict string `json:",omitempty"`
+	// Violation explains a ConflictSchema.
+	Violation *Violation `json:",omitempty"`
 	// Then and Now are the earlier and the current value. Each is nil if the key does not exist in
 	// that state.
 	Then *UndoValue `json:",omitempty"`
@@ -157,6 +160,8 @@ type UndoProgress struct{ Keys, Bytes uint64 }
 // UndoSummary counts the steps of an undo.
 type UndoSummary struct {
 	Created, Reverted, Deleted, Conflicts uint64
+	// Invalid is the number of conflicts that are a ConflictSchema.
+	Invalid uint64 `json:",omitempty"`
 	// Skipped is the number of keys in the plan that already had their earlier state again, usually
 	// because of an earlier run. They are not part of the other counts.
 	Skipped uint64 `json:",omitempty"`

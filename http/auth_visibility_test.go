@@ -185,7 +185,7 @@ func TestBulkUpload_EndsWhileIdleWhenTokenIsDeleted(t *testing.T) {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(s.cfg.BodyTimeout / 2))
-	fmt.Fprintf(conn, "PUT /v1/bulk/?token=%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n\r\n{\"key\":\"a\"}\n", secret)
+	fmt.Fprintf(conn, "PUT /v1/bulk/?token=%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n{\"key\":\"a\"}\n", secret)
 	res, err := nethttp.ReadResponse(bufio.NewReader(conn), nil) // the first record is acknowledged
 	if err != nil {
 		t.Fatal(err)

@@ -431,6 +431,13 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 		})
 		u.plan.MaybeEphemeral = released.Within(command.Scope{Prefix: u.x.root() + u.req.Prefix}).Ephemeral
 	}
+	schemas, err := u.x.readSchemas(command.ReadStale) // the replica has reached the plan's index
+	if err != nil {
+		return err
+	}
+	if schemas.MayCover(u.x.root() + u.req.Prefix) {
+		u.req.Validate = func(key string, value []byte) error { return u.x.validateValue(schemas, key, value) }
+	}
 	u.sum, err = undo.Run(ctx, u.x.store, u.req, func(steps []command.UndoStep, progress command.UndoProgress) error {
 		u.open()
 		for i := range steps {

@@ -173,3 +173,7 @@ func (v edgeView) IsEphemeral(rec command.Record) (bool, error) {
 	s, err := v.Session(rec.Session)
 	return s.Behavior == command.BehaviorDelete, err
 }
+
+func (*fakeEdge) ValidateValues(context.Context, string, []command.KV) (bool, error) {
+	return false, nil
+}

@@ -202,13 +202,18 @@ func (c *chunk) add(kv uploaded) {
 
 // read parses records until the body ends or fails, or the writer stops. It passes on its buffered
 // records before each read that may block, so that no record waits for later records to arrive.
+// A small body is passed on as a whole instead, so that it changes nothing if a value violates a schema.
 func (up *upload) read(prefix string) error {
 	var (
 		group []uploaded
 		bytes int
 		count int
 	)
+	whole := up.x.r.ContentLength > 0 && up.x.r.ContentLength <= chunkBytes
 	hand := func() {
+		if whole = whole && bytes < chunksInFlight*chunkBytes; whole { // the prefix adds to each key
+			return
+		}
 		if len(group) == 0 {
 			return
 		}
@@ -241,9 +246,16 @@ func (up *upload) read(prefix string) error {
 			ttl, err = parseTTL(p.TTL)
 		}
 		if err != nil {
-			hand()
 			if err == io.EOF {
 				up.x.extendReadDeadline(0)
+			}
+			if err == io.EOF && whole {
+				if err := up.x.validateUpload(prefix, group); err != nil {
+					return err
+				}
+			}
+			whole = false
+			if hand(); err == io.EOF {
 				return nil
 			}
 			return up.explain(err, count+1, p.Key)

@@ -15,7 +15,7 @@ var kindRemoteCopy = []string{remotecopy.ContentType}
 // CopyServer returns a remotecopy.Server through which a job on this node accesses this cluster. Each
 // call to that server is authorized with the current permissions of the given author's token.
 func (s *Server) CopyServer(a command.Author) *remotecopy.Server {
-	t := &remotecopy.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
+	t := &remotecopy.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Schemas: &s.schemas, Slots: s.pageSlots, Log: s.log}
 	if s.checksTokens() {
 		t.Anonymous = func(v command.View) (*acl.Identity, error) { return s.tokens.ByAccessor(v, acl.Anonymous) }
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {

@@ -3,6 +3,7 @@ package http
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"strings"
 	"time"
 
@@ -125,23 +126,57 @@ func (s *Server) postValidate(x *exchange) error {
 	if err := decodeStrictly(body, &values); err != nil {
 		return badRequest("Failed to parse body: " + err.Error())
 	}
-	schemas, err := x.readSchemas(command.ReadConsistent)
-	if err != nil {
-		return err
-	}
-	for _, kv := range values {
-		key := strings.TrimLeft(prefix+kv.Key, "/")
+	for i := range values {
+		key := strings.TrimLeft(prefix+values[i].Key, "/")
 		if err = checkKey(key); err == nil && x.guard != nil {
 			err = x.guard.Need(acl.Read, acl.Key, x.root()+key)
-		}
-		if err == nil {
-			err = x.validateValue(schemas, key, kv.Value)
 		}
 		if err != nil {
 			return err
 		}
+		values[i].Key = key
 	}
-	return x.replyValue(struct{ HasSchemas bool }{schemas.MayCover(x.root() + prefix)})
+	hasSchemas, err := x.validateValues(prefix, values)
+	return x.replyOrFail(struct{ HasSchemas bool }{hasSchemas}, err)
+}
+
+// validateValues returns the first violation among values, which it may modify, and reports whether a schema
+// may apply under prefix. The keys include the prefix, but not the token's root.
+func (x *exchange) validateValues(prefix string, values []command.KV) (hasSchemas bool, _ error) {
+	if x.s.isEdge() {
+		for i := range values {
+			values[i].Key = x.root() + values[i].Key
+		}
+		return x.s.cfg.Edge.ValidateValues(x.r.Context(), x.root()+prefix, values)
+	}
+	schemas, err := x.readSchemas(command.ReadConsistent)
+	if err != nil || !schemas.MayCover(x.root()+prefix) {
+		return false, err
+	}
+	for _, kv := range values {
+		if err := x.validateValue(schemas, kv.Key, kv.Value); err != nil {
+			return true, err
+		}
+	}
+	return true, nil
+}
+
+// validateUpload validates the records of a whole upload that needs several writes, before the first of them.
+func (x *exchange) validateUpload(prefix string, records []uploaded) error {
+	var values []command.KV
+	size := 0
+	for _, r := range records {
+		if !r.ephemeral {
+			values, size = append(values, r.KV), size+len(r.Key)+len(r.Value)
+		}
+	}
+	if len(records) <= chunkPairs && size < chunkBytes {
+		return nil
+	}
+	if _, err := x.validateValues(prefix, values); !errors.Is(err, command.ErrNotOnEdge) {
+		return err
+	}
+	return nil // the member is too old to have schemas, or rejects the write itself
 }
 
 // validateCopy validates the targets of a copy whose sources follow after, so that a copy in several steps

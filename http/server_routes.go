@@ -239,7 +239,7 @@ var routeTable = []route{
 	{"PUT", "/v1/schemas/*prefix", (*Server).putSchema, ruleOperatorWrite, options{params: set(paramCAS, paramMatch), action: loggedElsewhere}},
 	{"DELETE", "/v1/schemas/*prefix", (*Server).deleteSchema, ruleOperatorWrite, options{params: set(paramCAS, paramMatch), action: loggedElsewhere}},
 	{"POST", "/v1/schema-check/*prefix", (*Server).postSchemaCheck, ruleData, options{params: set(paramMatch, paramAfter)}},
-	{"POST", "/v1/validate/*prefix", (*Server).postValidate, ruleData, options{}},
+	{"POST", "/v1/validate/*prefix", (*Server).postValidate, ruleData, options{edge: true}},
 
 	// Quotas and usage.
 	{"GET", "/v1/usage", (*Server).getUsage, ruleOperatorRead, options{edge: true}},

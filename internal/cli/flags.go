@@ -40,6 +40,17 @@ func parseNumbersAsDecimal(cmd *cobra.Command) {
 // last value overrides the earlier ones.
 var selectingFlags = []string{"author", "await", "bind-name", "change", "file", "from", "from-prefix", "id", "journaled", "keys", "method", "node", "prefix", "root", "selector", "site", "to"}
 
+// ruleFlags lists further flags that must not be repeated, because a rule or a check would be dropped.
+var ruleFlags = flagsByCommand{
+	"exec":          {"health"},
+	"kv pull":       {"check", "reload", "health"},
+	"kv render":     {"check", "reload", "health"},
+	"rollout start": {"bake", "min-reports"},
+	"schema set":    {"match", "format", "json-schema", "key-pattern"},
+	"schema show":   {"match"},
+	"schema unset":  {"match"},
+}
+
 // recordedValue is the value of a flag that remembers the distinct values to which it was set.
 type recordedValue struct {
 	pflag.Value
@@ -56,11 +67,11 @@ func (v *recordedValue) Set(text string) error {
 
 // recordRepeats prepares cmd for rejectRepeatedFlags. Call it before the flags are parsed.
 func recordRepeats(cmd *cobra.Command) {
-	for _, name := range selectingFlags {
+	for _, name := range slices.Concat(selectingFlags, ruleFlags.of(cmd)) {
 		switch f := cmd.Flags().Lookup(name); {
 		case f == nil, cliutil.IsSetting(cmd, f):
 		case cmd.Name() == "restore" && (name == "node" || name == "site"): // they name the new node
-		case f.Value.Type() == "string", name == "change": // the other types are lists, bounds and counts
+		case f.Value.Type() == "string", name == "change", ruleFlags.has(cmd, name): // the other types are lists, bounds and counts
 			f.Value = &recordedValue{Value: f.Value}
 		}
 	}
@@ -71,8 +82,13 @@ func rejectRepeatedFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if v, ok := f.Value.(*recordedValue); ok && err == nil && len(v.given) > 1 {
 			remedy := "run the command once for each value"
-			if f.Name == "await" || f.Name == "journaled" {
+			switch f.Name {
+			case "await", "journaled":
 				remedy = "list the values in one flag, separated by commas"
+			case "check", "reload", "health":
+				remedy = "join the commands with && in one flag"
+			case "bake", "min-reports", "format", "json-schema", "key-pattern":
+				remedy = "give the flag once"
 			}
 			err = problem.New(remedy, "--%s takes one value, but got %q and %q", f.Name, v.given[0], v.given[1])
 		}

@@ -88,6 +88,10 @@ func (c *Cluster) Apply(ctx context.Context, b Batch) (Applied, error) {
 			}
 		}
 	}
+	if b.ValidateOnly {
+		r, err := c.call(ctx, Request{Validate: true, Items: b.Items})
+		return r.Applied, err
+	}
 	r, err := c.call(ctx, Request{Apply: &b, Items: b.Items})
 	if r.Fenced {
 		err = errFenced

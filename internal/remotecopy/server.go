@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 // MaxExcept is the maximum number of prefixes that a scope may exclude.
@@ -36,6 +37,8 @@ type Server struct {
 	// MaxValue and CheckKey are the node's limits on the values and keys that clients write.
 	MaxValue uint64
 	CheckKey func(key string) error
+	// Schemas, if set, lets the server reject single items that violate a schema, instead of their batch.
+	Schemas *valueschema.Cache
 	// Slots is a semaphore that limits the number of concurrent page reads.
 	Slots *share.Semaphore
 	// Log, if set, records destructive writes and changes of ownership.
@@ -70,7 +73,9 @@ func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error
 		reply.Changes, err = c.changes(ctx, r.Changes)
 		reply.Items = reply.Changes.Items
 	case r.Apply != nil:
-		reply.Applied, reply.Fenced, err = c.apply(ctx, r.Apply, r.Items)
+		reply.Applied, reply.Fenced, err = c.applyValid(ctx, r.Apply, r.Items)
+	case r.Validate:
+		reply.Applied.Rejected, err = c.validate(ctx, r.Items)
 	case r.Own != nil:
 		err = c.setMirror(ctx, command.MirrorSet{Mirror: *r.Own})
 	case r.Release != "":
@@ -189,9 +194,11 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 				info.SomePublic = info.AllPublic || !uniform
 			}
 		}
+		schemas, schemaErr := c.schemasIn(v)
+		info.Schemas = schemas != nil
 		var modeErr error
 		info.ACLMode, modeErr = acl.RecordedMode(v)
-		return cmp.Or(err, modeErr, info.readGuarantees(v))
+		return cmp.Or(err, schemaErr, modeErr, info.readGuarantees(v))
 	})
 	return info, err
 }

@@ -42,7 +42,7 @@ func (c *call) awaitRequired(ctx context.Context) error {
 	return nil
 }
 
-func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fenced bool, err error) {
+func (c *call) apply(ctx context.Context, b *Batch, items []Item, invalid []Rejection) (a Applied, fenced bool, err error) {
 	if b.Mirror != "" {
 		if known, err := c.mayMirror(ctx, b.Mirror); !known {
 			return a, err == nil, err
@@ -55,7 +55,11 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 	for i := range items {
 		it := &items[i]
 		key := c.scope.Prefix + it.Key
-		if reason := c.rejectReason(key, it); reason != "" {
+		reason := c.rejectReason(key, it)
+		if len(invalid) > 0 && invalid[0].Index == i {
+			reason, invalid = cmp.Or(reason, invalid[0].Reason), invalid[1:]
+		}
+		if reason != "" {
 			a.Rejected = append(a.Rejected, Rejection{i, reason})
 			continue
 		}

@@ -138,6 +138,8 @@ type Info struct {
 	// TTLs is true if the store reports and accepts Item.TTL. A cluster does once all of its members
 	// support command.LevelFleets.
 	TTLs bool `json:",omitempty"`
+	// Schemas is true if a schema may apply to keys in the scope.
+	Schemas bool `json:",omitempty"`
 	// ACLMode is the ACL mode of a cluster, or empty if it is unknown.
 	ACLMode command.ACLMode `json:",omitempty"`
 	// SomePublic and AllPublic say which keys of the scope a cluster with ACLs lets clients read without a token.
@@ -228,6 +230,8 @@ type Batch struct {
 	Mirror string  `json:",omitempty"`
 	Expect []byte  `json:",omitempty"`
 	Cursor *Cursor `json:",omitempty"`
+	// ValidateOnly writes nothing, and rejects the items that violate a schema. Only a store with Info.Schemas may get it.
+	ValidateOnly bool `json:"-"`
 	// Touch gives the keys a new revision without changing their values. Absent keys are rejected.
 	Touch bool `json:",omitempty"`
 }

@@ -34,7 +34,11 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 		rules.allowPermanent = t.Spec.AllowPermanent
 		doubt := coverage.doubts(&toInfo[i])
 		targets[i] = &differ{from: from, to: to, equality: rules, tally: t.Counter, found: func(pairs []pair) error {
-			return t.previewPairs(ctx, rules, i, pairs, deletions, doubt)
+			invalid, err := t.violations(ctx, from, i, &toInfo[i], pairs)
+			if err != nil {
+				return err
+			}
+			return t.previewPairs(ctx, rules, i, pairs, deletions, doubt, invalid)
 		}}
 		if err := t.compareSelected(ctx, targets[i], i); err != nil {
 			return err
@@ -43,29 +47,29 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 	if t.Spec.Mode != command.ModeMove {
 		return nil
 	}
-	return t.eachSelected(ctx, from, func(items []Item) error { return t.previewMoved(ctx, items, targets) })
+	return t.eachSelected(ctx, from, func(items []Item) error { return t.previewMoved(ctx, items, targets, toInfo) })
 }
 
 // previewPairs reports how copier.resolve would handle the differing pairs. Like resolve, it
 // confirms deletes with a second read.
-func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck, doubt func(pair) string) error {
+func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck, doubt func(pair) string, invalid map[string]string) error {
 	var absent []pair
 	for _, p := range pairs {
 		if p.from != nil {
-			t.previewPair(rules, target, p, doubt(p))
+			t.previewPair(rules, target, p, doubt(p), invalid[p.key()])
 		} else if t.effectiveMode() == command.ModeRepair {
 			absent = append(absent, p)
 		}
 	}
 	deletable, err := deletions.filter(ctx, absent, target, t.Counter)
 	for _, p := range deletable {
-		t.previewPair(rules, target, p, doubt(p))
+		t.previewPair(rules, target, p, doubt(p), "")
 	}
 	return cmp.Or(err, ctx.Err())
 }
 
 // previewPair reports the change that would resolve one difference. If doubt is set, it describes a delete or an overwrite.
-func (t *Task) previewPair(rules equality, target int, p pair, doubt string) {
+func (t *Task) previewPair(rules equality, target int, p pair, doubt, violation string) {
 	r := rules.result(p, target, command.OutcomeDifferent)
 	switch mode := t.effectiveMode(); {
 	case rules.endsLock(p):
@@ -85,20 +89,27 @@ func (t *Task) previewPair(rules equality, target int, p pair, doubt string) {
 	default:
 		r.Detail = cmp.Or(doubt, "would be overwritten")
 	}
+	if violation != "" && r.Outcome == command.OutcomeDifferent {
+		r.Outcome, r.Detail = command.OutcomeRefused, violation
+	}
 	t.Counter.add(r, 0)
 }
 
 // previewMoved reports the source's items that a move would delete: those that are not locked, and that every target
 // has or would get.
-func (t *Task) previewMoved(ctx context.Context, items []Item, targets []*differ) error {
-	for _, d := range targets {
+func (t *Task) previewMoved(ctx context.Context, items []Item, targets []*differ, toInfo []Info) error {
+	for i, d := range targets {
 		pairs, err := pairUp(ctx, items, d.to)
+		if err != nil {
+			return err
+		}
+		invalid, err := t.violations(ctx, d.from, i, &toInfo[i], pairs)
 		if err != nil {
 			return err
 		}
 		items = nil
 		for _, p := range slices.DeleteFunc(pairs, d.skips) {
-			if p.from == nil {
+			if p.from == nil || p.to == nil && invalid[p.key()] != "" {
 				continue
 			}
 			copied := p.from.hashed().Without(d.lacking)

@@ -61,6 +61,8 @@ type Request struct {
 	Apply   *Batch          `json:",omitempty"`
 	Own     *command.Mirror `json:",omitempty"`
 	Release string          `json:",omitempty"`
+	// Validate asks which of the items violate a schema. It is separate from Apply, so that no release writes them.
+	Validate bool `json:",omitempty"`
 	// PauseLocks is as in command.MirrorSet.
 	PauseLocks bool `json:",omitempty"`
 

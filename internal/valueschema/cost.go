@@ -3,6 +3,7 @@ package valueschema
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
@@ -16,6 +17,9 @@ const (
 	maxNesting = 8 * maxDepth
 	// bytesPerStep is the length of text that counts as a step.
 	bytesPerStep = 64
+	// anchoredDiscount divides the cost of a pattern that begins with ^, few of whose instructions are usually
+	// active at once. A contrived one can take that many times as long as its steps, but no more memory.
+	anchoredDiscount = 4
 )
 
 // budget is the number of steps that are left. Its methods report whether it has sufficed so far.
@@ -74,7 +78,11 @@ func (b *budget) spendOnComparisons(s *jsonschema.Schema, value any) bool {
 
 func (b *budget) spendOnMatch(re jsonschema.Regexp, text string) bool {
 	if p, ok := re.(*pattern); ok {
-		*b -= 1 + budget(p.size)*budget(1+len(text))/bytesPerStep
+		steps := budget(p.size) * budget(1+len(text)) / bytesPerStep
+		if strings.HasPrefix(p.String(), "^") {
+			steps /= anchoredDiscount
+		}
+		*b -= 1 + steps
 	}
 	return *b >= 0
 }

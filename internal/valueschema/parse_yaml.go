@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -12,8 +13,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// yaml12 matches the directive %YAML 1.2 before a document. The library reads that version, but accepts only 1.1 there.
+var yaml12 = regexp.MustCompile(`((?:\A\x{feff}?|\n\.\.\.\s)(?:\s|[#%].*\n)*%YAML[ \t]+1\.)2\b`)
+
 // parseYAML returns the documents of a stream, without the empty ones.
 func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
+	if bytes.Contains(text, []byte("%YAML")) {
+		text = yaml12.ReplaceAll(text, []byte("${1}1"))
+	}
 	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var document yaml.Node // decoding into a Node does not expand aliases
 		switch err := decoder.Decode(&document); {

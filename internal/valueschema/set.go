@@ -84,6 +84,9 @@ func (c *Cache) Read(r command.SettingsReader) (*Set, error) {
 // Compile returns a set that has only s, or an error that says why s is not a valid schema.
 func (c *Cache) Compile(s command.Schema) (*Set, error) {
 	r, err := compile(s)
+	if err == nil {
+		err = checkUseful(s, r)
+	}
 	if err != nil {
 		return nil, err
 	}

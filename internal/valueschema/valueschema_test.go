@@ -54,6 +54,9 @@ func TestValidate_Values(t *testing.T) {
 		{"json", `{"items":{"$ref":"#"}}`, nested(60), ""},
 		{"json", `{"items":` + port + `}`, "[" + strings.Repeat(`{"port":1},`, 40_000) + "1]", ""},
 		{"json", `{"pattern":"a{1,1000}b"}`, `"` + strings.Repeat("a", 100_000) + `"`, "steps"},
+		{"json", `{"items":{"pattern":"^([a-z0-9-]{1,63}\\.)+[a-z]{2,63}$"}}`, "[" + strings.Repeat(`"host-12345.example.com",`, 15_000) + "1]", ""},
+		{"yaml", port, "# a\n%YAML 1.2\n---\nport: 1\n...\n%YAML 1.2\r\n---\nport: 2", ""},
+		{"yaml", `{"const":"a %YAML 1.2 b"}`, "\"a\n%YAML 1.2 b\"", ""},
 		{"yaml", port, "a: &a {port: 1}\n<<: *a\n---\n", ""},
 		{"yaml", port, "port: 1\n---\nport: x", "document 2"},
 		{"yaml", port, "port: .nan", "finite"},
@@ -103,7 +106,7 @@ func TestCounterRange_MatchesTheSchema(t *testing.T) {
 		`{"multipleOf":2}`:                      "check-and-set",
 		`{"type":"object"}`:                     "check-and-set",
 	} {
-		set, _ := compiled("int", schema)
+		set, _ := compiled("json", schema)
 		if got := fmt.Sprint(set.CounterRange(t.Context(), "k")); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", schema, got, want)
 		}

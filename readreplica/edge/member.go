@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/sitereport"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/valueschema"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -96,6 +97,8 @@ type memberSource struct {
 	member Member
 	self   command.Member
 	needed chan struct{} // closed when the index is first used
+
+	schemas valueschema.Cache
 
 	mu      sync.Mutex
 	index   *index        // guarded by mu; nil until it is first used
@@ -245,6 +248,8 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 		return m.sendReports(ctx, site, q.Arg)
 	case queryListReports:
 		return m.listReports(ctx, site, q.Arg)
+	case queryValidate:
+		return toJSON(m.validate(ctx, site, q.Arg))
 	case querySession:
 		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}

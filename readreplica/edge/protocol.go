@@ -195,6 +195,7 @@ const (
 	queryEdges    = "edges"    // site pattern -> command.Edges
 	queryLogin    = "login"    // command.Login as JSON -> the leader's response
 	queryWitness  = "witness"  // command.Witness as JSON -> null
+	queryValidate = "validate" // validation as JSON -> whether a schema may apply
 	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
 
 	querySendReports = "report"  // sitereport.Message as JSON -> sitereport.Response

@@ -54,6 +54,8 @@ type Request struct {
 	Who     command.UUID
 	Login   bool
 	Mistake uint64
+	// Validate, if set, returns a *command.Violation for a value that a schema rejects. Its key is then a conflict.
+	Validate func(key string, value []byte) error
 	// Apply makes Run write the changes. Otherwise Run only reports them.
 	Apply bool
 	// Resumed is set if Index comes from an earlier plan. Run then takes the changes since Index into
@@ -250,6 +252,9 @@ func (r *run) add(ctx context.Context, it item) error {
 		it.last = &command.Change{At: it.last.At} // drop the value to bound memory
 	}
 	it.step.Then, it.step.Now, it.step.Action = describe(it.then), describe(it.now), actionOf(it.now, it.then)
+	if err := r.validate(&it); err != nil {
+		return err
+	}
 	size := len(it.step.Key)
 	if it.then != nil {
 		size += len(it.then.Value)
@@ -265,6 +270,18 @@ func (r *run) add(ctx context.Context, it item) error {
 	r.batch = append(r.batch, it)
 	r.size.Add(size)
 	return nil
+}
+
+// validate notes in the step whether a schema rejects the earlier value.
+func (r *run) validate(it *item) error {
+	if it.then == nil || r.Validate == nil {
+		return nil
+	}
+	err := r.Validate(it.step.Key, it.then.Value)
+	if v, ok := errors.AsType[*command.Violation](err); ok {
+		it.step.Violation, err = v, nil
+	}
+	return err
 }
 
 // flush checks the current batch for conflicts, and starts to commit it if Apply is set. It first
@@ -304,6 +321,9 @@ func (r *run) finish() error {
 			steps = append(steps, *s)
 		}
 		switch {
+		case s.Conflict == command.ConflictSchema:
+			r.sum.Conflicts++
+			r.sum.Invalid++
 		case s.Conflict != "":
 			r.sum.Conflicts++
 		case s.Action == command.UndoCreate:
@@ -409,6 +429,8 @@ func (r *run) conflictOf(it *item) string {
 		return command.ConflictLocked
 	case it.deletedSince, it.now != nil && it.now.ModifyRevision > r.Index:
 		return command.ConflictMeanwhile
+	case s.Violation != nil:
+		return command.ConflictSchema
 	case r.Force:
 	case it.last != nil:
 		if !it.intact || s.Index != it.last.At.Revision {

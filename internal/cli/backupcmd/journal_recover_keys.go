@@ -102,6 +102,34 @@ func (k *LostKey) Compare(ctx context.Context, c *client.Client, force bool) err
 	return nil
 }
 
+// InvalidRemedy is the advice for keys that were not brought back because they violate a schema.
+const InvalidRemedy = "write corrected values to the invalid keys, or repeat the command after holdfast schema unset"
+
+// Invalid reports whether the key's conflict is that a schema rejects it.
+func (k *LostKey) Invalid() bool {
+	return strings.HasPrefix(k.Conflict, command.ErrSchemaViolation.Message)
+}
+
+// Validate marks the key as a conflict if a schema would reject the write that Compare has planned.
+func (k *LostKey) Validate(ctx context.Context, c *client.Client) error {
+	if k.Conflict != "" || k.Action != "put" {
+		return nil
+	}
+	err := c.ValidateValues(ctx, k.Key, func(yield func(string, []byte) bool) { yield("", k.Last.Value) })
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil // the leader validates the write
+	}
+	return k.noteViolation(err)
+}
+
+// noteViolation turns a schema violation into the key's conflict, and returns other errors.
+func (k *LostKey) noteViolation(err error) error {
+	if errors.Is(err, command.ErrSchemaViolation) {
+		k.Conflict, err = err.Error(), nil
+	}
+	return err
+}
+
 // isShared reports whether the key's change at a revision was its last before the timelines diverged.
 func (k *LostKey) isShared(revision uint64) bool {
 	return revision == k.shared || !k.settled && revision <= k.fork // a set-aside file does not have the shared state
@@ -223,5 +251,5 @@ func (k *LostKey) Write(ctx context.Context, c *client.Client) (err error) {
 	} else if err == nil && !done {
 		k.Conflict = "changed since"
 	}
-	return err
+	return k.noteViolation(err)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// checkSchemas validates the new values of a plan, so that it does not stop halfway. An edge cannot tell, and
+// checkSchemas validates the new values of a plan, so that it does not stop halfway. A node that cannot tell
 // leaves the decision on each transaction to the leader.
 func (f *planFlags) checkSchemas(cmd *cobra.Command, c *client.Client, prefix string, plan *keysync.Plan) error {
 	err := c.ValidateValues(cmd.Context(), prefix, func(yield func(string, []byte) bool) {
@@ -26,7 +26,7 @@ func (f *planFlags) checkSchemas(cmd *cobra.Command, c *client.Client, prefix st
 		}
 	})
 	if f.dryRun && errors.Is(err, command.ErrNotOnEdge) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: an edge has no schemas, so the values were not validated")
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: the values were not validated, because this site may not write them all, or a node is too old")
 	}
 	if err == nil || errors.Is(err, errors.ErrUnsupported) {
 		return nil

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -46,12 +47,12 @@ func deletesFromWholeStore(s *command.JobSpec) bool {
 
 // previewOf returns the comparison that lists the changes of a send, or of a mirror's first copy.
 func previewOf(s *command.JobSpec) command.JobSpec {
-	mode := cmp.Or(s.Mode, command.ModeKeep)
+	mode, reason := cmp.Or(s.Mode, command.ModeKeep), ""
 	if s.Kind == command.JobMirror {
-		mode = command.ModeRepair
+		mode, reason = command.ModeRepair, remotecopy.PreviewOfMirror
 	}
 	return command.JobSpec{
-		Kind: command.JobCompare, Mode: mode, From: s.From, To: s.To, Except: s.Except,
+		Kind: command.JobCompare, Mode: mode, From: s.From, To: s.To, Except: s.Except, Reason: reason,
 		Keys: s.Keys, FirstRevision: s.FirstRevision, LastRevision: s.LastRevision, Rate: s.Rate, AllowPermanent: s.AllowPermanent,
 	}
 }

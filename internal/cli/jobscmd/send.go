@@ -117,6 +117,9 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	if job.Unvalidated {
+		cliutil.Warner(cmd)("the target has a schema, but the mirror's keys are not validated; set the schema at the source")
+	}
 	if !settled {
 		_ = guard.CheckUnjournaled(cmd, job.Unjournaled...) // the job has started, so this only warns
 		if hazard := jobExposure(&f.spec, modesOfJob(cmd, c, &f.spec, job.ACLModes)); hazard != "" && !cliutil.AllSet(cmd, "allow-wider") {

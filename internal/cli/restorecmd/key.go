@@ -32,6 +32,9 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if err := k.Compare(ctx, c, true); err != nil {
 		return err
 	}
+	if err := k.Validate(ctx, c); err != nil {
+		return err
+	}
 	if k.Revision == 0 && k.Current == 0 {
 		return problem.New("check its spelling, or use --prefix", "there is no key %q, neither now nor at revision %d", key, f.source.Revision)
 	}
@@ -65,6 +68,9 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	}
 	if err != nil {
 		return err
+	}
+	if k.Invalid() {
+		return problem.New(backupcmd.InvalidRemedy, "kept %q: %s", key, k.Conflict)
 	}
 	if k.Conflict != "" {
 		return problem.New("run the command again once no session holds the key", "kept %q: %s", key, k.Conflict)

@@ -238,7 +238,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		err = f.waits.Check(sum.Awaited, max(sum.Index, plan.Index))
 	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {
-		err = problem.New(howToOverwrite(o), "kept %s", units.Plural(sum.Conflicts, "conflict"))
+		err = problem.New(howToResolve(o, sum), "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
 }
@@ -263,6 +263,17 @@ func describeOutcome(sum command.UndoSummary) string {
 		text += fmt.Sprint("; the cluster is now at index ", sum.Index)
 	}
 	return text
+}
+
+// howToResolve is like howToOverwrite, but also covers invalid values.
+func howToResolve(o client.UndoOptions, sum command.UndoSummary) string {
+	switch sum.Invalid {
+	case 0:
+		return howToOverwrite(o)
+	case sum.Conflicts:
+		return backupcmd.InvalidRemedy
+	}
+	return backupcmd.InvalidRemedy + "; as for the others, " + howToOverwrite(o)
 }
 
 // howToOverwrite returns advice on the conflicts that an undo has kept. Not even --force overwrites
@@ -443,7 +454,7 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	} else if errors.Is(cause, command.ErrQuotaExceeded) {
 		again = "raise the quota or delete other keys under its prefix, then " + again
 	} else if errors.Is(cause, command.ErrSchemaViolation) {
-		again = "relax the schema or remove it with holdfast schema unset, then " + again
+		again = "a schema has changed meanwhile; " + again + " the valid keys"
 	}
 	if plan.Source != "history" {
 		return again
@@ -488,6 +499,8 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 	if reason := s.Conflict; reason != "" {
 		if reason == command.ConflictOthers && s.Author == nil { // it may well be the user's own write
 			reason = "changed by an unknown author"
+		} else if reason == command.ConflictSchema && s.Violation != nil {
+			reason += ": " + s.Violation.Error()
 		}
 		what, notes = "CONFLICT", append(notes, "kept, "+reason+";")
 	}

@@ -29,8 +29,9 @@ func newCheck() *cobra.Command {
 		Use:   "check PREFIX",
 		Short: "List the stored keys that violate their schemas",
 		Long: `Validate the keys under PREFIX against all schemas that cover them; / stands for
-the whole store. The command fails if a key is invalid, or if the token may not
-read all keys. To validate files, use holdfast kv sync --dry-run.`,
+the whole store. The command fails if a key is invalid, if no key has a schema,
+or if the token may not read all keys.
+To validate files, use holdfast kv sync --dry-run.`,
 		Example: `  holdfast schema check config/`,
 	}
 	return withSchema(cmd, func(conn *cliutil.Conn, c *client.Client, s command.Schema) error {
@@ -51,6 +52,8 @@ func runCheck(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, s comman
 		return problem.New("correct or delete the listed keys", "found %s", units.Plural(r.Invalid, "invalid key"))
 	case r.Partial:
 		return problem.New("use a narrower prefix, or another token", "the check is incomplete")
+	case r.Checked == 0 && !cliutil.AllSet(cmd, "dry-run"):
+		return problem.New("compare the prefix with holdfast schema list", "no stored key under that prefix is covered by a schema")
 	case r.Checked == 0:
 		cliutil.Warner(cmd)("no stored key under that prefix is covered by a schema")
 	}

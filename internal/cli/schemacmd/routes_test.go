@@ -42,7 +42,7 @@ func TestSchemas_RejectOnEveryRouteAndKindOfNode(t *testing.T) {
 			"kv/c/k?release=" + session:           "x",
 			"lock/c/k?wait=1s&session=" + session: "x",
 			"txn":                                 `[{"KV":{"Verb":"set","Key":"c/a","Value":"MQ=="}},{"KV":{"Verb":"set","Key":"c/k","Value":"eA=="}}]`,
-			"bulk/c/":                             `{"Key":"k","Value":"eA=="}`,
+			"bulk/c/":                             strings.Repeat(`{"Key":"a","Value":"MQ=="}`+"\n", 1500) + `{"Key":"k","Value":"eA=="}`,
 			"copy":                                `{"From":"from","To":"c/k"}`,
 			"move":                                `{"From":"from","To":"c/k"}`,
 		} {
@@ -61,5 +61,14 @@ func TestSchemas_RejectOnEveryRouteAndKindOfNode(t *testing.T) {
 		clitest.WantLine(t, "kv put c/k x"+at, 1, `"c/k" at line 1, column 1`)
 		clitest.SucceedLines(t, "kv sync --dry-run "+clitest.DirWith(t, map[string]string{"k": "1"})+" c/"+at)
 	}
-	clitest.WantLine(t, "schema check c/", 0, "no stored key")
+	clitest.WantLine(t, "schema check c/", 1, "no stored key")
+}
+
+func TestValidate_AtAnEdgeCoversWhatTheSiteMayWrite(t *testing.T) {
+	leader := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, leader)
+	clitest.SucceedLines(t, "schema set c/ --format int", "sites set edge --prefix c/ --write-prefix c/own/")
+	sync := "kv sync --dry-run --http-addr " + join(t, leader, "edge").Config.HTTP + " " + clitest.DirWith(t, map[string]string{"k": strings.Repeat("x", 500_000)})
+	clitest.WantLine(t, sync+" c/own/", 1, `"c/own/k": the value is not`)
+	clitest.WantLine(t, sync+" c/other/", 0, "not validated")
 }

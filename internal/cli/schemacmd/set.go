@@ -1,6 +1,7 @@
 package schemacmd
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -35,6 +36,8 @@ that cover it. Existing keys stay, and the command lists the invalid ones. With
 	cmd.Flags().String("format", "", "format of the values: json, yaml, toml or int")
 	cmd.Flags().String("json-schema", "", "`file` with a JSON Schema that the values must satisfy, or - for standard input")
 	cmd.Flags().String("key-pattern", "", "regular expression that must match the whole rest of each key after PREFIX")
+	cmd.Flags().Bool("allow-unknown", false, "accept a JSON Schema with unknown keywords or formats, which are not enforced")
+	cmd.Flags().Bool("allow-unmatched", false, "accept a --match that matches none of the existing keys")
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the existing keys without setting the schema")
 	return withSchema(cmd, func(conn *cliutil.Conn, c *client.Client, s command.Schema) error {
 		if err := guard.CheckSinglePrefix(cmd, s.Prefix); err != nil {
@@ -48,7 +51,11 @@ that cover it. Existing keys stay, and the command lists the invalid ones. With
 		if err := applyFlags(cmd, &s.SchemaRules); err != nil {
 			return err
 		}
+		if err := guardMatch(cmd, c, s); err != nil {
+			return err
+		}
 		warnAboutScope(cmd, s, all)
+		warnAboutMirrors(cmd, c, s)
 		if *dryRun {
 			return runCheck(cmd, conn, c, s, "dry run: ")
 		}
@@ -106,13 +113,21 @@ func readJSONSchema(cmd *cobra.Command, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	var document any
 	if text, err = cliutil.WholeText(text); err == nil {
-		_, err = valueschema.ParseJSONSchema(text) // the node would not know the lines of the file
+		document, err = valueschema.ParseJSONSchema(text) // the node would not know the lines of the file
 	}
 	if err != nil {
 		return nil, problem.New("correct the file, which must be plain JSON", "%s: %w", path, err)
 	}
-	return text, nil
+	unknown, err := valueschema.UnknownKeywords(document)
+	if err != nil {
+		return nil, problem.New("check the file; from the output of holdfast schema show, use only the field JSONSchema", "%s: %w", path, err)
+	}
+	if len(unknown) > 0 {
+		err = cliutil.Guard(cmd, "allow-unknown", "the JSON Schema has unknown keywords or formats, which are not enforced: "+cliutil.Some(unknown, cliutil.NamesShown), "check their spelling")
+	}
+	return text, err
 }
 
 // warnAboutScope warns if s may cover other keys than intended, or shares them with a schema of the same prefix.
@@ -127,6 +142,45 @@ func warnAboutScope(cmd *cobra.Command, s command.Schema, all []command.Schema) 
 	for _, other := range all {
 		if s.ModifyIndex == 0 && other.Prefix == s.Prefix && (other.Match == "" || s.Match == "") {
 			warn(fmt.Sprintf("this is a new schema, and that of %s still applies too", nameOf(other)))
+		}
+	}
+}
+
+// guardMatch objects to a new glob that matches none of the keys under a prefix that has some.
+func guardMatch(cmd *cobra.Command, c *client.Client, s command.Schema) error {
+	if s.Match == "" || s.ModifyIndex != 0 {
+		return nil
+	}
+	if found, err := hasKeys(cmd.Context(), c, s.Prefix, s.Match); found || err != nil {
+		return err
+	}
+	if found, err := hasKeys(cmd.Context(), c, s.Prefix, "?*"); !found {
+		return err
+	}
+	return cliutil.Guard(cmd, "allow-unmatched", fmt.Sprintf("--match %q matches none of the keys under %q", s.Match, s.Prefix), "use a glob for the whole last segment, such as '*.json'")
+}
+
+// hasKeys reports whether a schema with the given prefix and glob would cover a readable key.
+func hasKeys(ctx context.Context, c *client.Client, prefix, match string) (bool, error) {
+	s := command.Schema{Prefix: prefix, Match: match, SchemaRules: command.SchemaRules{KeyPattern: ".*"}}
+	for after := ""; ; {
+		page, _, err := c.CheckSchema(ctx, s, after)
+		if after = page.After; err != nil || page.Checked > 0 || after == "" {
+			return page.Checked > 0, err
+		}
+	}
+}
+
+// warnAboutMirrors warns of each mirror that may write keys that s covers.
+func warnAboutMirrors(cmd *cobra.Command, c *client.Client, s command.Schema) {
+	mirrors, err := c.Mirrors(cmd.Context())
+	if err != nil {
+		cliutil.Warner(cmd)("could not check for mirrors, whose keys are not validated: " + err.Error())
+	}
+	fixed, _, _ := strings.Cut(s.Prefix, command.SitePlaceholder)
+	for _, m := range mirrors {
+		if m.Overlaps(command.Scope{Prefix: fixed}) {
+			cliutil.Warner(cmd)(fmt.Sprintf("the keys that the mirror %s writes under %q are not validated; set the schema at its source", m.ID, m.Prefix))
 		}
 	}
 }

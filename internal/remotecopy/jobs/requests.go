@@ -98,6 +98,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 		m.logJob("job created", r, remotecopy.AuthorFields(by)...)
 	}
 	job := r.job(nil)
+	job.Unvalidated = spec.Kind == command.JobMirror && len(to) > 0 && to[0].Schemas
 	job.ACLModes = remotecopy.ACLModes(from, to...)
 	for i := 0; i < len(to) && spec.Mode == command.ModeMove; i++ {
 		for _, prefix := range remotecopy.Unjournaled(from, to[i]) {
