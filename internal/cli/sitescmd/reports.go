@@ -73,7 +73,7 @@ func reportRows(reports []command.SiteReport) [][]string {
 	rows := [][]string{{"SITE", "NODE", "PREFIX", "NAME", "STATE", "INDEX", "AGE", "REASON"}}
 	for _, r := range reports {
 		reason := r.Reason
-		if r.FailedIndex > 0 && r.State != command.SiteFailed {
+		if r.FailedIndex > 0 && r.State != command.SiteFailed && (r.State != command.SiteApplied || r.FailedIndex != r.Index) {
 			reason = strings.TrimSuffix(fmt.Sprintf("index %d failed: %s", r.FailedIndex, r.Failure), ": ")
 		}
 		rows = append(rows, []string{

@@ -15,3 +15,8 @@ func TestSitesReports_FiltersBySiteAndEscapesReasons(t *testing.T) {
 	clitest.WantParts(t, clitest.Run(t, "", "sites", "reports", "app/", "--site", "shop-*", "--json"), 0, `"FailedIndex": 9`, "!depot")
 	clitest.WantParts(t, clitest.Run(t, "", "sites", "reports", "--site", "depot,shpo-1"), 1, `matches "shpo-1"`)
 }
+
+func TestSitesReports_OmitsAFailureOfTheAppliedIndex(t *testing.T) {
+	clitest.ServeFixed(t, http.StatusOK, nil, `[{"Site":"shop-1","Index":9,"State":"applied","FailedIndex":9,"Failure":"outage"}]`)
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "reports"), 0, "applied", "!outage")
+}
