@@ -149,8 +149,11 @@ var flagsThatClearSettings = flagsByCommand{
 var flagsWithOwnEmptyCheck = flagsByCommand{
 	"backup set":      {"recipient"},
 	"compare":         {"prefix"},
+	"exec":            {"health", "state-dir"},
 	"import":          {"prefix", "from-prefix"},
 	"journal recover": {"prefix"},
+	"kv pull":         {"check", "reload", "health", "state-dir"},
+	"kv render":       {"check", "reload", "health", "state-dir"},
 	"restore":         {"prefix"},
 	"sites set":       {"prefix", "write-prefix", "history-age"},
 }

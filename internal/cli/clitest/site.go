@@ -41,6 +41,7 @@ func StartSite(t *testing.T) (*Site, string) {
 	}))
 	t.Cleanup(func() { server.Close(); c.Close() })
 	t.Setenv("HOLDFAST_HTTP_ADDR", server.URL)
+	t.Setenv("STATE_DIRECTORY", t.TempDir()) // or exec --health would write to the home directory
 	t.Setenv("WORK", t.TempDir())
 	return s, os.Getenv("WORK")
 }

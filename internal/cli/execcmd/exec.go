@@ -86,7 +86,7 @@ it is not found; 1 if the command line is invalid.`,
 	}
 	conn.Add(cmd)
 	flags.envFlags.add(cmd)
-	flags.hooks.AddHealthFlags(cmd, "only in memory")
+	flags.hooks.AddHealthFlags(cmd, "$STATE_DIRECTORY, or holdfast in $XDG_STATE_HOME or ~/.local/state")
 	set := cmd.Flags()
 	set.BoolVar(&flags.restart, "restart", false, "restart the command when its variables change")
 	set.StringVar(&flags.signal, "signal", "", "`name` of a signal, such as HUP, to send to the command when its variables change")
@@ -152,9 +152,9 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	source.c, source.inherited = c, flags.inherit(os.Environ(), token)
 	defer source.close()
 	source.confirmer = hooks.Confirmer{Client: c, Prefix: flags.prefixes[0], Required: flags.hooks.Any()}
-	versions := &versions{hooks: &flags.hooks, log: source.log}
+	versions := &versions{hooks: &flags.hooks, log: source.log, retry: make(chan struct{}, 1)}
 	if flags.follows() {
-		flags.hooks.Inherit(token)
+		flags.hooks.Inherit(token, source.log)
 		versions.reporter = hooks.NewReporter(cmd.Context(), c.Report, subject(line, flags.prefixes), true)
 	}
 	defer versions.close()
@@ -182,7 +182,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	updates, done := make(chan change), make(chan struct{})
 	go func() {
 		defer close(done)
-		source.follow(ctx, updates)
+		source.follow(ctx, updates, versions.retry)
 	}()
 	defer func() { stop(); <-done }()
 	s := supervisor{line: line, env: env, versions: versions, onChange: sig, killAfter: flags.killAfter, log: cmd.ErrOrStderr()}

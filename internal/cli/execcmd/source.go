@@ -224,8 +224,9 @@ func (s *envSource) checkEmpty(records []iter.Seq[command.Record]) error {
 	return nil
 }
 
-// follow sends each new version of the keys to updates, until ctx is done.
-func (s *envSource) follow(ctx context.Context, updates chan<- change) {
+// follow sends each new version of the keys to updates, until ctx is done. A signal on again makes it confirm and
+// send the newest version once more.
+func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-chan struct{}) {
 	changed := make(chan struct{}, 1)
 	for _, cache := range s.caches {
 		go func() {
@@ -240,6 +241,8 @@ func (s *envSource) follow(ctx context.Context, updates chan<- change) {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-again:
+			s.views = nil
 		}
 		if debounce(ctx, changed, s.flags.debounce); !s.isOutdated() {
 			continue

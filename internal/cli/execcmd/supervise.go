@@ -82,7 +82,7 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 			}
 			s.cleanUp(signals)
 			if !s.restarting && !s.stopping && s.versions.exited(status) {
-				s.env, s.restarting = s.versions.Current, true
+				s.env, s.restarting = s.versions.env, true
 			}
 			if !s.restarting {
 				return commandResult(status)
@@ -180,7 +180,7 @@ func (s *supervisor) signal(sig syscall.Signal) {
 
 // update restarts or signals the command if it should have another environment.
 func (s *supervisor) update(ctx context.Context) {
-	env := s.versions.Current
+	env := s.versions.env
 	if slices.Equal(env, s.env) {
 		return
 	}

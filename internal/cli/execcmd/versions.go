@@ -3,42 +3,32 @@ package execcmd
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/proctree"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
-
-// versionState is the part of versions that --state-dir keeps across restarts.
-type versionState struct {
-	// Current is the environment that the command should have, and Previous the last good one before it.
-	Current, Previous []string
-	// Revertible is set while a failure of Current brings Previous back.
-	Revertible bool
-	// Verified is set once Current has been healthy.
-	Verified bool
-	// Since is the start of Current's probation, or zero if it has none.
-	Since time.Time
-	// Rejected is an environment that was undone, and Reason the cause. Hooks is the fingerprint of the hooks that tested it.
-	Rejected      []string
-	Reason, Hooks string
-}
 
 // versions decides which environment the command runs with, and reports the result. Only the supervisor uses it.
 type versions struct {
-	versionState
+	savedState
+	env       []string // the whole environment of Current
 	hooks     *hooks.Hooks
 	reporter  *hooks.Reporter
 	log       io.Writer
-	store     *hooks.State // nil without --state-dir
+	store     *hooks.State // nil if the state is kept only in memory
 	inherited map[string]string
+	retry     chan struct{} // asks the source to offer the newest keys again
 
 	indexes   hooks.Indexes // identifies the newest keys
 	failure   error         // the reason why those keys are not in Current
@@ -55,21 +45,54 @@ func (v *versions) begin(ctx context.Context, source *envSource, first change) (
 	if first.indexes == nil {
 		return nil, first.err
 	}
-	if err := v.load(source); err != nil {
-		return nil, err
+	v.Owner, v.inherited = subject(source.line, source.flags.prefixes), maps.Clone(source.inherited)
+	if v.hooks.HasHealth() {
+		if err := v.load(ctx, source); err != nil {
+			return nil, err
+		}
 	}
-	if v.Current != nil && first.err == nil && !slices.Equal(first.env, v.Current) && !slices.Equal(first.env, v.Rejected) {
+	saved, next := v.Current.ID != "", v.versionOf(first.env)
+	if saved {
+		v.restore()
+	}
+	switch {
+	case !saved || first.err != nil || next.Digest == v.Current.Digest:
+	case v.Rejects(next.ID) && !v.RetryDue():
+		first.err = v.Failure()
+	default:
 		first = source.readConfirmed(ctx)
 	}
 	if !errors.Is(first.err, errKeysUnavailable) {
 		v.offer(first)
 	}
 	err := cmp.Or(first.err, v.failure)
-	if err != nil && v.Current != nil {
+	if err != nil && saved {
 		fmt.Fprintf(v.log, "warning: starting with the saved variables: %s\n", cliutil.Explain(err))
-		return v.Current, nil
+		return v.env, nil
 	}
-	return v.Current, err
+	return v.env, err
+}
+
+// versionOf returns the version that consists of env without the inherited variables.
+func (v *versions) versionOf(env []string) hooks.Version[[]string] {
+	own := slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
+		name, value, _ := strings.Cut(entry, "=")
+		inherited, ok := v.inherited[name]
+		return ok && inherited == value
+	})
+	digest := fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", own)))
+	return hooks.Version[[]string]{Digest: digest, ID: digest + v.hooks.Fingerprint(), Saved: own}
+}
+
+// restore sets env to the variables of Current and the inherited ones.
+func (v *versions) restore() {
+	v.env = slices.Clone(v.Current.Saved)
+	for name, value := range v.inherited {
+		if !slices.ContainsFunc(v.Current.Saved, func(entry string) bool { return strings.HasPrefix(entry, name+"=") }) {
+			v.env = append(v.env, name+"="+value)
+		}
+	}
+	slices.Sort(v.env)
 }
 
 func (v *versions) close() {
@@ -82,38 +105,26 @@ func (v *versions) close() {
 
 // offer makes a new version current, unless it is unusable or has failed before.
 func (v *versions) offer(c change) {
+	offered := v.versionOf(c.env)
 	switch v.indexes, v.failure = c.indexes, c.err; {
 	case c.err != nil:
-	case v.Reason != "" && slices.Equal(c.env, v.Rejected):
-		v.failure = errors.New(v.Reason)
-	case slices.Equal(c.env, v.Current):
-		v.Rejected, v.Reason = nil, ""
+	case offered.Digest == v.Current.Digest:
+		v.Keep(offered.Digest, offered.ID)
 		v.saveProgress()
+	case v.Rejects(offered.ID) && !v.RetryDue():
+		v.failure = v.Failure()
 	default:
-		next := v.successor(c.env)
+		next := v.savedState
+		next.Begin(offered, v.hooks.HasHealth() && v.Current.ID != "")
 		if v.failure = v.save(next); v.failure != nil {
 			fmt.Fprintf(v.log, "warning: a change is not applied: %v\n", v.failure)
 			break
 		}
 		v.stopMonitor()
 		v.reporter.Busy()
-		v.versionState, v.unhealthy = next, nil
+		v.savedState, v.env, v.unhealthy = next, c.env, nil
 	}
 	v.report(false)
-}
-
-// successor returns the state in which env is tried.
-func (v *versions) successor(env []string) versionState {
-	// If the command is failing already, going back would gain nothing, and env may be the fix.
-	next := versionState{Current: env, Previous: v.Current, Revertible: v.hooks.HasHealth() && v.Current != nil && v.unhealthy == nil}
-	rollback := slices.Equal(env, v.Previous)
-	if v.Revertible && !v.Verified {
-		next.Previous, next.Revertible = v.Previous, !rollback
-	}
-	if !rollback { // A later outage must not bring back the version that a rollback removes.
-		next.Since = time.Now()
-	}
-	return next
 }
 
 // started takes the result of giving Current to the command, and begins to monitor it.
@@ -144,19 +155,19 @@ func (v *versions) stopMonitor() {
 
 // conclude takes a result for the running command, and reports whether it has gone back to the last good environment.
 func (v *versions) conclude(err error) (reverted bool) {
-	if v.Revertible && v.Verified && !v.hooks.OnProbation(v.Since) {
-		v.Revertible = false
+	reverted, changed := v.Conclude(v.hooks, err)
+	if changed {
+		v.failure = cmp.Or(v.Failure(), v.failure)
 		v.saveProgress()
 	}
-	switch reverted = err != nil && v.Revertible; {
+	if v.RetryDue() {
+		wake.TrySend(v.retry, struct{}{})
+	}
+	switch {
 	case reverted:
 		fmt.Fprintf(v.log, "warning: going back to the last good variables, because %v\n", err)
-		v.versionState = versionState{Current: v.Previous, Rejected: v.Current, Reason: "this version was undone, because " + err.Error()}
-		v.failure, err = errors.New(v.Reason), nil
-		v.saveProgress()
-	case err == nil && !v.Verified:
-		v.Verified = true
-		v.saveProgress()
+		v.restore()
+		err = nil
 	case err != nil && v.unhealthy == nil && v.health != nil:
 		fmt.Fprintf(v.log, "warning: the command keeps running, although %v\n", err)
 	}
@@ -169,16 +180,14 @@ func (v *versions) conclude(err error) (reverted bool) {
 func (v *versions) exited(status syscall.WaitStatus) bool {
 	code := proctree.ShellStatus(status)
 	stopped := status.Signaled() && slices.Contains([]syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP}, status.Signal())
-	if stopped || code == 0 && (v.Verified || !v.Revertible) {
+	if stopped || code == 0 && (v.Current.WasHealthy || len(v.Earlier) == 0) {
 		return false
 	}
 	if v.conclude(fmt.Errorf("the command exited with status %d", code)) {
 		return true
 	}
-	if !v.Verified { // The old variables do not work either, so the next start may try the new ones again.
-		v.Rejected, v.Reason = nil, ""
-		v.saveProgress()
-	}
+	v.Abandon()
+	v.saveProgress()
 	return false
 }
 

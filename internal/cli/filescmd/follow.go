@@ -235,6 +235,9 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 		}
 		return err
 	}
+	if f.installer.allowRetry() {
+		f.confirmed = ""
+	}
 	// Later listings are never older than the one that was written.
 	if !f.written && !f.reads.Consistent && !f.installer.hasRejected(v) {
 		if err := f.protectNewerFiles(v, listing.FreshAsOf, confirm); err != nil {
@@ -294,6 +297,7 @@ func (f *follower) update(v version) error {
 	f.started, v.meta.Filtered = true, v.meta.Filtered || partial
 	f.source = func(o origin.Record) origin.Record {
 		o.Cluster, o.Prefix, o.Revision, o.Partial = v.meta.ClusterID(), f.prefix, v.meta.Index, o.Partial || partial
+		o.EmptyLayers = f.emptyLayers()
 		return f.readOrigin(o)
 	}
 	err := f.checkCounts(v)

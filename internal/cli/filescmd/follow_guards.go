@@ -64,27 +64,26 @@ func (f *follower) checkAccess(l *layer, v version) error {
 
 // checkCounts keeps a mistyped prefix, or a cluster that was rebuilt and not yet restored, from wiping the files.
 func (f *follower) checkCounts(v version) error {
-	const remedy, nothingWritten = "check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q"
 	if !f.allowEmpty && !slices.ContainsFunc(f.layers, func(l *layer) bool { return l.count() > 0 }) {
 		f.held = cmp.Or(f.held, origin.At(f.target.path).Keys)
-		return problem.New(remedy, nothingWritten, cmp.Or(f.prefix, "/"))
+		return problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(f.prefix, "/"))
 	}
-	if f.allowEmpty || f.installer.hasRun(v) { // A rollback may well remove most keys.
+	if f.allowEmpty {
+		return nil
+	}
+	for _, i := range f.emptyLayers() {
+		if err := f.checkEmptyLayer(i, v); err != nil {
+			return err
+		}
+	}
+	if f.installer.hasRun(v) { // A rollback may well remove most keys.
 		return nil
 	}
 	for _, l := range f.layers {
-		var err error
-		switch {
-		case len(f.layers) == 1:
-		case l.count() > 0:
-			err = checkShrinkage(f.cmd, l.prefix, l.held, l.count())
-		case l.held > 0:
-			err = problem.New(remedy, nothingWritten, l.prefix)
-		case !f.written: // The layer may be meant for optional overrides.
-			err = cliutil.Guard(f.cmd, "allow-empty", fmt.Sprintf("there are no keys under %q", l.prefix), "check the prefix")
-		}
-		if err != nil {
-			return err
+		if len(f.layers) > 1 && l.count() > 0 {
+			if err := checkShrinkage(f.cmd, l.prefix, l.held, l.count()); err != nil {
+				return err
+			}
 		}
 	}
 	return checkShrinkage(f.cmd, f.prefix, f.held, len(v.records))

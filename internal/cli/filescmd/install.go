@@ -5,11 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
-	"time"
 
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
@@ -34,14 +33,14 @@ const (
 // installState is saved before each step, so that a command that was killed can continue without the cluster.
 type installState struct {
 	Step installStep
-	// Current is the digest of the version in the target, and Previous that of the version before it.
-	Current, Previous string
-	// Undo restores Previous. It is empty if that version is no better than Current.
+	// The saved files of each earlier version turn the target into that version.
+	hooks.History[savedFiles]
+	// Undo holds the files that stepRestore writes.
 	Undo savedFiles
-	// Since is the start of Current's probation, or zero if it has none.
-	Since time.Time
-	// Attempt is the attemptID of Current. Rejected is that of a version that was undone, and Reason the cause.
-	Attempt, Rejected, Reason string
+	// Names lists the files of the last version that was written, in order.
+	Names []string
+	// Spare is a whole copy of a restored version, because the keys cannot bring it back if the target is emptied.
+	Spare savedFiles
 }
 
 // installer takes each version through the hooks, and restores the last good one after a failure.
@@ -63,6 +62,8 @@ type installer struct {
 	// refused is like state.Rejected for a version that the program never got, and that a restart may try again.
 	refused string
 	refusal error
+	// retrying is set while the version that was undone may be installed again.
+	retrying bool
 }
 
 // openInstaller locks and reads the state of the target. The caller must call close.
@@ -71,7 +72,7 @@ func (f *follower) openInstaller() (*installer, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.hooks.Inherit(token)
+	f.hooks.Inherit(token, f.cmd.ErrOrStderr())
 	path := realPath(f.target.path)
 	n := &installer{hooks: &f.hooks, target: f.target, reporter: f.reporter, warnings: &f.warnings, watch: f.watch, stopMonitor: func() {}}
 	n.store, err = hooks.OpenState(cmp.Or(f.hooks.StateDir, filepath.Dir(path)), path+"\x00"+f.prefix, &n.state)
@@ -97,6 +98,17 @@ func (n *installer) attemptID(v version) string {
 	return fmt.Sprintf("%x %d %s", v.digest, origin.NewestRevision(v.records), n.hooks.Fingerprint())
 }
 
+// allowRetry lifts the rejection of a version if its retry is due, and reports whether it has. The installer may be nil.
+func (n *installer) allowRetry() bool {
+	if n == nil {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.retrying = n.state.RetryDue()
+	return n.retrying
+}
+
 // hasRejected reports whether v is the version that was undone. The installer may be nil.
 func (n *installer) hasRejected(v version) bool {
 	if n == nil {
@@ -104,7 +116,7 @@ func (n *installer) hasRejected(v version) bool {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.attemptID(v) == n.state.Rejected
+	return n.state.Rejects(n.attemptID(v)) && !n.retrying
 }
 
 // hasRun reports whether v is the installed version or the one before it. The installer may be nil.
@@ -114,7 +126,7 @@ func (n *installer) hasRun(v version) bool {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return v.digest == n.state.Current || v.digest == n.state.Previous
+	return v.digest == n.state.Current.Digest || v.digest == n.state.Previous
 }
 
 // resume completes the work of an earlier command, and starts to monitor the program. It uses no network.
@@ -122,17 +134,33 @@ func (n *installer) resume(ctx context.Context) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	_ = os.RemoveAll(n.stagingDir()) // The next check fails if this does.
-	if n.state.Step != stepRestore && !n.target.populated() && len(n.state.Undo) == 0 {
+	switch n.refill(); {
+	case n.state.Step != stepRestore && !n.target.populated() && len(n.state.Earlier) == 0:
 		n.state = installState{} // The target has been removed, so there is no good version to protect.
-	}
-	if n.watch && n.state.Step == stepNone && len(n.state.Undo) > 0 {
+	case n.state.Step != stepNone || !n.target.populated():
+	case n.watch && len(n.state.Earlier) > 0:
 		n.conclude(ctx, n.hooks.HealthAfterGrace(ctx)) // Without a node, the command may exit before a monitor has a result.
+	case !n.watch && n.state.Failure() != nil:
+		n.conclude(ctx, n.hooks.Health(ctx)) // The result decides whether this run tries the undone version again.
 	}
 	n.proceed(ctx)
 	if n.failure != nil {
 		n.warnings.Warn(n.failure)
 	}
 	n.monitor(ctx, true)
+}
+
+// refill arranges for the spare copy to be restored if the target has been emptied.
+func (n *installer) refill() {
+	if len(n.state.Spare) == 0 || n.target.populated() {
+		return
+	}
+	if err := cmp.Or(os.MkdirAll(filepath.Dir(n.root()), 0o755), os.MkdirAll(n.root(), cmp.Or(n.state.Spare["."].Mode.Perm(), 0o755))); err != nil {
+		n.warnings.Warn(fmt.Errorf("cannot restore the last good version: %w", err))
+		return
+	}
+	n.state.Step, n.state.Undo = stepRestore, n.state.Spare
+	n.save()
 }
 
 // hold reports that a guard keeps v from being applied.
@@ -159,18 +187,18 @@ func (n *installer) report(verified bool) error {
 func (n *installer) apply(ctx context.Context, v version, write func() error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.state.Step == stepRestore { // An earlier attempt to restore has failed.
+	if n.refill(); n.state.Step == stepRestore {
 		n.proceed(ctx)
 	}
 	n.indexes, n.failure = v.indexes, nil
 	switch id := n.attemptID(v); {
 	case n.state.Step == stepRestore:
-	case id == n.state.Rejected:
-		n.failure = problem.New("change the keys, or stop the command and remove "+n.store.Dir+" to try them again", "%s", n.state.Reason)
+	case n.state.Rejects(id) && !n.retrying:
+		n.failure = problem.New("change the keys, or stop the command and remove "+n.store.Dir+" to try them again", "%w", n.state.Failure())
 	case id == n.refused:
 		n.failure = n.refusal
 	default:
-		n.refused, n.state.Rejected = "", ""
+		n.refused, n.retrying = "", false
 		n.failure = n.install(ctx, v, write)
 	}
 	verified := n.state.Step != stepNone
@@ -195,20 +223,20 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 		return err
 	}
 	id := n.attemptID(v)
-	if len(plan.names) == 0 && id == n.state.Attempt {
+	if len(plan.names) == 0 && id == n.state.Current.ID && n.state.Failure() == nil {
 		return write() // This only renews the origin.
 	}
 	n.reporter.Busy()
 	if err := n.check(ctx, plan, id); err != nil {
 		return err
 	}
-	next := n.state
+	next, populated := n.state, n.target.populated()
 	if len(plan.names) > 0 {
-		if next, err = n.prepareUndo(ctx, v, plan); err != nil {
-			return err
-		}
+		next.Step, next.Undo = stepRestore, savedFiles{}
 	}
-	next.Current, next.Attempt = v.digest, id
+	if err := cmp.Or(ctx.Err(), next.Undo.add(n.root(), plan)); err != nil {
+		return err
+	}
 	if err := n.store.Save(next); err != nil {
 		return err
 	}
@@ -217,13 +245,28 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 		n.refused, n.refusal = id, err
 		return err
 	}
-	if len(plan.names) > 0 {
-		if n.state.Step = stepReload; n.unhealthy != nil {
-			n.state.Undo = nil // The old version does not work either, and this one may be the fix.
-		}
-		n.save()
-	}
+	n.state.wrote(v.digest, id, populated)
+	n.state.Names = plan.all
+	n.save()
 	return nil
+}
+
+// wrote records that a version has replaced the files in Undo. If populated is not set, the target was empty.
+func (s *installState) wrote(digest, id string, populated bool) {
+	if len(s.Undo) == 0 || digest == s.Current.Digest && len(s.Earlier) > 0 { // A repair does not end a probation.
+		s.Keep(digest, id)
+	} else {
+		s.Begin(hooks.Version[savedFiles]{Digest: digest, ID: id}, populated)
+	}
+	if len(s.Undo) > 0 {
+		s.Step = stepReload
+	}
+	if populated {
+		for i, earlier := range s.Earlier {
+			s.Earlier[i].Saved = s.Undo.overlaid(earlier.Saved)
+		}
+	}
+	s.Undo, s.Spare = nil, nil
 }
 
 func (n *installer) stagingDir() string { return filepath.Join(n.store.Dir, "staged") }
@@ -250,30 +293,6 @@ func (n *installer) check(ctx context.Context, plan filePlan, id string) error {
 	return nil
 }
 
-// prepareUndo returns the state in which v can be written. It sets n.unhealthy if there is no good version to go back to.
-func (n *installer) prepareUndo(ctx context.Context, v version, plan filePlan) (installState, error) {
-	if !n.target.populated() {
-		n.unhealthy = errors.New("no version is installed")
-	} else if n.unhealthy == nil {
-		n.unhealthy = n.hooks.Health(ctx)
-	}
-	next, repair := n.state, v.digest == n.state.Current
-	next.Step, next.Undo = stepRestore, savedFiles{}
-	if v.digest == n.state.Previous {
-		next.Since = time.Time{} // A later outage must not bring back the version that this rollback removes.
-	} else if !repair {
-		next.Since = time.Now()
-	}
-	if len(n.state.Undo) > 0 && n.hooks.OnProbation(n.state.Since) && (repair || n.unhealthy != nil) {
-		next.Undo, n.unhealthy = maps.Clone(n.state.Undo), nil // The last good version is still the one before.
-	} else if !repair {
-		next.Previous = n.state.Current
-	} else {
-		next.Since = time.Time{} // Only local edits are replaced.
-	}
-	return next, cmp.Or(ctx.Err(), next.Undo.add(n.root(), plan))
-}
-
 // proceed takes the outstanding steps. A step that fails, or is interrupted, stays outstanding.
 func (n *installer) proceed(ctx context.Context) {
 	if n.state.Step == stepRestore {
@@ -283,7 +302,7 @@ func (n *installer) proceed(ctx context.Context) {
 			return
 		}
 		n.target.restored(n.state.Undo)
-		n.state = installState{Step: stepReload, Current: n.state.Previous, Rejected: n.state.Rejected, Reason: n.state.Reason}
+		n.state.Step, n.state.Undo = stepReload, nil
 		n.save()
 	}
 	if n.state.Step != stepReload {
@@ -294,13 +313,12 @@ func (n *installer) proceed(ctx context.Context) {
 	if reloaded {
 		err = n.hooks.HealthAfterGrace(ctx)
 	}
-	switch {
+	switch n.conclude(ctx, err); {
 	case ctx.Err() != nil:
-	case err != nil && len(n.state.Undo) > 0:
-		n.reject(err)
+	case n.state.Step == stepRestore:
 		n.proceed(ctx)
 	default:
-		if n.conclude(ctx, err); reloaded {
+		if reloaded {
 			n.state.Step = stepNone
 			n.save()
 		}
@@ -310,27 +328,35 @@ func (n *installer) proceed(ctx context.Context) {
 	}
 }
 
-// conclude takes a result of --health for the installed version. A failure during its probation rejects it.
+// conclude takes a result for the installed version. If that must be undone, it reports so at once.
 func (n *installer) conclude(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
-	switch n.unhealthy = err; {
-	case len(n.state.Undo) == 0:
-	case !n.hooks.OnProbation(n.state.Since):
-		n.state.Undo = nil
+	n.unhealthy = err
+	reverted, changed := n.state.Conclude(n.hooks, err)
+	if reverted {
+		n.failure = fmt.Errorf("going back to the last good version, because %w", err)
+		n.state.Step, n.state.Undo, n.state.Current.Saved = stepRestore, n.state.Current.Saved, nil
+		_ = n.report(false)
+		n.keepSpare()
+	}
+	if changed {
 		n.save()
-	case err != nil:
-		n.reject(err)
 	}
 }
 
-// reject decides to undo the installed version, and reports that at once.
-func (n *installer) reject(cause error) {
-	n.failure = fmt.Errorf("going back to the last good version, because %w", cause)
-	n.state.Step, n.state.Rejected, n.state.Reason = stepRestore, n.state.Attempt, "this version was undone, because "+cause.Error()
-	n.save()
-	_ = n.report(false)
+// keepSpare completes the files in Undo with those that both versions share.
+func (n *installer) keepSpare() {
+	shared := filePlan{names: n.state.Names, owns: func(name string, _ []byte) bool {
+		_, found := slices.BinarySearch(n.state.Names, name)
+		return found
+	}}
+	n.state.Spare = n.state.Spare.overlaid(n.state.Undo)
+	if err := n.state.Spare.add(n.root(), shared); err != nil {
+		n.state.Spare = nil
+		n.warnings.Warn(err)
+	}
 }
 
 // save records progress. It may fail, because the saved state then only makes the next command repeat a step.

@@ -105,12 +105,9 @@ func TestKVPull_OutageBringsNoOldVersionBack(t *testing.T) {
 			for v := range strings.SplitSeq(versions, ",") {
 				s.AwaitReport("app/", s.Put("app/v", v), "")
 			}
-			must(t, os.WriteFile(work+"/down-fix", nil, 0o600), os.WriteFile(work+"/down-1", nil, 0o600))
+			must(t, os.WriteFile(work+"/down-1", nil, 0o600))
 			s.AwaitReport("app/", 0, "--health")
-			index := s.Put("app/v", "fix")
-			s.AwaitReport("app/", index, "--health")
-			must(t, os.Remove(work+"/down-fix"))
-			s.AwaitReport("app/", index, "")
+			s.AwaitReport("app/", s.Put("app/v", "fix"), "")
 			awaitFile(t, work+"/loaded", versions+",fix,")
 		})
 	}
@@ -169,6 +166,76 @@ func TestHookFlags_AreRejectedWhereTheyCannotWork(t *testing.T) {
 		"kv render a/ out.yaml":                               "--output",
 		"exec --prefix a/ --health=true --signal=HUP -- true": "needs --restart",
 	} {
-		clitest.WantLine(t, line, 1, want)
+		clitest.WantParts(t, clitest.WantLine(t, line, 1, want), 1, "!warning")
+	}
+}
+
+func TestKVPull_TellsABadVersionFromAnOutage(t *testing.T) {
+	type run struct {
+		value, down string // down lists the values that fail --health
+		cutOff, ok  bool
+		loads       string
+	}
+	for name, runs := range map[string][]run{
+		"bad change in an outage":  {{value: "2", down: "1 2", loads: "2,1,"}, {down: "2", loads: "2,1,"}, {}},
+		"outage after good change": {{value: "2", ok: true, loads: "2,"}, {down: "1 2", loads: "1,"}, {cutOff: true}, {ok: true, loads: "2,"}},
+		"slow failure":             {{value: "2", ok: true, loads: "2,"}, {value: "3", ok: true, loads: "3,"}, {down: "2 3", loads: "2,1,"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, work := clitest.StartSite(t)
+			line := []string{"kv", "pull", "app/", work + "/conf", "--health-grace=0", "--health-interval=1ms",
+				`--reload=cd "$WORK"; printf '%s,' $(cat conf/v) >>loaded`, `--health=cd "$WORK"; ! grep -f conf/v down`}
+			for i, r := range append([]run{{value: "1", ok: true, loads: "1,"}}, runs...) {
+				if s.CutOff.Store(r.cutOff); r.value != "" {
+					s.Put("app/v", r.value)
+				}
+				must(t, os.WriteFile(work+"/down", []byte(r.down), 0o600), os.RemoveAll(work+"/loaded"))
+				result := clitest.Run(t, "", line...)
+				if got := string(clitest.ContentsOf(work + "/loaded")); got != r.loads || (result.Status == 0) != r.ok {
+					t.Fatalf("run %d has loaded %q, want %+v: %+v", i, got, r, result)
+				}
+			}
+		})
+	}
+}
+
+func TestKVPull_UndoesAVersionThatFailsSomeChecks(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	index := s.Put("app/v", "1")
+	p := clitest.StartProcess(t, "kv", "pull", "--watch", "app/", work+"/conf", "--health-grace=0", "--health-interval=20ms",
+		`--health=cd "$WORK"; grep 1 conf/v || { echo >>runs; [ $(($(wc -l <runs) % 4)) != 0 ]; }`)
+	s.AwaitReport("app/", index, "")
+	s.AwaitReport("app/", s.Put("app/v", "2"), "--health failed")
+	awaitFile(t, work+"/conf/v", "1")
+	p.Await("2 of the last 10")
+}
+
+func TestKVPull_RefillsAnEmptiedTargetWithTheGoodVersion(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	s.Put("app/sub/unchanged", "1")
+	s.Put("app/v", "1")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	good := describeTree(t, work+"/conf")
+	s.Put("app/v", "health")
+	for range 3 {
+		clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "--health failed")
+		if got := describeTree(t, work+"/conf"); got != good {
+			t.Fatalf("got:\n%swant:\n%s", got, good)
+		}
+		must(t, os.RemoveAll(work+"/conf"))
+	}
+}
+
+func TestKVRender_TellsALostLayerFromAnUnusedOne(t *testing.T) {
+	clitest.NeedExtendedAttributes(t)
+	for _, strict := range []string{"0", "1"} {
+		_, work := clitest.StartSite(t)
+		t.Setenv("HOLDFAST_STRICT", strict)
+		render := "kv render base/ own/ --check=true -o " + work + "/app.env"
+		clitest.SucceedLines(t, "kv put base/a 1", render, "kv put base/a 2", render, "kv put own/a 3", render, "kv delete own/a")
+		clitest.WantLine(t, render, 1, `no keys under "own/"`)
+		must(t, os.WriteFile(work+"/unknown.env", []byte("a=3\n"), 0o600))
+		clitest.WantLine(t, "kv render base/ own/ -o "+work+"/unknown.env", 1, `no keys under "own/"`)
+		clitest.SucceedLines(t, render+" --allow-empty", "kv put base/a 4", render)
 	}
 }

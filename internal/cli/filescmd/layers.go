@@ -9,9 +9,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // layer is one of the prefixes that a command reads. Only kv render can have several.
@@ -94,4 +96,38 @@ func (l *layer) overlay(base []command.Record, prefix string) []command.Record {
 	records = append(records, slices.DeleteFunc(base, func(r command.Record) bool { return superseded[r.Key] })...)
 	slices.SortFunc(records, func(a, b command.Record) int { return strings.Compare(a.Key, b.Key) })
 	return records
+}
+
+// emptyLayers returns the value of origin.Record.EmptyLayers.
+func (f *follower) emptyLayers() (empty []int) {
+	for i, l := range f.layers {
+		if len(f.layers) > 1 && l.count() == 0 {
+			empty = append(empty, i)
+		}
+	}
+	return empty
+}
+
+// checkEmptyLayer keeps the loss of layer i from leaving a file with only the defaults.
+func (f *follower) checkEmptyLayer(i int, v version) error {
+	l := f.layers[i]
+	hazard := fmt.Sprintf("there are no keys under %q", l.prefix)
+	switch populated := f.target.populated(); {
+	case f.wasEmpty(i):
+	case l.held == 0 && !isStorable(f.target.path): // A stream may well replace a file.
+		return cliutil.Guard(f.cmd, "allow-empty", hazard, "check the prefix")
+	case populated && len(f.target.changes(v.records)) > 0, !populated && l.held > 0:
+		return problem.New("check the prefix, or add --allow-empty", "nothing was written, because %s", hazard)
+	default:
+		fmt.Fprintf(f.cmd.ErrOrStderr(), "warning: %s, so that layer has no effect\n", hazard)
+	}
+	return nil
+}
+
+// wasEmpty reports whether layer i is known to have given no keys to the existing file.
+func (f *follower) wasEmpty(i int) bool {
+	if last := replacedDocument(f.target.path); last.Prefix == f.prefix && last.Digest != "" && !last.edited() {
+		return slices.Contains(last.EmptyLayers, i)
+	}
+	return f.written && f.layers[i].held == 0
 }

@@ -54,6 +54,14 @@ func (s savedFiles) add(dir string, plan filePlan) error {
 	return nil
 }
 
+// overlaid returns a copy of s to which the entries of older are added, in place of its own.
+func (s savedFiles) overlaid(older savedFiles) savedFiles {
+	both := savedFiles{}
+	maps.Copy(both, s)
+	maps.Copy(both, older)
+	return both
+}
+
 func (f *savedFile) read(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -22,6 +22,8 @@ import (
 type filePlan struct {
 	// names holds the entries that may change, relative to the target or to the directory of a single file.
 	names []string
+	// all holds the entries of a directory that have keys, in order.
+	all []string
 	// owns, unless nil, reports whether a key has given the named file these contents.
 	owns func(name string, contents []byte) bool
 	// stage creates, at path, a copy of the target as it would be after the write.
@@ -37,8 +39,14 @@ func (p *puller) plan(records []command.Record, _ client.Meta) (filePlan, error)
 		return filePlan{}, err
 	}
 	names := slices.Concat(r.Created, r.Updated, r.Deleted)
+	var all []string
 	for _, record := range records {
-		if name, ok := strings.CutSuffix(strings.TrimPrefix(record.Key, p.writer.Prefix), "/"); ok && !p.writer.Filter.Skips(name) {
+		entry := strings.TrimPrefix(record.Key, p.writer.Prefix)
+		name, folder := strings.CutSuffix(entry, "/")
+		if entry == "" || p.writer.Filter.Skips(name) {
+			continue
+		}
+		if all = append(all, entry); folder {
 			if _, err := os.Lstat(p.path(name)); err != nil {
 				names = append(names, name)
 			}
@@ -59,7 +67,7 @@ func (p *puller) plan(records []command.Record, _ client.Meta) (filePlan, error)
 		}
 		return firstFailure(r)
 	}
-	return filePlan{names: names, owns: p.writer.Holds, stage: stage}, firstFailure(r)
+	return filePlan{names: names, all: all, owns: p.writer.Holds, stage: stage}, firstFailure(r)
 }
 
 // firstFailure returns an incompleteError if r lists a file that could not be updated.

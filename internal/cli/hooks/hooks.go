@@ -3,11 +3,15 @@
 package hooks
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
+	"math/bits"
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,8 +23,8 @@ import (
 )
 
 const (
-	// healthAttempts is the number of consecutive failures of --health after which a program is unhealthy.
-	healthAttempts = 3
+	// A program is unhealthy while maxFailures of the last healthWindow runs of --health have failed.
+	maxFailures, healthWindow = 3, 10
 	// maxInterval leaves time for several health checks before a report expires.
 	maxInterval = reportTTL / 3
 )
@@ -33,12 +37,15 @@ type Hooks struct {
 	StateDir string
 
 	env []string
+	log io.Writer
+	// failures has a bit for each run of --health in the window. The lowest is set if the latest run has failed.
+	failures atomic.Uint32
 }
 
 // AddHealthFlags adds --health and its settings. The text stateDefault describes the default of --state-dir.
 func (h *Hooks) AddHealthFlags(cmd *cobra.Command, stateDefault string) {
 	set := cmd.Flags()
-	set.StringVar(&h.health, "health", "", "shell `command` that tests the program; three failures in a row restore the last good version")
+	set.StringVar(&h.health, "health", "", "shell `command` that tests the program; three failures in ten runs restore the last good version")
 	set.DurationVar(&h.grace, "health-grace", 5*time.Second, "time that the program has to start or reload before --health runs")
 	set.DurationVar(&h.interval, "health-interval", reportInterval, "time between the runs of --health, at most 10s")
 	set.DurationVar(&h.revertWithin, "revert-within", time.Hour, "time after a change in which a failure of --health restores the last good version")
@@ -90,8 +97,9 @@ func (h *Hooks) Fingerprint() string {
 	return fmt.Sprintf("%q %q %q %v %v %v", h.check, h.reload, h.health, h.timeout, h.grace, h.interval)
 }
 
-// Inherit gives the hooks the environment of this process, without its credentials.
-func (h *Hooks) Inherit(token string) {
+// Inherit gives the hooks the environment of this process, without its credentials, and a log for warnings.
+func (h *Hooks) Inherit(token string, log io.Writer) {
+	h.log = log
 	proctree.HideMemory()
 	h.env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return IsCredential(entry, token) })
 }
@@ -118,12 +126,28 @@ func (h *Hooks) Check(ctx context.Context, staged string) error {
 // Reload runs --reload.
 func (h *Hooks) Reload(ctx context.Context) error { return h.run(ctx, "--reload", h.reload) }
 
-// Health runs --health until it succeeds or has failed healthAttempts times.
+// Health runs --health until it has a verdict. After a failure, one success is not enough for that.
 func (h *Hooks) Health(ctx context.Context) error {
-	for attempt := 1; ; attempt++ {
-		if err := h.run(ctx, "--health", h.health); err == nil || attempt == healthAttempts || !retry.Sleep(ctx, h.interval) {
-			return err
+	for {
+		err := h.run(ctx, "--health", h.health)
+		if ctx.Err() != nil {
+			return ctx.Err()
 		}
+		window := (h.failures.Load() << 1) % (1 << healthWindow)
+		if err != nil {
+			window |= 1
+		}
+		count := bits.OnesCount32(window)
+		if before := h.failures.Swap(window); err != nil && window != before { // A steady outage does not fill the log.
+			fmt.Fprintf(h.log, "warning: %v (%d of the last %d runs)\n", err, count, healthWindow)
+		}
+		switch {
+		case count >= maxFailures:
+			return cmp.Or(err, fmt.Errorf("--health failed in %d of its last %d runs", count, healthWindow))
+		case window&0b11 == 0:
+			return nil
+		}
+		retry.Sleep(ctx, h.interval)
 	}
 }
 
@@ -133,6 +157,7 @@ func (h *Hooks) HealthAfterGrace(ctx context.Context) error {
 	if h.HasHealth() && !retry.Sleep(ctx, h.grace) {
 		return ctx.Err()
 	}
+	h.failures.Store(0)
 	return h.Health(ctx)
 }
 
@@ -142,6 +167,7 @@ func (h *Hooks) Monitor(ctx context.Context, starting bool, verdict func(error))
 	delay := h.interval
 	if starting {
 		delay = h.grace
+		h.failures.Store(0)
 	}
 	for ; h.HasHealth() && retry.Sleep(ctx, delay); delay = h.interval {
 		if err := h.Health(ctx); ctx.Err() == nil {
@@ -150,7 +176,7 @@ func (h *Hooks) Monitor(ctx context.Context, starting bool, verdict func(error))
 	}
 }
 
-// OnProbation reports whether a failure is still blamed on a version that was first healthy at the given time.
-func (h *Hooks) OnProbation(since time.Time) bool {
+// onProbation reports whether a failure is still blamed on a version that was installed at the given time.
+func (h *Hooks) onProbation(since time.Time) bool {
 	return h.HasHealth() && time.Since(since).Abs() < h.revertWithin // The clock may have been set back.
 }

@@ -23,7 +23,7 @@ func TestHooks_FailureHasTheEndOfTheOutputAndNoToken(t *testing.T) {
 	t.Setenv("HOLDFAST_TOKEN", "secret")
 	t.Setenv("MINE", "secret")
 	h := Hooks{timeout: time.Minute, check: `seq 5000; echo "[$HOLDFAST_TOKEN$MINE] $HOLDFAST_STAGED" >&2; exit 3`}
-	h.Inherit("secret")
+	h.Inherit("secret", io.Discard)
 	got := fmt.Sprint(h.Check(t.Context(), "/new"))
 	if !strings.HasPrefix(got, "--check failed (exit status 3): ") || !strings.HasSuffix(got, "5000 [] /new") || len(got) > command.MaxReportReason {
 		t.Error(got)

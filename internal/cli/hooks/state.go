@@ -19,6 +19,9 @@ import (
 // StatePrefix begins the name of a state directory. No release of kv sync or kv pull transfers or prunes such a name.
 const StatePrefix = "..holdfast-state-"
 
+// ErrInUse means that another command has locked a State.
+var ErrInUse = errors.New("another holdfast command is using the state")
+
 // State is a private directory in which one command keeps its last good version.
 type State struct {
 	Dir  string
@@ -31,23 +34,46 @@ func OpenState(parent, identity string, v any) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &State{Dir: filepath.Join(parent, fmt.Sprintf("%s%.6x", StatePrefix, sha256.Sum256([]byte(identity))))}
+	s := stateAt(parent, identity)
 	if err := s.acquire(); err != nil {
 		s.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, problem.New("stop it, or wait until it has finished", "another holdfast command is using %s", s.Dir)
+			return nil, problem.New("stop it, or wait until it has finished", "%w in %s", ErrInUse, s.Dir)
 		}
 		return nil, problem.New("set --state-dir to a directory that this user can write", "cannot keep the last good version in %s: %w", s.Dir, err)
 	}
-	data, err := os.ReadFile(s.file())
-	if err == nil {
-		err = gob.NewDecoder(bytes.NewReader(data)).Decode(v)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := ReadState(parent, identity, v); err != nil {
 		s.Close()
 		return nil, problem.New("remove the file to continue without that version", "cannot read the last good version from %s: %w", s.file(), err)
 	}
 	return s, nil
+}
+
+func stateAt(parent, identity string) *State {
+	return &State{Dir: filepath.Join(parent, fmt.Sprintf("%s%.6x", StatePrefix, sha256.Sum256([]byte(identity))))}
+}
+
+// ReadState is like OpenState, but neither creates nor locks the directory.
+func ReadState(parent, identity string, v any) error {
+	f, err := os.Open(stateAt(parent, identity).file())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	if err := checkOwner(f); err != nil {
+		return err
+	}
+	return gob.NewDecoder(f).Decode(v)
+}
+
+func checkOwner(f *os.File) error {
+	info, err := f.Stat()
+	if err == nil && int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+		return errors.New("it belongs to another user")
+	}
+	return err
 }
 
 func (s *State) acquire() (err error) {
@@ -58,12 +84,8 @@ func (s *State) acquire() (err error) {
 	if s.lock, err = os.OpenFile(s.Dir, os.O_RDONLY|syscall.O_NOFOLLOW, 0); err != nil {
 		return err
 	}
-	info, err := s.lock.Stat()
-	if err != nil {
+	if err := checkOwner(s.lock); err != nil {
 		return err
-	}
-	if int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
-		return errors.New("it belongs to another user")
 	}
 	return cmp.Or(s.lock.Chmod(0o700), syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
 }

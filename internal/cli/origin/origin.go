@@ -50,6 +50,8 @@ type Record struct {
 	Stored []string `json:",omitzero"`
 	// Keys is the number of keys in a rendered file.
 	Keys int `json:",omitzero"`
+	// EmptyLayers holds the positions of the prefixes that gave no keys to a file that was rendered from several.
+	EmptyLayers []int `json:",omitzero"`
 	// Digest is the ContentDigest of an export, or of a rendered file when it was last written or loaded.
 	Digest string `json:",omitzero"`
 	// Inherited is set if the record was found under the file's name, and so may describe an earlier file.

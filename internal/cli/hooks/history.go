@@ -1,0 +1,161 @@
+package hooks
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	// maxEarlier is the number of versions that are kept besides the current one.
+	maxEarlier = 8
+	// maxRetries limits how often a version is tried again because health has returned.
+	maxRetries = 3
+	// A version may be the only one that can bring health back. It is therefore also tried maxProbes times during an
+	// outage, after a delay that starts at probeDelay and doubles.
+	maxProbes, probeDelay = 10, time.Minute
+)
+
+// Version is a version of the keys that a program has been given.
+type Version[T any] struct {
+	// Digest identifies the contents. ID also covers the circumstances that would justify another attempt, such as the hooks.
+	Digest, ID string
+	// Saved is the data with which the caller restores the version.
+	Saved T
+	// Since is the start of the probation, or zero if there is none.
+	Since time.Time
+	// WasHealthy is set once the version has passed its hooks.
+	WasHealthy bool
+}
+
+// evidence says how the program has fared since a version was undone.
+type evidence int
+
+const (
+	notUndone evidence = iota
+	awaited            // the restored version has no result yet
+	proven             // it has worked at once
+	outage             // it fails too
+	recovered          // it has failed too, but the program works now
+)
+
+// rejection describes the last version that was undone.
+type rejection struct {
+	ID, Reason      string
+	At              time.Time
+	Evidence        evidence
+	Retries, Probes int
+}
+
+// History decides which version a program should have. A version that fails during its probation gives way to the last
+// one that was healthy. If that fails too, it gives way to the oldest one, and the rejection counts as unproven.
+//
+// The fields are exported so that a State can store them. A copy is independent, apart from the saved data.
+type History[T any] struct {
+	Current Version[T]
+	// Earlier holds the versions to go back to, oldest first. Only the first can have outlived its probation.
+	Earlier []Version[T]
+	// Previous is the digest of the version that Current has replaced.
+	Previous string
+	Rejected rejection
+}
+
+// Begin makes next the current version. If revertible is not set, there is nothing to go back to.
+func (y *History[T]) Begin(next Version[T], revertible bool) {
+	switch last := len(y.Earlier) - 1; {
+	case !revertible:
+		y.Earlier = nil
+	case y.Current.WasHealthy || last < 0:
+		y.Earlier = append(slices.Clone(y.Earlier[max(len(y.Earlier)+1-maxEarlier, 0):]), y.Current)
+	case y.Earlier[last].Digest == next.Digest:
+		y.Earlier = y.Earlier[:last]
+	}
+	if next.Digest != y.Current.Digest {
+		if next.Digest != y.Previous { // A later outage must not bring back the version that a rollback removes.
+			next.Since = time.Now()
+		}
+		y.Previous = y.Current.Digest
+	}
+	switch r := &y.Rejected; {
+	case r.ID != next.ID:
+		*r = rejection{}
+	case r.Evidence == recovered:
+		r.Retries++
+	default:
+		r.Probes++
+	}
+	y.Current, y.Rejected.Evidence = next, notUndone
+}
+
+// Keep records that the program has the contents of the newest version already.
+func (y *History[T]) Keep(digest, id string) {
+	y.Current.Digest, y.Current.ID, y.Rejected.Evidence = digest, id, notUndone
+}
+
+// Conclude takes a result for the current version. It reports whether an earlier version has become current, which
+// the caller must restore, and whether the history has changed at all.
+func (y *History[T]) Conclude(h *Hooks, err error) (reverted, changed bool) {
+	before, r := *y, &y.Rejected
+	y.Current.WasHealthy = y.Current.WasHealthy || err == nil
+	y.expire(h)
+	switch {
+	case r.Evidence == notUndone || r.Evidence == proven:
+	case err != nil:
+		r.Evidence = outage
+	case r.Evidence == awaited:
+		r.Evidence = proven
+	default:
+		r.Evidence = recovered
+	}
+	if reverted = err != nil && len(y.Earlier) > 0; reverted {
+		to := 0
+		if r.Evidence == notUndone {
+			to = len(y.Earlier) - 1
+			r.ID, r.Reason, r.At, r.Evidence = y.Current.ID, err.Error(), time.Now(), awaited
+		}
+		y.Current, y.Earlier, y.Previous = y.Earlier[to], y.Earlier[:to], ""
+	}
+	return reverted, len(y.Earlier) != len(before.Earlier) || r.Evidence != before.Rejected.Evidence || y.Current.WasHealthy != before.Current.WasHealthy
+}
+
+// expire drops the versions before the last one that has outlived its probation.
+func (y *History[T]) expire(h *Hooks) {
+	for i, v := range slices.Backward(append(slices.Clip(y.Earlier), y.Current)) {
+		if v.WasHealthy && !h.onProbation(v.Since) {
+			y.Earlier = y.Earlier[i:]
+			return
+		}
+	}
+}
+
+// Rejects reports whether id identifies the version that is undone.
+func (y *History[T]) Rejects(id string) bool {
+	return y.Rejected.Evidence != notUndone && y.Rejected.ID == id
+}
+
+// RetryDue reports whether that version should be tried again. The caller must first confirm it with the leader.
+func (y *History[T]) RetryDue() bool {
+	r := y.Rejected
+	return r.Evidence == recovered && r.Retries < maxRetries ||
+		r.Evidence == outage && r.Probes < maxProbes && time.Since(r.At).Abs() >= probeDelay<<r.Probes
+}
+
+// Abandon records that the program has stopped for good. If no version works, the next start tries the newest one.
+func (y *History[T]) Abandon() {
+	if y.Rejected.Evidence == outage {
+		y.Rejected = rejection{}
+	}
+}
+
+// Failure returns the reason why a version is undone, or nil if none is.
+func (y *History[T]) Failure() error {
+	switch r := y.Rejected; r.Evidence {
+	case notUndone:
+		return nil
+	case outage:
+		return fmt.Errorf("this version was undone, because %s; the earlier version fails too", r.Reason)
+	default:
+		return errors.New("this version was undone, because " + r.Reason)
+	}
+}

@@ -1,0 +1,51 @@
+package hooks
+
+import (
+	"fmt"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func begin(y *History[int], name string) {
+	y.Begin(Version[int]{Digest: name, ID: name}, y.Current.ID != "")
+}
+
+func TestHistory_BoundsTheRetries(t *testing.T) {
+	for later, want := range map[error]int{nil: maxRetries, io.EOF: maxProbes} {
+		synctest.Test(t, func(t *testing.T) {
+			h, y, tries := &Hooks{health: "x", revertWithin: time.Hour}, &History[int]{}, 0
+			for begin(y, "old"); tries == 0 || y.RetryDue() && tries < 100; tries++ {
+				begin(y, "new")
+				y.Conclude(h, io.EOF)
+				if y.Conclude(h, io.EOF); y.RetryDue() || y.Current.ID != "old" {
+					t.Fatalf("at the start of the outage: %+v", y)
+				}
+				time.Sleep(24 * time.Hour)
+				y.Conclude(h, later)
+			}
+			if tries != 1+want {
+				t.Errorf("with the result %v, there were %d tries", later, tries)
+			}
+		})
+	}
+}
+
+func TestHistory_GoesBackToTheLastVersionThatOutlivedItsProbation(t *testing.T) {
+	for gap, want := range map[time.Duration]string{time.Second: "11", 25 * time.Minute: "16", 2 * time.Hour: "18"} {
+		synctest.Test(t, func(t *testing.T) {
+			h, y := &Hooks{health: "x", revertWithin: time.Hour}, &History[int]{}
+			for i := range 20 {
+				time.Sleep(gap)
+				begin(y, fmt.Sprint(i))
+				y.Conclude(h, nil)
+			}
+			for _, want := range []string{"18", want, want} {
+				if y.Conclude(h, io.EOF); y.Current.ID != want {
+					t.Errorf("with a change every %v: got %s, want %s", gap, y.Current.ID, want)
+				}
+			}
+		})
+	}
+}
