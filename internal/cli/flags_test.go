@@ -51,6 +51,7 @@ var declaredCommands = map[string]commandFlags{
 	"schema list":     {},
 	"schema show":     {},
 	"schema check":    {},
+	"sites reports":   {},
 	"schema unset":    {},
 	"session list":    {args: []string{}},
 	"session destroy": {notEmpty: "await journaled", args: []string{"id"}},
