@@ -87,6 +87,8 @@ type published struct {
 	metrics Metrics
 	urgent  map[string]bool
 	waits   bool // whether any rollout has work left
+	// reversed holds the rollouts whose rollback has begun. Their status need not wait for a survey.
+	reversed map[string]bool
 }
 
 // New returns an engine. It makes no progress until Run is called.
@@ -206,7 +208,7 @@ func (e *Engine) withRound(fn func(*round) error) error {
 
 // decideAll returns the next steps of all rollouts. An error in one of them does not stop the others.
 func (e *Engine) decideAll(d *round) (all []*step, _ error) {
-	out, taken := &published{urgent: map[string]bool{}}, map[string]bool{}
+	out, taken := &published{urgent: map[string]bool{}, reversed: map[string]bool{}}, map[string]bool{}
 	for _, r := range d.rollouts {
 		p := d.memory[r.ID]
 		before := p.waitsFor
@@ -231,6 +233,7 @@ func (e *Engine) decideAll(d *round) (all []*step, _ error) {
 		if r.State == command.RolloutRunning {
 			wake.TrySend(e.wantSurvey, struct{}{})
 		}
+		out.reversed[r.ID] = r.Cause != ""
 		out.waits = out.waits || !r.State.Over() || p.waitsFor != ""
 	}
 	if slices.ContainsFunc(all, func(st *step) bool { return st.Restores }) { // a rollback waits for no journal

@@ -79,7 +79,7 @@ func (e *Engine) Serve(ctx context.Context, q Request) ([]command.Rollout, error
 }
 
 func (e *Engine) report(ctx context.Context, action command.RolloutAction, id string) ([]command.Rollout, error) {
-	if action == Get || action == List && e.Metrics().Active > 0 {
+	if last := e.published.Load(); action == Get && !last.reversed[id] || action == List && last.metrics.Active > 0 {
 		if err := e.survey(ctx); err != nil {
 			return nil, err
 		}
