@@ -61,8 +61,23 @@ func (d *round) serveNewSites(r *record) ([]*step, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(sites) > 0 && d.held(r) { // a disk rollback may yet come to light
+	if len(sites) == 0 {
+		return d.wait(r, false, "")
+	}
+	if d.held(r) { // a disk rollback may yet come to light
 		return d.wait(r, true, heldReason)
+	}
+	undone := 0
+	for site := range r.sites {
+		p := d.memory[r.ID].site(site)
+		if err := d.examine(r, site, p); err != nil {
+			return nil, err
+		} else if p.undone {
+			undone++
+		}
+	}
+	if 2*undone > len(r.sites) {
+		return d.wait(r, true, "its writes were undone at most sites, so new sites do not get its version; roll it back, or start a new rollout")
 	}
 	return d.writeAll(r, sites, d.give)
 }

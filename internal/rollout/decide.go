@@ -68,7 +68,8 @@ func (s *state) pause(r record, reason string) []*step {
 func (d *round) haltIfFailed(r *record) ([]*step, error) {
 	var from uint64
 	if r.Recovery != d.recovery {
-		from = d.recovery // an earlier failure may concern a version that the recovery has removed
+		// An earlier failure may concern a version that the recovery has removed. A promotion reuses no index.
+		from = max(d.view.Restored(), d.view.Advanced())
 	}
 	next := *r
 	var failed []command.SettingChange

@@ -318,7 +318,11 @@ func (e *Engine) note(st *step, err error) error {
 		if r.Halted || r.State == command.RolloutPaused {
 			level = hclog.Warn
 		}
-		e.log.Log(level, st.event, "rollout", r.ID, "to", r.To, "wave", r.Wave, "reason", r.Reason)
+		reason := r.Reason
+		if r.Halted {
+			reason, _, _ = strings.Cut(reason, ": ") // the site's own text may quote a value
+		}
+		e.log.Log(level, st.event, "rollout", r.ID, "to", r.To, "wave", r.Wave, "reason", reason)
 		p.waitsFor, p.stuckSince = "", time.Time{}
 	case err == nil:
 		delete(p.sites, st.site)

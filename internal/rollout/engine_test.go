@@ -331,3 +331,50 @@ func TestEngine_PausesAtASchemaThatIsSetAfterItsStart(t *testing.T) {
 		f.wantKeys("s1/a=0 s2/a=0")
 	})
 }
+
+func TestEngine_HaltsForAFailureThatOutlastsARecovery(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.start(spec("r", "1"))
+		r := f.applied("shops/s1/")
+		f.commit(&command.AdvanceRevision{After: f.Revision() + 10})
+		f.apply()
+		f.wantState("r", command.RolloutPaused, "recovered")
+		r.State, r.FailedIndex = command.SiteFailed, r.Index
+		f.report("s1", r)
+		f.apply()
+		f.wantState("r", command.RolloutRolledBack, "s1 has failed")
+	})
+}
+
+func TestEngine_WaitsForAProgramWhoseNodeHasForgottenItsReport(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		till := f.applied("shops/s1/")
+		till.Name = "till"
+		f.report("s1", till)
+		f.start(spec("r", "1"))
+		f.apply("s1")
+		time.Sleep(2 * checkTimeout)
+		f.wantKeys("s1/a=1 s2/a=0")
+	})
+}
+
+func TestEngine_KeepsAnUndoneVersionFromNewSites(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.complete("r", "a=1", "s*")
+		f.put("shops/s1/", "a=0")
+		f.label("s2", "main")
+		f.apply()
+		f.wantKeys("s1/a=0")
+		f.wantState("r", command.RolloutComplete, "undone")
+	})
+}
+
+func TestEngine_SelectsTheHomeSiteOnlyIfItWasPromoted(t *testing.T) {
+	for epoch, want := range map[uint64]string{1: "s1/a=1 s2/a=0", 2: "s1/a=1 s2/a=1"} {
+		withFleet(t, 2, func(f *fleet) {
+			f.commit(&command.Init{Cluster: command.Cluster{ID: "c", Datacenter: "dc1", HomeSite: "s2", Epoch: epoch}})
+			f.complete("r", "a=1", "s*")
+			f.wantKeys(want)
+		})
+	}
+}

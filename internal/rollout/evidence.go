@@ -50,6 +50,8 @@ type siteProgress struct {
 	// version. Both were determined when the revision of all keys was examined.
 	index, examined uint64
 	modified        bool
+	// undone is set if the prefix was modified, and equals the previous version.
+	undone bool
 	// problem is the reason why the last write has failed. The site is not written again before retry.
 	problem  string
 	retry    time.Time
@@ -114,7 +116,8 @@ func (s *state) firstIndex(r *record, site, prefix string) (uint64, error) {
 	return 0, nil
 }
 
-// failure returns the reason of a failure of r's version at a written site, or "". It ignores those below the index from.
+// failure returns the reason of a failure of r's version at a written site, or "". It ignores those below the index
+// from, unless the program is still failing.
 func (d *round) failure(r *record, site string, from uint64) (string, error) {
 	for _, rep := range d.reports(site) {
 		if rep.FailedIndex == 0 {
@@ -122,7 +125,7 @@ func (d *round) failure(r *record, site string, from uint64) (string, error) {
 		}
 		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
 			return "", err
-		} else if first != 0 && rep.FailedIndex >= max(first, from) {
+		} else if first != 0 && rep.FailedIndex >= first && (rep.FailedIndex >= from || rep.State == command.SiteFailed) {
 			return cmp.Or(rep.Failure, "no reason was given"), nil
 		}
 	}
@@ -150,6 +153,8 @@ func (d *round) examine(r *record, site string, p *siteProgress) error {
 			return err
 		}
 		p.modified = err != nil || !maps.EqualFunc(have, want, keyplan.Same)
+		_, hash := have.encode()
+		p.undone = p.modified && err == nil && hash == r.sites[site].Previous
 	}
 	if index > p.index {
 		p.index, p.applied = index, time.Time{}
@@ -241,10 +246,11 @@ func (p program) isHeardIn(rep command.SiteReport) bool {
 	return rep.State != command.SiteSilent && rep.Prefix == p.Prefix && reporter(rep) == p.Name
 }
 
-// runningPrograms returns the programs that follow a site's prefix. A version may kill one before it can report that.
+// runningPrograms returns the programs that follow a site's prefix. A version may kill one before it can report that,
+// and a node that restarts forgets the failures that it has not delivered.
 func (d *round) runningPrograms(site, prefix string) (all []program) {
 	for _, rep := range d.reports(site) {
-		if rep.TTL != "" && rep.State != command.SiteSilent && overlap(rep.Prefix, prefix) && len(all) < maxPrograms {
+		if rep.State != command.SiteSilent && overlap(rep.Prefix, prefix) && len(all) < maxPrograms {
 			all = append(all, program{reporter(rep), rep.Prefix})
 		}
 	}

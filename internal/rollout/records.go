@@ -49,7 +49,7 @@ type siteRecord struct {
 	// Index is the revision since which the site has the version. If it is stored as 0, it is that of the record.
 	Index   uint64 `json:",omitempty"`
 	Failure string `json:",omitempty"`
-	// Programs lists those that were running at the write, and had promised to keep reporting.
+	// Programs lists those that had a current report at the write.
 	Programs []program `json:",omitempty"`
 	// Restored is set by a rollback, and Forced by a forced one. Remains describes the keys that it has left.
 	Restored bool   `json:",omitempty"`
@@ -109,6 +109,11 @@ func readState(v command.View, lastJump uint64) (*state, error) {
 func (s *state) readFleet() (err error) {
 	if s.labels, err = command.RemoteSites(s.view); err != nil {
 		return err
+	}
+	if c := s.view.Cluster(); c.Epoch > 1 { // a promoted site still runs its programs
+		if s.labels[c.HomeSite], err = command.ReadLabels(s.view, c.HomeSite); err != nil {
+			return err
+		}
 	}
 	if s.policies, err = command.ReadSitePolicies(s.view); err != nil {
 		return err
