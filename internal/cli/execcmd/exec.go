@@ -160,7 +160,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	defer versions.close()
 	env, err := source.open(cmd.Context())
 	if flags.follows() {
-		env, err = versions.begin(cmd.Context(), source, change{env, source.indexes, err})
+		env, err = versions.begin(cmd.Context(), source, change{env, source.indexes, source.layers, err})
 	}
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)

@@ -46,9 +46,10 @@ type envSource struct {
 	started bool // the keys have been read once
 
 	confirmer hooks.Confirmer
-	// views and indexes describe the last read. The views are nil if that read must be repeated.
+	// views, indexes and layers describe the last read. The views are nil if that read must be repeated.
 	views   []*client.CacheView
 	indexes hooks.Indexes
+	layers  []string
 	// recent holds the last two environments if --health is set. A rollback to one of them may well remove most keys.
 	recent [2]countedEnv
 }
@@ -63,6 +64,7 @@ type countedEnv struct {
 type change struct {
 	env     []string
 	indexes hooks.Indexes
+	layers  []string // see hooks.Version.Layers
 	err     error
 }
 
@@ -124,8 +126,9 @@ func (s *envSource) read(ctx context.Context, atLeast uint64) ([]string, error) 
 		return nil, err
 	}
 	s.started, s.views, s.indexes = true, views, hooks.Indexes{}
-	for _, prefix := range s.flags.prefixes {
-		s.indexes[prefix] = revision
+	s.layers = make([]string, len(records))
+	for i, prefix := range s.flags.prefixes {
+		s.indexes[prefix], s.layers[i] = revision, hooks.LayerDigest(records[i])
 	}
 	// A command that uses Holdfast itself must get the keys of the same site.
 	if site := s.c.RootSite(); site != "" && (s.flags.passToken || !s.flags.clean) {
@@ -158,7 +161,7 @@ func (s *envSource) readConfirmed(ctx context.Context) change {
 		return change{err: fmt.Errorf("%w: %w", errKeysUnavailable, err)}
 	}
 	env, err := s.read(ctx, current)
-	return change{env, s.indexes, err}
+	return change{env, s.indexes, s.layers, err}
 }
 
 // isOutdated reports whether the keys must be read again.

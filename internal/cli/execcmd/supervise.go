@@ -67,7 +67,7 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 		case sig := <-signals:
 			s.forward(sig.(syscall.Signal))
 		case next := <-updates:
-			s.versions.offer(next)
+			s.versions.offer(ctx, next)
 			s.update(ctx)
 		case result := <-s.versions.health:
 			s.versions.conclude(result)

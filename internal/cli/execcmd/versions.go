@@ -13,6 +13,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/proctree"
@@ -23,6 +24,7 @@ import (
 type versions struct {
 	savedState
 	env       []string // the whole environment of Current
+	client    *client.Client
 	hooks     *hooks.Hooks
 	reporter  *hooks.Reporter
 	log       io.Writer
@@ -45,13 +47,13 @@ func (v *versions) begin(ctx context.Context, source *envSource, first change) (
 	if first.indexes == nil {
 		return nil, first.err
 	}
-	v.Owner, v.inherited = subject(source.line, source.flags.prefixes), maps.Clone(source.inherited)
+	v.client, v.Owner, v.inherited = source.c, subject(source.line, source.flags.prefixes), maps.Clone(source.inherited)
 	if v.hooks.HasHealth() {
 		if err := v.load(ctx, source); err != nil {
 			return nil, err
 		}
 	}
-	saved, next := v.Current.ID != "", v.versionOf(first.env)
+	saved, next := v.Current.ID != "", v.versionOf(first)
 	if saved {
 		v.restore()
 	}
@@ -63,7 +65,7 @@ func (v *versions) begin(ctx context.Context, source *envSource, first change) (
 		first = source.readConfirmed(ctx)
 	}
 	if !errors.Is(first.err, errKeysUnavailable) {
-		v.offer(first)
+		v.offer(ctx, first)
 	}
 	err := cmp.Or(first.err, v.failure)
 	if err != nil && saved {
@@ -73,15 +75,19 @@ func (v *versions) begin(ctx context.Context, source *envSource, first change) (
 	return v.env, err
 }
 
-// versionOf returns the version that consists of env without the inherited variables.
-func (v *versions) versionOf(env []string) hooks.Version[[]string] {
-	own := slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
+// versionOf returns the version of c, without the inherited variables.
+func (v *versions) versionOf(c change) hooks.Version[[]string] {
+	own := slices.DeleteFunc(slices.Clone(c.env), func(entry string) bool {
 		name, value, _ := strings.Cut(entry, "=")
 		inherited, ok := v.inherited[name]
 		return ok && inherited == value
 	})
 	digest := fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", own)))
-	return hooks.Version[[]string]{Digest: digest, ID: digest + v.hooks.Fingerprint(), Saved: own}
+	var index uint64
+	for _, revision := range c.indexes {
+		index = max(index, revision)
+	}
+	return hooks.Version[[]string]{Digest: digest, ID: digest + v.hooks.Fingerprint(), Index: index, Layers: c.layers, Saved: own}
 }
 
 // restore sets env to the variables of Current and the inherited ones.
@@ -104,12 +110,21 @@ func (v *versions) close() {
 }
 
 // offer makes a new version current, unless it is unusable or has failed before.
-func (v *versions) offer(c change) {
-	offered := v.versionOf(c.env)
+func (v *versions) offer(ctx context.Context, c change) {
+	if v.hooks.HasHealth() {
+		changed, err := v.DropRolledBack(ctx, v.client, c.indexes)
+		if changed {
+			v.saveProgress()
+		}
+		if err != nil {
+			fmt.Fprintln(v.log, "warning:", err)
+		}
+	}
+	offered := v.versionOf(c)
 	switch v.indexes, v.failure = c.indexes, c.err; {
 	case c.err != nil:
 	case offered.Digest == v.Current.Digest:
-		v.Keep(offered.Digest, offered.ID)
+		v.Keep(offered)
 		v.saveProgress()
 	case v.Rejects(offered.ID) && !v.RetryDue():
 		v.failure = v.Failure()

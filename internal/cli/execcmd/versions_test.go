@@ -125,3 +125,14 @@ func TestExec_ObjectsIfItCannotKeepState(t *testing.T) {
 	t.Setenv("HOLDFAST_STRICT", "1")
 	startWithHealth(t).WantExit(execFailed, "--state-dir")
 }
+
+func TestExec_NeverGoesBackToARolledBackVersion(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	index := s.Put("app/v", "1")
+	startWithHealth(t)
+	s.AwaitReport("app/", index, "")
+	clitest.Succeed(t, "kv", "put", "app/v", "2", "--reason=rollout r")
+	s.AwaitReport("app/", s.Put("app/v", "2"), "")
+	clitest.Succeed(t, "kv", "put", "app/v", "crash", "--reason=rollback of rollout r")
+	awaitStarts(t, work, "1 2 crash 1")
+}

@@ -300,6 +300,7 @@ func (f *follower) update(v version) error {
 		o.EmptyLayers = f.emptyLayers()
 		return f.readOrigin(o)
 	}
+	f.installer.dropRolledBack(f.cmd.Context(), f.client, v)
 	err := f.checkCounts(v)
 	if err == nil && !f.written {
 		if err = f.checkFirstWrite(v); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {

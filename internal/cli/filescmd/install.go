@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -62,6 +64,8 @@ type installer struct {
 	// refused is like state.Rejected for a version that the program never got, and that a restart may try again.
 	refused string
 	refusal error
+	// searched identifies the last version for which dropRolledBack has succeeded.
+	searched hooks.Indexes
 	// retrying is set while the version that was undone may be installed again.
 	retrying bool
 }
@@ -95,7 +99,7 @@ func (n *installer) close() {
 
 // attemptID identifies a version together with the hooks that test it. It changes if the keys are written again.
 func (n *installer) attemptID(v version) string {
-	return fmt.Sprintf("%x %d %s", v.digest, origin.NewestRevision(v.records), n.hooks.Fingerprint())
+	return fmt.Sprintf("%s %d %s", v.digest, origin.NewestRevision(v.records), n.hooks.Fingerprint())
 }
 
 // allowRetry lifts the rejection of a version if its retry is due, and reports whether it has. The installer may be nil.
@@ -127,6 +131,27 @@ func (n *installer) hasRun(v version) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return v.digest == n.state.Current.Digest || v.digest == n.state.Previous
+}
+
+// dropRolledBack rules out the saved versions that were rolled back before v. The installer may be nil.
+func (n *installer) dropRolledBack(ctx context.Context, c *client.Client, v version) {
+	if n == nil {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if maps.Equal(n.searched, v.indexes) {
+		return
+	}
+	changed, err := n.state.DropRolledBack(ctx, c, v.indexes)
+	if changed {
+		n.save()
+	}
+	if err == nil {
+		n.searched = v.indexes
+	} else if ctx.Err() == nil {
+		n.warnings.Warn(err)
+	}
 }
 
 // resume completes the work of an earlier command, and starts to monitor the program. It uses no network.
@@ -245,18 +270,18 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 		n.refused, n.refusal = id, err
 		return err
 	}
-	n.state.wrote(v.digest, id, populated)
+	n.state.wrote(hooks.Version[savedFiles]{Digest: v.digest, ID: id, Index: v.meta.Index, Layers: v.layers}, populated)
 	n.state.Names = plan.all
 	n.save()
 	return nil
 }
 
 // wrote records that a version has replaced the files in Undo. If populated is not set, the target was empty.
-func (s *installState) wrote(digest, id string, populated bool) {
-	if len(s.Undo) == 0 || digest == s.Current.Digest && len(s.Earlier) > 0 { // A repair does not end a probation.
-		s.Keep(digest, id)
+func (s *installState) wrote(v hooks.Version[savedFiles], populated bool) {
+	if len(s.Undo) == 0 || v.Digest == s.Current.Digest && len(s.Earlier) > 0 { // A repair does not end a probation.
+		s.Keep(v)
 	} else {
-		s.Begin(hooks.Version[savedFiles]{Digest: digest, ID: id}, populated)
+		s.Begin(v, populated)
 	}
 	if len(s.Undo) > 0 {
 		s.Step = stepReload

@@ -239,3 +239,35 @@ func TestKVRender_TellsALostLayerFromAnUnusedOne(t *testing.T) {
 		clitest.SucceedLines(t, render+" --allow-empty", "kv put base/a 4", render)
 	}
 }
+
+func TestKVPull_NeverGoesBackToARolledBackVersion(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	s.Put("app/v", "1")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	clitest.Succeed(t, "kv", "put", "app/v", "2", "--reason=rollout r: text")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	clitest.Succeed(t, "kv", "put", "app/v", "1", "--reason=rollback of rollout r")
+	s.Put("app/v", "health")
+	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "--health failed")
+	wantFile(t, work+"/loaded", "1,2,health,1,")
+}
+
+func TestKVRender_TakesTheReturnOfALayerForARollback(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	line := []string{"kv", "render", "base/", "own/", "-o", work + "/app.env", "--health-grace=0", "--health-interval=1ms", `--health=! grep bad "$WORK/app.env"`}
+	s.Put("base/a", "1")
+	for _, value := range []string{"1", "2"} {
+		s.Put("own/b", value)
+		clitest.Succeed(t, line...)
+	}
+	clitest.SucceedLines(t, "kv put own/b 1", "kv put base/a bad")
+	clitest.Run(t, "", line...).WantResult(t, 1, "--health failed")
+	wantFile(t, work+"/app.env", "a=1\nb=1\n")
+}
+
+func wantFile(t *testing.T, path, want string) {
+	t.Helper()
+	if got := string(clitest.ContentsOf(path)); got != want {
+		t.Fatalf("%s holds %q, want %q", path, got, want)
+	}
+}

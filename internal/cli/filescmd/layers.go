@@ -2,7 +2,6 @@ package filescmd
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,7 +43,8 @@ type version struct {
 	records []command.Record
 	meta    client.Meta
 	indexes hooks.Indexes
-	digest  string // covers names, flags and values, so a rollback brings an earlier digest back
+	layers  []string // see hooks.Version.Layers
+	digest  string   // covers names, flags and values, so a rollback brings an earlier digest back
 }
 
 // mergedPrefix returns the prefix of merged keys. For several layers it equals none of theirs, so that kv load does
@@ -70,13 +70,10 @@ func (f *follower) merge() version {
 	for _, l := range f.layers {
 		v.indexes[l.prefix] = l.meta.Index
 		v.meta.Index, v.meta.Filtered = max(v.meta.Index, l.meta.Index), v.meta.Filtered || l.meta.Filtered
+		v.layers = append(v.layers, hooks.LayerDigest(slices.Values(l.records)))
 		v.records = l.overlay(v.records, f.prefix)
 	}
-	hash := sha256.New()
-	for _, r := range v.records {
-		fmt.Fprintf(hash, "%q %d %d %s", r.Key, r.Flags, len(r.Value), r.Value)
-	}
-	v.digest = string(hash.Sum(nil))
+	v.digest = hooks.LayerDigest(slices.Values(v.records))
 	return v
 }
 

@@ -21,6 +21,11 @@ const (
 type Version[T any] struct {
 	// Digest identifies the contents. ID also covers the circumstances that would justify another attempt, such as the hooks.
 	Digest, ID string
+	// Index is the revision of the keys, and Layers has a digest for each prefix. Both are zero for unknown contents.
+	Index  uint64
+	Layers []string
+	// RolledBack is set if the version has been taken back in the cluster, so that it must not become a fallback.
+	RolledBack bool
 	// Saved is the data with which the caller restores the version.
 	Saved T
 	// Since is the start of the probation, or zero if there is none.
@@ -63,13 +68,12 @@ type History[T any] struct {
 
 // Begin makes next the current version. If revertible is not set, there is nothing to go back to.
 func (y *History[T]) Begin(next Version[T], revertible bool) {
-	switch last := len(y.Earlier) - 1; {
+	switch y.dropUndoneBy(next); {
 	case !revertible:
 		y.Earlier = nil
-	case y.Current.WasHealthy || last < 0:
+	case y.Current.RolledBack:
+	case y.Current.WasHealthy || len(y.Earlier) == 0:
 		y.Earlier = append(slices.Clone(y.Earlier[max(len(y.Earlier)+1-maxEarlier, 0):]), y.Current)
-	case y.Earlier[last].Digest == next.Digest:
-		y.Earlier = y.Earlier[:last]
 	}
 	if next.Digest != y.Current.Digest {
 		if next.Digest != y.Previous { // A later outage must not bring back the version that a rollback removes.
@@ -89,8 +93,11 @@ func (y *History[T]) Begin(next Version[T], revertible bool) {
 }
 
 // Keep records that the program has the contents of the newest version already.
-func (y *History[T]) Keep(digest, id string) {
-	y.Current.Digest, y.Current.ID, y.Rejected.Evidence = digest, id, notUndone
+func (y *History[T]) Keep(newest Version[T]) {
+	if y.Current.RolledBack || y.Current.Digest != newest.Digest {
+		y.Current.Index, y.Current.RolledBack = newest.Index, false
+	}
+	y.Current.Digest, y.Current.ID, y.Current.Layers, y.Rejected.Evidence = newest.Digest, newest.ID, newest.Layers, notUndone
 }
 
 // Conclude takes a result for the current version. It reports whether an earlier version has become current, which
