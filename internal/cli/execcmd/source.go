@@ -42,8 +42,9 @@ type envSource struct {
 
 	caches []*client.Cache // one for each prefix
 	// counts has the number of each prefix's keys in the last environment, or 0 if it had none at the start.
-	counts  []int
-	started bool // the keys have been read once
+	counts    []int
+	countedAt uint64 // the revision of counts
+	started   bool   // the keys have been read once
 
 	confirmer hooks.Confirmer
 	// views, indexes and layers describe the last read. The views are nil if that read must be repeated.
@@ -141,7 +142,7 @@ func (s *envSource) read(ctx context.Context, atLeast uint64) ([]string, error) 
 	if slices.Equal(env, s.recent[1].env) {
 		s.counts = s.recent[1].counts
 	}
-	if err = s.checkEmpty(records); err == nil && s.flags.hooks.HasHealth() && !slices.Equal(env, s.recent[0].env) {
+	if err = s.checkEmpty(ctx, records, revision); err == nil && s.flags.hooks.HasHealth() && !slices.Equal(env, s.recent[0].env) {
 		s.recent = [2]countedEnv{{env, s.counts}, s.recent[0]}
 	}
 	return env, err
@@ -198,7 +199,7 @@ func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, re
 // checkEmpty returns an error if a prefix that had keys at the start has lost them all, and objects if it has
 // lost most of them. A prefix that is empty at the start is only a likely mistake, because it may be meant for
 // optional overrides.
-func (s *envSource) checkEmpty(records []iter.Seq[command.Record]) error {
+func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.Record], revision uint64) error {
 	counts := make([]int, len(records))
 	for i, prefix := range s.flags.prefixes {
 		for r := range records[i] {
@@ -214,6 +215,7 @@ func (s *envSource) checkEmpty(records []iter.Seq[command.Record]) error {
 		case s.counts == nil:
 		case s.counts[i] == 0:
 			counts[i] = 0 // the prefix stays optional
+		case counts[i] == 0 && hooks.EndsInRollback(ctx, s.c, prefix, s.countedAt, revision):
 		case counts[i] == 0:
 			err = problem.New(remedy, "there are no keys under %q any more", prefix)
 		case s.counts[i] > 2*counts[i]:
@@ -223,7 +225,7 @@ func (s *envSource) checkEmpty(records []iter.Seq[command.Record]) error {
 			return err
 		}
 	}
-	s.counts = counts
+	s.counts, s.countedAt = counts, revision
 	return nil
 }
 

@@ -136,3 +136,13 @@ func TestExec_NeverGoesBackToARolledBackVersion(t *testing.T) {
 	clitest.Succeed(t, "kv", "put", "app/v", "crash", "--reason=rollback of rollout r")
 	awaitStarts(t, work, "1 2 crash 1")
 }
+
+func TestExec_AppliesARollbackThatEmptiesALayer(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	s.Put("app/v", "1")
+	index := s.Put("own/v", "2")
+	startWithHealth(t, "--prefix=own/")
+	s.AwaitReport("own/", index, "")
+	clitest.Succeed(t, "kv", "delete", "own/v", "--reason=rollback of rollout r")
+	awaitStarts(t, work, "2 1")
+}

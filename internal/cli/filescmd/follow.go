@@ -109,6 +109,7 @@ type follower struct {
 	layers    []*layer
 	confirmer hooks.Confirmer
 	revision  uint64          // the revision at which the layers were read
+	writtenAt uint64          // the index of the last version that was stored
 	confirmed string          // the digest of the last version that needs no further confirmation
 	held      int             // the number of keys in the files, if it is known
 	noted     map[string]bool // see warnOfDroppedAttributes
@@ -313,7 +314,7 @@ func (f *follower) update(v version) error {
 	}
 	switch {
 	case err == nil:
-		f.written, f.held = true, len(v.records)
+		f.written, f.writtenAt, f.held = true, v.meta.Index, len(v.records)
 		for _, l := range f.layers {
 			l.held = l.count()
 		}

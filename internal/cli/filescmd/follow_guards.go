@@ -71,8 +71,11 @@ func (f *follower) checkCounts(v version) error {
 	if f.allowEmpty {
 		return nil
 	}
+	held := f.held
 	for _, i := range f.emptyLayers() {
-		if err := f.checkEmptyLayer(i, v); err != nil {
+		if f.emptiedByRollback(i) {
+			held = 0 // That layer may have had most of the keys.
+		} else if err := f.checkEmptyLayer(i, v); err != nil {
 			return err
 		}
 	}
@@ -86,7 +89,7 @@ func (f *follower) checkCounts(v version) error {
 			}
 		}
 	}
-	return checkShrinkage(f.cmd, f.prefix, f.held, len(v.records))
+	return checkShrinkage(f.cmd, f.prefix, held, len(v.records))
 }
 
 // checkFirstWrite protects the files that the command finds at its start.

@@ -271,3 +271,16 @@ func wantFile(t *testing.T, path, want string) {
 		t.Fatalf("%s holds %q, want %q", path, got, want)
 	}
 }
+
+func TestKVRender_AppliesARollbackThatEmptiesALayer(t *testing.T) {
+	clitest.NeedExtendedAttributes(t)
+	_, work := clitest.StartSite(t)
+	t.Setenv("HOLDFAST_STRICT", "1")
+	render := "kv render base/ own/ -o " + work + "/app.env"
+	clitest.SucceedLines(t, "kv put base/a 1", "kv put own/a 2", render)
+	clitest.Succeed(t, "kv", "delete", "own/a", "--reason=rollback of rollout r")
+	clitest.SucceedLines(t, render, "kv put base/a 3", render)
+	if got := string(clitest.ContentsOf(work + "/app.env")); !strings.HasPrefix(got, "a=3\n") {
+		t.Errorf("the file holds %q", got)
+	}
+}

@@ -1,6 +1,7 @@
 package filescmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -127,4 +128,10 @@ func (f *follower) wasEmpty(i int) bool {
 		return slices.Contains(last.EmptyLayers, i)
 	}
 	return f.written && f.layers[i].held == 0
+}
+
+// emptiedByRollback reports whether a rollout has taken back the keys that the empty layer i gave to the existing file.
+func (f *follower) emptiedByRollback(i int) bool {
+	l, since := f.layers[i], cmp.Or(f.writtenAt, replacedDocument(f.target.path).Revision)
+	return !f.wasEmpty(i) && hooks.EndsInRollback(f.cmd.Context(), f.client, l.prefix, since, l.meta.Index)
 }

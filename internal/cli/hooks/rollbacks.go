@@ -76,6 +76,15 @@ func (y *History[T]) dropUndoneBy(next Version[T]) {
 	y.Earlier = slices.DeleteFunc(slices.Clone(y.Earlier[:kept]), func(v Version[T]) bool { return v.Digest == next.Digest })
 }
 
+// EndsInRollback reports whether the last change under prefix between two revisions is known to be a rollout's rollback.
+func EndsInRollback(ctx context.Context, c *client.Client, prefix string, after, to uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	var last string
+	err := searchReasons(ctx, c, prefix, after, to, func(_ uint64, reason string) { last = reason })
+	return err == nil && strings.HasPrefix(last, rollbackReason)
+}
+
 // searchReasons visits the retained changes under prefix that follow the revision after, up to the revision to.
 // It visits none if after is zero.
 func searchReasons(ctx context.Context, c *client.Client, prefix string, after, to uint64, visit func(index uint64, reason string)) error {
