@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -31,7 +32,8 @@ type followFlags struct {
 	hooks                  hooks.Hooks
 	watch, allowEmpty, all bool
 
-	client *client.Client // set by run
+	client    *client.Client // set by run
+	installer *installer     // set by run if there are hooks
 	// source returns the origin of the listing that is being written, with the parts that only the target knows from o.
 	source func(o origin.Record) origin.Record
 }
@@ -55,6 +57,8 @@ type followTarget struct {
 	complete bool
 	// directory is set if path names a directory.
 	directory bool
+	// writer writes that directory, and is nil for a file.
+	writer *keydir.Writer
 	// populated reports whether the target holds any version.
 	populated func() bool
 	// prepare, unless nil, makes the target's own checks before plan and write.
@@ -102,8 +106,7 @@ type follower struct {
 	warnings   follow.RetryWarner
 	readOrigin func(origin.Record) origin.Record
 	reporter   *hooks.Reporter
-	installer  *installer // nil without hooks
-	prefix     string     // see mergedPrefix
+	prefix     string // see mergedPrefix
 
 	mu        sync.Mutex // is held while a listing is handled, and guards the fields below
 	layers    []*layer
@@ -302,6 +305,9 @@ func (f *follower) update(v version) error {
 		return f.readOrigin(o)
 	}
 	f.installer.dropRolledBack(f.cmd.Context(), f.client, v)
+	if first && f.installer != nil && f.target.directory && !f.target.complete {
+		f.held = f.installer.inheritFiles(f.source(origin.Record{}))
+	}
 	err := f.checkCounts(v)
 	if err == nil && !f.written {
 		if err = f.checkFirstWrite(v); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -41,6 +42,8 @@ type installState struct {
 	Undo savedFiles
 	// Names lists the files of the last version that was written, in order.
 	Names []string
+	// Known lets the next command delete the files whose keys have disappeared in the meantime.
+	Known keydir.Hashes
 	// Spare is a whole copy of a restored version, because the keys cannot bring it back if the target is emptied.
 	Spare savedFiles
 }
@@ -80,6 +83,10 @@ func (f *follower) openInstaller() (*installer, error) {
 	path := realPath(f.target.path)
 	n := &installer{hooks: &f.hooks, target: f.target, reporter: f.reporter, warnings: &f.warnings, watch: f.watch, stopMonitor: func() {}}
 	n.store, err = hooks.OpenState(cmp.Or(f.hooks.StateDir, filepath.Dir(path)), path+"\x00"+f.prefix, &n.state)
+	if w := f.target.writer; w != nil && err == nil {
+		w.SetKnown(n.state.Known)
+		n.state.Known = w.Known()
+	}
 	return n, err
 }
 
@@ -123,6 +130,16 @@ func (n *installer) hasRejected(v version) bool {
 	return n.state.Rejects(n.attemptID(v)) && !n.retrying
 }
 
+// knownFiles returns installState.Known, which the caller must not modify. The installer may be nil.
+func (n *installer) knownFiles() keydir.Hashes {
+	if n == nil {
+		return nil
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.state.Known
+}
+
 // hasRun reports whether v is the installed version or the one before it. The installer may be nil.
 func (n *installer) hasRun(v version) bool {
 	if n == nil {
@@ -152,6 +169,19 @@ func (n *installer) dropRolledBack(ctx context.Context, c *client.Client, v vers
 	} else if ctx.Err() == nil {
 		n.warnings.Warn(err)
 	}
+}
+
+// inheritFiles returns the number of files that an earlier command has left to this one. It gives them up if source may
+// lack their keys for another reason than a deletion.
+func (n *installer) inheritFiles(source origin.Record) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	last := origin.At(n.target.path)
+	if source.Partial || last.Revision != 0 && (last.Cluster != source.Cluster || last.Root != source.Root || last.Site != source.Site) {
+		n.target.writer.SetKnown(nil)
+		n.state.Known = nil
+	}
+	return len(n.state.Known)
 }
 
 // resume completes the work of an earlier command, and starts to monitor the program. It uses no network.
@@ -386,6 +416,9 @@ func (n *installer) keepSpare() {
 
 // save records progress. It may fail, because the saved state then only makes the next command repeat a step.
 func (n *installer) save() {
+	if w := n.target.writer; w != nil {
+		n.state.Known = w.Known()
+	}
 	if err := n.store.Save(n.state); err != nil {
 		n.warnings.Warn(err)
 	}

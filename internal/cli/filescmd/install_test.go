@@ -284,3 +284,15 @@ func TestKVRender_AppliesARollbackThatEmptiesALayer(t *testing.T) {
 		t.Errorf("the file holds %q", got)
 	}
 }
+
+func TestKVPull_DeletesItsOwnFilesAfterARestart(t *testing.T) {
+	_, work := clitest.StartSite(t)
+	clitest.SucceedLines(t, "kv put app/v 1", "kv put app/gone 1", "kv put app/edited 1", "kv put app/excluded 1")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	must(t, os.WriteFile(work+"/conf/edited", []byte("own"), 0o600))
+	clitest.SucceedLines(t, "kv delete app/gone", "kv delete app/edited")
+	clitest.Succeed(t, pullWithHooks(work, "--exclude=excluded")...)
+	for name, want := range map[string]string{"gone": "", "edited": "own", "excluded": "1"} {
+		wantFile(t, work+"/conf/"+name, want)
+	}
+}

@@ -81,6 +81,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 				path:      p.writer.Dir,
 				complete:  p.writer.Prune,
 				directory: true,
+				writer:    &p.writer,
 				populated: p.isPopulated,
 				prepare:   func(records []command.Record) error { return p.prepare(cmd, records) },
 				plan:      p.plan,

@@ -41,6 +41,7 @@ func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool
 // trial returns what the first write of records would do.
 func (p *puller) trial(records []command.Record) (*keydir.Result, error) {
 	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: p.writer.Prune, DryRun: true}
+	w.SetKnown(p.installer.knownFiles())
 	return w.Write(records)
 }
 
@@ -75,7 +76,11 @@ func (p *puller) reportLeftovers(cmd *cobra.Command, records []command.Record) {
 	}
 	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: true, DryRun: true}
 	if r, err := w.Write(records); err == nil {
-		if left := slices.DeleteFunc(r.Deleted, func(name string) bool { return origin.KeyNoteAt(p.path(name)).Name != name }); len(left) > 0 {
+		known := p.installer.knownFiles()
+		if left := slices.DeleteFunc(r.Deleted, func(name string) bool {
+			_, deleted := known[name]
+			return deleted || origin.KeyNoteAt(p.path(name)).Name != name
+		}); len(left) > 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), describeSkipped(left, "kept "+units.Plural(len(left), "file")+" from an earlier pull that --prune would delete: "))
 		}
 	}

@@ -95,6 +95,27 @@ func (w *Writer) SetHolds(name string, value []byte, holds bool) {
 	}
 }
 
+// Hashes holds the hash of each file that a Writer has written or found to be current.
+type Hashes map[string][sha256.Size]byte
+
+// Known returns the files that w would delete with their keys.
+func (w *Writer) Known() Hashes { return maps.Clone(w.known) }
+
+// SetKnown replaces the result of Known. It leaves out the files that are skipped or have been modified.
+func (w *Writer) SetKnown(files Hashes) {
+	w.init()
+	clear(w.known)
+	for name, sum := range files {
+		file := path.Join(w.Dir, name)
+		if info, err := os.Lstat(file); err != nil || !info.Mode().IsRegular() || w.Filter.Skips(name) {
+			continue
+		}
+		if value, err := os.ReadFile(file); err == nil && sha256.Sum256(value) == sum {
+			w.known[name] = sum
+		}
+	}
+}
+
 // Clone returns an independent Writer that knows of the same earlier calls.
 func (w *Writer) Clone() *Writer {
 	c := *w
