@@ -296,3 +296,16 @@ func TestKVPull_DeletesItsOwnFilesAfterARestart(t *testing.T) {
 		wantFile(t, work+"/conf/"+name, want)
 	}
 }
+
+func TestKVPull_WatchObjectsToReplacingALocalFile(t *testing.T) {
+	for flag, want := range map[string]string{"--check=true": "own", "--mode=0600": "new"} {
+		s, work := clitest.StartSite(t)
+		index := s.Put("app/v", "1")
+		p := clitest.StartProcess(t, "kv", "pull", "--watch", "app/", work+"/conf", flag)
+		s.AwaitReport("app/", index, "")
+		must(t, os.WriteFile(work+"/conf/local", []byte("own"), 0o600))
+		s.Put("app/local", "new")
+		p.Await("is a local file")
+		awaitFile(t, work+"/conf/local", want)
+	}
+}

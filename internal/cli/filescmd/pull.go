@@ -44,6 +44,7 @@ type puller struct {
 	force  bool
 	began  time.Time
 	last   *keydir.Result
+	keys   map[string]bool // the keys of the last write
 }
 
 // NewPullCommand returns the command "holdfast kv pull".
@@ -151,7 +152,7 @@ func (p *puller) prepare(cmd *cobra.Command, records []command.Record) error {
 	} else if p.last == nil {
 		p.reportLeftovers(cmd, records)
 	}
-	return p.checkLateEdits(cmd, records)
+	return cmp.Or(p.checkLateEdits(cmd, records), p.checkNewKeys(cmd, records))
 }
 
 // write updates the directory, and reports what has changed since the last call.
@@ -171,7 +172,10 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		}
 	}
 	last := p.last
-	p.last = r
+	p.last, p.keys = r, map[string]bool{}
+	for _, record := range records {
+		p.keys[record.Key] = true
+	}
 	if last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0 && slices.Equal(r.Failed, last.Failed) && slices.Equal(r.Skipped, last.Skipped) {
 		return firstFailure(r)
 	}

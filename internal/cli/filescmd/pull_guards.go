@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -167,6 +168,30 @@ func (p *puller) checkLateEdits(cmd *cobra.Command, records []command.Record) er
 	for _, name := range slices.Concat(r.Updated, r.Deleted) {
 		if info, err := os.Lstat(p.path(name)); err == nil && info.ModTime().After(p.began) && time.Since(info.ModTime()) >= 0 {
 			return problem.New("run the command again", "nothing was changed, because %s was written after this command had started", p.path(name))
+		}
+	}
+	return nil
+}
+
+// checkNewKeys warns if a key that is new to a watch replaces a local file, which the deletion of that key would not
+// bring back. With hooks, the version fails instead.
+func (p *puller) checkNewKeys(cmd *cobra.Command, records []command.Record) error {
+	if p.last == nil || p.force {
+		return nil
+	}
+	known := p.installer.knownFiles()
+	for _, r := range records {
+		name := strings.TrimPrefix(r.Key, p.writer.Prefix)
+		if _, own := known[name]; own || p.keys[r.Key] || !fs.ValidPath(name) || p.writer.Filter.Skips(name) {
+			continue
+		}
+		file := p.path(name)
+		switch contents := origin.RegularContents(file); {
+		case len(contents) == 0, slices.Equal(contents, r.Value), origin.KeyNoteAt(file).Digest == origin.ContentDigest(contents):
+		case p.hooks.Any():
+			return problem.New("move the file away, or add --force", "nothing was changed, because %s is a local file that a new key would replace", cliutil.Printable(file))
+		default:
+			cliutil.Warner(cmd)(cliutil.Printable(file) + " is a local file, which a new key replaces")
 		}
 	}
 	return nil
