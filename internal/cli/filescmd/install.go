@@ -248,6 +248,8 @@ func (n *installer) apply(ctx context.Context, v version, write func() error) er
 	n.indexes, n.failure = v.indexes, nil
 	switch id := n.attemptID(v); {
 	case n.state.Step == stepRestore:
+	case n.state.Rejects(id) && !n.retrying && n.state.WillRetry():
+		n.failure = n.state.Failure()
 	case n.state.Rejects(id) && !n.retrying:
 		n.failure = problem.New("change the keys, or stop the command and remove "+n.store.Dir+" to try them again", "%w", n.state.Failure())
 	case id == n.refused:

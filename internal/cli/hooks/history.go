@@ -15,6 +15,8 @@ const (
 	// A version may be the only one that can bring health back. It is therefore also tried maxProbes times during an
 	// outage, after a delay that starts at probeDelay and doubles.
 	maxProbes, probeDelay = 10, time.Minute
+	// A short outage can end just as a version is undone. One that had been healthy gets a second chance after this much health.
+	secondChanceDelay = time.Minute
 )
 
 // Version is a version of the keys that a program has been given.
@@ -51,6 +53,14 @@ type rejection struct {
 	At              time.Time
 	Evidence        evidence
 	Retries, Probes int
+	// WasHealthy is set if the version has passed its hooks in any attempt.
+	WasHealthy, HadSecondChance bool
+	// HealthySince is the time since which the restored version has worked, or zero if it does not.
+	HealthySince time.Time
+}
+
+func (r rejection) awaitsSecondChance() bool {
+	return r.Evidence == proven && r.WasHealthy && !r.HadSecondChance
 }
 
 // History decides which version a program should have. A version that fails during its probation gives way to the last
@@ -84,6 +94,8 @@ func (y *History[T]) Begin(next Version[T], revertible bool) {
 	switch r := &y.Rejected; {
 	case r.ID != next.ID:
 		*r = rejection{}
+	case r.Evidence == proven:
+		r.HadSecondChance = true
 	case r.Evidence == recovered:
 		r.Retries++
 	default:
@@ -115,15 +127,21 @@ func (y *History[T]) Conclude(h *Hooks, err error) (reverted, changed bool) {
 	default:
 		r.Evidence = recovered
 	}
+	if err != nil {
+		r.HealthySince = time.Time{}
+	} else if r.awaitsSecondChance() && r.HealthySince.IsZero() {
+		r.HealthySince = time.Now()
+	}
 	if reverted = err != nil && len(y.Earlier) > 0; reverted {
 		to := 0
 		if r.Evidence == notUndone {
 			to = len(y.Earlier) - 1
 			r.ID, r.Reason, r.At, r.Evidence = y.Current.ID, err.Error(), time.Now(), awaited
+			r.WasHealthy = r.WasHealthy || y.Current.WasHealthy
 		}
 		y.Current, y.Earlier, y.Previous = y.Earlier[to], y.Earlier[:to], ""
 	}
-	return reverted, len(y.Earlier) != len(before.Earlier) || r.Evidence != before.Rejected.Evidence || y.Current.WasHealthy != before.Current.WasHealthy
+	return reverted, len(y.Earlier) != len(before.Earlier) || *r != before.Rejected || y.Current.WasHealthy != before.Current.WasHealthy
 }
 
 // expire drops the versions before the last one that has outlived its probation.
@@ -145,7 +163,14 @@ func (y *History[T]) Rejects(id string) bool {
 func (y *History[T]) RetryDue() bool {
 	r := y.Rejected
 	return r.Evidence == recovered && r.Retries < maxRetries ||
+		r.awaitsSecondChance() && !r.HealthySince.IsZero() && time.Since(r.HealthySince).Abs() >= secondChanceDelay ||
 		r.Evidence == outage && r.Probes < maxProbes && time.Since(r.At).Abs() >= probeDelay<<r.Probes
+}
+
+// WillRetry reports whether that version is tried again if the program is healthy and the keys stay the same.
+func (y *History[T]) WillRetry() bool {
+	r := y.Rejected
+	return r.awaitsSecondChance() || (r.Evidence == outage || r.Evidence == recovered) && r.Retries < maxRetries
 }
 
 // Abandon records that the program has stopped for good. If no version works, the next start tries the newest one.
@@ -157,10 +182,12 @@ func (y *History[T]) Abandon() {
 
 // Failure returns the reason why a version is undone, or nil if none is.
 func (y *History[T]) Failure() error {
-	switch r := y.Rejected; r.Evidence {
-	case notUndone:
+	switch r := y.Rejected; {
+	case r.Evidence == notUndone:
 		return nil
-	case outage:
+	case r.awaitsSecondChance():
+		return fmt.Errorf("this version was undone, because %s; it is tried once more after a minute of health", r.Reason)
+	case r.Evidence == outage:
 		return fmt.Errorf("this version was undone, because %s; the earlier version fails too", r.Reason)
 	default:
 		return errors.New("this version was undone, because " + r.Reason)

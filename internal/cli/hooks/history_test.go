@@ -49,3 +49,22 @@ func TestHistory_GoesBackToTheLastVersionThatOutlivedItsProbation(t *testing.T) 
 		})
 	}
 }
+
+func TestHistory_RetriesAVersionThatWasHealthyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, y := &Hooks{health: "x", revertWithin: time.Hour}, &History[int]{}
+		begin(y, "old")
+		for _, want := range []bool{true, false} {
+			begin(y, "new")
+			for _, result := range []error{nil, io.EOF, nil, io.EOF, nil} {
+				time.Sleep(time.Minute)
+				if y.Conclude(h, result); y.RetryDue() {
+					t.Fatalf("a retry is due before a minute of health: %+v", y)
+				}
+			}
+			if time.Sleep(time.Minute); y.RetryDue() != want {
+				t.Fatalf("RetryDue is not %v: %+v", want, y)
+			}
+		}
+	})
+}
