@@ -112,6 +112,7 @@ func KillGroup(group int) {
 		return err == nil && id == group
 	}
 	for _, p := range processTrees(isMember, nil) {
+		_ = syscall.Kill(-p.pid, syscall.SIGKILL) // A group that it leads may have grown since the listing.
 		_ = syscall.Kill(p.pid, syscall.SIGKILL)
 	}
 	_ = syscall.Kill(-group, syscall.SIGKILL)
