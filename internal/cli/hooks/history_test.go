@@ -68,3 +68,17 @@ func TestHistory_RetriesAVersionThatWasHealthyOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestHistory_CanUndoAReturnToContentsOfLongAgo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, y := &Hooks{health: "x", revertWithin: time.Hour}, &History[int]{}
+		begin(y, "off")
+		begin(y, "on")
+		time.Sleep(24 * time.Hour)
+		y.Conclude(h, nil)
+		begin(y, "off")
+		if y.Conclude(h, io.EOF); y.Current.ID != "on" {
+			t.Errorf("the failed version stays: %+v", y)
+		}
+	})
+}

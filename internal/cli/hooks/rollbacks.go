@@ -72,7 +72,6 @@ func (y *History[T]) dropUndoneBy(next Version[T]) {
 			}
 		}
 	}
-	y.Current.RolledBack = y.Current.RolledBack || next.Digest == y.Previous
 	y.Earlier = slices.DeleteFunc(slices.Clone(y.Earlier[:kept]), func(v Version[T]) bool { return v.Digest == next.Digest })
 }
 
