@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -129,9 +133,23 @@ func (f *rolloutFleet) failInLastWave(bad, previous byte) (atHome, atEdges time.
 	began := time.Now()
 	f.c.must(f.programs[len(f.programs)-1].report(f.t.Context(), command.SiteFailed, "the health check has failed"))
 	f.awaitEnd(bad, command.RolloutRolledBack)
-	atHome = time.Since(began)
 	f.awaitVersion(previous)
-	return atHome, time.Since(began)
+	atEdges = time.Since(began)
+	return f.rolledBackAt().Sub(began), atEdges
+}
+
+// rolledBackAt returns the time at which the leader logged the end of the rollback. This process learns of it up to
+// seconds later, because it also runs all edges.
+func (f *rolloutFleet) rolledBackAt() time.Time {
+	log, err := os.ReadFile(f.c.waitLeader().log)
+	f.c.must(err)
+	line := regexp.MustCompile(`(?m)^(\S+) .*: rolled back a rollout:`).FindSubmatch(log)
+	if line == nil {
+		f.t.Fatal("the leader has not logged the rollback")
+	}
+	at, err := time.Parse(hclog.TimeFormat, string(line[1]))
+	f.c.must(err)
+	return at
 }
 
 // siteProgram reads a site's keys at its edge, and reports each version through that edge.
