@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strings"
@@ -271,7 +272,7 @@ func (az *Authorizer) AuthorizeRollout(ctx context.Context, from command.Hello, 
 		if err != nil {
 			return by, err
 		}
-		by = *verified
+		by = *cmp.Or(verified, &command.Author{})
 	}
 	return by, nil
 }
