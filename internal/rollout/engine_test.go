@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -377,4 +378,17 @@ func TestEngine_SelectsTheHomeSiteOnlyIfItWasPromoted(t *testing.T) {
 			f.wantKeys(want)
 		})
 	}
+}
+
+func TestStatus_ShowsAFailureToApplyTheRollback(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.complete("r", "a=1", "s*")
+		f.must(f.act("r", command.RolloutRollBack, false))
+		r := f.applied("shops/s1/")
+		r.State, r.Reason = command.SiteFailed, "no disk"
+		f.report("s1", r)
+		if got := f.wantState("r", command.RolloutRolledBack, "").Targets[0]; !strings.Contains(got.Reason, r.Reason) {
+			f.t.Errorf("got %+v", got)
+		}
+	})
 }

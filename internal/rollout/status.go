@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -68,6 +69,11 @@ func (d *round) siteStatus(r *record, site string) (command.SiteState, string, e
 	case rec.Failure != "":
 		return command.SiteFailed, rec.Failure, nil
 	case rec.Restored:
+		for _, rep := range d.reports(site) {
+			if rep.State == command.SiteFailed && rep.Index > rec.Index && overlap(rep.Prefix, r.prefix(site)) {
+				note = cmp.Or(note, fmt.Sprintf("its keys were restored, but %s reports a failure: %s", reporter(rep), rep.Reason))
+			}
+		}
 		return command.SiteRolledBack, note, nil
 	case r.State == command.RolloutRollingBack:
 		return command.SiteSilent, cmp.Or(note, "it has yet to be rolled back"), nil
