@@ -160,6 +160,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		}
 		defer r.installer.close()
 		r.installer.resume(cmd.Context())
+	} else if err := r.checkUnhooked(); err != nil {
+		return err
 	}
 	r.readOrigin = origin.Reader(cmd, f.conn, f.client, target.path)
 	if last := replacedDocument(target.path); last.Prefix == r.prefix && !isEmptyFile(target.path) {

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -71,6 +72,8 @@ type installer struct {
 	searched hooks.Indexes
 	// retrying is set while the version that was undone may be installed again.
 	retrying bool
+	// hasWritten is set once this command has installed a version.
+	hasWritten bool
 }
 
 // openInstaller locks and reads the state of the target. The caller must call close.
@@ -88,6 +91,20 @@ func (f *follower) openInstaller() (*installer, error) {
 		n.state.Known = w.Known()
 	}
 	return n, err
+}
+
+// checkUnhooked objects if a command without hooks replaces files whose last good version it would not save.
+func (f *follower) checkUnhooked() error {
+	if f.target.path == "" {
+		return nil
+	}
+	path := realPath(f.target.path)
+	state := hooks.StateDir(filepath.Dir(path), path+"\x00"+f.prefix)
+	if _, err := os.Stat(state); err != nil || !f.target.populated() {
+		return nil
+	}
+	return cliutil.Guard(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
+		"repeat its --check, --reload and --health, or remove "+state+" to stop using them")
 }
 
 // root returns the directory to which the names of saved files are relative.
@@ -252,7 +269,7 @@ func (n *installer) apply(ctx context.Context, v version, write func() error) er
 		n.failure = n.state.Failure()
 	case n.state.Rejects(id) && !n.retrying:
 		n.failure = problem.New("change the keys, or stop the command and remove "+n.store.Dir+" to try them again", "%w", n.state.Failure())
-	case id == n.refused:
+	case id == n.refused && !n.state.Current.RolledBack && v.digest != n.state.Previous: // A rollback is tried again.
 		n.failure = n.refusal
 	default:
 		n.refused, n.retrying = "", false
@@ -302,6 +319,10 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 		n.refused, n.refusal = id, err
 		return err
 	}
+	if last := n.state.Current.Digest; !n.hasWritten && last != "" && last != v.digest {
+		n.state.Step = stepReload // Another command may have written the files, without reloading them.
+	}
+	n.hasWritten = true
 	n.state.wrote(hooks.Version[savedFiles]{Digest: v.digest, ID: id, Index: v.meta.Index, Layers: v.layers}, populated)
 	n.state.Names = plan.all
 	n.save()

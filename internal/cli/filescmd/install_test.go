@@ -8,9 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // pullWithHooks returns a command line for a program that logs each value of app/v that it loads. A value that
@@ -307,5 +309,44 @@ func TestKVPull_WatchObjectsToReplacingALocalFile(t *testing.T) {
 		s.Put("app/local", "new")
 		p.Await("is a local file")
 		awaitFile(t, work+"/conf/local", want)
+	}
+}
+
+func TestKVPull_PrefersARolledBackVersionToHavingNoneThatWorks(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	clitest.Succeed(t, "kv", "put", "app/v", "1", "--reason=rollout r")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	clitest.Succeed(t, "kv", "delete", "app/v", "--reason=rollback of rollout r")
+	s.Put("app/v", "health")
+	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "going back")
+	awaitFile(t, work+"/loaded", "1,health,1,")
+}
+
+func TestKVPull_NoticesARunWithoutTheHooks(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	t.Setenv("HOLDFAST_STRICT", "1")
+	s.Put("app/v", "1")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	s.Put("app/v", "reload")
+	plain := []string{"kv", "pull", "app/", work + "/conf"}
+	clitest.Run(t, "", plain...).WantResult(t, 1, "installed with hooks")
+	clitest.Succeed(t, append(plain, "--dry-run")...)
+	clitest.Succeed(t, append(plain, "--force")...)
+	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "--reload failed")
+}
+
+func TestKVPull_RepeatsTheFailedCheckOfARollback(t *testing.T) {
+	long.Skip(t) // a watch lists its keys again after 15 s
+	s, work := clitest.StartSite(t)
+	runUntilCleanup(t, "kv", "pull", "--watch", "app/", work+"/conf", `--check=test ! -e "$WORK/down"`)
+	s.AwaitReport("app/", s.Put("app/v", "1"), "")
+	s.AwaitReport("app/", s.Put("app/v", "2"), "")
+	must(t, os.WriteFile(work+"/down", nil, 0o600))
+	s.AwaitReport("app/", s.Put("app/v", "1"), "--check")
+	must(t, os.Remove(work+"/down"))
+	for tick, deadline := time.Tick(50*time.Millisecond), time.Now().Add(time.Minute); !clitest.FileEquals(work+"/conf/v", []byte("1")); {
+		if (<-tick).After(deadline) {
+			t.Fatal("the rollback was not tried again")
+		}
 	}
 }

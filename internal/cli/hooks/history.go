@@ -28,6 +28,9 @@ type Version[T any] struct {
 	Layers []string
 	// RolledBack is set if the version has been taken back in the cluster, so that it must not become a fallback.
 	RolledBack bool
+	// LastResort lifts that ban if there is no other fallback. It is set if the rollback was never applied, and a
+	// further change has followed it.
+	LastResort bool
 	// Saved is the data with which the caller restores the version.
 	Saved T
 	// Since is the start of the probation, or zero if there is none.
@@ -81,7 +84,7 @@ func (y *History[T]) Begin(next Version[T], revertible bool) {
 	switch y.dropUndoneBy(next); {
 	case !revertible:
 		y.Earlier = nil
-	case y.Current.RolledBack:
+	case y.Current.RolledBack && (len(y.Earlier) > 0 || !y.Current.LastResort):
 	case y.Current.WasHealthy || len(y.Earlier) == 0:
 		y.Earlier = append(slices.Clone(y.Earlier[max(len(y.Earlier)+1-maxEarlier, 0):]), y.Current)
 	}

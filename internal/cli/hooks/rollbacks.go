@@ -43,6 +43,7 @@ func (y *History[T]) DropRolledBack(ctx context.Context, c *client.Client, index
 	before := *y
 	for prefix, index := range indexes {
 		written := map[string]uint64{} // A write that is not found counts as older than all versions.
+		withdrawn := false             // whether the search has passed the rollback of the current version
 		err = cmp.Or(err, searchReasons(ctx, c, prefix, oldest, index, func(at uint64, reason string) {
 			if rest, ok := strings.CutPrefix(reason, rolloutReason); ok {
 				id, _, _ := strings.Cut(rest, ": ")
@@ -50,7 +51,10 @@ func (y *History[T]) DropRolledBack(ctx context.Context, c *client.Client, index
 			} else if id, ok := strings.CutPrefix(reason, rollbackReason); ok {
 				hasWrite := func(v Version[T]) bool { return written[id] <= v.Index && v.Index < at }
 				y.Earlier = slices.DeleteFunc(slices.Clone(y.Earlier), hasWrite)
-				y.Current.RolledBack = y.Current.RolledBack || hasWrite(y.Current)
+				withdrawn = withdrawn || hasWrite(y.Current)
+			}
+			if withdrawn {
+				y.Current.RolledBack, y.Current.LastResort = true, !strings.HasPrefix(reason, rollbackReason)
 			}
 		}))
 	}

@@ -49,6 +49,9 @@ func OpenState(parent, identity string, v any) (*State, error) {
 	return s, nil
 }
 
+// StateDir returns the directory that OpenState would use.
+func StateDir(parent, identity string) string { return stateAt(parent, identity).Dir }
+
 func stateAt(parent, identity string) *State {
 	return &State{Dir: filepath.Join(parent, fmt.Sprintf("%s%.6x", StatePrefix, sha256.Sum256([]byte(identity))))}
 }
