@@ -224,6 +224,7 @@ func TestStart_RejectsMistakes(t *testing.T) {
 		"also writes":         func(f *fleet, _ *sp) { f.start(spec("other", "1")) },
 		"wrong prefix":        func(f *fleet, _ *sp) { f.put("shops/s2/", "b=0 c=0") },
 		"incomplete":          func(f *fleet, s *sp) { f.complete("all", "b=1 c/a=1", "s*"); s.From = "release/c/" },
+		"delete most":         func(f *fleet, s *sp) { f.complete("all", "a=1", "s*"); f.put("other/", "b=1"); s.From = "other/" },
 		"has a TTL":           func(f *fleet, _ *sp) { f.commit(&command.Put{Key: "release/b", TTL: time.Hour}) },
 		"limit of a version":  func(f *fleet, _ *sp) { f.commit(&command.Put{Key: "release/b", Value: make([]byte, maxVersionBytes)}) },
 		"a mirror writes": func(f *fleet, _ *sp) {
@@ -391,4 +392,21 @@ func TestStatus_ShowsAFailureToApplyTheRollback(t *testing.T) {
 			f.t.Errorf("got %+v", got)
 		}
 	})
+}
+
+func TestEngine_PausesBeforeItDiscardsAKeyThatThePlanDidNotShow(t *testing.T) {
+	for _, site := range []string{"s2", "s3"} { // s3 has the key at the start, but joins later
+		withFleet(t, 2, func(f *fleet) {
+			f.put("shops/s3/", "own=x")
+			f.start(spec("r", "1"))
+			f.put("shops/"+site+"/", "own=x")
+			f.label(site, "main")
+			f.apply("s1")
+			f.wantState("r", command.RolloutPaused, site+"/own")
+			f.commit(&command.Delete{Key: "shops/" + site + "/own"})
+			f.must(f.act("r", command.RolloutResume, false))
+			f.apply()
+			f.wantState("r", command.RolloutRunning, "wave 2 is waiting for reports")
+		})
+	}
 }

@@ -156,9 +156,9 @@ func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
 			return nil, err
 		}
 	}
-	p.Discards = p.discarded.String()
+	p.Discards, p.Discarding = p.discarded.String(), p.discarded.count > 0
 	if p.mostlyDeleted.count > 0 {
-		p.Hazards = append(p.Hazards, "the target may be the wrong prefix, because the rollout would delete most of its keys, which no rollout has written, at "+p.mostlyDeleted.String())
+		p.Hazards = append(p.Hazards, "the source or the target may be the wrong prefix, because the rollout would delete most of the keys at "+p.mostlyDeleted.String())
 	}
 	if p.shrunk.count > 0 {
 		p.Hazards = append(p.Hazards, "the source may be incomplete, because it has less than half as many keys as the target at "+p.shrunk.String())
@@ -229,7 +229,7 @@ func (s *state) planSite(p *plan, site string, want version) error {
 // noteOwnKeys records the keys of a site that no rollout has written, and that p would remove.
 func (s *state) noteOwnKeys(p *plan, site string, have, want version) error {
 	own, err := s.ownKeys(&p.record, site, have, want)
-	if err != nil || len(own) == 0 {
+	if err != nil {
 		return err
 	}
 	earlier, err := s.writers(&p.record, site, s.rollouts)
@@ -242,7 +242,8 @@ func (s *state) noteOwnKeys(p *plan, site string, have, want version) error {
 			p.discarded.add(have[name].Key)
 		}
 	}
-	if 2*deleted > len(have) || deleted > 0 && p.changes[site].Deletes == len(have) {
+	repeats := slices.ContainsFunc(earlier, func(o *record) bool { return o.From == p.From && o.To == p.To })
+	if all := len(have) > 0 && p.changes[site].Deletes == len(have); 2*deleted > len(have) || all && (deleted > 0 || !repeats) {
 		p.mostlyDeleted.add(site)
 	}
 	return err

@@ -34,6 +34,8 @@ type record struct {
 	// Cause is the reason for a rollback, and Overwrite is set if it was forced.
 	Cause     string `json:",omitempty"`
 	Overwrite bool   `json:",omitempty"`
+	// Discarding is set if the plan had any Discards.
+	Discarding bool `json:",omitempty"`
 	// Retired is set if the rollout that has superseded this one was deleted.
 	Retired bool `json:",omitempty"`
 

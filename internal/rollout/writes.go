@@ -77,6 +77,8 @@ func (d *round) give(r *record, site string) (*step, error) {
 	want, err := d.version(r.Version)
 	if err == nil && r.State == command.RolloutComplete {
 		want, err = d.withOwnKeys(r, site, have, want)
+	} else if err == nil && !r.Force {
+		err = d.checkUnplanned(r, site, have, want)
 	}
 	if err != nil {
 		return nil, err
@@ -137,6 +139,17 @@ func (s *state) ownKeys(r *record, site string, have, want version) ([]string, e
 		})
 	}
 	return own, err
+}
+
+// checkUnplanned returns an obstacle if want would discard one of a site's own values that r's plan has not shown.
+func (s *state) checkUnplanned(r *record, site string, have, want version) error {
+	own, err := s.ownKeys(r, site, have, want)
+	for _, name := range own {
+		if have[name].ModifyRevision > r.Index || want[name] == nil && !r.Discarding {
+			return obstaclef("the site has a value of its own in %q, which was not in the plan; move or delete that key, and resume the rollout", have[name].Key)
+		}
+	}
+	return err
 }
 
 // withOwnKeys adds a site's own keys to want, for a site that no operator has seen in the rollout's plan.
