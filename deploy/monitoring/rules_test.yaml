@@ -121,12 +121,19 @@ tests:
       - expr: count by (alertname, job) (ALERTS{alertname=~"HoldfastVoterMissing|HoldfastNoLeader", alertstate="firing"})
         eval_time: 8m
         exp_samples: [{labels: '{alertname="HoldfastVoterMissing", job="holdfast-a"}', value: 1}]
-  - name: only the leader reports a halted rollout
+  - name: a rollout halts, fails after its completion, or waits too long
     interval: 1m
     input_series:
-      - {series: 'holdfast_rollouts_halted{job="holdfast", instance="n1"}', values: 1x10}
-      - {series: 'holdfast_rollouts_halted{job="holdfast", instance="n2"}', values: 0x10}
+      - {series: 'holdfast_rollouts_halted{job="holdfast-a", instance="n1"}', values: 1x10}
+      - {series: 'holdfast_rollouts_halted{job="holdfast-a", instance="n2"}', values: 0x10}
+      - {series: 'holdfast_rollouts_halted{job="holdfast-b", instance="n1"}', values: 0x10}
+      - {series: 'holdfast_rollout_sites_failed{job="holdfast-b", instance="n1"}', values: 2x10}
+      - {series: 'holdfast_rollouts_waiting_seconds{job="holdfast-b", instance="n1"}', values: 0+60x10}
+      - {series: 'holdfast_rollouts_waiting_seconds{job="holdfast-c", instance="n1"}', values: 1800+60x10}
     promql_expr_test:
-      - expr: count(ALERTS{alertname="HoldfastRolloutHalted", alertstate="firing"})
+      - expr: count by (alertname, job) (ALERTS{alertname=~"HoldfastRollout.*", alertstate="firing"})
         eval_time: 5m
-        exp_samples: [{labels: '{}', value: 1}]
+        exp_samples:
+          - {labels: '{alertname="HoldfastRolloutHalted", job="holdfast-a"}', value: 1}
+          - {labels: '{alertname="HoldfastRolloutHalted", job="holdfast-b"}', value: 1}
+          - {labels: '{alertname="HoldfastRolloutWaiting", job="holdfast-c"}', value: 1}
