@@ -159,6 +159,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 			return err
 		}
 		defer r.installer.close()
+		if err := r.installer.adoptHooks(cliutil.AllSet(cmd, "force")); err != nil {
+			return err
+		}
 		r.installer.resume(cmd.Context())
 	} else if err := r.checkUnhooked(); err != nil {
 		return err

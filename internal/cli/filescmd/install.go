@@ -12,7 +12,6 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -47,6 +46,10 @@ type installState struct {
 	Known keydir.Hashes
 	// Spare is a whole copy of a restored version, because the keys cannot bring it back if the target is emptied.
 	Spare savedFiles
+	// Copy is a whole copy of the last version that was written, in case a command without hooks replaces it.
+	Copy savedFiles
+	// Reloads and Monitors are set if the last command had --reload and --health.
+	Reloads, Monitors bool
 }
 
 // installer takes each version through the hooks, and restores the last good one after a failure.
@@ -91,20 +94,6 @@ func (f *follower) openInstaller() (*installer, error) {
 		n.state.Known = w.Known()
 	}
 	return n, err
-}
-
-// checkUnhooked objects if a command without hooks replaces files whose last good version it would not save.
-func (f *follower) checkUnhooked() error {
-	if f.target.path == "" {
-		return nil
-	}
-	path := realPath(f.target.path)
-	state := hooks.StateDir(filepath.Dir(path), path+"\x00"+f.prefix)
-	if _, err := os.Stat(state); err != nil || !f.target.populated() {
-		return nil
-	}
-	return cliutil.Guard(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
-		"repeat its --check, --reload and --health, or remove "+state+" to stop using them")
 }
 
 // root returns the directory to which the names of saved files are relative.
@@ -208,7 +197,7 @@ func (n *installer) resume(ctx context.Context) {
 	_ = os.RemoveAll(n.stagingDir()) // The next check fails if this does.
 	switch n.refill(); {
 	case n.state.Step != stepRestore && !n.target.populated() && len(n.state.Earlier) == 0:
-		n.state = installState{} // The target has been removed, so there is no good version to protect.
+		n.state = installState{Reloads: n.state.Reloads, Monitors: n.state.Monitors} // The target has been removed, so there is no good version to protect.
 	case n.state.Step != stepNone || !n.target.populated():
 	case n.watch && len(n.state.Earlier) > 0:
 		n.conclude(ctx, n.hooks.HealthAfterGrace(ctx)) // Without a node, the command may exit before a monitor has a result.
@@ -321,10 +310,14 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 	}
 	if last := n.state.Current.Digest; !n.hasWritten && last != "" && last != v.digest {
 		n.state.Step = stepReload // Another command may have written the files, without reloading them.
+		if len(plan.names) == 0 {
+			n.state.Undo = n.state.undoOfBypass(plan)
+		}
 	}
 	n.hasWritten = true
 	n.state.wrote(hooks.Version[savedFiles]{Digest: v.digest, ID: id, Index: v.meta.Index, Layers: v.layers}, populated)
 	n.state.Names = plan.all
+	n.copyInstalled(plan)
 	n.save()
 	return nil
 }
@@ -417,6 +410,7 @@ func (n *installer) conclude(ctx context.Context, err error) {
 		n.failure = fmt.Errorf("going back to the last good version, because %w", err)
 		n.state.Step, n.state.Undo, n.state.Current.Saved = stepRestore, n.state.Current.Saved, nil
 		_ = n.report(false)
+		n.state.Copy = nil
 		n.keepSpare()
 	}
 	if changed {

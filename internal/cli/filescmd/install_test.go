@@ -328,11 +328,28 @@ func TestKVPull_NoticesARunWithoutTheHooks(t *testing.T) {
 	s.Put("app/v", "1")
 	clitest.Succeed(t, pullWithHooks(work)...)
 	s.Put("app/v", "reload")
+	s.Put("app/sub/new", "x")
 	plain := []string{"kv", "pull", "app/", work + "/conf"}
 	clitest.Run(t, "", plain...).WantResult(t, 1, "installed with hooks")
 	clitest.Succeed(t, append(plain, "--dry-run")...)
 	clitest.Succeed(t, append(plain, "--force")...)
 	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "--reload failed")
+	awaitFile(t, work+"/loaded", "1,reload,1,")
+	if _, err := os.Stat(work + "/conf/sub/new"); err == nil {
+		t.Error("a file of the failed version remains")
+	}
+}
+
+func TestKVPull_NoticesARunWithOnlySomeHooks(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	s.Put("app/v", "1")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	s.Put("app/v", "health")
+	checked := []string{"kv", "pull", "app/", work + "/conf", "--check=true"}
+	clitest.Run(t, "", checked...).WantResult(t, 1, "installed with --reload or --health")
+	clitest.Succeed(t, append(checked, "--force")...)
+	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "--health failed")
+	awaitFile(t, work+"/loaded", "1,health,") // The forced run has given up the earlier version.
 }
 
 func TestKVPull_RepeatsTheFailedCheckOfARollback(t *testing.T) {

@@ -89,6 +89,9 @@ func (h *Hooks) Any() bool { return h.HasCheck() || h.reload != "" || h.HasHealt
 // HasCheck reports whether --check is set.
 func (h *Hooks) HasCheck() bool { return h.check != "" }
 
+// HasReload reports whether --reload is set.
+func (h *Hooks) HasReload() bool { return h.reload != "" }
+
 // HasHealth reports whether --health is set.
 func (h *Hooks) HasHealth() bool { return h.health != "" }
 
