@@ -2,7 +2,6 @@ package rollout
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -388,7 +387,7 @@ func TestStatus_ShowsAFailureToApplyTheRollback(t *testing.T) {
 		r := f.applied("shops/s1/")
 		r.State, r.Reason = command.SiteFailed, "no disk"
 		f.report("s1", r)
-		if got := f.wantState("r", command.RolloutRolledBack, "").Targets[0]; !strings.Contains(got.Reason, r.Reason) {
+		if got := f.wantState("r", command.RolloutRolledBack, r.Reason); !got.Inexact {
 			f.t.Errorf("got %+v", got)
 		}
 	})

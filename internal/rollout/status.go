@@ -48,6 +48,11 @@ func (d *round) status(r *record) (command.Rollout, error) {
 		if t.State, t.Reason, err = d.siteStatus(r, site); err != nil {
 			return status, err
 		}
+		if failure, err := d.failureOfRollback(r, site); err != nil {
+			return status, err
+		} else if t.Reason = cmp.Or(t.Reason, failure); failure != "" && !status.Inexact {
+			status.Inexact, status.Reason = true, status.Reason+"; "+failure
+		}
 		status.Targets = append(status.Targets, t)
 	}
 	slices.SortFunc(status.Targets, func(a, b command.RolloutTarget) int {
@@ -69,11 +74,6 @@ func (d *round) siteStatus(r *record, site string) (command.SiteState, string, e
 	case rec.Failure != "":
 		return command.SiteFailed, rec.Failure, nil
 	case rec.Restored:
-		for _, rep := range d.reports(site) {
-			if rep.State == command.SiteFailed && rep.Index > rec.Index && overlap(rep.Prefix, r.prefix(site)) {
-				note = cmp.Or(note, fmt.Sprintf("its keys were restored, but %s reports a failure: %s", reporter(rep), rep.Reason))
-			}
-		}
 		return command.SiteRolledBack, note, nil
 	case r.State == command.RolloutRollingBack:
 		return command.SiteSilent, cmp.Or(note, "it has yet to be rolled back"), nil
@@ -86,6 +86,22 @@ func (d *round) siteStatus(r *record, site string) (command.SiteState, string, e
 		return command.SiteFailed, reason, err
 	}
 	return v.state, v.reason, nil
+}
+
+// failureOfRollback describes a program that cannot apply the keys that a site has got back, or returns "".
+func (d *round) failureOfRollback(r *record, site string) (string, error) {
+	if r.State != command.RolloutRolledBack || r.sites[site].Emptied || slices.ContainsFunc(d.after(r), func(o *record) bool { return o.To == r.To }) {
+		return "", nil
+	}
+	for _, rep := range d.reports(site) {
+		if rep.State != command.SiteFailed || !overlap(rep.Prefix, r.prefix(site)) {
+			continue
+		}
+		if restored, err := lastChange(d.view, r.prefix(site)); err != nil || rep.Index >= restored {
+			return fmt.Sprintf("the keys of %s were restored, but %s reports a failure: %s", site, reporter(rep), rep.Reason), err
+		}
+	}
+	return "", nil
 }
 
 // Metrics summarizes the rollouts for monitoring.

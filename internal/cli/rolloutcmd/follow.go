@@ -99,6 +99,9 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 		r = next
 	}
 	if r.State == want && !r.Inexact {
+		if want == command.RolloutRolledBack {
+			fmt.Fprintln(cmd.ErrOrStderr(), "note: the keys are restored, but the sites may not have applied them yet; see holdfast sites reports")
+		}
 		return printState(cmd, conn, r)
 	}
 	if conn.JSON {
