@@ -87,6 +87,9 @@ func (y *History[T]) Begin(next Version[T], revertible bool) {
 	case y.Current.RolledBack && (len(y.Earlier) > 0 || !y.Current.LastResort):
 	case y.Current.WasHealthy || len(y.Earlier) == 0:
 		y.Earlier = append(slices.Clone(y.Earlier[max(len(y.Earlier)+1-maxEarlier, 0):]), y.Current)
+		if len(y.Earlier) > 1 && !y.Earlier[0].WasHealthy { // The files from before the first version may be no configuration at all.
+			y.Earlier = y.Earlier[1:]
+		}
 	}
 	if next.Digest != y.Current.Digest {
 		if next.Digest != y.Previous { // A later outage must not bring back the version that a rollback removes.

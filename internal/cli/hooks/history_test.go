@@ -82,3 +82,15 @@ func TestHistory_CanUndoAReturnToContentsOfLongAgo(t *testing.T) {
 		}
 	})
 }
+
+func TestHistory_ForgetsUntestedFilesOnceAVersionHasWorked(t *testing.T) {
+	h, y := &Hooks{health: "x", revertWithin: time.Hour}, &History[int]{}
+	for _, name := range []string{"1", "2"} {
+		y.Begin(Version[int]{Digest: name, ID: name, Layers: []string{name}}, true)
+		y.Conclude(h, nil)
+	}
+	y.Begin(Version[int]{Digest: "1", ID: "1", Layers: []string{"1"}}, true)
+	if y.Conclude(h, io.EOF); y.Current.ID != "1" {
+		t.Errorf("an outage during the rollback has brought back %+v", y.Current)
+	}
+}
