@@ -22,6 +22,7 @@ func (f *follower) checkUnhooked() error {
 	if _, err := os.Stat(state); err != nil || !f.target.populated() {
 		return nil
 	}
+	f.reporter = nil // The command must not vouch for a version that no hook has tested.
 	return cliutil.Guard(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
 		"repeat its --check, --reload and --health, or remove "+state+" to stop using them")
 }
@@ -30,13 +31,13 @@ func (f *follower) checkUnhooked() error {
 func (n *installer) adoptHooks(force bool) error {
 	s, reloads, monitors := &n.state, n.hooks.HasReload(), n.hooks.HasHealth()
 	installed := s.Current.Digest != "" && n.target.populated()
-	if installed && !force && (s.Reloads && !reloads || s.Monitors && !monitors) {
-		return problem.New("repeat those hooks, or add --force once to stop using them", "%s was installed with --reload or --health, which this command omits", n.target.path)
+	if installed && !force && (s.Checks && !n.hooks.HasCheck() || s.Reloads && !reloads || s.Monitors && !monitors) {
+		return problem.New("repeat its --check, --reload and --health, or add --force once to stop using them", "%s was installed with a hook that this command omits", n.target.path)
 	}
 	if installed && reloads && !s.Reloads && s.Step == stepNone {
 		s.Step = stepReload
 	}
-	s.Reloads, s.Monitors = reloads, monitors
+	s.Checks, s.Reloads, s.Monitors = n.hooks.HasCheck(), reloads, monitors
 	return nil
 }
 

@@ -48,8 +48,8 @@ type installState struct {
 	Spare savedFiles
 	// Copy is a whole copy of the last version that was written, in case a command without hooks replaces it.
 	Copy savedFiles
-	// Reloads and Monitors are set if the last command had --reload and --health.
-	Reloads, Monitors bool
+	// Checks, Reloads and Monitors are set if the last command had --check, --reload and --health.
+	Checks, Reloads, Monitors bool
 }
 
 // installer takes each version through the hooks, and restores the last good one after a failure.
@@ -197,7 +197,7 @@ func (n *installer) resume(ctx context.Context) {
 	_ = os.RemoveAll(n.stagingDir()) // The next check fails if this does.
 	switch n.refill(); {
 	case n.state.Step != stepRestore && !n.target.populated() && len(n.state.Earlier) == 0:
-		n.state = installState{Reloads: n.state.Reloads, Monitors: n.state.Monitors} // The target has been removed, so there is no good version to protect.
+		n.state = installState{Checks: n.state.Checks, Reloads: n.state.Reloads, Monitors: n.state.Monitors} // The target has been removed, so there is no good version to protect.
 	case n.state.Step != stepNone || !n.target.populated():
 	case n.watch && len(n.state.Earlier) > 0:
 		n.conclude(ctx, n.hooks.HealthAfterGrace(ctx)) // Without a node, the command may exit before a monitor has a result.

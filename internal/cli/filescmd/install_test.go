@@ -346,7 +346,8 @@ func TestKVPull_NoticesARunWithOnlySomeHooks(t *testing.T) {
 	clitest.Succeed(t, pullWithHooks(work)...)
 	s.Put("app/v", "health")
 	checked := []string{"kv", "pull", "app/", work + "/conf", "--check=true"}
-	clitest.Run(t, "", checked...).WantResult(t, 1, "installed with --reload or --health")
+	clitest.Run(t, "", checked...).WantResult(t, 1, "this command omits")
+	clitest.Run(t, "", "kv", "pull", "app/", work+"/conf", "--reload=true", "--health=true").WantResult(t, 1, "this command omits")
 	clitest.Succeed(t, append(checked, "--force")...)
 	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "--health failed")
 	awaitFile(t, work+"/loaded", "1,health,") // The forced run has given up the earlier version.
