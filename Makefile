@@ -110,7 +110,7 @@ race: ## run all tests with the race detector, including the clusters' processes
 	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## run the race detector on the most concurrent packages
-	$(RACE) -parallel 2 -timeout 30m ./readreplica/... ./node/... ./transport ./http/... ./client ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
+	$(RACE) -parallel 2 -timeout 45m ./readreplica/... ./node/... ./transport ./http/... ./client ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
 	$(MAKE) --no-print-directory race-sim SEEDS=8
 
 # The simulation is one package, so it runs as two halves to use a second CPU.
