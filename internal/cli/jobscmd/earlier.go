@@ -96,10 +96,10 @@ func (f *jobFlags) noteUnknownJobs(cmd *cobra.Command, spec *command.JobSpec, s 
 	cause, advice := "the token may not list the jobs of", "give the token operator:read" // at an older cluster
 	if errors.Is(err, errOnlyNodesReach) {
 		cause, advice = "this host cannot read the jobs of", "run the command on a host that reaches both clusters"
-		hazard := fmt.Sprintf("%s %v, so this may copy keys that one of them has left out", cause, s.Endpoint)
-		if err := cliutil.Guard(cmd, "allow-wider", hazard, advice); err != nil {
-			return err
-		}
+	}
+	hazard := fmt.Sprintf("%s %v, so this may copy keys that one of them has left out", cause, s.Endpoint)
+	if err := cliutil.Guard(cmd, "allow-wider", hazard, advice); err != nil {
+		return err
 	}
 	if replaysDeletes(spec) {
 		f.gaps = append(f.gaps, &guard.SourceGap{

@@ -225,13 +225,15 @@ func TestSend_StopsIfThePreviewHasLostItsResults(t *testing.T) {
 	clitest.SucceedLines(t, repair+" --force")
 }
 
-func TestNoteUnknownJobs_GuardsTheExclusionsOfAClusterThatOnlyNodesReach(t *testing.T) {
+func TestNoteUnknownJobs_GuardsTheExclusionsOfAClusterWhoseJobsAreUnreadable(t *testing.T) {
 	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, confirmed := range []bool{false, true} {
 		cmd := &cobra.Command{}
 		cmd.Flags().Bool("allow-wider", confirmed, "")
-		if err := new(jobFlags).noteUnknownJobs(cmd, &command.JobSpec{}, jobStore{}, errOnlyNodesReach); (err == nil) != confirmed {
-			t.Errorf("--allow-wider=%t: %v", confirmed, err)
+		for _, cause := range []error{errOnlyNodesReach, command.ErrForbidden} {
+			if err := new(jobFlags).noteUnknownJobs(cmd, &command.JobSpec{}, jobStore{}, cause); (err == nil) != confirmed {
+				t.Errorf("%v, --allow-wider=%t: %v", cause, confirmed, err)
+			}
 		}
 	}
 }
