@@ -48,7 +48,7 @@ type siteRecord struct {
 	Wave int
 	// Previous is the hash of the keys that the site had before.
 	Previous string
-	// Index is the revision since which the site has the version. If it is stored as 0, it is that of the record.
+	// Index is the revision at which the site got the version. A stored 0 means the revision that wrote this record.
 	Index   uint64 `json:",omitempty"`
 	Failure string `json:",omitempty"`
 	// Programs lists those that had a current report at the write.

@@ -37,7 +37,7 @@ func readVersion(v command.View, prefix string) (version, error) {
 	return keys, err
 }
 
-// encode returns the stored form of the version, which is that of a transaction that sets its keys, and its hash.
+// encode returns the version as an encoded transaction that sets its keys, and the hash of those bytes.
 func (v version) encode() (encoded []byte, hash string) {
 	txn := command.Txn{Ops: make([]command.TxnOp, 0, len(v))}
 	for _, name := range names(v) {

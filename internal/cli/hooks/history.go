@@ -15,7 +15,7 @@ const (
 	// A version may be the only one that can bring health back. It is therefore also tried maxProbes times during an
 	// outage, after a delay that starts at probeDelay and doubles.
 	maxProbes, probeDelay = 10, time.Minute
-	// A short outage can end just as a version is undone. One that had been healthy gets a second chance after this much health.
+	// A short outage can get a healthy version undone. It is tried again once the restored version has worked for this long.
 	secondChanceDelay = time.Minute
 )
 
