@@ -5,7 +5,7 @@ import "time"
 // SiteState says what a site, or one program at a site, has done with a version of its keys.
 type SiteState string
 
-// A program reports SiteApplied or SiteFailed. The cluster determines the other states.
+// A program reports SiteApplied or SiteFailed, and SiteSilent when it stops. The cluster determines the other states.
 const (
 	SiteApplied SiteState = "applied"
 	SiteFailed  SiteState = "failed"

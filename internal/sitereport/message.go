@@ -21,8 +21,9 @@ const (
 	maxPerSite  = 4096
 
 	// A node repeats its reports after urgentInterval during a rollout to its site, and otherwise after idleInterval.
+	// It may learn of a rollout only with its next repetition, so idleInterval is also the delay that this can add to one.
 	urgentInterval = 3 * time.Second
-	idleInterval   = time.Minute
+	idleInterval   = 20 * time.Second
 	// retention is how long a silent report is kept.
 	retention = time.Hour
 	// driftShare is the share of a duration by which the clocks of two nodes may disagree.

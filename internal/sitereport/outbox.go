@@ -101,6 +101,9 @@ func (o *Outbox) store(e Entry, ttl time.Duration) (_ *kept, isNew bool, _ error
 	if e.State == command.SiteFailed {
 		e.FailedIndex, e.Failure = e.Index, e.Reason
 	}
+	if e.State == command.SiteSilent { // the program is stopping, so its report expires at once
+		ttl = time.Nanosecond
+	}
 	switch old := o.entries[e.program()]; {
 	case old == nil:
 		if err := o.makeRoom(e.Owner); err != nil {

@@ -69,11 +69,11 @@ func (r *rig) message(node int, entries ...Entry) Message {
 func (r *rig) first() command.SiteReport { return r.Of("", history{})[0] }
 
 func TestOutbox_RepeatsOnlyAsOftenAsTheLeaderAsks(t *testing.T) {
-	for urgent, want := range map[bool]int64{false: 2 + 1, true: 2 + 33} {
+	for urgent, want := range map[bool]int64{false: 2 + 4, true: 2 + 32} {
 		withRig(t, func(t *testing.T, r *rig) {
 			r.urgent.Store(urgent)
 			time.Sleep(time.Hour)
-			for range 100 {
+			for range 98 {
 				if delivered, err := r.Put(t.Context(), entry(0, command.SiteApplied, 1), 5*time.Second); !delivered {
 					t.Fatalf("not delivered: %v", err)
 				}
@@ -97,6 +97,21 @@ func TestOutbox_SilencesAndDropsTheReportOfAStoppedProgram(t *testing.T) {
 			if got := r.first(); got.State != command.SiteSilent || got.FailedIndex != 1 || got.Age.Truncate(time.Second) != 5*time.Second {
 				t.Errorf("after the TTL: %+v", got)
 			}
+		}
+		time.Sleep(3 * retention)
+		if r.Sweep(); len(r.Sites()) > 0 {
+			t.Error("the report was not dropped")
+		}
+	})
+}
+
+func TestOutbox_DropsTheReportOfAProgramThatAnnouncedItsStop(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		_, _ = r.Put(t.Context(), entry(0, command.SiteFailed, 1), 0)
+		_, _ = r.Put(t.Context(), entry(0, command.SiteSilent, 1), 0)
+		time.Sleep(time.Minute)
+		if got := r.first(); got.State != command.SiteSilent || got.FailedIndex != 1 || got.Age < time.Minute {
+			t.Errorf("after the stop: %+v", got)
 		}
 		time.Sleep(3 * retention)
 		if r.Sweep(); len(r.Sites()) > 0 {

@@ -72,7 +72,7 @@ func TestReports_RejectInvalidRequests(t *testing.T) {
 		n1.limit("shop", "app/")
 		h := w.startEdge("shop")
 		for _, body := range []string{
-			``, `{"State":"applied"}`, `{"Index":1}`, `{"Index":999,"State":"applied"}`, `{"Index":1,"State":"silent"}`,
+			``, `{"State":"applied"}`, `{"Index":1}`, `{"Index":999,"State":"applied"}`, `{"Index":1,"State":"offline"}`,
 			`{"Index":1,"State":"applied","Site":"other"}`, `{"Index":1,"State":"applied","TTL":"0s"}`, `{"Index":1,"State":"applied","Name":"\u001b"}`,
 		} {
 			if status, text := h.request("PUT", "/v1/report/app/", body, "", ""); status != http.StatusBadRequest {
