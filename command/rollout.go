@@ -67,10 +67,12 @@ type Rollout struct {
 	Halted bool `json:",omitempty"`
 	// Resolved is set if it was halted, and a later rollout to the same target has completed.
 	Resolved bool `json:",omitempty"`
-	// Reason says what the rollout is waiting for, or why it was paused or rolled back.
+	// Reason says what the rollout is waiting for, or why it was paused or rolled back. In a dry run, it is a warning.
 	Reason string `json:",omitempty"`
 	// Inexact is set if a rollback has left a site with other keys than it had before, or with the rollout's version.
 	Inexact bool `json:",omitempty"`
+	// Unconfirmed counts the online sites whose running programs have yet to report the keys that a rollback has restored.
+	Unconfirmed int `json:",omitempty"`
 	// Discards names, in a dry run, the sites' own keys and edits that the rollout would remove.
 	Discards string `json:",omitempty"`
 	// Hazards lists, in a dry run, the likely mistakes for which the rollout needs Force.

@@ -162,7 +162,11 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 	case d.held(r):
 		return d.wait(r, true, heldReason)
 	case t.applied < need:
-		return d.wait(r, true, fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed", r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need))
+		reason := fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed", r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need)
+		if t.holdup != "" {
+			reason += fmt.Sprintf(" (%s); correct that, roll back, or pass the wave with holdfast rollout approve %s --force", t.holdup, r.ID)
+		}
+		return d.wait(r, true, reason)
 	case t.baked < need || !d.fresh:
 		return d.wait(r, !d.fresh, fmt.Sprintf("wave %d is baking for %s", r.Wave, r.Bake))
 	case t.checking > 0:
@@ -174,9 +178,9 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 	bake, err := time.ParseDuration(r.Bake)
 	unwritten, last := len(forecast[r.Wave]), nextWave(forecast, r.Wave) == 0
-	t := tally{size: unwritten, offline: unwritten, excused: unwritten}
-	for site, rec := range r.sites {
-		if rec.Wave != r.Wave {
+	t := tally{size: unwritten, offline: unwritten, excused: unwritten, last: last}
+	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
+		if r.sites[site].Wave != r.Wave || d.removed(site) {
 			continue
 		}
 		v, err := d.assess(r, site)
@@ -184,6 +188,9 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 			return t, err
 		}
 		t.size++
+		if t.holdup == "" && v.state != command.SiteApplied && !v.checking {
+			t.holdup = site + ": " + cmp.Or(v.reason, "it is offline")
+		}
 		switch p := d.memory[r.ID].site(site); {
 		case v.checking:
 			t.checking++
@@ -197,6 +204,9 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 				t.excused++
 			}
 		}
+	}
+	if t.size == 0 {
+		t.holdup = "its sites have been removed or relabeled"
 	}
 	return t, err
 }
@@ -213,7 +223,7 @@ func (d *round) pass(r record, approved bool) ([]*step, error) {
 		r.Proven = true
 		return d.update(r, "the last wave of a rollout has passed"), nil
 	case approved:
-		r.Wave = next
+		r.Wave, r.Skipped = r.Wave+1, r.Skipped+next-r.Wave-1
 		return d.update(r, "began the next wave of a rollout"), nil
 	}
 	r.State, r.Reason = command.RolloutAwaitingApproval, fmt.Sprintf("wave %d has passed, and the next one needs an approval", r.Wave)

@@ -171,6 +171,8 @@ type verdict struct {
 	heard time.Time
 	// checking is set while a report can be expected soon.
 	checking bool
+	// caveat says why the state of the site is less certain than it seems.
+	caveat caveat
 }
 
 // assess returns the verdict on a written site, and keeps track of its bake time.
@@ -179,6 +181,8 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 	p.written = cmp.Or(p.written, d.now)
 	switch err = d.examine(r, site, p); {
 	case err != nil:
+	case d.removed(site):
+		v = verdict{state: command.SiteOffline, reason: "it has been removed from the cluster"}
 	case !d.online[site]:
 		v = verdict{state: command.SiteOffline}
 	case p.modified:
@@ -195,6 +199,7 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, error) {
 	v, rec, applied := verdict{state: command.SiteSilent, heard: d.now}, r.sites[site], false
 	reports := d.reports(site)
+	var once string // a program that does not repeat its report
 	for _, want := range rec.Programs {
 		if first, err := d.firstIndex(r, site, want.Prefix); err != nil {
 			return v, err
@@ -215,6 +220,9 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 			if applied = true; heard.Before(v.heard) {
 				v.heard = heard
 			}
+			if rep.TTL == "" {
+				once = reporter(rep)
+			}
 		case rep.TTL == "" && rep.Index < first && d.now.Sub(p.written) >= checkTimeout: // it may never run again
 		case rep.State != command.SiteSilent:
 			v.reason, v.checking = reporter(rep)+" has not reported the version yet", d.now.Sub(p.written) < checkTimeout
@@ -224,6 +232,8 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 	}
 	switch {
 	case v.reason != "":
+	case once != "":
+		v.state, v.caveat, v.reason = command.SiteApplied, unwatched, once+" reported only once (without a TTL)"
 	case applied:
 		v.state = command.SiteApplied
 	default:

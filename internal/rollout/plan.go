@@ -166,6 +166,18 @@ func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
 	return p, nil
 }
 
+// missesPrograms reports whether no site of p has keys in its target or reports on it, although some report on other prefixes.
+func (d *round) missesPrograms(p *plan) (others bool) {
+	for site, t := range p.changes {
+		reports := d.reports(site)
+		if t.Creates < p.Keys || t.Deletes > 0 || slices.ContainsFunc(reports, func(rep command.SiteReport) bool { return overlap(rep.Prefix, p.prefix(site)) }) {
+			return false
+		}
+		others = others || len(reports) > 0
+	}
+	return others
+}
+
 // readSource returns the new version, and describes it in p.
 func (s *state) readSource(p *plan) (version, error) {
 	want, err := readVersion(s.view, p.From)

@@ -29,6 +29,8 @@ type record struct {
 	// Passed is the number of the last wave that has passed. Proven is set once all have.
 	Passed int  `json:",omitempty"`
 	Proven bool `json:",omitempty"`
+	// Skipped counts the items of Waves that had no sites when their turn came. They take no number.
+	Skipped int `json:",omitempty"`
 	// Recovery is the value of state.recovery when an operator last started or resumed the rollout.
 	Recovery uint64 `json:",omitempty"`
 	// Cause is the reason for a rollback, and Overwrite is set if it was forced.
@@ -177,6 +179,12 @@ func (s *state) unwritten(r *record) (sites []string) {
 	}
 	slices.Sort(sites)
 	return sites
+}
+
+// removed reports whether a written site is no longer part of the cluster.
+func (s *state) removed(site string) bool {
+	_, known := s.labels[site]
+	return !known
 }
 
 // writers returns those of the candidates that have written to r's prefix at a site, and are not rolled back.

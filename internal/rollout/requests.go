@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"strings"
 	"time"
 
@@ -83,6 +84,8 @@ func (e *Engine) report(ctx context.Context, action command.RolloutAction, id st
 		if err := e.survey(ctx); err != nil {
 			return nil, err
 		}
+	} else if action == Get {
+		wake.TrySend(e.wantSurvey, struct{}{}) // the next request then knows which sites can confirm the rollback
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -167,6 +170,9 @@ func (e *Engine) plan(ctx context.Context, spec command.RolloutSpec) (p *plan, s
 	}
 	d.memory = map[string]*progress{p.ID: {}}
 	status, err = d.status(&p.record)
+	if d.missesPrograms(p) {
+		addReason(&status, fmt.Sprintf("the target %q may be mistyped: no selected site has keys there or reports on it, but some report on other prefixes; see holdfast sites reports", p.To))
+	}
 	for i := range status.Targets {
 		t := &status.Targets[i]
 		c := p.changes[t.Site]

@@ -3,6 +3,7 @@ package rollout
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,12 +14,33 @@ import (
 func (d *round) summary(r *record) command.Rollout {
 	status := r.Rollout
 	status.Resolved = r.Halted && !d.haltStands(r)
-	if p := d.memory[r.ID]; p.waitsFor != "" && status.Reason != "" {
-		status.Reason += "; " + p.waitsFor
-	} else if p.waitsFor != "" {
-		status.Reason = p.waitsFor
-	}
+	addReason(&status, d.memory[r.ID].waitsFor)
 	return status
+}
+
+func addReason(status *command.Rollout, reason string) {
+	if status.Reason != "" && reason != "" {
+		status.Reason += "; "
+	}
+	status.Reason += reason
+}
+
+// caveat is a limit of the evidence about a site. A higher one is more serious.
+type caveat int
+
+const (
+	unwatched caveat = iota + 1
+	unverifiable
+	unconfirmed
+	restoreFailed
+)
+
+// caveatFormats describes the sites that have each caveat.
+var caveatFormats = [...]string{
+	unwatched:     "health was not watched at %s, where a program reported only once",
+	unverifiable:  "the rollback cannot be verified at %s (offline, or without a running program that reports)",
+	unconfirmed:   "the rollback is not yet confirmed at %s",
+	restoreFailed: "the restored keys are failing at %s",
 }
 
 // status returns the status of a rollout and of each of its sites.
@@ -34,8 +56,12 @@ func (d *round) status(r *record) (command.Rollout, error) {
 	if err != nil {
 		return status, err
 	}
-	for wave, sites := range forecast {
-		for _, site := range sites {
+	wave := r.Wave
+	for _, n := range slices.Sorted(maps.Keys(forecast)) {
+		if n > r.Wave {
+			wave++ // an empty wave takes no number
+		}
+		for _, site := range forecast[n] {
 			t := command.RolloutTarget{Site: site, Wave: wave, State: command.SitePending, Reason: d.memory[r.ID].site(site).problem}
 			if r.advancing() && !d.online[site] {
 				t.State = command.SiteOffline
@@ -43,17 +69,8 @@ func (d *round) status(r *record) (command.Rollout, error) {
 			status.Targets = append(status.Targets, t)
 		}
 	}
-	for site, rec := range r.sites {
-		t := command.RolloutTarget{Site: site, Wave: rec.Wave, Index: rec.Index}
-		if t.State, t.Reason, err = d.siteStatus(r, site); err != nil {
-			return status, err
-		}
-		if failure, err := d.failureOfRollback(r, site); err != nil {
-			return status, err
-		} else if t.Reason = cmp.Or(t.Reason, failure); failure != "" && !status.Inexact {
-			status.Inexact, status.Reason = true, status.Reason+"; "+failure
-		}
-		status.Targets = append(status.Targets, t)
+	if err := d.addWrittenSites(r, &status); err != nil {
+		return status, err
 	}
 	slices.SortFunc(status.Targets, func(a, b command.RolloutTarget) int {
 		return cmp.Or(cmp.Compare(a.Wave, b.Wave), cmp.Compare(a.Site, b.Site))
@@ -65,43 +82,59 @@ func (d *round) status(r *record) (command.Rollout, error) {
 	return status, nil
 }
 
-// siteStatus returns the state of a written site, and the reason for it.
-func (d *round) siteStatus(r *record, site string) (command.SiteState, string, error) {
+// addWrittenSites adds the sites that r has written to its status, and names those with a caveat in its reason.
+func (d *round) addWrittenSites(r *record, status *command.Rollout) error {
+	var sites [len(caveatFormats)]sample
+	var failure string
+	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
+		v, err := d.siteStatus(r, site)
+		if err != nil {
+			return err
+		}
+		if r.State == command.RolloutRolledBack {
+			var reason string
+			if v.caveat, reason, err = d.verifyRollback(r, site); err != nil {
+				return err
+			}
+			if v.reason = cmp.Or(v.reason, reason); v.caveat == restoreFailed {
+				failure = cmp.Or(failure, reason)
+			}
+		}
+		sites[v.caveat].add(site)
+		rec := r.sites[site]
+		status.Targets = append(status.Targets, command.RolloutTarget{Site: site, Wave: rec.Wave, Index: rec.Index, State: v.state, Reason: v.reason})
+	}
+	for c, format := range caveatFormats {
+		if format != "" && sites[c].count > 0 {
+			addReason(status, fmt.Sprintf(format, &sites[c]))
+		}
+	}
+	addReason(status, failure)
+	status.Inexact, status.Unconfirmed = status.Inexact || failure != "", sites[unconfirmed].count
+	return nil
+}
+
+// siteStatus returns the verdict on a written site, including failures.
+func (d *round) siteStatus(r *record, site string) (verdict, error) {
 	rec, p := r.sites[site], d.memory[r.ID].site(site)
 	switch note := cmp.Or(p.problem, rec.Remains); {
 	case rec.Failure != "" && note != "":
-		return command.SiteFailed, rec.Failure + "; " + note, nil
+		return verdict{state: command.SiteFailed, reason: rec.Failure + "; " + note}, nil
 	case rec.Failure != "":
-		return command.SiteFailed, rec.Failure, nil
+		return verdict{state: command.SiteFailed, reason: rec.Failure}, nil
 	case rec.Restored:
-		return command.SiteRolledBack, note, nil
+		return verdict{state: command.SiteRolledBack, reason: note}, nil
 	case r.State == command.RolloutRollingBack:
-		return command.SiteSilent, cmp.Or(note, "it has yet to be rolled back"), nil
+		return verdict{state: command.SiteSilent, reason: cmp.Or(note, "it has yet to be rolled back")}, nil
 	}
 	v, err := d.assess(r, site)
 	if err != nil || p.modified {
-		return v.state, v.reason, err
+		return v, err
 	}
 	if reason, err := d.failure(r, site, p.index); reason != "" || err != nil {
-		return command.SiteFailed, reason, err
+		return verdict{state: command.SiteFailed, reason: reason}, err
 	}
-	return v.state, v.reason, nil
-}
-
-// failureOfRollback describes a program that cannot apply the keys that a site has got back, or returns "".
-func (d *round) failureOfRollback(r *record, site string) (string, error) {
-	if r.State != command.RolloutRolledBack || r.sites[site].Emptied || slices.ContainsFunc(d.after(r), func(o *record) bool { return o.To == r.To }) {
-		return "", nil
-	}
-	for _, rep := range d.reports(site) {
-		if rep.State != command.SiteFailed || !overlap(rep.Prefix, r.prefix(site)) {
-			continue
-		}
-		if restored, err := lastChange(d.view, r.prefix(site)); err != nil || rep.Index >= restored {
-			return fmt.Sprintf("the keys of %s were restored, but %s reports a failure: %s", site, reporter(rep), rep.Reason), err
-		}
-	}
-	return "", nil
+	return v, nil
 }
 
 // Metrics summarizes the rollouts for monitoring.

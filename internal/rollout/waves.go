@@ -57,7 +57,8 @@ func errDecreasing(text string) error {
 func (w wave) reach(all int) int { return min(max(w.count, (all*w.percent+99)/100), all) }
 
 // forecast divides the unwritten sites among the waves that have not passed, and returns them by the number of their
-// wave. A wave without a selector takes the sites with the lowest rank. A written site keeps its place in its wave.
+// wave. A wave without a selector takes the sites with the lowest rank. A written site keeps its place in its wave
+// until it is removed from the cluster.
 func (s *state) forecast(r *record, rank func(site string) int) (map[int][]string, error) {
 	waves, err := parseWaves(r.Waves)
 	if err != nil {
@@ -72,7 +73,14 @@ func (s *state) forecast(r *record, rank func(site string) int) (map[int][]strin
 		ranks[site] = rank(site)
 	}
 	slices.SortStableFunc(left, func(a, b string) int { return cmp.Compare(ranks[a], ranks[b]) })
-	byWave, reached, all := map[int][]string{}, len(r.sites), len(r.sites)+len(left)
+	reached := 0
+	for site := range r.sites {
+		if !s.removed(site) {
+			reached++
+		}
+	}
+	byWave, all := map[int][]string{}, reached+len(left)
+	waves = waves[r.Skipped:]
 	for n := max(r.Wave, r.Passed+1); n <= len(waves); n++ {
 		w := waves[n-1]
 		var rest []string
@@ -105,12 +113,16 @@ type tally struct {
 	offline                        int
 	// excused counts the offline sites whose silence cannot hide a danger to other sites.
 	excused int
+	// last is set if no later wave has any sites.
+	last bool
+	// holdup names a site from which no report can be expected soon, and the reason.
+	holdup string
 }
 
 // needed returns how many sites must have baked for a wave to pass. One offline site never blocks a wave that has
 // other sites. Nor does it block a wave of its own, if it is excused and an earlier wave has tested the version.
 func (t tally) needed(percent int, tested bool) int {
-	if tested && t.size == 1 && t.excused == 1 {
+	if tested && (t.size == 1 && t.excused == 1 || t.size == 0 && t.last) {
 		return 0
 	}
 	return max(1, min(t.size*percent/100, t.size-min(t.offline, 1)))

@@ -1,6 +1,8 @@
 package rolloutcmd
 
 import (
+	"time"
+
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
@@ -36,6 +38,9 @@ func newRollback() *cobra.Command {
 		Long: `Stop a rollout, or take back a completed one, and wait until the previous keys of
 all its sites are restored. A site that is offline gets them when it reconnects.
 
+The command then waits for the running programs at the online sites, and fails if
+one reports a failure or does not confirm. It names the sites that it cannot verify.
+
 Keys that others have changed or added since stay as they are, and make the
 command fail. To discard those changes, repeat it with --force.`,
 	}
@@ -50,6 +55,10 @@ func control(action command.RolloutAction, cmd *cobra.Command) *cobra.Command {
 	conn.Add(cmd)
 	if action == command.RolloutPause || action == command.RolloutRollBack {
 		cmd.Flags().StringVar(&conn.Reason, "reason", "", "reason to show in the status of the rollout, such as a ticket number")
+	}
+	var wait time.Duration
+	if action == command.RolloutRollBack {
+		cmd.Flags().DurationVar(&wait, "wait", 2*time.Minute, "maximum time to wait for the sites to confirm the restored keys")
 	}
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		c, err := conn.Open()
@@ -67,7 +76,7 @@ func control(action command.RolloutAction, cmd *cobra.Command) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return follow(cmd, conn, c, r, command.RolloutRolledBack)
+			return follow(cmd, conn, c, r, command.RolloutRolledBack, wait)
 		}
 		r, err := send() // only once, because a second approval could pass a second wave
 		if err != nil {

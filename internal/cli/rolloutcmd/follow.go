@@ -1,6 +1,7 @@
 package rolloutcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -76,15 +77,30 @@ func submit(cmd *cobra.Command, c *client.Client, id string, send func() (comman
 }
 
 // follow prints the progress of a rollout until it is over, and fails unless it ends in the wanted state.
-func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.Rollout, want command.RolloutState) error {
+// The sites then have the time wait to confirm a rollback.
+func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.Rollout, want command.RolloutState, wait time.Duration) error {
 	ctx := cmd.Context()
-	for p := new(progress); !r.State.Over(); {
+	var deadline time.Time
+	for p := new(progress); !r.State.Over() || r.Unconfirmed > 0 && !r.Inexact; {
+		if r.State.Over() {
+			if deadline = cmp.Or(deadline, time.Now().Add(wait)); !time.Now().Before(deadline) {
+				break
+			}
+		}
 		if line := p.next(r, time.Now()); line != "" && !conn.JSON {
 			fmt.Fprintln(cmd.ErrOrStderr(), line)
 		}
 		retry.Sleep(ctx, pollInterval)
-		next, err := persist(cmd, func() (command.Rollout, error) { return c.Rollout(ctx, r.ID) })
+		next, err := persist(cmd, func() (command.Rollout, error) {
+			next, err := c.Rollout(ctx, r.ID)
+			if isTemporary(err) && r.State.Over() && ctx.Err() == nil {
+				return r, nil // an outage does not extend the deadline
+			}
+			return next, err
+		})
 		switch {
+		case err != nil && r.State.Over():
+			return fmt.Errorf("the keys of rollout %s are restored, but not all sites have confirmed them: %w", r.ID, err)
 		case err != nil && ctx.Err() != nil:
 			remedy := "to follow it again, run " + followCommand(r.ID)
 			if r.State != command.RolloutRollingBack {
@@ -98,10 +114,7 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 		}
 		r = next
 	}
-	if r.State == want && !r.Inexact {
-		if want == command.RolloutRolledBack {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note: the keys are restored, but the sites may not have applied them yet; see holdfast sites reports")
-		}
+	if r.State == want && !r.Inexact && r.Unconfirmed == 0 {
 		return printState(cmd, conn, r)
 	}
 	if conn.JSON {

@@ -62,6 +62,8 @@ func TestRollout_SucceedsOnlyWithTheResultThatWasAskedFor(t *testing.T) {
 	running, complete, rolledBack := rollout(command.RolloutRunning), rollout(command.RolloutComplete), rollout(command.RolloutRolledBack)
 	halted, replaced := rolledBack, complete
 	halted.Halted, halted.Reason, replaced.Created = true, "shop-7 failed: \x1b[2J\nbad", time.Unix(1, 0)
+	unconfirmed := rolledBack
+	unconfirmed.Unconfirmed, unconfirmed.Reason = 1, "not yet confirmed at shop-8"
 	partly := rolledBack
 	partly.Inexact, partly.Reason = true, "rolled back by an operator; check the keys at shop-7"
 	for name, c := range map[string]struct {
@@ -82,6 +84,9 @@ func TestRollout_SucceedsOnlyWithTheResultThatWasAskedFor(t *testing.T) {
 		"unknown outcome":    {startLine, []any{lost{}, 403}, 1, "may have taken effect"},
 		"lost approval":      {"rollout approve r1", []any{lost{}, running}, 2, "may or may not"},
 		"lost rollback":      {"rollout rollback r1", []any{lost{}, 400, rollout(command.RolloutRollingBack), rolledBack}, 0, "r1 is rolled back"},
+		"confirmed later":    {"rollout rollback r1", []any{unconfirmed, rolledBack}, 0, "r1 is rolled back"},
+		"failed later":       {"rollout rollback r1", []any{unconfirmed, partly}, 1, "shop-7"},
+		"never confirmed":    {"rollout rollback r1 --wait 1ms", []any{unconfirmed}, 1, "shop-8"},
 		"partial rollback":   {"rollout rollback r1", []any{partly}, 1, "shop-7"},
 		"unconfirmed delete": {"rollout delete r1", []any{complete}, 1, "--yes"},
 		"delete":             {"rollout delete r1", []any{rolledBack, true}, 0, "deleted"},

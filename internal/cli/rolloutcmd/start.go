@@ -85,7 +85,7 @@ The command exits with status 0 only if the rollout completes, unless you give
 		if !conn.JSON {
 			fmt.Fprintln(cmd.OutOrStdout(), started)
 		}
-		return follow(cmd, &conn, c, r, command.RolloutComplete)
+		return follow(cmd, &conn, c, r, command.RolloutComplete, 0)
 	}
 	return cmd
 }
@@ -135,6 +135,9 @@ func start(cmd *cobra.Command, c *client.Client, spec command.RolloutSpec) (comm
 // checkPlan returns the plan of a rollout, and objects if it discards keys or edits of the sites.
 func checkPlan(cmd *cobra.Command, c *client.Client, spec command.RolloutSpec) (command.Rollout, error) {
 	plan, err := c.PlanRollout(cmd.Context(), spec)
+	if err == nil && plan.Reason != "" {
+		cliutil.Warner(cmd)(cliutil.Printable(plan.Reason))
+	}
 	if err == nil && plan.Discards != "" {
 		err = cliutil.Guard(cmd, "force", "this deletes or overwrites values that no rollout has written: "+plan.Discards, "add them to the release, or move them out of the target")
 	}

@@ -41,7 +41,7 @@ with those that have failed, are silent or are offline.`,
 			return err
 		}
 		if following {
-			return follow(cmd, conn, c, r, command.RolloutComplete)
+			return follow(cmd, conn, c, r, command.RolloutComplete, 0)
 		}
 		return cliutil.Report(cmd, conn.JSON, r, func(w io.Writer) error { return printStatus(w, r, all) })
 	})

@@ -1,0 +1,55 @@
+package rollout
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// verifyRollback returns the most serious doubt that a site runs its restored keys, and the reason for it.
+// It returns none if the site had no previous version, or if a later rollout has written it.
+func (d *round) verifyRollback(r *record, site string) (worst caveat, reason string, _ error) {
+	rec, reports := r.sites[site], d.reports(site)
+	if later, err := d.writers(r, site, d.after(r)); err != nil || len(later) > 0 || rec.Emptied {
+		return 0, "", err
+	}
+	note := func(c caveat, text string) {
+		if c > worst {
+			worst, reason = c, text
+		}
+	}
+	offline, confirmed := d.fresh && !d.online[site], false
+	for _, rep := range reports {
+		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
+			return 0, "", err
+		} else if first == 0 {
+			continue
+		}
+		switch restored, err := lastChange(d.view, max(rep.Prefix, r.prefix(site))); {
+		case err != nil:
+			return 0, "", err
+		case rep.Index >= restored && rep.State == command.SiteApplied:
+			confirmed = true
+		case rep.FailedIndex >= max(restored, rep.Index, 1), rep.Index >= restored && rep.State == command.SiteFailed:
+			note(restoreFailed, reporter(rep)+" reports a failure: "+cmp.Or(rep.Failure, rep.Reason))
+		case rep.State == command.SiteSilent && rep.Index < rec.Index: // it has never reported the version
+		case rep.State == command.SiteSilent || rep.TTL == "" || offline:
+			note(unverifiable, reporter(rep)+" has no current report on the restored keys")
+		default:
+			note(unconfirmed, reporter(rep)+" has not reported the restored keys yet")
+		}
+	}
+	for _, p := range rec.Programs {
+		if !slices.ContainsFunc(reports, p.isHeardIn) {
+			note(unverifiable, p.Name+" has stopped reporting")
+		}
+	}
+	if !confirmed {
+		note(unverifiable, "no program reports on the restored keys")
+	}
+	if worst == unverifiable && !offline && d.held(r) {
+		note(unconfirmed, heldReason)
+	}
+	return worst, reason, nil
+}
