@@ -14,41 +14,58 @@ func dirMode(file fs.FileMode) fs.FileMode { return 0o700 | file&0o044 | file&0o
 
 // replaceFile gives a file a new value. A new file is private by default, because ACLs may protect its key.
 func (p *pass) replaceFile(name string, value []byte) error {
-	return atomicfile.Replace(p.root, name, atomicfile.Options{Privacy: atomicfile.Private, Mode: p.Mode, Former: p.former[name], Warn: p.Warn, Confirm: p.Confirm}, func(w io.Writer) error {
+	return atomicfile.Replace(p.root, name, atomicfile.Options{Privacy: atomicfile.Private, Mode: p.Mode, Former: p.Former[name], Warn: p.Warn, Confirm: p.Confirm}, func(w io.Writer) error {
 		_, err := w.Write(value)
 		return err
 	})
 }
 
-// maxFormer limits the memory of a watch whose keys keep changing their names.
+// Former holds the permissions of removed files and, with a final slash, directories, because their keys may return.
+type Former map[string]*atomicfile.Permissions
+
+// maxFormer limits the size of Former if keys keep changing their names.
 const maxFormer = 10_000
 
-// rememberPermissions is called before a file or directory is removed, because its key may return.
-func (p *pass) rememberPermissions(name string) {
-	info, err := p.root.Lstat(name)
-	if _, known := p.known[name]; err != nil || !info.IsDir() && (!known || !info.Mode().IsRegular()) {
+// Remember adds an entry that the caller is about to remove to Former.
+func (w *Writer) Remember(name string) {
+	if root, err := openRoot(w.Dir); err == nil {
+		w.init()
+		w.rememberPermissions(root, name)
+		_ = root.Close()
+	}
+}
+
+// rememberPermissions adds a directory, or a file that came from a key, to Former.
+func (w *Writer) rememberPermissions(root *os.Root, name string) {
+	info, err := root.Lstat(name)
+	if err != nil {
 		return
 	}
-	for other := range p.former {
-		if len(p.former) < maxFormer {
+	entry := name
+	if _, known := w.known[name]; info.IsDir() {
+		entry += "/"
+	} else if !info.Mode().IsRegular() || !known && (w.Pulled == nil || !w.Pulled(name)) {
+		return
+	}
+	delete(w.Former, entry)
+	for other := range w.Former {
+		if len(w.Former) < maxFormer {
 			break
 		}
-		delete(p.former, other)
+		delete(w.Former, other)
 	}
-	entry := name
-	if info.IsDir() {
-		entry += "/"
+	if former, err := atomicfile.ReadPermissions(root, name, info); err == nil { // Otherwise the file returns as a new one.
+		w.Former[entry] = former
 	}
-	p.former[entry], _ = atomicfile.ReadPermissions(p.root, name, info) // Without them, the file returns as a new one.
 }
 
 // restoreDir gives a new directory the permissions that it had before it was removed, if any.
 func (p *pass) restoreDir(dir string) error {
-	former := p.former[dir+"/"]
+	former := p.Former[dir+"/"]
 	if former == nil {
 		return nil
 	}
-	delete(p.former, dir+"/")
+	delete(p.Former, dir+"/")
 	f, err := p.root.Open(dir)
 	if err != nil {
 		return err

@@ -35,11 +35,13 @@ type Writer struct {
 	// Protect, unless nil, is called before a regular file that this Writer has not written is replaced with
 	// next, or deleted, in which case next is nil. If it returns an error, the file is kept and listed as failed.
 	Protect func(name string, next []byte) error
+	// Pulled, unless nil, reports whether another Writer has written the named file.
+	Pulled func(name string) bool
+	// Former is maintained by Write. The caller may store it for a later Writer.
+	Former Former
 
 	// known holds the hash of each file that an earlier call has written or found to be current.
 	known map[string][sha256.Size]byte
-	// former holds the permissions of removed files and, with a final slash, directories.
-	former map[string]*atomicfile.Permissions
 	// lstat replaces Root.Lstat in tests, to simulate a file system that ignores case.
 	lstat func(root *os.Root, name string) (fs.FileInfo, error)
 }
@@ -119,13 +121,16 @@ func (w *Writer) SetKnown(files Hashes) {
 // Clone returns an independent Writer that knows of the same earlier calls.
 func (w *Writer) Clone() *Writer {
 	c := *w
-	c.known, c.former = maps.Clone(w.known), maps.Clone(w.former)
+	c.known, c.Former = maps.Clone(w.known), maps.Clone(w.Former)
 	return &c
 }
 
 func (w *Writer) init() {
 	if w.known == nil {
-		w.known, w.former = map[string][sha256.Size]byte{}, map[string]*atomicfile.Permissions{}
+		w.known = Hashes{}
+	}
+	if w.Former == nil {
+		w.Former = Former{}
 	}
 }
 
@@ -302,7 +307,7 @@ func (p *pass) remove(name string) error {
 		p.gone[name] = true
 		return nil
 	}
-	p.rememberPermissions(name)
+	p.rememberPermissions(p.root, name)
 	if err := p.root.Remove(name); err != nil {
 		return err
 	}
@@ -393,7 +398,7 @@ func (p *pass) update(name string, value []byte) error {
 		if err := p.replaceFile(name, value); err != nil {
 			return err
 		}
-		delete(p.former, name)
+		delete(p.Former, name)
 		p.changed[path.Dir(name)], p.known[name] = true, sha256.Sum256(value)
 	}
 	if old == nil {

@@ -24,7 +24,8 @@ func WriteSteps(path, tmp string, data []byte, perm os.FileMode, step func(name 
 		return err
 	}
 	if old, err := os.Lstat(path); err == nil {
-		keepOwner(f, old) // A command that root runs must not take a file from the node's user.
+		was := old.Sys().(*syscall.Stat_t)
+		keepOwner(f, was.Uid, was.Gid) // A command that root runs must not take a file from the node's user.
 	}
 	if err = step("create"); err == nil {
 		_, err = f.Write(data)

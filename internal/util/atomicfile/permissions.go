@@ -15,11 +15,12 @@ import (
 // ErrOwnership means that a file was not replaced, because its owner or group could no longer have read it.
 var ErrOwnership = errors.New("this user cannot give a new file the same owner and group, who would lose access to it")
 
-// Permissions holds the owner, group, mode and access list of a file or directory.
+// Permissions holds the owner, group, mode and access list of a file or directory. It can be stored.
 type Permissions struct {
-	path       string
-	info       fs.FileInfo
-	accessList map[string]string
+	Path       string // names the entry in messages
+	Mode       fs.FileMode
+	UID, GID   uint32
+	AccessList map[string]string
 }
 
 // ReadPermissions returns the permissions of the entry name, which info describes.
@@ -29,59 +30,64 @@ func ReadPermissions(dir Dir, name string, info fs.FileInfo) (*Permissions, erro
 	if err != nil {
 		return nil, fmt.Errorf("cannot keep the access list: %w", err)
 	}
-	return &Permissions{path, info, list}, nil
+	owner := info.Sys().(*syscall.Stat_t)
+	return &Permissions{Path: path, Mode: info.Mode() & (fs.ModePerm | fs.ModeSetgid), UID: owner.Uid, GID: owner.Gid, AccessList: list}, nil
 }
+
+// accessListAttribute is the extended attribute in which Linux keeps an access list.
+const accessListAttribute = "system.posix_acl_access"
+
+// HasAccessList reports whether the mode describes only a part of the rights.
+func (p *Permissions) HasAccessList() bool { return p.AccessList[accessListAttribute] != "" }
 
 // Apply gives f the permissions, as far as o does not override them.
 func (p *Permissions) Apply(f *os.File, o Options) error {
-	path, old := p.path, p.info
-	mode := cmp.Or(o.Mode, old.Mode()&(fs.ModePerm|fs.ModeSetgid))
+	mode := cmp.Or(o.Mode, p.Mode)
 	if o.Privacy == Secret && mode&0o007 != 0 {
 		mode &= 0o700
 	}
-	was := old.Sys().(*syscall.Stat_t)
-	ownerKept, groupKept := keepOwner(f, old)
-	if !groupKept && mode&0o044 == 0o040 || !ownerKept && was.Uid != 0 && mode&0o044 == 0 {
+	ownerKept, groupKept := keepOwner(f, p.UID, p.GID)
+	if !groupKept && mode&0o044 == 0o040 || !ownerKept && p.UID != 0 && mode&0o044 == 0 {
 		return ErrOwnership
 	}
 	if !groupKept { // The rights of the old group must not pass to another one.
 		mode &= 0o707 | mode&0o007<<3
 	}
-	if !ownerKept && o.Confirm != nil && !readsWithoutOwning(was, mode) {
-		if err := o.Confirm(fmt.Sprintf("replacing %s takes it from user %d, who may then be unable to read it", path, was.Uid)); err != nil {
+	if !ownerKept && o.Confirm != nil && !readsWithoutOwning(p, mode) {
+		if err := o.Confirm(fmt.Sprintf("replacing %s takes it from user %d, who may then be unable to read it", p.Path, p.UID)); err != nil {
 			return err
 		}
 	} else if (!ownerKept || !groupKept) && o.Warn != nil {
-		o.Warn(fmt.Sprintf("%s belonged to %d:%d, which this user cannot keep; check that its readers still have access", path, was.Uid, was.Gid))
+		o.Warn(fmt.Sprintf("%s belonged to %d:%d, which this user cannot keep; check that its readers still have access", p.Path, p.UID, p.GID))
 	}
-	if err := writeAccessList(f, p.accessList); err != nil {
+	if err := writeAccessList(f, p.AccessList); err != nil {
 		return fmt.Errorf("cannot keep the access list: %w", err)
 	}
 	return f.Chmod(mode)
 }
 
 // readsWithoutOwning reports whether a file's owner is known to be able to read another user's file with the same group and the given mode.
-func readsWithoutOwning(file *syscall.Stat_t, mode fs.FileMode) bool {
-	if file.Uid == 0 || mode&0o004 != 0 {
+func readsWithoutOwning(file *Permissions, mode fs.FileMode) bool {
+	if file.UID == 0 || mode&0o004 != 0 {
 		return true
 	}
-	owner, err := user.LookupId(fmt.Sprint(file.Uid))
+	owner, err := user.LookupId(fmt.Sprint(file.UID))
 	if err != nil {
 		return false
 	}
 	groups, _ := owner.GroupIds()
-	return mode&0o040 != 0 && slices.Contains(groups, fmt.Sprint(file.Gid))
+	return mode&0o040 != 0 && slices.Contains(groups, fmt.Sprint(file.GID))
 }
 
-// keepOwner gives f the owner and the group of old, as far as this user may. Only root can give a file away.
-func keepOwner(f *os.File, old fs.FileInfo) (ownerKept, groupKept bool) {
+// keepOwner gives f an owner and a group, as far as this user may. Only root can give a file away.
+func keepOwner(f *os.File, uid, gid uint32) (ownerKept, groupKept bool) {
 	info, err := f.Stat()
 	if err != nil {
 		return false, false
 	}
-	was, is := old.Sys().(*syscall.Stat_t), info.Sys().(*syscall.Stat_t)
-	groupKept = is.Gid == was.Gid || f.Chown(-1, int(was.Gid)) == nil
-	return is.Uid == was.Uid || f.Chown(int(was.Uid), -1) == nil, groupKept
+	is := info.Sys().(*syscall.Stat_t)
+	groupKept = is.Gid == gid || f.Chown(-1, int(gid)) == nil
+	return is.Uid == uid || f.Chown(int(uid), -1) == nil, groupKept
 }
 
 // RedirectedMode returns the mode for an empty file that a shell has opened for secret output. A new file

@@ -8,8 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const accessListAttribute = "system.posix_acl_access"
-
 // readAccessList returns the attributes that control access to the file at path.
 func readAccessList(path string) (map[string]string, error) {
 	list, value := map[string]string{}, make([]byte, 64<<10) // the largest size of an attribute
