@@ -1,36 +1,96 @@
 package filescmd
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // An operator may update a target by hand, without the hooks that its service uses. This file objects to that, and
 // lets the next command with hooks catch up.
 
+// stateLocator finds the state of a target, even if --state-dir has put it elsewhere.
+type stateLocator struct {
+	identity string
+	// beside is the default of --state-dir. Any other value is noted in an attribute of the directory root.
+	beside, root, attribute string
+}
+
+func (f *follower) locator() stateLocator {
+	path := realPath(f.target.path)
+	identity := path + "\x00" + f.prefix
+	return stateLocator{identity, filepath.Dir(path), f.target.root(), fmt.Sprintf("user.holdfast.state.%08x", crc32.ChecksumIEEE([]byte(identity)))}
+}
+
+// parent returns the --state-dir of the last command with hooks.
+func (l stateLocator) parent() string { return cmp.Or(origin.FileNote(l.root, l.attribute), l.beside) }
+
+// setParent sets the result of parent, if the file system allows that.
+func (l stateLocator) setParent(dir string) {
+	if dir != l.parent() {
+		origin.SetFileNote(l.root, l.attribute, dir)
+	}
+}
+
+// find returns the directory of the state, and whether it exists or is hidden from this user.
+func (l stateLocator) find() (dir string, found bool) {
+	dir = hooks.StateDir(l.parent(), l.identity)
+	_, err := os.Stat(dir)
+	return dir, err == nil || errors.Is(err, fs.ErrPermission) && l.parent() != l.beside
+}
+
 // checkUnhooked objects if a command without hooks replaces files whose last good version it would not save.
 func (f *follower) checkUnhooked() error {
 	if f.target.path == "" {
 		return nil
 	}
-	path := realPath(f.target.path)
-	state := hooks.StateDir(filepath.Dir(path), path+"\x00"+f.prefix)
-	if _, err := os.Stat(state); err != nil || !f.target.populated() {
+	state, found := f.locator().find()
+	if f.bypasses = found; !found {
 		return nil
 	}
-	f.reporter = nil // The command must not vouch for a version that no hook has tested.
-	return cliutil.Guard(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
-		"repeat its --check, --reload and --health, or remove "+state+" to stop using them")
+	return f.refuse(cliutil.Guard(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
+		"repeat its --check, --reload and --health, or remove "+state+" to stop using them"))
+}
+
+// refuse reports that reason, unless it is nil, keeps the command from installing the newest version. It returns reason.
+func (f *follower) refuse(reason error) error {
+	if reason != nil && f.reads.Rev == 0 {
+		ctx, cancel := context.WithTimeout(f.cmd.Context(), cliutil.LookupTimeout)
+		defer cancel()
+		if v, err := f.list(ctx); err == nil {
+			f.reportUntested(v, reason)
+		}
+	}
+	return reason
+}
+
+// reportUntested reports a failure of v, unless the hooks have installed it. An operator's mistyped command thus
+// does not halt a rollout that has succeeded here.
+func (f *follower) reportUntested(v version, reason error) {
+	var s installState
+	l := f.locator()
+	if err := hooks.ReadState(l.parent(), l.identity, &s); err != nil && !f.written || err == nil && (!s.Reports || s.Current.Digest == v.digest) {
+		return
+	}
+	reporter := f.newReporter(false)
+	defer reporter.Close()
+	reporter.Set(v.indexes, reason)
 }
 
 // adoptHooks records which hooks the command has. It fails if the last command had more, unless force is set.
 func (n *installer) adoptHooks(force bool) error {
 	s, reloads, monitors := &n.state, n.hooks.HasReload(), n.hooks.HasHealth()
-	installed := s.Current.Digest != "" && n.target.populated()
+	installed := s.Current.Digest != ""
 	if installed && !force && (s.Checks && !n.hooks.HasCheck() || s.Reloads && !reloads || s.Monitors && !monitors) {
 		return problem.New("repeat its --check, --reload and --health, or add --force once to stop using them", "%s was installed with a hook that this command omits", n.target.path)
 	}
@@ -39,37 +99,4 @@ func (n *installer) adoptHooks(force bool) error {
 	}
 	s.Checks, s.Reloads, s.Monitors = n.hooks.HasCheck(), reloads, monitors
 	return nil
-}
-
-// copyInstalled saves the files of the version that was just written, if a hook could ever bring it back.
-func (n *installer) copyInstalled(plan filePlan) {
-	if n.state.Copy = nil; !n.hooks.HasReload() && !n.hooks.HasHealth() {
-		return
-	}
-	if plan.names = plan.all; !n.target.directory {
-		plan.names = []string{filepath.Base(realPath(n.target.path))}
-	}
-	files := savedFiles{}
-	if err := files.add(n.root(), plan); err != nil {
-		n.warnings.Warn(err)
-		return
-	}
-	n.state.Copy = files
-}
-
-// undoOfBypass returns the files that restore the current version, after another command has carried out plan. It
-// returns nil if there is no copy of that version.
-func (s *installState) undoOfBypass(plan filePlan) savedFiles {
-	whole := s.Copy
-	if len(s.Spare) > 0 { // The copied version has been undone.
-		whole = s.Spare
-	}
-	if len(whole) == 0 {
-		return nil
-	}
-	created := savedFiles{}
-	for _, name := range plan.all {
-		created[filepath.Clean(name)] = savedFile{}
-	}
-	return created.overlaid(whole)
 }

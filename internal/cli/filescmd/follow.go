@@ -107,6 +107,7 @@ type follower struct {
 	readOrigin func(origin.Record) origin.Record
 	reporter   *hooks.Reporter
 	prefix     string // see mergedPrefix
+	bypasses   bool   // is set if the target was installed with hooks, and this command has none
 
 	mu        sync.Mutex // is held while a listing is handled, and guards the fields below
 	layers    []*layer
@@ -148,23 +149,21 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		return err
 	}
 	r.confirmer = hooks.Confirmer{Client: f.client, Prefix: prefixes[0], Required: f.hooks.Any()}
-	// A single run without hooks may be an operator's copy, which says nothing about the programs of the site.
-	if (f.watch || f.hooks.Any()) && f.reads.Rev == 0 && (target.directory || isStorable(target.path)) {
-		path, _ := filepath.Abs(target.path)
-		r.reporter = hooks.NewReporter(cmd.Context(), f.client.Report, "kv "+cmd.Name()+" "+path, f.watch)
+	if f.hooks.Any() {
+		err = r.openInstaller()
+	} else {
+		err = r.checkUnhooked()
+	}
+	if err != nil {
+		return err
+	}
+	if r.reports() {
+		r.reporter = r.newReporter(f.watch)
 		defer r.reporter.Close()
 	}
-	if f.hooks.Any() {
-		if r.installer, err = r.openInstaller(); err != nil {
-			return err
-		}
+	if r.installer != nil {
 		defer r.installer.close()
-		if err := r.installer.adoptHooks(cliutil.AllSet(cmd, "force")); err != nil {
-			return err
-		}
-		r.installer.resume(cmd.Context())
-	} else if err := r.checkUnhooked(); err != nil {
-		return err
+		r.installer.resume(cmd.Context(), r.reporter)
 	}
 	r.readOrigin = origin.Reader(cmd, f.conn, f.client, target.path)
 	if last := replacedDocument(target.path); last.Prefix == r.prefix && !isEmptyFile(target.path) {
@@ -176,15 +175,41 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	return err
 }
 
-// read passes one version to update, or with --watch all of them.
-func (f *follower) read(ctx context.Context) (err error) {
-	if f.reads.Rev > 0 {
-		for _, l := range f.layers {
-			if l.records, l.meta, err = f.client.List(ctx, l.prefix, f.opts...); err != nil {
-				return err
-			}
+// reports tells whether the command reports its results. A single run without hooks may be an operator's copy, which
+// says nothing about the programs of the site. So may a run with --rev, unless it replaces a version that was reported.
+func (f *follower) reports() bool {
+	if f.installer != nil {
+		return f.installer.state.Reports
+	}
+	return f.watch && !f.bypasses && (f.target.directory || isStorable(f.target.path))
+}
+
+func (f *follower) newReporter(watching bool) *hooks.Reporter {
+	path, _ := filepath.Abs(f.target.path)
+	return hooks.NewReporter(f.cmd.Context(), f.client.Report, "kv "+f.cmd.Name()+" "+path, watching)
+}
+
+// list reads each layer once.
+func (f *follower) list(ctx context.Context) (_ version, err error) {
+	for _, l := range f.layers {
+		if l.records, l.meta, err = f.client.List(ctx, l.prefix, f.opts...); err != nil {
+			return version{}, err
 		}
-		return f.update(f.merge())
+	}
+	return f.merge(), nil
+}
+
+// read passes one version to update, or with --watch all of them.
+func (f *follower) read(ctx context.Context) error {
+	if f.reads.Rev > 0 {
+		v, err := f.list(ctx)
+		if err != nil {
+			return err
+		}
+		if err = f.update(v); f.written && f.bypasses {
+			f.reportUntested(v, errors.New("--rev has installed this version without the hooks"))
+		}
+		return err
 	}
 	if !f.watch {
 		return f.follow(ctx, f.layers[0])

@@ -8,10 +8,10 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -40,14 +40,14 @@ type installState struct {
 	hooks.History[savedFiles]
 	// Undo holds the files that stepRestore writes.
 	Undo savedFiles
-	// Names lists the files of the last version that was written, in order.
-	Names []string
 	// Known lets the next command delete the files whose keys have disappeared in the meantime.
 	Known keydir.Hashes
-	// Spare is a whole copy of a restored version, because the keys cannot bring it back if the target is emptied.
-	Spare savedFiles
-	// Copy is a whole copy of the last version that was written, in case a command without hooks replaces it.
+	// Former lets it give a file whose key returns the permissions that it had.
+	Former keydir.Former
+	// Copy is a whole copy of the current version, in case the target is emptied or another command replaces it.
 	Copy savedFiles
+	// Reports is set once a command without --rev has used the target.
+	Reports bool
 	// Checks, Reloads and Monitors are set if the last command had --check, --reload and --health.
 	Checks, Reloads, Monitors bool
 }
@@ -57,6 +57,7 @@ type installer struct {
 	hooks    *hooks.Hooks
 	target   followTarget
 	store    *hooks.State
+	locator  stateLocator
 	reporter *hooks.Reporter
 	warnings *follow.RetryWarner
 	watch    bool
@@ -75,33 +76,48 @@ type installer struct {
 	searched hooks.Indexes
 	// retrying is set while the version that was undone may be installed again.
 	retrying bool
-	// hasWritten is set once this command has installed a version.
-	hasWritten bool
 }
 
-// openInstaller locks and reads the state of the target. The caller must call close.
-func (f *follower) openInstaller() (*installer, error) {
+// openInstaller locks and reads the state of the target. If it succeeds, the caller must close f.installer.
+func (f *follower) openInstaller() error {
 	token, err := f.conn.Secret()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	f.hooks.Inherit(token, f.cmd.ErrOrStderr())
-	path := realPath(f.target.path)
-	n := &installer{hooks: &f.hooks, target: f.target, reporter: f.reporter, warnings: &f.warnings, watch: f.watch, stopMonitor: func() {}}
-	n.store, err = hooks.OpenState(cmp.Or(f.hooks.StateDir, filepath.Dir(path)), path+"\x00"+f.prefix, &n.state)
-	if w := f.target.writer; w != nil && err == nil {
+	n := &installer{hooks: &f.hooks, target: f.target, locator: f.locator(), warnings: &f.warnings, watch: f.watch, stopMonitor: func() {}}
+	parent, force := realPath(cmp.Or(f.hooks.StateDir, n.locator.beside)), cliutil.AllSet(f.cmd, "force")
+	if dir, found := n.locator.find(); found && !force && realPath(n.locator.parent()) != parent {
+		return f.refuse(problem.New("use the same --state-dir as before, or remove that directory", "%s has its state in %s", f.target.path, dir))
+	}
+	if n.store, err = hooks.OpenState(parent, n.locator.identity, &n.state); err != nil {
+		return err
+	}
+	if err := n.adoptHooks(force); err != nil {
+		n.close()
+		return f.refuse(err)
+	}
+	n.locator.setParent(parent)
+	if w := f.target.writer; w != nil {
 		w.SetKnown(n.state.Known)
 		n.state.Known = w.Known()
+		if n.state.Current.Digest != "" {
+			w.Former = n.state.Former
+		}
 	}
-	return n, err
+	if f.installer = n; !n.state.Reports && f.reads.Rev == 0 {
+		n.state.Reports = true
+		n.save()
+	}
+	return nil
 }
 
 // root returns the directory to which the names of saved files are relative.
-func (n *installer) root() string {
-	if n.target.directory {
-		return realPath(n.target.path)
+func (t followTarget) root() string {
+	if t.directory {
+		return realPath(t.path)
 	}
-	return filepath.Dir(realPath(n.target.path))
+	return filepath.Dir(realPath(t.path))
 }
 
 func (n *installer) close() {
@@ -191,13 +207,16 @@ func (n *installer) inheritFiles(source origin.Record) int {
 }
 
 // resume completes the work of an earlier command, and starts to monitor the program. It uses no network.
-func (n *installer) resume(ctx context.Context) {
+func (n *installer) resume(ctx context.Context, reporter *hooks.Reporter) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	_ = os.RemoveAll(n.stagingDir()) // The next check fails if this does.
-	switch n.refill(); {
-	case n.state.Step != stepRestore && !n.target.populated() && len(n.state.Earlier) == 0:
-		n.state = installState{Checks: n.state.Checks, Reloads: n.state.Reloads, Monitors: n.state.Monitors} // The target has been removed, so there is no good version to protect.
+	if n.reporter = reporter; n.state.Failure() != nil {
+		n.refill()
+	}
+	switch {
+	case n.state.Step == stepReload && !n.target.populated() && n.state.Copy.populated():
+		n.state.Step = stepNone // The files have been removed. They are reloaded when they are back.
 	case n.state.Step != stepNone || !n.target.populated():
 	case n.watch && len(n.state.Earlier) > 0:
 		n.conclude(ctx, n.hooks.HealthAfterGrace(ctx)) // Without a node, the command may exit before a monitor has a result.
@@ -209,19 +228,6 @@ func (n *installer) resume(ctx context.Context) {
 		n.warnings.Warn(n.failure)
 	}
 	n.monitor(ctx, true)
-}
-
-// refill arranges for the spare copy to be restored if the target has been emptied.
-func (n *installer) refill() {
-	if len(n.state.Spare) == 0 || n.target.populated() {
-		return
-	}
-	if err := cmp.Or(os.MkdirAll(filepath.Dir(n.root()), 0o755), os.MkdirAll(n.root(), cmp.Or(n.state.Spare["."].Mode.Perm(), 0o755))); err != nil {
-		n.warnings.Warn(fmt.Errorf("cannot restore the last good version: %w", err))
-		return
-	}
-	n.state.Step, n.state.Undo = stepRestore, n.state.Spare
-	n.save()
 }
 
 // hold reports that a guard keeps v from being applied.
@@ -248,7 +254,7 @@ func (n *installer) report(verified bool) error {
 func (n *installer) apply(ctx context.Context, v version, write func() error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.refill(); n.state.Step == stepRestore {
+	if n.state.Step == stepRestore {
 		n.proceed(ctx)
 	}
 	n.indexes, n.failure = v.indexes, nil
@@ -263,6 +269,9 @@ func (n *installer) apply(ctx context.Context, v version, write func() error) er
 	default:
 		n.refused, n.retrying = "", false
 		n.failure = n.install(ctx, v, write)
+	}
+	if n.failure != nil && ctx.Err() == nil {
+		n.refill()
 	}
 	verified := n.state.Step != stepNone
 	if verified {
@@ -287,6 +296,7 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 	}
 	id := n.attemptID(v)
 	if len(plan.names) == 0 && id == n.state.Current.ID && n.state.Failure() == nil {
+		n.renewCopy(plan)
 		return write() // This only renews the origin.
 	}
 	n.reporter.Busy()
@@ -297,7 +307,7 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 	if len(plan.names) > 0 {
 		next.Step, next.Undo = stepRestore, savedFiles{}
 	}
-	if err := cmp.Or(ctx.Err(), next.Undo.add(n.root(), plan)); err != nil {
+	if err := cmp.Or(ctx.Err(), next.Undo.add(n.target.root(), plan)); err != nil {
 		return err
 	}
 	if err := n.store.Save(next); err != nil {
@@ -308,16 +318,16 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 		n.refused, n.refusal = id, err
 		return err
 	}
-	if last := n.state.Current.Digest; !n.hasWritten && last != "" && last != v.digest {
-		n.state.Step = stepReload // Another command may have written the files, without reloading them.
-		if len(plan.names) == 0 {
-			n.state.Undo = n.state.undoOfBypass(plan)
-		}
+	files, last := n.readCopy(plan), n.state.Current.Digest
+	switch {
+	case last == "" || last == v.digest:
+	case !populated && n.state.Copy.populated():
+		n.state.Undo, populated = n.state.Undo.overlaid(n.state.Copy.recreated()), true
+	case len(plan.names) == 0 && !files.sameValues(n.state.Copy): // Another command has written the files, without reloading them.
+		n.state.Step, n.state.Undo = stepReload, n.state.Copy.undoOf(plan)
 	}
-	n.hasWritten = true
 	n.state.wrote(hooks.Version[savedFiles]{Digest: v.digest, ID: id, Index: v.meta.Index, Layers: v.layers}, populated)
-	n.state.Names = plan.all
-	n.copyInstalled(plan)
+	n.state.Copy = files
 	n.save()
 	return nil
 }
@@ -337,7 +347,7 @@ func (s *installState) wrote(v hooks.Version[savedFiles], populated bool) {
 			s.Earlier[i].Saved = s.Undo.overlaid(earlier.Saved)
 		}
 	}
-	s.Undo, s.Spare = nil, nil
+	s.Undo = nil
 }
 
 func (n *installer) stagingDir() string { return filepath.Join(n.store.Dir, "staged") }
@@ -367,7 +377,12 @@ func (n *installer) check(ctx context.Context, plan filePlan, id string) error {
 // proceed takes the outstanding steps. A step that fails, or is interrupted, stays outstanding.
 func (n *installer) proceed(ctx context.Context) {
 	if n.state.Step == stepRestore {
-		if err := n.state.Undo.restore(n.root()); err != nil {
+		for name, file := range n.state.Undo {
+			if w := n.target.writer; w != nil && !file.Exists {
+				w.Remember(name) // The version may be tried again.
+			}
+		}
+		if err := n.state.Undo.restore(n.target.root()); err != nil {
 			n.unhealthy = fmt.Errorf("cannot restore the last good version: %w", err)
 			n.failure = errors.Join(n.failure, n.unhealthy)
 			return
@@ -410,32 +425,21 @@ func (n *installer) conclude(ctx context.Context, err error) {
 		n.failure = fmt.Errorf("going back to the last good version, because %w", err)
 		n.state.Step, n.state.Undo, n.state.Current.Saved = stepRestore, n.state.Current.Saved, nil
 		_ = n.report(false)
-		n.state.Copy = nil
-		n.keepSpare()
+		if n.state.Copy != nil {
+			n.state.Copy = n.state.Copy.overlaid(n.state.Undo)
+		}
 	}
 	if changed {
 		n.save()
 	}
 }
 
-// keepSpare completes the files in Undo with those that both versions share.
-func (n *installer) keepSpare() {
-	shared := filePlan{names: n.state.Names, owns: func(name string, _ []byte) bool {
-		_, found := slices.BinarySearch(n.state.Names, name)
-		return found
-	}}
-	n.state.Spare = n.state.Spare.overlaid(n.state.Undo)
-	if err := n.state.Spare.add(n.root(), shared); err != nil {
-		n.state.Spare = nil
-		n.warnings.Warn(err)
-	}
-}
-
 // save records progress. It may fail, because the saved state then only makes the next command repeat a step.
 func (n *installer) save() {
 	if w := n.target.writer; w != nil {
-		n.state.Known = w.Known()
+		n.state.Known, n.state.Former = w.Known(), w.Former
 	}
+	n.locator.setParent(filepath.Dir(n.store.Dir)) // The target may be new.
 	if err := n.store.Save(n.state); err != nil {
 		n.warnings.Warn(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -78,6 +79,8 @@ a file when it sees that its key is deleted. Other files are deleted only with
 				}
 				return nil
 			}
+			p.writer.Pulled = func(name string) bool { return origin.FileNote(p.path(name), writtenAttribute) != "" }
+			p.writer.Former = p.readFormer()
 			return p.run(cmd, []string{p.writer.Prefix}, followTarget{
 				path:      p.writer.Dir,
 				complete:  p.writer.Prune,
@@ -157,6 +160,7 @@ func (p *puller) prepare(cmd *cobra.Command, records []command.Record) error {
 
 // write updates the directory, and reports what has changed since the last call.
 func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
+	former := maps.Clone(p.writer.Former)
 	r, err := p.writer.Write(records)
 	if err != nil {
 		return err
@@ -167,6 +171,9 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		o.Newest = o.WriteFile(cmd, p.writer.Dir, p.last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0)
 		wrote(o)
 		recordPull(p.writer.Dir, p.writer.Prefix, meta)
+		if p.installer == nil {
+			p.noteFormer(former)
+		}
 		for _, name := range slices.Concat(r.Created, r.Updated) {
 			recordOutput(p.path(name), meta)
 		}
@@ -177,7 +184,7 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		p.keys[record.Key] = true
 	}
 	if last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0 && slices.Equal(r.Failed, last.Failed) && slices.Equal(r.Skipped, last.Skipped) {
-		return firstFailure(r)
+		return p.shortfall(r)
 	}
 	for _, f := range r.Failed {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot update %s: %s\n", cliutil.Printable(f.Name), cliutil.Printable(f.Reason))
@@ -186,7 +193,7 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		fmt.Fprintln(cmd.ErrOrStderr(), describeSkipped(r.Skipped, "skipped "))
 	}
 	if err := p.print(cmd.OutOrStdout(), r, meta.Index); err != nil || len(r.Failed) == 0 || p.watch {
-		return cmp.Or(err, firstFailure(r))
+		return cmp.Or(err, p.shortfall(r))
 	}
 	return problem.New("correct the causes above, or skip those names with --exclude", "%s could not be updated", units.Plural(len(r.Failed), "file"))
 }

@@ -27,6 +27,7 @@ type savedFiles map[string]savedFile
 type savedFile struct {
 	Exists     bool
 	Owned      bool // see filePlan.owns
+	Recreated  bool // the directory was lost, so one that has its name now lacks its permissions
 	Mode       fs.FileMode
 	UID, GID   int
 	Modified   time.Time
@@ -134,6 +135,7 @@ func (f savedFile) write(root *os.Root, name string) (err error) {
 	switch _ = now.read(path); { // An entry that cannot be read is replaced.
 	case f.Mode.Type() == fs.ModeSymlink:
 		return root.Symlink(string(f.Contents), name)
+	case f.Mode.IsDir() && now.Mode.IsDir() && f.Recreated:
 	case f.Mode.IsDir() && now.Mode.IsDir(), now.Exists && now.Mode == f.Mode && bytes.Equal(now.Contents, f.Contents):
 		origin.RestoreFileNotes(path, f.Attributes)
 		return nil

@@ -67,7 +67,7 @@ func (p *puller) plan(records []command.Record, _ client.Meta) (filePlan, error)
 		}
 		return firstFailure(r)
 	}
-	return filePlan{names: names, all: all, owns: p.writer.Holds, stage: stage}, firstFailure(r)
+	return filePlan{names: names, all: all, owns: p.writer.Holds, stage: stage}, p.shortfall(r)
 }
 
 // firstFailure returns an incompleteError if r lists a file that could not be updated.
@@ -76,6 +76,17 @@ func firstFailure(r *keydir.Result) error {
 		return nil
 	}
 	return incompleteError{fmt.Errorf("cannot update %s: %s", cliutil.Printable(r.Failed[0].Name), cliutil.Printable(r.Failed[0].Reason))}
+}
+
+// shortfall is like firstFailure, but also objects to a hidden key that was skipped although the user has not excluded it.
+func (p *puller) shortfall(r *keydir.Result) error {
+	withHidden := keydir.Filter{Hidden: true, Exclude: p.writer.Filter.Exclude}
+	for _, name := range r.Skipped {
+		if len(r.Failed) == 0 && !withHidden.Skips(name) && filepath.Base(name) != ".lock" { // A lock on a prefix creates that key.
+			return incompleteError{fmt.Errorf("the hidden key %s is not installed; add --hidden, or skip it with --exclude", cliutil.Printable(name))}
+		}
+	}
+	return firstFailure(r)
 }
 
 // restored implements followTarget.restored.

@@ -1,0 +1,96 @@
+package filescmd
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+
+	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+)
+
+// This file maintains installState.Copy, and restores it.
+
+// readCopy returns the files of the version that plan has written, or nil if they cannot be read.
+func (n *installer) readCopy(plan filePlan) savedFiles {
+	if plan.names = append([]string{".", keydir.OriginFile}, plan.all...); !n.target.directory {
+		plan.names = []string{filepath.Base(realPath(n.target.path))}
+	}
+	files := savedFiles{}
+	if err := files.add(n.target.root(), plan); err != nil {
+		n.warnings.Warn(err)
+		return nil
+	}
+	return files
+}
+
+// renewCopy adopts the permissions that an operator has given to the installed files.
+func (n *installer) renewCopy(plan filePlan) {
+	same := func(a, b savedFile) bool { return a.Mode == b.Mode && a.UID == b.UID && a.GID == b.GID }
+	if files := n.readCopy(plan); files != nil && !maps.EqualFunc(files, n.state.Copy, same) {
+		n.state.Copy = files
+		n.save()
+	}
+}
+
+// values returns the contents of the files that a program may read.
+func (s savedFiles) values() map[string][]byte {
+	values := map[string][]byte{}
+	for name, file := range s {
+		if file.Exists && !file.Mode.IsDir() && name != keydir.OriginFile {
+			values[name] = file.Contents
+		}
+	}
+	return values
+}
+
+func (s savedFiles) sameValues(other savedFiles) bool {
+	return maps.EqualFunc(s.values(), other.values(), bytes.Equal)
+}
+
+// populated is like followTarget.populated.
+func (s savedFiles) populated() bool {
+	for _, value := range s.values() {
+		if len(value) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// refill arranges for the copy to be restored if the target has been emptied. It is called only if the newest
+// version has failed, because the copied one may have been rolled back.
+func (n *installer) refill() {
+	if n.target.populated() || !n.state.Copy.populated() {
+		return
+	}
+	if err := os.MkdirAll(n.target.root(), 0o755); err != nil {
+		n.warnings.Warn(fmt.Errorf("cannot restore the last good version: %w", err))
+		return
+	}
+	n.state.Step, n.state.Undo = stepRestore, n.state.Undo.overlaid(n.state.Copy.recreated())
+	n.save()
+}
+
+// recreated returns a copy of s whose directories get their saved permissions even if they exist.
+func (s savedFiles) recreated() savedFiles {
+	files := savedFiles{}
+	for name, file := range s {
+		file.Recreated = true
+		files[name] = file
+	}
+	return files
+}
+
+// undoOf returns the files that restore the whole copy s after plan has been carried out, or nil if s is empty.
+func (s savedFiles) undoOf(plan filePlan) savedFiles {
+	if len(s) == 0 {
+		return nil
+	}
+	created := savedFiles{}
+	for _, name := range plan.all {
+		created[filepath.Clean(name)] = savedFile{}
+	}
+	return created.overlaid(s)
+}
