@@ -16,8 +16,23 @@ import (
 // yaml12 matches the directive %YAML 1.2 before a document. The library reads that version, but accepts only 1.1 there.
 var yaml12 = regexp.MustCompile(`((?:\A\x{feff}?|\n\.\.\.\s)(?:\s|[#%].*\n)*%YAML[ \t]+1\.)2\b`)
 
+// tagDirective matches a %TAG directive. The library compares each one with all others, and copies its prefix
+// into every tag that uses it, so their total length is limited to maxTagDirectives.
+var tagDirective = regexp.MustCompile(`%TAG[ \t]+![!-~]*[ \t]+[!-~]+`)
+
+const maxTagDirectives = 256
+
+// kindOfTag has the kind of node that each of YAML's basic tags requires.
+var kindOfTag = map[string]yaml.Kind{
+	"!!map": yaml.MappingNode, "!!seq": yaml.SequenceNode, "!!str": yaml.ScalarNode, "!!int": yaml.ScalarNode, "!!float": yaml.ScalarNode,
+	"!!bool": yaml.ScalarNode, "!!null": yaml.ScalarNode, "!!binary": yaml.ScalarNode, "!!timestamp": yaml.ScalarNode,
+}
+
 // parseYAML returns the documents of a stream, without the empty ones.
 func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
+	if len(bytes.Join(tagDirective.FindAll(text, maxTagDirectives), nil)) > maxTagDirectives {
+		return nil, violation("", "the %%TAG directives of a value are limited to %d bytes", maxTagDirectives)
+	}
 	if bytes.Contains(text, []byte("%YAML")) {
 		text = yaml12.ReplaceAll(text, []byte("${1}1"))
 	}
@@ -36,6 +51,9 @@ func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
 			return nil, violation("", "invalid YAML: %s", reason)
 		}
 		for _, root := range document.Content {
+			if v := checkYAML(root, map[*yaml.Node]bool{}); v != nil {
+				return nil, v
+			}
 			value, v := fromYAML(root, l, 0)
 			if v != nil {
 				return nil, v
@@ -45,6 +63,25 @@ func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
 			}
 		}
 	}
+}
+
+// checkYAML finds the invalid aliases and tags that the library accepts. It collects the document's anchors in anchored.
+func checkYAML(n *yaml.Node, anchored map[*yaml.Node]bool) *command.Violation {
+	if n.Anchor != "" {
+		anchored[n] = true
+	}
+	if n.Alias != nil && !anchored[n.Alias] {
+		return violation(lineAndColumn(n.Line, n.Column), "the alias refers to an anchor in another document")
+	}
+	if kind, ok := kindOfTag[n.Tag]; ok && kind != n.Kind {
+		return violation(lineAndColumn(n.Line, n.Column), "the value is not a valid %s", n.Tag)
+	}
+	for _, child := range n.Content {
+		if v := checkYAML(child, anchored); v != nil {
+			return v
+		}
+	}
+	return nil
 }
 
 func fromYAML(n *yaml.Node, l *limits, depth int) (value any, v *command.Violation) {
@@ -87,15 +124,22 @@ func fromYAMLScalar(n *yaml.Node) (value any, _ *command.Violation) {
 
 func fromYAMLMapping(n *yaml.Node, l *limits, depth int) (_ any, v *command.Violation) {
 	object, merges := map[string]any{}, false
+	seen := map[any]bool{} // the decoded keys, because 1 and 0x1 are the same key
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		at := n.Content[i]
 		key := cmp.Or(at.Alias, at)
 		if key.Kind != yaml.ScalarNode {
 			return nil, violation(lineAndColumn(at.Line, at.Column), "a key must not be a list or a map")
 		}
-		if _, ok := object[key.Value]; ok {
+		decoded, v := fromYAMLScalar(key)
+		if v != nil {
+			v.Place = lineAndColumn(at.Line, at.Column)
+			return nil, v
+		}
+		if _, ok := object[key.Value]; ok || seen[decoded] {
 			return nil, violation(lineAndColumn(at.Line, at.Column), "duplicate key %.80q", key.Value)
 		}
+		seen[decoded] = true
 		l.elements += len(key.Value) / bytesPerStep
 		if object[key.Value], v = fromYAML(n.Content[i+1], l, depth); v != nil {
 			return nil, v
