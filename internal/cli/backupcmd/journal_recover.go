@@ -133,9 +133,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		if err := k.Compare(ctx, c, f.force); err != nil {
 			return err
 		}
-		if err := k.Validate(ctx, c); err != nil {
-			return err
-		}
+	}
+	if err := ValidateLost(ctx, c, keys...); err != nil {
+		return err
 	}
 	if err := guardUnverified(cmd, keys); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		cliutil.Warner(cmd)(incomplete.Error())
 	}
 	remedy := "use --force to overwrite the keys that are not locked"
-	if slices.ContainsFunc(keys, (*LostKey).Invalid) {
+	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.Invalid }) {
 		remedy = InvalidRemedy + "; --force overwrites only the other keys"
 	}
 	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.Conflict == conflictMaybeEphemeral }) {

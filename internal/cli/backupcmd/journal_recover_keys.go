@@ -23,6 +23,8 @@ type LostKey struct {
 	// Action is "put" or "delete", or "none" if the key already has the recovered state.
 	Action   string
 	Conflict string `json:",omitempty"`
+	// Invalid is set if the conflict is that a schema rejects the key.
+	Invalid bool `json:",omitempty"`
 	// Revision is the revision of the key's last change in the timeline.
 	Revision uint64
 	// TTL is the TTL that the key gets. It starts again when the key is written.
@@ -105,27 +107,38 @@ func (k *LostKey) Compare(ctx context.Context, c *client.Client, force bool) err
 // InvalidRemedy is the advice for keys that were not brought back because they violate a schema.
 const InvalidRemedy = "write corrected values to the invalid keys, or repeat the command after holdfast schema unset"
 
-// Invalid reports whether the key's conflict is that a schema rejects it.
-func (k *LostKey) Invalid() bool {
-	return strings.HasPrefix(k.Conflict, command.ErrSchemaViolation.Message)
-}
-
-// Validate marks the key as a conflict if a schema would reject the write that Compare has planned.
-func (k *LostKey) Validate(ctx context.Context, c *client.Client) error {
-	if k.Conflict != "" || k.Action != "put" {
+// ValidateLost marks each key as a conflict if a schema would reject the write that Compare has planned.
+func ValidateLost(ctx context.Context, c *client.Client, keys ...*LostKey) error {
+	puts := slices.DeleteFunc(slices.Clone(keys), func(k *LostKey) bool { return k.Conflict != "" || k.Action != "put" })
+	if len(puts) == 0 {
 		return nil
 	}
-	err := c.ValidateValues(ctx, k.Key, func(yield func(string, []byte) bool) { yield("", k.Last.Value) })
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil // the leader validates the write
+	err := c.ValidateValues(ctx, "", func(yield func(string, []byte) bool) {
+		for _, k := range puts {
+			if !yield(k.Key, k.Last.Value) {
+				return
+			}
+		}
+	})
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		return nil // the leader validates the writes
+	case !errors.Is(err, command.ErrSchemaViolation):
+		return err
+	case len(puts) == 1:
+		return puts[0].noteViolation(err)
 	}
-	return k.noteViolation(err)
+	// The node reports only the first violation, so each half is searched separately.
+	if err := ValidateLost(ctx, c, puts[:len(puts)/2]...); err != nil {
+		return err
+	}
+	return ValidateLost(ctx, c, puts[len(puts)/2:]...)
 }
 
 // noteViolation turns a schema violation into the key's conflict, and returns other errors.
 func (k *LostKey) noteViolation(err error) error {
 	if errors.Is(err, command.ErrSchemaViolation) {
-		k.Conflict, err = err.Error(), nil
+		k.Conflict, k.Invalid, err = err.Error(), true, nil
 	}
 	return err
 }

@@ -32,7 +32,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if err := k.Compare(ctx, c, true); err != nil {
 		return err
 	}
-	if err := k.Validate(ctx, c); err != nil {
+	if err := backupcmd.ValidateLost(ctx, c, k); err != nil {
 		return err
 	}
 	if k.Revision == 0 && k.Current == 0 {
@@ -69,7 +69,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if err != nil {
 		return err
 	}
-	if k.Invalid() {
+	if k.Invalid {
 		return problem.New(backupcmd.InvalidRemedy, "kept %q: %s", key, k.Conflict)
 	}
 	if k.Conflict != "" {
