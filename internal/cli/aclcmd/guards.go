@@ -48,8 +48,7 @@ func deleteChecked(cmd *cobra.Command, remove func(context.Context, string) (cli
 
 // confirmAndDelete has the user confirm the action if necessary, calls remove, and reports that the record is deleted.
 func confirmAndDelete(cmd *cobra.Command, conn *cliutil.Conn, action, record string, remove func() (client.Meta, error)) error {
-	yes, _ := cmd.Flags().GetBool("yes")
-	if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), action); err != nil {
+	if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, cliutil.AllSet(cmd, "yes")), action); err != nil {
 		return err
 	}
 	meta, err := remove()
