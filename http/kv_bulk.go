@@ -23,6 +23,11 @@ const (
 	chunkPairs = 1000
 	// chunksInFlight is the maximum number of concurrent writes of one upload.
 	chunksInFlight = 4
+	// maxHeldBytes and maxHeldTime limit how much of an upload is held back to be validated as a whole, and for how
+	// long. A client gives up on an upload that reports no progress.
+	maxHeldBytes, maxHeldTime = 8 << 20, 5 * time.Second
+	// heldRecordBytes is the approximate memory that a record takes, apart from its key and value.
+	heldRecordBytes = 64
 	// progressEvery is the minimum interval between progress lines.
 	progressEvery = 200 * time.Millisecond
 	// streamPiece is the number of bytes that a streamed response buffers before it sends them.
@@ -54,7 +59,8 @@ func (s *Server) putBulk(x *exchange) error {
 	// context.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(x.r.Context()))
 	release := context.AfterFunc(s.requests, cancel)
-	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: x.uploadWindow(x.root() + prefix), groups: make(chan []uploaded), ended: make(chan struct{})}
+	hasSchemas := x.uploadMeetsSchemas(prefix)
+	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: x.uploadWindow(x.root()+prefix, hasSchemas), groups: make(chan []uploaded), ended: make(chan struct{})}
 	var unread error // the reader's error; valid once groups is closed
 	// whole reports whether the body was read to its end. It is valid once the channel below is
 	// closed.
@@ -62,7 +68,7 @@ func (s *Server) putBulk(x *exchange) error {
 	read := make(chan struct{})
 	go func() {
 		defer close(read)
-		unread = up.read(prefix)
+		unread = up.read(prefix, hasSchemas)
 		close(up.groups)
 		if whole = unread == nil; !whole {
 			<-up.ended // send the error response before draining
@@ -92,8 +98,8 @@ func (s *Server) putBulk(x *exchange) error {
 
 // uploadWindow returns the number of chunks that an upload to prefix may have in flight. A quota or a schema may
 // reject one chunk and accept the next, so such an upload must wait for each result to stop in order.
-func (x *exchange) uploadWindow(prefix string) int {
-	if schemas, err := x.readSchemas(command.ReadStale); err != nil || schemas.MayCover(prefix) {
+func (x *exchange) uploadWindow(prefix string, hasSchemas bool) int {
+	if hasSchemas {
 		return 1
 	}
 	quotas, _ := x.s.cfg.Quotas() // if they cannot be read, acknowledge still reports what was written
@@ -103,6 +109,11 @@ func (x *exchange) uploadWindow(prefix string) int {
 		return 1
 	}
 	return chunksInFlight
+}
+
+// hasSmallBody reports whether the request's body is known to be no larger than a chunk.
+func (x *exchange) hasSmallBody() bool {
+	return x.r.ContentLength > 0 && x.r.ContentLength <= chunkBytes
 }
 
 // upload is the state of one PUT /v1/bulk request.
@@ -202,16 +213,19 @@ func (c *chunk) add(kv uploaded) {
 
 // read parses records until the body ends or fails, or the writer stops. It passes on its buffered
 // records before each read that may block, so that no record waits for later records to arrive.
-// A small body is passed on as a whole instead, so that it changes nothing if a value violates a schema.
-func (up *upload) read(prefix string) error {
+// Where it can, it passes on the body as a whole instead, so that nothing changes if a value violates a schema.
+func (up *upload) read(prefix string, hasSchemas bool) error {
 	var (
 		group []uploaded
 		bytes int
 		count int
 	)
-	whole := up.x.r.ContentLength > 0 && up.x.r.ContentLength <= chunkBytes
+	small, began := up.x.hasSmallBody(), time.Now()
+	// An edge would have to send a large body over its link before it could report any progress.
+	whole := small || hasSchemas && up.x.r.ContentLength > 0 && !up.x.s.isEdge()
 	hand := func() {
-		if whole = whole && bytes < chunksInFlight*chunkBytes; whole { // the prefix adds to each key
+		whole = whole && bytes+len(group)*heldRecordBytes < maxHeldBytes && (small || time.Since(began) < maxHeldTime)
+		if whole {
 			return
 		}
 		if len(group) == 0 {

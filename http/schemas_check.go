@@ -34,13 +34,21 @@ func (s *Server) postSchemaCheck(x *exchange) error {
 		return err
 	}
 	prefix, _, perSite := strings.Cut(schema.Prefix, command.SitePlaceholder)
-	page, err := x.checkPage(schemas, prefix, x.q.get(paramAfter), func(key string) (string, bool) {
-		if !perSite {
-			return key, true
+	selects := func(key string) bool {
+		if perSite {
+			if _, _, ok := command.AllowanceOf(schema.Prefix, key); !ok {
+				return false
+			}
 		}
-		_, _, ok := command.AllowanceOf(schema.Prefix, key)
-		return key, ok
-	})
+		return strings.HasPrefix(key, prefix) && schemas.Covers(x.root()+key)
+	}
+	page := command.SchemaCheck{Violations: []command.Violation{}, After: x.q.get(paramAfter)}
+	if page.After == "" { // Waiters come first, because their values may move to the keys at any time.
+		err = x.checkWaiters(&page, schemas, selects)
+	}
+	if err == nil {
+		err = x.checkKeys(&page, schemas, prefix, selects)
+	}
 	page.Partial = !x.mayReadTree(prefix)
 	return x.replyOrFail(page, err)
 }
@@ -58,45 +66,46 @@ func (x *exchange) schemasToCheck(schema command.Schema) (*valueschema.Set, erro
 	return x.s.compileSchema(schema)
 }
 
-// checkPage validates the next readable keys under prefix. rename returns the key under which a value is to be
-// validated, or false to skip it. Values are copied first, because validation may take too long to hold a view.
-func (x *exchange) checkPage(schemas *valueschema.Set, prefix, after string, rename func(string) (string, bool)) (command.SchemaCheck, error) {
-	page := command.SchemaCheck{Violations: []command.Violation{}}
-	records, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (records []command.KV, err error) {
-		size := 0
-		page.After = ""
-		err = v.Scan(prefix, after, func(rec command.Record) bool {
-			if len(records) == checkPageKeys || size >= checkPageBytes {
-				page.After = records[len(records)-1].Key
-				return false
+// readValues returns the selected records of the next page under prefix, and the key after which to continue, if any.
+// It copies them, because validation may take too long to hold a view.
+func (x *exchange) readValues(mode command.ReadMode, prefix, after string, selects func(command.View, command.Record) bool) (values []command.KV, next string, err error) {
+	_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
+		values, next = nil, ""
+		count, size := 0, 0
+		return v.Scan(prefix, after, func(rec command.Record) bool {
+			if selects(v, rec) {
+				values = append(values, command.KV{Key: strings.Clone(rec.Key), Value: bytes.Clone(rec.Value)})
 			}
-			size += len(rec.Key) + len(rec.Value)
-			records = append(records, command.KV{Key: strings.Clone(rec.Key), Value: bytes.Clone(rec.Value)})
-			return true
+			if count, size = count+1, size+len(rec.Key)+len(rec.Value); count == checkPageKeys || size >= checkPageBytes {
+				next = strings.Clone(rec.Key)
+			}
+			return next == ""
 		})
-		return records, err
 	})
+	return values, next, err
+}
+
+// checkKeys validates the selected keys that follow page.After, and advances it.
+func (x *exchange) checkKeys(page *command.SchemaCheck, schemas *valueschema.Set, prefix string, selects func(key string) bool) error {
+	records, next, err := x.readValues(command.ReadConsistent, prefix, page.After, func(_ command.View, rec command.Record) bool { return selects(rec.Key) })
 	if err != nil {
-		return page, err
+		return err
 	}
+	page.After = next
 	began := time.Now()
 	for _, rec := range records {
-		key, ok := rename(rec.Key)
-		if !ok || !schemas.Covers(x.root()+key) {
-			continue
-		}
-		err := x.validateValue(schemas, key, rec.Value)
+		err := x.validateValue(schemas, rec.Key, rec.Value)
 		if v, ok := err.(*command.Violation); ok {
 			page.Violations = append(page.Violations, *v)
 		} else if err != nil {
-			return page, err
+			return err
 		}
 		if page.Checked++; time.Since(began) > checkPageTime {
 			page.After = rec.Key
 			break
 		}
 	}
-	return page, nil
+	return nil
 }
 
 // validateValue validates a value at the client's expense. The key is relative to the token's root.
@@ -161,6 +170,17 @@ func (x *exchange) validateValues(prefix string, values []command.KV) (hasSchema
 	return true, nil
 }
 
+// uploadMeetsSchemas reports whether a schema may apply to an upload. An edge saves the round trip for a small
+// body, which is validated as a whole in any case.
+func (x *exchange) uploadMeetsSchemas(prefix string) bool {
+	if x.s.isEdge() && !x.hasSmallBody() {
+		hasSchemas, err := x.validateValues(prefix, nil)
+		return hasSchemas || err != nil && !errors.Is(err, command.ErrNotOnEdge)
+	}
+	schemas, err := x.readSchemas(command.ReadStale)
+	return err != nil || schemas.MayCover(x.root()+prefix)
+}
+
 // validateUpload validates the records of a whole upload that needs several writes, before the first of them.
 func (x *exchange) validateUpload(prefix string, records []uploaded) error {
 	var values []command.KV
@@ -182,21 +202,28 @@ func (x *exchange) validateUpload(prefix string, records []uploaded) error {
 // validateCopy validates the targets of a copy whose sources follow after, so that a copy in several steps
 // fails before it has written anything.
 func (x *exchange) validateCopy(req *command.CopyRequest, after string) error {
-	schemas, err := x.readSchemas(command.ReadStale) // the plan was a consistent read
-	if err != nil || !schemas.MayCover(x.root()+req.To) {
-		return err
-	}
-	for after != "" {
-		page, err := x.checkPage(schemas, req.From, after, func(key string) (string, bool) {
-			target := req.To + key[len(req.From):]
-			return target, x.guard == nil || x.guard.MayRead(x.root()+target) // a violation reveals part of the schema
+	hasSchemas, err := x.validateValues(req.To, nil)
+	for hasSchemas && err == nil && after != "" {
+		var values []command.KV
+		// The plan was a consistent read.
+		values, after, err = x.readValues(command.ReadStale, req.From, after, func(v command.View, rec command.Record) bool {
+			if rec.Session != "" {
+				if ephemeral, _ := v.IsEphemeral(rec); ephemeral { // it is not copied
+					return false
+				}
+			}
+			return x.mayRead(x.root() + req.To + rec.Key[len(req.From):]) // a violation reveals part of the schema
 		})
 		if err != nil {
 			return err
 		}
-		if after = page.After; len(page.Violations) > 0 {
-			return &page.Violations[0]
+		for i := range values {
+			values[i].Key = req.To + values[i].Key[len(req.From):]
 		}
+		hasSchemas, err = x.validateValues(req.To, values)
 	}
-	return nil
+	if errors.Is(err, command.ErrNotOnEdge) {
+		return nil // the member is too old to have schemas, or rejects the write itself
+	}
+	return err
 }

@@ -41,6 +41,8 @@ func (v fakeView) Locks(prefix string, fn func(key, session string) bool) error 
 
 func (fakeView) Unclaimed(string) (bool, error) { return false, nil }
 
+func (fakeView) QueuedValues(func(string, []byte)) error { return nil }
+
 func (fakeView) RetainedLocks(string, func(key, session string) bool) error { return nil }
 
 // hold makes session the holder of the lock on an existing key.

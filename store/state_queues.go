@@ -3,8 +3,11 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -36,6 +39,31 @@ func (v *View) Unclaimed(key string) (bool, error) {
 		return false, nil
 	}
 	return err == nil && rec.Value[0] == QueueUnclaimed, err
+}
+
+// QueuedValues calls fn for each value that a waiter may write when it gets or claims a lock. The arguments are
+// valid only during the call. Package fsm describes the records.
+func (v *View) QueuedValues(fn func(key string, value []byte)) error {
+	var invalid error
+	waiters := v.Scan(SpaceWaiters, "", func(rec command.Record) bool {
+		f := bytesutil.Fields{Left: rec.Value}
+		_, _ = f.Uvarint(), f.Bytes() // the time of arrival and the author
+		c, _, err := command.Decode(f.Left)
+		if lock, ok := c.(*command.Lock); !ok {
+			invalid = fmt.Errorf("a waiter of a lock is invalid: %v", err)
+		} else if !lock.Keep {
+			fn(lock.Key, lock.Value)
+		}
+		return invalid == nil
+	})
+	tickets := v.Scan(SpaceTickets, "", func(rec command.Record) bool {
+		if _, n := binary.Uvarint(rec.Value); 0 < n && n < len(rec.Value) {
+			_, key, _ := strings.Cut(rec.Key[len(SpaceTickets):], "/")
+			fn(key, rec.Value[n+1:])
+		}
+		return true
+	})
+	return errors.Join(invalid, waiters, tickets)
 }
 
 // DeadlineName returns the name of a record under SpaceDeadlines. The names sort by time.

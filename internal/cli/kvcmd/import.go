@@ -105,7 +105,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if err := check.start(in); err != nil {
 				return err
 			}
-			if err := check.checkSchemas(in.File()); err != nil {
+			if err := check.checkSchemas(in); err != nil {
 				return err
 			}
 			buffered := bufio.NewReader(in)

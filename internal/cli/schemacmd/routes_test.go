@@ -2,12 +2,14 @@ package schemacmd
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
@@ -71,4 +73,55 @@ func TestValidate_AtAnEdgeCoversWhatTheSiteMayWrite(t *testing.T) {
 	sync := "kv sync --dry-run --http-addr " + join(t, leader, "edge").Config.HTTP + " " + clitest.DirWith(t, map[string]string{"k": strings.Repeat("x", 500_000)})
 	clitest.WantLine(t, sync+" c/own/", 1, `"c/own/k": the value is not`)
 	clitest.WantLine(t, sync+" c/other/", 0, "not validated")
+}
+
+func TestSchemas_StopAPipeOrACopyAtAnEdgeBeforeItsFirstWrite(t *testing.T) {
+	leader := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, leader)
+	var records strings.Builder
+	for i := range command.CopyStepKeys + 1 {
+		fmt.Fprintf(&records, `{"key":"%d","value":"MQ=="}`+"\n", i)
+	}
+	records.WriteString(`{"key":"z","value":"eA=="}`)
+	clitest.SucceedLines(t, "schema set c/ --format int", "schema set from/ --key-pattern .+")
+	leader.Request("PUT", "/v1/bulk/from/", records.String())
+	edge := join(t, leader, "edge")
+	edge.Request("GET", "/v1/kv/from/z?consistent", "")
+	for _, line := range []string{"kv cp --recurse from/ c/", "kv mv --recurse from/ c/", "kv import --prefix c/ --batch 16KiB --allow-foreign"} {
+		clitest.Run(t, records.String(), strings.Fields(line+" --http-addr "+edge.Config.HTTP)...).WantError(t, `"c/z": the value is not`)
+		clitest.WantLine(t, "schema check c/", 1, "no stored key")
+	}
+}
+
+func TestSet_ReportsTheValuesOfLockWaiters(t *testing.T) {
+	n := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, n)
+	session := func() string { return strings.Split(n.Request("PUT", "/v1/session/create", `{"TTL":"1h"}`), `"`)[3] }
+	n.Request("PUT", "/v1/lock/c/k?session="+session(), "1")
+	waiter := session()
+	n.Request("PUT", "/v1/lock/c/k?wait=2500ms&session="+waiter, "x") // it keeps its place after command.LockFreshness
+	clitest.WantLine(t, "schema set c/ --format int", 0, "waits for the lock")
+	n.Request("PUT", "/v1/session/destroy/"+waiter, "")
+	clitest.WantLine(t, "schema check c/", 0, "0 invalid")
+}
+
+func TestSchemas_StopALargeUploadInOrder(t *testing.T) {
+	leader := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, leader)
+	clitest.SucceedLines(t, "schema set c/ --format int")
+	valid := strings.Repeat(`{"Key":"a","Value":"MQ=="}`+"\n", 10_000)
+	const invalid = `{"Key":"k","Value":"eA=="}` + "\n"
+	// A member validates the whole body. An edge writes nothing after an invalid batch.
+	for n, body := range map[*clitest.Node]string{leader: valid + invalid, join(t, leader, "edge"): strings.Repeat(invalid, 1000) + valid} {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+n.Config.HTTP+"/v1/bulk/c/", strings.NewReader(body))
+		req.Close = true
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _ = res.Body.Close(); res.StatusCode != http.StatusUnprocessableEntity {
+			t.Errorf("%s: status %d", req.URL, res.StatusCode)
+		}
+		clitest.WantLine(t, "schema check c/", 1, "no stored key")
+	}
 }
