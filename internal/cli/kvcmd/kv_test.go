@@ -169,8 +169,9 @@ func TestKVImport_ResumesAfterFailure(t *testing.T) {
 	for _, failure := range []string{"hang up", `{"error":"no_leader","message":"No cluster leader"}`} {
 		t.Run(failure, func(t *testing.T) {
 			n := clitest.NewFakeNode(t)
-			n.Bulk = func(request, record int) string {
-				if request == 2 && record == 3 {
+			seen := 0
+			n.Bulk = func(int, int) string {
+				if seen++; seen == 20 {
 					return failure
 				}
 				return ""
