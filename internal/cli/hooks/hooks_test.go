@@ -139,3 +139,33 @@ func TestConfirmer_WithoutHooksWaitsOnlyForACatchUp(t *testing.T) {
 		}
 	}
 }
+
+func TestReporter_CloseSilencesAWatchWithoutHidingAFailure(t *testing.T) {
+	for _, c := range []struct {
+		watching, losesFailures bool
+		results                 []error
+		want                    string
+	}{
+		{true, false, nil, ""},
+		{true, false, []error{nil}, "applied,silent,"},
+		{false, false, []error{nil}, "applied,"},
+		{true, false, []error{io.EOF}, "failed,"},
+		{true, false, []error{io.EOF, nil}, "failed,applied,silent,"},
+		{true, true, []error{io.EOF, nil}, ""},
+	} {
+		got := ""
+		r := NewReporter(t.Context(), func(_ context.Context, _ string, r command.Report) (command.ReportReceipt, error) {
+			if c.losesFailures && r.State == command.SiteFailed {
+				return command.ReportReceipt{}, context.DeadlineExceeded
+			}
+			got += fmt.Sprint(r.State, ",")
+			return command.ReportReceipt{}, nil
+		}, "test", c.watching)
+		for _, result := range c.results {
+			r.Set(Indexes{"a/": 1}, result)
+		}
+		if r.Close(); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}

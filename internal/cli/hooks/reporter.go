@@ -35,8 +35,9 @@ type SendFunc func(context.Context, string, command.Report) (command.ReportRecei
 
 // outcome says that a version is applied, or why it is not.
 type outcome struct {
-	indexes Indexes
-	failure error
+	indexes  Indexes
+	failure  error
+	stopping bool // the command no longer watches the version
 }
 
 // Reporter sends a command's reports in the background, and ignores all errors. A nil Reporter sends nothing.
@@ -73,7 +74,9 @@ func NewReporter(ctx context.Context, send SendFunc, subject string, watching bo
 func cut(s string, size int) string { return strings.ToValidUTF8(s[:min(len(s), size)], "") }
 
 // Set reports that a version has failed, or is applied if failure is nil, and keeps repeating that.
-func (r *Reporter) Set(indexes Indexes, failure error) { r.set(&outcome{indexes, failure}, true) }
+func (r *Reporter) Set(indexes Indexes, failure error) {
+	r.set(&outcome{indexes: indexes, failure: failure}, true)
+}
 
 // Healthy reports once that a version is applied. A rollout takes each repetition as proof of health, so a
 // command with --health calls Healthy after each success, and a check that hangs makes it fall silent.
@@ -100,7 +103,8 @@ func (r *Reporter) Busy() {
 	}
 }
 
-// Close makes a brief attempt to send the outstanding reports, and stops.
+// Close makes a brief attempt to send the outstanding reports, and stops. A watching command then counts as silent,
+// unless its last report is a failure.
 func (r *Reporter) Close() {
 	if r != nil {
 		defer r.cancel()
@@ -115,7 +119,9 @@ func (r *Reporter) run(ctx context.Context) {
 		var err error
 		select {
 		case <-r.closed:
-			_ = r.flush(ctx, false)
+			if r.flush(ctx, false) == nil {
+				r.reportStop(ctx)
+			}
 			return
 		case <-r.changed:
 			err = r.flush(ctx, false)
@@ -153,12 +159,24 @@ func (r *Reporter) flush(ctx context.Context, repeating bool) (err error) {
 	return err
 }
 
+// reportStop withdraws the success of a watching command, so that a rollout does not wait for its next report.
+func (r *Reporter) reportStop(ctx context.Context) {
+	r.mu.Lock()
+	latest := r.latest
+	r.mu.Unlock()
+	if r.ttl != "" && latest != nil && latest.failure == nil {
+		_ = r.deliver(ctx, &outcome{indexes: latest.indexes, stopping: true})
+	}
+}
+
 func (r *Reporter) deliver(ctx context.Context, o *outcome) (first error) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	report := command.Report{Name: r.name, TTL: r.ttl, State: command.SiteApplied}
 	if o.failure != nil {
 		report.State, report.Reason = command.SiteFailed, cut(o.failure.Error(), command.MaxReportReason)
+	} else if o.stopping {
+		report.State = command.SiteSilent
 	}
 	for prefix, index := range o.indexes {
 		report.Index = index
