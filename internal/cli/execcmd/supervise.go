@@ -102,8 +102,19 @@ func commandResult(status syscall.WaitStatus) error {
 	return nil
 }
 
-func (s *supervisor) start(ctx context.Context) (err error) {
-	defer func() { s.versions.started(ctx, err) }()
+// start starts the command. If that fails, it tries the last good environment.
+func (s *supervisor) start(ctx context.Context) error {
+	for err := s.spawn(); err != nil; err = s.spawn() {
+		if !s.versions.failed(err) {
+			return err
+		}
+		s.env = s.versions.env
+	}
+	s.versions.started(ctx)
+	return nil
+}
+
+func (s *supervisor) spawn() error {
 	path, err := findCommand(s.line[0])
 	if err != nil {
 		return err
@@ -191,7 +202,7 @@ func (s *supervisor) update(ctx context.Context) {
 	case s.onChange != 0:
 		fmt.Fprintf(s.log, "holdfast: sending %s to %s, because %s changed\n", unix.SignalName(s.onChange), s.line[0], names)
 		s.signal(s.onChange)
-		s.versions.started(ctx, nil)
+		s.versions.started(ctx)
 	default:
 		fmt.Fprintf(s.log, "holdfast: restarting %s, because %s changed\n", s.line[0], names)
 		s.restarting = true

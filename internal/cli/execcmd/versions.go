@@ -142,12 +142,10 @@ func (v *versions) offer(ctx context.Context, c change) {
 	v.report(false)
 }
 
-// started takes the result of giving Current to the command, and begins to monitor it.
-func (v *versions) started(ctx context.Context, err error) {
+// started records that the command has been given Current, and begins to monitor it.
+func (v *versions) started(ctx context.Context) {
 	defer v.report(false)
-	if v.unhealthy = err; err != nil {
-		return
-	}
+	v.unhealthy = nil
 	ctx, v.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	v.health = make(chan error)
 	v.monitors.Go(func() {
@@ -198,7 +196,12 @@ func (v *versions) exited(status syscall.WaitStatus) bool {
 	if stopped || code == 0 && (v.Current.WasHealthy || len(v.Earlier) == 0) {
 		return false
 	}
-	if v.conclude(fmt.Errorf("the command exited with status %d", code)) {
+	return v.failed(fmt.Errorf("the command exited with status %d", code))
+}
+
+// failed handles a command that has crashed or cannot start, and reports whether it must be started with Current.
+func (v *versions) failed(err error) bool {
+	if v.conclude(err) {
 		return true
 	}
 	v.Abandon()
