@@ -50,16 +50,21 @@ func (l stateLocator) find() (dir string, found bool) {
 }
 
 // checkUnhooked objects if a command without hooks replaces files whose last good version it would not save.
+// Once the command is allowed to bypass the hooks, it leaves the reports to them.
 func (f *follower) checkUnhooked() error {
-	if f.target.path == "" {
+	if f.target.path == "" || f.installer != nil || f.bypasses {
 		return nil
 	}
 	state, found := f.locator().find()
-	if f.bypasses = found; !found {
+	if !found {
 		return nil
 	}
-	return f.refuse(cliutil.Guard(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
-		"repeat its --check, --reload and --health, or remove "+state+" to stop using them"))
+	f.reporter.Close()
+	f.reporter = nil
+	err := cliutil.Guard(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
+		"repeat its --check, --reload and --health, or remove "+state+" to stop using them")
+	f.bypasses = err == nil
+	return f.refuse(err)
 }
 
 // refuse reports that reason, unless it is nil, keeps the command from installing the newest version. It returns reason.

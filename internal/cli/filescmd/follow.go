@@ -159,7 +159,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	}
 	if r.reports() {
 		r.reporter = r.newReporter(f.watch)
-		defer r.reporter.Close()
+		defer func() { r.reporter.Close() }() // checkUnhooked may close and remove it first.
 	}
 	if r.installer != nil {
 		defer r.installer.close()
@@ -320,6 +320,9 @@ func (f *follower) listAgain(err error) error {
 //
 // Once a watch has begun, a failed write is only a warning, because the next change may correct it.
 func (f *follower) update(v version) error {
+	if err := f.checkUnhooked(); err != nil { // Another command may have added hooks since the start.
+		return err
+	}
 	partial := false
 	for _, l := range f.layers {
 		if err := f.checkAccess(l, v); err != nil {

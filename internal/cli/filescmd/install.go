@@ -310,6 +310,9 @@ func (n *installer) install(ctx context.Context, v version, write func() error) 
 	if err := cmp.Or(ctx.Err(), next.Undo.add(n.target.root(), plan)); err != nil {
 		return err
 	}
+	if last := n.state.Current.Digest; populated && len(plan.names) > 0 && last != "" && last != v.digest {
+		next.Undo = next.Undo.overlaid(n.state.Copy.undoOfUntested(n.target.root(), plan))
+	}
 	if err := n.store.Save(next); err != nil {
 		return err
 	}

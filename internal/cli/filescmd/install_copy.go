@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 )
 
@@ -81,6 +82,35 @@ func (s savedFiles) recreated() savedFiles {
 		files[name] = file
 	}
 	return files
+}
+
+// undoOfUntested returns the entries that undo the changes that dir has had since the whole copy s was made.
+// It counts an additional file as a change only if a pull has written it, and plan has a key for it.
+func (s savedFiles) undoOfUntested(dir string, plan filePlan) savedFiles {
+	if len(s) == 0 {
+		return nil
+	}
+	undo := savedFiles{}
+	for _, name := range plan.all {
+		if !s[name].Exists && origin.KeyNoteAt(filepath.Join(dir, name)).Name != "" {
+			undo[name] = savedFile{}
+		}
+	}
+	for name, good := range s {
+		if !good.Exists || name == keydir.OriginFile {
+			continue
+		}
+		var now savedFile
+		if now.read(filepath.Join(dir, name)) != nil || !now.Exists || now.Mode.Type() != good.Mode.Type() || !bytes.Equal(now.Contents, good.Contents) {
+			undo[name] = good
+		}
+	}
+	for _, name := range []string{".", keydir.OriginFile} { // The origin must describe the restored files.
+		if good, saved := s[name]; saved && len(undo) > 0 {
+			undo[name] = good
+		}
+	}
+	return undo
 }
 
 // undoOf returns the files that restore the whole copy s after plan has been carried out, or nil if s is empty.

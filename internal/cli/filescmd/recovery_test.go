@@ -96,3 +96,33 @@ func TestKVPull_WatchReloadsAVersionThatAnotherCommandWrote(t *testing.T) {
 	s.AwaitReport("app/", s.Put("app/v", "2"), "")
 	wantFile(t, work+"/loaded", "1,2,")
 }
+
+func TestKVPull_NeverGoesBackToAVersionThatBypassedTheHooks(t *testing.T) {
+	clitest.NeedExtendedAttributes(t)
+	for _, change := range []string{"kv put app/v 2", "kv put app/x 2", "kv put app/new 2", "kv delete app/x"} {
+		t.Run(change, func(t *testing.T) {
+			_, work := clitest.StartSite(t)
+			clitest.SucceedLines(t, "kv put app/v 1", "kv put app/x 1")
+			clitest.Succeed(t, pullWithHooks(work)...)
+			clitest.SucceedLines(t, change, "kv pull app/ "+work+"/conf --force --prune --yes", "kv put app/v reload")
+			clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "going back")
+			wantFile(t, work+"/loaded", "1,reload,1,")
+			wantFile(t, work+"/conf/x", "1")
+			if _, err := os.Stat(work + "/conf/new"); err == nil {
+				t.Error("the untested file remains")
+			}
+		})
+	}
+}
+
+func TestKVPull_WatchNoticesHooksThatAreAddedLater(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	t.Setenv("HOLDFAST_STRICT", "1")
+	index := s.Put("app/v", "1")
+	p := clitest.StartProcess(t, "kv", "pull", "--watch", "app/", work+"/conf")
+	s.AwaitReport("app/", index, "")
+	clitest.Succeed(t, pullWithHooks(work)...)
+	s.Put("app/v", "2")
+	p.WantExit(1, "bypasses")
+	wantFile(t, work+"/conf/v", "1")
+}
