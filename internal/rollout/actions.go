@@ -83,6 +83,8 @@ func (d *round) approve(r *record, force bool) ([]*step, error) {
 		return nil, conflict(r, "it is not waiting for an approval; use --force to pass wave %d without its reports", r.Wave)
 	case r.State == command.RolloutRunning && d.held(r):
 		return nil, conflict(r, "it is %s; try again in a few seconds", heldReason)
+	case r.State == command.RolloutRunning:
+		return d.force(*r)
 	}
 	return d.pass(*r, true)
 }

@@ -97,6 +97,11 @@ func (d *round) advance(r *record) ([]*step, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s, err := d.findSilence(r); err != nil {
+		return nil, err
+	} else if s.blocks(r) && !d.held(r) {
+		return d.wait(r, true, s.reason(r))
+	}
 	due := slices.DeleteFunc(slices.Clone(forecast[r.Wave]), func(site string) bool { return !r.Proven && !d.online[site] })
 	switch {
 	case len(due) == 0 && !r.Proven:
@@ -178,7 +183,7 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 	bake, err := time.ParseDuration(r.Bake)
 	unwritten, last := len(forecast[r.Wave]), nextWave(forecast, r.Wave) == 0
-	t := tally{size: unwritten, offline: unwritten, excused: unwritten, last: last}
+	t := tally{size: unwritten, offline: unwritten, unwritten: unwritten, last: last}
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
 		if r.sites[site].Wave != r.Wave || d.removed(site) {
 			continue
@@ -199,10 +204,7 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 				t.baked++
 			}
 		case v.state == command.SiteOffline:
-			// The version may have cut the site off, so the site gets time to recover and say so.
-			if t.offline++; last && d.now.Sub(p.written) >= max(bake, checkTimeout) {
-				t.excused++
-			}
+			t.offline++
 		}
 	}
 	if t.size == 0 {

@@ -49,8 +49,13 @@ type Cluster interface {
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 	// AwaitRequired waits until the journals that c requires have a revision.
 	AwaitRequired(ctx context.Context, c command.Command, revision uint64) error
-	// Online returns the sites that are known to be in contact.
-	Online(ctx context.Context) (map[string]bool, error)
+	Survey(ctx context.Context) (Survey, error)
+}
+
+// Survey is the members' knowledge of the sites.
+type Survey struct {
+	// Online holds the sites that are known to be in contact, and Older those with an edge that is too old to report.
+	Online, Older map[string]bool
 }
 
 // Reports holds the reports that the leader has received.
@@ -78,8 +83,8 @@ type Engine struct {
 }
 
 type survey struct {
-	online map[string]bool
-	at     time.Time
+	Survey
+	at time.Time
 }
 
 // published is the outcome of the last round.
@@ -157,9 +162,9 @@ func (e *Engine) survey(ctx context.Context) error {
 	if time.Since(e.surveyed.Load().at) < surveyInterval {
 		return nil
 	}
-	online, err := e.cluster.Online(ctx)
+	found, err := e.cluster.Survey(ctx)
 	if err == nil {
-		e.surveyed.Store(&survey{online, time.Now()})
+		e.surveyed.Store(&survey{found, time.Now()})
 	}
 	return err
 }
@@ -181,7 +186,7 @@ func (e *Engine) newRound() (*round, error) {
 	s.schemas = s.schemas.Remembering() // all sites get the same values
 	reports := func(site string) []command.SiteReport { return e.reports.OfAt(v, site) }
 	last := e.surveyed.Load()
-	return &round{state: s, now: time.Now(), reports: reports, online: last.online, fresh: time.Since(last.at) < surveyExpiry}, nil
+	return &round{state: s, now: time.Now(), reports: reports, online: last.Online, older: last.Older, fresh: time.Since(last.at) < surveyExpiry}, nil
 }
 
 // withRound calls fn with a new round, which has the fleet if there are any rollouts. The caller must hold e.mu.

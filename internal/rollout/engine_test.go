@@ -328,6 +328,7 @@ func TestEngine_PausesAtASchemaThatIsSetAfterItsStart(t *testing.T) {
 		f.commit(&command.SettingPut{Name: s.SettingName(), Value: bytesutil.MustJSON(s.SchemaRules)})
 		f.apply("s1")
 		f.wantState("r", command.RolloutPaused, "shops/s2/a")
+		f.wantState("r", command.RolloutPaused, "holdfast rollout rollback r")
 		f.must(f.act("r", command.RolloutRollBack, false))
 		f.wantKeys("s1/a=0 s2/a=0")
 	})

@@ -28,6 +28,7 @@ type round struct {
 	// set if it is recent.
 	online map[string]bool
 	fresh  bool
+	older  map[string]bool      // see Survey
 	memory map[string]*progress // by the rollout's ID
 }
 
@@ -183,10 +184,14 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 	case err != nil:
 	case d.removed(site):
 		v = verdict{state: command.SiteOffline, reason: "it has been removed from the cluster"}
+	case !d.online[site] && !r.sites[site].Late && !p.modified:
+		v = verdict{state: command.SiteOffline, caveat: vanished, reason: "it went offline after getting the version"}
 	case !d.online[site]:
 		v = verdict{state: command.SiteOffline}
 	case p.modified:
 		v = verdict{state: command.SiteSilent, reason: "its keys have been changed and differ from the version, so its reports do not count"}
+	case d.older[site]:
+		v = verdict{state: command.SiteSilent, caveat: tooOld, reason: "it has an edge that is too old to report, and needs an upgrade"}
 	default:
 		v, err = d.weighReports(r, site, p)
 	}

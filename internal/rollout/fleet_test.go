@@ -29,12 +29,12 @@ type fleet struct {
 	stop    func()
 	changed wake.Signal
 
-	mu          wake.Mutex // guards the fields below
-	index       uint64
-	surveys     int
-	online      map[string]bool
-	reports     map[string][]command.SiteReport
-	unjournaled error
+	mu            wake.Mutex // guards the fields below
+	index         uint64
+	surveys       int
+	online, older map[string]bool
+	reports       map[string][]command.SiteReport
+	unjournaled   error
 }
 
 func withFleet(t *testing.T, sites int, test func(f *fleet)) {
@@ -80,9 +80,9 @@ func (f *fleet) AwaitRequired(context.Context, command.Command, uint64) (err err
 	return err
 }
 
-func (f *fleet) Online(context.Context) (online map[string]bool, _ error) {
-	f.locked(func() { online, f.surveys = maps.Clone(f.online), f.surveys+1 })
-	return online, nil
+func (f *fleet) Survey(context.Context) (s Survey, _ error) {
+	f.locked(func() { s, f.surveys = Survey{maps.Clone(f.online), maps.Clone(f.older)}, f.surveys+1 })
+	return s, nil
 }
 
 func (f *fleet) OfAt(_ command.View, site string) (reports []command.SiteReport) {

@@ -166,6 +166,20 @@ func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
 	return p, nil
 }
 
+// checkCanReport returns an obstacle if the new rollout r selects a site with an edge that is too old to report.
+func (d *round) checkCanReport(r *record) error {
+	var older sample
+	for _, site := range d.unwritten(r) {
+		if d.older[site] {
+			older.add(site)
+		}
+	}
+	if older.count == 0 {
+		return nil
+	}
+	return obstaclef(caveatFormats[tooOld]+"; upgrade them, or leave their sites out of --sites (Sites in the API)", &older)
+}
+
 // missesPrograms reports whether no site of p has keys in its target or reports on it, although some report on other prefixes.
 func (d *round) missesPrograms(p *plan) (others bool) {
 	for site, t := range p.changes {

@@ -31,6 +31,8 @@ type record struct {
 	Proven bool `json:",omitempty"`
 	// Skipped counts the items of Waves that had no sites when their turn came. They take no number.
 	Skipped int `json:",omitempty"`
+	// Waived holds the sorted sites that were silent or offline at a forced approval. No later wave waits for them.
+	Waived []string `json:",omitempty"`
 	// Recovery is the value of state.recovery when an operator last started or resumed the rollout.
 	Recovery uint64 `json:",omitempty"`
 	// Cause is the reason for a rollback, and Overwrite is set if it was forced.
@@ -53,6 +55,8 @@ type siteRecord struct {
 	// Index is the revision at which the site got the version. A stored 0 means the revision that wrote this record.
 	Index   uint64 `json:",omitempty"`
 	Failure string `json:",omitempty"`
+	// Late is set if the site was written after the last wave had passed, when it need not have been online.
+	Late bool `json:",omitempty"`
 	// Programs lists those that had a current report at the write.
 	Programs []program `json:",omitempty"`
 	// Restored is set by a rollback, and Forced by a forced one. Remains describes the keys that it has left.

@@ -168,6 +168,9 @@ func (e *Engine) plan(ctx context.Context, spec command.RolloutSpec) (p *plan, s
 	if p, err = d.plan(spec); err != nil {
 		return nil, status, err
 	}
+	if err := d.checkCanReport(&p.record); err != nil {
+		return nil, status, err
+	}
 	d.memory = map[string]*progress{p.ID: {}}
 	status, err = d.status(&p.record)
 	if d.missesPrograms(p) {

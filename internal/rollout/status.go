@@ -30,6 +30,8 @@ type caveat int
 
 const (
 	unwatched caveat = iota + 1
+	tooOld
+	vanished
 	unverifiable
 	unconfirmed
 	restoreFailed
@@ -38,6 +40,8 @@ const (
 // caveatFormats describes the sites that have each caveat.
 var caveatFormats = [...]string{
 	unwatched:     "health was not watched at %s, where a program reported only once",
+	tooOld:        "edges at %s are too old to report, so a failure there would go unseen",
+	vanished:      "%s went offline after getting the version, which may be the cause",
 	unverifiable:  "the rollback cannot be verified at %s (offline, or without a running program that reports)",
 	unconfirmed:   "the rollback is not yet confirmed at %s",
 	restoreFailed: "the restored keys are failing at %s",

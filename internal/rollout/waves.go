@@ -111,19 +111,19 @@ func nextWave(forecast map[int][]string, after int) (next int) {
 type tally struct {
 	size, applied, baked, checking int
 	offline                        int
-	// excused counts the offline sites whose silence cannot hide a danger to other sites.
-	excused int
+	// unwritten counts the offline sites that lack the version, which therefore cannot have cut them off.
+	unwritten int
 	// last is set if no later wave has any sites.
 	last bool
 	// holdup names a site from which no report can be expected soon, and the reason.
 	holdup string
 }
 
-// needed returns how many sites must have baked for a wave to pass. One offline site never blocks a wave that has
-// other sites. Nor does it block a wave of its own, if it is excused and an earlier wave has tested the version.
+// needed returns how many sites must have baked for a wave to pass. One unwritten site never blocks a wave that has
+// other sites. Nor does it block a wave of its own, if an earlier wave has tested the version.
 func (t tally) needed(percent int, tested bool) int {
-	if tested && (t.size == 1 && t.excused == 1 || t.size == 0 && t.last) {
+	if tested && (t.size == 1 && t.unwritten == 1 || t.size == 0 && t.last) {
 		return 0
 	}
-	return max(1, min(t.size*percent/100, t.size-min(t.offline, 1)))
+	return max(1, min(t.size*percent/100, t.size-min(t.unwritten, 1)))
 }

@@ -84,7 +84,7 @@ func (d *round) give(r *record, site string) (*step, error) {
 		return nil, err
 	}
 	previous, hash := have.encode()
-	rec := siteRecord{Wave: r.Wave, Previous: hash, Programs: d.runningPrograms(site, r.prefix(site))}
+	rec := siteRecord{Wave: r.Wave, Previous: hash, Late: r.Proven, Programs: d.runningPrograms(site, r.prefix(site))}
 	if maps.EqualFunc(have, want, keyplan.Same) {
 		if rec.Index, err = lastChange(d.view, r.prefix(site)); err != nil {
 			return nil, err
@@ -101,7 +101,7 @@ func (d *round) give(r *record, site string) (*step, error) {
 		return nil, err
 	}
 	if err = d.validate(st.Keys.Ops); errors.Is(err, command.ErrSchemaViolation) { // the schema is newer than the plan
-		err = obstacleError{err}
+		err = obstaclef("%w; the rollout's version cannot be edited, so either run holdfast rollout rollback %s and roll out a corrected one, or first change or delete the schema", err, r.ID)
 	}
 	return st, err
 }

@@ -26,7 +26,8 @@ func newApprove() *cobra.Command {
 	cmd := &cobra.Command{
 		Short: "Let a rollout begin its next wave",
 		Long: `Begin the next wave of a rollout that was started with --manual and awaits approval.
-With --force, pass the current wave of any rollout without waiting for its reports.`,
+With --force, pass the current wave of any rollout without waiting for its reports.
+If it is waiting for silent sites of earlier waves, continue without those instead.`,
 	}
 	cmd.Flags().Bool("force", false, "pass the current wave although its sites have not proved healthy")
 	return control(command.RolloutApprove, cmd)

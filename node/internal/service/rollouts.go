@@ -132,13 +132,16 @@ func (t rolloutTerm) Propose(ctx context.Context, c command.Command) (command.Re
 	return res, err
 }
 
-func (t rolloutTerm) Online(ctx context.Context) (map[string]bool, error) {
+func (t rolloutTerm) Survey(ctx context.Context) (rollout.Survey, error) {
 	edges, err := t.survey.Edges(ctx, "*")
 	if err != nil {
-		return nil, err
+		return rollout.Survey{}, err
 	}
-	online := map[string]bool{}
+	online, older := map[string]bool{}, map[string]bool{}
 	for _, e := range edges.Edges {
+		if e.Older {
+			older[e.Site] = true
+		}
 		if e.State == command.EdgeLevel || e.State == command.EdgeCatchingUp {
 			online[e.Site] = true
 		}
@@ -149,5 +152,5 @@ func (t rolloutTerm) Online(ctx context.Context) (map[string]bool, error) {
 			online[m.Site] = true
 		}
 	}
-	return online, err
+	return rollout.Survey{Online: online, Older: older}, err
 }
