@@ -60,11 +60,9 @@ type peersLoad struct {
 	ways     []way
 	// The remaining fields are optional. A load with its own number of keys gets its own prefix.
 	keys, value int // value is in bytes
+	watchers    int
 	watchBy     bench.WatchBy
 }
-
-// peersWatchers is the number of watchers of a load that has any.
-const peersWatchers = 200
 
 var (
 	allWays    = []way{byClient, byTLS, byHTTP}
@@ -85,18 +83,23 @@ var (
 		{what: "lists of 1,000 keys", op: bench.List, at: learnerPlace, underWay: 8, ways: plainWay, keys: 1000},
 		{what: "turns at one lock", op: bench.Lock, at: learnerPlace, underWay: 16, ways: plainWay, keys: 1},
 	}
-	// programLoads lists the loads that run on three voters alone. The last two leave much data
+	// programLoads lists the loads that run on three voters alone. The last three leave much data
 	// behind, which would slow down any loads after them.
 	programLoads = []peersLoad{
 		{what: "lists of 1,000 keys", op: bench.List, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000},
 		{what: "lists of 20 keys", op: bench.List, at: leaderPlace, underWay: 8, ways: plainWay, keys: 20},
 		{what: "lists of 1,000 names", op: bench.ListKeys, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000},
 		{what: "replays of 1,000 changes", op: bench.Replay, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000},
-		{what: "writes to 200 watchers on one client", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchBy: bench.WatchClient},
-		{what: "writes to 200 watchers on 200 clients", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchBy: bench.WatchClients},
+		{what: "writes to 200 watchers on one client", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchers: 200, watchBy: bench.WatchClient},
+		{what: "writes to 200 watchers on 200 clients", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchers: 200, watchBy: bench.WatchClients},
 		{what: "turns at one lock", op: bench.Lock, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1},
+		{what: "turns at separate locks", op: bench.OwnLock, at: leaderPlace, underWay: 64, ways: plainWay, keys: 64},
+		{what: "writes beside 2,000 watches of separate prefixes", op: bench.Put, at: leaderPlace, underWay: 16, ways: plainWay, keys: 2000, watchers: 2000, watchBy: bench.WatchPrefixes},
+		{what: "writes with a TTL", op: bench.PutTTL, at: leaderPlace, underWay: 64, ways: plainWay, keys: measureKeys},
+		{what: "lists of 50,000 keys", op: bench.List, at: leaderPlace, underWay: 1, ways: plainWay, keys: 50_000},
 		{what: "writes with deletes", op: bench.Delete, at: leaderPlace, underWay: 64, ways: plainWay, keys: measureKeys},
 		{what: "transactions of 10 writes", op: bench.Txn, at: leaderPlace, underWay: 64, ways: plainWay},
+		{what: "linearizable reads of 64 KiB", op: bench.Consistent, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1000, value: 64 << 10},
 		{what: "writes of 64 KiB", op: bench.Put, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1000, value: 64 << 10},
 		{what: "writes among 1,000,000 keys", op: bench.Put, at: leaderPlace, underWay: 64, ways: plainWay, keys: 1_000_000},
 	}
@@ -278,9 +281,10 @@ func (p *peersTurn) prepare(l peersLoad, node int) bench.Config {
 		p.system.leader()
 		cfg.Seed = ^cfg.Seed
 	}
-	if l.watchBy != "" {
+	cfg.Watchers, cfg.WatchBy = l.watchers, l.watchBy
+	if l.watchBy == bench.WatchClient || l.watchBy == bench.WatchClients {
 		// Without a warm-up, no watcher begins the measurement with a backlog.
-		cfg.Watchers, cfg.WatchBy, cfg.WarmUp = peersWatchers, l.watchBy, 0
+		cfg.WarmUp = 0
 	}
 	return cfg
 }

@@ -56,11 +56,15 @@ type etcd struct {
 	c        *clientv3.Client
 	conf     clientv3.Config
 	sessions sync.Map // from the holder of a lock to its *concurrency.Session
+	lease    func() (*clientv3.LeaseGrantResponse, error)
 }
 
 func connect(conf clientv3.Config) (*etcd, error) {
 	c, err := clientv3.New(conf)
-	return &etcd{c: c, conf: conf}, err
+	lease := sync.OnceValues(func() (*clientv3.LeaseGrantResponse, error) {
+		return c.Grant(c.Ctx(), int64(bench.KeyTTL.Seconds()))
+	})
+	return &etcd{c: c, conf: conf, lease: lease}, err
 }
 
 func (e *etcd) Another() (bench.Library, error) { return connect(e.conf) }
@@ -69,6 +73,15 @@ func (e *etcd) Close() { _ = e.c.Close() }
 
 func (e *etcd) Put(ctx context.Context, key string, value []byte) error {
 	_, err := e.c.Put(ctx, key, string(value))
+	return err
+}
+
+// PutTTL uses one lease for all keys, which is the fastest way to give keys a TTL in etcd.
+func (e *etcd) PutTTL(ctx context.Context, key string, value []byte) error {
+	lease, err := e.lease()
+	if err == nil {
+		_, err = e.c.Put(ctx, key, string(value), clientv3.WithLease(lease.ID))
+	}
 	return err
 }
 

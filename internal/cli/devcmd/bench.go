@@ -58,14 +58,16 @@ Every write has a different value. With --distribution zipf, the most popular of
 
 With --client, --mix also accepts list (a consistent read of all keys with their
 values), keys (the same without values), replay (a watch that reads the last
---keys changes), delete (a put and then a delete), and lock (acquire and release
-the lock on a key; with --keys 1, all connections contend for one lock).
+--keys changes), delete (a put and then a delete), ttl (a put with a TTL of an
+hour), lock (acquire and release the lock on a key; with --keys 1, all
+connections contend for one lock), and own-lock (each connection has its own).
 
 With --watchers, the "watch" row shows the delay between a write's
 acknowledgement and its notification, or 0 if the notification came first.
 Blocking queries see only the last of several changes. With --watch-by client or
 clients, each watcher receives the changes of all keys, through the shared Go
-client or its own. The measurement then lasts until all of them have every write.
+client or its own. With prefixes, each watches one key as a prefix through the
+shared client. The measurement then lasts until all of them have every write.
 
 Every voter spends CPU time on a write, so list them all in --cpu-of. CPU time
 is read from the metric process_cpu_seconds_total, or else from the local
@@ -158,7 +160,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 	fs.Uint64Var(&cfg.Seed, "seed", 1, "random seed that determines each connection's requests")
 	fs.DurationVar(&cfg.Timeout, "timeout", 10*time.Second, "timeout for each request")
 	fs.IntVar(&cfg.Watchers, "watchers", 0, "number of watchers; each watches one key, starting with the most popular, unless --watch-by is client or clients")
-	fs.StringVar(&watchBy, "watch-by", "", "watch method: stream, query, client or clients (default: stream if the target supports it)")
+	fs.StringVar(&watchBy, "watch-by", "", "watch method: stream, query, client, clients or prefixes (default: stream if the target supports it)")
 	fs.StringSliceVar(&cfg.CPUOf, "cpu-of", nil, "addresses of the servers whose CPU time is measured (default: --http-addr)")
 	return cmd
 }

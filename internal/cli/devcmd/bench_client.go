@@ -54,6 +54,12 @@ func (c benchClient) Put(ctx context.Context, key string, value []byte) error {
 	return markUnknown(err)
 }
 
+// PutTTL implements bench.Library.
+func (c benchClient) PutTTL(ctx context.Context, key string, value []byte) error {
+	_, _, err := c.Client.Put(ctx, key, value, client.TTL(bench.KeyTTL))
+	return markUnknown(err)
+}
+
 // markUnknown translates the error of a write that may have been applied for package bench.
 func markUnknown(err error) error {
 	if errors.Is(err, command.ErrOutcomeUnknown) {

@@ -14,6 +14,8 @@ import (
 // methods are called concurrently, and must not retain keys or values after they return.
 type Library interface {
 	Put(ctx context.Context, key string, value []byte) error
+	// PutTTL is like Put, for a key that expires after KeyTTL.
+	PutTTL(ctx context.Context, key string, value []byte) error
 	// Get reads a key with the consistency that op specifies.
 	Get(ctx context.Context, op Op, key string) error
 	// Txn sets each key to its value in one transaction.
@@ -70,6 +72,8 @@ func (c caller) call(ctx context.Context, r *request) error {
 	switch r.op {
 	case Put:
 		return library.Put(ctx, key, r.values[0])
+	case PutTTL:
+		return library.PutTTL(ctx, key, r.values[0])
 	case Txn:
 		keys := make([]string, len(r.keys))
 		for i := range keys {
@@ -89,7 +93,7 @@ func (c caller) call(ctx context.Context, r *request) error {
 		return err
 	case Replay:
 		return c.replay(ctx)
-	case Lock:
+	case Lock, OwnLock:
 		return library.Lock(ctx, int(r.mark.conn), key, r.values[0])
 	}
 	return library.Get(ctx, r.op, key)

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"time"
 )
 
 // Op is a kind of request.
@@ -27,10 +28,15 @@ const (
 	Replay   // a read of the most recent changes, as many as there are keys
 	Delete   // a put, followed by a delete of the same key
 	Lock     // the acquisition and release of a lock on a key
+	OwnLock  // the same, on a key that no other connection uses
+	PutTTL   // a put with a TTL of KeyTTL
 	ops
 )
 
-var opNames = [ops]string{"put", "get", "stale", "consistent", "txn", "list", "keys", "replay", "delete", "lock"}
+var opNames = [ops]string{"put", "get", "stale", "consistent", "txn", "list", "keys", "replay", "delete", "lock", "own-lock", "ttl"}
+
+// KeyTTL is the TTL of the keys that PutTTL writes.
+const KeyTTL = time.Hour
 
 // String returns the name of the Op.
 func (o Op) String() string { return opNames[o] }
@@ -44,7 +50,9 @@ func OpNamed(name string) (Op, bool) {
 	return Op(i), i >= 0
 }
 
-func (o Op) writes() bool { return o == Put || o == Txn || o == Delete || o == Lock }
+func (o Op) writes() bool { return o == Put || o == PutTTL || o == Txn || o.writesTwice() }
+
+func (o Op) writesTwice() bool { return o == Delete || o == Lock || o == OwnLock }
 
 func (o Op) needsLibrary() bool { return o >= List }
 
@@ -199,6 +207,9 @@ func (s *stream) next() *request {
 }
 
 func (s *stream) rank() uint64 {
+	if s.r.op == OwnLock {
+		return uint64(s.conn)
+	}
 	if s.zipf != nil {
 		return s.zipf.Uint64()
 	}

@@ -46,9 +46,13 @@ const (
 	// The next two methods need a Library. Each of their watchers receives the changes of all keys.
 	WatchClient  WatchBy = "client"  // all watchers share the client that sends the load
 	WatchClients WatchBy = "clients" // each watcher has its own client
+	// WatchPrefixes is like WatchClient, but each watcher has a prefix of its own, which holds one key.
+	WatchPrefixes WatchBy = "prefixes"
 )
 
-func (w WatchBy) needsLibrary() bool { return w == WatchClient || w == WatchClients }
+func (w WatchBy) needsLibrary() bool {
+	return w == WatchClient || w == WatchClients || w == WatchPrefixes
+}
 
 // product describes the API of a target.
 type product struct {
