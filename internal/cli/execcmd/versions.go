@@ -193,7 +193,7 @@ func (v *versions) conclude(err error) (reverted bool) {
 func (v *versions) exited(status syscall.WaitStatus) bool {
 	code := proctree.ShellStatus(status)
 	stopped := status.Signaled() && slices.Contains([]syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP}, status.Signal())
-	if stopped || code == 0 && (v.Current.WasHealthy || len(v.Earlier) == 0) {
+	if stopped || code == 0 && len(v.Earlier) == 0 { // During a probation, a wrapper script may hide a crash.
 		return false
 	}
 	return v.failed(fmt.Errorf("the command exited with status %d", code))

@@ -17,7 +17,8 @@ import (
 // Its last argument differs at each start.
 func startWithHealth(t *testing.T, flags ...string) *clitest.Process {
 	const health = `cd "$WORK"; until kill -0 $(cat pid); do sleep 0.01; done; ! test -e down-$(tail -n 1 started)`
-	const program = `cd "$WORK"; echo $V >>started; [ $V = crash ] && exit 3; echo $$ >pid; exec sleep 600`
+	const program = `cd "$WORK"; echo $V >>started; [ $V = crash ] && exit 3; echo $$ >pid
+		[ $V = quits ] || exec sleep 600; until [ -e quit ]; do sleep 0.01; done`
 	line := strings.Fields("exec --prefix app/ --restart --debounce=0 --health-grace=0 --health-interval=20ms")
 	return clitest.StartProcess(t, slices.Concat(line, flags, []string{"--health", health, "--", "sh", "-c", program, t.TempDir()})...)
 }
@@ -145,4 +146,18 @@ func TestExec_AppliesARollbackThatEmptiesALayer(t *testing.T) {
 	s.AwaitReport("own/", index, "")
 	clitest.Succeed(t, "kv", "delete", "own/v", "--reason=rollback of rollout r")
 	awaitStarts(t, work, "2 1")
+}
+
+func TestExec_GoesBackIfAHealthyCommandExitsWithStatusZero(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	index := s.Put("app/v", "1")
+	startWithHealth(t)
+	s.AwaitReport("app/", index, "")
+	index = s.Put("app/v", "quits")
+	s.AwaitReport("app/", index, "")
+	if err := os.WriteFile(work+"/quit", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.AwaitReport("app/", index, "exited with status 0")
+	awaitStarts(t, work, "1 quits 1")
 }
