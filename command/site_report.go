@@ -49,6 +49,8 @@ type SiteReport struct {
 	Report
 	// Age is an upper bound on the time since the report was last known to hold.
 	Age time.Duration
+	// Recurring is set if a program without a TTL has reported more than once, and is expected to do so again.
+	Recurring bool `json:",omitempty"`
 	// FailedIndex and Failure are the index and the reason of the program's latest failure, if any. They
 	// remain when it reports a success or falls silent.
 	FailedIndex uint64 `json:",omitempty"`

@@ -95,26 +95,49 @@ func (s *state) firstIndex(r *record, site, prefix string) (uint64, error) {
 	if !within {
 		return 0, nil
 	}
+	name, err := s.findChanged(r, site, func(name string) bool { return strings.HasPrefix(name, part) })
+	switch {
+	case name == "":
+		return 0, err
+	case rec.Previous == r.Version:
+		return lastChange(s.view, prefix)
+	}
+	return rec.Index, nil
+}
+
+// findChanged returns the first name that matches among the keys that r has changed at a written site, or "". If it has
+// changed none, each key stands for the version.
+func (s *state) findChanged(r *record, site string, matches func(name string) bool) (first string, _ error) {
 	given, err := s.version(r.Version)
 	if err != nil {
-		return 0, err
+		return "", err
 	}
-	previous, err := s.version(rec.Previous)
+	previous, err := s.version(r.sites[site].Previous)
 	if err != nil {
-		return 0, err
+		return "", err
 	}
 	for _, keys := range []version{given, previous} {
 		for name := range keys {
-			switch {
-			case !strings.HasPrefix(name, part):
-			case rec.Previous == r.Version: // no key has changed, so each stands for the version
-				return lastChange(s.view, prefix)
-			case !keyplan.Same(given[name], previous[name]):
-				return rec.Index, nil
+			if name != "" && (first == "" || name < first) && matches(name) && (r.sites[site].Previous == r.Version || !keyplan.Same(given[name], previous[name])) {
+				first = name
 			}
 		}
 	}
-	return 0, nil
+	return first, nil
+}
+
+// untestedKey returns the name of a changed key on which no program at a written site reports a success, or "".
+func (d *round) untestedKey(r *record, site string) (string, error) {
+	reports, target := d.reports(site), r.prefix(site)
+	untested := func(name string) bool {
+		return !slices.ContainsFunc(reports, func(rep command.SiteReport) bool {
+			return rep.State == command.SiteApplied && strings.HasPrefix(target+name, rep.Prefix)
+		})
+	}
+	if !untested("") {
+		return "", nil
+	}
+	return d.findChanged(r, site, untested)
 }
 
 // failure returns the reason of a failure of r's version at a written site, or "". It ignores those below the index
@@ -204,7 +227,8 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, error) {
 	v, rec, applied := verdict{state: command.SiteSilent, heard: d.now}, r.sites[site], false
 	reports := d.reports(site)
-	var once string // a program that does not repeat its report
+	var once string    // a program that does not repeat its report
+	var skipped string // one that has not reported the version, and may never run again
 	for _, want := range rec.Programs {
 		if first, err := d.firstIndex(r, site, want.Prefix); err != nil {
 			return v, err
@@ -228,7 +252,8 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 			if rep.TTL == "" {
 				once = reporter(rep)
 			}
-		case rep.TTL == "" && rep.Index < first && d.now.Sub(p.written) >= checkTimeout: // it may never run again
+		case rep.TTL == "" && !rep.Recurring && rep.Index < first && d.now.Sub(p.written) >= checkTimeout:
+			skipped = reporter(rep)
 		case rep.State != command.SiteSilent:
 			v.reason, v.checking = reporter(rep)+" has not reported the version yet", d.now.Sub(p.written) < checkTimeout
 		case heard.After(p.written), rep.Index >= first && rec.Previous != r.Version: // the version may have stopped it
@@ -237,6 +262,8 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 	}
 	switch {
 	case v.reason != "":
+	case applied && skipped != "":
+		v.state, v.caveat, v.reason = command.SiteApplied, partlyTested, skipped+" has not run since the write"
 	case once != "":
 		v.state, v.caveat, v.reason = command.SiteApplied, unwatched, once+" reported only once (without a TTL)"
 	case applied:

@@ -30,6 +30,7 @@ type caveat int
 
 const (
 	unwatched caveat = iota + 1
+	partlyTested
 	tooOld
 	vanished
 	unverifiable
@@ -40,6 +41,7 @@ const (
 // caveatFormats describes the sites that have each caveat.
 var caveatFormats = [...]string{
 	unwatched:     "health was not watched at %s, where a program reported only once",
+	partlyTested:  "the version was only partly tested at %s (a program has not run, or none reports on a changed key)",
 	tooOld:        "edges at %s are too old to report, so a failure there would go unseen",
 	vanished:      "%s went offline after getting the version, which may be the cause",
 	unverifiable:  "the rollback cannot be verified at %s (offline, or without a running program that reports)",
@@ -138,7 +140,14 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 	if reason, err := d.failure(r, site, p.index); reason != "" || err != nil {
 		return verdict{state: command.SiteFailed, reason: reason}, err
 	}
-	return v, nil
+	if v.state != command.SiteApplied || v.caveat >= partlyTested {
+		return v, nil
+	}
+	name, err := d.untestedKey(r, site)
+	if name != "" {
+		v.caveat, v.reason = partlyTested, fmt.Sprintf("no program reports on the key %q", name)
+	}
+	return v, err
 }
 
 // Metrics summarizes the rollouts for monitoring.

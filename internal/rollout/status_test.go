@@ -95,3 +95,28 @@ func TestPlan_WarnsOfATargetThatNoSiteUses(t *testing.T) {
 		}
 	})
 }
+
+func TestEngine_WaitsForAScheduledProgram(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		cron := f.applied("shops/s1/")
+		cron.Name, cron.Node, cron.Recurring = "cron", "n1", true
+		f.start(spec("r", "100%"))
+		f.report("s1", f.live("s1"), cron)
+		time.Sleep(10 * time.Minute)
+		f.wantState("r", command.RolloutRunning, "cron on n1 has not reported")
+		cron.Recurring = false
+		f.report("s1", f.live("s1"), cron)
+		time.Sleep(time.Minute)
+		f.wantState("r", command.RolloutComplete, `only partly tested at "s1"`)
+	})
+}
+
+func TestStatus_NamesTheSitesWithUntestedKeys(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.put("release/", "web/a=1")
+		f.start(spec("r", "100%"))
+		f.report("s1", f.applied("shops/s1/web/"))
+		f.apply("s2")
+		f.wantState("r", command.RolloutComplete, `only partly tested at "s1" `)
+	})
+}

@@ -24,6 +24,9 @@ const (
 	// It may learn of a rollout only with its next repetition, so idleInterval is also the delay that this can add to one.
 	urgentInterval = 3 * time.Second
 	idleInterval   = 20 * time.Second
+	// A program without a TTL counts as recurring for missedRuns times the interval between two of its reports, if that
+	// is at most longestPeriod.
+	missedRuns, longestPeriod = 3, 25 * time.Hour
 	// retention is how long a silent report is kept.
 	retention = time.Hour
 	// driftShare is the share of a duration by which the clocks of two nodes may disagree.
@@ -38,8 +41,9 @@ type Entry struct {
 	command.Report
 	// Revision is the revision that the node had when it checked Index.
 	Revision uint64
-	// Age, FailedIndex and Failure are as in command.SiteReport, at the time of the message.
+	// Age, Recurring, FailedIndex and Failure are as in command.SiteReport, at the time of the message.
 	Age         time.Duration `json:",omitempty"`
+	Recurring   bool          `json:",omitempty"`
 	FailedIndex uint64        `json:",omitempty"`
 	Failure     string        `json:",omitempty"`
 }

@@ -55,10 +55,19 @@ type Outbox struct {
 type kept struct {
 	Entry
 	ttl, renewed       time.Duration
+	recursUntil        time.Duration
 	delivered, refused bool
 }
 
 func (k *kept) expired(now time.Duration) bool { return k.ttl > 0 && now-k.renewed >= k.ttl }
+
+// noteRun extends the time for which a program is recurring, given that it has reported again now.
+func (k *kept) noteRun(now time.Duration) {
+	if period := now - k.renewed; k.ttl == 0 && period <= longestPeriod {
+		k.recursUntil = max(k.recursUntil, now+missedRuns*period)
+	}
+	k.renewed = now
+}
 
 // expendable reports whether the entry is silent, and has no failure that the leader has yet to learn.
 func (k *kept) expendable(now time.Duration) bool {
@@ -104,18 +113,21 @@ func (o *Outbox) store(e Entry, ttl time.Duration) (_ *kept, isNew bool, _ error
 	if e.State == command.SiteSilent { // the program is stopping, so its report expires at once
 		ttl = time.Nanosecond
 	}
+	k := &kept{Entry: e, ttl: ttl, renewed: o.now()}
 	switch old := o.entries[e.program()]; {
 	case old == nil:
 		if err := o.makeRoom(e.Owner); err != nil {
 			return nil, false, err
 		}
 	case old.Report == e.Report:
-		old.renewed, old.Revision = o.now(), e.Revision
+		old.noteRun(k.renewed)
+		old.Revision = e.Revision
 		return old, false, nil
 	default:
-		e.inheritFailure(&old.Entry)
+		old.noteRun(k.renewed)
+		k.recursUntil = old.recursUntil
+		k.inheritFailure(&old.Entry)
 	}
-	k := &kept{Entry: e, ttl: ttl, renewed: o.now()}
 	o.entries[e.program()] = k
 	wake.TrySend(o.due, struct{}{})
 	return k, true, nil
@@ -268,6 +280,7 @@ func (o *Outbox) compose() (m Message, sent []*kept) {
 		if k.ttl > 0 {
 			k.Age = now - k.renewed
 		}
+		k.Recurring = k.ttl == 0 && now < k.recursUntil
 		if k.expired(now) {
 			k.State = command.SiteSilent
 		}
