@@ -37,7 +37,7 @@ func (s *Server) getMultiplex(x *exchange) error {
 		return err
 	}
 	_ = conn.SetDeadline(time.Time{})
-	if _, err := conn.Write([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + multiplex.Protocol + "\r\n\r\n")); err != nil {
+	if _, err := conn.Write([]byte(multiplex.Granted)); err != nil {
 		_ = conn.Close()
 		return nil
 	}

@@ -62,6 +62,7 @@ func TestMultiplex_RespondsLikePlainHTTP(t *testing.T) {
 	for _, ask := range []struct{ method, target, body string }{
 		{"GET", "/v1/kv/a%20b", ""}, {"GET", "/v1/kv/a%20b?raw", ""}, {"GET", "/v1/kv/none", ""}, {"GET", "/v1/kv/a%20b?min_index=x", ""},
 		{"PUT", "/v1/kv/b?cas=0", "1"}, {"PUT", "/v1/kv/b?cas=0", "1"}, {"DELETE", "/v1/kv/none", ""}, {"GET", "/v1/session/list", ""},
+		{"PUT", "/v1/kv/b?ttl=1ns", ""}, {"GET", "/v1/history/b", ""}, {"PUT", "/v1/lock/b", ""}, {"DELETE", "/v1/lock/b", ""},
 		{"GET", "/v1/session/none", ""}, {"POST", "/v1/kv/b", ""}, {"PUT", "/v1/session/create", `{"TTL": "1ns"}`},
 	} {
 		req, err := nethttp.NewRequest(ask.method, "http://"+address+ask.target, strings.NewReader(ask.body))

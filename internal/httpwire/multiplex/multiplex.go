@@ -31,6 +31,10 @@ const (
 	// Path is the path of the upgrade request, and Protocol the value of its Upgrade header.
 	Path     = "/v1/multiplex"
 	Protocol = "holdfast-frames/2"
+	// Granted is the response that accepts an upgrade.
+	Granted = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + Protocol + "\r\n" + headerExtended + ": true\r\n\r\n"
+	// headerExtended tells the client that the server accepts the requests of class.extended.
+	headerExtended = "X-Holdfast-Frames-Extended"
 
 	// MaxBody is the maximum body size of a request, and of the response to a read.
 	MaxBody = 64 << 10
@@ -59,19 +63,31 @@ func appendText[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// CanShare reports whether a request for target may share a connection. It must be for keys, a
-// transaction or a session, and must not block. Other requests need a connection each, which lets
-// the server limit their number.
+// CanShare reports whether a request for target may share a connection. It must be for keys, their
+// history, a transaction, a session or a lock, and must not block. Other requests need a connection
+// each, which lets the server limit their number.
 func CanShare(target string) bool {
-	ok, _ := classify(target)
+	_, ok := classify(target)
 	return ok
 }
 
-// classify is like CanShare, but also reports whether the request lists keys.
-func classify(target string) (canShare, lists bool) {
+// class describes a request that may share a connection.
+type class struct {
+	lists    bool // the response is a list, which may be too long
+	extended bool // older servers would decline the request, at the cost of a round trip
+}
+
+// classify is like CanShare, but also returns the class of the request.
+func classify(target string) (c class, canShare bool) {
 	path, query, _ := strings.Cut(target, "?")
-	if !strings.HasPrefix(path, "/v1/kv/") && path != "/v1/txn" && !strings.HasPrefix(path, "/v1/session/") {
-		return false, false
+	switch {
+	case strings.HasPrefix(path, "/v1/kv/"), path == "/v1/txn", strings.HasPrefix(path, "/v1/session/"):
+	case strings.HasPrefix(path, "/v1/lock/"):
+		c.extended = true
+	case strings.HasPrefix(path, "/v1/history/"):
+		c.lists, c.extended = true, true
+	default:
+		return class{}, false
 	}
 	for query != "" {
 		var parameter string
@@ -79,10 +95,12 @@ func classify(target string) (canShare, lists bool) {
 		switch name, _, _ := strings.Cut(parameter, "="); name {
 		case "stale", "consistent", "max_stale", "min_index", "rev", "raw", "cas", "flags", "acquire", "release", "strict":
 		case "recurse", "keys", "separator", "limit", "count":
-			lists = true
+			c.lists = true
+		case "ttl", "session", "keep", "held", "after", "from", "to":
+			c.extended = true
 		default:
-			return false, false
+			return class{}, false
 		}
 	}
-	return true, lists
+	return c, true
 }

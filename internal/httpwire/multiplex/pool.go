@@ -61,8 +61,8 @@ type slot struct {
 // connection, Do calls the fallback function plain and returns its result. That function must send
 // r as an ordinary HTTP request.
 func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
-	canShare, lists := classify(r.Target)
-	if !canShare || lists && r.Method != http.MethodGet || lists && p.declined.skip(r.Target) {
+	c, canShare := classify(r.Target)
+	if !canShare || c.lists && r.Method != http.MethodGet || c.lists && p.declined.skip(r.Target) {
 		return plain()
 	}
 	inFlight, nth := p.inFlight.Add(1), p.requests.Add(1)
@@ -78,11 +78,11 @@ func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, e
 			conn = s.await(ctx)
 		}
 	}
-	if conn == nil || !conn.Usable() {
+	if conn == nil || !conn.Usable() || c.extended && !conn.extended {
 		return plain()
 	}
 	a, sent, err = conn.Do(ctx, r)
-	if lists && errors.Is(err, ErrElsewhere) {
+	if c.lists && errors.Is(err, ErrElsewhere) {
 		p.declined.note(r.Target)
 	}
 	// An idle connection may have died unnoticed. In that case a read is retried, as net/http does.

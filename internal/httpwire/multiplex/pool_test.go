@@ -14,14 +14,15 @@ import (
 )
 
 // dialAfter returns a dial function that takes d to connect to a server that accepts every request.
-func dialAfter(d time.Duration) func(context.Context) (net.Conn, error) {
+// The server responds to the upgrade with granted.
+func dialAfter(d time.Duration, granted string) func(context.Context) (net.Conn, error) {
 	return func(context.Context) (net.Conn, error) {
 		time.Sleep(d)
 		near, far := net.Pipe()
 		go func() {
 			in := bufio.NewReader(far)
 			if base, err := http.ReadRequest(in); err == nil {
-				fmt.Fprintf(far, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: %s\r\n\r\n", Protocol)
+				fmt.Fprint(far, granted)
 				s := &Server{Base: base, Answer: func(*Response, *http.Request) bool { return true }, WriteTimeout: time.Second, IdleTimeout: time.Minute}
 				s.Serve(far, in)
 			}
@@ -38,7 +39,7 @@ func TestPool_BurstWaitsBrieflyForASharedConnection(t *testing.T) {
 		plain       int64
 	}{{10 * time.Millisecond, 10 * time.Millisecond, fewRequests}, {time.Second, dialWait, burst}} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &Pool{Dial: dialAfter(c.dial), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
+			p := &Pool{Dial: dialAfter(c.dial, Granted), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
 			const takes = 5 * time.Second
 			var plain atomic.Int64
 			var all sync.WaitGroup
@@ -61,5 +62,38 @@ func TestPool_BurstWaitsBrieflyForASharedConnection(t *testing.T) {
 				t.Errorf("%+v: %d went by HTTP alone", c, plain.Load())
 			}
 		})
+	}
+}
+
+func TestPool_SharesOnlyTheRequestsThatTheServerAccepts(t *testing.T) {
+	const older = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: " + Protocol + "\r\n\r\n"
+	for _, c := range []struct {
+		method, target string
+		older, current bool
+	}{
+		{"PUT", "/v1/kv/k?cas=1", true, true},
+		{"PUT", "/v1/kv/k?ttl=1h", false, true},
+		{"PUT", "/v1/lock/k?session=s&keep", false, true},
+		{"DELETE", "/v1/lock/k?session=s", false, true},
+		{"GET", "/v1/history/k?to=5", false, true},
+		{"PUT", "/v1/lock/k?session=s&wait=10s", false, false},
+		{"GET", "/v1/history/k?in=backup", false, false},
+	} {
+		for granted, want := range map[string]bool{older: c.older, Granted: c.current} {
+			synctest.Test(t, func(t *testing.T) {
+				p := &Pool{Dial: dialAfter(0, granted), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
+				defer p.Close()
+				p.connect(&p.slots[0], nil)
+				synctest.Wait()
+				shared := true
+				_, _, err := p.Do(t.Context(), &Request{Method: c.method, Target: c.target}, func() (Answer, bool, error) {
+					shared = false
+					return Answer{}, true, nil
+				})
+				if err != nil || shared != want {
+					t.Errorf("%s %s after %q: shared is %v, error %v", c.method, c.target, granted, shared, err)
+				}
+			})
+		}
 	}
 }
