@@ -35,8 +35,9 @@ type StateConfig struct {
 	// crash. During a flush, memory may hold twice this much before applying blocks. A delta may
 	// take up to three times this much until it is flushed.
 	BufferBytes int64
-	// BufferAge limits how long a change stays only in memory. The default is one second. While
-	// there are writes, it costs one synced transaction per interval.
+	// BufferAge limits how long a change stays only in memory. While there are writes, it costs one
+	// synced transaction per interval. The default is five seconds, because the Raft log makes changes
+	// durable. With Rescue it is one second, because such a replica may have to serve without its log.
 	BufferAge time.Duration
 	// ScrubPeriod is the duration of one background pass that checks the whole file for corruption.
 	// Zero disables these passes.
@@ -75,7 +76,10 @@ type StateConfig struct {
 
 func (c StateConfig) validate() (StateConfig, error) {
 	c.BufferBytes = cmp.Or(c.BufferBytes, 48<<20)
-	c.BufferAge = cmp.Or(c.BufferAge, time.Second)
+	if c.Rescue {
+		c.BufferAge = cmp.Or(c.BufferAge, time.Second)
+	}
+	c.BufferAge = cmp.Or(c.BufferAge, 5*time.Second)
 	c.MaxData = cmp.Or(c.MaxData, 64<<30)
 	c.RewriteFree = cmp.Or(c.RewriteFree, 64<<20)
 	if c.Log == nil {
@@ -601,10 +605,13 @@ func (s *State) publish(b *Batch) error {
 	return nil
 }
 
-// runMarkerSync runs every BufferAge until the state is closed. It syncs the commit marker and the
+// markerSyncPeriod limits how far a power loss can take the index in the commit marker back.
+const markerSyncPeriod = time.Second
+
+// runMarkerSync runs periodically until the state is closed. It syncs the commit marker and the
 // checksum file, trims the read cache, and renews the shared read transaction.
 func (s *State) runMarkerSync() {
-	retry.Every(s.ctx, s.cfg.BufferAge, func() {
+	retry.Every(s.ctx, markerSyncPeriod, func() {
 		if err := s.marker.Sync(); err != nil {
 			_ = s.failWith(fmt.Errorf("sync commit marker: %w", err))
 		}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -861,5 +862,25 @@ func TestSet_UnchangedValueCreatesNoRevision(t *testing.T) {
 				t.Errorf("flushed %v, %q with flags %d: revision %d, want %d", flushed, c.value, c.flags, was, want)
 			}
 		}
+	}
+}
+
+func TestState_FlushesAtTheDefaultAge(t *testing.T) {
+	for rescue, age := range map[bool]time.Duration{false: 5 * time.Second, true: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			s, err := OpenState(StateConfig{Dir: t.TempDir(), MaxData: 1 << 28, Rescue: rescue})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
+			putKey(t, s, "k", "v")
+			for want, wait := range []time.Duration{age - 1, 1} {
+				time.Sleep(wait)
+				synctest.Wait()
+				if got := s.Stats().Flushes; got != uint64(want) {
+					t.Errorf("Rescue %v: %d flushes, want %d", rescue, got, want)
+				}
+			}
+		})
 	}
 }

@@ -125,6 +125,9 @@ func (s *State) runFlusher() {
 	}
 }
 
+// lowSpaceFlushes is the number of flushes per BufferAge on a disk that is low on space.
+const lowSpaceFlushes = 5
+
 // flushDue returns the time until the next flush. ok is false if there is nothing to flush.
 func (s *State) flushDue() (due time.Duration, ok bool) {
 	ver, durable := s.current.Load(), s.durable.Load().seq
@@ -133,6 +136,8 @@ func (s *State) flushDue() (due time.Duration, ok bool) {
 		return 0, false
 	case s.wanted.Load() > durable || s.readyToFlush(ver) || ver.active.since.IsZero():
 		return 0, true
+	case s.cfg.Disk.IsLow(): // compaction and the trimming of the log free space only after a flush
+		return s.cfg.BufferAge/lowSpaceFlushes - time.Since(ver.active.since), true
 	default:
 		return s.cfg.BufferAge - time.Since(ver.active.since), true
 	}
