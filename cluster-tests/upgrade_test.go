@@ -128,7 +128,7 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 	c.stop(learner)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	if out, err := exec.CommandContext(ctx, old, learner.args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "requires version 7") {
+	if out, err := exec.CommandContext(ctx, old, learner.args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "requires version 8") {
 		t.Errorf("the old release: %v\n%s", err, out)
 	}
 	c.start(learner)

@@ -41,8 +41,8 @@ func validTTL(ttl time.Duration) error {
 	return nil
 }
 
-// Deadline is the cluster time at which a key expires. At is 0 for a key that was restored from a
-// snapshot file, and whose TTL has not been started yet.
+// Deadline is the cluster time at which a key expires, or an earlier time at which it must be checked. At is
+// 0 for a key that was restored from a snapshot file, and whose TTL has not been started yet.
 type Deadline struct {
 	At  Stamp
 	Key string

@@ -32,7 +32,7 @@ func put(b *store.Batch, c *command.Put) (command.Result, error) {
 // set applies a put whose condition holds.
 func set(b *store.Batch, c *command.Put) (command.Result, error) {
 	if c.TTL != 0 {
-		return applyAsTxn(b, command.VerbSet, c)
+		return command.Result{OK: true}, b.SetExpiring(c.Key, c.Value, c.Flags, c.TTL)
 	}
 	return command.Result{OK: true}, b.Set(c.Key, c.Value, c.Flags)
 }

@@ -25,7 +25,7 @@ var deletions = map[string]struct {
 	"expiry": {false, func(m *machine) {
 		m.must(&command.Put{Key: "k", TTL: time.Second})
 		m.now += time.Second
-		m.must(&command.Expire{Deadlines: []command.Deadline{{Key: "k", At: command.Stamp(m.now)}}})
+		m.must(&command.Expire{Deadlines: m.deadlines()})
 	}},
 }
 

@@ -17,8 +17,8 @@ func expire(b *store.Batch, c *command.Expire) error {
 	}
 	b.By(command.ExpiryAuthor)
 	for _, d := range c.Deadlines {
-		current, err := b.HasDeadline(d)
-		if current && uint64(d.At) <= now(b) {
+		passed, err := b.ReachDeadline(d)
+		if passed {
 			err = expireKey(b, d, &pause)
 		}
 		if err != nil {

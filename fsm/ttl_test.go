@@ -225,3 +225,29 @@ func TestTouched_RemembersARenewalAfterItsKeyHasExpired(t *testing.T) {
 		t.Errorf("got revision %d, %v; want %d", got, err, renewed)
 	}
 }
+
+func TestPut_WithATTLRewritesOnlyTheKey(t *testing.T) {
+	m := newMachine(t)
+	m.must(&command.SetSessionDeadlines{})
+	m.must(putFor("k", "1", time.Hour))
+	m.must(putFor("k", "2", time.Hour))
+	queue := m.deadlines()
+	for _, value := range []string{"3", "4"} {
+		m.now += time.Second
+		m.must(putFor("k", value, time.Hour))
+		if got := m.deadlines(); !slices.Equal(got, queue) || m.system("\x00e/") != 0 {
+			t.Errorf("a deadline was stored, or the queue has changed from %v to %v", queue, got)
+		}
+		want := time.Unix(int64(m.index), 0).Add(time.Hour) // see entry
+		for range 2 {
+			for range 1000 { // enough to use the read cache
+				if rec, err := m.s.Get("k"); err != nil || !rec.Expires.Equal(want) {
+					t.Fatalf("got %+v, %v; want it to expire at %v", rec, err, want)
+				}
+			}
+			if err := m.s.Flush(context.Background()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}

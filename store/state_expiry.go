@@ -1,49 +1,71 @@
 package store
 
 import (
-	"encoding/binary"
-	"errors"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// A key's TTL is part of its record, so it goes wherever the record goes. Its deadline is in two
-// system records, so that a renewal neither rewrites the value nor counts as a change of the key:
-//
-//	spaceExpiry + key                    the deadline (8), and the same time on the wall clock (8)
-//	spaceExpiryQueue + deadline + key    empty
-//
-// Each key with a TTL has exactly one record in the queue. Deadlines are in cluster time, which
-// means nothing to another cluster, so snapshot files do not have them. A restore queues each key
-// with the deadline 0 and without the first record, and the leader then starts its TTL.
-const (
-	spaceExpiry      = schema.SystemSpace + "e/"
-	spaceExpiryQueue = schema.SystemSpace + "x/"
-)
-
-// queuedName returns the name of a record under spaceExpiryQueue. The names sort by time.
-func queuedName(d command.Deadline) string {
-	return string(binary.BigEndian.AppendUint64([]byte(spaceExpiryQueue), uint64(d.At))) + d.Key
+// SetExpiring is like Set, but gives the key a TTL, which starts now.
+func (b *Batch) SetExpiring(key string, value []byte, flags uint64, ttl time.Duration) error {
+	l, ok, err := b.lookupKey(key)
+	rec, same := command.Record{Key: key, CreateRevision: b.NextRevision()}, false
+	if err == nil && ok && !l.deleted {
+		rec, same, err = b.replaced(key, l, value, flags)
+	}
+	if err != nil {
+		return b.fail(err)
+	}
+	if same && rec.TTL == ttl {
+		return b.Renew(key, ttl)
+	}
+	hadTTL := rec.TTL != 0
+	rec.Value, rec.Flags, rec.TTL = value, flags, ttl
+	if !b.HasUsedLevel(command.LevelFleets) || len(b.pending()) > 0 || b.meta.Wall == 0 { // see impliedExpiry
+		b.Put(rec)
+		return b.Renew(key, ttl)
+	}
+	if b.rejectKey(key) {
+		return b.err
+	}
+	next := impliedExpiry(b.putAt(rec, l, ok))
+	if !hadTTL {
+		b.enqueue(key, next)
+		return b.err
+	}
+	old, err := b.expiryAt(&b.meta, key, l)
+	if b.fail(err) == nil && old.queued != next.queued {
+		b.unqueue(key, b.ifStarted(key, old))
+		b.enqueue(key, next)
+	}
+	if old.stored {
+		b.Delete(spaceExpiry + key)
+	}
+	return b.err
 }
 
 // Renew sets the deadline of key, whose record must have a TTL, to the given time from now.
 func (b *Batch) Renew(key string, ttl time.Duration) error {
-	b.unqueue(key)
-	d := command.Deadline{At: b.meta.Stamp + command.Stamp(ttl), Key: key}
-	value := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(d.At)), uint64(b.meta.Wall+int64(ttl)))
-	b.Put(command.Record{Key: queuedName(d), CreateRevision: b.NextRevision()})
-	return b.Set(spaceExpiry+key, value, 0)
+	old, next := b.expiryOf(key), expiry{deadline: b.meta.Stamp + command.Stamp(ttl), wall: b.meta.Wall + int64(ttl)}
+	early := b.HasUsedLevel(command.LevelFleets) && old.deadline > b.meta.Stamp
+	if next.queued = next.deadline; early {
+		next.queued = earlyTime(key, next.deadline, ttl)
+	}
+	if !early || old.queued != next.queued {
+		b.unqueue(key, old)
+		b.enqueue(key, next)
+	}
+	b.storeExpiry(key, next)
+	return b.err
 }
 
 // RenewAll starts the TTLs of all keys in the scope again.
 func (b *Batch) RenewAll(s command.Scope) error {
 	var keys []string
-	if err := b.ScanKeys(spaceExpiry+s.Prefix, func(name string) bool {
-		if key := name[len(spaceExpiry):]; s.Contains(key) {
-			keys = append(keys, strings.Clone(key))
+	if err := b.ScanKeys(spaceExpiryQueue, func(name string) bool {
+		if key := parseQueuedName(name).Key; s.Contains(key) {
+			keys = append(keys, key)
 		}
 		return true
 	}); err != nil {
@@ -61,72 +83,120 @@ func (b *Batch) RenewAll(s command.Scope) error {
 	return nil
 }
 
-// unqueue deletes the record of key from the queue, if it has one.
-func (b *Batch) unqueue(key string) {
-	d := command.Deadline{Key: key}
-	if rec, ok, _ := b.Get(spaceExpiry + key); ok { // after an error, Delete does nothing
-		d.At = command.Stamp(binary.BigEndian.Uint64(rec.Value))
+// ReachDeadline reports whether d is still in the queue and the deadline of its key has passed. If only
+// the time of d has passed, it queues the key again, at its deadline.
+func (b *Batch) ReachDeadline(d command.Deadline) (bool, error) {
+	if d.At > b.meta.Stamp || !b.isQueued(d) {
+		return false, b.err
 	}
-	b.Delete(queuedName(d))
-}
-
-// endTTL is called when the record l of key has been deleted, or replaced by one without a TTL. It
-// deletes the key's deadline, if it had one.
-func (b *Batch) endTTL(key string, l located) {
-	if b.meta.Level < command.LevelExpiry || l.change == nil && !l.stored.HasMore {
-		return
+	e := b.expiryOf(d.Key)
+	if e.deadline <= b.meta.Stamp {
+		return b.err == nil, b.err
 	}
-	if old, err := b.peek(key, l); b.fail(err) == nil && old.TTL != 0 {
-		b.unqueue(key)
-		b.Delete(spaceExpiry + key)
-	}
-}
-
-// HasDeadline reports whether d is still the deadline of its key.
-func (b *Batch) HasDeadline(d command.Deadline) (bool, error) {
-	_, ok, err := b.Modified(queuedName(d))
-	return ok, err
+	defer b.By(b.author)
+	b.By(nil)
+	b.unqueue(d.Key, e)
+	e.queued = e.deadline
+	b.enqueue(d.Key, e)
+	b.storeExpiry(d.Key, e)
+	return false, b.err
 }
 
 // Expires returns the wall-clock time at which key expires, or the zero time if it has no deadline.
 func (b *Batch) Expires(key string) (time.Time, error) {
-	rec, ok, err := b.Get(spaceExpiry + key)
-	if !ok {
-		return time.Time{}, err
-	}
-	return wallOfDeadline(rec.Value, &b.meta), nil
+	e := b.expiryOf(key)
+	return e.wallTime(&b.meta), b.err
 }
 
-// deadlineSlack is how far cluster time may fall behind the wall clock before the displayed deadlines move.
-const deadlineSlack = 2 * time.Second
-
-// wallOfDeadline decodes the wall-clock time of a deadline. Cluster time stands still while all voters
-// are stopped, so the time may have become later than the one that was stored.
-func wallOfDeadline(value []byte, now *schema.Meta) time.Time {
-	left := time.Duration(binary.BigEndian.Uint64(value)) - time.Duration(now.Stamp)
-	stored, current := time.Unix(0, int64(binary.BigEndian.Uint64(value[8:]))), time.Unix(0, now.Wall).Add(left)
-	if current.Sub(stored) > deadlineSlack {
-		return current.Truncate(time.Second).UTC()
+// carryDeadline is called when the change l of key has been replaced by one that does not start a TTL. If
+// the key had a deadline, carryDeadline either keeps it or deletes it.
+func (b *Batch) carryDeadline(key string, l located, keep bool) {
+	if b.meta.Level < command.LevelExpiry || l.change == nil && !l.stored.HasMore || keep && l.at.K != 0 {
+		return
 	}
-	return stored.UTC()
+	if old, err := b.peek(key, l); b.fail(err) != nil || old.TTL == 0 {
+		return
+	}
+	e, err := b.expiryAt(&b.meta, key, l)
+	if b.fail(err) != nil {
+		return
+	}
+	if e = b.ifStarted(key, e); !keep {
+		b.unqueue(key, e)
+		b.Delete(spaceExpiry + key)
+	} else if !e.stored && e.deadline != 0 {
+		b.storeExpiry(key, e)
+	}
 }
+
+// expiryOf returns the current expiry of key. Like the methods below, it leaves any error in b.err.
+func (b *Batch) expiryOf(key string) (e expiry) {
+	l, ok, err := b.lookupKey(key)
+	if err == nil && ok && !l.deleted {
+		e, err = b.expiryAt(&b.meta, key, l)
+	}
+	_ = b.fail(err)
+	return b.ifStarted(key, e)
+}
+
+// ifStarted returns e, or the zero expiry if the change that implies e has not started the TTL. That is a
+// Put whose Renew is still to come, or a change of a restored key that is still queued at the time 0.
+func (b *Batch) ifStarted(key string, e expiry) expiry {
+	if e.stored || e.deadline != 0 && b.isQueued(command.Deadline{At: e.queued, Key: key}) {
+		return e
+	}
+	return expiry{}
+}
+
+func (b *Batch) isQueued(d command.Deadline) bool {
+	_, ok, _ := b.Modified(queuedName(d))
+	return ok
+}
+
+func (b *Batch) enqueue(key string, e expiry) {
+	b.Put(command.Record{Key: queuedName(command.Deadline{At: e.queued, Key: key}), CreateRevision: b.NextRevision()})
+}
+
+func (b *Batch) unqueue(key string, e expiry) {
+	b.Delete(queuedName(command.Deadline{At: e.queued, Key: key}))
+}
+
+func (b *Batch) storeExpiry(key string, e expiry) {
+	value, flags := e.encode()
+	_ = b.Set(spaceExpiry+key, value, flags)
+}
+
+// cachedExpiry, followed by a key, names the key's expiry in the read cache, whether it is stored or implied.
+const cachedExpiry = schema.SystemSpace + "e:"
 
 // addExpiry sets the Expires field of rec, which must be the current record of its key.
 func (v *View) addExpiry(rec *command.Record) error {
 	if rec.TTL == 0 {
 		return nil
 	}
-	deadline, err := v.get(spaceExpiry + rec.Key)
-	if err == nil {
-		rec.Expires = wallOfDeadline(deadline.Value, &v.version.meta)
-	} else if errors.Is(err, command.ErrKeyNotFound) {
-		err = nil
+	m, buffered := &v.version.meta, v.buffered(rec.Key)
+	var cache *readCache
+	if buffered == nil && v.limit == 0 && v.file != nil && v.buffered(spaceExpiry+rec.Key) == nil {
+		cache = v.file.cache()
+	}
+	if cached, ok := cache.get(cachedExpiry + rec.Key); ok {
+		rec.Expires = storedExpiry(&cached).wallTime(m)
+		return nil
+	}
+	l, ok, err := v.locate(rec.Key, buffered, false)
+	if err != nil || !ok {
+		return err
+	}
+	e, err := v.expiryAt(m, rec.Key, l)
+	if rec.Expires = e.wallTime(m); err == nil && cache != nil {
+		value, flags := e.encode()
+		cache.add(command.Record{Key: cachedExpiry + rec.Key, Value: value, Flags: flags})
 	}
 	return err
 }
 
-// Deadlines calls fn for the deadline of each key that has a TTL, earliest first, until fn returns
-// false.
+// Deadlines calls fn for each key that has a TTL, with the time at which it is queued, earliest first,
+// until fn returns false. That time is never after the key's deadline.
 func (s *State) Deadlines(fn func(command.Deadline) bool) error {
 	if s.current.Load().meta.Level < command.LevelExpiry {
 		return nil
@@ -137,7 +207,6 @@ func (s *State) Deadlines(fn func(command.Deadline) bool) error {
 	}
 	defer v.Close()
 	return v.ScanKeys(spaceExpiryQueue, "", func(name string, _ uint64) bool {
-		name = name[len(spaceExpiryQueue):]
-		return fn(command.Deadline{At: command.Stamp(binary.BigEndian.Uint64([]byte(name[:8]))), Key: name[8:]})
+		return fn(parseQueuedName(name))
 	})
 }

@@ -268,6 +268,13 @@ func (b *Batch) Put(rec command.Record) {
 		_ = b.fail(err)
 		return
 	}
+	if b.putAt(rec, l, ok); ok && !l.deleted {
+		b.carryDeadline(rec.Key, l, rec.TTL != 0)
+	}
+}
+
+// putAt stores rec, given the results of lookupKey for its key. It leaves the deadline to the caller.
+func (b *Batch) putAt(rec command.Record, l located, ok bool) *schema.Change {
 	if !ok || l.deleted {
 		b.count(rec.Key, 1, len(rec.Key)+len(rec.Value))
 	} else {
@@ -277,10 +284,7 @@ func (b *Batch) Put(rec command.Record) {
 		b.UseLevel(command.LevelFleets)
 	}
 	rec.ModifyRevision, rec.Expires = b.NextRevision(), time.Time{}
-	b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Rec: rec})
-	if ok && !l.deleted && rec.TTL == 0 {
-		b.endTTL(rec.Key, l)
-	}
+	return b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Rec: rec})
 }
 
 // Delete removes key. It does nothing if the key does not exist.
@@ -360,7 +364,7 @@ func (b *Batch) deleteAt(key string, l located) *schema.Change {
 		b.meta.LastDelete = b.NextRevision()
 	}
 	c := b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Deleted: true, Rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
-	b.endTTL(c.Rec.Key, l)
+	b.carryDeadline(c.Rec.Key, l, false)
 	return c
 }
 

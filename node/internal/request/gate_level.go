@@ -10,8 +10,8 @@ import (
 )
 
 // Once the log has had a command of command.LevelFleets, a lock outlasts the deletion of its key, a restore keeps the
-// results of idempotent writes, and writes that change nothing are recorded after a recovery. Such a command rules out a downgrade, so the leader
-// commits one only before a write for which these rules can matter.
+// results of idempotent writes, writes that change nothing are recorded after a recovery, and a put with a TTL stores fewer records.
+// Such a command rules out a downgrade, so the leader commits one only before a write for which these rules can matter.
 
 // raiseLevelFor commits a command of command.LevelFleets that changes nothing, if w needs one and all
 // members support it. It does so once per term. After an error, w must not be submitted.
@@ -19,6 +19,7 @@ func (wg *WriteGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) err
 	_, needed := w.Command.(*command.Lock)
 	if put, ok := w.Command.(*command.Put); ok { // the lock index records the flags of Consul's lock clients
 		needed = put.Mode == command.PutAcquire && put.Flags != 0
+		needed = needed || put.TTL != 0 && !wg.state.HasUsedLevel(command.LevelFleets)
 	}
 	needed = needed || wg.followsPromotion(w.Command)
 	if !needed && !w.Deletes && w.Restore == "" {
