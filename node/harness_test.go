@@ -32,6 +32,7 @@ import (
 	"github.com/holdfast-db/holdfast/readreplica"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -93,6 +94,7 @@ type member struct {
 	wrapLog       func(raft.LogStore) raft.LogStore
 	wrapLogs      func(node.Logs) node.Logs
 	watched       node.Disk
+	stateDisk     *disk.Disk
 	wrapIdentity  func(node.Identity) node.Identity
 	probe         time.Duration
 	contactLimit  time.Duration // time without a probe after which the node reports itself as cut off
@@ -312,7 +314,7 @@ func (m *member) tryStart(ctx context.Context) (err error) {
 	if m.disk, err = datadir.Open(m.dir, m.id, log); err != nil {
 		return err
 	}
-	if m.state, err = store.OpenState(store.StateConfig{Dir: m.dir, MaxData: 1 << 30, PresentFirst: m.cfg.Self.Role == command.RoleLearner, Log: log}); err != nil {
+	if m.state, err = store.OpenState(store.StateConfig{Dir: m.dir, MaxData: 1 << 30, PresentFirst: m.cfg.Self.Role == command.RoleLearner, Disk: m.stateDisk, Log: log}); err != nil {
 		return err
 	}
 	m.disk.SegmentBytes = 4 << 20 // each segment is allocated in full

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // raftSnapshotDescriptor is the entire content of a Raft snapshot. The actual data is sent
@@ -44,15 +46,21 @@ func raftSnapshotID(kind string, index, term uint64) string {
 	return fmt.Sprintf("%s-%d-%d", kind, term, index)
 }
 
-// List implements raft.SnapshotStore.
-func (st raftSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
+// snapshotMeta describes the newest state that is durable, in the state file or in a saved delta.
+func (s *State) snapshotMeta() schema.Meta {
 	// Load the saved delta before the file's metadata, because a flush clears it once the file
 	// includes the delta.
-	kept := st.s.transfers.savedDelta.Load()
-	m := &st.s.durable.Load().meta
+	kept := s.transfers.savedDelta.Load()
+	m := s.durable.Load().meta
 	if kept != nil && kept.meta.RaftIndex > m.RaftIndex {
-		m = &kept.meta
+		return kept.meta
 	}
+	return m
+}
+
+// List implements raft.SnapshotStore.
+func (st raftSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	m := st.s.snapshotMeta()
 	if m.RaftIndex == 0 {
 		return nil, nil
 	}
@@ -140,11 +148,18 @@ const flushTimeout = 10 * time.Second
 func (s *State) flushRaftSnapshot(m raft.SnapshotMeta) error {
 	s.mu.Lock()
 	n := *s.current.Load()
-	if n.meta.Raise(m.Index, m.Term, raft.EncodeConfiguration(m.Configuration), m.ConfigurationIndex) {
+	conf := raft.EncodeConfiguration(m.Configuration)
+	if n.meta.Raise(m.Index, m.Term, conf, m.ConfigurationIndex) {
 		n.seq++
 		s.current.Store(&n)
 	}
 	s.mu.Unlock()
+	// Do not wait if the snapshot is durable already, as it is in a saved delta. Flushing a delta into a
+	// large file takes longer than the leader waits for a response. The leader would then send another
+	// delta, and repeat that for as long as there are writes.
+	if durable := s.snapshotMeta(); !durable.Raise(m.Index, m.Term, conf, m.ConfigurationIndex) {
+		return s.usable()
+	}
 	// On a full disk the flush waits for space, and that must not block the node's shutdown. Raft
 	// retries the snapshot later.
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)

@@ -137,6 +137,9 @@ func (tr *StateTransfer) Fetch(ctx context.Context, from string, journalsCanWait
 // next request then asks only for later changes. Otherwise a transfer that takes longer than a
 // connection or a leadership lasts would be repeated forever. The caller must hold mu.
 func (tr *StateTransfer) installStaged() {
+	if tr.state.StagedTransfer() == 0 {
+		return // InstallTransfer would block applying until a running flush has ended
+	}
 	defer tr.guard.ShareState()()
 	switch err := tr.state.InstallTransfer(false); {
 	case err == nil:
