@@ -84,10 +84,11 @@ func (s *State) compactOnce() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	err := s.current.Load().file.compact(s.compactTarget(), transactionLimit(s.cfg.Disk))
+	examined, err := s.current.Load().file.compact(s.compactTarget(), transactionLimit(s.cfg.Disk))
 	s.holds.failing.Store(err != nil)
 	switch {
 	case err == nil:
+		s.reduceDebt(examined)
 		return nil
 	case isRetryable(err):
 		return fmt.Errorf("compact state: %w", err)
@@ -103,9 +104,9 @@ func isRetryable(err error) bool {
 }
 
 // compact runs one step towards target in one transaction. The step ends once it has dropped about
-// limit bytes.
-func (f *stateFile) compact(target uint64, limit int) error {
-	return f.update(func(tx *writeTx, l *schema.Local) error {
+// limit bytes. It returns the size that the records that it has passed had in a memtable.
+func (f *stateFile) compact(target uint64, limit int) (examined int64, err error) {
+	err = f.update(func(tx *writeTx, l *schema.Local) error {
 		if l.NextRev > l.Target && target > l.Target || l.Target == 0 {
 			// Start at the revision that was the previous compaction point. The last compaction
 			// kept that revision's records, and they may be obsolete now.
@@ -162,53 +163,69 @@ func (f *stateFile) compact(target uint64, limit int) error {
 				}
 			}
 		}
-		l.NextRev, l.NextK = next.Rev, next.K
+		l.NextRev, l.NextK, examined = next.Rev, next.K, next.examined
 		return nil
 	})
+	return examined, err
+}
+
+// walkPosition is a position in one step of compaction. The field examined is the size that the step's
+// earlier records had in a memtable.
+type walkPosition struct {
+	schema.Position
+	examined int64
 }
 
 // obsoleteRecord is a history record that compaction can drop. The field at is the record's
 // position, and the field by is the position of the record that makes it obsolete. If the record is
 // the delete of a key, tomb holds that key.
 type obsoleteRecord struct {
-	at, by schema.Position
-	tomb   string
+	at   schema.Position
+	by   walkPosition
+	tomb string
 }
 
 // findObsolete examines a limited number of history records, from the given position up to revision
 // target at most. It returns the records that it found to be obsolete, and the position at which
 // the next call should continue.
-func findObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (drop []obsoleteRecord, next schema.Position, err error) {
+func findObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (drop []obsoleteRecord, next walkPosition, err error) {
 	key := from.Bytes()
-	read := 0
+	read, end := 0, schema.Position{Rev: target + 1}
+	var examined int64
+	var ahead pages.ReadAhead
 	for err = cursor.Seek(key[:]); ; err = cursor.Next() {
 		k, v := cursor.Key, cursor.Value
 		if err != nil {
-			return nil, schema.Position{}, err
+			return nil, walkPosition{}, err
 		}
 		if k == nil {
-			return drop, schema.Position{Rev: target + 1}, nil
+			return drop, walkPosition{end, examined}, nil
 		}
 		at, err := schema.DecodePosition(k)
 		if err != nil {
-			return nil, schema.Position{}, err
+			return nil, walkPosition{}, err
 		}
 		if at.Rev > target {
-			return drop, schema.Position{Rev: target + 1}, nil
+			return drop, walkPosition{end, examined}, nil
 		}
+		here := walkPosition{at, examined}
 		if len(drop) >= compactDrops || read >= compactBytes {
-			return drop, at, nil
+			return drop, here, nil
 		}
 		read += len(v)
+		if len(v) > pageBytes { // the cursor prefetches only the first page of each leaf
+			ahead.Note(v)
+		}
 		var c schema.Change
 		if err := c.Decode(at, v, ""); err != nil {
-			return nil, schema.Position{}, err
+			return nil, walkPosition{}, err
 		}
+		examined += changeMemory(&c)
 		if !c.Prev.IsZero() && c.Prev.Rev < target {
-			drop = append(drop, obsoleteRecord{at: c.Prev, by: at})
+			drop = append(drop, obsoleteRecord{at: c.Prev, by: here})
 		}
 		if c.Deleted && at.Rev < target {
-			d := obsoleteRecord{at: at, by: at}
+			d := obsoleteRecord{at: at, by: here}
 			if c.Table == schema.TableKV {
 				d.tomb = c.Rec.Key
 			}
@@ -224,10 +241,17 @@ type compactor struct {
 	lastErr error // error of the last step
 }
 
-// due returns the time until the next step. ok is false if there is nothing to do.
+// due returns the time until the next step. ok is false if there is nothing to do. It clears the
+// debt if no step can reduce it.
 func (c *compactor) due() (d time.Duration, ok bool) {
 	if c.s.Err() != nil || !c.s.compactDue() {
+		c.s.clearDebt()
 		return 0, false
+	}
+	if c.lastErr != nil {
+		c.s.clearDebt()
+	} else if c.s.debtIsUrgent() {
+		return 0, true
 	}
 	return time.Until(c.next), true
 }

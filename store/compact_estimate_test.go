@@ -76,7 +76,7 @@ func TestCompact_EndsAStepAtItsLimit(t *testing.T) {
 	defer s.flushing.Unlock()
 	file := s.current.Load().file
 	for records := file.local().Records; s.Compacting(); records = file.local().Records {
-		if err := file.compact(s.compactTarget(), 250_000); err != nil {
+		if _, err := file.compact(s.compactTarget(), 250_000); err != nil {
 			t.Fatal(err)
 		}
 		if dropped := records - file.local().Records; dropped > 2*3 {

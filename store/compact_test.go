@@ -7,9 +7,13 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -102,7 +106,7 @@ func TestFindObsolete_LimitsBytesPerStep(t *testing.T) {
 			if next.Rev <= at.Rev || next.Rev > at.Rev+5 {
 				t.Errorf("a step went from revision %d to %d", at.Rev, next.Rev)
 			}
-			at, dropped = next, dropped+len(drop)
+			at, dropped = next.Position, dropped+len(drop)
 		}
 		if dropped != changes-1 {
 			t.Errorf("%d of %d changes are superfluous", dropped, changes)
@@ -203,7 +207,7 @@ func TestCompaction_PassesManyLiveRecordsInOneStep(t *testing.T) {
 	mustFlush(t, s)
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	if err := s.current.Load().file.compact(now, math.MaxInt); err != nil {
+	if _, err := s.current.Load().file.compact(now, math.MaxInt); err != nil {
 		t.Fatal(err)
 	}
 	if s.Compacting() {
@@ -238,4 +242,62 @@ func TestSnapshotWriter_ForgetsCompactedChanges(t *testing.T) {
 	for key, want := range map[string]string{"key0": "newer", "key1": "newer", "key2": "new"} {
 		wantValue(t, records[key], nil, want)
 	}
+}
+
+// slowDisk returns a disk on which each transaction of the state file takes 100 ms.
+func slowDisk(t *testing.T) *disk.Disk {
+	d := disk.New(t.TempDir(), hclog.NewNullLogger(), nil)
+	d.Space = func(string) (uint64, error) { return 1 << 40, nil }
+	d.Stepped = func(steps int) {
+		if steps == 1 {
+			time.Sleep(100 * time.Millisecond)
+		}
+	}
+	return d
+}
+
+// overwriteAndCompact overwrites 100 keys in one entry, which also compacts all earlier revisions.
+func overwriteAndCompact(t *testing.T, s *State) {
+	time.Sleep(3 * time.Millisecond) // in virtual time, so that the flusher always acts first
+	inOneEntry(t, s, func(b *Batch) {
+		b.Compact(b.Revision())
+		for k := range 100 {
+			setKey(t, b, fmt.Sprint("key", k), fmt.Sprint(b.Revision()))
+		}
+	})
+}
+
+// The writer is faster than the disk, so another flush is due after each flush.
+func TestCompaction_KeepsUpWithFullWriteLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openTestState(t, StateConfig{BufferBytes: 128 << 10, BufferAge: time.Millisecond, Disk: slowDisk(t)})
+		for i := range 200 {
+			overwriteAndCompact(t, s)
+			if n := s.Stats().HistoryRecords; n > 5000 {
+				t.Fatalf("%d records are stored for 100 keys after %d entries", n, i+1)
+			}
+		}
+	})
+}
+
+// A hold must not block writes, and neither must the backlog that it leaves.
+func TestCompaction_ClearsBacklogWhileWritesContinue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openTestState(t, StateConfig{BufferBytes: 128 << 10, BufferAge: time.Millisecond, Disk: slowDisk(t)})
+		_, release := s.holdCompaction()
+		for range 250 {
+			overwriteAndCompact(t, s)
+		}
+		release()
+		for range 300 {
+			began := time.Now()
+			overwriteAndCompact(t, s)
+			if took := time.Since(began); took > 600*time.Millisecond {
+				t.Fatalf("a write waited for %v of virtual time", took)
+			}
+		}
+		if n := s.Stats().HistoryRecords; n > 5000 {
+			t.Errorf("%d records are stored for 100 keys", n)
+		}
+	})
 }

@@ -154,6 +154,7 @@ type State struct {
 
 	transfers transfers
 	holds     holdBudget
+	debt      atomic.Int64 // see compact_debt.go
 	garbage   garbageScan
 	prebuilds prebuilds
 	flushed   flushCounters
@@ -578,7 +579,8 @@ func (s *State) publish(b *Batch) error {
 		return command.ErrStopping
 	}
 	ver := s.current.Load()
-	if size := b.top.bytes - b.base.active.bytes; size > s.cfg.BufferBytes {
+	size := b.top.bytes - b.base.active.bytes
+	if size > s.cfg.BufferBytes {
 		active.large = max(active.large, size)
 	}
 	n := &stateVersion{seq: ver.seq + 1, active: active, immutable: ver.immutable, meta: b.meta, members: b.members, file: ver.file}
@@ -597,6 +599,7 @@ func (s *State) publish(b *Batch) error {
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
 	s.wakeWatches(b.top.history[b.own:])
+	s.addDebt(size)
 	if b.access && s.cfg.Rescue {
 		s.wantDurable(n.seq)
 	} else if first || s.readyToFlush(n) {

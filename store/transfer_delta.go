@@ -170,7 +170,7 @@ func (sp *spool) history(page []byte) error {
 		bytesutil.WriteLarge(sp.sum, c.Body())
 		sp.next = schema.Position{Rev: p.Rev, K: p.K + 1}
 		at += int64(schema.ChangeHeadSize + len(enc))
-		sp.memoryBytes += int64(len(enc)+len(c.Rec.Key)) + changeOverhead
+		sp.memoryBytes += changeMemory(&c)
 		if held != nil {
 			held = append(held, c)
 		}

@@ -607,8 +607,8 @@ func (b *Batch) advance(index, term uint64) bool {
 // nothing, except for the one batch that needs flushFormat. Durability comes from Flush, or from the
 // Raft log together with the marker.
 //
-// Publish blocks while the memtables hold more than twice the buffer limit. An error means that the
-// store has failed permanently and that nothing was made visible.
+// Publish blocks while the memtables hold more than twice the buffer limit, or compaction is too far
+// behind. An error means that the store has failed permanently and that nothing was made visible.
 func (b *Batch) Publish() error {
 	if b.err != nil {
 		return b.err

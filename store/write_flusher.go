@@ -28,7 +28,7 @@ func (s *State) bufferBound() int64 {
 // waitForBuffer blocks while the memtables hold more than twice the buffer limit. As an exception,
 // it does not count a received delta and one batch that is larger than the buffer, provided that
 // the other changes fit within the buffer limit. The delta and the batch are in memory already, and
-// waiting for their flush would stall all other writes.
+// waiting for their flush would stall all other writes. It also blocks while compaction is too far behind.
 //
 // It does not block while the log is replayed at startup on a full or read-only disk, because the node
 // would never begin to serve.
@@ -44,7 +44,8 @@ func (s *State) waitForBuffer() error {
 			held += ver.immutable.bytes
 			atOnce = ver.active.delta + ver.immutable.delta + max(ver.active.large, ver.immutable.large)
 		}
-		if bound := s.bufferBound(); held <= max(2*bound, atOnce+bound) || s.Err() != nil || ver.file == s.unwritable.Load() {
+		bound := s.bufferBound()
+		if held <= max(2*bound, atOnce+bound) && !s.debtBlocksWrites() || s.Err() != nil || ver.file == s.unwritable.Load() {
 			return nil
 		}
 		s.wakeFlusher()

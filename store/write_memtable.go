@@ -49,10 +49,13 @@ func (l *memtable) fork() *memtable {
 // changeOverhead is the memory in bytes that a change needs in addition to its encoding.
 const changeOverhead = 240
 
+// changeMemory returns the approximate memory that a change takes in a memtable.
+func changeMemory(c *schema.Change) int64 { return int64(len(c.Enc)+len(c.Rec.Key)) + changeOverhead }
+
 // add appends a change. It returns the previous change of the same key in the memtable, or nil.
 func (l *memtable) add(c *schema.Change) (replaced *schema.Change) {
 	l.history = append(l.history, c)
-	l.bytes += int64(len(c.Enc)+len(c.Rec.Key)) + changeOverhead
+	l.bytes += changeMemory(c)
 	switch c.Table {
 	case schema.TableKV:
 		replaced, _ = l.keys.Set(c.Rec.Key, c)
