@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
@@ -37,6 +38,8 @@ var growthMetrics = []metric{
 	{"p50", "p50 ms", false, true},
 	{"p99", "p99 ms", false, true},
 	{"cpu", "CPU µs per operation", false, true},
+	{"leader-cpu", "leader's CPU µs per write", false, false},
+	{"learner-cost", "added by each learner", false, false},
 	{"told", "events per second", true, false},
 	{"told-p50", "delay p50 ms", false, true},
 	{"told-p99", "delay p99 ms", false, true},
@@ -263,6 +266,16 @@ func TestGrowthReport_IncludesWatcherResults(t *testing.T) {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
+	}
+}
+
+func TestGrowthReport_ShowsLeaderCostOfEachLearner(t *testing.T) {
+	g := &growth{}
+	turn := &growthTurn{alone: map[string]float64{}, result: g.dimension(&growthDim{name: "learners", loads: writesAndReads[:1]})}
+	turn.keepLeaderCost(turn.result.point("0", 0), writesAndReads[0].name, 20*time.Millisecond, 1000)
+	turn.keepLeaderCost(turn.result.point("10", 10), writesAndReads[0].name, 25*time.Millisecond, 500)
+	if text, want := g.markdown(), "| 0 | 20.0 |  |\n|  | 10 | 50.0 | 3.00 |\n"; !strings.Contains(text, want) {
+		t.Errorf("no %q in\n%s", want, text)
 	}
 }
 

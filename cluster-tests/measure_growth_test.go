@@ -47,7 +47,10 @@ var (
 		{name: "stale reads, a follower", op: bench.Stale, at: followerPlace},
 		{name: "consistent reads, the leader", op: bench.Consistent, at: leaderPlace},
 	}
-	watchedWrites = []growthLoad{
+	// A closed loop slows down as learners take CPU time from it, which changes the size of its batches.
+	// A fixed rate shows the cost of the learners alone.
+	replicatedLoads = append([]growthLoad{{name: "2,000 writes/s, the leader", op: bench.Put, at: leaderPlace, rate: 2000}}, writesAndReads...)
+	watchedWrites   = []growthLoad{
 		{name: "writes, streams", op: bench.Put, at: leaderPlace, by: bench.WatchStream},
 		{name: "writes, blocking queries", op: bench.Put, at: leaderPlace, by: bench.WatchQuery},
 		{name: "500 writes/s, streams", op: bench.Put, at: leaderPlace, by: bench.WatchStream, rate: 500},
@@ -90,7 +93,7 @@ var growthDims = []growthDim{
 	},
 	{
 		name: "learners", note: "Each learner is a separate process on the same machine, and has caught up before the measurement starts.",
-		points: []int{0, 2, 10, 50}, point: plain, loads: writesAndReads,
+		points: []int{0, 2, 10, 50}, point: plain, loads: replicatedLoads,
 		set: func(s *setting, n int) { s.learners = n },
 	},
 	{
@@ -150,6 +153,8 @@ type growthTurn struct {
 	seed   uint64
 	filled int // number of keys written so far
 	result *dimResult
+	// alone is the leader's CPU time per write without learners, in microseconds, by load.
+	alone map[string]float64
 }
 
 // growOn measures points, in ascending order, on a new cluster.
@@ -170,7 +175,7 @@ func growOn(t *testing.T, d *growthDim, points []int, seed uint64, result *dimRe
 		d.set(&settings[i], n)
 		most = max(most, settings[i].learners)
 	}
-	g := &growthTurn{t: heard, c: newCluster(heard, withLearners(most)), dim: d, seed: seed, result: result}
+	g := &growthTurn{t: heard, c: newCluster(heard, withLearners(most)), dim: d, seed: seed, result: result, alone: map[string]float64{}}
 	for measuring < len(points) {
 		g.point(points[measuring], settings[measuring])
 		measuring++
@@ -259,7 +264,7 @@ func (g *growthTurn) running() []*node {
 
 // load waits until all nodes are in sync, and then measures one load at a point.
 func (g *growthTurn) load(p *pointResult, l growthLoad, s setting, nodes []*node) {
-	g.c.waitInSync(growthTimeout, nodes...)
+	before := g.c.waitInSync(growthTimeout, nodes...)
 	leader := g.c.waitLeader()
 	at := leader
 	if l.at == followerPlace {
@@ -277,6 +282,7 @@ func (g *growthTurn) load(p *pointResult, l growthLoad, s setting, nodes []*node
 		cfg.Distribution = bench.Zipf
 	}
 	what := fmt.Sprintf("%s %s, %s", g.dim.name, p.Name, l.name)
+	spent := -g.c.processorTime(leader)
 	res, err := bench.Run(g.t.Context(), cfg)
 	if err != nil {
 		g.result.addProblem("%s: not measured: %v", what, err)
@@ -284,8 +290,28 @@ func (g *growthTurn) load(p *pointResult, l growthLoad, s setting, nodes []*node
 		return
 	}
 	g.keep(p, l.name, what, res)
+	if g.dim.name == "learners" && l.op == bench.Put {
+		// The leader's work for a write ends only when all learners have it.
+		writes := g.c.waitInSync(growthTimeout, nodes...).Applied - before.Applied
+		g.keepLeaderCost(p, l.name, spent+g.c.processorTime(leader), writes)
+	}
 	if s, ok := leader.status(); !ok || s.Mode != "leader" {
 		g.result.addProblem("%s: the leader changed during the measurement", what)
+	}
+}
+
+// keepLeaderCost records the leader's own CPU time per write at point p of the learners' dimension, and
+// how much each learner adds to it.
+func (g *growthTurn) keepLeaderCost(p *pointResult, load string, spent time.Duration, writes uint64) {
+	if writes == 0 {
+		return
+	}
+	each := float64(spent.Microseconds()) / float64(writes)
+	p.add(load, "leader-cpu", each)
+	if p.X == 0 {
+		g.alone[load] = each
+	} else if alone, ok := g.alone[load]; ok {
+		p.add(load, "learner-cost", (each-alone)/p.X)
 	}
 }
 
