@@ -165,6 +165,8 @@ type cluster struct {
 
 	mu  sync.Mutex
 	cut map[*node][]string // current settings of the fault switches
+
+	memoryLimit int // bytes for each node; see withMemoryLimit
 }
 
 // node is one member of a cluster and, while it runs, its process.
@@ -178,6 +180,7 @@ type node struct {
 	args       []string
 	removed    bool             // removed from the cluster, and not admitted again yet
 	clock      *fakeclock.Clock // nil means the real clock
+	cgroup     cgroup           // "" unless the node has a memory limit
 
 	mu              sync.Mutex
 	proc            *os.Process
@@ -232,6 +235,9 @@ func newCluster(t testing.TB, specs []spec, opts ...option) *cluster {
 			data:  filepath.Join(dir, s.name),
 			log:   filepath.Join(dir, s.name+".log"),
 			fault: filepath.Join(dir, s.name+".sock"),
+		}
+		if c.memoryLimit > 0 {
+			n.cgroup = newMemoryCgroup(t, c.memoryLimit)
 		}
 		if c.lab != nil {
 			n.http, n.raft = c.lab.addresses(s.name)
@@ -342,6 +348,9 @@ func (c *cluster) launch(n *node) error {
 	program, args := cmp.Or(n.bin, c.bin), n.args
 	if c.lab != nil {
 		program, args = c.lab.command(n.name, program, args) // a wrapper that execs the binary
+	}
+	if n.cgroup != "" {
+		program, args = n.cgroup.command(program, args)
 	}
 	cmd := exec.Command(program, args...)
 	cmd.Stdout, cmd.Stderr = log, log

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -16,6 +18,7 @@ import (
 var (
 	sendKeys   = flag.Int("send-keys", 1_000_000, "how many small keys TestMeasureSend sends")
 	sendVoters = flag.Int("send-voters", 1, "how many voters each of its clusters has: 1 or 3")
+	sendMemory = flag.Int("send-memory", 384, "MiB of memory, including the file cache, of each node that sends or receives ten times as much")
 )
 
 // TestMeasureSend sends random values between two clusters, sends them again, and compares them after one has changed.
@@ -23,17 +26,21 @@ func TestMeasureSend(t *testing.T) {
 	if !*measureFlag {
 		t.Skip("run by make bench-send")
 	}
-	for _, load := range []struct{ keys, size int }{{*sendKeys, 32}, {8192, 64 << 10}} {
-		t.Run(fmt.Sprint(load.size), func(t *testing.T) {
-			a, b := startCluster(t, voters[:*sendVoters]), startCluster(t, voters[:*sendVoters])
-			_, err := clientOf(t, a.nodes...).Import(t.Context(), func(yield func(client.Pair, error) bool) {
-				for i, more := 0, true; more && i < load.keys; i++ {
-					value := make([]byte, load.size)
-					rand.Read(value)
-					more = yield(client.Pair{Key: fmt.Sprintf("app/%012d", i), Value: value}, nil)
-				}
-			}, client.ImportOptions{})
-			a.must(err)
+	const large = 64 << 10
+	memory := *sendMemory << 20
+	for _, load := range []struct {
+		name       string
+		keys, size int
+		memory     int // limit of each node in bytes, or 0
+	}{
+		{"small", *sendKeys, 32, 0},
+		{"large", 8192, large, 0},
+		{"beyond-memory", 10 * memory / large, large, memory},
+	} {
+		t.Run(load.name, func(t *testing.T) {
+			limit := withMemoryLimit(load.memory)
+			a, b := startCluster(t, voters[:*sendVoters], limit), startCluster(t, voters[:*sendVoters], limit)
+			a.must(fillRandom(t, a, load.keys, load.size))
 			source, target := a.watchMemory(a.nodes[0]), b.watchMemory(b.nodes[0])
 			measure := func(what string, run func() command.Job) {
 				spent := -processorTime(a, b)
@@ -65,6 +72,31 @@ func TestMeasureSend(t *testing.T) {
 			})
 		})
 	}
+}
+
+// fillRandom writes keys under app/ with random values, roughly in key order.
+func fillRandom(t *testing.T, c *cluster, keys, size int) error {
+	var made atomic.Int64
+	next := func() (p client.Pair, ok bool) {
+		i := made.Add(1) - 1
+		p = client.Pair{Key: fmt.Sprintf("app/%012d", i), Value: make([]byte, size)}
+		rand.Read(p.Value)
+		return p, i < int64(keys)
+	}
+	if size > 4<<10 { // an import would spend most of its time on JSON
+		_, err := drive(time.Hour, 16, []*node{c.waitLeader()}, func(int, int) []byte {
+			if p, ok := next(); ok {
+				return putRequest(p.Key, p.Value)
+			}
+			return nil
+		})
+		return err
+	}
+	_, err := clientOf(t, c.nodes...).Import(t.Context(), func(yield func(client.Pair, error) bool) {
+		for p, ok := next(); ok && yield(p, nil); p, ok = next() {
+		}
+	}, client.ImportOptions{})
+	return err
 }
 
 // processorTime returns the total CPU time that all nodes have used so far, in seconds.
