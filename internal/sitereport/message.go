@@ -25,8 +25,8 @@ const (
 	urgentInterval = 3 * time.Second
 	idleInterval   = 20 * time.Second
 	// A program without a TTL counts as recurring for missedRuns times the interval between two of its reports, if that
-	// is at most longestPeriod.
-	missedRuns, longestPeriod = 3, 25 * time.Hour
+	// is at most shortPeriod or has occurred twice in a row. Two runs by hand thus cannot hold a rollout for days.
+	missedRuns, shortPeriod = 3, 15 * time.Minute
 	// retention is how long a silent report is kept.
 	retention = time.Hour
 	// driftShare is the share of a duration by which the clocks of two nodes may disagree.

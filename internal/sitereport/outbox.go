@@ -54,16 +54,18 @@ type Outbox struct {
 // kept is an entry of an Outbox, whose mutex guards it. Each change of the report creates a new one.
 type kept struct {
 	Entry
-	ttl, renewed       time.Duration
-	recursUntil        time.Duration
-	delivered, refused bool
+	ttl, renewed        time.Duration
+	period, recursUntil time.Duration
+	delivered, refused  bool
 }
 
 func (k *kept) expired(now time.Duration) bool { return k.ttl > 0 && now-k.renewed >= k.ttl }
 
 // noteRun extends the time for which a program is recurring, given that it has reported again now.
 func (k *kept) noteRun(now time.Duration) {
-	if period := now - k.renewed; k.ttl == 0 && period <= longestPeriod {
+	period := now - k.renewed
+	regular := (period - k.period).Abs() <= period/10
+	if k.period = period; period <= shortPeriod || regular {
 		k.recursUntil = max(k.recursUntil, now+missedRuns*period)
 	}
 	k.renewed = now
@@ -125,7 +127,7 @@ func (o *Outbox) store(e Entry, ttl time.Duration) (_ *kept, isNew bool, _ error
 		return old, false, nil
 	default:
 		old.noteRun(k.renewed)
-		k.recursUntil = old.recursUntil
+		k.period, k.recursUntil = old.period, old.recursUntil
 		k.inheritFailure(&old.Entry)
 	}
 	o.entries[e.program()] = k
