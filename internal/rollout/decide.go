@@ -267,6 +267,7 @@ func (d *round) rollBack(r *record) ([]*step, error) {
 	if next.Inexact = inexact.count > 0; next.Inexact {
 		reason += fmt.Sprintf("; check the keys at %s (%s)", &inexact, example)
 	}
+	d.memory[r.ID].settled = d.now.Add(settleTime)
 	return d.finish(next, command.RolloutRolledBack, reason, "rolled back a rollout")
 }
 

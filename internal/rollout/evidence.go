@@ -36,7 +36,9 @@ type round struct {
 type progress struct {
 	// heldUntil is the time by which the nodes have sent this leader the reports that an earlier one had.
 	heldUntil time.Time
-	sites     map[string]*siteProgress
+	// settled is the earliest time at which running programs can confirm a rollback.
+	settled time.Time
+	sites   map[string]*siteProgress
 	// waitsFor describes the condition for the next step. stuckSince is set unless time alone will meet it.
 	waitsFor   string
 	stuckSince time.Time

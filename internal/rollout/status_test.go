@@ -29,6 +29,11 @@ func TestStatus_CountsTheSitesThatHaveYetToConfirmARollback(t *testing.T) {
 				f.t.Errorf("before the report: %+v", r)
 			}
 			f.report("s1", f.live("s1"))
+			f.wantState(id, command.RolloutRolledBack, `not yet confirmed at "s1"`)
+			for range settleTime / time.Second { // Polling keeps the survey of the sites fresh.
+				f.wantState(id, command.RolloutRolledBack, "")
+				time.Sleep(time.Second)
+			}
 			if r := f.wantState(id, command.RolloutRolledBack, `cannot be verified at "s2", "s3"`); r.Unconfirmed != 0 {
 				f.t.Errorf("after the report: %+v", r)
 			}

@@ -3,9 +3,13 @@ package rollout
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
+
+// settleTime is how long after a rollback a running program may still turn out to crash with the restored keys.
+const settleTime = 10 * time.Second
 
 // verifyRollback returns the most serious doubt that a site runs its restored keys, and the reason for it.
 // It returns none if the site had no previous version, or if a later rollout has written it.
@@ -30,7 +34,9 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 		case err != nil:
 			return 0, "", err
 		case rep.Index >= restored && rep.State == command.SiteApplied:
-			confirmed = true
+			if confirmed = true; rep.TTL != "" && !offline && d.now.Before(d.memory[r.ID].settled) {
+				note(unconfirmed, reporter(rep)+" has only just applied the restored keys")
+			}
 		case rep.FailedIndex >= max(restored, rep.Index, 1), rep.Index >= restored && rep.State == command.SiteFailed:
 			note(restoreFailed, reporter(rep)+" reports a failure: "+cmp.Or(rep.Failure, rep.Reason))
 		case rep.State == command.SiteSilent && rep.Index < rec.Index: // it has never reported the version
