@@ -638,7 +638,7 @@ func (t *fileTx) cursor(table []byte) (c *pages.Cursor, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.shared.pages.Cursor(table, root), nil
+	return t.pages.Cursor(table, root), nil
 }
 
 // get returns the value of a key in a table, or nil if the key is missing.
@@ -647,7 +647,7 @@ func (t *fileTx) get(table, key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.shared.pages.Get(table, root, key)
+	return t.pages.Get(table, root, key)
 }
 
 // prefetch starts reading the leaves that hold the given keys of a table. It ignores errors.

@@ -17,7 +17,9 @@ import (
 type fileTx struct {
 	file   *stateFile
 	shared *readTx
-	tables *tableRoots // set by the first read
+	pages  *pages.View   // for lookups and cursors: the view of shared, or a brief copy of it
+	tables *tableRoots   // set by the first read
+	idle   *pages.Cursor // a cursor over the keys table that the next scan can reuse, or nil
 }
 
 // readTx is a bbolt read transaction. Readers parse its pages themselves, so any number of them can
@@ -154,6 +156,7 @@ func (t *fileTx) begin(f *stateFile) (err error) {
 		f.users.Done()
 		return fmt.Errorf("open view of the state file: %w", f.corruption.add(corruptFile(err)))
 	}
+	t.pages = &t.shared.pages
 	return nil
 }
 

@@ -502,10 +502,13 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 	if o.replacement != nil {
 		sources = append(sources, source{tree: o.replacement.Iter()})
 	} else {
-		keys, err := t.cursor(schema.BucketKeys)
-		if err != nil {
-			return err
+		keys := t.idle
+		if t.idle = nil; keys == nil {
+			if keys, err = t.cursor(schema.BucketKeys); err != nil {
+				return err
+			}
 		}
+		defer func() { t.idle = keys }()
 		sources = append(sources, source{file: keys})
 	}
 	if o.replacement == nil && (withDeleted || o.limit > 0) {

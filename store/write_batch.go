@@ -70,9 +70,18 @@ func (s *State) Begin() *Batch {
 	b.quotas.quotaTable = s.currentQuotas()
 	b.overlay = overlay{
 		top: ver.active.fork(), under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.floor(ver.meta.Oldest),
-		open: s.beginTx,
+		open: s.beginBriefTx,
 	}
 	return b
+}
+
+// beginBriefTx is like beginTx, but verifies the pages that the lookups of a batch share only once.
+func (s *State) beginBriefTx() (*fileTx, error) {
+	t, err := s.beginTx()
+	if err == nil {
+		t.pages = t.pages.Brief()
+	}
+	return t, err
 }
 
 // By sets the encoded author that is recorded with subsequent changes. A nil author records none.
@@ -111,7 +120,7 @@ func (b *Batch) NextRevision() uint64 { return b.meta.Revision + 1 }
 // Get returns the record of key, including the batch's changes so far. The record's value is valid
 // until the batch ends.
 func (b *Batch) Get(key string) (rec command.Record, ok bool, err error) {
-	l, ok, err := b.lookupKey(key)
+	l, ok, err := b.lookupLive(key)
 	if err != nil || !ok || l.deleted {
 		return command.Record{}, false, b.fail(err)
 	}
@@ -122,7 +131,7 @@ func (b *Batch) Get(key string) (rec command.Record, ok bool, err error) {
 // Modified returns the revision at which key last changed, including the batch's changes so far. It
 // does not read the record.
 func (b *Batch) Modified(key string) (rev uint64, ok bool, err error) {
-	l, ok, err := b.lookupKey(key)
+	l, ok, err := b.lookupLive(key)
 	if err != nil || !ok || l.deleted {
 		return 0, false, b.fail(err)
 	}
@@ -163,6 +172,19 @@ func (b *Batch) Prefetch(commands []command.Command) {
 			t.prefetch(schema.BucketKeys, keys)
 		}
 	}
+}
+
+// lookupLive is like lookupKey, but may not find a delete. Most lookups of system records find nothing and
+// are not followed by a Put, so they skip the table of tombstones.
+func (b *Batch) lookupLive(key string) (located, bool, error) {
+	if b.err != nil || !schema.IsSystem(key) || b.seen.key == key {
+		return b.lookupKey(key)
+	}
+	l, ok, err := b.find(key, false)
+	if ok {
+		b.seen = lookup{key, l, ok}
+	}
+	return l, ok, err
 }
 
 // lookupKey finds the last change of key, which may be a delete.
@@ -292,7 +314,7 @@ func (b *Batch) Delete(key string) {
 	if b.rejectKey(key) {
 		return
 	}
-	l, ok, err := b.lookupKey(key)
+	l, ok, err := b.lookupLive(key)
 	if err != nil {
 		_ = b.fail(err)
 		return

@@ -224,6 +224,7 @@ func (v *View) Cursor(table []byte, root uint64) *Cursor {
 // Seek moves to the first record whose key is at or after the given key. An empty key selects the
 // first record.
 func (c *Cursor) Seek(to []byte) error {
+	c.c.leaves = 0
 	if len(to) > 0 {
 		return c.move(func() ([]byte, []byte, error) { return c.c.seek(to) })
 	}

@@ -21,6 +21,18 @@ type View struct {
 	emptied []uint64
 	// writable is set for the view of a write transaction.
 	writable bool
+	// recent, if not nil, holds the IDs of verified pages, each at its remainder; see Brief.
+	recent *[recentPages]uint64
+}
+
+// recentPages is the number of verified pages that a brief view remembers.
+const recentPages = 61
+
+// Brief returns a copy of v for a burst of lookups by one goroutine. Like a cursor, it does not verify
+// a page again that it has just verified.
+func (v View) Brief() *View {
+	v.recent = new([recentPages]uint64)
+	return &v
 }
 
 // View returns the pages as tx sees them. For a write transaction, these are the pages as they were
@@ -44,8 +56,14 @@ func (v *View) page(id uint64) ([]byte, error) {
 	if id < 2 || id*v.size >= uint64(len(v.data)) {
 		return nil, v.corrupt(id, "is referenced, but does not exist")
 	}
+	if v.recent != nil && v.recent[id%recentPages] == id {
+		return v.rawPage(id), nil
+	}
 	if err := v.check(id); err != nil {
 		return nil, err
+	}
+	if v.recent != nil {
+		v.recent[id%recentPages] = id
 	}
 	return v.rawPage(id), nil
 }
