@@ -48,12 +48,16 @@ func setSessionDeadlines(b *store.Batch, c *command.SetSessionDeadlines) error {
 
 // destroySession deletes a session, releases or deletes its keys, and removes it from all queues.
 func destroySession(b *store.Batch, c command.SessionDestroy) error {
-	id := c.ID
-	s, ok, err := b.Session(id)
+	s, ok, err := b.Session(c.ID)
 	if err != nil || !ok {
 		return err
 	}
-	awaited := []byte(s.StandsFor)
+	return endSession(b, s, c)
+}
+
+// endSession is like destroySession, for a caller that has read the session.
+func endSession(b *store.Batch, s command.Session, c command.SessionDestroy) error {
+	id, awaited := c.ID, []byte(s.StandsFor)
 	if c.Revoke {
 		s.LockDelay, awaited = s.GiveUpTime(), []byte(id)
 	} else if !c.Expired {

@@ -46,10 +46,7 @@ func markQueueUser(b *store.Batch, session string) error {
 	if !protectsHolders(b) {
 		return nil
 	}
-	if _, marked, err := b.Modified(retainedName(session, "")); err != nil || marked {
-		return err
-	}
-	return b.Set(retainedName(session, ""), nil, 0)
+	return mark(b, retainedName(session, ""))
 }
 
 // outlastsDeletion reports whether other sessions must wait for the lock on key after the key is deleted,
@@ -152,7 +149,9 @@ func releaseAllDeleted(b *store.Batch, session string) error {
 	for _, prefix := range []string{awaitedName(session, ""), retainedName(session, "")} {
 		names, err := keysUnder(b, prefix)
 		for i := 0; i < len(names) && err == nil; i++ {
-			err = releaseDeleted(b, names[i][len(prefix):], session)
+			if key := names[i][len(prefix):]; key != "" { // the record of markQueueUser names no key
+				err = releaseDeleted(b, key, session)
+			}
 		}
 		if err != nil {
 			return err

@@ -166,9 +166,9 @@ func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
 	if err := vacate(b, c.Key, holder); err != nil {
 		return command.Result{}, err
 	}
-	from, err := nodeOf(b, holder)
-	if err == nil {
-		err = destroySession(b, command.SessionDestroy{ID: holder})
+	s, ok, err := b.Session(holder)
+	if err == nil && ok {
+		err = endSession(b, s, command.SessionDestroy{ID: holder})
 	}
 	if err != nil {
 		return command.Result{}, err
@@ -183,8 +183,8 @@ func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
 	if holder, _, err = b.Holder(c.Key); err != nil {
 		return command.Result{}, err
 	}
-	to, err := nodeOf(b, holder)
-	return command.Result{OK: true, Handover: &command.Handover{From: from, To: to}}, err
+	next, _, err := b.Session(holder)
+	return command.Result{OK: true, Handover: &command.Handover{From: s.Node, To: next.Node}}, err
 }
 
 // withdraw applies a command.Withdraw.
@@ -253,12 +253,6 @@ func vacate(b *store.Batch, key, holder string) error {
 
 // writesAtClaim reports whether a waiter that must claim its lock leaves no trace in the key until it does.
 func writesAtClaim(b *store.Batch) bool { return b.HasUsedLevel(command.LevelFleets) }
-
-// nodeOf returns the node of a session, or "" if the session does not exist.
-func nodeOf(b *store.Batch, session string) (string, error) {
-	s, _, err := b.Session(session)
-	return s.Node, err
-}
 
 // advanceLocks applies a command.AdvanceLocks.
 func advanceLocks(b *store.Batch) error {
@@ -465,4 +459,12 @@ func isUnclaimed(b *store.Batch, key string) (bool, error) {
 }
 
 // markQueuesUsed keeps members from being downgraded to a version that cannot read the log.
-func markQueuesUsed(b *store.Batch) error { return b.Set(store.QueuesUsed, nil, 0) }
+func markQueuesUsed(b *store.Batch) error { return mark(b, store.QueuesUsed) }
+
+// mark creates an empty record, unless one of that name exists.
+func mark(b *store.Batch, name string) error {
+	if _, marked, err := b.Modified(name); err != nil || marked {
+		return err
+	}
+	return b.Set(name, nil, 0)
+}

@@ -100,6 +100,9 @@ func (q *queue) save() {
 
 // delete removes a queue that has no waiters, if it exists.
 func (q *queue) delete() {
+	if !q.exists() {
+		return
+	}
 	q.enter(phaseHeld, 0)
 	q.b.Delete(store.SpaceQueues + q.key)
 	q.created = 0
