@@ -251,6 +251,10 @@ type Server struct {
 	// queued maps the key and the session of a waiting lock request to its pending.left. The replica of an edge
 	// does not show that a session has left a queue.
 	queued sync.Map
+	// lastSession is the counter in the last session ID. It starts at a random value.
+	lastSession atomic.Uint32
+	// nodeName returns the name of this node without the cost of its whole status.
+	nodeName func() string
 	// toNetHTTP passes to net/http the connections that fast hands off.
 	toNetHTTP handoff
 	// handoffEnded is closed when net/http has stopped accepting from toNetHTTP.
@@ -280,6 +284,7 @@ func New(cfg Config, n Node) *Server {
 	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
 	s.feeds, s.pageSlots, s.responseMemory = feed.NewHub(s.stopping, n), newPageSlots(), share.NewSemaphore(maxResponseMemory, 0)
 	s.copies = share.NewSemaphore(maxCopies, maxCopies)
+	s.nodeName = sync.OnceValue(func() string { return n.Status().Name })
 	s.admission = newAdmission(cfg.MaxValue)
 	s.openConns.capacity = s.connectionCapacity
 	fill[UsageSource](&s.cfg.Usage, ownUsage{s})

@@ -3,6 +3,7 @@ package http
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -80,30 +81,31 @@ func (s *Server) createSession(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	st := s.status.Status()
-	create.Session.ID = sessionID(c, st.Cluster.ID)
-	fill(&create.Session.Node, st.Name)
+	create.Session.ID = s.sessionID(c)
+	fill(&create.Session.Node, s.nodeName())
 	if _, err := x.propose(c); err != nil {
 		return err
 	}
 	return x.replyValue(struct{ ID string }{create.Session.ID})
 }
 
-// sessionID returns the ID for a new session. The ID is random, unless the request has an
-// idempotency key. In that case it is derived from the key and the request, so that every node
-// assigns the same ID to a retry. A retry after the retention period finds the session if it still
-// exists, and otherwise creates a new session with the same ID.
-func sessionID(create command.Command, cluster string) string {
+// sessionID returns the ID for a new session. The ID has a counter and 90 random bits. The counter puts
+// the records of consecutive sessions next to each other, so that they change few pages of the store.
+//
+// If the request has an idempotency key, the ID is instead derived from the key and the request, so that
+// every node assigns the same ID to a retry. A retry after the retention period finds the session if it
+// still exists, and otherwise creates a new session with the same ID.
+func (s *Server) sessionID(create command.Command) string {
 	var id [16]byte
-	version := byte(4)
 	if once, ok := create.(*command.Once); ok {
-		sum := sha256.Sum256(fmt.Appendf(nil, "session %s %q %x", cluster, once.Key, once.Request))
+		sum := sha256.Sum256(fmt.Appendf(nil, "session %s %q %x", s.status.Status().Cluster.ID, once.Key, once.Request))
 		copy(id[:], sum[:])
-		version = 8 // the UUID version for custom formats
-	} else {
-		_, _ = rand.Read(id[:]) // never fails
+		return uuidOf(id, 8) // the UUID version for custom formats
 	}
-	return uuidOf(id, version)
+	_, _ = rand.Read(id[:]) // never fails
+	s.lastSession.CompareAndSwap(0, binary.BigEndian.Uint32(id[:]))
+	binary.BigEndian.PutUint32(id[:], s.lastSession.Add(1))
+	return uuidOf(id, 4)
 }
 
 // uuidOf formats id as a UUID of the given version.
