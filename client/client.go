@@ -120,6 +120,8 @@ type Client struct {
 	// lastPings maps an address to a channel that holds the time of its last successful ping. The channel
 	// is empty while a ping is in progress.
 	lastPings sync.Map
+	// lockStreak counts acquisitions of locks; see tryFirstAfter.
+	lockStreak atomic.Int64
 	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
 	shared *sharedConns
 }

@@ -14,6 +14,10 @@ import (
 // between requests.
 const queueWait = 10 * time.Second
 
+// tryFirstAfter is the number of acquisitions after which a client first asks for a lock without waiting.
+// Such a request can share a connection, but is wasted if the lock is held. The count then starts again.
+const tryFirstAfter = 128
+
 // errQueueWithdrawn means that a session may be in a lock's queue, but the client has failed over to
 // a server that has no queues. That server would show the session as the holder before it has
 // claimed the lock, so the client must start again with a new session.
@@ -24,7 +28,11 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 	f := l.c.newFollower(l.Key, "")
 	defer f.close()
 	for first := true; l.queued; first = false {
-		held, meta, err := l.awaitTurn(ctx, o)
+		tryFirst := first && !o.Try && l.c.lockStreak.Add(1) > tryFirstAfter
+		held, meta, err := l.awaitTurn(ctx, o.Value, !o.Try && !tryFirst)
+		if tryFirst && !held {
+			l.c.lockStreak.Store(0)
+		}
 		l.unsure = l.unsure || isTemporary(err)
 		if needsOperator(err) || errors.Is(err, command.ErrBusy) { // The session's renewals report outages.
 			f.failed(err)
@@ -62,15 +70,15 @@ func needsOperator(err error) bool {
 }
 
 // awaitTurn sends one request for the lock, and reports whether the session holds it.
-func (l *Lock) awaitTurn(ctx context.Context, o LockOptions) (held bool, meta Meta, err error) {
+func (l *Lock) awaitTurn(ctx context.Context, value []byte, wait bool) (held bool, meta Meta, err error) {
 	r, err := l.queueRequest(http.MethodPut)
 	if err != nil {
 		return false, meta, err
 	}
-	if r.body = o.Value; o.Value == nil {
+	if r.body = value; value == nil {
 		r.query.Set("keep", "")
 	}
-	if !o.Try {
+	if wait {
 		r.query.Set("wait", queueWait.String())
 		r.wait = queueWait
 	}

@@ -79,3 +79,46 @@ func TestLock_KeepsWaitingThroughAnOutageThatOutlastsItsSession(t *testing.T) {
 		}
 	})
 }
+
+func TestLock_TriesWithoutWaitingOnlyWhileThatSucceeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var tries, waits int
+		var contended bool
+		c, err := New(Config{Addresses: []string{"a"}, HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
+			w, body := httptest.NewRecorder(), "true"
+			w.Header().Set("X-Consul-Index", "1")
+			switch {
+			case r.URL.Path == "/v1/session/create":
+				body = `{"ID":"s"}`
+			case r.URL.Query().Has("wait"):
+				waits++
+			case r.Method == http.MethodPut:
+				tries++
+				body = fmt.Sprint(!contended)
+			}
+			io.WriteString(w, body)
+			return w.Result(), nil
+		})}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, phase := range []struct {
+			contended    bool
+			tries, waits int
+		}{{false, 0, tryFirstAfter}, {false, tryFirstAfter, 0}, {true, 1, tryFirstAfter}} {
+			tries, waits, contended = 0, 0, phase.contended
+			for range tryFirstAfter {
+				l, err := c.Lock(t.Context(), "k", LockOptions{})
+				if err == nil {
+					err = l.Unlock(t.Context())
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			if tries != phase.tries || waits != phase.waits {
+				t.Errorf("got %d tries and %d waits, want %+v", tries, waits, phase)
+			}
+		}
+	})
+}
