@@ -178,8 +178,8 @@ bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens
 bench-security: ## measure the cost of TLS and ACLs
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
-bench-idle: ## measure the WAN traffic of an idle site (needs root)
-	go test -run '^TestMeasureIdle$$' -count 1 -timeout 10m -v ./cluster-tests -measure
+bench-idle: ## measure the WAN traffic and the disk writes of idle nodes (needs root)
+	go test -run '^TestMeasureIdle(Disk)?$$' -count 1 -timeout 15m -v ./cluster-tests -measure
 
 bench-edges: ## measure 1,000 edge sites, a rollout to them, and the WAN traffic and memory of an edge (needs root)
 	go test -run '^TestMeasureEdge' -count 1 -timeout 30m -v ./cluster-tests -measure

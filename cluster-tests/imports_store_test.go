@@ -15,8 +15,8 @@ var storeImports = []rule{
 		"it stores Raft's log and votes, which the state never touches"},
 	{"store/internal/schema", []string{"command", "internal/util/bytesutil"},
 		"it encodes records, and does no I/O"},
-	{"store/internal/marker", []string{"command", "internal/util/bytesutil", "store/disk"},
-		"it stores one index, independently of the state file"},
+	{"store/internal/marker", []string{"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/disk"},
+		"it stores one index and the time since, independently of the state file"},
 	{"store/internal/pages", []string{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
 	},

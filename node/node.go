@@ -69,6 +69,7 @@ func (n *Node) Start() {
 		n.stack.Rollbacks.ServeLocks,
 		n.stack.Sessions.Run,
 		n.stack.Sessions.RunQueues,
+		n.stack.Timekeeper.Run,
 		n.stack.Expirer.Run,
 		n.stack.Rollouts.Run,
 		n.stack.Shares.PurgeLoop,
@@ -109,7 +110,7 @@ func (n *Node) applied(index, term uint64, e *command.Entry, results []command.R
 	n.stack.Writes.PendingWrites.Observe(index, term, e, results)
 	n.stack.Sessions.Timers.Observe(term, e, results)
 	n.stack.Sessions.ObserveHandovers(results)
-	n.stack.Expirer.Observe(index)
+	n.stack.Timekeeper.Observe(index)
 	n.stack.Restorer.Observe(index, e, results)
 }
 

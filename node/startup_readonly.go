@@ -40,4 +40,5 @@ func (noLogs) EntryTerm(uint64) (term uint64, ok bool)  { return 0, false }
 func (noLogs) EntryBytes() uint64                       { return 0 }
 func (noLogs) Bytes(after, last uint64) uint64          { return 0 }
 func (noLogs) SetPeer(string, peerproto.PeerSeen) error { return nil }
+func (noLogs) AdvancePeers(map[string]uint64) error     { return nil }
 func (noLogs) Peers() map[string]peerproto.PeerSeen     { return nil }

@@ -110,6 +110,7 @@ type State struct {
 	cfg    StateConfig
 	log    hclog.Logger
 	marker *marker.File
+	idle   *marker.IdleFile
 	// started and startedClean describe the commit marker that OpenState found. They do not change
 	// afterwards.
 	started      uint64
@@ -238,7 +239,7 @@ func newState(cfg StateConfig) (*State, error) {
 		return nil, err
 	}
 	s := &State{
-		cfg: cfg, log: cfg.Log,
+		cfg: cfg, log: cfg.Log, idle: marker.LoadIdle(filepath.Join(cfg.Dir, datadir.IdleFile)),
 		flushSignal: make(chan struct{}, 1),
 		applied:     newWaitlist(), revised: newWaitlist(), corruptionFound: make(chan struct{}, 1), omitsPast: pastDominates,
 	}
@@ -615,14 +616,23 @@ const markerSyncPeriod = time.Second
 // checksum file, trims the read cache, and renews the shared read transaction.
 func (s *State) runMarkerSync() {
 	retry.Every(s.ctx, markerSyncPeriod, func() {
-		if err := s.marker.Sync(); err != nil {
-			_ = s.failWith(fmt.Errorf("sync commit marker: %w", err))
-		}
+		_ = s.syncMarker() // the error is recorded in the State
 		file, _ := s.durableFile()
 		file.sums.Sync(&s.flushing)
 		file.trimCache()
 		file.sharing.renew()
 	})
+}
+
+// syncMarker syncs the commit marker if that is due. An error fails the store permanently.
+func (s *State) syncMarker() error {
+	if !s.marker.SyncDue() {
+		return nil
+	}
+	if err := s.marker.Sync(); err != nil {
+		return s.failWith(fmt.Errorf("sync commit marker: %w", err))
+	}
+	return nil
 }
 
 // StateStats holds the state's figures for metrics.

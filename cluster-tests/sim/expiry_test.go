@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"slices"
 	"testing"
 	"time"
 
@@ -263,5 +264,46 @@ func TestExpiry_OfAMirroredKeyWaitsForItsSourceOrTheRelease(t *testing.T) {
 		due := time.Now().Add(ttl)
 		b.must(b.kv.ReleaseMirror(b.ctx, mirrors[0].ID))
 		b.wantExpiry("m/k", due, 2*time.Second)
+	})
+}
+
+// entriesDuring returns the number of log entries that the leader applies in the given time.
+func (s *side) entriesDuring(d time.Duration) uint64 {
+	name, _ := s.Leader(s.ctx)
+	applied := func() uint64 {
+		status, _, err := s.only(name, "").ReplicaStatus(s.ctx)
+		s.must(err)
+		return status.AppliedIndex
+	}
+	before := applied()
+	time.Sleep(d)
+	return applied() - before
+}
+
+func TestExpiry_NeedsLogEntriesOnlyWhileAVoterCannotKeepTheTime(t *testing.T) {
+	t.Parallel()
+	const ttl = 50 * time.Second
+	withPair(t, plan{voters: 3}, plan{}, func(t *testing.T, a, _ *side) {
+		due := a.putExpiring("k", ttl)
+		for range 2 {
+			time.Sleep(5 * time.Second)
+			if n := a.entriesDuring(10 * time.Second); n != 0 {
+				t.Errorf("an idle cluster has written %d entries", n)
+			}
+			a.must(a.kill(a.members...))
+			time.Sleep(time.Minute)
+			due = due.Add(time.Minute)
+			a.startAll()
+		}
+		const election = 2 * time.Second
+		a.wantExpiry("k", due, 2*(election+time.Second))
+
+		a.putExpiring("k", ttl)
+		time.Sleep(5 * time.Second)
+		leader, _ := a.Leader(a.ctx)
+		a.must(a.kill(a.members[(slices.Index(a.members, a.member(leader))+1)%len(a.members)]))
+		if n := a.entriesDuring(10 * time.Second); n < 10 {
+			t.Errorf("the leader has written only %d entries while a voter was down", n)
+		}
 	})
 }

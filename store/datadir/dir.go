@@ -8,6 +8,7 @@
 //	state.db        the replicated state (package store)
 //	state.db.sums   the checksum of each page of state.db
 //	marker          the highest Raft index that was applied
+//	.idle           the cluster time that has passed since the last entry
 //	stable.db       Raft's term and vote, and what the node has seen of its peers
 //	log/ | log.db   Raft's log, in raft-wal or raft-boltdb (package raftlog)
 //	incoming/       a state transfer that is being received
@@ -61,6 +62,7 @@ const (
 	StateFile       = "state.db"
 	StateSpareFile  = "state.db.spare"
 	MarkerFile      = "marker"
+	IdleFile        = ".idle"
 	IncomingDir     = "incoming"
 	DeltaFile       = "delta.copy"
 	RewriteFile     = "rewrite.db"

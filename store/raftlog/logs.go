@@ -142,6 +142,9 @@ func (l *Logs) Bytes(after, last uint64) uint64 {
 // Err returns the first permanent failure, or nil if there has been none.
 func (l *Logs) Err() error { return l.failure.Err() }
 
+// AdvancePeers durably raises the last known indexes of peers, by ID, in one write.
+func (l *Logs) AdvancePeers(indexes map[string]uint64) error { return l.stable.advancePeers(indexes) }
+
 // SetPeer durably records the last observed state of a peer. The zero value deletes the peer's
 // record. Nothing is written if the record is unchanged.
 func (l *Logs) SetPeer(id string, v peerproto.PeerSeen) error { return l.stable.setPeer(id, v) }

@@ -341,6 +341,17 @@ func (s *stableStore) setPeer(id string, v peerproto.PeerSeen) error {
 	})
 }
 
+func (s *stableStore) advancePeers(indexes map[string]uint64) error {
+	return s.write("the last known state of the peers", func(r *stableRecord) {
+		r.Peers = s.peersSeen()
+		for id, index := range indexes {
+			p := r.Peers[id]
+			p.LastIndex = max(p.LastIndex, index)
+			r.Peers[id] = p
+		}
+	})
+}
+
 func (s *stableStore) peersSeen() map[string]peerproto.PeerSeen {
 	if peers := maps.Clone(s.stored.Load().Peers); peers != nil {
 		return peers

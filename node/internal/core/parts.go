@@ -48,12 +48,22 @@ type State interface {
 	SpaceState
 	TransferState
 	RestoreState
+	IdleState
 	// RecordFresh records that the state was known to be current at the given wall clock time.
 	RecordFresh(wall time.Time)
 	// BeginEpoch starts a new epoch in this state. The change is atomic, and durable on return.
 	BeginEpoch(ctx context.Context, e command.EpochStart) error
 	// Scrub verifies the whole state, and adds its findings to those of Corruptions.
 	Scrub() error
+}
+
+// IdleState keeps the cluster time that has passed since the last entry across a restart.
+type IdleState interface {
+	StateReader
+	// SaveIdleTime durably records the time since the last applied entry, and reports whether it has done so.
+	SaveIdleTime(index uint64, idle time.Duration) bool
+	// IdleTimeAtStart returns the previous process's record, or zeros if that is not about the last entry.
+	IdleTimeAtStart() (index uint64, idle time.Duration)
 }
 
 // StateReader reads the state and waits for it to change.
@@ -260,6 +270,8 @@ type Logs interface {
 	// Bytes estimates the size of the entries with an index in the range (after, last].
 	Bytes(after, last uint64) uint64
 	SetPeer(id string, seen peerproto.PeerSeen) error
+	// AdvancePeers raises the last known indexes of peers, by ID, in one write.
+	AdvancePeers(indexes map[string]uint64) error
 	Peers() map[string]peerproto.PeerSeen
 }
 

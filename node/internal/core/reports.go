@@ -38,6 +38,8 @@ type Report struct {
 	FeedsJournal bool `json:"feeds_journal,omitempty"`
 	// Active is a voter's share.Meter.Active, from which the leader learns of clients that only read.
 	Active [2]command.Owner `json:"active,omitzero"`
+	// KeptTime is the cluster time that a voter saves on its disk after this probe, or 0 if it saves none.
+	KeptTime command.Stamp `json:"kept_time,omitempty"`
 }
 
 // DivergedReason is the Report.Degraded of a member that serves no reads until it is repaired. The

@@ -123,3 +123,15 @@ func (i *Identity) EnterEpoch(epoch uint64, _ bool) error {
 	}
 	return i.SetPromotion(nil)
 }
+
+// AdvancePeers implements core.Logs.
+func (l *Logs) AdvancePeers(indexes map[string]uint64) error {
+	for id, index := range indexes {
+		seen := l.Peers()[id]
+		seen.LastIndex = max(seen.LastIndex, index)
+		if err := l.SetPeer(id, seen); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -55,15 +55,17 @@ func (pe *Peers) rememberPeers() {
 	seen := pe.reports.All()
 	pe.recordMu.Lock()
 	defer pe.recordMu.Unlock()
-	known := pe.logs.Peers()
+	known, advanced := pe.logs.Peers(), map[string]uint64{}
 	for id, r := range seen {
-		p := known[id]
-		if r.Applied > p.LastIndex {
-			p.LastIndex = r.Applied
-			if err := pe.logs.SetPeer(id, p); err != nil {
-				pe.Log.Warn("cannot record a peer's progress", "id", id, "error", err)
-			}
+		if r.Applied > known[id].LastIndex {
+			advanced[id] = r.Applied
 		}
+	}
+	if len(advanced) == 0 {
+		return
+	}
+	if err := pe.logs.AdvancePeers(advanced); err != nil {
+		pe.Log.Warn("cannot record the progress of the peers", "error", err)
 	}
 }
 

@@ -3,10 +3,7 @@ package service
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
@@ -22,64 +19,32 @@ const (
 	// expiryPoll is how often the leader looks for an earlier deadline. It is below command.MinTTL, so
 	// no deadline is missed. A watch would wake the leader at every renewal.
 	expiryPoll = command.MinTTL / 2
-	// clockDrift is the share of a duration that is deducted before it counts as cluster time, because
-	// clocks differ slightly in speed.
-	clockDrift = 1000
+	// maxTickInterval is the longest time for which the log has no entry while any key has a TTL.
+	maxTickInterval = time.Minute
+	// minReportDelay is the least time by which a voter's report of the cluster time may be late.
+	minReportDelay = 100 * time.Millisecond
 )
 
 // Expirer runs on the leader, and deletes the keys whose TTL has run out. The deadlines are
 // replicated, and are in cluster time, so a new leader continues where the last one stopped.
 //
-// Cluster time is replicated only by log entries. Two things keep a new leader from losing the time
-// since the last entry. It adds the time that it has measured itself (see unrecordedTime). And in
-// case it has just restarted and cannot, the leader writes an entry now and then (see tickInterval).
+// Cluster time is replicated only by log entries, and a new leader adds the time since the last one from
+// its Timekeeper. If any voter could not do so after a restart, the leader writes an entry now and then.
 type Expirer struct {
 	*core.Env
 	state   core.StateReader
 	cluster *core.ClusterView
-	raftLog interface {
-		LastIndex() (uint64, error)
-		GetLog(index uint64, log *raft.Log) error
-	}
-	gate *request.WriteGate
-
-	mu        sync.Mutex
-	lastIndex uint64        // guarded by mu; the last entry with commands that this process has applied
-	lastAt    time.Duration // guarded by mu; when it did so, as a ClusterView.ServiceTime
+	keeper  *Timekeeper
+	gate    *request.WriteGate
 }
 
-// Observe is called for every applied entry.
-func (ex *Expirer) Observe(index uint64) {
-	now := ex.cluster.ServiceTime()
-	ex.mu.Lock()
-	defer ex.mu.Unlock()
-	ex.lastIndex, ex.lastAt = index, now
-}
-
-// unrecordedTime returns the time for which the cluster has certainly served since the last entry with
-// commands was proposed. A new leader adds it to the cluster time before it proposes anything. It
-// returns 0 if this node has not applied that entry itself.
-func (ex *Expirer) unrecordedTime() time.Duration {
-	ex.mu.Lock()
-	index, at := ex.lastIndex, ex.lastAt
-	ex.mu.Unlock()
-	last, err := ex.raftLog.LastIndex()
-	if index == 0 || err != nil || last < index {
-		return 0
-	}
-	for index++; index <= last; index++ {
-		if entry := new(raft.Log); ex.raftLog.GetLog(index, entry) != nil || entry.Type == raft.LogCommand {
-			return 0
-		}
-	}
-	idle := max(ex.cluster.Service.Confirmed()-at, 0)
-	return idle - idle/clockDrift
-}
-
-// tickInterval returns the longest time for which the log may have no entry, if the next key expires
-// after the time left. It is short in a young term, so that time passes even if no term lasts long.
-func tickInterval(left, led time.Duration) time.Duration {
-	return min(max(min(left/100, led/2), expiryPoll), time.Minute)
+// untilTick returns how soon the cluster time must be recorded in the log, if the next key expires
+// after the time left. The interval is short in a young term, so that time passes even if no term lasts long.
+func (ex *Expirer) untilTick(clock *core.ClusterTime, left time.Duration) time.Duration {
+	recorded, _ := ex.state.Stamp()
+	mayLose := min(left/100, clock.Elapsed()/2)
+	kept := time.Duration(max(ex.keeper.keptByAllVoters(), recorded) - recorded)
+	return min(kept+expiryPoll+max(mayLose, minReportDelay), maxTickInterval) - time.Duration(clock.Now()-recorded)
 }
 
 // Run expires keys while this node leads, until the node stops.
@@ -132,9 +97,10 @@ func (ex *Expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err e
 	}); err != nil {
 		return expiryPoll, err
 	}
-	recorded, _ := ex.state.Stamp()
-	if len(c.Deadlines) == 0 && (left == 0 || time.Duration(now-recorded) < tickInterval(left, clock.Elapsed())) {
-		return min(left, expiryPoll), nil
+	if tick := ex.untilTick(clock, left); len(c.Deadlines) == 0 && left == 0 {
+		return 0, nil
+	} else if len(c.Deadlines) == 0 && tick > 0 {
+		return min(left, tick, expiryPoll), nil
 	}
 	ctx, cancel := context.WithTimeout(ex.Ctx, ex.Cfg.Wait)
 	defer cancel()

@@ -34,15 +34,3 @@ func TestExpirer_RecordsClusterTimeOnlyWhileAKeyHasATTL(t *testing.T) {
 		coretest.Equal(t, "recorded within a minute", time.Duration(l.Cluster.Tenure().Now()-recorded) < time.Minute, true)
 	})
 }
-
-func TestExpirer_CountsIdleTimeOnlyAfterTheLastCommand(t *testing.T) {
-	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		l.Expirer.raftLog = n.Logs
-		l.Expirer.Observe(n.Raft.LastIndex())
-		coretest.Advance(10 * time.Second)
-		l.Cluster.Service.Confirm(n.Cfg.Clock.Monotonic(), time.Second)
-		coretest.Equal(t, "idle time less the drift", l.Expirer.unrecordedTime(), 9990*time.Millisecond)
-		n.Put("k", "v")
-		coretest.Equal(t, "idle time with an unobserved command", l.Expirer.unrecordedTime(), 0)
-	})
-}

@@ -11,6 +11,7 @@ import (
 type Layer struct {
 	rollback.Layer
 	Sessions   Sessions    // renews and expires sessions, and advances lock queues
+	Timekeeper Timekeeper  // keeps the cluster time between log entries
 	Expirer    Expirer     // deletes the keys whose TTL has run out
 	Restorer   Restorer    // restores snapshot files
 	Compactor  Compactor   // drops old history
@@ -27,7 +28,10 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		reads: &l.Reads, gate: &l.Gate, authorizer: &l.Authorizer, router: &l.Router, handovers: make(chan string, 1),
 	}
 	l.Sessions.Timers = l.Sessions.newSessionTimers()
-	l.Expirer = Expirer{Env: e, state: p.State, cluster: &l.Cluster, raftLog: l.Raft.RaftLog, gate: &l.Gate}
+	l.Timekeeper = Timekeeper{
+		Env: e, state: p.State, cluster: &l.Cluster, reports: &l.Reports, raftLog: l.Raft.RaftLog, probed: make(chan struct{}, 1),
+	}
+	l.Expirer = Expirer{Env: e, state: p.State, cluster: &l.Cluster, keeper: &l.Timekeeper, gate: &l.Gate}
 	l.Restorer = Restorer{
 		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, disk: &l.Disk, writes: &l.Writes,
 		handover: &l.Handover, journals: &l.Journals, reads: &l.Reads,
@@ -44,6 +48,6 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Leadership = LeaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
 		reports: &l.Reports, verifier: &l.Verifier, reads: &l.Reads, raft: &l.Raft, handover: &l.Handover,
-		timers: l.Sessions.Timers, expirer: &l.Expirer, pilots: &l.Pilots,
+		timers: l.Sessions.Timers, keeper: &l.Timekeeper, pilots: &l.Pilots,
 	}
 }

@@ -26,7 +26,7 @@ type LeaderLoop struct {
 	reports   *core.Reports
 	verifier  *replica.Verifier
 	reads     *request.Reader
-	expirer   *Expirer
+	keeper    *Timekeeper
 	raft      interface {
 		LeaderCh() <-chan bool
 		Apply(entry []byte) raft.ApplyFuture
@@ -104,7 +104,7 @@ func (ld *LeaderLoop) beginLeading(term uint64) bool {
 	ld.reports.Clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.TrustOwnState()
 	entry := command.Append(command.NewEntry(0), &command.Term{})
-	unrecorded := ld.expirer.unrecordedTime()
+	unrecorded := ld.keeper.unrecordedTime()
 	stamp, wall := ld.cluster.Stamp()
 	command.SetTime(entry, stamp+command.Stamp(unrecorded), wall)
 	command.SetTerm(entry, term)

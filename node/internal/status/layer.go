@@ -25,7 +25,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.Prober = Prober{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.Disk, verifier: &l.Verifier,
-		reads: &l.Reads, availability: &l.Availability, rollbacks: &l.Rollbacks, fence: &l.Fence,
+		reads: &l.Reads, availability: &l.Availability, rollbacks: &l.Rollbacks, fence: &l.Fence, keeper: &l.Timekeeper,
 	}
 	l.Tokens = TokenChecker{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, router: &l.Router, disk: &l.DiskStatus,

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/rollback"
+	"github.com/holdfast-db/holdfast/node/internal/service"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -31,6 +32,7 @@ type Prober struct {
 		LocalIndex(ctx context.Context, lease bool) (request.ReadIndex, error)
 		RemoteIndex(parent context.Context, method uint8, req []byte) (p request.ReadIndex, rest []byte, err error)
 	}
+	keeper       *service.Timekeeper
 	fence        *storage.Fence
 	rollbacks    *rollback.Detector
 	availability *core.Availability
@@ -42,7 +44,12 @@ type Prober struct {
 // false.
 func (pb *Prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p request.ReadIndex, err error) {
 	began, leaderSays := time.Now(), ""
-	defer func() { pb.availability.RecordProbe(began, p.Index, leaderSays, err) }()
+	defer func() {
+		pb.availability.RecordProbe(began, p.Index, leaderSays, err)
+		if err == nil && leaderSays == "" {
+			pb.keeper.Probed()
+		}
+	}()
 	if pb.cluster.LeaderID() == pb.ID {
 		return pb.reads.LocalIndex(ctx, true)
 	}
@@ -95,7 +102,7 @@ func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 		r.Degraded = p.Text
 	}
 	if pb.Cfg.Self.Role.MayVote() {
-		r.Active = pb.Cfg.Meter.Active()
+		r.Active, r.KeptTime = pb.Cfg.Meter.Active(), pb.keeper.KeptTime()
 	}
 	r.FeedsJournal = pb.state.FeedsJournal()
 	r.NoEdges = pb.Cfg.Edges == nil || !pb.Cfg.Edges.HasEdges()

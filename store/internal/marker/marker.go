@@ -6,6 +6,8 @@
 // The file has two slots that are written alternately, so a torn write leaves the previous slot
 // intact. A write goes to the operating system and survives a process crash. It survives a power
 // loss only after Sync.
+//
+// A second file records the cluster time that has passed since the last entry; see IdleFile.
 package marker
 
 import (
@@ -18,6 +20,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -38,6 +41,9 @@ type File struct {
 	dirty  bool // written since the last sync
 	lost   bool // a sync has failed, and no write has succeeded since
 	closed bool
+
+	urgent bool      // a write since the last sync has done more than advance the wall time
+	synced time.Time // when the last sync began
 }
 
 // Slot is the content of one of the file's two slots.
@@ -172,7 +178,7 @@ func (m *File) SetIndex(index uint64) error {
 	if m.closed {
 		return command.ErrStopping
 	}
-	m.slot.Index = index
+	m.slot.Index, m.urgent = index, true
 	return m.writeLocked()
 }
 
@@ -184,6 +190,8 @@ func (m *File) SetWall(wall int64) error {
 	if m.closed {
 		return command.ErrStopping
 	}
+	// A replica without any time serves no reads, and one with too late a time understates its staleness.
+	m.urgent = m.urgent || m.slot.Wall == 0 || wall < m.slot.Wall
 	m.slot.Wall = wall
 	m.certified.Store(wall)
 	return m.writeLocked()
@@ -192,6 +200,17 @@ func (m *File) SetWall(wall int64) error {
 // LastWall returns the last time passed to SetWall, including before a restart. It never waits
 // for the disk.
 func (m *File) LastWall() int64 { return m.certified.Load() }
+
+// wallSyncPeriod is how often a marker is synced in which only the wall time advances, as on an idle
+// node. After a power loss, an older time only overstates the staleness.
+const wallSyncPeriod = 25 * time.Second
+
+// SyncDue reports whether the marker has writes that should be synced now.
+func (m *File) SyncDue() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.urgent || m.dirty && time.Since(m.synced) >= wallSyncPeriod
+}
 
 // Sync makes the earlier writes durable. It does not block concurrent writes.
 //
@@ -207,18 +226,18 @@ func (m *File) Sync() error {
 		}
 	}
 	dirty := m.dirty
-	m.dirty = false
+	m.dirty, m.urgent, m.synced = false, false, time.Now()
 	m.mu.Unlock()
 	if !dirty {
 		return nil
 	}
 	end := m.Disk.Begin("sync the commit marker", disk.Background)
-	err := m.file.Sync()
+	err := syncData(m.file)
 	end()
 	if err != nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.lost = true
+		m.lost, m.urgent = true, true
 		_ = m.writeLocked() // the error of the sync is the one to report
 	}
 	return err

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestOpen_FindsLastValidSlot(t *testing.T) {
@@ -51,4 +53,28 @@ func TestOpen_FindsLastValidSlot(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSyncDue_DefersOnlyALaterWallTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _, _, err := Open(filepath.Join(t.TempDir(), "marker"), "boot", 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer m.Abandon()
+		check := func(what string, err error, want bool) {
+			if got := m.SyncDue(); err != nil || got != want || got && m.Sync() != nil {
+				t.Fatalf("after %s, a sync is due: %v, want %v; error %v", what, got, want, err)
+			}
+		}
+		check("an index", m.SetIndex(1), true)
+		check("the first time", m.SetWall(10), true)
+		check("an earlier time", m.SetWall(5), true)
+		check("another index", m.SetIndex(2), true)
+		check("a later time", m.SetWall(20), false)
+		time.Sleep(wallSyncPeriod)
+		check("a period", nil, true)
+		time.Sleep(wallSyncPeriod)
+		check("a period without writes", nil, false)
+	})
 }
