@@ -228,7 +228,7 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 	}
 	dog.limit = heartbeatInterval + w.c.timeout
 	dog.reset()
-	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, 64<<10), id: w.request.lastEventID}
+	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, quietStreamBuffer), id: w.request.lastEventID}
 	for checked := time.Now(); ; {
 		err := r.next()
 		w.connected = w.connected || r.begun

@@ -12,6 +12,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
+// A stream has a small read buffer until its events are large or arrive in bursts, because a client may have
+// thousands of quiet watches.
+const (
+	quietStreamBuffer = 4 << 10
+	busyStreamBuffer  = 64 << 10
+)
+
 // eventReader parses a stream of server-sent events.
 type eventReader struct {
 	r *bufio.Reader
@@ -32,6 +39,9 @@ var errNoEvents = errors.New("no event")
 // next reads one event. An event without data is a heartbeat, which may update the ID. next returns
 // io.EOF if the stream ends, even in the middle of an event.
 func (e *eventReader) next() error {
+	if e.r.Buffered()+len(e.data) > quietStreamBuffer/2 {
+		e.r = bufio.NewReaderSize(e.r, busyStreamBuffer) // returns e.r if it is that large already
+	}
 	e.name, e.data, e.isItem, e.comment = "", e.data[:0], false, ""
 	id := e.id
 	for {

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -58,10 +59,12 @@ type Hub struct {
 
 	mu    sync.Mutex
 	stop  context.CancelFunc // stops the goroutine; nil while it is not running
-	feeds map[*Cursor]struct{}
-	// prefixes counts the feeds for each prefix. wanted caches the set of these prefixes, and is
+	feeds feedSet
+	// newcomers holds the feeds that may have joined after the hub's current read began.
+	newcomers feedSet
+	// prefixes holds the feeds of each prefix. wanted caches the set of these prefixes, and is
 	// nil when it must be rebuilt.
-	prefixes map[string]int
+	prefixes map[string]feedSet
 	wanted   *prefixSet
 	joins    uint64
 	history  uint64 // the command.ReadInfo.History to which the positions below belong
@@ -71,6 +74,8 @@ type Hub struct {
 	bytes      int
 	start, end command.Position
 }
+
+type feedSet map[*Cursor]struct{}
 
 // Reader reads the state of a node.
 type Reader interface {
@@ -95,7 +100,8 @@ type Cursor struct {
 	since   command.Position // the hub has this feed's events after this position
 	broken  error            // set when the hub has failed
 	waiting bool
-	wake    chan struct{} // capacity 1; set once by Hub.Join
+	waitsAt command.Position // the hub's end when the feed began to wait
+	wake    chan struct{}    // capacity 1; set once by Hub.Join
 }
 
 // Ready returns a channel that signals that the feed may have something to send. The feed must have joined.
@@ -103,7 +109,7 @@ func (f *Cursor) Ready() <-chan struct{} { return f.wake }
 
 // NewHub returns a Hub that reads from store until stopping is canceled.
 func NewHub(stopping context.Context, store Reader) *Hub {
-	return &Hub{store: store, stopping: stopping, feeds: map[*Cursor]struct{}{}, prefixes: map[string]int{}}
+	return &Hub{store: store, stopping: stopping, feeds: feedSet{}, newcomers: feedSet{}, prefixes: map[string]feedSet{}}
 }
 
 // Join registers a feed. If the hub is not running, it starts at the given revision, which this
@@ -114,6 +120,7 @@ func (h *Hub) Join(f *Cursor, applied uint64) {
 	if h.stop != nil && f.History > h.history {
 		h.stop() // its events were replaced, and the feeds that it still has are ending
 		h.stop = nil
+		h.wakeWaiting(h.feeds)
 	}
 	if h.stop == nil {
 		h.history = f.History
@@ -122,12 +129,12 @@ func (h *Hub) Join(f *Cursor, applied uint64) {
 		ctx, h.stop = context.WithCancel(h.stopping)
 		go h.follow(ctx)
 	}
-	f.joined, f.since = h.joins, h.end
-	h.joins++
+	h.admit(f)
 	h.feeds[f], f.wake = struct{}{}, make(chan struct{}, 1)
-	if h.prefixes[f.FullPrefix]++; h.prefixes[f.FullPrefix] == 1 {
-		h.wanted = nil
+	if h.prefixes[f.FullPrefix] == nil {
+		h.prefixes[f.FullPrefix], h.wanted = feedSet{}, nil
 	}
+	h.prefixes[f.FullPrefix][f] = struct{}{}
 }
 
 // Rejoin makes a feed read from the store the changes that the hub has seen so far. On an edge, the
@@ -135,7 +142,12 @@ func (h *Hub) Join(f *Cursor, applied uint64) {
 func (h *Hub) Rejoin(f *Cursor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	f.joined, f.since = h.joins, h.end
+	h.admit(f)
+}
+
+// admit makes the hub collect the feed's events from its next read on.
+func (h *Hub) admit(f *Cursor) {
+	f.joined, f.since, h.newcomers[f] = h.joins, h.end, struct{}{}
 	h.joins++
 }
 
@@ -143,8 +155,10 @@ func (h *Hub) Rejoin(f *Cursor) {
 func (h *Hub) Leave(f *Cursor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.endWait(f)
 	delete(h.feeds, f)
-	if h.prefixes[f.FullPrefix]--; h.prefixes[f.FullPrefix] == 0 {
+	delete(h.newcomers, f)
+	if delete(h.prefixes[f.FullPrefix], f); len(h.prefixes[f.FullPrefix]) == 0 {
 		delete(h.prefixes, f.FullPrefix)
 		h.wanted = nil
 	}
@@ -178,7 +192,21 @@ func (h *Hub) reset(end command.Position) {
 func (h *Hub) Position(f *Cursor) command.Position {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.advance(f)
 	return f.Pos
+}
+
+// advance moves a waiting feed past the changes that have not woken it. Doing that on demand keeps the
+// cost of a change independent of the number of feeds for other keys.
+func (h *Hub) advance(f *Cursor) {
+	if f.waiting && f.waitsAt != h.end && f.Pos.Before(h.end) {
+		f.Pos = h.end
+	}
+}
+
+func (h *Hub) endWait(f *Cursor) {
+	h.advance(f)
+	f.waiting = false
 }
 
 // Collect appends about ChunkSize bytes of the feed's next events to b. If there are none, it marks
@@ -190,7 +218,7 @@ func (h *Hub) Position(f *Cursor) command.Position {
 func (h *Hub) Collect(f *Cursor, b []byte, root string, mayRead func(key string) bool) (out []byte, covered bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	f.waiting = false
+	h.endWait(f)
 	if f.broken != nil || f.Pos.Before(h.start) || f.Pos.Before(f.since) {
 		return b, false, f.broken
 	}
@@ -207,7 +235,7 @@ func (h *Hub) Collect(f *Cursor, b []byte, root string, mayRead func(key string)
 		}
 		f.Pos = e.at
 	}
-	f.waiting = len(b) == 0
+	f.waiting, f.waitsAt = len(b) == 0, h.end
 	return b, true, nil
 }
 
@@ -246,14 +274,25 @@ func (h *Hub) fail(ctx context.Context, err error) {
 	}
 	for f := range h.feeds {
 		f.broken = err
-		f.wakeUp()
+		h.wakeUp(f)
 	}
 }
 
 // wakeUp wakes a feed. The hub's lock must be held.
-func (f *Cursor) wakeUp() {
-	f.waiting = false
+func (h *Hub) wakeUp(f *Cursor) {
+	h.endWait(f)
 	wake.TrySend(f.wake, struct{}{})
+}
+
+// wakeWaiting wakes those of the feeds that are waiting, and returns their number.
+func (h *Hub) wakeWaiting(feeds feedSet) (woken int) {
+	for f := range feeds {
+		if f.waiting {
+			h.wakeUp(f)
+			woken++
+		}
+	}
+	return woken
 }
 
 // takeChanges waits for new changes, adds their events to the ring, and returns the number of feeds
@@ -279,28 +318,23 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 			reached = command.EndOf(v.Revision())
 			return nil
 		}
-		var wire []byte // all encoded events
-		var ends []int
+		size, wire := 0, make([]byte, 0, 1<<10)
 		reached, err = Scan(v, "", end, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
-			if len(wire) >= hubStep {
+			if size >= hubStep {
 				return false, nil
 			}
 			if !wanted.has(ch.Record.Key) {
 				return true, nil
 			}
 			c, err := DescribeChange(v, ch)
-			wire = AppendChange(wire, ch.At, &c, true)
-			events = append(events, event{at: ch.At, key: strings.Clone(ch.Record.Key)})
-			ends = append(ends, len(wire))
+			wire = AppendChange(wire[:0], ch.At, &c, true)
+			events = append(events, event{at: ch.At, key: strings.Clone(ch.Record.Key), wire: bytesutil.AppendLarge(nil, wire)})
+			size += len(wire)
 			return true, err
 		})
 		if lost = errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway); lost {
 			reached = command.EndOf(v.Revision())
 			return nil
-		}
-		for i, from := 0, 0; i < len(events); i++ {
-			events[i].wire = wire[from:ends[i]:ends[i]]
-			from = ends[i]
 		}
 		return err
 	})
@@ -314,36 +348,29 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 	if ctx.Err() != nil {
 		return 0, nil // a new hub goroutine may already be running
 	}
-	if lost {
-		h.reset(reached)
-	} else {
-		h.appendToRing(events, reached)
+	// Feeds are woken before the hub's end moves, so that they do not advance past the new changes.
+	for f := range h.newcomers {
+		if f.joined < joins {
+			delete(h.newcomers, f)
+		} else {
+			f.since = reached // it joined after this read began, so its prefix was not included
+		}
 	}
-	told := map[string]struct{}{} // prefixes that have a new event
+	if woken = h.wakeWaiting(h.newcomers); lost {
+		woken += h.wakeWaiting(h.feeds)
+		h.reset(reached)
+		return woken, nil
+	}
+	told := map[string]bool{} // prefixes that have a new event
 	for _, e := range events {
 		for prefix := range wanted.of(e.key) {
-			told[prefix] = struct{}{}
-		}
-	}
-	for f := range h.feeds {
-		_, tell := told[f.FullPrefix]
-		switch {
-		case f.joined >= joins:
-			// The feed joined after this read began, so its prefix was not included.
-			f.since = reached
-		case !f.waiting:
-			continue
-		case !lost && !tell:
-			if f.Pos.Before(reached) {
-				f.Pos = reached
+			if !told[prefix] {
+				told[prefix] = true
+				woken += h.wakeWaiting(h.prefixes[prefix])
 			}
-			continue
-		}
-		if f.waiting {
-			f.wakeUp()
-			woken++
 		}
 	}
+	h.appendToRing(events, reached)
 	return woken, nil
 }
 
