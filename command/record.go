@@ -111,6 +111,9 @@ type View interface {
 	// Scan calls fn for each record whose key starts with prefix and is
 	// greater than after, in ascending byte order, until fn returns false.
 	Scan(prefix, after string, fn func(Record) bool) error
+	// BorrowValues saves an allocation for each record that Get, GetAt, Scan and ScanAt return from now on.
+	// A record's value is then valid only until the view reads another record or is closed.
+	BorrowValues()
 	// ScanKeys is like Scan, but does not read values.
 	ScanKeys(prefix, after string, fn func(key string, modifyRevision uint64) bool) error
 	// TreeSize returns the number of keys under prefix, and the total size of those keys and their

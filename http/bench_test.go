@@ -40,6 +40,8 @@ type instantView struct {
 	n *instant
 }
 
+func (instantView) BorrowValues() {}
+
 func (instantView) Cluster() command.Cluster { return command.Cluster{} }
 
 func (v instantView) Get(string) (command.Record, error) { return v.n.record, nil }

@@ -366,6 +366,8 @@ type fakeView struct {
 	n *fakeNode
 }
 
+func (fakeView) BorrowValues() {}
+
 func (fakeView) IsEphemeral(command.Record) (bool, error) { return false, nil }
 
 func (v fakeView) Settings(prefix, after string, fn func(command.Setting) bool) error {

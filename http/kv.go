@@ -174,6 +174,7 @@ func (x *exchange) readOne(v command.View) error {
 	if err != nil {
 		return err
 	}
+	v.BorrowValues()
 	rec, err := v.Get(x.read.key)
 	x.read.locked = rec.Session != ""
 	if err != nil {

@@ -91,6 +91,7 @@ func (x *exchange) page(v command.View) error {
 	if x.q.has(paramKeys) {
 		err = x.eachName(v, r.from.after, func(name string) bool { return add(name, nil) })
 	} else {
+		v.BorrowValues()
 		err = v.Scan(r.key, r.from.after, func(rec command.Record) bool { return add(rec.Key, &rec) })
 	}
 	if !r.hasNextPage {

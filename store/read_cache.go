@@ -62,13 +62,16 @@ func (c *readCache) get(key string) (rec command.Record, ok bool) {
 	return rec, ok
 }
 
-// add caches rec if the limits allow it. rec must not share memory with the file.
+// add caches a copy of rec if the limits allow it. The original may be part of the file, of a large
+// request or of an arena.
 func (c *readCache) add(rec command.Record) {
 	if c.admits(&rec) {
-		rec.Key = strings.Clone(rec.Key) // the caller's key may be part of a large request
+		rec.Key, rec.Value = strings.Clone(rec.Key), bytes.Clone(rec.Value)
 		c.put(rec)
 	}
 }
+
+func (c *readCache) isFull() bool { return c != nil && c.bytes.Load() > cacheBytes }
 
 // admits counts a miss, and reserves room for rec if the limits allow it.
 func (c *readCache) admits(rec *command.Record) bool {
@@ -97,6 +100,9 @@ func (v *View) recordScanner() *recordScanner {
 	if v.limit == 0 && v.file != nil {
 		s.cache = v.file.cache()
 	}
+	if s.cache.isFull() { // The misses of a long scan would cost more than its hits save.
+		s.cache = nil
+	}
 	return s
 }
 
@@ -121,10 +127,8 @@ func (s *recordScanner) stored(key string, l located, newest bool) (command.Reco
 		return rec, nil
 	}
 	rec, err := s.v.record(strings.Clone(key), l, &s.values)
-	if err == nil && s.cache.admits(&rec) {
-		own := rec
-		own.Value = bytes.Clone(rec.Value) // The cache must not keep a whole block of the arena alive.
-		s.cache.put(own)
+	if err == nil {
+		s.cache.add(rec)
 	}
 	return rec, err
 }
@@ -132,7 +136,7 @@ func (s *recordScanner) stored(key string, l located, newest bool) (command.Reco
 // trimCache drops the cache if it has not been read since the last call. It also drops a full
 // cache, so that the keys that are popular now can enter.
 func (f *stateFile) trimCache() {
-	if c := f.cache.Load(); c != nil && (!c.used.Swap(false) || c.bytes.Load() > cacheBytes) {
+	if c := f.cache.Load(); c != nil && (!c.used.Swap(false) || c.isFull()) {
 		f.cache.CompareAndSwap(c, nil)
 	}
 }

@@ -115,3 +115,21 @@ func TestReadCache_HoldsOnlyTheNewestRecordsOfAScan(t *testing.T) {
 	rec, _ := s.current.Load().file.cache.Load().get("scan/a")
 	wantValue(t, rec, nil, "new")
 }
+
+func TestReadCache_CopiesBorrowedValues(t *testing.T) {
+	s := someState(t)
+	putKey(t, s, "lent", "value")
+	mustFlush(t, s)
+	v := mustView(t, s)
+	defer v.Close()
+	v.BorrowValues()
+	borrowed, err := v.Get("lent")
+	wantValue(t, borrowed, err, "value")
+	for range cacheAfter {
+		_, _ = v.Get("lent")
+	}
+	cached, _ := v.file.cache().get("lent")
+	if wantValue(t, cached, nil, "value"); &cached.Value[0] == &borrowed.Value[0] {
+		t.Error("the cached value refers to the file")
+	}
+}

@@ -18,7 +18,8 @@ import (
 // with the memtables over it, and implements command.View.
 //
 // A view must be closed within ten seconds, because the file cannot reuse the pages that it sees.
-// It is not safe for concurrent use. The records that it returned stay valid after Close.
+// It is not safe for concurrent use. The records that it returned stay valid after Close, unless
+// BorrowValues was called.
 type View struct {
 	overlay
 	version *stateVersion
@@ -43,6 +44,9 @@ var _ command.View = (*View)(nil)
 
 // Close releases the view. Further calls do nothing.
 func (v *View) Close() { v.overlay.close() }
+
+// BorrowValues makes the values of user keys refer to the file, so they are valid only until Close.
+func (v *View) BorrowValues() { v.borrows = true }
 
 // Revision returns the view's revision.
 func (v *View) Revision() uint64 { return v.version.meta.Revision }
@@ -216,7 +220,9 @@ type overlay struct {
 	floor uint64
 	// limit, if not 0, is the revision to read at. The file may hold later revisions.
 	limit uint64
-	file  *fileTx
+	// borrows is set if the values of user keys need not outlive the overlay.
+	borrows bool
+	file    *fileTx
 	// replacement, if set, takes the place of the file's tables of pointers in scans.
 	replacement *keyTree
 	// open starts the file transaction on first use. It is nil if file was set from the start.
@@ -351,14 +357,14 @@ func (o *overlay) lookup(p schema.Position, key string, c *schema.Change) (ok bo
 }
 
 // record returns the record that l refers to, which must not be a delete. If the value is in the
-// file, record copies it. The copy is allocated from the given arena unless that is nil.
+// file, record copies it, unless it may be borrowed. The copy is allocated from the given arena unless that is nil.
 func (o *overlay) record(key string, l located, values *arena) (command.Record, error) {
 	if l.change != nil {
 		return l.change.Rec, nil
 	}
 	rec, err := o.peek(key, l)
-	if err != nil {
-		return command.Record{}, err
+	if err != nil || o.borrows && !schema.IsSystem(key) {
+		return rec, err
 	}
 	if values == nil {
 		rec.Value = bytesutil.AppendLarge(make([]byte, 0, len(rec.Value)), rec.Value)

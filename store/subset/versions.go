@@ -83,6 +83,20 @@ func (c *versionCursor) change(oldest uint64) (change command.Change, ok bool) {
 	return change, c.ok
 }
 
+// record returns the record of a put. It copies the value into the buffer, or into new memory if that is nil.
+func (c *versionCursor) record(buffer *[]byte) (rec command.Record, ok bool) {
+	if buffer == nil {
+		change, ok := c.change(0)
+		return change.Record, ok
+	}
+	c.ok = c.records.decode(func(f *bytesutil.Fields) {
+		*buffer = bytesutil.AppendLarge((*buffer)[:0], f.Left)
+		f.Left = *buffer
+		rec = DecodeChange(f).Record
+	})
+	return rec, c.ok
+}
+
 // eachKey calls fn for each key in the range of sel that has a version at or before sel.Revision,
 // until fn returns false. The cursor is at the last such version, which may be a delete. fn may
 // advance it through the key's versions.

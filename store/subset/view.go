@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -13,14 +14,23 @@ import (
 // that State.Served does not cover causes command.ErrOutsideSubset.
 //
 // A view must be closed within ten seconds, because the file cannot reuse the pages that it sees.
-// It is not safe for concurrent use. The records and changes that it returned stay valid after Close.
+// It is not safe for concurrent use. The records and changes that it returned stay valid after Close,
+// unless BorrowValues was called.
 type View struct {
 	s        *snapshot
 	deleted  *fingerprints
 	partial  bool
 	unfilled bool // see AllowUnfilled
 	closed   bool
+	lent     *[]byte // holds the last value if values are borrowed, and is nil otherwise
 }
+
+// lentBuffers holds the buffers for borrowed values. Values are still copied, because only a cursor
+// recovers from a fault of the mapped file.
+var lentBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// maxLentBuffer is the size of the largest buffer that is reused by another view.
+const maxLentBuffer = 1 << 20
 
 var _ command.View = (*View)(nil)
 
@@ -39,6 +49,16 @@ func (v *View) Close() {
 	if !v.closed {
 		v.closed = true
 		v.s.reader.release()
+		if v.lent != nil && cap(*v.lent) <= maxLentBuffer {
+			lentBuffers.Put(v.lent)
+		}
+	}
+}
+
+// BorrowValues makes the value of a record valid only until the view reads another record or is closed.
+func (v *View) BorrowValues() {
+	if v.lent == nil {
+		v.lent = lentBuffers.Get().(*[]byte)
 	}
 }
 
@@ -117,8 +137,8 @@ func (v *View) get(key string, rev uint64) (command.Record, error) {
 	}
 	c := v.s.reader.versions()
 	if c.seek(key, command.EndOf(rev)) && !c.deleted {
-		if change, ok := c.change(0); ok {
-			return change.Record, nil
+		if rec, ok := c.record(v.lent); ok {
+			return rec, nil
 		}
 	}
 	if err := c.err(); err != nil {
@@ -156,6 +176,19 @@ func (v *View) scanChanges(prefix, after string, rev uint64, fn func(command.Cha
 	})
 }
 
+func (v *View) scanRecords(prefix, after string, rev uint64, fn func(command.Record) bool) error {
+	if err := v.checkAhead(prefix, after, rev, true); err != nil {
+		return err
+	}
+	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool {
+		if c.deleted {
+			return true
+		}
+		rec, ok := c.record(v.lent)
+		return ok && fn(rec)
+	})
+}
+
 func (v *View) scanKeys(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
 	if err := v.checkAhead(prefix, after, rev, false); err != nil {
 		return err
@@ -173,7 +206,7 @@ func (v *View) peekRecords(prefix string, fn func(*command.Record)) error {
 // Scan calls fn for each record whose key starts with prefix and is greater than after, in ascending
 // byte order, until fn returns false.
 func (v *View) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return v.scanChanges(prefix, after, v.Revision(), func(c command.Change) bool { return fn(c.Record) })
+	return v.scanRecords(prefix, after, v.Revision(), fn)
 }
 
 // ScanKeys is like Scan, but does not read values.

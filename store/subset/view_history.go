@@ -47,7 +47,10 @@ func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
 
 // ScanAt is like Scan, but reads the state at revision rev. Its errors are those of GetAt.
 func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) bool) error {
-	return v.ScanChangesAt(prefix, after, rev, func(c command.Change) bool { return fn(c.Record) })
+	if err := v.checkReadableUnder(prefix, rev); err != nil {
+		return err
+	}
+	return v.scanRecords(prefix, after, rev, fn)
 }
 
 // ScanKeysAt is like ScanAt, but does not read values.

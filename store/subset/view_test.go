@@ -185,3 +185,17 @@ func TestExport_StaysAtItsRevision(t *testing.T) {
 		return r.Adopt(headAt(2), command.AllKeys())
 	}), command.ErrCompacted)
 }
+
+func TestView_BorrowsOnlyTheValuesOfRecords(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "a/")
+	must(t, r.Apply(next(r, "a/1", "longer", "a/2", "short")))
+	v := view(t, r)
+	owned, err := v.Get("a/1")
+	must(t, err)
+	v.BorrowValues()
+	var got []string
+	must(t, v.Scan("a/", "", func(r command.Record) bool { got = append(got, r.Key, string(r.Value)); return true }))
+	if !slices.Equal(got, []string{"a/1", "longer", "a/2", "short"}) || string(owned.Value) != "longer" {
+		t.Errorf("scanned %q, and the earlier value is %q", got, owned.Value)
+	}
+}

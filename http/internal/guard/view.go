@@ -33,6 +33,7 @@ type viewMetadata interface {
 	MirrorCursor(id string) ([]byte, error)
 	Remembers(onceKey string) (bool, error)
 	WasRemoved(id string) (bool, error)
+	BorrowValues()
 	Close()
 }
 
