@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -36,12 +37,20 @@ func (c *Client) Get(ctx context.Context, key string, opts ...ReadOption) (comma
 func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([]command.Record, Meta, error) {
 	o := read(opts)
 	o.query.Set("recurse", "")
-	records := recordList{}
-	meta, err := c.readKV(ctx, prefix, o, &records)
-	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
-		return nil, meta, err
+	path, err := keyPath("/v1/kv/", "key", prefix)
+	if err != nil {
+		return nil, Meta{}, err
 	}
-	return records, meta, nil
+	r, records := o.request(path), recordList{}
+	r.leading = new([][]command.Record)
+	a, err := c.doRead(ctx, r, &records)
+	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
+		return nil, a.meta, err
+	}
+	if len(*r.leading) > 0 {
+		records = slices.Concat(append(*r.leading, records)...)
+	}
+	return records, a.meta, nil
 }
 
 // Keys returns all keys that start with prefix, in ascending order. If no key matches, it returns

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"sync"
 
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
@@ -133,12 +135,15 @@ const maxPooledResponse = 4 << 20
 // fetchOnce makes one attempt and reads the whole response. It uses a multiplexed connection if
 // possible.
 func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte) (multiplex.Answer, bool, error) {
+	if r.leading != nil {
+		*r.leading = nil // An earlier attempt may have left some.
+	}
 	plain := func() (multiplex.Answer, bool, error) {
 		res, sent, err := c.sendOnce(ctx, s, r, nil)
 		if err != nil {
 			return multiplex.Answer{}, sent, err
 		}
-		a, err := multiplex.ReadAnswer(res, buf)
+		a, err := r.readResponse(res, buf)
 		return a, true, err
 	}
 	pool := c.shared.pool(&s, c.tokenFor(&r), c.expectedRootSite(&s))
@@ -159,6 +164,18 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		err = readError(s, res)
 	}
 	return a, sent, err
+}
+
+// readResponse is like multiplex.ReadAnswer, but decodes the leading records of a long list if r asks for that.
+func (r *request) readResponse(res *http.Response, buf []byte) (a multiplex.Answer, err error) {
+	if r.leading == nil || res.Header.Get("Content-Type") != compact.ContentType {
+		return multiplex.ReadAnswer(res, buf)
+	}
+	defer func() { _ = res.Body.Close() }()
+	if *r.leading, buf, err = compact.ReadRecords(res.Body, buf); err != nil {
+		return a, fmt.Errorf("read the response: %w", err)
+	}
+	return multiplex.Answer{Status: res.StatusCode, Fields: multiplex.FieldsOf(res.Header), Body: buf}, nil
 }
 
 // target returns the escaped path and query for an HTTP request line.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 	"unsafe"
 
@@ -16,6 +17,31 @@ import (
 func Records(list []byte) ([]command.Record, error) {
 	d := decoder{left: len(list)}
 	return decodeList(list, d.record)
+}
+
+// partSize is the number of bytes that ReadRecords reads before it decodes them.
+const partSize = 1 << 20
+
+// ReadRecords reads a list of records, and decodes the leading parts of a long one while the rest is
+// still arriving. The result rest is the list of the remaining records, for [Records]. It is in room if it fits.
+func ReadRecords(r io.Reader, room []byte) (parts [][]command.Record, rest []byte, err error) {
+	for rest = room[:0]; ; {
+		buffer := bytes.NewBuffer(rest)
+		n, err := buffer.ReadFrom(io.LimitReader(r, partSize))
+		if rest = buffer.Bytes(); err != nil || n < partSize {
+			return parts, rest, err
+		}
+		count, size := wholeItems(rest)
+		if count == 0 {
+			continue
+		}
+		d := decoder{left: size}
+		part, err := decodeItems(rest, count, d.record)
+		if err != nil {
+			return nil, nil, err
+		}
+		parts, rest = append(parts, part), rest[:copy(rest, rest[size:])]
+	}
 }
 
 // Names decodes a list of names.
@@ -112,16 +138,27 @@ func (d *decoder) record(item []byte, r *command.Record) error {
 // decodeList decodes all items of a list. It counts them first, so that it allocates the result
 // once, and only for a complete list.
 func decodeList[T any](list []byte, decode func(item []byte, into *T) error) ([]T, error) {
-	n, f := 0, bytesutil.Fields{Left: list}
-	for len(nextItem(&f)) > 0 {
-		n++
-	}
-	if f.Failed() {
+	n, size := wholeItems(list)
+	f := bytesutil.Fields{Left: list[size:]}
+	if nextItem(&f); f.Failed() {
 		return nil, f.Err()
 	}
 	if len(f.Left) > 0 {
 		return nil, errors.New("unexpected data after the end of the list")
 	}
+	return decodeItems(list, n, decode)
+}
+
+// wholeItems returns the number and the total size of the complete items with which a list begins.
+func wholeItems(list []byte) (n, size int) {
+	for f := (bytesutil.Fields{Left: list}); len(nextItem(&f)) > 0; n++ {
+		size = len(list) - len(f.Left)
+	}
+	return n, size
+}
+
+// decodeItems decodes the first n items of a list.
+func decodeItems[T any](list []byte, n int, decode func(item []byte, into *T) error) ([]T, error) {
 	items, f := make([]T, n), bytesutil.Fields{Left: list}
 	for i := range items {
 		if err := decode(nextItem(&f), &items[i]); err != nil {
