@@ -2,15 +2,19 @@ package client
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
@@ -139,7 +143,7 @@ func TestMultiplexing_CarriesOnlyShortLists(t *testing.T) {
 		case r.Method == http.MethodPut:
 			_, _ = io.WriteString(w, "true")
 		case r.URL.Path == "/v1/kv/long/":
-			_, _ = fmt.Fprintf(w, `["%0*d"]`, multiplex.MaxBody, 0)
+			_, _ = fmt.Fprintf(w, `["%0*d"]`, 2*multiplex.MaxBody, 0)
 		default:
 			_, _ = io.WriteString(w, `["a"]`)
 		}
@@ -161,6 +165,53 @@ func TestMultiplexing_CarriesOnlyShortLists(t *testing.T) {
 	}
 	if n := sharedFor("long/", 20); n > 1 {
 		t.Errorf("a long list was tried %d times on a shared connection", n)
+	}
+}
+
+func TestMultiplexing_DoesNotReadLargeValuesTwice(t *testing.T) {
+	var size atomic.Int64
+	s := &multiplexServer{stopping: make(chan struct{}), handler: func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			_, _ = io.WriteString(w, "true")
+			return
+		}
+		w.Header().Set("Content-Type", compact.ContentType)
+		_, _ = w.Write(compact.AppendEnd(compact.AppendRecord(nil, &command.Record{Key: "k", Value: make([]byte, size.Load())})))
+	}}
+	c := connect(t, serve(t, s.ServeHTTP))
+	defer c.Close()
+	s.crowd(t, c, 1)
+	for _, want := range []struct{ size, shared, plain int64 }{{64 << 10, 20, 0}, {512 << 10, 1, 20}, {1, 19, 1}} {
+		size.Store(want.size)
+		s.shared.Store(0)
+		s.plain.Store(0)
+		for range 20 {
+			if rec, _, err := c.Get(t.Context(), "k"); err != nil || len(rec.Value) != int(want.size) {
+				t.Fatalf("got %d of %d bytes, %v", len(rec.Value), want.size, err)
+			}
+		}
+		if s.shared.Load() != want.shared || s.plain.Load() != want.plain {
+			t.Errorf("%d shared and %d plain requests, want %+v", s.shared.Load(), s.plain.Load(), want)
+		}
+	}
+}
+
+func TestList_DiscardsTheRecordsOfAnInterruptedResponse(t *testing.T) {
+	var want []command.Record
+	var list []byte
+	for i, size := range []int{1, 700_000, 700_000, 3 << 20, 5, 1 << 20, 9} {
+		want = append(want, command.Record{Key: fmt.Sprint(i), Value: bytes.Repeat([]byte{byte(i)}, size)})
+		list = compact.AppendRecord(list, &want[i])
+	}
+	sending := func(body []byte) string {
+		return serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", compact.ContentType)
+			_, _ = w.Write(body)
+		})
+	}
+	c := connect(t, sending(list), sending(compact.AppendEnd(list)))
+	if got, _, err := c.List(t.Context(), ""); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %d of %d records, %v", len(got), len(want), err)
 	}
 }
 

@@ -87,7 +87,7 @@ func TestResponse_DoesNotBufferALongBody(t *testing.T) {
 		}
 		p := connect(t, func(w *Response, r *http.Request) bool {
 			_, _ = w.Write(want[:5])
-			if _, _ = w.Write(want[5:]); len(w.body) > MaxBody {
+			if _, _ = w.Write(want[5:]); len(w.body) > maxAnswer {
 				t.Errorf("%s: the server holds %d bytes", r.Method, len(w.body))
 			}
 			return true

@@ -36,7 +36,7 @@ const (
 	// headerExtended tells the client that the server accepts the requests of class.extended.
 	headerExtended = "X-Holdfast-Frames-Extended"
 
-	// MaxBody is the maximum body size of a request, and of the response to a read.
+	// MaxBody is the maximum body size of a request.
 	MaxBody = 64 << 10
 )
 
@@ -55,6 +55,9 @@ const (
 	readBuffer = 32 << 10
 	// maxFrame is the maximum size that a frame may declare.
 	maxFrame = MaxBody + 2*maxHead
+	// maxAnswer is the maximum body size of the response to a read, and of a chunk. It has room for a
+	// value of MaxBody bytes together with its key.
+	maxAnswer = MaxBody + maxHead
 	// maxHead is the maximum total size of the method, the target and the fields of a request.
 	maxHead = 8 << 10
 )

@@ -141,13 +141,13 @@ func TestServer_DeclinesAReadWithALongResponse(t *testing.T) {
 			if r.URL.Path == "/broken" {
 				return false
 			}
-			_, _ = io.WriteString(w, strings.Repeat("x", MaxBody+1))
+			_, _ = io.WriteString(w, strings.Repeat("x", maxAnswer+1))
 			return true
 		})
 		if _, _, err := p.get(t.Context(), "/"); !errors.Is(err, ErrElsewhere) {
 			t.Errorf("a read: %v", err)
 		}
-		if a, _, err := p.Do(t.Context(), &Request{Method: "PUT", Target: "/"}); err != nil || len(a.Body) != MaxBody+1 {
+		if a, _, err := p.Do(t.Context(), &Request{Method: "PUT", Target: "/"}); err != nil || len(a.Body) != maxAnswer+1 {
 			t.Errorf("a write, which cannot be made again: %d bytes, %v", len(a.Body), err)
 		}
 		if _, sent, err := p.get(t.Context(), "/broken"); !errors.Is(err, io.ErrUnexpectedEOF) || !sent {

@@ -48,7 +48,7 @@ type Pool struct {
 	notBefore atomic.Pointer[time.Time] // the pool does not connect before this time
 	closed    atomic.Bool
 	slots     [MaxConns]slot
-	declined  declinedLists
+	declined  declinedReads
 }
 
 // slot holds one connection of a pool.
@@ -62,8 +62,14 @@ type slot struct {
 // r as an ordinary HTTP request.
 func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
 	c, canShare := classify(r.Target)
-	if !canShare || c.lists && r.Method != http.MethodGet || c.lists && p.declined.skip(r.Target) {
+	if !canShare || c.lists && r.Method != http.MethodGet {
 		return plain()
+	}
+	if r.Method == http.MethodGet && p.declined.skip(r.Target, c.lists) {
+		if a, sent, err = plain(); !c.lists && len(a.Body) <= MaxBody {
+			p.declined.forgetKey(r.Target)
+		}
+		return a, sent, err
 	}
 	inFlight, nth := p.inFlight.Add(1), p.requests.Add(1)
 	defer p.inFlight.Add(-1)
@@ -82,8 +88,8 @@ func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, e
 		return plain()
 	}
 	a, sent, err = conn.Do(ctx, r)
-	if c.lists && errors.Is(err, ErrElsewhere) {
-		p.declined.note(r.Target)
+	if r.Method == http.MethodGet && errors.Is(err, ErrElsewhere) {
+		p.declined.note(r.Target, c.lists)
 	}
 	// An idle connection may have died unnoticed. In that case a read is retried, as net/http does.
 	if errors.Is(err, ErrElsewhere) || err != nil && r.Method == http.MethodGet && ctx.Err() == nil {

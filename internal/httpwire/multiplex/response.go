@@ -42,17 +42,17 @@ func (*Response) SetWriteDeadline(time.Time) error { return nil }
 // effect.
 func (w *Response) Decline() { w.declined = true }
 
-// Write implements io.Writer. If the response to a read-only request exceeds MaxBody, the client is
+// Write implements io.Writer. If the response to a read-only request exceeds maxAnswer, the client is
 // told to repeat the request over plain HTTP. A request that modifies data cannot be repeated, so
 // its long response is sent in chunks, interleaved with other responses.
 func (w *Response) Write(b []byte) (int, error) {
 	w.WriteHeaderNow()
-	if w.declined || w.repeatable && len(w.body)+len(b) > MaxBody {
+	if w.declined || w.repeatable && len(w.body)+len(b) > maxAnswer {
 		w.Decline()
 		return 0, ErrElsewhere
 	}
 	rest := b
-	for room := MaxBody - len(w.body); len(rest) > room; room = MaxBody {
+	for room := maxAnswer - len(w.body); len(rest) > room; room = maxAnswer {
 		piece := func(to []byte) []byte { return append(append(to, w.body...), rest[:room]...) }
 		if err := w.out.send(w.id, kindChunk, piece, false); err != nil {
 			return len(b) - len(rest), err
