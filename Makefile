@@ -196,6 +196,10 @@ MEASURED      = -measure-out $(CURDIR)/bin $(if $(DOCS),-measure-docs $(abspath 
 bench-peers: peers ## compare throughput, latency and CPU time with etcd and Consul; DOCS=docs updates the manual
 	go test -run '^TestMeasurePeers$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(MEASURED) $(PEERS_FLAGS)
 
+.PHONY: bench-options
+bench-options: ## measure the CPU time of each operation with each option; DOCS=docs updates the manual
+	go test -run '^TestMeasureOptions$$' -count 1 -timeout 3h -v ./cluster-tests -measure $(MEASURED) $(OPTIONS_FLAGS)
+
 bench-profile: ## profile those loads (needs perf and root); DOCS=docs updates the manual
 	go test -run '^TestMeasureProfile$$' -count 1 -timeout 20m -v ./cluster-tests -measure $(MEASURED)
 

@@ -223,7 +223,7 @@ func TestPublication_ReplacesTextBetweenMarkers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range []publication{(&comparison{}).publication(), (&growth{}).publication()} {
+	for _, p := range []publication{(&comparison{}).publication(), (&growth{}).publication(), optionCosts{}.publication()} {
 		if strings.Count(string(b), p.beginMark()) != 1 {
 			t.Errorf("docs/reference/performance.md has no place for the result of make bench-%s", p.name)
 		}

@@ -21,6 +21,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
@@ -502,21 +504,17 @@ func (c *cluster) processorTime(n *node) time.Duration {
 	if n.proc == nil {
 		c.t.Fatalf("%s does not run", n)
 	}
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.proc.Pid))
-	if err != nil {
-		c.t.Fatal(err)
+	return cpuTimeOf(c.t, n.proc.Pid)
+}
+
+// cpuTimeOf reads the CPU clock of a process on Linux. The times in /proc have a resolution of only 10 ms.
+func cpuTimeOf(t testing.TB, pid int) time.Duration {
+	t.Helper()
+	var used unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // the result of clock_getcpuclockid(3)
+		t.Fatal(err)
 	}
-	// Skip the process name, which may contain any character. The state that follows is field 3.
-	// User and system time are fields 14 and 15, in ticks of 10 ms.
-	var ticks int
-	for _, f := range bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])[11:13] {
-		v, err := strconv.Atoi(string(f))
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		ticks += v
-	}
-	return time.Duration(ticks) * 10 * time.Millisecond
+	return time.Duration(used.Nano())
 }
 
 func measureCatchUp(t *testing.T, r *report, keys int) {
