@@ -1,7 +1,6 @@
 package valueschema
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -145,11 +144,19 @@ func sizeOf(value any) int {
 
 // inPlaceSchemas returns the subschemas that may apply to the same value as s. Some are nil.
 func inPlaceSchemas(s *jsonschema.Schema) []*jsonschema.Schema {
-	subs := slices.Concat([]*jsonschema.Schema{s.Ref, s.Not, s.If, s.Then, s.Else}, s.AllOf, s.AnyOf, s.OneOf)
+	subs := slices.Concat(s.AllOf, s.AnyOf, s.OneOf)
+	for _, sub := range [...]*jsonschema.Schema{s.Ref, s.Not, s.If, s.Then, s.Else} {
+		if sub != nil { // most schemas then need no allocation
+			subs = append(subs, sub)
+		}
+	}
 	for _, dependency := range s.Dependencies {
 		subs = append(subs, asSchema(dependency))
 	}
-	return slices.AppendSeq(subs, maps.Values(s.DependentSchemas))
+	for _, sub := range s.DependentSchemas {
+		subs = append(subs, sub)
+	}
+	return subs
 }
 
 // itemSchemas returns the subschemas for the first items of an array, and those that may apply to any item. Some are nil.

@@ -32,7 +32,7 @@ func parse(p parser, text []byte, elements int) ([]any, *command.Violation) {
 	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):
 		return nil, violation(position(text, 0), "the text is UTF-16; save it as UTF-8")
 	}
-	for at := 0; at < len(text); {
+	for at, valid := 0, utf8.Valid(text); !valid; {
 		c, size := utf8.DecodeRune(text[at:])
 		if c == utf8.RuneError && size == 1 {
 			return nil, violation(position(text, at), "the text is not valid UTF-8")

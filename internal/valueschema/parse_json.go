@@ -1,80 +1,144 @@
 package valueschema
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"strconv"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
 func parseJSON(text []byte, l *limits) ([]any, *command.Violation) {
-	// Unlike a Decoder, Unmarshal reports exact offsets, and rejects text after the value.
+	r := jsonReader{text: string(text), limits: l}
+	value, v := r.value(0)
+	if v == nil {
+		if r.skipSpace(); r.at == len(text) {
+			return []any{value}, nil
+		}
+		v = invalidJSON()
+	}
 	if e, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
 		return nil, violation(position(text, int(e.Offset)-1), "invalid JSON: %v", e)
 	}
-	r := jsonReader{json.NewDecoder(bytes.NewReader(text)), l}
-	r.UseNumber()
-	value, v := r.value(0)
-	if v != nil {
-		v.Place = position(text, int(r.InputOffset())-1)
-	}
-	return []any{value}, v
+	v.Place = position(text, r.at-1)
+	return nil, v
 }
 
-// jsonReader reads JSON token by token, which reveals duplicate keys.
+// jsonReader parses JSON in one pass, and rejects duplicate keys. Finding those with a json.Decoder would cost
+// more than the write. It leaves escapes, the syntax of numbers and the wording of errors to package json.
 type jsonReader struct {
-	*json.Decoder
+	text   string
+	at     int
 	limits *limits
 }
 
-func (r jsonReader) value(depth int) (any, *command.Violation) {
-	token, err := r.Token()
-	if err != nil {
-		return nil, violation("", "invalid JSON: %v", err)
+func invalidJSON() *command.Violation { return violation("", "invalid JSON") }
+
+func (r *jsonReader) skipSpace() {
+	for r.at < len(r.text) && (r.text[r.at] == ' ' || r.text[r.at] == '\n' || r.text[r.at] == '\t' || r.text[r.at] == '\r') {
+		r.at++
 	}
+}
+
+// skip consumes the next token if it is the given character.
+func (r *jsonReader) skip(c byte) bool {
+	if r.skipSpace(); r.at == len(r.text) || r.text[r.at] != c {
+		return false
+	}
+	r.at++
+	return true
+}
+
+func (r *jsonReader) value(depth int) (any, *command.Violation) {
+	if r.skipSpace(); r.at == len(r.text) {
+		return nil, invalidJSON()
+	}
+	r.at++
 	if v := r.limits.add(1, depth); v != nil {
 		return nil, v
 	}
-	switch token := token.(type) {
-	case json.Number:
-		return fromNumber(token)
-	case json.Delim:
-		if token == '[' {
-			return r.array(depth + 1)
-		}
+	switch r.text[r.at-1] {
+	case '"':
+		return r.quoted()
+	case '[':
+		return r.array(depth + 1)
+	case '{':
 		return r.object(depth + 1)
 	}
-	return token, nil
+	return r.literal()
 }
 
-func (r jsonReader) array(depth int) (any, *command.Violation) {
+// The following methods are called after the first character of their value.
+
+func (r *jsonReader) literal() (any, *command.Violation) {
+	word := r.text[r.at-1:]
+	if end := strings.IndexAny(word, ",]} \n\t\r"); end > 0 {
+		word = word[:end]
+	}
+	switch r.at += len(word) - 1; {
+	case word == "null":
+		return nil, nil
+	case word == "true" || word == "false":
+		return word == "true", nil
+	case !json.Valid([]byte(word)):
+		return nil, invalidJSON()
+	}
+	return fromNumber(json.Number(word))
+}
+
+func (r *jsonReader) quoted() (string, *command.Violation) {
+	text, begin, escaped := r.text, r.at, false
+	for i := begin; i < len(text) && text[i] >= ' '; i++ {
+		switch text[i] {
+		case '\\':
+			i, escaped = i+1, true
+		case '"':
+			if r.at = i + 1; !escaped {
+				return text[begin:i], nil
+			}
+			var s string
+			if json.Unmarshal([]byte(text[begin-1:r.at]), &s) != nil {
+				return "", invalidJSON()
+			}
+			return s, nil
+		}
+	}
+	return "", invalidJSON()
+}
+
+func (r *jsonReader) array(depth int) (any, *command.Violation) {
 	items := []any{}
-	for r.More() {
+	for !r.skip(']') {
+		if len(items) > 0 && !r.skip(',') {
+			return nil, invalidJSON()
+		}
 		item, v := r.value(depth)
 		if v != nil {
 			return nil, v
 		}
 		items = append(items, item)
 	}
-	_, _ = r.Token() // the syntax is valid, so this is the closing bracket
 	return items, nil
 }
 
-func (r jsonReader) object(depth int) (_ any, v *command.Violation) {
+func (r *jsonReader) object(depth int) (any, *command.Violation) {
 	object := map[string]any{}
-	for r.More() {
-		token, _ := r.Token() // the syntax is valid, so this is a name
-		name, _ := token.(string)
-		if _, ok := object[name]; ok {
+	for !r.skip('}') {
+		if len(object) > 0 && !r.skip(',') || !r.skip('"') {
+			return nil, invalidJSON()
+		}
+		name, v := r.quoted()
+		if _, ok := object[name]; ok && v == nil {
 			return nil, violation("", "duplicate key %.80q", name)
+		}
+		if v != nil || !r.skip(':') {
+			return nil, invalidJSON()
 		}
 		if object[name], v = r.value(depth); v != nil {
 			return nil, v
 		}
 	}
-	_, _ = r.Token() // the closing brace
 	return object, nil
 }
 
