@@ -14,6 +14,7 @@ type writer struct {
 	// committed reads the file as it was when the transaction began.
 	committed *tree
 	path      boltfile.Path
+	checked   map[*byte]bool // the pages that isMalformed has accepted, by address
 	bucket    *bbolt.Bucket
 	totals    totals
 	err       error
@@ -26,7 +27,7 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 		return err
 	}
 	defer f.end(tx)
-	w := &writer{committed: t, path: t.path(), totals: *sum}
+	w := &writer{committed: t, path: t.path(), checked: map[*byte]bool{}, totals: *sum}
 	err = f.guard(func() (err error) {
 		if w.bucket, err = tx.CreateBucketIfNotExists(bucketName); err != nil {
 			return err
@@ -49,7 +50,7 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 // checks the pages through which bbolt will search, because bbolt trusts them.
 func (w *writer) remove(key []byte) bool {
 	if w.err == nil && w.committed.root != nil {
-		if w.path.Seek(key) != nil || slices.ContainsFunc(w.path.Levels, func(n boltfile.Node) bool { return n.Check() != nil }) {
+		if w.path.Seek(key) != nil || slices.ContainsFunc(w.path.Levels, w.isMalformed) {
 			w.err = w.committed.file.corrupt(errPage)
 		}
 	}
@@ -66,6 +67,17 @@ func (w *writer) remove(key []byte) bool {
 	}
 	w.totals.add(-1, key, old)
 	return true
+}
+
+// isMalformed checks a page once per transaction, because most searches pass through the same branches.
+func (w *writer) isMalformed(n boltfile.Node) bool {
+	if page := &n.Page[0]; !w.checked[page] {
+		if n.Check() != nil {
+			return true
+		}
+		w.checked[page] = true
+	}
+	return false
 }
 
 // put stores a record, and reports whether it has replaced another.
