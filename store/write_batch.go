@@ -336,7 +336,7 @@ func (b *Batch) DeleteRange(prefix, after, before string, released func(key, ses
 		key string // valid while the batch's file transaction is open
 		located
 	}
-	page := make([]found, 0, deletePage)
+	var page []found
 	after = skipSystem(prefix, after)
 	for more := true; more; {
 		if b.err != nil {
