@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,12 +10,14 @@ import (
 	"io"
 	"iter"
 	"net/http"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 func numbered(n int) iter.Seq2[Pair, error] {
@@ -241,6 +244,22 @@ func TestImport_FailsWhenStalled(t *testing.T) {
 	_, err := c.Import(t.Context(), numbered(1), ImportOptions{Patience: time.Millisecond})
 	if !errors.Is(err, errStalled) || !errors.Is(err, command.ErrOutcomeUnknown) {
 		t.Errorf("%v", err)
+	}
+}
+
+func TestExport_ReadsOnlyCompleteCompactLists(t *testing.T) {
+	list := compact.AppendRecord(nil, &command.Record{Key: "a", Flags: 1, Value: []byte("x"), TTL: time.Second, Session: command.EphemeralSession})
+	list = compact.AppendEnd(compact.AppendRecord(list, &command.Record{Key: "b", Session: command.UnknownSession}))
+	want := []Pair{{Key: "a", Flags: 1, Value: []byte("x"), TTL: "1s", Ephemeral: true}, {Key: "b", Value: []byte{}, MaybeEphemeral: true}}
+	var got []Pair
+	collect := func(p Pair) error { got = append(got, p); return nil }
+	if err := readCompactPairs(bytes.NewReader(list), collect); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	for n := range list {
+		if err := readCompactPairs(bytes.NewReader(list[:n]), collect); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("cut off after %d bytes: %v", n, err)
+		}
 	}
 }
 

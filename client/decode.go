@@ -16,6 +16,7 @@ import (
 // changes, and JSON for everything else.
 const (
 	acceptResponse = compact.ContentType + ", application/json"
+	acceptExport   = compact.ExportType + ", application/json"
 	acceptStream   = compact.StreamType + ", text/event-stream, application/json"
 )
 

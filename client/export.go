@@ -1,8 +1,10 @@
 package client
 
 import (
+	"bufio"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +12,9 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 // Pair is one record of an import or export. Its JSON form is the same as in the output of "consul
@@ -51,6 +56,7 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 		return Meta{}, err
 	}
 	r := read(opts).request(path)
+	r.accept = acceptExport
 	var (
 		meta  Meta
 		ended error // an error after the first call to fn, which must not cause failover
@@ -83,8 +89,11 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 	return meta, cmp.Or(err, ended)
 }
 
-// readPairs decodes a JSON array of pairs from r and calls fn for each.
+// readPairs decodes a list of pairs in either encoding from r and calls fn for each.
 func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) error {
+	if res.Header.Get("Content-Type") == compact.ContentType {
+		return readCompactPairs(r, fn)
+	}
 	d := json.NewDecoder(r)
 	if t, err := d.Token(); isUnexpectedJSON(err) || err == nil && t != json.Delim('[') {
 		return foreignError(s, res, "not a JSON array")
@@ -102,6 +111,38 @@ func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) e
 	}
 	_, err := d.Token()
 	return unexpectedEOF(err)
+}
+
+func readCompactPairs(r io.Reader, fn func(Pair) error) error {
+	items := eventReader{r: bufio.NewReaderSize(r, 16<<10)}
+	for {
+		if head, err := items.r.Peek(compact.SizeLen); err != nil || binary.BigEndian.Uint32(head) == 0 {
+			return unexpectedEOF(err)
+		}
+		if err := items.readItem(); err != nil {
+			return unexpectedEOF(err)
+		}
+		var rec command.Record
+		if err := compact.DecodeRecord(items.data, &rec); err != nil {
+			return err
+		}
+		if err := fn(pairOf(&rec)); err != nil {
+			return err
+		}
+	}
+}
+
+// pairOf returns the pair that the JSON form of an exported record decodes to.
+func pairOf(r *command.Record) Pair {
+	p := Pair{Key: r.Key, Flags: r.Flags, Value: r.Value}
+	p.Ephemeral, p.MaybeEphemeral = r.Session == command.EphemeralSession, r.Session == command.UnknownSession
+	if p.Value == nil {
+		p.Value = []byte{}
+	}
+	if r.TTL != 0 {
+		p.TTL = command.FormatTTL(r.TTL)
+	}
+	return p
 }
 
 // errStalled is the cause with which a watchdog cancels a stalled stream.

@@ -117,3 +117,6 @@ type LockDelay struct {
 // EphemeralSession replaces the Session of a past record whose session had [BehaviorDelete], so that a
 // recovery does not make the key permanent. It is not a valid session ID.
 const EphemeralSession = "/ephemeral"
+
+// UnknownSession is like EphemeralSession, for a session whose behavior an edge or a mirror's target does not know.
+const UnknownSession = "/unknown"

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -633,6 +634,7 @@ func (s *Server) getBulk(x *exchange) error {
 	}
 	x.readHeaders(&info, max(revision, 1))
 	out := export{x: x, mirrored: mirrored, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}
+	x.compact = strings.HasPrefix(headerValue(x.r.Header, "Accept"), compact.ExportType+",")
 	if revision > 0 && s.knowsCorruption() {
 		err = x.store.Export(x.r.Context(), prefix, revision, func(command.Record) error { return nil })
 	}
@@ -662,14 +664,11 @@ type export struct {
 	count    int
 }
 
-// unknownSession is like command.EphemeralSession, for a session whose behavior an edge or a mirror's target does not know.
-const unknownSession = "/unknown"
-
 // exportedSession returns the session that makes appendPair mark a locked key correctly.
 func exportedSession(v command.View, held command.Record) (string, error) {
 	switch ephemeral, err := v.IsEphemeral(held); {
 	case errors.Is(err, command.ErrSessionNotFound):
-		return unknownSession, nil
+		return command.UnknownSession, nil
 	case ephemeral:
 		return command.EphemeralSession, err
 	default:
@@ -687,18 +686,17 @@ func (e *export) record(r command.Record) error {
 		}
 		r.Session = session
 	} else if len(e.mirrored) > 0 && e.mirrored.MayEnd(x.root()+r.Key) {
-		r.Session = unknownSession
+		r.Session = command.UnknownSession
 	}
-	if !e.lines {
-		if e.count == 0 {
-			x.out = append(x.out, '[')
-		} else {
-			x.out = append(x.out, ",\n"...)
-		}
-	}
-	x.out = appendPair(x.out, &r)
-	if e.lines {
-		x.out = append(x.out, '\n')
+	switch {
+	case x.compact:
+		x.addRecord(&r)
+	case e.lines:
+		x.out = append(appendPair(x.out, &r), '\n')
+	case e.count == 0:
+		x.out = appendPair(append(x.out, '['), &r)
+	default:
+		x.out = appendPair(append(x.out, ",\n"...), &r)
 	}
 	e.count++
 	if len(x.out) >= streamPiece {
@@ -708,7 +706,9 @@ func (e *export) record(r command.Record) error {
 }
 
 func (e *export) end() error {
-	if !e.lines {
+	if e.x.compact {
+		e.x.closeList()
+	} else if !e.lines {
 		if e.count == 0 {
 			e.x.out = append(e.x.out, '[')
 		}
@@ -720,8 +720,8 @@ func (e *export) end() error {
 func (e *export) send() error {
 	x := e.x
 	if !x.w.Written() {
-		kind := kindJSON
-		if e.lines {
+		kind := x.listKind()
+		if e.lines && !x.compact {
 			kind = kindNDJSON
 		}
 		x.w.Header()["Content-Type"] = kind

@@ -2,6 +2,7 @@ package http
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"io"
 	"slices"
@@ -109,6 +110,9 @@ func (rr *recordReader) next() (p pair, err error) {
 	if err != nil {
 		return pair{}, err
 	}
+	if p, ok := scanPair(object); ok {
+		return p, nil
+	}
 	p.Value = noValue
 	if err := decode(object, &p); err != nil {
 		return pair{}, badRequest("cannot decode the record: " + err.Error())
@@ -125,6 +129,16 @@ func (rr *recordReader) next() (p pair, err error) {
 		p.MaybeEphemeral = true
 	}
 	return p, nil
+}
+
+// scanPair is like scanTxn, for a record in the form that exports and the Go client write.
+func scanPair(object []byte) (p pair, ok bool) {
+	s, value := txnScanner{object}, ""
+	ok = s.skip(`{"key":`) && s.text(&p.Key) && s.skip(`,"flags":`) && s.number(&p.Flags) && s.skip(`,"value":`) && s.text(&value) &&
+		(!s.skip(`,"ttl":`) || s.text(&p.TTL)) && string(s.left) == "}"
+	var err error
+	p.Value, err = base64.StdEncoding.DecodeString(value)
+	return p, ok && err == nil
 }
 
 // object returns the bytes of the next JSON object, valid until the next call.
@@ -271,7 +285,7 @@ func appendPair(b []byte, r *command.Record) []byte {
 		b = jsonenc.AppendString(append(b, `,"ttl":`...), command.FormatTTL(r.TTL))
 	}
 	switch r.Session {
-	case unknownSession:
+	case command.UnknownSession:
 		b = append(b, `,"maybe_ephemeral":true`...)
 	case command.EphemeralSession:
 		b = append(b, `,"ephemeral":true`...)

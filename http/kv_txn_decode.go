@@ -2,6 +2,7 @@ package http
 
 import (
 	"bytes"
+	"math"
 	"strconv"
 	"unicode/utf8"
 )
@@ -86,6 +87,12 @@ func (s *txnScanner) field(kv *txnKV) bool {
 	case s.skip(`"TTL":`):
 		kv.TTL = new(string)
 		return s.text(kv.TTL)
+	case s.skip(`"Delta":`):
+		return s.signed(&kv.Delta)
+	case s.skip(`"Min":`):
+		return s.signed(&kv.Min)
+	case s.skip(`"Max":`):
+		return s.signed(&kv.Max)
 	}
 	return false
 }
@@ -131,4 +138,14 @@ func (s *txnScanner) number(into *uint64) bool {
 	value, err := strconv.ParseUint(string(s.left[:n]), 10, 64)
 	*into, s.left = value, s.left[n:]
 	return err == nil
+}
+
+func (s *txnScanner) signed(into **int64) bool {
+	sign, magnitude := int64(1), uint64(0)
+	if s.skip("-") {
+		sign = -1
+	}
+	ok := s.number(&magnitude)
+	*into = new(sign * int64(magnitude))
+	return ok && magnitude <= math.MaxInt64
 }

@@ -7,6 +7,7 @@ import (
 
 // usualTxns are bodies as Holdfast's and Consul's Go clients write them.
 var usualTxns = []string{
+	`[{"KV":{"Verb":"incr","Key":"a","Delta":-1,"Min":0,"Max":9223372036854775807}}]`,
 	`[{"KV":{"Verb":"set","Key":"größer","Value":"dg==","Flags":18446744073709551615}},{"KV":{"Verb":"get","Key":"a"}}]`,
 	`[{"KV":{"Verb":"lock","Key":"a","Value":null,"Flags":0,"Index":7,"Session":"s"},"Node":null,"Service":null,"Check":null}]` + "\n",
 }
@@ -25,6 +26,7 @@ func FuzzScanTxn_AgreesWithEncodingJSON(f *testing.F) {
 		`[{"KV":{"Flags":01}}]`, `[{"KV":{"Flags":1.5}}]`, `[{"KV":{"Flags":18446744073709551616}}]`, `[{"KV":{"Flags":}}]`,
 		`[{"KV":{"Key":"a"},"KV":{"Verb":"get"}}]`, `[{"KV":{"Value":"dg==","Value":null}}]`, `[{"KV":{"Key":"a",}}]`,
 		`[{"KV":{"Key":"a"}},]`, `[{"KV":{"Key":"a"}}]]`, `[{"KV":{"Key":"a"}}`, `[{"Node":{}}]`, `[{"KV":{"Other":"a"}}]`,
+		`[{"KV":{"Delta":9223372036854775808}}]`, `[{"KV":{"Delta":-}}]`, `[{"KV":{"Delta":-01}}]`,
 	) {
 		f.Add([]byte(body))
 	}
@@ -33,6 +35,24 @@ func FuzzScanTxn_AgreesWithEncodingJSON(f *testing.F) {
 		var want []txnElement
 		if err := decodeStrictly(body, &want); ok && (err != nil || !reflect.DeepEqual(got, want)) {
 			t.Errorf("%q was scanned as %+v, but encoding/json returns %+v, %v", body, got, want, err)
+		}
+	})
+}
+
+func FuzzScanPair_AgreesWithEncodingJSON(f *testing.F) {
+	const usual = `{"key":"größer","flags":7,"value":"dg==","ttl":"1h"}`
+	if _, ok := scanPair([]byte(usual)); !ok {
+		f.Errorf("%s was left to encoding/json", usual)
+	}
+	f.Add([]byte(usual))
+	for _, rest := range []string{`""}`, `null}`, `"dg"}`, "\"dg\n==\"}", `"dg==","ephemeral":true}`, `"","ttl":1}`, `""}}`} {
+		f.Add([]byte(`{"key":"a","flags":0,"value":` + rest))
+	}
+	f.Fuzz(func(t *testing.T, object []byte) {
+		got, ok := scanPair(object)
+		var want pair
+		if err := decode(object, &want); ok && (err != nil || !reflect.DeepEqual(got, want)) {
+			t.Errorf("%q was scanned as %+v, but encoding/json returns %+v, %v", object, got, want, err)
 		}
 	})
 }

@@ -34,6 +34,9 @@ const (
 	ContentType = "application/vnd.holdfast.compact"
 	// StreamType is the media type of a stream of changes.
 	StreamType = "application/vnd.holdfast.compact-stream"
+	// ExportType asks for an export as a list of records, whose media type is ContentType. Older clients offer
+	// ContentType in all requests, but can read an export only as JSON.
+	ExportType = "application/vnd.holdfast.compact-export"
 	// StreamField precedes each item in a stream.
 	StreamField = "item:\n"
 	// SizeLen is the length of the size with which an item begins.

@@ -67,6 +67,9 @@ func DecodeChange(item []byte, c *Change) error {
 	return new(decoder).change(item, c) // Callers often keep only the key or only the value.
 }
 
+// DecodeRecord decodes an item, without its size, into r. The result shares no memory with the item.
+func DecodeRecord(item []byte, r *command.Record) error { return new(decoder).record(item, r) }
+
 // blockSize is the most memory that one key or value keeps alive in addition to its own.
 const blockSize = 4 << 10
 
