@@ -176,8 +176,9 @@ func (f *file) end(tx *bbolt.Tx) { _ = f.guardLocks(tx.Rollback) }
 // reader is a read transaction that any number of goroutines can share.
 type reader struct {
 	*tree
-	commit boltfile.Meta
-	refs   atomic.Int64
+	commit    boltfile.Meta
+	refs      atomic.Int64
+	summaries summaries
 	// done is called when the last reference is released.
 	done func()
 }

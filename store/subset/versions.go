@@ -61,15 +61,6 @@ func (c *versionCursor) seekIndexed(key string, at command.Position) bool {
 	return c.ok
 }
 
-// peek passes the change to fn, which must not keep its value or author.
-func (c *versionCursor) peek(fn func(*command.Change)) bool {
-	c.ok = c.records.decode(func(f *bytesutil.Fields) {
-		change := DecodeChange(f)
-		fn(&change)
-	})
-	return c.ok
-}
-
 // change returns the change as a member with the compaction point oldest would. The result does not
 // refer to the file.
 func (c *versionCursor) change(oldest uint64) (change command.Change, ok bool) {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // View is a consistent, read-only view of a replica. It implements command.View. A key or a prefix
@@ -197,9 +198,9 @@ func (v *View) scanKeys(prefix, after string, rev uint64, fn func(key string, mo
 }
 
 // peekRecords passes each record under prefix to fn, which must not keep its value.
-func (v *View) peekRecords(prefix string, fn func(*command.Record)) error {
+func (v *View) peekRecords(prefix string, fn func(command.Record)) error {
 	return v.eachKey(prefix, "", v.Revision(), func(c *versionCursor) bool {
-		return c.deleted || c.peek(func(change *command.Change) { fn(&change.Record) })
+		return c.deleted || c.records.decode(func(f *bytesutil.Fields) { fn(DecodeChange(f).Record) })
 	})
 }
 
@@ -217,11 +218,13 @@ func (v *View) ScanKeys(prefix, after string, fn func(key string, modifyRevision
 // TreeSize returns the number of keys under prefix, and the total size of these keys and their
 // values.
 func (v *View) TreeSize(prefix string) (keys, bytes uint64, err error) {
-	err = v.peekRecords(prefix, func(r *command.Record) {
-		keys++
-		bytes += uint64(len(r.Key) + len(r.Value))
+	sum, err := v.summarize(summaryKey{prefix: prefix, revision: v.Revision(), ofSize: true}, func(sum *prefixSummary) error {
+		return v.peekRecords(prefix, func(r command.Record) {
+			sum.keys++
+			sum.bytes += uint64(len(r.Key) + len(r.Value))
+		})
 	})
-	return keys, bytes, err
+	return sum.keys, sum.bytes, err
 }
 
 // PrefixRevision returns the last revision at which a key under prefix was changed or deleted, or
@@ -236,17 +239,18 @@ func (v *View) prefixRevision(prefix string, rev uint64) (uint64, error) {
 	if prefix == "" && v.s.served.Covers("") {
 		return limit, nil
 	}
-	var last uint64
-	err := v.eachKey(prefix, "", rev, func(c *versionCursor) bool {
-		if !c.deleted || c.at.Revision >= h.Oldest {
-			last = max(last, c.at.Revision)
-		}
-		return last < limit
+	sum, err := v.summarize(summaryKey{prefix: prefix, revision: rev, oldest: h.Oldest, limit: limit}, func(sum *prefixSummary) error {
+		return v.eachKey(prefix, "", rev, func(c *versionCursor) bool {
+			if !c.deleted || c.at.Revision >= h.Oldest {
+				sum.last = max(sum.last, c.at.Revision)
+			}
+			return sum.last < limit
+		})
 	})
-	if last == 0 {
+	if sum.last == 0 {
 		return limit, err
 	}
-	return max(last, h.Buried), err
+	return max(sum.last, h.Buried), err
 }
 
 // Locks calls fn for each locked key under prefix, in the order of the sessions that hold them,
@@ -255,7 +259,7 @@ func (v *View) prefixRevision(prefix string, rev uint64) (uint64, error) {
 func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 	type lock struct{ key, session string }
 	var locks []lock
-	add := func(r *command.Record) {
+	add := func(r command.Record) {
 		if r.Session != "" {
 			locks = append(locks, lock{r.Key, r.Session})
 		}
@@ -267,7 +271,7 @@ func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 		salvage(v.s.reader.tree, v.s.meta.totals.records, func(c command.Change) bool {
 			if key := c.Record.Key; key != last && c.Record.Session != "" && strings.HasPrefix(key, prefix) {
 				current, _ := v.Get(key) // empty if the key is not served, or a newer version is lost
-				add(&current)
+				add(current)
 			}
 			last = c.Record.Key
 			return true
