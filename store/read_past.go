@@ -153,6 +153,10 @@ func (v *View) KVRevisionAt(rev uint64) (uint64, error) {
 	if rev >= v.version.meta.KVRevision {
 		return v.version.meta.KVRevision, nil
 	}
+	var first schema.Change // usually rev itself changed a key, and a lookup costs less than a walk
+	if ok, err := v.lookup(schema.Position{Rev: rev}, "", &first); err == nil && ok && isUserChange(&first) {
+		return max(rev, v.version.meta.Buried), nil
+	}
 	var last uint64
 	err := v.walkBack(schema.Position{Rev: rev + 1, K: 0}, func(c *schema.Change) bool {
 		if isUserChange(c) {
