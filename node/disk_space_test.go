@@ -184,7 +184,7 @@ func TestTrimLog_BoundsFewLargeEntriesInBytes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		pass(3 * time.Second)
+		pass(7 * time.Second) // entries are kept until a flush
 		for _, m := range c.members {
 			if first, last := m.ownLog(); last-first > 64 || last-first < 60 {
 				t.Errorf("%s keeps %d entries of 1 MiB, want about 64", m.name, last-first+1)
