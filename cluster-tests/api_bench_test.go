@@ -22,7 +22,7 @@ func TestBenchCommand_RunsAgainstACluster(t *testing.T) {
 		"closed loop": {"--count", "1500", "--connections", "10", "--mix", "put=2,get=1,stale=1,consistent=1,txn=1"},
 		"open loop":   {"--rate", "300", "--duration", "2s", "--connections", "10", "--distribution", "zipf"},
 		"client":      {"--client", "--count", "200", "--connections", "5", "--mix", "put,get,txn,list,keys,replay,lock", "--watch-by", "client"},
-		"prefixes":    {"--client", "--count", "400", "--connections", "5", "--mix", "ttl,own-lock", "--distribution", "zipf", "--watch-by", "prefixes"},
+		"prefixes":    {"--client", "--count", "400", "--connections", "5", "--mix", "ttl,own-lock,acquire", "--distribution", "zipf", "--watch-by", "prefixes"},
 		"consul":      {"--target", "consul", "--count", "300", "--connections", "5", "--mix", "put,get,stale,consistent,txn"},
 	} {
 		args := append([]string{"bench", "--json", "--http-addr", strings.Join(addresses, ","), "--keys", "50", "--watchers", "3", "--warm-up", "100ms"}, load...)

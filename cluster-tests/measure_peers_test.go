@@ -18,8 +18,8 @@ import (
 )
 
 var (
-	peersRounds  = flag.Int("peers-rounds", 5, "TestMeasurePeers: how often each system has its turn")
-	peersTime    = flag.Duration("peers-time", 2*time.Second, "TestMeasurePeers: how long each load is measured")
+	peersRounds  = flag.Int("peers-rounds", 3, "TestMeasurePeers: how often each system has its turn")
+	peersTime    = flag.Duration("peers-time", 5*time.Second, "TestMeasurePeers: how long each load is measured; less than 5s may miss the cost of flushes")
 	peersSystems = flag.String("peers-systems", "", "TestMeasurePeers: measure only these, such as `Holdfast,etcd`")
 	peersLoads   = flag.String("peers-loads", "", "TestMeasurePeers: measure only loads whose names match this `regexp`")
 )
@@ -94,6 +94,7 @@ var (
 		{what: "writes to 200 watchers on 200 clients", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchers: 200, watchBy: bench.WatchClients},
 		{what: "turns at one lock", op: bench.Lock, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1},
 		{what: "turns at separate locks", op: bench.OwnLock, at: leaderPlace, underWay: 64, ways: plainWay, keys: 64},
+		{what: "turns at separate locks with reused sessions", op: bench.Acquire, at: leaderPlace, underWay: 64, ways: plainWay, keys: 64},
 		{what: "writes beside 2,000 watches of separate prefixes", op: bench.Put, at: leaderPlace, underWay: 16, ways: plainWay, keys: 2000, watchers: 2000, watchBy: bench.WatchPrefixes},
 		{what: "writes with a TTL", op: bench.PutTTL, at: leaderPlace, underWay: 64, ways: plainWay, keys: measureKeys},
 		{what: "lists of 50,000 keys", op: bench.List, at: leaderPlace, underWay: 1, ways: plainWay, keys: 50_000},
@@ -285,6 +286,8 @@ func (p *peersTurn) prepare(l peersLoad, node int) bench.Config {
 	if l.watchBy == bench.WatchClient || l.watchBy == bench.WatchClients {
 		// Without a warm-up, no watcher begins the measurement with a backlog.
 		cfg.WarmUp = 0
+	} else if l.watchBy == bench.WatchPrefixes {
+		cfg.WarmUp = 2 * time.Second // The watchers need this time to connect.
 	}
 	return cfg
 }

@@ -53,7 +53,7 @@ func TestMeasureProfile(t *testing.T) {
 			p.warmUp()
 			for _, l := range loads {
 				for _, w := range l.ways {
-					if w == byTLS || w == byHTTP && l.underWay < 256 || w == byClient && l.op != bench.Put && l.op != bench.Txn || l.watchBy != "" {
+					if w == byTLS || w == byHTTP && l.underWay < 256 || w == byClient && l.op != bench.Put && l.op != bench.Txn && l.op != bench.OwnLock || l.watchBy != "" && l.watchBy != bench.WatchPrefixes {
 						continue
 					}
 					rate, shares := profileLoad(p, s, l, w)

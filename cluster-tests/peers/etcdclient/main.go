@@ -142,6 +142,10 @@ func (e *etcd) Lock(ctx context.Context, holder int, key string, _ []byte) error
 	return m.Unlock(ctx)
 }
 
+func (e *etcd) Acquire(ctx context.Context, holder int, key string, value []byte) error {
+	return e.Lock(ctx, holder, key, value)
+}
+
 func (e *etcd) Revision(ctx context.Context, prefix string) (uint64, error) {
 	res, err := e.c.Get(ctx, prefix, clientv3.WithCountOnly())
 	if err != nil {

@@ -60,7 +60,8 @@ With --client, --mix also accepts list (a consistent read of all keys with their
 values), keys (the same without values), replay (a watch that reads the last
 --keys changes), delete (a put and then a delete), ttl (a put with a TTL of an
 hour), lock (acquire and release the lock on a key; with --keys 1, all
-connections contend for one lock), and own-lock (each connection has its own).
+connections contend for one lock), own-lock (each connection has its own), and
+acquire (the same with Consul's acquire and release, and a session that is reused).
 
 With --watchers, the "watch" row shows the delay between a write's
 acknowledgement and its notification, or 0 if the notification came first.

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
+	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -22,8 +24,8 @@ func benchByClient(ctx context.Context, f *cliutil.Conn, cfg bench.Config) (*ben
 		if err != nil {
 			return nil, err
 		}
-		defer c.Close()
-		cfg.Library = benchClient{c, f}
+		cfg.Library = benchClient{c, f, new(sync.Map)}
+		defer cfg.Library.Close()
 		return bench.Run(ctx, cfg)
 	case bench.Etcd:
 		if cfg.TLS != nil || cfg.Token != "" {
@@ -45,7 +47,8 @@ func benchByClient(ctx context.Context, f *cliutil.Conn, cfg bench.Config) (*ben
 // benchClient adapts Holdfast's Go client to bench.Library.
 type benchClient struct {
 	*client.Client
-	conn *cliutil.Conn
+	conn     *cliutil.Conn
+	sessions *sync.Map // from the holder of a lock to its benchSession
 }
 
 // Put implements bench.Library.
@@ -120,6 +123,47 @@ func (c benchClient) Lock(ctx context.Context, _ int, key string, value []byte) 
 	return l.Unlock(context.WithoutCancel(ctx))
 }
 
+// benchSession is a session that is renewed when it is used.
+type benchSession struct {
+	id      string
+	renewed time.Time
+}
+
+// session returns the ID of a holder's session.
+func (c benchClient) session(ctx context.Context, holder int) (_ string, err error) {
+	const ttl = 15 * time.Second
+	stored, _ := c.sessions.Load(holder)
+	s, ok := stored.(benchSession)
+	switch age := time.Since(s.renewed); {
+	case !ok || age >= ttl:
+		s.id, _, err = c.CreateSession(ctx, client.Session{Name: "holdfast bench", TTL: ttl.String()})
+	case age >= ttl/3:
+		_, _, err = c.RenewSession(ctx, s.id)
+	default:
+		return s.id, nil
+	}
+	if err == nil {
+		c.sessions.Store(holder, benchSession{s.id, time.Now()})
+	}
+	return s.id, err
+}
+
+// Acquire implements bench.Library.
+func (c benchClient) Acquire(ctx context.Context, holder int, key string, value []byte) error {
+	session, err := c.session(ctx, holder)
+	if err != nil {
+		return err
+	}
+	ok, _, err := c.Client.Put(ctx, key, value, client.Acquire(session))
+	if ok {
+		ok, _, err = c.Client.Put(ctx, key, value, client.Release(session))
+	}
+	if err == nil && !ok {
+		return client.ErrLockHeld
+	}
+	return markUnknown(err)
+}
+
 // Revision implements bench.Library.
 func (c benchClient) Revision(ctx context.Context, prefix string) (uint64, error) {
 	_, meta, err := c.Count(ctx, prefix, client.Consistent())
@@ -144,5 +188,5 @@ func (c benchClient) Watch(ctx context.Context, prefix string, from uint64, fn f
 // Another implements bench.Library.
 func (c benchClient) Another() (bench.Library, error) {
 	other, err := c.conn.Open()
-	return benchClient{other, c.conn}, err
+	return benchClient{other, c.conn, new(sync.Map)}, err
 }

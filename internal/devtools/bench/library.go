@@ -26,6 +26,8 @@ type Library interface {
 	// Lock acquires the lock on a key and releases it. The holder identifies the caller, which makes
 	// one call at a time.
 	Lock(ctx context.Context, holder int, key string, value []byte) error
+	// Acquire is like Lock for a lock that is free, and uses one session for all calls of a holder.
+	Acquire(ctx context.Context, holder int, key string, value []byte) error
 	// Revision returns the current revision of the store. It may read keys under the prefix.
 	Revision(ctx context.Context, prefix string) (uint64, error)
 	// Watch calls fn with the new value of each change under a prefix, starting at the given
@@ -93,6 +95,8 @@ func (c caller) call(ctx context.Context, r *request) error {
 		return err
 	case Replay:
 		return c.replay(ctx)
+	case Acquire:
+		return library.Acquire(ctx, int(r.mark.conn), key, r.values[0])
 	case Lock, OwnLock:
 		return library.Lock(ctx, int(r.mark.conn), key, r.values[0])
 	}

@@ -29,11 +29,12 @@ const (
 	Delete   // a put, followed by a delete of the same key
 	Lock     // the acquisition and release of a lock on a key
 	OwnLock  // the same, on a key that no other connection uses
+	Acquire  // like OwnLock, but with one session for all requests of a connection
 	PutTTL   // a put with a TTL of KeyTTL
 	ops
 )
 
-var opNames = [ops]string{"put", "get", "stale", "consistent", "txn", "list", "keys", "replay", "delete", "lock", "own-lock", "ttl"}
+var opNames = [ops]string{"put", "get", "stale", "consistent", "txn", "list", "keys", "replay", "delete", "lock", "own-lock", "acquire", "ttl"}
 
 // KeyTTL is the TTL of the keys that PutTTL writes.
 const KeyTTL = time.Hour
@@ -52,7 +53,7 @@ func OpNamed(name string) (Op, bool) {
 
 func (o Op) writes() bool { return o == Put || o == PutTTL || o == Txn || o.writesTwice() }
 
-func (o Op) writesTwice() bool { return o == Delete || o == Lock || o == OwnLock }
+func (o Op) writesTwice() bool { return o == Delete || o == Lock || o == OwnLock || o == Acquire }
 
 func (o Op) needsLibrary() bool { return o >= List }
 
@@ -207,7 +208,7 @@ func (s *stream) next() *request {
 }
 
 func (s *stream) rank() uint64 {
-	if s.r.op == OwnLock {
+	if s.r.op == OwnLock || s.r.op == Acquire {
 		return uint64(s.conn)
 	}
 	if s.zipf != nil {

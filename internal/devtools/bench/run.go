@@ -84,8 +84,8 @@ func (cfg *Config) check() error {
 		return problem.New("use 8 or more", "--value-size %d is too small to hold the marker that identifies each write", cfg.ValueSize)
 	case cfg.Mix[Txn] > 0 && (cfg.TxnOps < 1 || cfg.TxnOps > min(p.largestTxn, cfg.Keys)):
 		return problem.New(fmt.Sprintf("use a value from 1 to %d", min(p.largestTxn, cfg.Keys)), "--txn-ops %d is out of range for %s and %d keys", cfg.TxnOps, cfg.Target, cfg.Keys)
-	case cfg.Mix[OwnLock] > 0 && cfg.Keys < cfg.Connections:
-		return problem.New("raise --keys", "own-lock needs a key for each of the %d connections, but --keys is %d", cfg.Connections, cfg.Keys)
+	case cfg.Mix[OwnLock]+cfg.Mix[Acquire] > 0 && cfg.Keys < cfg.Connections:
+		return problem.New("raise --keys", "own-lock and acquire need a key for each of the %d connections, but --keys is %d", cfg.Connections, cfg.Keys)
 	case !slices.Contains(Distributions(), string(cfg.Distribution)):
 		return problem.New("use one of "+strings.Join(Distributions(), ", "), "unknown --distribution %q", cfg.Distribution)
 	case cfg.WarmUp < 0:
