@@ -165,9 +165,8 @@ type batchQuotas struct {
 
 	// enforcing is set between BeginQuotas and EnforceQuotas. The other fields are valid only then.
 	enforcing bool
-	meta      schema.Meta      // the batch's metadata before the command
-	touched   []touchedQuota   // the quotas whose usage the command has changed
-	replaced  []*schema.Change // the memtable entries that the command's changes have replaced, in order
+	meta      schema.Meta    // the batch's metadata before the command
+	touched   []touchedQuota // the quotas whose usage the command has changed
 
 	touchedSites []touchedAllowance // like touched
 }
@@ -264,7 +263,7 @@ func (b *Batch) BeginQuotas() error {
 	}
 	t := &b.quotas
 	t.enforcing, t.meta = true, b.meta
-	t.touched, t.touchedSites, t.replaced = t.touched[:0], t.touchedSites[:0], t.replaced[:0]
+	t.touched, t.touchedSites = t.touched[:0], t.touchedSites[:0]
 	return nil
 }
 
@@ -314,7 +313,7 @@ func (b *Batch) revert() {
 	for _, u := range t.touchedSites {
 		t.sites.set(u.prefix, u.quota, u.before)
 	}
-	b.top.truncate(b.closed, t.replaced)
+	b.top.truncate(b.closed)
 	b.meta, b.seen, b.planned = t.meta, lookup{}, nil
 	b.kv, b.sessions = false, false
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"slices"
 	"sort"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -11,15 +12,26 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// keyTree is an ordered map from a key to its last change. It is copy-on-write, so a copy takes
-// constant time.
-type keyTree = btree.Map[string, *schema.Change]
+// keyVersion is an immutable element of the list of a key's changes in a memtable, newest first.
+type keyVersion struct {
+	change *schema.Change
+	index  int // in memtable.history
+	older  *keyVersion
+}
 
-// memtable holds a run of changes that are newer than the state file. A published memtable is
-// immutable. A batch builds the next memtable by copying the tree and appending to history beyond
-// the published length.
+// keyHead is the start of that list.
+type keyHead struct {
+	atomic.Pointer[keyVersion]
+	oldest keyVersion // saves an allocation
+}
+
+// memtable holds a run of changes that are newer than the state file. A batch builds the next memtable
+// from a fork, which shares the history and the keys' lists. A published memtable ignores all changes
+// beyond its own length of the history, so its contents never change. Only a new key copies nodes of the tree.
 type memtable struct {
-	keys    *keyTree
+	keys *btree.Map[string, *keyHead] // copy-on-write
+	// heads has the keys of the newest fork. It is faster than the tree, but only the writer may use it.
+	heads   map[string]*keyHead
 	history []*schema.Change // ascending by position
 	bytes   int64            // approximate memory in use
 	delta   int64            // part of bytes that came from a delta
@@ -35,11 +47,11 @@ type memtable struct {
 const treeDegree = 16
 
 func newMemtable() *memtable {
-	return &memtable{keys: btree.NewMap[string, *schema.Change](treeDegree)}
+	return &memtable{keys: btree.NewMap[string, *keyHead](treeDegree), heads: map[string]*keyHead{}}
 }
 
-// fork returns a copy that may be changed while l is being read. Only one fork of a memtable may be
-// published.
+// fork returns a copy that may be changed while l is being read. Before l is forked again, any changes
+// that were added to the copy must be truncated.
 func (l *memtable) fork() *memtable {
 	f := *l
 	f.keys = l.keys.Copy()
@@ -47,31 +59,46 @@ func (l *memtable) fork() *memtable {
 }
 
 // changeOverhead is the memory in bytes that a change needs in addition to its encoding.
-const changeOverhead = 240
+const changeOverhead = 280
 
 // changeMemory returns the approximate memory that a change takes in a memtable.
 func changeMemory(c *schema.Change) int64 { return int64(len(c.Enc)+len(c.Rec.Key)) + changeOverhead }
 
-// add appends a change. It returns the previous change of the same key in the memtable, or nil.
-func (l *memtable) add(c *schema.Change) (replaced *schema.Change) {
-	l.history = append(l.history, c)
-	l.bytes += changeMemory(c)
+// add appends a change.
+func (l *memtable) add(c *schema.Change) {
 	switch c.Table {
 	case schema.TableKV:
-		replaced, _ = l.keys.Set(c.Rec.Key, c)
+		if head := l.heads[c.Rec.Key]; head != nil {
+			head.Store(&keyVersion{c, len(l.history), head.Load()})
+		} else {
+			l.heads[c.Rec.Key] = l.startList(c, len(l.history))
+		}
 	case schema.TableMember:
 		l.members = true
 	}
-	return replaced
+	l.history = append(l.history, c)
+	l.bytes += changeMemory(c)
 }
 
-// truncate drops the unpublished changes from index n on, which must all be changes of keys. replaced
-// holds the results of add for them. Their bytes still count, because the arena may keep them.
-func (l *memtable) truncate(n int, replaced []*schema.Change) {
-	for i, c := range slices.Backward(l.history[n:]) {
-		if previous := replaced[i]; previous != nil {
-			l.keys.Set(previous.Rec.Key, previous)
+// startList puts a new list into the tree, with c as its only change. The index is -1 if c is not in the history.
+func (l *memtable) startList(c *schema.Change, index int) *keyHead {
+	head := &keyHead{oldest: keyVersion{change: c, index: index}}
+	head.Store(&head.oldest)
+	l.keys.Set(c.Rec.Key, head)
+	return head
+}
+
+// truncate drops the unpublished changes from index n on. Their bytes still count, because the arena
+// may keep them.
+func (l *memtable) truncate(n int) {
+	for _, c := range slices.Backward(l.history[n:]) {
+		if c.Table != schema.TableKV {
+			continue
+		}
+		if head := l.heads[c.Rec.Key]; head.Load().older != nil {
+			head.Store(head.Load().older)
 		} else {
+			delete(l.heads, c.Rec.Key)
 			l.keys.Delete(c.Rec.Key)
 		}
 	}
@@ -79,12 +106,39 @@ func (l *memtable) truncate(n int, replaced []*schema.Change) {
 	l.history = l.history[:n]
 }
 
-// get returns the key's last change within the memtable.
-func (l *memtable) get(key string) (*schema.Change, bool) {
-	if l == nil {
-		return nil, false
+// get returns the key's last change within the memtable, or nil. Only the writer may set writer.
+func (l *memtable) get(key string, writer bool) *schema.Change {
+	switch {
+	case l == nil:
+		return nil
+	case writer:
+		return l.last(l.heads[key])
 	}
-	return l.keys.Get(key)
+	head, _ := l.keys.Get(key)
+	return l.last(head)
+}
+
+// last returns the newest change in a key's list that belongs to this memtable, or nil.
+func (l *memtable) last(head *keyHead) *schema.Change {
+	if head == nil {
+		return nil
+	}
+	for v := head.Load(); v != nil; v = v.older {
+		if v.index < len(l.history) {
+			return v.change
+		}
+	}
+	return nil
+}
+
+// lastChanges returns the last change of each key, in key order.
+func (l *memtable) lastChanges() []*schema.Change {
+	all := make([]*schema.Change, 0, l.keys.Len())
+	l.under("", func(_ string, c *schema.Change) bool {
+		all = append(all, c)
+		return true
+	})
+	return all
 }
 
 // at returns the change at p, or nil if the memtable does not hold it.
