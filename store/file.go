@@ -124,7 +124,7 @@ func openStateFile(path string, reserve int64) (_ *stateFile, m schema.Meta, mem
 			InitialMmapSize: int(reserve),
 			NoStatistics:    true,
 			OpenFile: func(path string, flag int, mode os.FileMode) (file *os.File, err error) {
-				f.handle, err = os.OpenFile(path, flag, mode)
+				f.handle, err = boltfile.OpenFile(path, flag, mode)
 				return f.handle, err
 			},
 		})

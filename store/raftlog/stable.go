@@ -50,6 +50,7 @@ func openBolt(path string, begin func(*raftboltdb.BoltStore) error) (*raftboltdb
 					// Rebuild the freelist at each start instead of writing it with every commit.
 					NoFreelistSync: true,
 					FreelistType:   bbolt.FreelistMapType,
+					OpenFile:       boltfile.OpenFile,
 				},
 			})
 			return err
