@@ -127,8 +127,10 @@ func (s *recordScanner) stored(key string, l located, newest bool) (command.Reco
 		return rec, nil
 	}
 	rec, err := s.v.record(strings.Clone(key), l, &s.values)
-	if err == nil {
-		s.cache.add(rec)
+	if err == nil && s.cache.admits(&rec) { // Unlike in add, the key is a copy already.
+		own := rec
+		own.Value = bytes.Clone(rec.Value)
+		s.cache.put(own)
 	}
 	return rec, err
 }

@@ -20,9 +20,21 @@ type keyVersion struct {
 }
 
 // keyHead is the start of that list.
-type keyHead struct {
-	atomic.Pointer[keyVersion]
-	oldest keyVersion // saves an allocation
+type keyHead = atomic.Pointer[keyVersion]
+
+// listWriter is shared by a memtable and its forks, and only the goroutine that adds changes may use it.
+type listWriter struct {
+	heads map[string]*keyHead // the keys of the newest fork; faster than the tree
+	// No element of these blocks is used twice, because a reader may still see a version that was truncated.
+	freeHeads    []keyHead
+	freeVersions []keyVersion
+}
+
+// push makes c the newest change in a list.
+func (w *listWriter) push(head *keyHead, c *schema.Change, index int) {
+	v := takeFrom(&w.freeVersions)
+	*v = keyVersion{c, index, head.Load()}
+	head.Store(v)
 }
 
 // memtable holds a run of changes that are newer than the state file. A batch builds the next memtable
@@ -30,8 +42,7 @@ type keyHead struct {
 // beyond its own length of the history, so its contents never change. Only a new key copies nodes of the tree.
 type memtable struct {
 	keys *btree.Map[string, *keyHead] // copy-on-write
-	// heads has the keys of the newest fork. It is faster than the tree, but only the writer may use it.
-	heads   map[string]*keyHead
+	*listWriter
 	history []*schema.Change // ascending by position
 	bytes   int64            // approximate memory in use
 	delta   int64            // part of bytes that came from a delta
@@ -47,7 +58,7 @@ type memtable struct {
 const treeDegree = 16
 
 func newMemtable() *memtable {
-	return &memtable{keys: btree.NewMap[string, *keyHead](treeDegree), heads: map[string]*keyHead{}}
+	return &memtable{keys: btree.NewMap[string, *keyHead](treeDegree), listWriter: &listWriter{heads: map[string]*keyHead{}}}
 }
 
 // fork returns a copy that may be changed while l is being read. Before l is forked again, any changes
@@ -69,7 +80,7 @@ func (l *memtable) add(c *schema.Change) {
 	switch c.Table {
 	case schema.TableKV:
 		if head := l.heads[c.Rec.Key]; head != nil {
-			head.Store(&keyVersion{c, len(l.history), head.Load()})
+			l.push(head, c, len(l.history))
 		} else {
 			l.heads[c.Rec.Key] = l.startList(c, len(l.history))
 		}
@@ -82,8 +93,8 @@ func (l *memtable) add(c *schema.Change) {
 
 // startList puts a new list into the tree, with c as its only change. The index is -1 if c is not in the history.
 func (l *memtable) startList(c *schema.Change, index int) *keyHead {
-	head := &keyHead{oldest: keyVersion{change: c, index: index}}
-	head.Store(&head.oldest)
+	head := takeFrom(&l.freeHeads)
+	l.push(head, c, index)
 	l.keys.Set(c.Rec.Key, head)
 	return head
 }
@@ -182,8 +193,8 @@ type arena struct {
 }
 
 const (
-	arenaBlock   = 64 << 10
-	arenaChanges = 64
+	arenaBlock    = 64 << 10
+	blockElements = 64
 	// arenaFirstBlock is small, because most scans of settings read only one record.
 	arenaFirstBlock = 2 << 10
 )
@@ -194,12 +205,17 @@ func (a *arena) change(size int) *schema.Change {
 	if size > arenaBlock/4 {
 		return new(schema.Change)
 	}
-	if len(a.changes) == 0 {
-		a.changes = make([]schema.Change, arenaChanges)
+	return takeFrom(&a.changes)
+}
+
+// takeFrom removes the first element from a block, which it replaces if it is empty.
+func takeFrom[T any](block *[]T) *T {
+	if len(*block) == 0 {
+		*block = make([]T, blockElements)
 	}
-	c := &a.changes[0]
-	a.changes = a.changes[1:]
-	return c
+	first := &(*block)[0]
+	*block = (*block)[1:]
+	return first
 }
 
 // reserve returns an empty slice with capacity n. After appending to the slice, the caller passes
