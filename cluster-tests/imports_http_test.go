@@ -12,7 +12,7 @@ var httpImports = []rule{
 		"it enforces a token's permissions on a store, and knows nothing about requests or responses"},
 	{"http/internal/kvjson", []string{"command", "http/internal/jsonenc", "internal/httpwire/compact"},
 		"it encodes records and changes, for responses and change streams alike"},
-	{"http/internal/feed", []string{"command", "http/internal/jsonenc", "http/internal/kvjson", "internal/httpwire/compact", "internal/util/retry", "internal/util/wake"},
+	{"http/internal/feed", []string{"command", "http/internal/jsonenc", "http/internal/kvjson", "internal/httpwire/compact", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake"},
 		"it reads and encodes changes once for all streams, and leaves connections and tokens to http"},
 	{"http", []string{
 		"internal/rollout",
