@@ -8,6 +8,6 @@ import (
 
 func TestAllocations(t *testing.T) {
 	allocs.Check(t, 300, allocs.Ceilings{
-		"BenchmarkApplyBatchOf64Puts": 632,
+		"BenchmarkApplyBatchOf64Puts": 630,
 	})
 }

@@ -505,7 +505,7 @@ func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
 			if err := errors.Join(f.update(func(tx *writeTx, l *schema.Local) error {
 				l.Records += uint64(len(some))
 				return putChanges(tx, some, false, func(c *schema.Change) bool {
-					newest := ver.active.get(c.Rec.Key, false)
+					newest, _ := ver.active.keys.Get(c.Rec.Key)
 					return newest == c
 				})
 			}), closeWithoutChecksums(f)); err != nil {

@@ -280,7 +280,6 @@ func (f *stateFile) close() error {
 // however, may be on a different page, and a modified page takes about 10 KiB of memory.
 const (
 	flushBytes   = 4 << 20 // bytes of history
-	flushRecords = 8192    // records of history, which bbolt collects in one growing slice
 	flushChanges = 4096    // keys, where pages are not counted
 	flushStep    = 128     // changes between two page counts and progress reports
 )
@@ -297,14 +296,14 @@ var flushPages = 4096
 // After an error the file may have changes of this memtable that are newer than its metadata. done
 // records the progress, and a repeated call continues there.
 func (f *stateFile) flush(l *memtable, m *schema.Meta, members []schema.Member, setMembers bool, done *int) error {
-	pointed := l.lastChanges()
+	pointed := l.keys.Values()
 	for first := *done == 0; ; first = false {
 		if err := f.disk.CheckSpace(); err != nil { // earlier transactions may have used up the space
 			return err
 		}
 		history := l.history[min(*done, len(l.history)):]
 		n, size, limit := 0, 0, transactionLimit(f.disk)
-		for n < min(len(history), flushRecords) && size < min(flushBytes, limit) {
+		for n < len(history) && size < min(flushBytes, limit) {
 			size += len(history[n].Enc)
 			n++
 		}

@@ -56,7 +56,7 @@ func TestOpenState_RollsBackPartialFlush(t *testing.T) {
 				if err := f.update(func(tx *writeTx, l *schema.Local) error {
 					l.Records += uint64(to - from)
 					return putChanges(tx, some[from:to], false, func(c *schema.Change) bool {
-						newest := ver.active.get(c.Rec.Key, false)
+						newest, _ := ver.active.keys.Get(c.Rec.Key)
 						return newest == c
 					})
 				}); err != nil {

@@ -35,8 +35,8 @@ func (l *memtable) under(prefix string, fn func(key string, c *schema.Change) bo
 	if l == nil {
 		return
 	}
-	l.keys.Ascend(prefix, func(key string, head *keyHead) bool {
-		return strings.HasPrefix(key, prefix) && fn(key, l.last(head))
+	l.keys.Ascend(prefix, func(key string, c *schema.Change) bool {
+		return strings.HasPrefix(key, prefix) && fn(key, c)
 	})
 }
 
@@ -112,7 +112,7 @@ func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 				return false
 			}
 			if l == o.under {
-				if o.top.get(key, o.writer) != nil {
+				if _, hidden := o.top.get(key); hidden {
 					return true
 				}
 			}

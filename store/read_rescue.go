@@ -21,9 +21,9 @@ import (
 // settingsIndex holds the last change of each setting in a file's history.
 type settingsIndex struct {
 	mu       sync.Mutex
-	keys     *memtable // guarded by mu; never modified once it is set
-	revision uint64    // guarded by mu: the revision that keys describes
-	err      error     // guarded by mu: the reason why keys could not be built at revision
+	keys     *keyTree // guarded by mu; never modified once it is set
+	revision uint64   // guarded by mu: the revision that keys describes
+	err      error    // guarded by mu: the reason why keys could not be built at revision
 }
 
 // mayRescue reports whether rescueSettings may succeed where a read has failed with err.
@@ -63,7 +63,7 @@ func (v *View) rescueSettings(prefix, after, last string, fn func(command.Record
 
 // indexSettings returns the last change of each setting in the file. The first call reads all of the
 // file's history, and later calls read only the changes since the previous call.
-func (v *View) indexSettings() (*memtable, error) {
+func (v *View) indexSettings() (*keyTree, error) {
 	m, err := v.file.meta()
 	if err != nil {
 		return nil, err
@@ -77,9 +77,9 @@ func (v *View) indexSettings() (*memtable, error) {
 	if index.revision == revision && (index.keys != nil || index.err != nil) {
 		return index.keys, index.err
 	}
-	keys, from := newMemtable(), schema.Position{}
+	keys, from := newMemtable().keys, schema.Position{}
 	if index.keys != nil && index.revision < revision && index.revision >= v.floor { // no delete in between is compacted
-		keys, from = index.keys.fork(), schema.Position{Rev: index.revision + 1}
+		keys, from = index.keys.Copy(), schema.Position{Rev: index.revision + 1}
 	}
 	if err = v.file.addSettings(keys, from, revision); err != nil {
 		keys = nil
@@ -89,7 +89,7 @@ func (v *View) indexSettings() (*memtable, error) {
 }
 
 // addSettings adds the changes of settings from the given position up to a revision to keys.
-func (t *fileTx) addSettings(keys *memtable, from schema.Position, revision uint64) error {
+func (t *fileTx) addSettings(keys *keyTree, from schema.Position, revision uint64) error {
 	cursor, err := t.cursor(schema.BucketHistory)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (t *fileTx) addSettings(keys *memtable, from schema.Position, revision uint
 			if err := own.Decode(at, bytes.Clone(cursor.Value), c.Rec.Key); err != nil {
 				return err
 			}
-			keys.startList(own, -1)
+			keys.Set(c.Rec.Key, own)
 		}
 	}
 	return err

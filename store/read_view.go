@@ -224,9 +224,7 @@ type overlay struct {
 	borrows bool
 	file    *fileTx
 	// replacement, if set, takes the place of the file's tables of pointers in scans.
-	replacement *memtable
-	// writer is set in a batch.
-	writer bool
+	replacement *keyTree
 	// open starts the file transaction on first use. It is nil if file was set from the start.
 	open func() (*fileTx, error)
 }
@@ -292,10 +290,11 @@ func (o *overlay) find(key string, withDeleted bool) (l located, ok bool, err er
 
 // buffered returns the last change of key in the memtables, or nil.
 func (o *overlay) buffered(key string) *schema.Change {
-	if c := o.top.get(key, o.writer); c != nil {
-		return c
+	c, ok := o.top.get(key)
+	if !ok {
+		c, _ = o.under.get(key)
 	}
-	return o.under.get(key, o.writer)
+	return c
 }
 
 // locate is like find, for a caller that already has the result of buffered.
@@ -442,12 +441,11 @@ func (o *overlay) scanRecords(prefix, after string, fn func(command.Record) bool
 
 // source is one sorted input of a scan, either a memtable or a table of the file.
 type source struct {
-	key   string // for a table, valid only until the next step
-	ok    bool
-	table *memtable
-	tree  btree.MapIter[string, *keyHead]
-	file  *pages.Cursor
-	tomb  bool
+	key  string // for a table, valid only until the next step
+	ok   bool
+	tree btree.MapIter[string, *schema.Change]
+	file *pages.Cursor
+	tomb bool
 }
 
 func (s *source) seek(key string) (err error) {
@@ -482,7 +480,7 @@ func (s *source) readKey() {
 
 func (s *source) located() (located, error) {
 	if s.file == nil {
-		return inMemory(s.table.last(s.tree.Value())), nil
+		return inMemory(s.tree.Value()), nil
 	}
 	table := schema.BucketKeys
 	if s.tomb {
@@ -502,12 +500,14 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 	}
 	// The sources are ordered by precedence. If several have the same key, the first one wins.
 	sources := make([]source, 0, 4)
-	for _, l := range [...]*memtable{o.top, o.under, o.replacement} {
+	for _, l := range [...]*memtable{o.top, o.under} {
 		if l != nil && l.keys.Len() > 0 {
-			sources = append(sources, source{table: l, tree: l.keys.Iter()})
+			sources = append(sources, source{tree: l.keys.Iter()})
 		}
 	}
-	if o.replacement == nil {
+	if o.replacement != nil {
+		sources = append(sources, source{tree: o.replacement.Iter()})
+	} else {
 		keys := t.idle
 		if t.idle = nil; keys == nil {
 			if keys, err = t.cursor(schema.BucketKeys); err != nil {

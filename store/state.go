@@ -447,8 +447,11 @@ func (s *State) beginTx() (*fileTx, error) {
 // its data is corrupt.
 func (s *State) Get(key string) (command.Record, error) {
 	ver := s.current.Load()
-	memtables := overlay{top: ver.active, under: ver.immutable}
-	if c := memtables.buffered(key); c != nil && c.Rec.TTL == 0 {
+	c, ok := ver.active.get(key)
+	if !ok {
+		c, ok = ver.immutable.get(key)
+	}
+	if ok && c.Rec.TTL == 0 {
 		if c.Deleted {
 			return command.Record{}, command.ErrKeyNotFound
 		}

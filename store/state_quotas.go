@@ -165,8 +165,9 @@ type batchQuotas struct {
 
 	// enforcing is set between BeginQuotas and EnforceQuotas. The other fields are valid only then.
 	enforcing bool
-	meta      schema.Meta    // the batch's metadata before the command
-	touched   []touchedQuota // the quotas whose usage the command has changed
+	meta      schema.Meta      // the batch's metadata before the command
+	touched   []touchedQuota   // the quotas whose usage the command has changed
+	replaced  []*schema.Change // the memtable entries that the command's changes have replaced, in order
 
 	touchedSites []touchedAllowance // like touched
 }
@@ -263,7 +264,7 @@ func (b *Batch) BeginQuotas() error {
 	}
 	t := &b.quotas
 	t.enforcing, t.meta = true, b.meta
-	t.touched, t.touchedSites = t.touched[:0], t.touchedSites[:0]
+	t.touched, t.touchedSites, t.replaced = t.touched[:0], t.touchedSites[:0], t.replaced[:0]
 	return nil
 }
 
@@ -313,7 +314,7 @@ func (b *Batch) revert() {
 	for _, u := range t.touchedSites {
 		t.sites.set(u.prefix, u.quota, u.before)
 	}
-	b.top.truncate(b.closed)
+	b.top.truncate(b.closed, t.replaced)
 	b.meta, b.seen, b.planned = t.meta, lookup{}, nil
 	b.kv, b.sessions = false, false
 }

@@ -96,7 +96,7 @@ func (s *State) appendToSpare(l *memtable) {
 	var page []byte
 	it := l.keys.Iter()
 	for ok := it.Seek(SpaceSettings); ok && strings.HasPrefix(it.Key(), SpaceSettings); ok = it.Next() {
-		if c := l.last(it.Value()); isSpared(it.Key()) && !c.Deleted {
+		if c := it.Value(); isSpared(it.Key()) && !c.Deleted {
 			page = schema.AppendChange(page, c.At, c.Enc)
 		}
 	}

@@ -70,7 +70,7 @@ func (s *State) Begin() *Batch {
 	b.quotas.quotaTable = s.currentQuotas()
 	b.overlay = overlay{
 		top: ver.active.fork(), under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.floor(ver.meta.Oldest),
-		open: s.beginBriefTx, writer: true,
+		open: s.beginBriefTx,
 	}
 	return b
 }
@@ -92,13 +92,9 @@ func (b *Batch) Author() []byte { return b.author }
 
 // Discard drops the batch. It does nothing after Publish, so it can be deferred.
 func (b *Batch) Discard() {
-	if !b.done {
-		b.top.truncate(b.own)
-		b.end()
+	if b.done {
+		return
 	}
-}
-
-func (b *Batch) end() {
 	b.done = true
 	b.overlay.close()
 	b.s.applying.Unlock()
@@ -235,7 +231,7 @@ func (b *Batch) ScanKeys(prefix string, fn func(key string) bool) error {
 // value, which usually saves reading it from the file.
 func (b *Batch) GetToReplace(key string, value []byte, flags uint64) (rec command.Record, ok, same bool, err error) {
 	l, ok, err := b.lookupKey(key)
-	if err == nil && l.change == nil && len(b.planned) < maxPlanned {
+	if err == nil && len(b.planned) < maxPlanned {
 		if b.planned == nil {
 			b.planned = map[string]lookup{}
 		}
@@ -513,7 +509,9 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 		Stamp: b.meta.Stamp, Wall: b.meta.Wall, Changes: b.meta.Changes, Bytes: b.meta.ChangeBytes,
 	}, b.author))
 	b.meta.Authored = b.meta.Authored || len(b.author) > 0
-	b.top.add(p)
+	if replaced := b.top.add(p); b.quotas.enforcing {
+		b.quotas.replaced = append(b.quotas.replaced, replaced)
+	}
 	if c.Table == schema.TableKV {
 		b.kv = b.kv || !schema.IsSystem(c.Rec.Key)
 		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
@@ -660,7 +658,7 @@ func (b *Batch) Publish() error {
 	if err := s.publish(b); err != nil {
 		return b.fail(err)
 	}
-	b.end()
+	b.Discard()
 	if raisesToFleets(&b.base.meta, &b.meta) {
 		s.flushFormat()
 	}

@@ -3,7 +3,6 @@ package store
 import (
 	"slices"
 	"sort"
-	"sync/atomic"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -12,37 +11,15 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// keyVersion is an immutable element of the list of a key's changes in a memtable, newest first.
-type keyVersion struct {
-	change *schema.Change
-	index  int // in memtable.history
-	older  *keyVersion
-}
+// keyTree is an ordered map from a key to its last change. It is copy-on-write, so a copy takes
+// constant time.
+type keyTree = btree.Map[string, *schema.Change]
 
-// keyHead is the start of that list.
-type keyHead = atomic.Pointer[keyVersion]
-
-// listWriter is shared by a memtable and its forks, and only the goroutine that adds changes may use it.
-type listWriter struct {
-	heads map[string]*keyHead // the keys of the newest fork; faster than the tree
-	// No element of these blocks is used twice, because a reader may still see a version that was truncated.
-	freeHeads    []keyHead
-	freeVersions []keyVersion
-}
-
-// push makes c the newest change in a list.
-func (w *listWriter) push(head *keyHead, c *schema.Change, index int) {
-	v := takeFrom(&w.freeVersions)
-	*v = keyVersion{c, index, head.Load()}
-	head.Store(v)
-}
-
-// memtable holds a run of changes that are newer than the state file. A batch builds the next memtable
-// from a fork, which shares the history and the keys' lists. A published memtable ignores all changes
-// beyond its own length of the history, so its contents never change. Only a new key copies nodes of the tree.
+// memtable holds a run of changes that are newer than the state file. A published memtable is
+// immutable. A batch builds the next memtable by copying the tree and appending to history beyond
+// the published length.
 type memtable struct {
-	keys *btree.Map[string, *keyHead] // copy-on-write
-	*listWriter
+	keys    *keyTree
 	history []*schema.Change // ascending by position
 	bytes   int64            // approximate memory in use
 	delta   int64            // part of bytes that came from a delta
@@ -58,11 +35,11 @@ type memtable struct {
 const treeDegree = 16
 
 func newMemtable() *memtable {
-	return &memtable{keys: btree.NewMap[string, *keyHead](treeDegree), listWriter: &listWriter{heads: map[string]*keyHead{}}}
+	return &memtable{keys: btree.NewMap[string, *schema.Change](treeDegree)}
 }
 
-// fork returns a copy that may be changed while l is being read. Before l is forked again, any changes
-// that were added to the copy must be truncated.
+// fork returns a copy that may be changed while l is being read. Only one fork of a memtable may be
+// published.
 func (l *memtable) fork() *memtable {
 	f := *l
 	f.keys = l.keys.Copy()
@@ -70,46 +47,31 @@ func (l *memtable) fork() *memtable {
 }
 
 // changeOverhead is the memory in bytes that a change needs in addition to its encoding.
-const changeOverhead = 280
+const changeOverhead = 240
 
 // changeMemory returns the approximate memory that a change takes in a memtable.
 func changeMemory(c *schema.Change) int64 { return int64(len(c.Enc)+len(c.Rec.Key)) + changeOverhead }
 
-// add appends a change.
-func (l *memtable) add(c *schema.Change) {
+// add appends a change. It returns the previous change of the same key in the memtable, or nil.
+func (l *memtable) add(c *schema.Change) (replaced *schema.Change) {
+	l.history = append(l.history, c)
+	l.bytes += changeMemory(c)
 	switch c.Table {
 	case schema.TableKV:
-		if head := l.heads[c.Rec.Key]; head != nil {
-			l.push(head, c, len(l.history))
-		} else {
-			l.heads[c.Rec.Key] = l.startList(c, len(l.history))
-		}
+		replaced, _ = l.keys.Set(c.Rec.Key, c)
 	case schema.TableMember:
 		l.members = true
 	}
-	l.history = append(l.history, c)
-	l.bytes += changeMemory(c)
+	return replaced
 }
 
-// startList puts a new list into the tree, with c as its only change. The index is -1 if c is not in the history.
-func (l *memtable) startList(c *schema.Change, index int) *keyHead {
-	head := takeFrom(&l.freeHeads)
-	l.push(head, c, index)
-	l.keys.Set(c.Rec.Key, head)
-	return head
-}
-
-// truncate drops the unpublished changes from index n on. Their bytes still count, because the arena
-// may keep them.
-func (l *memtable) truncate(n int) {
-	for _, c := range slices.Backward(l.history[n:]) {
-		if c.Table != schema.TableKV {
-			continue
-		}
-		if head := l.heads[c.Rec.Key]; head.Load().older != nil {
-			head.Store(head.Load().older)
+// truncate drops the unpublished changes from index n on, which must all be changes of keys. replaced
+// holds the results of add for them. Their bytes still count, because the arena may keep them.
+func (l *memtable) truncate(n int, replaced []*schema.Change) {
+	for i, c := range slices.Backward(l.history[n:]) {
+		if previous := replaced[i]; previous != nil {
+			l.keys.Set(previous.Rec.Key, previous)
 		} else {
-			delete(l.heads, c.Rec.Key)
 			l.keys.Delete(c.Rec.Key)
 		}
 	}
@@ -117,39 +79,12 @@ func (l *memtable) truncate(n int) {
 	l.history = l.history[:n]
 }
 
-// get returns the key's last change within the memtable, or nil. Only the writer may set writer.
-func (l *memtable) get(key string, writer bool) *schema.Change {
-	switch {
-	case l == nil:
-		return nil
-	case writer:
-		return l.last(l.heads[key])
+// get returns the key's last change within the memtable.
+func (l *memtable) get(key string) (*schema.Change, bool) {
+	if l == nil {
+		return nil, false
 	}
-	head, _ := l.keys.Get(key)
-	return l.last(head)
-}
-
-// last returns the newest change in a key's list that belongs to this memtable, or nil.
-func (l *memtable) last(head *keyHead) *schema.Change {
-	if head == nil {
-		return nil
-	}
-	for v := head.Load(); v != nil; v = v.older {
-		if v.index < len(l.history) {
-			return v.change
-		}
-	}
-	return nil
-}
-
-// lastChanges returns the last change of each key, in key order.
-func (l *memtable) lastChanges() []*schema.Change {
-	all := make([]*schema.Change, 0, l.keys.Len())
-	l.under("", func(_ string, c *schema.Change) bool {
-		all = append(all, c)
-		return true
-	})
-	return all
+	return l.keys.Get(key)
 }
 
 // at returns the change at p, or nil if the memtable does not hold it.
@@ -193,8 +128,8 @@ type arena struct {
 }
 
 const (
-	arenaBlock    = 64 << 10
-	blockElements = 64
+	arenaBlock   = 64 << 10
+	arenaChanges = 64
 	// arenaFirstBlock is small, because most scans of settings read only one record.
 	arenaFirstBlock = 2 << 10
 )
@@ -205,17 +140,12 @@ func (a *arena) change(size int) *schema.Change {
 	if size > arenaBlock/4 {
 		return new(schema.Change)
 	}
-	return takeFrom(&a.changes)
-}
-
-// takeFrom removes the first element from a block, which it replaces if it is empty.
-func takeFrom[T any](block *[]T) *T {
-	if len(*block) == 0 {
-		*block = make([]T, blockElements)
+	if len(a.changes) == 0 {
+		a.changes = make([]schema.Change, arenaChanges)
 	}
-	first := &(*block)[0]
-	*block = (*block)[1:]
-	return first
+	c := &a.changes[0]
+	a.changes = a.changes[1:]
+	return c
 }
 
 // reserve returns an empty slice with capacity n. After appending to the slice, the caller passes
