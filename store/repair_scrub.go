@@ -50,7 +50,7 @@ func (s *State) runScrub() {
 	}
 	for s.cfg.ScrubPeriod > 0 {
 		began := time.Now()
-		err := s.scrub(s.scrubPause())
+		err := s.scrub(s.scrubPause(s.cfg.ScrubPeriod))
 		switch {
 		case errors.Is(err, command.ErrStopping):
 			return
@@ -68,13 +68,13 @@ func (s *State) runScrub() {
 
 // scrubPause returns a function that pauses after the given number of bytes, so that a pass over the
 // file at its current size takes about one period.
-func (s *State) scrubPause() func(bytes int) error {
+func (s *State) scrubPause(period time.Duration) func(bytes int) error {
 	size := int64(1)
 	_ = s.scrubView(func(t *fileTx, _ *schema.Meta) error {
 		size = max(size, int64(t.shared.pages.Size()))
 		return nil
 	})
-	period := s.cfg.ScrubPeriod - s.cfg.ScrubPeriod/scrubSlack
+	period -= period / scrubSlack
 	return func(bytes int) error {
 		return s.sleep(time.Duration(float64(period) * min(float64(bytes)/float64(size), 1)))
 	}

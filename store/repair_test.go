@@ -258,14 +258,14 @@ func TestScrub_ToleratesConcurrentWrites(t *testing.T) {
 func TestScrub_SpreadsPassOverPeriod(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferAge: time.Hour})
 	fillFile(t, s)
-	s.cfg.ScrubPeriod = 400 * time.Millisecond
+	const period = 400 * time.Millisecond
 	began := time.Now()
-	if err := s.scrub(s.scrubPause()); err != nil {
+	if err := s.scrub(s.scrubPause(period)); err != nil {
 		t.Fatal(err)
 	}
 	// The records fill only part of the file, so a pass may take less than the period.
-	if took := time.Since(began); took < s.cfg.ScrubPeriod/10 {
-		t.Errorf("a pass took %v of a period of %v", took, s.cfg.ScrubPeriod)
+	if took := time.Since(began); took < period/10 {
+		t.Errorf("a pass took %v of a period of %v", took, period)
 	}
 }
 
