@@ -104,7 +104,7 @@ func isRetryable(err error) bool {
 }
 
 // compact runs one step towards target in one transaction. The step ends once it has dropped about
-// limit bytes. It returns the size that the records that it has passed had in a memtable.
+// limit bytes. It returns the total size of the examined records, as changeMemory counts it.
 func (f *stateFile) compact(target uint64, limit int) (examined int64, err error) {
 	err = f.update(func(tx *writeTx, l *schema.Local) error {
 		if l.NextRev > l.Target && target > l.Target || l.Target == 0 {
@@ -169,8 +169,8 @@ func (f *stateFile) compact(target uint64, limit int) (examined int64, err error
 	return examined, err
 }
 
-// walkPosition is a position in one step of compaction. The field examined is the size that the step's
-// earlier records had in a memtable.
+// walkPosition is a position in one step of compaction. The field examined is the total size of
+// the step's earlier records, as changeMemory counts it.
 type walkPosition struct {
 	schema.Position
 	examined int64

@@ -10,8 +10,8 @@ package store
 
 const (
 	debtFactor = 2
-	// debtBuffers is the number of full buffers that may be written before applying waits. It exceeds
-	// what can be written during one flush.
+	// debtBuffers is the number of full buffers that may be written before applying waits. Fewer than
+	// that fill up during one flush, so a flush alone never makes writes wait for compaction.
 	debtBuffers = 3
 )
 

@@ -108,8 +108,8 @@ func (b *Batch) Expires(key string) (time.Time, error) {
 	return e.wallTime(&b.meta), b.err
 }
 
-// carryDeadline is called when the change l of key has been replaced by one that does not start a TTL. If
-// the key had a deadline, carryDeadline either keeps it or deletes it.
+// carryDeadline keeps or deletes the deadline of key after a write that does not start a TTL. l is the
+// key's previous change.
 func (b *Batch) carryDeadline(key string, l located, keep bool) {
 	if b.meta.Level < command.LevelExpiry || l.change == nil && !l.stored.HasMore || keep && l.at.K != 0 {
 		return

@@ -230,7 +230,7 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 	v, rec, applied := verdict{state: command.SiteSilent, heard: d.now}, r.sites[site], false
 	reports := d.reports(site)
 	var once string    // a program that does not repeat its report
-	var skipped string // one that has not reported the version, and may never run again
+	var skipped string // a program that has not reported the version, and may never run again
 	for _, want := range rec.Programs {
 		if first, err := d.firstIndex(r, site, want.Prefix); err != nil {
 			return v, err

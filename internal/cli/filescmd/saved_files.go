@@ -27,7 +27,7 @@ type savedFiles map[string]savedFile
 type savedFile struct {
 	Exists     bool
 	Owned      bool // see filePlan.owns
-	Recreated  bool // the directory was lost, so one that has its name now lacks its permissions
+	Recreated  bool // the directory was deleted, so its saved permissions apply even if it exists again
 	Mode       fs.FileMode
 	UID, GID   int
 	Modified   time.Time
