@@ -24,6 +24,7 @@ type segmentWriter struct {
 	info      types.SegmentInfo
 	file      types.WritableFile
 	end       int64 // offset after the last commit; 0 before the first
+	zeroed    int64 // offset up to which zeroAhead has written
 	dirSynced bool  // the file's directory entry is durable
 	// index is the offset of the segment's index, or 0 until the segment is sealed.
 	index uint64
@@ -182,6 +183,9 @@ func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) err
 	if w.err != nil {
 		return w.err
 	}
+	if !seal {
+		s.zeroAhead(w.done)
+	}
 	if err := s.sync(); err != nil {
 		return err
 	}
@@ -191,6 +195,24 @@ func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) err
 	s.end, s.index = w.done, index
 	s.entries.Store(&offsets)
 	return nil
+}
+
+// zeroAhead applies only to writes of these sizes. Smaller ones rarely begin a new block, and for larger
+// ones the zeros would cost more than they save.
+const minZeroedWrite, maxZeroedWrite = 1 << 10, 32 << 10
+
+var zeros [256 << 10]byte
+
+// zeroAhead writes zeros after the current write, which ends at the given offset. The preallocated file already
+// reads as zeros, but the first sync of each of its blocks must also update the file system's metadata.
+// One such sync thus makes many later ones cheaper.
+func (s *segmentWriter) zeroAhead(end int64) {
+	size, room := end-s.end, int64(s.info.SizeLimit)-end
+	if end < s.zeroed || room <= 0 || size < minZeroedWrite || size > maxZeroedWrite {
+		return
+	}
+	n, _ := s.file.WriteAt(zeros[:min(room, int64(len(zeros)))], end) // a failure changes no data
+	s.zeroed = end + int64(n)
 }
 
 // sync makes the written data durable. The first call uses raft-wal's Sync, which also syncs the

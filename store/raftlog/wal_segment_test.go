@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	walfs "github.com/hashicorp/raft-wal/fs"
@@ -225,5 +226,32 @@ func TestSegmentWriter_ResumesAfterTornWrite(t *testing.T) {
 			more[i].Index = max(want, 4) + 1 + uint64(i)
 		}
 		p.both(fmt.Sprintf("append behind a cut at %d", cut), func(w types.SegmentWriter) error { return w.Append(more) })
+	}
+}
+
+// zeroFailer is a file that counts and fails the writes of zeroAhead.
+type zeroFailer struct {
+	types.WritableFile
+	failures int
+}
+
+func (f *zeroFailer) WriteAt(b []byte, at int64) (int, error) {
+	if &b[0] != &zeros[0] {
+		return f.WritableFile.WriteAt(b, at)
+	}
+	f.failures++
+	return 0, syscall.ENOSPC
+}
+
+func TestSegmentWriter_AppendsAlthoughZerosCannotBeWritten(t *testing.T) {
+	p := newSegmentPair(t, types.SegmentInfo{ID: 7, BaseIndex: 1, MinIndex: 1, Codec: walCodecID, SizeLimit: 1 << 20})
+	file := &zeroFailer{WritableFile: p.ours.file}
+	p.ours.file = file
+	for i, size := range []int{minZeroedWrite / 2, minZeroedWrite, 2 * maxZeroedWrite} {
+		entry := types.LogEntry{Index: uint64(i + 1), Data: bytes.Repeat([]byte{1}, size)}
+		p.both("append", func(w types.SegmentWriter) error { return w.Append([]types.LogEntry{entry}) })
+	}
+	if file.failures != 1 {
+		t.Errorf("zeros followed %d writes, want only that of medium size", file.failures)
 	}
 }
