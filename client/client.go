@@ -368,7 +368,7 @@ type request struct {
 	largeResponse bool
 	// leading, if not nil, receives the records that are decoded while a long list arrives. The response
 	// body then holds only the remaining ones.
-	leading *[][]command.Record
+	leading *[]command.Record
 	// pings marks a request of a follower, which leaves a server that hangs. See failoverPinging.
 	pings bool
 	// ofJournal marks a request of a journal's writer, for which other clients' writes may be waiting.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -42,13 +41,13 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([
 		return nil, Meta{}, err
 	}
 	r, records := o.request(path), recordList{}
-	r.leading = new([][]command.Record)
+	r.leading = new([]command.Record)
 	a, err := c.doRead(ctx, r, &records)
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return nil, a.meta, err
 	}
 	if len(*r.leading) > 0 {
-		records = slices.Concat(append(*r.leading, records)...)
+		records = append(*r.leading, records...)
 	}
 	return records, a.meta, nil
 }

@@ -22,25 +22,27 @@ func Records(list []byte) ([]command.Record, error) {
 // partSize is the number of bytes that ReadRecords reads before it decodes them.
 const partSize = 1 << 20
 
-// ReadRecords reads a list of records, and decodes the leading parts of a long one while the rest is
+// ReadRecords reads a list of records, and decodes the leading records of a long one while the rest is
 // still arriving. The result rest is the list of the remaining records, for [Records]. It is in room if it fits.
-func ReadRecords(r io.Reader, room []byte) (parts [][]command.Record, rest []byte, err error) {
+func ReadRecords(r io.Reader, room []byte) (leading []command.Record, rest []byte, err error) {
 	for rest = room[:0]; ; {
 		buffer := bytes.NewBuffer(rest)
 		n, err := buffer.ReadFrom(io.LimitReader(r, partSize))
 		if rest = buffer.Bytes(); err != nil || n < partSize {
-			return parts, rest, err
+			return leading, rest, err
 		}
 		count, size := wholeItems(rest)
 		if count == 0 {
 			continue
 		}
 		d := decoder{left: size}
-		part, err := decodeItems(rest, count, d.record)
-		if err != nil {
+		if cap(leading)-len(leading) < 2*count { // Grow early, so that the last records are unlikely to cause a copy.
+			leading = append(make([]command.Record, 0, 2*(len(leading)+count)), leading...)
+		}
+		if leading, err = appendItems(leading, rest, count, d.record); err != nil {
 			return nil, nil, err
 		}
-		parts, rest = append(parts, part), rest[:copy(rest, rest[size:])]
+		rest = rest[:copy(rest, rest[size:])]
 	}
 }
 
@@ -149,7 +151,7 @@ func decodeList[T any](list []byte, decode func(item []byte, into *T) error) ([]
 	if len(f.Left) > 0 {
 		return nil, errors.New("unexpected data after the end of the list")
 	}
-	return decodeItems(list, n, decode)
+	return appendItems(make([]T, 0, n), list, n, decode)
 }
 
 // wholeItems returns the number and the total size of the complete items with which a list begins.
@@ -160,10 +162,10 @@ func wholeItems(list []byte) (n, size int) {
 	return n, size
 }
 
-// decodeItems decodes the first n items of a list.
-func decodeItems[T any](list []byte, n int, decode func(item []byte, into *T) error) ([]T, error) {
-	items, f := make([]T, n), bytesutil.Fields{Left: list}
-	for i := range items {
+// appendItems decodes the first n items of a list into the spare capacity of items.
+func appendItems[T any](items []T, list []byte, n int, decode func(item []byte, into *T) error) ([]T, error) {
+	items, f := items[:len(items)+n], bytesutil.Fields{Left: list}
+	for i := len(items) - n; i < len(items); i++ {
 		if err := decode(nextItem(&f), &items[i]); err != nil {
 			return nil, err
 		}
