@@ -216,3 +216,12 @@ func TestRootedToken_RejectsKeyThatIsTooLongWithRoot(t *testing.T) {
 	w := ask(t, s, "PUT", "/v1/kv/"+strings.Repeat("k", command.MaxKey), "v", "X-Consul-Token", s.rootedToken("team/"))
 	want(t, w, 400, "Invalid key: it is too long once the token's root prefix team/ is added")
 }
+
+func TestRootedToken_CountsSameBytesAtPastRevision(t *testing.T) {
+	s := newGuarded(t)
+	team := s.rootedToken("team-a/")
+	want(t, ask(t, s, "PUT", "/v1/kv/x", "1", "X-Consul-Token", team), 200, "true")
+	then := ask(t, s, "GET", "/v1/kv/?count", "", "X-Consul-Token", team)
+	want(t, ask(t, s, "PUT", "/v1/kv/y", "2", "X-Consul-Token", team), 200, "true")
+	want(t, ask(t, s, "GET", "/v1/kv/?count&rev="+then.Header().Get("X-Consul-Index"), "", "X-Consul-Token", team), 200, then.Body.String())
+}

@@ -172,7 +172,7 @@ func (x *exchange) countKeys(v command.View) error {
 		began := time.Now()
 		serr := v.Scan(r.key, "", func(rec command.Record) bool {
 			keys++
-			bytes += uint64(len(rec.Key) + len(rec.Value))
+			bytes += uint64(len(x.root()) + len(rec.Key) + len(rec.Value)) // as stored, like TreeSize
 			err = x.checkListingLimits(int(keys), began)
 			return err == nil
 		})
