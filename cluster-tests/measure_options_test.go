@@ -78,6 +78,14 @@ var dataOperations = []dataOperation{
 		})
 		return cmp.Or(expectResult(err, synced, nil), expectResult(n, c.size, nil))
 	}},
+	{"fill a cache", "keys", listSizes, "token TTL", nil, func(c *dataCall) error {
+		cache, err := c.api.Cache(c.ctx, c.stored("list"), client.CacheOptions{})
+		if err != nil {
+			return err
+		}
+		defer cache.Close()
+		return expectResult(cache.View().Len(), c.size, nil)
+	}},
 	{"history", "changes", historySizes, optionsOfReads, nil, func(c *dataCall) error {
 		changes, _, err := c.api.History(c.ctx, c.stored("history"), client.Span{}, c.reads...)
 		return expectResult(len(changes), c.size, err)
@@ -123,6 +131,10 @@ var dataOperations = []dataOperation{
 		res, _, err := c.api.Move(c.ctx, c.key+"/", c.key+"-moved/", client.CopyOptions{Recurse: true, Overwrite: true})
 		return expectResult(int(res.Keys), c.size, err)
 	}},
+	{"undo", "keys", batchSizes, "token quota TTL schema", (*dataCall).putTree, func(c *dataCall) error {
+		_, sum, err := c.api.Undo(c.ctx, c.key+"/", client.UndoOptions{Change: c.index})
+		return expectResult(int(sum.Deleted), c.size, err)
+	}},
 	{"lock and unlock", "bytes", valueSizes[:1], "token quota schema", nil, func(c *dataCall) error {
 		lock, err := c.api.Lock(c.ctx, c.key, client.LockOptions{Value: jsonDocument(c.size)})
 		if err != nil {
@@ -135,7 +147,7 @@ var dataOperations = []dataOperation{
 // costReasons explains the cells that may cost over a third more than the plain operation.
 var costReasons = []struct{ cells, reason string }{
 	{`once$`, "stores the result"},
-	{`^(list|transaction/.*gets)/.*/TTL$`, "reads each deadline"},
+	{`^(list|fill a cache|transaction/.*gets)/.*/TTL$`, "reads each deadline"},
 	{`/64 .*/TTL$`, "updates each deadline"},
 	{`/schema$`, "parses each value"},
 	{`/consistent$`, "asks the voters"},
