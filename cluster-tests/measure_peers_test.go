@@ -83,8 +83,7 @@ var (
 		{what: "lists of 1,000 keys", op: bench.List, at: learnerPlace, underWay: 8, ways: plainWay, keys: 1000},
 		{what: "turns at one lock", op: bench.Lock, at: learnerPlace, underWay: 16, ways: plainWay, keys: 1},
 	}
-	// programLoads lists the loads that run on three voters alone. The last three leave much data
-	// behind, which would slow down any loads after them.
+	// programLoads lists the loads that run on three voters alone.
 	programLoads = []peersLoad{
 		{what: "lists of 1,000 keys", op: bench.List, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000},
 		{what: "lists of 20 keys", op: bench.List, at: leaderPlace, underWay: 8, ways: plainWay, keys: 20},
@@ -93,12 +92,16 @@ var (
 		{what: "writes to 200 watchers on one client", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchers: 200, watchBy: bench.WatchClient},
 		{what: "writes to 200 watchers on 200 clients", op: bench.Put, at: leaderPlace, underWay: 8, ways: plainWay, keys: 1000, watchers: 200, watchBy: bench.WatchClients},
 		{what: "turns at one lock", op: bench.Lock, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1},
-		{what: "turns at separate locks", op: bench.OwnLock, at: leaderPlace, underWay: 64, ways: plainWay, keys: 64},
 		{what: "turns at separate locks with reused sessions", op: bench.Acquire, at: leaderPlace, underWay: 64, ways: plainWay, keys: 64},
+		{what: "writes with deletes", op: bench.Delete, at: leaderPlace, underWay: 64, ways: plainWay, keys: measureKeys},
+	}
+	// heavyLoads is like programLoads, but each load gets a new cluster, so that it does not pay for
+	// flushing and compacting the writes of another.
+	heavyLoads = []peersLoad{
+		{what: "turns at separate locks", op: bench.OwnLock, at: leaderPlace, underWay: 64, ways: plainWay, keys: 64},
 		{what: "writes beside 2,000 watches of separate prefixes", op: bench.Put, at: leaderPlace, underWay: 16, ways: plainWay, keys: 2000, watchers: 2000, watchBy: bench.WatchPrefixes},
 		{what: "writes with a TTL", op: bench.PutTTL, at: leaderPlace, underWay: 64, ways: plainWay, keys: measureKeys},
 		{what: "lists of 50,000 keys", op: bench.List, at: leaderPlace, underWay: 1, ways: plainWay, keys: 50_000},
-		{what: "writes with deletes", op: bench.Delete, at: leaderPlace, underWay: 64, ways: plainWay, keys: measureKeys},
 		{what: "transactions of 10 writes", op: bench.Txn, at: leaderPlace, underWay: 64, ways: plainWay},
 		{what: "linearizable reads of 64 KiB", op: bench.Consistent, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1000, value: 64 << 10},
 		{what: "writes of 64 KiB", op: bench.Put, at: leaderPlace, underWay: 16, ways: plainWay, keys: 1000, value: 64 << 10},
@@ -133,7 +136,8 @@ func TestMeasurePeers(t *testing.T) {
 	withoutLearner, _ := products(threeSites[:len(voters)])
 	if *peersSystems != "" {
 		wanted := strings.Split(*peersSystems, ",")
-		all = slices.DeleteFunc(all, func(p product) bool { return !slices.Contains(wanted, p.name) })
+		unwanted := func(p product) bool { return !slices.Contains(wanted, p.name) }
+		all, withoutLearner = slices.DeleteFunc(all, unwanted), slices.DeleteFunc(withoutLearner, unwanted)
 		if len(all) < len(wanted) {
 			t.Fatalf("-peers-systems %s: not all of them are there; absent: %q", *peersSystems, absent)
 		}
@@ -151,20 +155,28 @@ func TestMeasurePeers(t *testing.T) {
 		result.Systems = append(result.Systems, compared{p.name, p.version})
 	}
 	for round := range *peersRounds {
-		for _, p := range all {
-			take := func(name string, start func(*testing.T) system, loads []peersLoad, ways ...way) {
-				turn := &peersTurn{name: p.name, seed: uint64(round+1) << 16, chosen: chosen, result: result, kills: slices.Contains(ways, byHTTP)}
-				if start != nil && turn.hasWork(loads, ways) {
-					t.Run(fmt.Sprintf("round %d/%s/%s", round+1, p.name, name), func(t *testing.T) {
-						turn.t, turn.system = t, start(t)
-						turn.run(loads, ways)
-					})
-				}
+		take := func(name string, p product, loads []peersLoad, ways ...way) {
+			start := p.start
+			if slices.Contains(ways, byTLS) {
+				start = p.startTLS
 			}
-			take("sites", p.start, siteLoads, byClient, byHTTP)
-			take("TLS", p.startTLS, siteLoads, byTLS)
-			same := slices.IndexFunc(withoutLearner, func(q product) bool { return q.name == p.name })
-			take("programs", withoutLearner[same].start, programLoads, byClient)
+			turn := &peersTurn{name: p.name, seed: uint64(round+1) << 16, chosen: chosen, result: result, kills: slices.Contains(ways, byHTTP)}
+			if start != nil && turn.hasWork(loads, ways) {
+				t.Run(fmt.Sprintf("round %d/%s/%s", round+1, p.name, name), func(t *testing.T) {
+					turn.t, turn.system = t, start(t)
+					turn.run(loads, ways)
+				})
+			}
+		}
+		for i, p := range all {
+			take("sites", p, siteLoads, byClient, byHTTP)
+			take("TLS", p, siteLoads, byTLS)
+			take("programs", withoutLearner[i], programLoads, byClient)
+		}
+		for _, l := range heavyLoads {
+			for _, p := range withoutLearner {
+				take(l.what, p, []peersLoad{l}, byClient)
+			}
 		}
 	}
 	rank := func(r *measurement) int {

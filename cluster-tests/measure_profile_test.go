@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -42,30 +43,27 @@ func TestMeasureProfile(t *testing.T) {
 	var table strings.Builder
 	table.WriteString("| load | per second | kernel | idle | load generator and other programs | Go scheduler and GC | checksums | bbolt, hashicorp/raft | other Holdfast code |\n|---|" + strings.Repeat("--:|", 1+numCategories) + "\n")
 	var largeRate float64
-	for _, nodes := range []int{len(voters) + 1, len(voters)} {
-		specs, loads := threeSites[:nodes], siteLoads
-		if nodes == len(voters) {
-			loads = programLoads
-		}
-		t.Run(fmt.Sprint(len(specs), " nodes"), func(t *testing.T) {
-			s := &ownSystem{cluster: startCluster(t, specs)}
-			p := &peersTurn{t: t, name: ownName, system: s}
-			p.warmUp()
-			for _, l := range loads {
-				for _, w := range l.ways {
-					if w == byTLS || w == byHTTP && l.underWay < 256 || w == byClient && l.op != bench.Put && l.op != bench.Txn && l.op != bench.OwnLock || l.watchBy != "" && l.watchBy != bench.WatchPrefixes {
-						continue
-					}
-					rate, shares := profileLoad(p, s, l, w)
-					fmt.Fprintf(&table, "| %s | %s |", l.row(w), formatValue(rate, true))
-					for _, share := range shares {
-						fmt.Fprintf(&table, " %.0f |", 100*share)
-					}
-					table.WriteString("\n")
-					largeRate = max(largeRate, rate*float64(l.value))
-				}
+	profile := func(t *testing.T, specs []spec, loads []peersLoad) {
+		s := &ownSystem{cluster: startCluster(t, specs)}
+		p := &peersTurn{t: t, name: ownName, system: s}
+		p.warmUp()
+		for _, l := range loads {
+			rate, shares := profileLoad(p, s, l)
+			fmt.Fprintf(&table, "| %s | %s |", l.row(byClient), formatValue(rate, true))
+			for _, share := range shares {
+				fmt.Fprintf(&table, " %.0f |", 100*share)
 			}
-		})
+			table.WriteString("\n")
+			if l.op == bench.Put {
+				largeRate = max(largeRate, rate*float64(l.value))
+			}
+		}
+	}
+	t.Run("sites", func(t *testing.T) {
+		profile(t, andLearner(voters), slices.DeleteFunc(slices.Clone(siteLoads), func(l peersLoad) bool { return l.op != bench.Put }))
+	})
+	for _, l := range heavyLoads {
+		t.Run(l.what, func(t *testing.T) { profile(t, voters, []peersLoad{l}) })
 	}
 	files := 2 * len(voters)
 	fmt.Fprintf(&table, "\nThree voters store values of 64 KiB at %.0f MB/s. Each value is written to %d files. For comparison, the disk writes that many plain files, synced after each MiB, at %.0f MB/s each.\n",
@@ -75,11 +73,11 @@ func TestMeasureProfile(t *testing.T) {
 
 // profileLoad runs a load under perf, and returns its operations per second and each category's
 // share of the CPU time.
-func profileLoad(p *peersTurn, s *ownSystem, l peersLoad, w way) (rate float64, shares [numCategories]float64) {
+func profileLoad(p *peersTurn, s *ownSystem, l peersLoad) (rate float64, shares [numCategories]float64) {
 	cfg := p.prepare(l, p.nodeAt(l.at))
 	cfg.WarmUp, cfg.Duration = 0, profileTime
 	data := filepath.Join(p.t.TempDir(), "perf.data")
-	load := s.benchCommand(cfg, l.op, cfg.Addresses[0], w)
+	load := s.benchCommand(cfg, l.op, cfg.Addresses[0], byClient)
 	res := p.benchIn(exec.Command("perf", append([]string{"record", "-q", "-a", "-g", "-F", "499", "-e", "cpu-clock", "-o", data, "--"}, load.Args...)...), cfg)
 	script, err := exec.Command("perf", "script", "-i", data, "-F", "pid,ip,sym").Output()
 	if err != nil {
