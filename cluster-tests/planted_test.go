@@ -282,7 +282,7 @@ func leaderCutOff(c *cluster, w *traffic) {
 // shortSessions allows session TTLs as short as one second.
 var shortSessions = []string{"--session-ttl-min", "1s"}
 
-// The planted bugs in the code must be exactly those in the table in docs/TESTING.md, and some test
+// The planted bugs in the code must be exactly those in the table in docs/contributing/testing.md, and some test
 // must look for each of them.
 func TestPlantedBugs_AreDocumentedAndTested(t *testing.T) {
 	asked := regexp.MustCompile(`planted\.Bug\("([a-z-]+)"\)`)
@@ -303,7 +303,7 @@ func TestPlantedBugs_AreDocumentedAndTested(t *testing.T) {
 			}
 		}
 	}
-	text, err := os.ReadFile("../docs/TESTING.md")
+	text, err := os.ReadFile("../docs/contributing/testing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -314,7 +314,7 @@ func TestPlantedBugs_AreDocumentedAndTested(t *testing.T) {
 		inDocs[found[1]] = true
 	}
 	if len(inCode) == 0 || !maps.Equal(inCode, inDocs) {
-		t.Errorf("bugs in the code: %v\nbugs in docs/TESTING.md: %v", slices.Sorted(maps.Keys(inCode)), slices.Sorted(maps.Keys(inDocs)))
+		t.Errorf("bugs in the code: %v\nbugs in docs/contributing/testing.md: %v", slices.Sorted(maps.Keys(inCode)), slices.Sorted(maps.Keys(inDocs)))
 	}
 	for bug := range inCode {
 		if !strings.Contains(inTests, strconv.Quote(bug)) {

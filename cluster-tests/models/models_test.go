@@ -1,5 +1,5 @@
 // Package models holds Spin models of the protocols that are Holdfast's own. make model-check verifies
-// them, and docs/TESTING.md says what that proves.
+// them, and docs/contributing/testing.md says what that proves.
 //
 // The tests read these lines from the comment at the top of each model:
 //

@@ -1,6 +1,6 @@
 package main
 
-// plants lists the bugs. docs/TESTING.md says which checker must find each one.
+// plants lists the bugs. docs/contributing/testing.md says which checker must find each one.
 var plants = []plant{
 	{"clock-in-apply", "fsm/kv.go", `	case command.PutAlways:
 		return set(b, c)`, `	case command.PutAlways:

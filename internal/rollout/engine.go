@@ -1,5 +1,5 @@
 // Package rollout gives a version of a prefix to many sites in waves, and takes it back if a site fails.
-// docs/ROLLOUT-DESIGN.md explains the rules.
+// docs/contributing/rollout-design.md explains the rules.
 //
 // An [Engine] works in rounds. Each round reads the stored records (records.go) and the sites' reports (evidence.go),
 // and decides on conditional commands (decide.go, actions.go). Only the Engine reads a clock or commits anything.

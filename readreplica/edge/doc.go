@@ -1,5 +1,5 @@
 // Package edge implements edges: replicas of a subset of the keys that are not members of the
-// cluster, and that open all of their connections themselves. docs/EDGE-DESIGN.md explains the
+// cluster, and that open all of their connections themselves. docs/contributing/edge-design.md explains the
 // design.
 //
 // An [Edge] follows one upstream at a time, stores what it receives in a subset.Replica, and serves
