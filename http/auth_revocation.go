@@ -60,6 +60,10 @@ func (x *exchange) uploadBody() io.Reader {
 	return authorizedBody{x}
 }
 
+// stalledUpload is how long a read of an upload may block before the token is watched. The watch costs
+// more than most reads, and the token is checked after each read anyway.
+const stalledUpload = 10 * time.Millisecond
+
 type authorizedBody struct{ x *exchange }
 
 func (b authorizedBody) Read(p []byte) (int, error) {
@@ -68,12 +72,19 @@ func (b authorizedBody) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	var revoked error
-	stop := x.onRevocation(func(err error) {
-		revoked = err
-		x.extendReadDeadline(time.Nanosecond)
+	stops := make(chan func(), 1)
+	stalled := time.AfterFunc(stalledUpload, func() {
+		stops <- x.onRevocation(func(err error) {
+			revoked = err
+			x.extendReadDeadline(time.Nanosecond)
+		})
 	})
 	n, err := x.r.Body.Read(p)
-	if stop(); revoked != nil {
+	if !stalled.Stop() {
+		stop := <-stops
+		stop()
+	}
+	if revoked != nil {
 		return 0, revoked
 	}
 	if err := x.guard.Identify(); err != nil {
