@@ -176,7 +176,7 @@ func TestMeasureOptions(t *testing.T) {
 					for _, place := range []string{"voter", "learner", "edge"} {
 						name := fmt.Sprintf("%s/%d %s/%s", op.name, size, op.unit, place)
 						options := slices.DeleteFunc(strings.Fields("plain "+op.options), func(o string) bool { return !only.MatchString(name + "/" + o) })
-						if len(options) == 0 {
+						if len(options) == 0 || op.name == "undo" && place == "edge" { // edges do not serve undos
 							continue
 						}
 						var cells []*optionsCell
