@@ -10,20 +10,23 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
 var (
 	measureOut  = flag.String("measure-out", "", "TestMeasurePeers, TestMeasureGrowth: write tables, figures and pictures to this `folder`")
-	measureDocs = flag.String("measure-docs", "", "TestMeasurePeers, TestMeasureGrowth: update reference/performance.md and images/ in this docs `directory`")
+	measureDocs = flag.String("measure-docs", "", "update the generated tables and charts of a benchmark in this docs `directory`")
 )
+
+// resultPages lists the pages in the docs directory that have generated results.
+var resultPages = []string{"reference/performance.md", "contributing/benchmarks.md"}
 
 // Locations in the docs directory.
 const (
-	performancePage = "reference/performance.md"
-	picturesDir     = "images"
-	pictureLink     = "../" + picturesDir + "/" // how performancePage links to picturesDir
+	picturesDir = "images"
+	pictureLink = "../" + picturesDir + "/" // how resultPages link to picturesDir
 )
 
 // metric is a measured quantity that appears in tables and charts.
@@ -160,22 +163,25 @@ func (p publication) writePictures(folder string) error {
 }
 
 // document writes the pictures into the docs directory's images/, and replaces the text between the
-// publication's markers in its performance page.
+// publication's markers in the result page that has them.
 func (p publication) document(folder string) error {
-	page := filepath.Join(folder, performancePage)
-	b, err := os.ReadFile(page)
-	if err != nil {
-		return err
+	for _, name := range resultPages {
+		page := filepath.Join(folder, name)
+		b, err := os.ReadFile(page)
+		if err != nil {
+			return err
+		}
+		before, rest, _ := strings.Cut(string(b), p.beginMark())
+		_, after, found := strings.Cut(rest, endMark)
+		if !found {
+			continue
+		}
+		if err := p.writePictures(filepath.Join(folder, picturesDir)); err != nil {
+			return err
+		}
+		return os.WriteFile(page, []byte(before+p.beginMark()+"\n"+p.text+"\n"+endMark+after), 0o644)
 	}
-	before, rest, begins := strings.Cut(string(b), p.beginMark())
-	_, after, ends := strings.Cut(rest, endMark)
-	if !begins || !ends {
-		return fmt.Errorf("%s has no place for the result: it lacks the line %q or, after it, %q", page, strings.TrimSpace(p.beginMark()), strings.TrimSpace(endMark))
-	}
-	if err := p.writePictures(filepath.Join(folder, picturesDir)); err != nil {
-		return err
-	}
-	return os.WriteFile(page, []byte(before+p.beginMark()+"\n"+p.text+"\n"+endMark+after), 0o644)
+	return fmt.Errorf("%s has no place for the result: none of %q has the line %q and, after it, %q", folder, resultPages, strings.TrimSpace(p.beginMark()), strings.TrimSpace(endMark))
 }
 
 func (p publication) beginMark() string {
@@ -186,10 +192,14 @@ const endMark = "<!-- to here -->\n"
 
 func TestPublication_ReplacesTextBetweenMarkers(t *testing.T) {
 	folder := t.TempDir()
-	page := filepath.Join(folder, performancePage)
-	if err := os.Mkdir(filepath.Dir(page), 0o755); err != nil {
+	pages := fstest.MapFS{}
+	for _, name := range resultPages {
+		pages[name] = &fstest.MapFile{}
+	}
+	if err := os.CopyFS(folder, pages); err != nil {
 		t.Fatal(err)
 	}
+	page := filepath.Join(folder, resultPages[len(resultPages)-1])
 	one, other := publication{name: "one", pictures: map[string][]byte{"one.svg": []byte("drawn")}}, publication{name: "other"}
 	begins := "above\n" + other.beginMark() + "another's\n" + endMark + one.beginMark()
 	if err := os.WriteFile(page, []byte(begins+"old\n"+endMark+"below\n"), 0o644); err != nil {
@@ -218,18 +228,24 @@ func TestPublication_ReplacesTextBetweenMarkers(t *testing.T) {
 			t.Errorf("%q was changed to %q", unmarked, got)
 		}
 	}
-	// The real page, which the make targets update with DOCS=docs, must have the markers.
-	b, err := os.ReadFile("../docs/reference/performance.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, p := range []publication{(&comparison{}).publication(), (&growth{}).publication(), optionCosts{}.publication()} {
-		if strings.Count(string(b), p.beginMark()) != 1 {
-			t.Errorf("docs/reference/performance.md has no place for the result of make bench-%s", p.name)
+}
+
+func TestResultPages_HaveOnePlaceForEachBenchmark(t *testing.T) {
+	var all strings.Builder
+	for _, name := range resultPages {
+		b, err := os.ReadFile(filepath.Join("../docs", name))
+		if err != nil {
+			t.Fatal(err)
 		}
+		if begins, ends := strings.Count(string(b), "writes from here -->\n"), strings.Count(string(b), endMark); begins != ends {
+			t.Errorf("%s has %d begin markers and %d end markers", name, begins, ends)
+		}
+		all.Write(b)
 	}
-	if places := strings.Count(string(b), "writes from here -->\n"); strings.Count(string(b), endMark) != places {
-		t.Errorf("docs/reference/performance.md has %d places for results, and another number of ends", places)
+	for _, p := range []publication{(&comparison{}).publication(), (&growth{}).publication(), optionCosts{}.publication(), {name: "profile"}} {
+		if n := strings.Count(all.String(), p.beginMark()); n != 1 {
+			t.Errorf("%q have %d places for the result of make bench-%s, want 1", resultPages, n, p.name)
+		}
 	}
 }
 
