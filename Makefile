@@ -5,8 +5,10 @@ SHELL       := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := build
 
-# The version comes from the nearest Git tag. Without a tag, the binary keeps its default.
-VERSION     ?= $(shell git describe --tags --dirty 2>/dev/null | sed 's/^v//')
+# The version comes from the source, so that it is the same with and without make. The commit tells builds apart.
+SOURCE_VERSION := $(shell sed -n 's/^var version = "\(.*\)"/\1/p' cmd/holdfast/main.go)
+
+VERSION     ?= $(SOURCE_VERSION)
 COMMIT      ?= $(shell git rev-parse HEAD 2>/dev/null)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # nomsgpack leaves out gin's MessagePack codec, which Holdfast does not use. Every go command here gets the

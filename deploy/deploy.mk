@@ -3,7 +3,7 @@
 PLATFORMS         ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 DIST              ?= bin/dist
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
-RELEASE            = $(or $(VERSION),$(shell sed -n 's/^var version = "\(.*\)"/\1/p' cmd/holdfast/main.go))
+RELEASE            = $(or $(VERSION),$(SOURCE_VERSION))
 TOOL_FLAGS        := -trimpath -buildvcs=false -ldflags=-w
 
 .PHONY: packages packages-test manifests chart-test arm64-test kubernetes-test monitoring alerts-test examples-test

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-// version is set in release builds with -ldflags "-X main.version=1.2.3". Without a Git tag,
-// deploy/deploy.mk reads the default from this line.
-var version = "0.1.0-dev"
+// version is the version of every kind of build. The Makefile reads it from this line, and
+// `make VERSION=1.2.3` overrides it with -ldflags "-X main.version=1.2.3".
+var version = "1.0.0"
 
 // commit is set by the Makefile, the Dockerfile and the release tool. If it is empty, the version
 // command shows the revision that the Go toolchain recorded.

@@ -134,7 +134,7 @@ spec:
               app.kubernetes.io/instance: holdfast-shop-17
       containers:
         - name: holdfast
-          image: "holdfast:0.1.0-dev"
+          image: "holdfast:1.0.0"
           args:
             - agent
             - --config=/settings/holdfast.json

@@ -5,7 +5,7 @@ site: home
 # site that needs only some keys and admits no connections.
 role: voter
 # The number of nodes. For voters, use 1, 3 or 5. Before you lower it, remove the highest-numbered nodes with
-# `holdfast operator remove-peer`, or with `holdfast edges remove` if they are edges.
+# `holdfast operator remove-peer`, or with `holdfast nodes remove` if they are edges.
 replicas: 3
 # The peer addresses (HOST:8300) of the voters of an existing cluster. Required for learners and edges. If
 # the list is empty, voters form a new cluster.
