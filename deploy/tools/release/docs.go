@@ -13,15 +13,19 @@ const repositoryURL = "https://github.com/holdfast-db/holdfast"
 // relativeLink matches the path of a Markdown link that has no scheme.
 var relativeLink = regexp.MustCompile(`\]\(([^)#:\s]+)([)#])`)
 
-// isDoc reports whether a path in the repository is shipped as documentation.
+// isDoc reports whether a path in the repository is shipped as documentation. The pages for
+// contributors are not, because they describe the source tree.
 func isDoc(name string) bool {
+	if name == "CONTRIBUTING.md" || strings.HasPrefix(name+"/", "docs/contributing/") {
+		return false
+	}
 	if name == "docs" || strings.HasPrefix(name, "docs/") {
 		return path.Ext(name) != ".go"
 	}
 	return name == "LICENSE" || path.Dir(name) == "." && path.Ext(name) == ".md"
 }
 
-// addDocs adds the docs directory, the licence and the top-level Markdown files of the repository.
+// addDocs adds the manual, the licence and the top-level Markdown files of the repository.
 // Links to other files of the repository, such as examples, become links to those files online.
 func (all *files) addDocs(repository fs.FS, commit string) error {
 	online := repositoryURL + "/blob/" + cmp.Or(commit, "main") + "/"

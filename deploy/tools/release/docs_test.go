@@ -33,3 +33,23 @@ func TestAddDocs_ShipsTheTreeAndLinksToSourcesOnline(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestAddDocs_LinksToPagesForContributorsOnline(t *testing.T) {
+	repository := fstest.MapFS{
+		"README.md":              {Data: []byte("[a](CONTRIBUTING.md) [b](docs/contributing/b.md)")},
+		"CONTRIBUTING.md":        {},
+		"docs/contributing/b.md": {},
+	}
+	var all files
+	if err := all.addDocs(repository, "abc123"); err != nil {
+		t.Fatal(err)
+	}
+	if len(all) != 1 {
+		t.Fatalf("got %d files, want only README.md", len(all))
+	}
+	online := repositoryURL + "/blob/abc123/"
+	want := "[a](" + online + "CONTRIBUTING.md) [b](" + online + "docs/contributing/b.md)"
+	if got := string(all[0].content); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
