@@ -1,6 +1,6 @@
 # There are two ways to build the image:
 #
-#   docker build -t holdfast .
+#   docker build --pull --build-arg COMMIT=$(git rev-parse HEAD) -t holdfast .
 #       compiles the sources in this directory, and needs only Docker.
 #
 #   docker build --target prebuilt -t holdfast -f Dockerfile bin/image
@@ -13,6 +13,7 @@
 # and its COPY patterns also match some files in the source tree, which keeps that unused stage from failing
 # in a build from source.
 
+# This tag follows the newest patch of the Go version in go.mod. --pull replaces an older image in the cache.
 ARG GO_VERSION=1.26
 
 # Settings that both images share. They have no shell. The one binary is the server, the command line (`docker

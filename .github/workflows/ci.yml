@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # release.yml runs the same checks
 
 permissions:
   contents: read
@@ -15,14 +16,17 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 180 # the checks take about 85 minutes on two cores
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases from the history
-      - uses: actions/setup-go@v5
+          persist-credentials: false
+      - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          # go-version-file would install exactly the patch that go.mod names, which is only a minimum.
+          go-version: "1.26"
+          check-latest: true
       # Root is needed for network namespaces, FUSE and installing packages.
       - name: Run .ci/run
         run: |
