@@ -6,17 +6,29 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 RELEASE            = $(or $(VERSION),$(SOURCE_VERSION))
 TOOL_FLAGS        := -trimpath -buildvcs=false -ldflags=-w
 
-.PHONY: packages packages-test manifests chart-test arm64-test kubernetes-test monitoring alerts-test examples-test
+.PHONY: release check-tag packages packages-test manifests chart-test arm64-test kubernetes-test monitoring alerts-test examples-test
 
 bin/tools/%: export CGO_ENABLED := 0
 arm64-test kubernetes-test alerts-test examples-test: export CGO_ENABLED := 0
 arm64-test kubernetes-test alerts-test examples-test: export GOFLAGS += -trimpath -vet=off -count=1
 
-packages: bin/tools/release ## build tarballs, deb, rpm, images, SBOMs and checksums for PLATFORMS in bin/dist
+# A release has a directory of its own, which is emptied first, because everything in it gets published.
+release: bin/tools/helm ## build and verify all files of a release in bin/release
+	rm -rf bin/release
+	$(MAKE) --no-print-directory packages DIST=bin/release
+	$< lint --quiet --strict --kube-version 1.30.0 bin/release/holdfast-$(RELEASE).tgz
+	deploy/release/verify bin/release
+
+check-tag: ## check that TAG is the tag for the version in the source
+	@[ "$${TAG-}" = "v$(SOURCE_VERSION)" ] || \
+		{ echo "TAG is \"$${TAG-}\", but the version in cmd/holdfast/main.go needs the tag v$(SOURCE_VERSION)" >&2; exit 1; }
+
+packages: bin/tools/release ## build tarballs, deb, rpm, images, SBOMs, the chart and checksums for PLATFORMS in bin/dist
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $< -version $(RELEASE) -commit "$(COMMIT)" -out $(DIST) $(PLATFORMS)
 
 packages-test: ## test that the packages are reproducible, install, upgrade and purge; needs root and dpkg
 	go test -C deploy/tools/release -trimpath .
+	deploy/release/test
 	deploy/packages/test
 
 manifests: bin/tools/helm ## regenerate deploy/kubernetes from the Helm chart

@@ -62,6 +62,13 @@ func (r *release) makeAll(platforms []string) (err error) {
 			return fmt.Errorf("%s: %w", platform, err)
 		}
 	}
+	chart, err := chartFiles(os.DirFS("deploy/helm/holdfast"), r.version)
+	if err != nil {
+		return err
+	}
+	if err := chart.writeTarball(r.result("holdfast-"+r.version+".tgz"), "holdfast", r.date); err != nil {
+		return err
+	}
 	return r.writeChecksums()
 }
 
