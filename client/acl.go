@@ -156,7 +156,7 @@ func (c *Client) Tokens(ctx context.Context, opts ...ReadOption) ([]Token, Meta,
 }
 
 // Token returns the ACL token with the given accessor ID. The accessor "self" selects the client's
-// own token. If the token does not exist, the error matches [command.ErrForbidden].
+// own token. If the token does not exist, the error matches [ErrForbidden].
 func (c *Client) Token(ctx context.Context, accessor string, opts ...ReadOption) (Token, Meta, error) {
 	return call[Token](ctx, c, read(opts).request("/v1/acl/token/"+accessor))
 }
@@ -260,7 +260,7 @@ func (c *Client) AuthorizeCopy(ctx context.Context, from, to string, keys ...str
 }
 
 // ACLCheck says how a node treats a change of ACLs that probably grants more than intended. By default it
-// applies the change and logs a warning. Nodes below protocol version 8 check nothing.
+// applies the change and logs a warning.
 type ACLCheck string
 
 const (

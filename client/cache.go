@@ -51,7 +51,7 @@ type Cache struct {
 //
 // Cache retries temporary failures until ctx is done, and then returns an error that matches both
 // the context's cause and the last failure. It returns other errors at once, such as
-// command.ErrForbidden if the token may not read the whole prefix. ctx applies only to this first
+// ErrForbidden if the token may not read the whole prefix. ctx applies only to this first
 // load. Afterwards the cache retries all failures, and reports them through [Cache.Err].
 //
 // The first state includes the client's earlier writes, unless no node can reach a leader. If ctx has

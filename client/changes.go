@@ -60,7 +60,7 @@ const maxChangesPerResponse = 10_000
 // the oldest retained revision. The last change in the result may be older than that, in which case
 // it gives the key's state at that revision.
 //
-// History returns [command.ErrKeyNotFound] if the key did not exist at any retained revision.
+// History returns [ErrKeyNotFound] if the key did not exist at any retained revision.
 func (c *Client) History(ctx context.Context, key string, span Span, opts ...ReadOption) ([]Change, Meta, error) {
 	if strings.HasPrefix(key, "/") {
 		return nil, Meta{}, leadingSlashError("key", key)
@@ -88,7 +88,7 @@ func (c *Client) History(ctx context.Context, key string, span Span, opts ...Rea
 // returns that error unchanged, and next is the revision of the failed change, so that the later
 // call delivers that whole revision again.
 //
-// If span.From has been compacted, Changes returns an [*Error] that matches [command.ErrCompacted]
+// If span.From has been compacted, Changes returns an [*Error] that matches [ErrCompacted]
 // and whose Oldest field is the oldest retained revision.
 func (c *Client) Changes(ctx context.Context, prefix string, span Span, fn func(Change) error, opts ...ReadOption) (next uint64, meta Meta, err error) {
 	if strings.HasPrefix(prefix, "/") {

@@ -85,7 +85,7 @@ type Config struct {
 	// Calls do not overlap. They delay those followers, so OnHealth must not block or stop one.
 	OnHealth func(FollowerHealth)
 	// OnRightsLost, if not nil, is called when the token loses the right to read some keys under a watched prefix, so
-	// that the watch omits their changes. Calls may overlap, and must not block. It needs protocol version 8.
+	// that the watch omits their changes. Calls may overlap, and must not block.
 	OnRightsLost func(prefix string)
 	// OnRightsGained is like OnRightsLost, but is called when the token may have gained such a right. The watch does not
 	// repeat the changes that it has omitted, so start it again with Start.Init. A [Cache] does that by itself.

@@ -57,7 +57,7 @@ func (c *Client) ReplicaStatus(ctx context.Context) (command.ReplicaStatus, Meta
 
 // PauseReplica pauses replication to the first server in [Config].Addresses, and returns that
 // server's new status. No other server is tried. The server must be a learner, or PauseReplica
-// returns [command.ErrNotLearner].
+// returns [ErrNotLearner].
 //
 // The learner keeps serving the data that it has. It stays paused, even across restarts, until
 // [Client.ResumeReplica] is called.

@@ -22,7 +22,7 @@ type CopyOptions struct {
 	Overwrite bool
 	// Atomic rejects a prefix that is too large for one step, instead of taking several steps.
 	Atomic bool
-	// Strict makes a copy at an edge fail with [command.ErrKeyLocked] instead of setting CopyResult.MaybeEphemeral.
+	// Strict makes a copy at an edge fail with [ErrKeyLocked] instead of setting CopyResult.MaybeEphemeral.
 	Strict bool
 	// WaitFor holds Journaled and Await options, which apply to each step. Other options are rejected.
 	WaitFor []WriteOption
@@ -47,14 +47,14 @@ type CopyResult struct {
 
 // Copy copies a key, or with o.Recurse all keys under a prefix, within the cluster. Copies have the
 // value, the flags and the TTL of their source. The TTL starts again, and locks are not copied. A key
-// that ends with its session is left out of a prefix, and causes [command.ErrKeyLocked] on its own.
+// that ends with its session is left out of a prefix, and causes [ErrKeyLocked] on its own.
 //
 // Up to [command.CopyStepKeys] keys and [command.CopyStepBytes] bytes are copied atomically. A
 // larger prefix takes several steps, which readers see one at a time. If such a copy fails, the
 // result reports its progress, and calling Copy again resumes it. The returned Meta describes the
 // last step.
 //
-// Copy returns [command.ErrKeyNotFound] if there is no source key, and [command.ErrKeyExists] if a
+// Copy returns [ErrKeyNotFound] if there is no source key, and [ErrKeyExists] if a
 // target key has different contents and o.Overwrite is not set. It returns [ErrSourceChanged] if it
 // took several steps, and a source key was written, was deleted or expired between them.
 func (c *Client) Copy(ctx context.Context, from, to string, o CopyOptions) (CopyResult, Meta, error) {
@@ -62,7 +62,7 @@ func (c *Client) Copy(ctx context.Context, from, to string, o CopyOptions) (Copy
 }
 
 // Move is like [Client.Copy], but also deletes each source key, in the step that writes its target.
-// It returns [command.ErrKeyLocked] if a session holds a source key. It returns [ErrSourceChanged]
+// It returns [ErrKeyLocked] if a session holds a source key. It returns [ErrSourceChanged]
 // if source keys disappeared between the steps, or if new ones remain at the source.
 func (c *Client) Move(ctx context.Context, from, to string, o CopyOptions) (CopyResult, Meta, error) {
 	return c.copyKeys(ctx, "/v1/move", from, to, o)

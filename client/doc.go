@@ -12,19 +12,42 @@
 //	if _, _, err := c.Put(ctx, "app/color", []byte("green")); err != nil {
 //		return err
 //	}
-//	rec, meta, err := c.Get(ctx, "app/color", client.Consistent())
+//	rec, _, err := c.Get(ctx, "app/color")
+//	if errors.Is(err, client.ErrKeyNotFound) {
+//		// The key does not exist. No other error means that.
+//	}
 //
-// The client provides key operations ([Client.Get], [Client.Put], [Client.List], [Client.Delete]),
-// transactions ([Client.Txn]), watches ([Client.Watch]), local caches ([Client.Cache]), locks and
-// leader election ([Client.Lock], [Client.Campaign]), bulk transfers ([Client.Import],
-// [Client.Export]), and the ACL, backup and operator APIs. Package [command] defines the records
-// and errors that it shares with the server.
+// # Methods for applications
+//
+// An application imports only this package, and needs few of its methods:
+//
+//   - [Client.Get] and [Client.List] read a key or a prefix, and return each key as a [Record].
+//   - [Client.Put] and [Client.Delete] write a key. The option [CAS] makes them conditional.
+//   - [Client.Txn] changes several keys atomically.
+//   - [Client.Cache] keeps a prefix in memory, up to date and readable during an outage.
+//   - [Client.Watch] calls a function for every change under a prefix.
+//   - [Client.Lock] and [Client.Campaign] provide locks and leader election.
+//
+// # Connecting to a secure cluster
+//
+// A cluster with TLS and ACLs needs its CA certificate, a token, and addresses that begin with
+// https://. An address without a scheme uses plain HTTP, even if [Config].TLS is set.
+//
+//	tlsConfig, err := client.TLS{CAFile: "ca.pem"}.Config()
+//	if err != nil {
+//		return err
+//	}
+//	c, err := client.New(client.Config{
+//		Addresses: []string{"https://n1:8500", "https://n2:8500", "https://n3:8500"},
+//		TLS:       tlsConfig,
+//		Token:     os.Getenv("HOLDFAST_TOKEN"),
+//	})
 //
 // # Terms
 //
 // A cluster consists of nodes, also called servers. Voters run at the home site and replicate
-// writes with Raft. Learners are read replicas, usually at remote sites. Every node holds all data
-// and accepts both reads and writes.
+// writes with Raft. Learners are read replicas, usually at remote sites. Both hold all data, while
+// an edge holds only the keys of its site. Every node accepts both reads and writes.
 //
 // Each write that changes the store creates a new revision, as in etcd. Consul calls this number
 // the index, and this package uses both words for it. The cluster keeps a history of recent
@@ -59,8 +82,8 @@
 //
 // A read fails over whenever another server might succeed. A write fails over only if it certainly
 // had no effect. If a write may have been applied, for example because the connection broke before
-// the response arrived, the method returns [command.ErrOutcomeUnknown] or, rarely, a server-side
-// failure such as [command.ErrPeer]. Pass [Once] or [IdempotencyKey] to let the client retry such a
+// the response arrived, the method returns [ErrOutcomeUnknown] or, rarely, a server-side
+// failure such as [ErrPeer]. Pass [Once] or [IdempotencyKey] to let the client retry such a
 // write safely.
 //
 // A refusal that concerns only one node or its site, such as that of an edge that does not hold the
@@ -77,17 +100,20 @@
 // Methods block until they have a result or their context is done. [Config].Timeout limits each
 // attempt at one server, so use the context to limit a whole call. When the context is done, a
 // method returns its cause (see [context.Cause]). If a write had already been sent, the error
-// matches both the cause and [command.ErrOutcomeUnknown].
+// matches both the cause and [ErrOutcomeUnknown].
 //
-// An error response from a server is returned as an [*Error], which matches the sentinel errors of
-// package command:
-//
-//	if errors.Is(err, command.ErrKeyNotFound) {
-//		// The key does not exist.
-//	}
+// An error response from a server is returned as an [*Error], which [errors.Is] matches with the
+// sentinel errors of this package, such as [ErrKeyNotFound].
 //
 // Besides the errors that its documentation lists, any request can fail with an [*UnreachableError]
-// if no server responds, with [command.ErrForbidden] if the ACL token or a site policy does not
-// allow it, and with [command.ErrNoLeader] if it needs a leader and there is none. A failed
+// if no server responds, with [ErrForbidden] if the ACL token or a site policy does not
+// allow it, and with [ErrNoLeader] if it needs a leader and there is none. A failed
 // condition, such as that of [CAS], is not an error: the method returns false.
+//
+// # Methods for operators
+//
+// Most other methods are for tools that manage a cluster. They cover ACLs ([Client.PutToken]),
+// members and sites ([Client.Sites]), backups ([Client.SetBackup], [Client.Snapshot]), bulk transfers
+// ([Client.Import], [Client.Export]), rollouts ([Client.StartRollout]) and mirrors ([Client.StartJob]).
+// Package [command] defines many of their arguments and results.
 package client

@@ -37,8 +37,8 @@ func (c *Client) Edges(ctx context.Context, f EdgeFilter) (command.Edges, Meta, 
 
 // EdgeStatus asks the edge with the given name for its own status. Any voter or learner can handle
 // the request, which travels on the link that the edge has opened. The error is
-// [command.ErrUnknownEdge] if there is no such edge, [command.ErrEdgeUnreachable] if it is not connected or
-// does not respond, and [command.ErrEdgeTooOld] if it or its relay runs an older version.
+// [ErrUnknownEdge] if there is no such edge, [ErrEdgeUnreachable] if it is not connected or
+// does not respond, and [ErrEdgeTooOld] if it or its relay runs an older version.
 func (c *Client) EdgeStatus(ctx context.Context, name string) (command.EdgeStatus, Meta, error) {
 	return inspectEdge[command.EdgeStatus](ctx, c, name, "status", func(*request) {})
 }
@@ -55,7 +55,7 @@ func (c *Client) EdgeLog(ctx context.Context, name string, lines int) (command.E
 }
 
 // EdgeSetAside lists, reads or deletes the files in which an edge has saved changes that the cluster
-// lost. It returns [command.ErrKeyNotFound] if the requested file does not exist, and the errors of [Client.EdgeStatus].
+// lost. It returns [ErrKeyNotFound] if the requested file does not exist, and the errors of [Client.EdgeStatus].
 //
 // The names of the files come from a remote host, so check them before you use them in a path.
 func (c *Client) EdgeSetAside(ctx context.Context, name string, req command.SetAsideRequest) (command.SetAsideFiles, Meta, error) {
@@ -96,7 +96,7 @@ func (c *Client) RemoveEdge(ctx context.Context, name string) error {
 }
 
 // Held lets an edge respond to a listing, count, export or watch with only the keys that it holds,
-// and sets Meta.Held if it does. Without this option, an edge returns [command.ErrOutsideSubset] for
+// and sets Meta.Held if it does. Without this option, an edge returns [ErrOutsideSubset] for
 // a prefix that reaches beyond its subset. The option has no effect on voters and learners.
 func Held() ReadOption {
 	return func(o *readOptions) { o.query.Set("held", "") }

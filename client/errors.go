@@ -17,7 +17,7 @@ import (
 // Error describes a failed request. It usually holds a server's error response, but the client also
 // uses it for invalid keys and interrupted responses.
 //
-// [errors.Is] matches an Error with the sentinel error in package [command] that has the same code.
+// [errors.Is] matches an Error with the sentinel error that has the same code, such as [ErrKeyNotFound].
 // Use [errors.As] to read the details.
 type Error struct {
 	Address string // the server's address; empty if no request was sent
@@ -26,14 +26,14 @@ type Error struct {
 	Message string
 	Hint    string // advice on how to fix the problem; may be empty
 	// Applied is the revision that the server had reached, if the error is
-	// command.ErrRevisionNotReached.
+	// ErrRevisionNotReached.
 	Applied uint64
-	// Oldest is the oldest retained revision, if the error is command.ErrCompacted.
+	// Oldest is the oldest retained revision, if the error is ErrCompacted.
 	Oldest uint64
 	// Next is the last revision before the gap, if [Client.History] with [InBackup] has failed
 	// because Span.To lies in a gap of the backup.
 	Next uint64
-	// Rebuilt is set, together with command.ErrCompacted, if a watch cannot resume because its
+	// Rebuilt is set, together with ErrCompacted, if a watch cannot resume because its
 	// position is not part of the cluster's history. This happens after the cluster was rebuilt,
 	// was rolled back to a backup, or promoted another home site. Revisions may now be lower than
 	// before.
@@ -56,7 +56,7 @@ type Error struct {
 // Error returns e.Message.
 func (e *Error) Error() string { return e.Message }
 
-// Unwrap returns the sentinel error in package command for e.Code, or nil if there is none. For an
+// Unwrap returns the sentinel error for e.Code, or nil if there is none. For an
 // interrupted request, the result also matches the underlying cause.
 func (e *Error) Unwrap() error { return e.sentinel }
 

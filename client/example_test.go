@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/command"
 )
 
 // The examples run against a real single-node cluster.
@@ -88,10 +87,27 @@ func Example() {
 	fmt.Printf("%s, from %s\n", rec.Value, meta.Site)
 
 	_, _, err = c.Get(ctx, "config/none")
-	fmt.Println(errors.Is(err, command.ErrKeyNotFound))
+	fmt.Println(errors.Is(err, client.ErrKeyNotFound))
 	// Output:
 	// green, from home
 	// true
+}
+
+// A cluster with TLS and ACLs needs https addresses, its CA certificate and a token.
+func ExampleNew() {
+	tlsConfig, err := client.TLS{CAFile: "ca.pem"}.Config()
+	if err != nil {
+		log.Fatal(err)
+	}
+	c, err := client.New(client.Config{
+		Addresses: []string{"https://n1:8500", "https://n2:8500", "https://n3:8500"},
+		TLS:       tlsConfig,
+		Token:     os.Getenv("HOLDFAST_TOKEN"),
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
 }
 
 // A check-and-set write succeeds only if the key has not changed since it was read.
@@ -136,10 +152,10 @@ func ExampleClient_Txn() {
 	c := exampleClient()
 	defer c.Close()
 	res, _, err := c.Txn(context.Background(), []client.TxnOp{
-		{Verb: command.VerbCheckNotExists, Key: "accounts/closed"},
-		{Verb: command.VerbSet, Key: "accounts/a", Value: []byte("70")},
-		{Verb: command.VerbSet, Key: "accounts/b", Value: []byte("30")},
-		{Verb: command.VerbGetTree, Key: "accounts/"},
+		{Verb: client.VerbCheckNotExists, Key: "accounts/closed"},
+		{Verb: client.VerbSet, Key: "accounts/a", Value: []byte("70")},
+		{Verb: client.VerbSet, Key: "accounts/b", Value: []byte("30")},
+		{Verb: client.VerbGetTree, Key: "accounts/"},
 	})
 	if err != nil {
 		log.Fatal(err)

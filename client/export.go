@@ -49,7 +49,7 @@ func (c *Client) LockedKeys(ctx context.Context, prefix string, opts ...ReadOpti
 // key. If fn returns an error, Export stops and returns that error unchanged.
 //
 // Export fails over to another server only before the first call to fn. It returns
-// [command.ErrForbidden] if the token cannot read all of the keys, unless [Partial] is given.
+// [ErrForbidden] if the token cannot read all of the keys, unless [Partial] is given.
 func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error, opts ...ReadOption) (Meta, error) {
 	path, err := keyPath("/v1/bulk/", "prefix", prefix)
 	if err != nil {

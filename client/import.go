@@ -36,8 +36,8 @@ const (
 type ImportOptions struct {
 	// Prefix is prepended to every key.
 	Prefix string
-	// KeepTTLs stops the import with [command.ErrKeyExists] before it changes the TTL of an existing
-	// key, or overwrites a locked key. Nodes below protocol version 8 ignore it.
+	// KeepTTLs stops the import with [ErrKeyExists] before it changes the TTL of an existing
+	// key, or overwrites a locked key.
 	KeepTTLs bool
 	// BatchBytes and BatchRecords limit the size of one request. They also limit memory use,
 	// because a batch is held until it is acknowledged. Larger batches save round trips on
@@ -68,7 +68,7 @@ type ImportResult struct {
 	Index uint64
 	// Retries is the number of failed attempts that were retried.
 	Retries int
-	// Awaited is the outcome of ImportOptions.WaitFor. Its Await field is command.AwaitDone only if
+	// Awaited is the outcome of ImportOptions.WaitFor. Its Await field is AwaitDone only if
 	// all records reached the requested sites and journals.
 	command.Awaited
 	// ImportNotes does not cover requests whose response was interrupted.

@@ -41,9 +41,9 @@ func (c *Client) RememberSend(ctx context.Context, spec command.JobSpec) error {
 // StartJob starts a background job that sends, mirrors or compares keys between stores, and returns
 // the job without waiting for it to finish. Use [Client.FollowJob] to wait.
 //
-// It returns [command.ErrInvalidJob] if spec is invalid, [command.ErrMirrored] if the target keys
-// already belong to a mirror, [command.ErrForbidden] if the token lacks the necessary rights, and
-// [command.ErrRemote] if a remote store does not respond.
+// It returns [ErrInvalidJob] if spec is invalid, [ErrMirrored] if the target keys
+// already belong to a mirror, [ErrForbidden] if the token lacks the necessary rights, and
+// [ErrRemote] if a remote store does not respond.
 func (c *Client) StartJob(ctx context.Context, spec command.JobSpec) (command.Job, error) {
 	// An empty list would be omitted from the JSON, and the job would then cover all keys.
 	if spec.Keys != nil && len(spec.Keys) == 0 {
@@ -69,7 +69,7 @@ func (c *Client) JobsWithEnded(ctx context.Context) ([]command.Job, error) {
 	return jobs, err
 }
 
-// Job returns the job with the given ID, or [command.ErrJobNotFound].
+// Job returns the job with the given ID, or [ErrJobNotFound].
 func (c *Client) Job(ctx context.Context, id string) (command.Job, error) {
 	return withoutMeta(call[command.Job](ctx, c, getRequest(jobsPath+"/"+id)))
 }
@@ -102,7 +102,7 @@ func (c *Client) SwitchJob(ctx context.Context, id string) (command.Job, error) 
 
 // SwitchJobStrictly is like [Client.SwitchJob], but the job fails and the target stays read-only if a key
 // would lose its session, lease or TTL, or if a lock is reserved or has waiters. With force, the switchover proceeds,
-// and pauses locks as [Client.ReleaseMirrorStrictly] does. Nodes below protocol version 8 do neither.
+// and pauses locks as [Client.ReleaseMirrorStrictly] does.
 func (c *Client) SwitchJobStrictly(ctx context.Context, id string, force bool) (command.Job, error) {
 	r := request{method: http.MethodPut, path: jobsPath + "/" + id + "/switch", query: param("strict", "true"), write: true, wait: jobCheckTimeout}
 	if force {
@@ -134,7 +134,7 @@ func (c *Client) EndJobStrictly(ctx context.Context, id string) error {
 
 // JobResults returns one page of a job's per-key results. The last argument selects the page: pass
 // "" for the first page, and the Next field of a page for the following one. It returns
-// [command.ErrCompacted] if the node that ran the job no longer has the results.
+// [ErrCompacted] if the node that ran the job no longer has the results.
 func (c *Client) JobResults(ctx context.Context, id, after string) (command.JobResults, error) {
 	return withoutMeta(call[command.JobResults](ctx, c, request{method: http.MethodGet, path: jobsPath + "/" + id + "/results", query: param("after", after)}))
 }
@@ -157,7 +157,7 @@ type Follow struct {
 // is not an error, so check the job's State. FollowJob tolerates leader changes and the job's move
 // to another node. If ctx is done, it returns the context's cause and the job keeps running.
 //
-// It returns [command.ErrJobNotFound] and [command.ErrForbidden] immediately, and other errors
+// It returns [ErrJobNotFound] and [ErrForbidden] immediately, and other errors
 // after requests have failed for a minute.
 func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Job, error) {
 	var page command.JobResults
@@ -218,7 +218,7 @@ func (c *Client) ReleaseMirror(ctx context.Context, id string) error {
 }
 
 // ReleaseMirrorStrictly is like [Client.ReleaseMirror], but if the source may have granted locks on the keys,
-// those locks stay paused until [Client.SetLockPause] ends the pause. Clusters below protocol version 8 pause nothing.
+// those locks stay paused until [Client.SetLockPause] ends the pause.
 func (c *Client) ReleaseMirrorStrictly(ctx context.Context, id string) error {
 	return c.deleteStrictly(ctx, "/v1/mirrors/"+id)
 }

@@ -65,7 +65,6 @@ func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error
 
 // SetBackupStrictly is like [Client.SetBackup], but fails with the error code "unconfirmed" if the location is
 // inside a data directory, or if a backup that was encrypted is turned on again without recipients.
-// Nodes below protocol version 8 do not check that.
 func (c *Client) SetBackupStrictly(ctx context.Context, s *command.BackupSettings) error {
 	return c.setBackup(ctx, s, true)
 }
@@ -89,7 +88,7 @@ func (c *Client) setBackup(ctx context.Context, s *command.BackupSettings, stric
 const requirementsPath = "/v1/backup/required/"
 
 // SetJournalRequirement makes every write under a prefix wait for journals, which must be running. A
-// write that they do not confirm in time fails with [command.ErrNotJournaled], although it is committed.
+// write that they do not confirm in time fails with [ErrNotJournaled], although it is committed.
 func (c *Client) SetJournalRequirement(ctx context.Context, r command.JournalRequirement) error {
 	path, err := keyPath(requirementsPath, "prefix", r.Prefix)
 	if err == nil {
@@ -99,7 +98,7 @@ func (c *Client) SetJournalRequirement(ctx context.Context, r command.JournalReq
 }
 
 // RemoveJournalRequirement removes the requirement that has exactly the given prefix. It returns
-// [command.ErrKeyNotFound] if there is none.
+// [ErrKeyNotFound] if there is none.
 func (c *Client) RemoveJournalRequirement(ctx context.Context, prefix string) error {
 	path, err := keyPath(requirementsPath, "prefix", prefix)
 	if err == nil {
@@ -110,7 +109,7 @@ func (c *Client) RemoveJournalRequirement(ctx context.Context, prefix string) er
 
 // AwaitRequiredJournals waits for journals as a write of all keys under prefix would, but writes nothing. Call it
 // if you skip a write because the key already has the wanted contents, which may come from a write that
-// failed with [command.ErrNotJournaled]. Nodes below protocol version 8 respond with status 404.
+// failed with [ErrNotJournaled].
 func (c *Client) AwaitRequiredJournals(ctx context.Context, prefix string) error {
 	_, err := c.awaitRequired(ctx, prefix)
 	return err
@@ -157,7 +156,7 @@ func (c *Client) AckJournal(ctx context.Context, name string, ack command.Journa
 // journal format. It is meant for programs that write a journal. If no new revision appears within
 // a second, the page contains no revisions.
 //
-// It returns [command.ErrCompacted] if the cluster's history does not continue from that position.
+// It returns [ErrCompacted] if the cluster's history does not continue from that position.
 func (c *Client) JournalChanges(ctx context.Context, after command.PointInTime) (page []byte, err error) {
 	r := request{method: http.MethodGet, path: "/v1/journal/changes", ofJournal: true, query: param("after", journalPosition(after))}
 	var received byteCounter

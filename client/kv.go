@@ -12,7 +12,7 @@ import (
 )
 
 // Get returns the record stored under key. If the key does not exist, Get returns
-// [command.ErrKeyNotFound] and a valid Meta, whose Index can be passed to [Block] to wait for the
+// [ErrKeyNotFound] and a valid Meta, whose Index can be passed to [Block] to wait for the
 // key.
 //
 // Without options, the result reflects everything that this client has written or read before,
@@ -110,7 +110,7 @@ func (c *Client) readKV(ctx context.Context, key string, o readOptions, v any) (
 	return a.meta, err
 }
 
-// doRead is like do, but converts a 404 response that has an index to command.ErrKeyNotFound, and
+// doRead is like do, but converts a 404 response that has an index to ErrKeyNotFound, and
 // returns the metadata of that response.
 func (c *Client) doRead(ctx context.Context, r request, v any) (responseInfo, error) {
 	a, err := c.do(ctx, r, v)
@@ -124,7 +124,7 @@ func (c *Client) doRead(ctx context.Context, r request, v any) (responseInfo, er
 // condition of [CAS], [Acquire] or [Release] was not met. When Put returns true, the write is on
 // disk on a majority of the voters.
 //
-// If the error is [command.ErrOutcomeUnknown], the write may or may not have happened. Use [Once]
+// If the error is [ErrOutcomeUnknown], the write may or may not have happened. Use [Once]
 // to have the client retry in that case.
 func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...WriteOption) (bool, Meta, error) {
 	return c.writeKV(ctx, write(opts).request(http.MethodPut, value), key)

@@ -100,7 +100,7 @@ func isTemporary(err error) bool {
 //
 // Like other followers, Lock stays with the cluster that it first reached, and skips the addresses of any other.
 //
-// The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
+// The holder must be able to read the key. Lock returns [ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
 // after they have failed for the TTL and the leader has not confirmed the holder in that time either.
 // Config.OnHealth reports such failures, and those of renewals, while the lock is still held. It also

@@ -53,8 +53,8 @@ func (l *Login) jwt(ctx context.Context) (string, error) {
 }
 
 // Login logs in once and returns the new token, with its secret. It does not change the token that c
-// uses; set [Config].Login for that. The error matches command.ErrForbidden if the JWT is rejected,
-// and command.ErrIssuer if the cluster cannot fetch the keys of its issuer.
+// uses; set [Config].Login for that. The error matches ErrForbidden if the JWT is rejected,
+// and ErrIssuer if the cluster cannot fetch the keys of its issuer.
 func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
 	if err := l.check(); err != nil {
 		return Token{}, Meta{}, err

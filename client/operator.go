@@ -33,7 +33,7 @@ func (c *Client) RaftConfiguration(ctx context.Context, opts ...ReadOption) ([]R
 // chooses the most up-to-date voter. Other requests are delayed during the transfer, but do not
 // fail.
 //
-// A nil error means that the new leader has taken over. [command.ErrNoTarget] means that there is
+// A nil error means that the new leader has taken over. [ErrNoTarget] means that there is
 // no suitable voter and nothing has changed.
 func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/operator/raft/transfer-leader", write: true}
@@ -50,8 +50,8 @@ func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
 // shows the outcome. If force is true, the promotion proceeds even if a minority of the old home
 // site's voters is reachable.
 //
-// Nothing has changed if the error is [command.ErrHomeReachable], [command.ErrPlanChanged] or
-// [command.ErrNoTarget].
+// Nothing has changed if the error is [ErrHomeReachable], [ErrPlanChanged] or
+// [ErrNoTarget].
 func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/operator/promote-site", query: param("site", site), write: true}
 	r.query.SetNonEmpty("confirm", confirm)
@@ -92,7 +92,7 @@ func (c *Client) SetLockPause(ctx context.Context, length time.Duration) (Meta, 
 
 // RemovePeer permanently removes the server with the given ID from the cluster. The server can
 // rejoin only as a new member with an empty data directory. RemovePeer returns
-// [command.ErrNoTarget] if there is no such server, or if the remaining voters would not have a
+// [ErrNoTarget] if there is no such server, or if the remaining voters would not have a
 // quorum.
 func (c *Client) RemovePeer(ctx context.Context, id string) (Meta, error) {
 	return c.doMeta(ctx, request{method: http.MethodDelete, path: "/v1/operator/raft/peer", query: param("id", id), write: true}, nil)

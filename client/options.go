@@ -26,7 +26,7 @@ func withPings(o *readOptions) { o.pings = true }
 
 // Consistent makes a read linearizable: it reflects every write that was acknowledged before the
 // read began. It works on any node, costs a round trip to the leader, and fails with
-// [command.ErrNoLeader] if no leader is available.
+// [ErrNoLeader] if no leader is available.
 func Consistent() ReadOption {
 	return func(o *readOptions) { o.query.Set("consistent", "") }
 }
@@ -40,7 +40,7 @@ func Stale() ReadOption {
 
 // MaxStale is like [Stale], but limits the age of the result. If the node's replica may be older
 // than age, the node first catches up with the leader, and the read fails with
-// [command.ErrTooStale] if it cannot. The server rejects an age that is not positive.
+// [ErrTooStale] if it cannot. The server rejects an age that is not positive.
 func MaxStale(age time.Duration) ReadOption {
 	return func(o *readOptions) {
 		o.query.Set("stale", "")
@@ -50,7 +50,7 @@ func MaxStale(age time.Duration) ReadOption {
 
 // MinIndex requires the result to include revision n. A server that has not reached n yet blocks
 // for at most the duration wait, or 5 seconds if wait is zero, and then returns
-// [command.ErrRevisionNotReached]. The client then tries the next server, which waits again.
+// [ErrRevisionNotReached]. The client then tries the next server, which waits again.
 //
 // To read another client's write, pass the Meta.Index of that write.
 func MinIndex(n uint64, wait time.Duration) ReadOption {
@@ -58,7 +58,7 @@ func MinIndex(n uint64, wait time.Duration) ReadOption {
 }
 
 // AtRevision makes Get, List, Keys and Export read the state exactly as it was at revision n. The
-// read fails with [command.ErrCompacted] if that revision has been compacted. If the node has not
+// read fails with [ErrCompacted] if that revision has been compacted. If the node has not
 // reached n yet, it waits as for [MinIndex]. All nodes return the same result, so the other
 // consistency options have no effect.
 func AtRevision(n uint64, wait time.Duration) ReadOption {
@@ -66,7 +66,7 @@ func AtRevision(n uint64, wait time.Duration) ReadOption {
 }
 
 // Partial lets [Client.Export] omit the keys that the token may not read. Without it, Export fails
-// with [command.ErrForbidden] if it would have to omit a key.
+// with [ErrForbidden] if it would have to omit a key.
 func Partial() ReadOption {
 	return func(o *readOptions) { o.query.Set("partial", "") }
 }
@@ -157,7 +157,7 @@ func TTL(d time.Duration) WriteOption {
 	}
 }
 
-// Min makes [Client.Increment] fail with [command.ErrOutOfBounds] if its result would be less than n.
+// Min makes [Client.Increment] fail with [ErrOutOfBounds] if its result would be less than n.
 func Min(n int64) WriteOption {
 	return func(o *writeOptions) {
 		o.least = &n
@@ -165,7 +165,7 @@ func Min(n int64) WriteOption {
 	}
 }
 
-// Max makes [Client.Increment] fail with [command.ErrOutOfBounds] if its result would be greater than n.
+// Max makes [Client.Increment] fail with [ErrOutOfBounds] if its result would be greater than n.
 func Max(n int64) WriteOption {
 	return func(o *writeOptions) {
 		o.most = &n
@@ -174,7 +174,7 @@ func Max(n int64) WriteOption {
 }
 
 // Acquire makes Put also lock the key for the given session. Put returns false if another session
-// holds the lock or a lock delay is in effect, and [command.ErrInvalidSession] if the session does
+// holds the lock or a lock delay is in effect, and [ErrInvalidSession] if the session does
 // not exist. [Client.Lock] is a higher-level interface that also manages the session.
 func Acquire(session string) WriteOption {
 	return func(o *writeOptions) { o.query.Set("acquire", session) }
@@ -189,7 +189,7 @@ func Release(session string) WriteOption {
 // Once makes a write safe to retry by giving it a random idempotency key. If the outcome of an
 // attempt is unknown, the client sends the write again, to any server, until it learns the outcome.
 // The cluster applies the write only once and returns the original result for each retry. If no
-// server can confirm the outcome, the error is still [command.ErrOutcomeUnknown]. That is also the result if the
+// server can confirm the outcome, the error is still [ErrOutcomeUnknown]. That is also the result if the
 // revisions show a rebuild or a promotion since the client's last response.
 //
 // The cluster remembers the result for 15 minutes by default, which costs about as much as a small
@@ -200,7 +200,7 @@ func Once() WriteOption {
 
 // IdempotencyKey is like [Once], but uses the given key, so that a later call or another process
 // can also retry the write. The key must consist of 1 to 128 printable ASCII characters. Using the
-// same key for a different write fails with [command.ErrKeyReused].
+// same key for a different write fails with [ErrKeyReused].
 func IdempotencyKey(key string) WriteOption {
 	return func(o *writeOptions) { o.idempotencyKey = key }
 }

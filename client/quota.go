@@ -18,7 +18,7 @@ func (c *Client) Quotas(ctx context.Context, opts ...ReadOption) ([]command.Quot
 }
 
 // SetQuota creates or replaces the quota of the keys that start with prefix. From then on, a write
-// that would exceed it fails with [command.ErrQuotaExceeded]. With a prefix such as "shops/{site}/",
+// that would exceed it fails with [ErrQuotaExceeded]. With a prefix such as "shops/{site}/",
 // each site gets an allowance of its own.
 func (c *Client) SetQuota(ctx context.Context, prefix string, limits command.QuotaLimits) (Meta, error) {
 	path, err := keyPath(quotasPath+"/", "prefix", prefix)
@@ -29,7 +29,7 @@ func (c *Client) SetQuota(ctx context.Context, prefix string, limits command.Quo
 }
 
 // DeleteQuota removes the quota that has exactly the given prefix. It returns
-// [command.ErrKeyNotFound] if there is none.
+// [ErrKeyNotFound] if there is none.
 func (c *Client) DeleteQuota(ctx context.Context, prefix string) (Meta, error) {
 	path, err := keyPath(quotasPath+"/", "prefix", prefix)
 	if err != nil {
@@ -41,7 +41,7 @@ func (c *Client) DeleteQuota(ctx context.Context, prefix string) (Meta, error) {
 type modifyIndexKey struct{}
 
 // WithModifyIndex returns a context with which [Client.SetQuota], [Client.SetBackup] and [Client.SetJournalRequirement] fail with
-// the error code "changed" unless the setting has the given index. Zero means that it must not exist. It needs protocol version 8.
+// the error code "changed" unless the setting has the given index. Zero means that it must not exist.
 func WithModifyIndex(ctx context.Context, index uint64) context.Context {
 	return context.WithValue(ctx, modifyIndexKey{}, index)
 }

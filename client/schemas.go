@@ -25,7 +25,7 @@ func (c *Client) Schemas(ctx context.Context, opts ...ReadOption) ([]command.Sch
 }
 
 // SetSchema creates or replaces the schema with the Prefix and Match of s. From then on, a write that
-// violates it fails with [command.ErrSchemaViolation]. Existing keys stay; [Client.CheckSchema] finds the
+// violates it fails with [ErrSchemaViolation]. Existing keys stay; [Client.CheckSchema] finds the
 // invalid ones. [WithModifyIndex] makes the change conditional.
 func (c *Client) SetSchema(ctx context.Context, s command.Schema) (Meta, error) {
 	r, err := schemaRequest(http.MethodPut, schemasPath, s)
@@ -36,7 +36,7 @@ func (c *Client) SetSchema(ctx context.Context, s command.Schema) (Meta, error) 
 }
 
 // DeleteSchema removes the schema that has exactly the given prefix and glob. It returns
-// [command.ErrKeyNotFound] if there is none. [WithModifyIndex] makes the change conditional.
+// [ErrKeyNotFound] if there is none. [WithModifyIndex] makes the change conditional.
 func (c *Client) DeleteSchema(ctx context.Context, prefix, match string) (Meta, error) {
 	r, err := schemaRequest(http.MethodDelete, schemasPath, command.Schema{Prefix: prefix, Match: match})
 	if err != nil {
@@ -56,7 +56,7 @@ func (c *Client) CheckSchema(ctx context.Context, s command.Schema, after string
 	return callJSON[command.SchemaCheck](ctx, c, r, s.SchemaRules)
 }
 
-// ValidateValues returns [command.ErrSchemaViolation] if a schema would reject one of the values, whose keys
+// ValidateValues returns [ErrSchemaViolation] if a schema would reject one of the values, whose keys
 // are relative to prefix. It stores nothing, and does not read the values if no schema can apply. At an
 // edge whose site may not write a key, or a node of an earlier version, it returns [errors.ErrUnsupported].
 func (c *Client) ValidateValues(ctx context.Context, prefix string, values iter.Seq2[string, []byte]) error {

@@ -13,7 +13,7 @@ import (
 )
 
 // Behavior determines what happens to the keys that a session has locked when the session expires
-// or is destroyed. [command.BehaviorRelease] unlocks them, and [command.BehaviorDelete] deletes
+// or is destroyed. [BehaviorRelease] unlocks them, and [BehaviorDelete] deletes
 // them.
 type Behavior = command.Behavior
 
@@ -91,8 +91,7 @@ func (c *Client) DestroySessionWith(ctx context.Context, id string, opts ...Writ
 }
 
 // RevokeSession destroys the session of another client, which may still be running. Its locks and semaphores
-// stay unavailable for its TTL plus its lock delay, so that the client can notice. Below protocol version 8,
-// RevokeSession changes nothing and returns [command.ErrCommandLevel].
+// stay unavailable for its TTL plus its lock delay, so that the client can notice.
 func (c *Client) RevokeSession(ctx context.Context, id string, opts ...WriteOption) (Meta, error) {
 	meta, err := c.endSession(ctx, "/v1/session/revoke/"+id, opts)
 	if e, ok := err.(*Error); ok && (e.Code == "unknown_path" || errors.Is(e, command.ErrInvalidCommand)) {
@@ -142,7 +141,7 @@ func (c *Client) endSession(ctx context.Context, path string, opts []WriteOption
 }
 
 // RenewSession restarts the TTL of a session and returns the session. It returns
-// [command.ErrSessionNotFound] if the session has expired or was destroyed, or if it must expire because
+// [ErrSessionNotFound] if the session has expired or was destroyed, or if it must expire because
 // a recovery may have lost its locks.
 func (c *Client) RenewSession(ctx context.Context, id string) (Session, Meta, error) {
 	return c.oneSession(ctx, renewal(id, ""))
@@ -153,7 +152,7 @@ func renewal(id, lockKey string) request {
 	return request{method: http.MethodPut, path: "/v1/session/renew/" + id, lockKey: lockKey}
 }
 
-// Session returns the session with the given ID, or [command.ErrSessionNotFound].
+// Session returns the session with the given ID, or [ErrSessionNotFound].
 func (c *Client) Session(ctx context.Context, id string, opts ...ReadOption) (Session, Meta, error) {
 	return c.oneSession(ctx, read(opts).request("/v1/session/info/"+id))
 }
@@ -187,7 +186,7 @@ func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, erro
 }
 
 // renewPeriodically renews the session of the lock on key until ctx is done, and then returns nil. It returns
-// command.ErrSessionNotFound if the session no longer exists. It retries temporary errors until ttl
+// ErrSessionNotFound if the session no longer exists. It retries temporary errors until ttl
 // has passed since the last successful renewal. After that the session may have expired, so it
 // returns the last error. It passes the start of each successful renewal to the callback.
 func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time.Duration, onRenewal func(time.Time)) error {

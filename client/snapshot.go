@@ -81,8 +81,8 @@ func (s *snapshotReader) Close() error {
 // health checks, so use ctx to limit it. It fails over to another server, and rereads the file from
 // the start, only if the failed attempt certainly had no effect.
 //
-// It returns [command.ErrSnapshotFile] if the file was rejected and nothing has changed, and
-// [command.ErrOutcomeUnknown] if the restore may have happened.
+// It returns [ErrSnapshotFile] if the file was rejected and nothing has changed, and
+// [ErrOutcomeUnknown] if the restore may have happened.
 func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, error) {
 	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: archive, contentType: "application/x-gzip", write: true}
 	var meta Meta

@@ -11,8 +11,8 @@ import (
 )
 
 // TxnOp is one operation of a transaction. The verbs are those of Consul's transaction API, plus
-// [command.VerbIncr] and [command.VerbRenew]. Verb determines which other fields are used. Index is the expected ModifyRevision for the
-// check-and-set verbs and [command.VerbCheckIndex]. Session is the session ID for the verbs that
+// [VerbIncr] and [VerbRenew]. Verb determines which other fields are used. Index is the expected ModifyRevision for the
+// check-and-set verbs and [VerbCheckIndex]. Session is the session ID for the verbs that
 // lock, unlock or check a session.
 type TxnOp struct {
 	Verb    command.Verb
@@ -65,8 +65,8 @@ type wireOp struct {
 // error and a result whose OK field is false.
 //
 // When a transaction succeeds, its writes are on disk on a majority of the voters. Like
-// [Client.Put], a transaction that writes can fail with [command.ErrOutcomeUnknown].
-// [command.ErrNotAnswered] means that the transaction was applied, but its results were too large
+// [Client.Put], a transaction that writes can fail with [ErrOutcomeUnknown].
+// [ErrNotAnswered] means that the transaction was applied, but its results were too large
 // to return. A read-only transaction has the consistency of a read without options.
 func (c *Client) Txn(ctx context.Context, ops []TxnOp, opts ...WriteOption) (TxnResult, Meta, error) {
 	return c.txn(ctx, ops, write(opts))

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// RevisionAt returns the revision that was current at time t. It returns [command.ErrCompacted] if
+// RevisionAt returns the revision that was current at time t. It returns [ErrCompacted] if
 // t is before the start of the retained history.
 func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption) (command.Found, error) {
 	r := read(opts).request("/v1/revision")
@@ -23,7 +23,7 @@ func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption
 
 // InBackup makes [Client.RevisionAt] also search the cluster's backup, and makes [Client.History]
 // list the changes in the backup instead of those in history. Meta.Oldest is then the oldest revision
-// after which the backup has no gap. Both return [command.ErrNoPointInTime] if the backup does not cover
+// after which the backup has no gap. Both return [ErrNoPointInTime] if the backup does not cover
 // the request. An edge or an older node rejects the option.
 func InBackup() ReadOption {
 	return func(o *readOptions) { o.query.Set("in", command.SourceBackup) }
@@ -68,7 +68,7 @@ type UndoOptions struct {
 	// address, or "reason:" followed by a reason. It can be combined with a range, Time, Revision
 	// or Change. On its own, it selects from the whole history.
 	//
-	// A selection that matches no change fails with command.ErrKeyNotFound. A node that is too old
+	// A selection that matches no change fails with ErrKeyNotFound. A node that is too old
 	// to select changes rejects the request and changes nothing.
 	Author string
 	// Changes supplies the changes to select from, in place of the cluster's history. Each line is
@@ -77,7 +77,7 @@ type UndoOptions struct {
 	Changes io.ReadSeeker
 
 	// WaitFor holds Journaled and Await options. The Await field of the summary is
-	// command.AwaitDone only if they were satisfied.
+	// AwaitDone only if they were satisfied.
 	WaitFor []WriteOption
 
 	// DryRun reports the differences without changing anything.

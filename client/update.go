@@ -15,8 +15,8 @@ import (
 // returns the sum. A key that does not exist counts as 0. The key keeps its flags and its TTL. The
 // option [TTL] applies only if the key has no TTL yet, so that the counter covers a fixed period.
 //
-// Increment returns [command.ErrNotANumber] if the value is not a 64-bit decimal integer, and
-// [command.ErrOutOfBounds] if the sum would overflow or violate [Min] or [Max]. The key is then
+// Increment returns [ErrNotANumber] if the value is not a 64-bit decimal integer, and
+// [ErrOutOfBounds] if the sum would overflow or violate [Min] or [Max]. The key is then
 // unchanged. Use [Once] to count exactly once even if a node fails.
 func (c *Client) Increment(ctx context.Context, key string, delta int64, opts ...WriteOption) (int64, Meta, error) {
 	rec, meta, err := c.update(ctx, TxnOp{Verb: command.VerbIncr, Key: key, Delta: delta}, write(opts))
@@ -34,8 +34,8 @@ func (c *Client) Increment(ctx context.Context, key string, delta int64, opts ..
 // of the key, so it wakes no watcher. With the option [TTL], Renew also sets a new TTL. That is a
 // change, unless the key has this TTL already.
 //
-// Renew returns [command.ErrKeyNotFound] if the key has expired or does not exist, and
-// [command.ErrNoTTL] if it has no TTL and none is given.
+// Renew returns [ErrKeyNotFound] if the key has expired or does not exist, and
+// [ErrNoTTL] if it has no TTL and none is given.
 func (c *Client) Renew(ctx context.Context, key string, opts ...WriteOption) (command.Record, Meta, error) {
 	return c.update(ctx, TxnOp{Verb: command.VerbRenew, Key: key}, write(opts))
 }

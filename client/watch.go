@@ -69,7 +69,7 @@ const heartbeatInterval = 15 * time.Second
 // reach a leader, a watch without [Consistent] or [MaxStale] also starts from a node's replica.
 //
 // If the watch cannot continue without a gap, Watch returns an [*Error] that matches
-// [command.ErrCompacted]. Either the next revision has been compacted, or the error's Rebuilt field
+// [ErrCompacted]. Either the next revision has been compacted, or the error's Rebuilt field
 // is set because the cluster's history was replaced, or the watch has the [Held] option and the held
 // part of the prefix has changed. In all cases, discard any state derived from
 // the events, and watch again with Start.Init.

@@ -1,6 +1,11 @@
 // Command go-service shows two common uses of Holdfast in a service. It caches its settings in
 // memory, where they stay up to date and remain available during a cluster outage, and it elects
 // one instance as the leader.
+//
+// For a secure cluster, pass https:// addresses, and set HOLDFAST_CA_FILE and HOLDFAST_TOKEN. Create the
+// token with:
+//
+//	holdfast acl token create --read-prefix shop/settings/ --write-prefix shop/leader --sessions
 package main
 
 import (
@@ -25,7 +30,11 @@ func main() {
 	nodes := flag.String("holdfast", client.DefaultAddress, "comma-separated addresses of Holdfast nodes")
 	listen := flag.String("listen", "127.0.0.1:8080", "address that this instance listens on")
 	flag.Parse()
-	c, err := client.New(client.Config{Addresses: strings.Split(*nodes, ",")})
+	tlsConfig, err := client.TLS{CAFile: os.Getenv("HOLDFAST_CA_FILE")}.Config()
+	if err != nil {
+		log.Fatal(err)
+	}
+	c, err := client.New(client.Config{Addresses: strings.Split(*nodes, ","), TLS: tlsConfig, Token: os.Getenv("HOLDFAST_TOKEN")})
 	if err != nil {
 		log.Fatal(err)
 	}
