@@ -88,8 +88,7 @@ func isTemporary(err error) bool {
 // the lock or ctx is done. If o.Try is set, it returns [ErrLockHeld] instead of waiting.
 //
 // Waiting clients acquire the lock in the order in which their requests reach the cluster's leader,
-// and a release wakes only the next one. This requires protocol version 6 on all members, and on
-// the edge that the client uses. Otherwise the lock still works, but in no particular order.
+// and a release wakes only the next one.
 //
 // Lock creates a session and renews it in the background. ctx applies only to the acquisition:
 // canceling it later does not release the lock. The caller must call [Lock.Unlock]. A client that
