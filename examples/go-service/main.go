@@ -5,7 +5,7 @@
 // For a secure cluster, pass https:// addresses, and set HOLDFAST_CA_FILE and HOLDFAST_TOKEN. Create the
 // token with:
 //
-//	holdfast acl token create --read-prefix shop/settings/ --write-prefix shop/leader --sessions
+//	holdfast acl token create --read-prefix shop/settings/ --write-prefix shop/ --sessions
 package main
 
 import (
