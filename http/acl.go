@@ -11,7 +11,6 @@ import (
 	nethttp "net/http"
 	"regexp"
 	"strings"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
@@ -230,15 +229,14 @@ func (s *Server) bootstrapACL(x *exchange) error {
 	if x.r.ContentLength != 0 {
 		err = x.decodeACLBody("Bootstrap request", &r)
 	}
-	var accessor, secret string
+	var secret string
 	if err == nil {
-		accessor = newUUID()
 		secret, err = uuidOrNew("BootstrapSecret", r.BootstrapSecret)
 	}
 	if err != nil {
 		return err
 	}
-	t := &acl.Token{Secret: acl.Hash(secret), Accessor: accessor, Description: "Bootstrap Token (Global Management)", Policies: []string{acl.ManagementPolicy}, Created: time.Now().UTC()}
+	t := bootstrapToken(acl.Hash(secret))
 	again, self := false, s.status.Status().Name
 	if s.cfg.ACL.Reset != nil {
 		if again, err = s.cfg.ACL.Reset(); err != nil {
@@ -247,7 +245,7 @@ func (s *Server) bootstrapACL(x *exchange) error {
 	}
 	at, err := x.changeACL(s.unguarded, func(v command.View) (*command.SettingsChange, error) {
 		before, err := acl.Bootstrapped(v)
-		if err == nil && before > 0 && !again {
+		if err == nil && (before > 0 || s.cfg.ACL.hasInitialToken()) && !again {
 			err = forbidden(fmt.Sprintf("Permission denied: ACL bootstrap no longer allowed (reset index: %d)", before),
 				"to bootstrap again, run holdfast acl reset on a voter's host")
 		}

@@ -23,6 +23,8 @@ type enforcement struct {
 	ofLeader atomic.Int32
 	// warned is set once command.AssumedOff has been logged.
 	warned atomic.Bool
+	// initialized is set once the cluster is known not to need ACL.Initial.
+	initialized atomic.Bool
 }
 
 // cachedMode is the node's mode while StatusSource.SettingsChanged has one particular value.

@@ -111,7 +111,7 @@ func (s *Server) isFirstBootstrap(ctx context.Context, f *command.Forwarded) boo
 	if !ok || f.Proof != nil || slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
 		return false
 	}
-	return awaitsBootstrap(ctx, s.unguarded)
+	return !s.cfg.ACL.hasInitialToken() && awaitsBootstrap(ctx, s.unguarded)
 }
 
 // awaitsBootstrap reports whether the local state shows that the first token has yet to be created.

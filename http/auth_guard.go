@@ -54,6 +54,8 @@ type ACL struct {
 	// an error if this node cannot allow one. Done clears the request after the bootstrap.
 	Reset func() (wanted bool, err error)
 	Done  func()
+	// Initial, if set, is stored in a new cluster. Every bootstrap by a client then needs a Reset.
+	Initial *Initial
 }
 
 // rule is the permission that a route requires of a token. The guard separately checks every read

@@ -23,6 +23,10 @@ func (s *Server) lookUpTokens(ctx context.Context, newest bool, fn func(command.
 	}
 	status := s.status.Status()
 	if status.State != "Learner" && status.Disk.State != command.DiskFailed {
+		// The token may be the initial one of a cluster that has only just formed.
+		if err := s.initialize(ctx); err != nil {
+			return err
+		}
 		return s.readTokens(ctx, true, fn)
 	}
 	wait := lookupWait

@@ -332,6 +332,7 @@ func (s *Server) Serve(l net.Listener) error {
 	go s.watchAccess()
 	go s.sampleTraffic()
 	if s.tokens != nil {
+		go s.initializeLoop()
 		go s.reportUsesLoop()
 		go s.sweepLoginsLoop()
 		if !s.isEdge() {

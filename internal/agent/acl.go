@@ -27,6 +27,8 @@ type ACL struct {
 	Enabled bool
 	// Allow permits requests that no rule matches. Otherwise they are rejected.
 	Allow bool
+	// Initial, if set, has the first token and the backup of a new cluster. It needs Enabled and TLS.
+	Initial *http.Initial
 }
 
 // resetFile is the file in a voter's data directory with which an operator requests a new bootstrap
@@ -60,7 +62,7 @@ func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 		a.Records = r.tokenRecords
 		r.keepRevocations() // even while ACLs are off, because the disk may be full by the time they come on
 	}
-	a.Notes = r.dir
+	a.Notes, a.Initial = r.dir, cfg.ACL.Initial
 	a.Enforcing = func() { r.checksTokens.Store(true) }
 	r.checksTokens.Store(cfg.ACL.Enabled)
 	file := filepath.Join(cfg.DataDir, resetFile)

@@ -735,7 +735,7 @@ func addressProblem(flag, address string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return problem.New("stop the process that uses it, or choose another "+flag, "address %s is in use", address)
 	}
-	return problem.New("choose an address of this host with "+flag, "cannot listen on %s: %w", address, err)
+	return problem.New("choose an address of this host with "+flag+", or check that the configuration is not another host's", "cannot listen on %s: %w", address, err)
 }
 
 // stopCause returns the reason why ctx is done. It gives a signal its usual name, where package

@@ -69,7 +69,7 @@ type certificates struct {
 	clients   *clientCAs
 	admission *nodeAdmission
 	changed   chan struct{} // signaled when the certificates change; capacity 1
-	// joinedWithTLS is true if the node belonged to no cluster at the start of this run, and so has
+	// joinedWithTLS is true if the node belonged to no cluster at the start of this run, or has ACL.Initial, and so has
 	// never been a member without TLS.
 	joinedWithTLS bool
 	// required is true if peers without TLS are rejected. The file at the path marker exists while
@@ -99,6 +99,8 @@ func (r *nodeRun) obtainCertificate() error {
 	c.clients, c.admission = &r.recovery.clientCA, &nodeAdmission{info: r.info}
 	_, err := os.Stat(c.marker)
 	c.required.Store(err == nil)
+	// A cluster with initial settings requires TLS even if it restarts before it has recorded that.
+	c.joinedWithTLS = c.joinedWithTLS || r.cfg.ACL.Initial != nil
 	keep := pki.Config{
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
@@ -226,7 +228,7 @@ func certificateRemedy(cfg *TLS, cause error) string {
 	case cfg.Secret != "" || cfg.SecretFile != "":
 		return "give it the same cluster secret as the other voters"
 	}
-	return "create a join token with 'holdfast operator join-token', and pass it in HOLDFAST_JOIN_TOKEN"
+	return "create a join token with 'holdfast operator join-token', and pass it in HOLDFAST_JOIN_TOKEN; for a directory from holdfast init, use 'holdfast init add --renew'"
 }
 
 // notifyChanged wakes syncTLSSetting.

@@ -50,6 +50,18 @@ func parseSettings(s *command.BackupSettings) (p backupConfig, err error) {
 	return p, err
 }
 
+func fillDefaults(s *command.BackupSettings) {
+	s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(s.BaseEvery, "24h"), cmp.Or(s.Keep, "30d"), cmp.Or(s.CheckAt, "03:00")
+}
+
+// NewSettings returns validated settings with the default schedule. It does not access the location.
+func NewSettings(to string, recipients []string) (*command.BackupSettings, error) {
+	s := &command.BackupSettings{To: to, Recipients: recipients}
+	fillDefaults(s)
+	_, err := parseSettings(s)
+	return s, err
+}
+
 // locationTimeout is the timeout for reading the location's manifest when the settings change. A
 // timeout is not an error, because the writer checks the manifest again before it writes.
 const locationTimeout = 3 * time.Second
@@ -57,7 +69,7 @@ const locationTimeout = 3 * time.Second
 // CheckSettings fills in the defaults of new backup settings. It returns an error if the settings
 // are invalid, or if they conflict with the existing backup and Override is not set.
 func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSettings) error {
-	next.BaseEvery, next.Keep, next.CheckAt = cmp.Or(next.BaseEvery, "24h"), cmp.Or(next.Keep, "30d"), cmp.Or(next.CheckAt, "03:00")
+	fillDefaults(next)
 	p, err := parseSettings(next)
 	if err != nil {
 		return err

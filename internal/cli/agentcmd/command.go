@@ -38,6 +38,8 @@ type Config struct {
 	Warnings []string
 	// ignoredDataDir is the data-dir of the configuration file, if the node does not use it.
 	ignoredDataDir string
+	// requiredHost, if set, must be a name of this host at the first start.
+	requiredHost string
 	// Safeguards names the flags that protect the ports, and that later starts must have too.
 	Safeguards []string
 }
@@ -107,6 +109,7 @@ type agentFlags struct {
 	wanRate                   cliutil.ByteSize
 	diskReserve               cliutil.ByteSize
 	removedSafeguards         []string
+	initial                   initialFlags
 	requireTLS                bool
 	withParent, validate      bool
 	config                    string
@@ -123,7 +126,9 @@ func NewCommand(run Runner) *cobra.Command {
 		Short: "Run a node",
 		Long: `Run a node until it receives SIGTERM or you press Ctrl-C.
 
-To form a new cluster, start its first voters at the home site with the same
+holdfast init writes the --config files of a secure cluster.
+
+To form a cluster by hand, start its first voters at the home site with the same
 --bootstrap-expect, and with each other's addresses in --join. Nodes that you add
 later need only --join. A node remembers its cluster after the first start.
 

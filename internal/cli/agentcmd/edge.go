@@ -9,7 +9,7 @@ import (
 
 // memberFlags lists the flags that configure parts of a node that an edge does not have.
 var memberFlags = []string{
-	"home", "bootstrap-expect", "raft-multiplier", "leader-priority", "leader-hold-off", "max-data-size",
+	"home", "bootstrap-expect", "initial-token-hash", "raft-multiplier", "leader-priority", "leader-hold-off", "max-data-size",
 	"history-age", "history-changes", "history-bytes", "session-bytes", "log-retention", "log-retention-outage", "catchup-rate", "wan-rate",
 	"log-store", "disk-stall-limit", "slow-disk-limit", "disk-reserve", "standby-data-dir", "standby-after",
 }

@@ -28,6 +28,9 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.BoolVar(&f.Strict, "strict", false, "stop at a likely mistake: a forgotten safeguard, or an empty cluster in place of one whose nodes still call")
 		fs.IntVar(&f.BootstrapExpect, "bootstrap-expect", 0, "number of voters that form a new cluster: 1, 3 or 5")
 		fs.StringSliceVar(&f.Join, "join", nil, "peer `addresses` of cluster members, comma-separated or repeated")
+		fs.StringVar(&f.initial.tokenHash, "initial-token-hash", "", "SHA-256 `hash` of a new cluster's management token, in place of holdfast acl bootstrap")
+		fs.StringVar(&f.initial.backup, "initial-backup", "", "`location` of a new cluster's backup; needs --initial-token-hash")
+		fs.StringSliceVar(&f.initial.recipients, "initial-backup-recipient", nil, "age public `keys` for which --initial-backup is encrypted")
 		fs.StringVar(&f.Datacenter, "datacenter", "dc1", "datacenter `name` that Consul clients see")
 		fs.IntVar(&f.RaftMultiplier, "raft-multiplier", 1, "factor for Raft's timeouts, 1 to 10; raise it for slow hosts or networks")
 		fs.IntVar(&f.LeaderPriority, "leader-priority", 0, "preference for this voter as the leader, 0 to 100; the highest value wins")
@@ -39,6 +42,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.Raft, "raft", "127.0.0.1:8300", "listen `address` of the peer port, for traffic between nodes")
 		fs.StringVar(&f.AdvertiseHTTP, "advertise-http", "", "`address` at which clients reach this node (default: --http, or the host of --advertise-raft)")
 		fs.StringVar(&f.AdvertiseRaft, "advertise-raft", "", "`address` at which other nodes reach this node (default: --raft)")
+		fs.StringVar(&f.requiredHost, "require-host", "", "host `name` that must resolve to this host when the node first starts")
 	})
 	cliutil.InSection(flags, "TLS flags", func(fs *pflag.FlagSet) {
 		AddTLSFlags(fs, &f.tlsMode, &f.TLS)
@@ -123,7 +127,12 @@ var Details = map[string]string{
 		" a cluster, and a node that already has a cluster ignores the setting. The value 1 excludes --join, and " +
 		"such a node forms a new cluster if it loses its disk, so replace the setting with --join once you have " +
 		"added voters.",
-	"join": "The node retries them until it has joined. List all voters, so that joining works while some are down.",
+	"config": "A path in the file is relative to the working directory, unless it begins with `" + cliutil.ConfigDir + "`, which stands " +
+		"for the directory of the file.",
+	"initial-token-hash": "It needs --acl and --tls, and must be the same on all first voters. A cluster that has had tokens or keys, or " +
+		"was restored, does not get the token. The node allows an ACL bootstrap only after holdfast acl reset.",
+	"initial-backup": "It is stored once, together with the initial token. Use holdfast backup set to change it afterwards.",
+	"join":           "The node retries them until it has joined. List all voters, so that joining works while some are down.",
 	"datacenter": "Clients can pass it as dc. The first voters fix the name, and the cluster rejects a node that has a " +
 		"different one.",
 	"raft-multiplier": "Use the same value on all voters. At 1, the voters replace a leader that is silent for 300 ms, and a " +

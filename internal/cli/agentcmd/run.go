@@ -18,6 +18,9 @@ import (
 // Run runs a node on this host until ctx is cancelled or the node fails. It is the Runner of the
 // holdfast binary.
 func Run(ctx context.Context, cfg Config) error {
+	if err := cfg.checkHost(); err != nil {
+		return err
+	}
 	if cfg.Role == command.RoleEdge {
 		saveMemory()
 	} else {

@@ -122,6 +122,7 @@ func (f agentFlags) check() (Config, error) {
 		atLeast("--log-retention-outage", c.LogOutage, minLogOutage),
 		require(c.ScrubPeriod == 0 || c.ScrubPeriod >= time.Minute, "use 1m or more, or 0 to disable scrubbing", "--scrub-period %v is out of range", c.ScrubPeriod),
 		c.checkDisk(),
+		f.initial.check(&c),
 		inRange("--disk-reserve", f.diskReserve, minDiskReserve, maxDiskReserve),
 		c.checkTracing(),
 		require(c.TimerSlack >= 0 && c.TimerSlack <= maxTimerSlack, fmt.Sprintf("use 0 to %v", maxTimerSlack), "--timer-slack %v is out of range", c.TimerSlack),

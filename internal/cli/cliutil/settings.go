@@ -65,7 +65,7 @@ func ApplySettings(cmd *cobra.Command) (err error) {
 			err = setFlag(cmd, f, EnvName(f.Name), value)
 			_ = cmd.Flags().SetAnnotation(f.Name, fromEnvironment, nil) // the flag exists
 		} else if value, inFile := file[f.Name]; value != nil {
-			err = setFlag(cmd, f, f.Name+" in "+path, value)
+			err = setFlag(cmd, f, f.Name+" in "+path, expandConfigDir(value, path))
 			_ = cmd.Flags().SetAnnotation(f.Name, fromFile, nil) // the flag exists
 		} else if inEnvironment || inFile {
 			_ = cmd.Flags().SetAnnotation(f.Name, leftBlank, nil) // the flag exists
@@ -73,6 +73,18 @@ func ApplySettings(cmd *cobra.Command) (err error) {
 	})
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { err = cmp.Or(err, checkSecretPath(f)) })
 	return err
+}
+
+// ConfigDir, at the start of a value in a configuration file, stands for the directory of that file.
+const ConfigDir = "${CONFIG_DIR}/"
+
+// expandConfigDir replaces ConfigDir in a value from the file at path.
+func expandConfigDir(value any, path string) any {
+	text, _ := value.(string)
+	if rest, ok := strings.CutPrefix(text, ConfigDir); ok {
+		return filepath.Join(filepath.Dir(path), rest)
+	}
+	return value
 }
 
 // leftBlank annotates a flag for which ApplySettings found only an empty variable or a null value.
@@ -113,7 +125,11 @@ func decodeDotenv(text []byte, into any) error {
 func readConfigFile(cmd *cobra.Command, path string) (map[string]any, error) {
 	b, err := os.ReadFile(path)
 	if pe, ok := errors.AsType[*os.PathError](err); ok {
-		return nil, problem.New("check --config", "cannot read configuration file %s: %w", path, pe.Err)
+		remedy := "check --config"
+		if errors.Is(err, os.ErrPermission) {
+			remedy = "give the node's files to the user that runs it; for the packaged service, run chown -R holdfast: /etc/holdfast"
+		}
+		return nil, problem.New(remedy, "cannot read configuration file %s: %w", path, pe.Err)
 	}
 	kind := strings.TrimPrefix(strings.ToLower(filepath.Ext(path)), ".")
 	if decoders[kind] == nil {
