@@ -10,11 +10,16 @@ var cliImports = []rule{
 	},
 		"it has the helpers that all commands share"},
 	{"internal/cli/agentcmd", []string{
-		"command", "http", "internal/agent", "internal/cli/cliutil", "internal/cli/otlp", "internal/devtools/cutnet",
+		"command", "http", "internal/agent", "internal/backup", "internal/cli/cliutil", "internal/cli/otlp", "internal/devtools/cutnet",
 		"internal/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem",
 		"internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
 	},
 		"it turns flags into the configuration of an agent"},
+	{"internal/cli/initcmd", []string{
+		"client", "command", "internal/backup", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/security/acl",
+		"internal/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/units",
+	},
+		"it writes the files from which agents start"},
 	{"internal/cli/doctor", []string{
 		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/security/login",
 		"internal/util/problem", "internal/util/units", "store/disk",
@@ -149,7 +154,7 @@ var cliImports = []rule{
 	{"internal/cli", []string{
 		"client", "command", "internal/cli/aclcmd", "internal/cli/agentcmd", "internal/cli/backupcmd",
 		"internal/cli/cliutil", "internal/cli/consistency", "internal/cli/devcmd", "internal/cli/display",
-		"internal/cli/doctor", "internal/cli/execcmd", "internal/cli/jobscmd", "internal/cli/kvcmd", "internal/cli/lockcmd",
+		"internal/cli/doctor", "internal/cli/execcmd", "internal/cli/initcmd", "internal/cli/jobscmd", "internal/cli/kvcmd", "internal/cli/lockcmd",
 		"internal/cli/operatorcmd", "internal/cli/proctree", "internal/cli/quotacmd", "internal/cli/schemacmd", "internal/cli/restorecmd", "internal/cli/rolloutcmd",
 		"internal/cli/sitescmd", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
 	},

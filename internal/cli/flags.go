@@ -165,6 +165,8 @@ var flagsThatNeedValues = flagsByCommand{
 	"acl binding-rule update":  {"selector"},
 	"acl reset":                {"data-dir"},
 	"acl token create":         {"site", "from", "root", "read-prefix", "write-prefix"},
+	"init":                     {"backup", "backup-recipient", "data-dir"},
+	"init add":                 {"data-dir"},
 	"dev":                      {"dir"},
 	"exec":                     {"prefix", "signal", "env-prefix"},
 	"export":                   {"to"},

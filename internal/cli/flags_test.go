@@ -60,6 +60,7 @@ var declaredCommands = map[string]commandFlags{
 	// The effects of these commands' flags need files, processes or a cluster, and are checked by their own tests.
 	"agent": {}, "rejoin": {}, "dev": {notEmpty: "dir"}, "dev status": {}, "check": {}, "bench": {}, "lock": {},
 	"exec": {notEmpty: "prefix signal env-prefix"}, "kv edit": {notEmpty: "await journaled"}, "kv tree": {},
+	"init": {notEmpty: "backup backup-recipient data-dir"}, "init add": {notEmpty: "data-dir"},
 	"session create": {notEmpty: "await journaled"}, "session renew": {},
 	"acl bootstrap": {}, "acl can": {}, "acl reset": {notEmpty: "data-dir"},
 	"acl policy delete": {}, "acl policy list": {}, "acl policy put": {}, "acl policy read": {},

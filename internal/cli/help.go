@@ -22,7 +22,7 @@ var commandGroups = []struct {
 	title    string
 	commands []string
 }{
-	{"Run nodes", []string{"dev", "agent"}},
+	{"Run nodes", []string{"dev", "init", "agent"}},
 	{"Read and write data", []string{"kv", "txn", "rollout", "exec", "lock", "session", "login", "logout"}},
 	{"Monitor and troubleshoot", []string{"status", "sites", "replicas", "edges", "top", "doctor", "support-bundle", "check", "bench"}},
 	{"Manage the cluster", []string{"operator", "acl", "quota", "schema", "replica", "rejoin"}},

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/devcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
 	"github.com/holdfast-db/holdfast/internal/cli/execcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/initcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/jobscmd"
 	"github.com/holdfast-db/holdfast/internal/cli/kvcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/lockcmd"
@@ -58,6 +59,7 @@ HOLDFAST_TOKEN.`,
 		devcmd.NewBenchCommand(), devcmd.NewCommand(),
 		doctor.NewCommand(), doctor.NewSupportBundleCommand(),
 		execcmd.NewCommand(),
+		initcmd.NewCommand(),
 		jobscmd.NewCommand(), jobscmd.NewCompareCommand(), jobscmd.NewExportCommand(), jobscmd.NewImportCommand(),
 		jobscmd.NewMirrorCommand(), jobscmd.NewMirrorsCommand(), jobscmd.NewSendCommand(),
 		kvcmd.NewCommand(), kvcmd.NewTxnCommand(),
