@@ -33,9 +33,10 @@ func (s SettingValues) HasAny(prefix string) bool {
 }
 
 // SharesToken reports whether both have the same token, as a cluster and one that was rebuilt from it do.
+// It goes by accessors, because clusters that have formed with the same --initial-token-hash share a secret.
 func (s SettingValues) SharesToken(other SettingValues) bool {
-	for name := range s {
-		if strings.HasPrefix(name, command.SettingsOfSecrets) && name != command.SettingAnonymousToken && other[name] != "" {
+	for name, hash := range s {
+		if accessor, ok := strings.CutPrefix(name, command.SettingsOfAccessors); ok && accessor != acl.Anonymous && other[name] == hash {
 			return true
 		}
 	}
