@@ -30,7 +30,7 @@ eventually() { local end=$((SECONDS + 40)); until "$@"; do ((SECONDS < end)) || 
 # fails TEXT COMMAND... expects the command to fail with the text.
 fails() { local out; ! out=$("${@:2}" 2>&1) && [[ $out == *"$1"* ]]; }
 # healthy runs doctor, but tolerates findings about the machine that runs the tests.
-healthy() { holdfast doctor > doctor.txt || { cat doctor.txt; test -s doctor.txt && ! grep -iE '^(warning|critical)' doctor.txt | grep -vE 'disk|clock|limit'; }; }
+healthy() { holdfast doctor > doctor.txt || { cat doctor.txt; test -s doctor.txt && ! grep -iE '^ *[0-9]+\. (warning|critical)' doctor.txt | grep -vE 'disk|clock|limit'; }; }
 set -x
 `
 
@@ -148,7 +148,8 @@ check
 crash n1 n2 n3
 rm -r "$top"/hosts/*/data
 start n1 n2 n3
-HOLDFAST_TOKEN=$initial eventually holdfast backup off --yes
+HOLDFAST_TOKEN=$initial eventually fails 'backup is failing' holdfast doctor
+HOLDFAST_TOKEN=$initial holdfast backup off --yes
 HOLDFAST_TOKEN=$initial holdfast restore --from after.snap --yes
 check
 `)
@@ -162,7 +163,7 @@ holdfast init --out cluster --voter n1=10.0.0.1 --backup /mnt/backups/unmounted/
 start n1
 . cluster/admin.env
 eventually holdfast kv put a b
-eventually fails unmounted holdfast doctor
+eventually fails 'backup is failing' holdfast doctor
 fails unmounted holdfast backup status
 `)
 }
