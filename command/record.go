@@ -14,7 +14,7 @@ type Record struct {
 	// Flags is opaque to Holdfast.
 	Flags uint64
 	// LockIndex counts how often the key's lock has been acquired. It never decreases while the key
-	// exists, so {Key, LockIndex, Session} can serve as a fencing token.
+	// exists. It starts again if the key is deleted, so it is not a fencing token.
 	LockIndex uint64
 	// Session is the ID of the session that holds the lock, or empty if the lock is free.
 	Session string
