@@ -189,8 +189,7 @@ bench-edges: ## measure 1,000 edge sites, a rollout to them, and the WAN traffic
 bench-leader: peers ## measure the pause in writes when the leader fails, beside etcd and Consul
 	go test -run '^TestMeasureLeader$$' -count 1 -timeout 1h -v ./cluster-tests -measure
 
-# DOCS names the directory whose reference/performance.md gets the results. The _FLAGS variables pass extra flags to the
-# benchmarks.
+# DOCS names the directory whose pages get the results. The _FLAGS variables pass extra flags to the benchmarks.
 DOCS         ?=
 PEERS_FLAGS  ?=
 GROWTH_FLAGS ?=
