@@ -81,7 +81,7 @@ func TestLinks_LeadToExistingFilesAndHeadings(t *testing.T) {
 		text, err := os.ReadFile(file)
 		for _, target := range targets(file, string(text)) {
 			path, fragment, _ := strings.Cut(target, "#")
-			linked[path] = linked[path] || file == "../docs/README.md"
+			linked[path] = linked[path] || file == indexOf(path)
 			if _, err := os.Stat(path); err != nil {
 				t.Errorf("%s refers to %s, which does not exist", file, path)
 			} else if page, _ := os.ReadFile(path); fragment != "" && !slices.Contains(anchors(string(page)), fragment) {
@@ -95,7 +95,15 @@ func TestLinks_LeadToExistingFilesAndHeadings(t *testing.T) {
 	}
 	for _, page := range pages {
 		if !linked[page] && page != "../docs/README.md" {
-			t.Errorf("docs/README.md does not list %s", page)
+			t.Errorf("%s does not list %s", indexOf(page), page)
 		}
 	}
+}
+
+// indexOf returns the file that must list a page.
+func indexOf(page string) string {
+	if strings.HasPrefix(page, "../docs/contributing/") {
+		return "../CONTRIBUTING.md"
+	}
+	return "../docs/README.md"
 }
