@@ -81,7 +81,8 @@ var methodOfUnexported = regexp.MustCompile(`^client func \(\w+ \*?[a-z]`)
 func surface(t *testing.T, root, bin string) []string {
 	t.Helper()
 	all := slices.Concat(routes(t, filepath.Join(root, "docs/openapi.json")), metricNames(t, root),
-		commandFlags(t, bin), exportedNames(t, filepath.Join(root, "client")))
+		commandFlags(t, bin), commandFlags(t, bin, "replicas"), // the help does not list earlier names
+		exportedNames(t, filepath.Join(root, "client")))
 	slices.Sort(all)
 	return slices.Compact(all)
 }

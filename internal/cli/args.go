@@ -63,9 +63,7 @@ func normalizeArgs(root *cobra.Command, args []string) (*cobra.Command, []string
 		rest = rest[n:]
 	}
 	// After an unknown subcommand, report the subcommand instead of the flags that were meant for it.
-	unknown := func(arg string) bool {
-		return isFlag(arg) && lookupFlag(cmd, arg) == nil && lookupFlag(root, arg) == nil
-	}
+	unknown := func(arg string) bool { return isFlag(arg) && lookupFlag(cmd, arg) == nil }
 	if cmd != root && cliutil.OnlyGroups(cmd) && len(rest) > 0 && !isFlag(rest[0]) && slices.ContainsFunc(rest, unknown) {
 		return cmd, nil, cliutil.WrongSubcommand(cmd, rest[0])
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/sitescmd"
 )
 
 // completionTimeout is how long completion may block the shell when the cluster does not respond.
@@ -37,9 +38,13 @@ func addCompletions(cmd *cobra.Command) {
 	}
 	if usage := strings.Fields(cmd.Use); len(usage) > 1 {
 		lists := map[string]lister{"KEY": listKeys, "PREFIX": listKeys, "SITE": listSites, "NODE": listNodes}
-		if list := lists[strings.Trim(usage[1], "[]")]; list != nil {
+		at := 0 // the position of the argument
+		if usage[1] == "STORE" && len(usage) > 2 {
+			at = 1
+		}
+		if list := lists[strings.Trim(usage[at+1], "[]")]; list != nil {
 			cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-				if len(args) > 0 {
+				if len(args) != at {
 					return nil, cobra.ShellCompDirectiveDefault
 				}
 				return list.complete(cmd, args, typed)
@@ -55,6 +60,8 @@ func addCompletions(cmd *cobra.Command) {
 			complete = listMembers(func(s command.Server) bool { return s.Voter && !s.Leader }).complete
 		case f.Name == "id" && cmd.Name() == "remove-peer":
 			complete = listNodes.complete
+		case f.Name == "role" && cmd.Name() == "nodes":
+			complete = cobra.FixedCompletions(sitescmd.Roles, cobra.ShellCompDirectiveNoFileComp)
 		case flagChoices[f.Name] != nil && cliutil.IsSetting(cmd, f):
 			complete = cobra.FixedCompletions(flagChoices[f.Name], cobra.ShellCompDirectiveNoFileComp)
 		default:

@@ -40,14 +40,14 @@ func TestFileCommands_NameTheCommandForAnotherKindOfFile(t *testing.T) {
 		content, is, about string
 	}{
 		{kvImport, string(snapshot), "is a snapshot file", "holdfast snapshot restore"},
-		{kvImport, gzipped(t, consul.Bytes()), "is a Consul snapshot", "holdfast import --from"},
-		{kvImport, strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", "is an etcd snapshot", "holdfast import --from"},
+		{kvImport, gzipped(t, consul.Bytes()), "is a Consul snapshot", "holdfast migrate from"},
+		{kvImport, strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", "is an etcd snapshot", "holdfast migrate from"},
 		{kvImport, "age-encryption.org/v1\n", "is encrypted", "--identity-file"},
 		{kvImport, gzipped(t, []byte(export)), "is compressed", "gunzip"},
 		{[]string{"txn"}, export, "is a key export", "holdfast kv import"},
 		{restore, export, "is a key export", "holdfast kv import"},
 		{restore, "{\"Key\": \"a\"}\n", "is a key export", "holdfast kv import"},
-		{restore, gzipped(t, consul.Bytes()), "is a Consul snapshot", "holdfast import --from"},
+		{restore, gzipped(t, consul.Bytes()), "is a Consul snapshot", "holdfast migrate from"},
 		{[]string{"snapshot", "inspect"}, export, "is a key export", "holdfast kv import"},
 		{[]string{"restore", "--from"}, export, "is a key export", "holdfast kv import"},
 	} {

@@ -72,7 +72,7 @@ func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
 
 func TestCLI_HintsForConsulUsers(t *testing.T) {
 	clitest.Run(t, "", "kv", "get", "a", "--detailed").WantError(t, "use --json")
-	clitest.Run(t, "", "operator", "raft", "list-peers").WantError(t, "use holdfast sites")
+	clitest.Run(t, "", "operator", "raft", "list-peers").WantError(t, "use holdfast nodes")
 	clitest.Run(t, "", "acl", "policy", "create", "-name", "x").WantError(t, `no command "create"`, "holdfast acl policy put")
 	t.Setenv("CONSUL_HTTP_ADDR", "127.0.0.1:1")
 	err := &client.UnreachableError{Tries: []client.Try{{Address: client.DefaultAddress, Err: syscall.ECONNREFUSED}}}

@@ -121,8 +121,13 @@ type flagsByCommand map[string][]string
 
 const allCommands = "*"
 
+// of returns the flags listed for cmd. A command with an earlier name also has those of its current name.
 func (t flagsByCommand) of(cmd *cobra.Command) []string {
-	return t[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")]
+	typed, current := strings.TrimPrefix(cmd.CommandPath(), "holdfast "), cliutil.CurrentName(cmd)
+	if typed == current {
+		return t[current]
+	}
+	return slices.Concat(t[current], t[typed])
 }
 
 func (t flagsByCommand) has(cmd *cobra.Command, flag string) bool {
@@ -147,15 +152,15 @@ var flagsThatClearSettings = flagsByCommand{
 
 // flagsWithOwnEmptyCheck lists the flags whose command rejects an empty value, or requires a confirmation, by itself.
 var flagsWithOwnEmptyCheck = flagsByCommand{
-	"backup set":      {"recipient"},
-	"compare":         {"prefix"},
-	"exec":            {"health", "state-dir"},
-	"import":          {"prefix", "from-prefix"},
-	"journal recover": {"prefix"},
-	"kv pull":         {"check", "reload", "health", "state-dir"},
-	"kv render":       {"check", "reload", "health", "state-dir"},
-	"restore":         {"prefix"},
-	"sites set":       {"prefix", "write-prefix", "history-age"},
+	"backup journal recover": {"prefix"},
+	"backup set":             {"recipient"},
+	"copy compare":           {"prefix"},
+	"exec":                   {"health", "state-dir"},
+	"kv pull":                {"check", "reload", "health", "state-dir"},
+	"kv render":              {"check", "reload", "health", "state-dir"},
+	"migrate from":           {"prefix", "from-prefix"},
+	"restore":                {"prefix"},
+	"sites set":              {"prefix", "write-prefix", "history-age"},
 }
 
 // flagsThatNeedValues lists the flags for which an empty value is an error even outside strict mode.
@@ -165,26 +170,26 @@ var flagsThatNeedValues = flagsByCommand{
 	"acl binding-rule update":  {"selector"},
 	"acl reset":                {"data-dir"},
 	"acl token create":         {"site", "from", "root", "read-prefix", "write-prefix"},
-	"init":                     {"backup", "backup-recipient", "data-dir"},
-	"init add":                 {"data-dir"},
+	"backup journal":           {"recipient", "to"},
+	"backup journal write":     {"recipient"},
+	"copy mirror":              {"to", "from"},
+	"copy send":                {"to", "keys", "file"},
 	"dev":                      {"dir"},
 	"exec":                     {"prefix", "signal", "env-prefix"},
 	"export":                   {"to"},
 	"import":                   {"from"},
-	"journal":                  {"recipient", "to"},
-	"journal write":            {"recipient"},
-	"operator readmit":         {"node"},
+	"init":                     {"backup", "backup-recipient", "data-dir"},
+	"init add":                 {"data-dir"},
 	"kv incr":                  {"idempotency-key"},
 	"kv pull":                  {"exclude", "mode"},
 	"kv render":                {"output"},
 	"kv sync":                  {"exclude"},
 	"login":                    {"token-sink-file"},
-	"mirror":                   {"to", "from"},
 	"operator join-token":      {"site"},
 	"operator lockout add":     {"node", "site"},
+	"operator readmit":         {"node"},
 	"operator transfer-leader": {"id"},
 	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file", "key"},
 	"rollout start":            {"from", "to", "sites", "waves", "bake", "id"},
-	"send":                     {"to", "keys", "file"},
 	"undo":                     {"from", "to", "since", "until", "author", "identity-file"},
 }

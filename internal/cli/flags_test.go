@@ -70,18 +70,18 @@ var declaredCommands = map[string]commandFlags{
 	"acl role delete": {}, "acl role list": {}, "acl role put": {},
 	"acl token create": {notEmpty: "site from root read-prefix write-prefix"}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {},
 	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output data-dir datacenter identity-file key"},
-	"journal": {notEmpty: "recipient to"}, "journal forget": {}, "journal print": {}, "journal recover": {}, "journal verify": {}, "journal write": {notEmpty: "recipient"}, "journals": {},
+	"backup journal": {notEmpty: "recipient to"}, "backup journal forget": {}, "backup journal print": {}, "backup journal recover": {}, "backup journal verify": {}, "backup journal write": {notEmpty: "recipient"}, "backup journals": {},
 	"snapshot inspect": {}, "snapshot restore": {}, "snapshot save": {},
-	"compare": {notEmpty: "except"}, "export": {notEmpty: "except to"}, "import": {notEmpty: "except from"},
-	"send": {notEmpty: "except to keys file"}, "mirror": {notEmpty: "except to from"}, "mirrors": {}, "mirrors release": {},
-	"jobs": {}, "jobs end": {}, "jobs follow": {}, "jobs list": {}, "jobs pause": {}, "jobs resume": {}, "jobs show": {}, "jobs switch": {},
+	"copy compare": {notEmpty: "except"}, "migrate to": {notEmpty: "except to"}, "migrate from": {notEmpty: "except from"},
+	"copy send": {notEmpty: "except to keys file"}, "copy mirror": {notEmpty: "except to from"}, "copy mirrors": {}, "copy mirrors release": {},
+	"copy jobs": {}, "copy jobs end": {}, "copy jobs follow": {}, "copy jobs list": {}, "copy jobs pause": {}, "copy jobs resume": {}, "copy jobs show": {}, "copy jobs switch": {},
 	"operator autopilot get-config": {}, "operator autopilot health": {}, "operator autopilot set-config": {}, "operator autopilot state": {},
 	"operator ca": {}, "operator join-token": {notEmpty: "site"}, "operator list-peers": {}, "operator promote-site": {}, "operator remove-peer": {},
 	"operator lockout add": {notEmpty: "node site"}, "operator lockout list": {}, "operator lockout lift": {},
 	"operator join-token list": {}, "operator join-token revoke": {},
 	"acl mode": {}, "operator advance-revision": {}, "operator lock-pause": {}, "operator lost-security": {}, "operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
-	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
-	"edges": {}, "edges remove": {}, "edges log": {}, "edges collect": {}, "edges status": {}, "sites set": {}, "sites unset": {}, "sites policies": {}, "sites label": {},
+	"replica pause": {}, "replica resume": {}, "replica status": {}, "sites": {}, "status": {},
+	"nodes": {}, "nodes remove": {}, "nodes log": {}, "nodes collect": {}, "nodes status": {}, "sites set": {}, "sites unset": {}, "sites policies": {}, "sites label": {},
 	"kv sync": {notEmpty: "await journaled exclude"}, "kv pull": {notEmpty: "exclude mode"}, "kv load": {notEmpty: "await journaled"}, "kv render": {notEmpty: "output"},
 	"operator readmit": {notEmpty: "node"}, "operator readmit list": {}, "operator readmit cancel": {},
 	"rollout start": {notEmpty: "from to sites waves bake id"}, "rollout status": {}, "rollout pause": {}, "rollout resume": {},
@@ -100,13 +100,13 @@ func eachFlag(cmd *cobra.Command, fn func(command string, f *pflag.Flag)) {
 func TestFlags_EmptyValuesAreRejectedOnlyWhereDeclared(t *testing.T) {
 	long.Skip(t)
 	eachFlag(newRoot(nil), func(command string, f *pflag.Flag) {
-		declared, ok := declaredCommands[command]
+		root := newRoot(nil)
+		cmd, _, _ := root.Find(strings.Fields(command))
+		declared, ok := declaredCommands[cliutil.CurrentName(cmd)]
 		if !ok {
 			t.Errorf("%q is not in declaredCommands", command)
 			return
 		}
-		root := newRoot(nil)
-		cmd, _, _ := root.Find(strings.Fields(command))
 		cmd.Args, cmd.PreRunE, cmd.RunE = cobra.ArbitraryArgs, nil, func(*cobra.Command, []string) error { return nil }
 		root.SetArgs(append(strings.Fields(command), "--"+f.Name+"="))
 		err := root.Execute()
@@ -131,6 +131,8 @@ func TestFlags_ThatSelectOneThingRejectASecondValue(t *testing.T) {
 		"operator lockout add --node w1 --node w2",
 		"operator lockout add --site east --site north",
 		"edges --site a --site b",
+		"nodes --site a --site b",
+		"migrate from here/x/ --prefix a/ --prefix b/",
 		"undo a/ --change 7 --change 8",
 		"import --from here/x/ --from-prefix a/ --from-prefix b/",
 		"import --from here/x/ --prefix a/ --prefix b/",

@@ -24,10 +24,10 @@ var commandGroups = []struct {
 }{
 	{"Run nodes", []string{"dev", "init", "agent"}},
 	{"Read and write data", []string{"kv", "txn", "rollout", "exec", "lock", "session", "login", "logout"}},
-	{"Monitor and troubleshoot", []string{"status", "sites", "replicas", "edges", "top", "doctor", "support-bundle", "check", "bench"}},
-	{"Manage the cluster", []string{"operator", "acl", "quota", "schema", "replica", "rejoin"}},
-	{"Back up and restore", []string{"backup", "snapshot", "journal", "journals", "restore", "undo"}},
-	{"Migrate, copy and mirror", []string{"import", "export", "send", "mirror", "mirrors", "compare", "jobs"}},
+	{"Monitor and troubleshoot", []string{"status", "nodes", "top", "doctor", "support-bundle", "check", "bench"}},
+	{"Manage the cluster", []string{"operator", "sites", "acl", "quota", "schema", "replica", "rejoin"}},
+	{"Back up and restore", []string{"backup", "snapshot", "restore", "undo"}},
+	{"Migrate, copy and mirror", []string{"migrate", "copy"}},
 	{"Other commands", []string{"version", "completion", "man", "help"}},
 }
 
@@ -88,6 +88,9 @@ func printHelp(cmd *cobra.Command, _ []string) {
 // helpText returns the help of cmd, wrapped to width columns.
 func helpText(cmd *cobra.Command, width int) string {
 	var b strings.Builder
+	if current := cmd.Root().Name() + " " + cliutil.CurrentName(cmd); cmd.HasParent() && current != cmd.CommandPath() {
+		b.WriteString(reflow(fmt.Sprintf("%q is now %q. The earlier name keeps working.", cmd.CommandPath(), current), width) + "\n")
+	}
 	b.WriteString(reflow(description(cmd), width))
 	b.WriteString("\nUsage:\n")
 	for _, line := range usageLines(cmd) {
@@ -135,7 +138,7 @@ func description(cmd *cobra.Command) string {
 }
 
 func usageLines(cmd *cobra.Command) (lines []string) {
-	if !cliutil.OnlyGroups(cmd) {
+	if !isShownAsGroup(cmd) {
 		lines = append(lines, cmd.UseLine())
 	}
 	if cmd.HasAvailableSubCommands() {

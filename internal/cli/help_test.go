@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // fullRoot returns the command tree as the user sees it.
@@ -101,7 +100,7 @@ func exampleCommands(example string) (commands [][]string) {
 
 func TestExamples_ExistAndParse(t *testing.T) {
 	eachCommand(fullRoot(), func(cmd *cobra.Command) {
-		shown := cliutil.OnlyGroups(cmd)
+		shown := isShownAsGroup(cmd)
 		for _, args := range exampleCommands(cmd.Example) {
 			root := fullRoot()
 			root.SetOut(io.Discard)

@@ -204,6 +204,14 @@ A flag with an empty value usually comes from an unset shell variable. It causes
 		"skip a target or a condition: `--" + strings.Join(selectingFlags, "`, `--") + "`."))
 	b.WriteString(paragraph("There are three exceptions, which use the last value: all flags of `holdfast agent`; `--node` and `--site` of " +
 		"`holdfast restore`; and `--from`, `--to` and `--keys` where they take a number."))
+	b.WriteString("## Earlier names\n\n")
+	b.WriteString(paragraph("These commands and their subcommands keep working, with their flags and output, but the help does not list them."))
+	b.WriteString("| Earlier name | Current name |\n|---|---|\n")
+	for _, e := range earlierNames {
+		current, _, _ := root.Find(strings.Fields(e.current))
+		b.WriteString(tableRow(code(e.build().Name()), commandLink(current)))
+	}
+	b.WriteString(tableRow("`sites` without a subcommand", commandLink(subcommand(root, "nodes"))) + "\n")
 	b.WriteString(ticks(`## Exit statuses
 
 | Status | Meaning |

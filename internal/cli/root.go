@@ -51,17 +51,16 @@ HOLDFAST_TOKEN.`,
 	root.Version = cliutil.Version // enables --version
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
+	addEarlierNames(root)
 	return cliutil.Group(root,
 		aclcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(),
 		agentcmd.NewCommand(run),
-		backupcmd.NewCheckCommand(), backupcmd.NewCommand(), backupcmd.NewJournalCommand(),
-		backupcmd.NewJournalsCommand(),
+		backupcmd.NewCheckCommand(), backupcmd.NewCommand(),
 		devcmd.NewBenchCommand(), devcmd.NewCommand(),
 		doctor.NewCommand(), doctor.NewSupportBundleCommand(),
 		execcmd.NewCommand(),
 		initcmd.NewCommand(),
-		jobscmd.NewCommand(), jobscmd.NewCompareCommand(), jobscmd.NewExportCommand(), jobscmd.NewImportCommand(),
-		jobscmd.NewMirrorCommand(), jobscmd.NewMirrorsCommand(), jobscmd.NewSendCommand(),
+		jobscmd.NewCopyCommand(), jobscmd.NewMigrateCommand(),
 		kvcmd.NewCommand(), kvcmd.NewTxnCommand(),
 		lockcmd.NewCommand(), lockcmd.NewSessionCommand(),
 		operatorcmd.NewCommand(), operatorcmd.NewRejoinCommand(),
@@ -69,8 +68,8 @@ HOLDFAST_TOKEN.`,
 		schemacmd.NewCommand(),
 		restorecmd.NewCommand(), restorecmd.NewSnapshotCommand(), restorecmd.NewUndoCommand(),
 		rolloutcmd.NewCommand(),
-		sitescmd.NewCommand(), sitescmd.NewEdgesCommand(), sitescmd.NewReplicaCommand(),
-		sitescmd.NewReplicasCommand(), sitescmd.NewStatusCommand(), sitescmd.NewTopCommand(),
+		sitescmd.NewCommand(), sitescmd.NewNodesCommand(), sitescmd.NewReplicaCommand(),
+		sitescmd.NewStatusCommand(), sitescmd.NewTopCommand(),
 		newMan(), newVersion(),
 	)
 }

@@ -13,13 +13,15 @@ import (
 
 // longRunning lists the commands that may run for hours without --watch or --renew. It omits the agent,
 // whose warnings go to its log.
-var longRunning = []string{"exec", "lock", "journal", "kv watch", "jobs follow", "mirror", "send", "import", "export", "compare", "rollout start"}
+var longRunning = []string{
+	"backup journal", "copy compare", "copy jobs follow", "copy mirror", "copy send", "exec", "kv watch", "lock",
+	"migrate from", "migrate to", "rollout start",
+}
 
 // warnOfVisibleSecrets warns if a long-running command has a secret on its command line. It never
 // refuses, because the host may have no other users.
 func warnOfVisibleSecrets(cmd *cobra.Command) {
-	_, name, _ := strings.Cut(cmd.CommandPath(), " ")
-	if slices.Contains(longRunning, name) || cliutil.AllSet(cmd, "watch") || cliutil.AllSet(cmd, "renew") {
+	if slices.Contains(longRunning, cliutil.CurrentName(cmd)) || cliutil.AllSet(cmd, "watch") || cliutil.AllSet(cmd, "renew") {
 		cliutil.PrintWarnings(cmd, cliutil.VisibleSecrets(cmd))
 	}
 }
@@ -44,12 +46,12 @@ func checkTokenFiles(cmd *cobra.Command) (err error) {
 var valuePrinters = flagsByCommand{
 	"kv get": nil, "kv history": nil, "kv watch": nil, "kv incr": nil, "txn": nil,
 	"kv list": {"long", "json"}, "kv tree": {"values"}, "kv load": {"diff"}, "kv sync": {"diff"},
-	"undo": nil, "restore": nil, "snapshot restore": nil, "journal recover": nil,
+	"undo": nil, "restore": nil, "snapshot restore": nil, "backup journal recover": nil,
 }
 
 // protectPrintedValues calls cliutil.ProtectValues if cmd can print values.
 func protectPrintedValues(cmd *cobra.Command) {
-	flags, prints := valuePrinters[strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")]
+	flags, prints := valuePrinters[cliutil.CurrentName(cmd)]
 	if prints && (flags == nil || cliutil.AllSet(cmd, flags...)) && !cliutil.AllSet(cmd, "keys") {
 		cliutil.ProtectValues(cmd)
 	}

@@ -14,7 +14,7 @@ func newVersion() *cobra.Command {
 		Use:   "version",
 		Short: "Show the version of this binary",
 		Long: `Show the version and the protocol version (Level in JSON) of this binary.
-"holdfast sites" shows those of the nodes.`,
+"holdfast nodes --wide" shows those of the nodes.`,
 		Example: "  holdfast version",
 		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -156,7 +156,7 @@ func oldACLModeWarnings(sites []command.Site, edges []command.Edge) (warnings []
 		}
 	}
 	if len(unreachable) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s may still serve clients with the previous ACL mode: %s; check holdfast sites and holdfast edges",
+		warnings = append(warnings, fmt.Sprintf("%s may still serve clients with the previous ACL mode: %s; check holdfast nodes",
 			units.Plural(len(unreachable), "unreachable node"), cliutil.Some(unreachable, cliutil.NodesShown)))
 	}
 	if len(unwritable) > 0 {

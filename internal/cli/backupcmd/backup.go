@@ -24,7 +24,7 @@ import (
 func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Manage the cluster's continuous backup",
+		Short: "Manage the cluster's continuous backup and its journals",
 		Long: `Manage the cluster's continuous backup. One learner, or a voter if there is no
 learner, writes every change to the backup within seconds and runs a trial
 restore each night. Another node takes over if it fails. To save a single
@@ -32,7 +32,8 @@ snapshot file instead, use "holdfast snapshot save".`,
 		Example: `  holdfast backup set --to s3://backups/holdfast
   holdfast backup status`,
 	}
-	return cliutil.Group(cmd, newBackupSet(), newBackupStatus(), newBackupRequire(), newBackupOff(), newBackupAcknowledge())
+	return cliutil.Group(cmd, newBackupSet(), newBackupStatus(), newBackupRequire(), newBackupOff(), newBackupAcknowledge(),
+		NewJournalCommand(), NewJournalsCommand())
 }
 
 // reportLimit is the longest time that a backup writer needs to report to a new leader or to pick

@@ -72,7 +72,7 @@ type JournalFlags struct {
 
 // AddTimeline adds --timeline to cmd.
 func (f *JournalFlags) AddTimeline(cmd *cobra.Command) {
-	cmd.Flags().Var((*positiveFlag)(&f.Timeline), "timeline", "timeline of the backup or journal to use, as listed by \"holdfast journal verify\"")
+	cmd.Flags().Var((*positiveFlag)(&f.Timeline), "timeline", "timeline of the backup or journal to use, as listed by \"holdfast backup journal verify\"")
 }
 
 // AddIdentity adds --identity-file to cmd.
@@ -103,7 +103,7 @@ func (f *JournalFlags) locate() (journal.Store, error) {
 func (f *JournalFlags) forWriting(cmd *cobra.Command) (journal.Store, journal.Recipients, error) {
 	recipients, err := journal.ParseRecipients(f.recipients)
 	if err != nil {
-		return nil, nil, problem.New("generate a key with holdfast journal keygen", "--recipient: %w", err)
+		return nil, nil, problem.New("generate a key with holdfast backup journal keygen", "--recipient: %w", err)
 	}
 	s, err := f.locate()
 	if dir, ok := s.(journal.Dir); ok {
@@ -135,7 +135,7 @@ func (f *JournalFlags) Open(ctx context.Context) (*journal.Reader, error) {
 	return r, nil
 }
 
-// NewJournalCommand returns the command "holdfast journal".
+// NewJournalCommand returns the command "holdfast backup journal".
 func NewJournalCommand() *cobra.Command {
 	var (
 		conn        cliutil.Conn
@@ -150,15 +150,15 @@ func NewJournalCommand() *cobra.Command {
 		Long: `Write every change of a cluster to a directory or an object store until
 interrupted, so that "holdfast restore" can restore any point in time. The
 writer resumes where the files end, uses any node in --http-addr that responds,
-and reports its progress to the cluster (see "holdfast journals").
+and reports its progress to the cluster (see "holdfast backup journals").
 
 A location belongs to one journal of one cluster. Changing the name, shortening
 --keep or turning off encryption requires --override.
 
 The writer does not start on a corrupt journal. With --repair, the command lists
 the files to quarantine, asks for confirmation, quarantines them and exits.`,
-		Example: `  holdfast journal --name offsite --to s3://backups/journal --keep 30d
-  holdfast journal --repair --to /srv/journal`,
+		Example: `  holdfast backup journal --name offsite --to s3://backups/journal --keep 30d
+  holdfast backup journal --repair --to /srv/journal`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		switch {
@@ -304,7 +304,7 @@ func newJournalKeygen() *cobra.Command {
 		Short: "Generate an encryption key for a backup or journal",
 		Long: `Write a new secret age key to FILE, and print its public key. Use the public key
 as --recipient to encrypt, and FILE as --identity-file to decrypt.`,
-		Example: `  holdfast journal keygen backup.key`,
+		Example: `  holdfast backup journal keygen backup.key`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "-" {
@@ -330,7 +330,7 @@ func newJournalForget() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "forget NAME",
 		Short:   "Remove a stopped journal from the cluster's list",
-		Example: `  holdfast journal forget offsite`,
+		Example: `  holdfast backup journal forget offsite`,
 		Args:    cliutil.Args(1, 1),
 	}
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
@@ -341,12 +341,12 @@ func newJournalForget() *cobra.Command {
 	})
 }
 
-// NewJournalsCommand returns the command "holdfast journals".
+// NewJournalsCommand returns the command "holdfast backup journals".
 func NewJournalsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "journals",
 		Short:   "List journals and their lag",
-		Example: `  holdfast journals`,
+		Example: `  holdfast backup journals`,
 	}
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, err := c.Journals(cmd.Context())
@@ -354,7 +354,7 @@ func NewJournalsCommand() *cobra.Command {
 			return err
 		}
 		if len(all) == 0 {
-			return conn.Line(cmd, all, "no journals; start one with holdfast journal or holdfast backup set")
+			return conn.Line(cmd, all, "no journals; start one with holdfast backup journal or holdfast backup set")
 		}
 		rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "OLDEST", "SIZE", "LOCATION", "PROBLEM"}}
 		for _, j := range all {

@@ -39,10 +39,10 @@ func newJournalPrint() *cobra.Command {
 keys of its first base snapshot, which have no timestamp.
 
 With --json, each change is one line that includes the full value, in the format
-that "holdfast journal write" reads. A line whose Op is "reset" means that the
+that "holdfast backup journal write" reads. A line whose Op is "reset" means that the
 next base snapshot replaces all keys. A "gap" line means that files are missing
 before the following changes, and the command then fails.`,
-		Example: `  holdfast journal print /srv/journal --prefix app/ --since '1h ago'`,
+		Example: `  holdfast backup journal print /srv/journal --prefix app/ --since '1h ago'`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			from, wrong := display.ParseTimeFlag("--since", since)
@@ -198,7 +198,7 @@ func newJournalWrite() *cobra.Command {
 		Use:   "write LOCATION [FILE]",
 		Short: "Create a journal from changes in JSON",
 		Long: `Create a journal from the changes in FILE or on standard input, in the format of
-"holdfast journal print --json":
+"holdfast backup journal print --json":
 
   {"Op":"put","KV":{"Key":"a","Value":"aGk="},"Time":"2026-03-01T14:05:00Z"}
   {"Op":"delete","KV":{"Key":"a"}}
@@ -207,7 +207,7 @@ Consecutive changes with the same Index become one revision, and revisions are
 renumbered. A change without a Time gets the time of the previous change, or
 1970 if there is none. The new journal belongs to no cluster: you can print and
 restore it, but not continue it.`,
-		Example: `  holdfast journal write /srv/edited-journal changes.ndjson`,
+		Example: `  holdfast backup journal write /srv/edited-journal changes.ndjson`,
 		Args:    cliutil.Args(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in, err := cliutil.OpenSource(cmd, append(args, "-")[1])
@@ -260,7 +260,7 @@ func readChanges(in io.Reader, covered *joinedCoverage) iter.Seq2[command.Change
 				err = ttl.Set(line.KV.TTL)
 			}
 			if err != nil {
-				err = problem.New("see holdfast journal write --help for the format", "change %d: %w", n, err)
+				err = problem.New("see holdfast backup journal write --help for the format", "change %d: %w", n, err)
 			}
 			covered.add(line)
 			var session string

@@ -78,7 +78,7 @@ After a cluster's disks were rolled back, specify the abandoned timeline with
 
 Exit status: 0 if everything is recovered, 1 if conflicts remain or the request
 was rejected, 2 if the recovery was interrupted.`,
-		Example: "  holdfast journal recover /srv/journal --dry-run",
+		Example: "  holdfast backup journal recover /srv/journal --dry-run",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.files.Location = args[0]; args[0] != "" {
@@ -322,7 +322,7 @@ func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 		}
 	}
 	if slices.Sort(f.skipped); len(f.skipped) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: --after-rev leaves out lost writes to %s, and any lost deletes and locks up to that revision; holdfast journal print shows the values\n",
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: --after-rev leaves out lost writes to %s, and any lost deletes and locks up to that revision; holdfast backup journal print shows the values\n",
 			cliutil.Some(slices.Compact(f.skipped), cliutil.StepsShown))
 	}
 	return incomplete, nil

@@ -78,7 +78,7 @@ func TestJournalRecover_RejectsAnotherKindOfFile(t *testing.T) {
 func TestKVImport_DoesNotTurnASetAsideDeleteIntoAnEmptyValue(t *testing.T) {
 	n := clitest.NewFakeNode(t)
 	const put = `{"revision":7,"op":"put","key":"a","flags":0,"value":"eA=="}` + "\n"
-	if r := clitest.Run(t, put+put, "kv", "import"); r.Status != 0 || strings.Count(r.Err, "holdfast journal recover") != 1 {
+	if r := clitest.Run(t, put+put, "kv", "import"); r.Status != 0 || strings.Count(r.Err, "holdfast backup journal recover") != 1 {
 		t.Errorf("%+v", r)
 	}
 	if r := clitest.Run(t, `{"revision":8,"op":"delete","key":"a","flags":0,"value":null}`, "kv", "import"); r.Status != 1 || !strings.Contains(r.Err, "is a delete") {

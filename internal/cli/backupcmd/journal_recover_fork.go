@@ -73,7 +73,7 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	if err := checkLostRestore(coverage, lost, forks[0]); err != nil && f.after == 0 {
 		return nil, err
 	} else if err != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the lost writes continue in a later timeline, which is not recovered; holdfast journal verify lists it")
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the lost writes continue in a later timeline, which is not recovered; holdfast backup journal verify lists it")
 	}
 	if found := forks[0].kept; f.after > 0 {
 		if forks[0].kept, forks[0].found = f.after, found; found >= coverage[forks[0].span].First.Revision && found != f.after {
@@ -163,7 +163,7 @@ func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.C
 func intactEnd(r *journal.Reader) (journal.Point, error) {
 	end, err := r.Newest()
 	if errors.Is(err, command.ErrJournal) {
-		err = problem.New("copy the missing files from elsewhere if you can; after holdfast journal --repair, only the writes before the gap can be recovered", "%w", err)
+		err = problem.New("copy the missing files from elsewhere if you can; after holdfast backup journal --repair, only the writes before the gap can be recovered", "%w", err)
 	}
 	return end, err
 }
@@ -282,7 +282,7 @@ func (f *recovery) checkOtherJournals(cmd *cobra.Command, c *client.Client) erro
 	if len(inDoubt) == 0 {
 		return nil
 	}
-	hazard := problem.New("connect those journals to this cluster, and run holdfast journal recover for them too", "%s", DescribeElsewhere(inDoubt, f.end))
+	hazard := problem.New("connect those journals to this cluster, and run holdfast backup journal recover for them too", "%s", DescribeElsewhere(inDoubt, f.end))
 	if f.dryRun {
 		cliutil.Warner(cmd)(hazard.Error())
 		return nil
@@ -294,7 +294,7 @@ func (f *recovery) checkOtherJournals(cmd *cobra.Command, c *client.Client) erro
 func departureError(d *journal.Departure) error {
 	remedy := "recover them from a journal or a set-aside file if you have one, and stop the clients that may have acquired locks since"
 	if d.To != "" {
-		remedy = "run holdfast journal recover for that location too; holdfast doctor shows the command if the cluster can read it"
+		remedy = "run holdfast backup journal recover for that location too; holdfast doctor shows the command if the cluster can read it"
 	}
 	return problem.New(remedy, "the recovery is incomplete: %s", d)
 }

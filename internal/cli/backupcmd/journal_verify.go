@@ -32,7 +32,7 @@ missing. It then warns, or fails with --strict.
 
 Exit status: 0 if it is intact, 1 if it is corrupt or missing, 2 if it could not
 be read.`,
-		Example: `  holdfast journal verify s3://backups/holdfast --identity-file backup.key`,
+		Example: `  holdfast backup journal verify s3://backups/holdfast --identity-file backup.key`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			files.Location = args[0]
@@ -47,7 +47,7 @@ be read.`,
 				err = printVerifyResult(cmd.OutOrStdout(), &v)
 			}
 			if len(v.Faults) > 0 {
-				return problem.New("run holdfast journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
+				return problem.New("run holdfast backup journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
 			}
 			if (strict || cliutil.Strict()) && v.EndUnknown {
 				return problem.New(endUnknownRemedy, "%w", command.ErrJournal.With(EndUnknown))
@@ -153,7 +153,7 @@ func TimelineNotes(c command.Coverage) (notes []string) {
 		case next.Follows > was.Last.Revision:
 			notes = append(notes, fmt.Sprintf("the changes between %s and %s cannot be restored", display.ZonedTime(was.Last.Time), display.ZonedTime(next.First.Time)))
 		case next.Follows < was.Last.Revision && next.First.Epoch > was.First.Epoch:
-			notes = append(notes, fmt.Sprintf("revisions %d to %d of timeline %d did not reach the new home site; holdfast journal recover adds them to the promoted cluster, but not to a rebuilt one, "+
+			notes = append(notes, fmt.Sprintf("revisions %d to %d of timeline %d did not reach the new home site; holdfast backup journal recover adds them to the promoted cluster, but not to a rebuilt one, "+
 				"where holdfast restore --timeline %[3]d --prefix PREFIX --from LOCATION can reset a prefix to the end of that timeline", next.Follows+1, was.Last.Revision, was.Timeline))
 		case next.Follows < was.Last.Revision:
 			notes = append(notes, fmt.Sprintf("the cluster was rolled back after timeline %d, which has changes that timeline %d lacks", was.Timeline, next.Timeline))

@@ -110,7 +110,7 @@ func requiredProblem(ctx context.Context, c *client.Client, required []command.J
 	}
 	journals = slices.DeleteFunc(journals, func(j command.Journal) bool { return j.State != "level" })
 	if unmet := command.UnmetRequirements(required, journals); len(unmet) > 0 {
-		return problem.New("see holdfast journals", "writes under %q may fail, because too few of the required journals (%s) are in sync", unmet[0].Prefix, unmet[0].Journaled)
+		return problem.New("see holdfast backup journals", "writes under %q may fail, because too few of the required journals (%s) are in sync", unmet[0].Prefix, unmet[0].Journaled)
 	}
 	return nil
 }

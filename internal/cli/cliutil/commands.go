@@ -1,7 +1,7 @@
 package cliutil
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"strings"
 
@@ -34,28 +34,53 @@ const onlyGroupsKey = "holdfast_only_groups"
 // OnlyGroups reports whether cmd does nothing but list its subcommands.
 func OnlyGroups(cmd *cobra.Command) bool { return cmd.Annotations[onlyGroupsKey] != "" }
 
+// successorKey is the annotation in which Supersede records a command's current name.
+const successorKey = "holdfast_successor"
+
+// Supersede hides the top-level command cmd, and records the name that has replaced it, such as "copy send".
+func Supersede(cmd *cobra.Command, current string) *cobra.Command {
+	if cmd.Annotations == nil {
+		cmd.Annotations = map[string]string{}
+	}
+	cmd.Hidden, cmd.Annotations[successorKey] = true, current
+	return cmd
+}
+
+// CurrentName returns the documented name of cmd, such as "copy jobs end", even if the user has typed
+// an earlier one. Rules for particular commands use it, so that they apply to every spelling.
+func CurrentName(cmd *cobra.Command) string {
+	if !cmd.HasParent() {
+		return ""
+	}
+	return cmp.Or(cmd.Annotations[successorKey], strings.TrimSpace(CurrentName(cmd.Parent())+" "+cmd.Name()))
+}
+
 // synonyms maps command names from other tools to the equivalent names in Holdfast.
 var synonyms = map[string][]string{
 	"set": {"put"}, "write": {"put"}, "add": {"put"}, "create": {"put"},
 	"read": {"get"}, "cat": {"get"}, "show": {"get"},
 	"rm": {"delete", "destroy"}, "remove": {"delete", "destroy"}, "del": {"delete", "destroy"}, "unset": {"delete"}, "revoke": {"delete"},
-	"ls": {"list"}, "keys": {"list"}, "members": {"sites"}, "nodes": {"sites"}, "info": {"status"},
+	"ls": {"list"}, "keys": {"list"}, "members": {"nodes"}, "info": {"status"},
 	"backup": {"save"}, "dump": {"export"}, "server": {"agent"}, "start": {"agent"},
 }
 
-// CommandsBelow returns all commands below cmd in breadth-first order.
+// CommandsBelow returns the visible commands below cmd in breadth-first order.
 func CommandsBelow(cmd *cobra.Command) []*cobra.Command {
-	all := slices.Clone(cmd.Commands())
+	all := []*cobra.Command{cmd}
 	for i := 0; i < len(all); i++ {
-		all = append(all, all[i].Commands()...)
+		for _, sub := range all[i].Commands() {
+			if !sub.Hidden {
+				all = append(all, sub)
+			}
+		}
 	}
-	return all
+	return all[1:]
 }
 
 // WrongSubcommand returns the error for an unknown subcommand of cmd, with a suggestion.
 func WrongSubcommand(cmd *cobra.Command, got string) error {
 	if got == "raft" && cmd.Name() == "operator" { // Consul's "operator raft list-peers"
-		return problem.New("use holdfast sites to list the members", "%s has no command %q", cmd.CommandPath(), got)
+		return problem.New("use holdfast nodes to list the members", "%s has no command %q", cmd.CommandPath(), got)
 	}
 	words, other := synonyms[got]
 	for _, name := range append([]string{got}, words...) {
@@ -65,16 +90,30 @@ func WrongSubcommand(cmd *cobra.Command, got string) error {
 			}
 		}
 	}
-	var known []string
+	remedy := cmd.CommandPath() + " --help lists the commands"
+	// Suggest no similar spelling if the user typed a known synonym, because the most similar
+	// name would belong to an unrelated command.
+	if similar := similarSubcommand(cmd, got); similar != "" && !other {
+		remedy = "did you mean " + similar + "?"
+	}
+	return problem.New(remedy, "%s has no command %q", cmd.CommandPath(), got)
+}
+
+// similarSubcommand returns the current name of the subcommand that got is a misspelling of, or "".
+func similarSubcommand(cmd *cobra.Command, got string) string {
+	var names, others []string
+	current := map[string]string{}
 	for _, c := range cmd.Commands() {
-		// Suggest no similar spelling if the user typed a known synonym, because the most similar
-		// name would belong to an unrelated command.
-		if c.IsAvailableCommand() && !other {
-			known = append(known, c.Name())
+		if successor := c.Annotations[successorKey]; successor != "" {
+			others, current[c.Name()] = append(others, c.Name()), successor
+		} else if c.IsAvailableCommand() {
+			names, current[c.Name()] = append(names, c.Name()), c.Name()
+			for _, alias := range c.Aliases {
+				others, current[alias] = append(others, alias), c.Name()
+			}
 		}
 	}
-	return problem.New(DidYouMean(got, known, "", fmt.Sprintf("%s --help lists the commands", cmd.CommandPath())),
-		"%s has no command %q", cmd.CommandPath(), got)
+	return current[closest(got, slices.Concat(names, others))]
 }
 
 // WithClient adds the connection flags to cmd, and makes it call run with an open client. It

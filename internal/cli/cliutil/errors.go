@@ -181,6 +181,14 @@ func ErrorCode(err error) string {
 // suggests the closest known name, with the string before prepended to it. If no known name is
 // close, it returns fallback.
 func DidYouMean(got string, known []string, before, fallback string) string {
+	if best := closest(got, known); best != "" {
+		return fmt.Sprintf("did you mean %s%s?", before, best)
+	}
+	return fallback
+}
+
+// closest returns the first of the known words that are most similar to got, or "" if none is similar.
+func closest(got string, known []string) string {
 	best, distance := "", max(2, len(got)/3)+1
 	for _, k := range known {
 		d := bytesutil.EditDistance(strings.ToLower(got), k)
@@ -191,10 +199,7 @@ func DidYouMean(got string, known []string, before, fallback string) string {
 			best, distance = k, d
 		}
 	}
-	if best == "" {
-		return fallback
-	}
-	return fmt.Sprintf("did you mean %s%s?", before, best)
+	return best
 }
 
 // ErrNo makes a command exit without an error message, with status 1 unless WithStatus sets another.

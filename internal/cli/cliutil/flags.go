@@ -102,6 +102,8 @@ func UnknownFlag(cmd *cobra.Command, name string, long bool) error {
 	case len(name) == 1:
 	case cmd.Name() == "agent" && consulAgentFlags[name] != "":
 		remedy = consulAgentFlags[name]
+	case name == cmd.Name() && strings.HasPrefix(cmd.CommandPath(), "holdfast migrate "):
+		remedy = "usage: " + cmd.UseLine()
 	case name == "detailed" && cmd.CommandPath() == "holdfast kv get":
 		remedy = "use --json to see the key's revision (ModifyIndex), flags and session"
 	case !long && (slices.Contains(known, name) || cmd.Flag(name) != nil || name == "help" || name == "version" && !cmd.HasParent()):

@@ -98,11 +98,11 @@ func (f *WaitFlags) Check(a command.Awaited, index uint64) error {
 	}
 	if f.journals == "" || a.MissingCount > 0 {
 		unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: describeMissing(a)}
-		return problem.New(fmt.Sprintf("check holdfast sites, and holdfast edges --behind %d", index),
+		return problem.New(fmt.Sprintf("check holdfast nodes --behind %d", index),
 			"the write is committed at index %d, but --await %s is not satisfied: %w", index, f.Sites, &unconfirmed)
 	}
 	unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: "confirmed by " + cmp.Or(a.Journaled, "no journal")}
-	return problem.New("check holdfast journals, and that the node's version supports waiting for journals",
+	return problem.New("check holdfast backup journals, and that the node's version supports waiting for journals",
 		"the write is committed at index %d, but --journaled %s is not satisfied: %w", index, f.journals, &unconfirmed)
 }
 
@@ -152,5 +152,5 @@ func AwaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, pr
 		cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
 		return nil
 	}
-	return problem.New("check holdfast journals, and then run the command again", "nothing is left to write, but the wait for required journals has failed: %w", err)
+	return problem.New("check holdfast backup journals, and then run the command again", "nothing is left to write, but the wait for required journals has failed: %w", err)
 }

@@ -128,7 +128,11 @@ func devRows(nodes []devcluster.NodeState) [][]string {
 		if n.PID > 0 {
 			pid = strconv.Itoa(n.PID)
 		}
-		rows = append(rows, []string{n.Name, n.Site, string(n.Role), display.State(n.State), n.URL, n.Raft, pid})
+		role, state := display.Role(n.Role, n.Role == command.RoleVoter, n.State == "leader"), display.State(n.State)
+		if n.State == "leader" || n.State == "follower" {
+			state = display.InSync
+		}
+		rows = append(rows, []string{n.Name, n.Site, role, state, n.URL, n.Raft, pid})
 	}
 	if slices.ContainsFunc(nodes, func(n devcluster.NodeState) bool { return n.Role == command.RoleEdge }) {
 		rows[0] = append(rows[0], "UPSTREAM")

@@ -17,14 +17,6 @@ import (
 // columnGap is the number of spaces that cliutil.Table puts between columns.
 const columnGap = 2
 
-// State returns the text that people read for the state of a replica or journal.
-func State(state string) string {
-	if state == "level" {
-		return "in sync"
-	}
-	return state
-}
-
 // WideTable is like conn.Table for a table that may be wider than the terminal. The first row holds
 // the headings, and the column with index key identifies a row.
 func WideTable(cmd *cobra.Command, conn *cliutil.Conn, v any, rows [][]string, key int) error {

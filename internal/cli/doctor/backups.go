@@ -82,7 +82,7 @@ const waitFirst = "run doctor again in a minute; if this persists, "
 
 // diagnoseJournal reports a journal that is not caught up.
 func diagnoseJournal(r reporter, name, state string) {
-	subject, details := "journal "+name, "holdfast journals"
+	subject, details := "journal "+name, "holdfast backup journals"
 	if name == command.BackupJournal {
 		subject, details = "the backup", "holdfast backup status"
 	}
@@ -108,15 +108,15 @@ func (b Backups) diagnose(r reporter) {
 	}
 	for i := range b.Unrecovered {
 		l := &b.Unrecovered[i]
-		remedy := fmt.Sprintf("run holdfast journal recover LOCATION --timeline %d, and repeat the changes of settings that it names; to dismiss the rest, run holdfast backup acknowledge %s", l.Timeline, l.Name)
+		remedy := fmt.Sprintf("run holdfast backup journal recover LOCATION --timeline %d, and repeat the changes of settings that it names; to dismiss the rest, run holdfast backup acknowledge %s", l.Timeline, l.Name)
 		if slices.ContainsFunc(b.Coverage, func(h command.Interval) bool {
 			return h.Source == command.SourceHistory && h.First.Time.After(l.Noticed)
 		}) {
 			remedy = fmt.Sprintf("if you have restored that timeline or do not need its writes, run holdfast backup acknowledge %s; otherwise, because history no longer reaches back to the loss, "+
-				"find the last revision that the cluster kept with holdfast journal print, and run holdfast journal recover LOCATION --timeline %d --after-rev REVISION", l.Name, l.Timeline)
+				"find the last revision that the cluster kept with holdfast backup journal print, and run holdfast backup journal recover LOCATION --timeline %d --after-rev REVISION", l.Name, l.Timeline)
 		}
 		if l.Location != "" {
-			remedy = fmt.Sprintf("the backup had been moved, so recover its earlier location first, then run holdfast journal recover %q --timeline %d --after-rev %d and holdfast backup acknowledge %s",
+			remedy = fmt.Sprintf("the backup had been moved, so recover its earlier location first, then run holdfast backup journal recover %q --timeline %d --after-rev %d and holdfast backup acknowledge %s",
 				l.Location, l.Timeline, l.First.Revision, l.Name)
 		}
 		r.add(Warning, "backups", remedy, "%s has writes up to revision %d that the cluster lost in a rollback or a site promotion; "+
@@ -132,7 +132,7 @@ func (b Backups) diagnose(r reporter) {
 		r.add(Critical, "backups", command.MissingJournalRemedy, "a required backup or journal does not exist, so writes fail under %d of the prefixes in holdfast backup status", b.Unmet)
 	}
 	if b.Stalled > 0 {
-		r.add(Critical, "backups", "see holdfast journals and the log of the writer", "a required backup or journal is not in sync, so writes may fail under %d of the prefixes in holdfast backup status", b.Stalled)
+		r.add(Critical, "backups", "see holdfast backup journals and the log of the writer", "a required backup or journal is not in sync, so writes may fail under %d of the prefixes in holdfast backup status", b.Stalled)
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Journals)) {
 		diagnoseJournal(r, name, b.Journals[name])

@@ -15,7 +15,7 @@ func TestBackups_AdvisesWaitingOnlyForTransientStates(t *testing.T) {
 	}{
 		{"backup", "behind", time.Now(), "the backup is behind", wait + "run holdfast backup status"},
 		{"backup", "failing", time.Now(), "the backup is failing", "fix the problem that holdfast backup status shows"},
-		{"offsite", "silent", time.Now(), "journal offsite is silent", wait + "run holdfast journals"},
+		{"offsite", "silent", time.Now(), "journal offsite is silent", wait + "run holdfast backup journals"},
 		{"backup", "level", time.Time{}, "the backup's writer has not reported a check since it started or the leader changed", wait + "run holdfast backup status"},
 	} {
 		cluster := healthy()

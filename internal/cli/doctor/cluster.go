@@ -37,7 +37,7 @@ func (r reporter) addProblem(problem string) {
 		return
 	}
 	if strings.Contains(problem, command.MayHaveLostChanges) {
-		r.add(Warning, "copies", "run holdfast journal recover on each set-aside-*.jsonl in the node's data directory, then move the set-aside files away", "%s", problem)
+		r.add(Warning, "copies", "run holdfast backup journal recover on each set-aside-*.jsonl in the node's data directory, then move the set-aside files away", "%s", problem)
 		return
 	}
 	if problem == command.NoRoomForCopy {
@@ -222,7 +222,7 @@ func (n Node) diagnose(r reporter) {
 	const endPause = "stop the earlier holders, and run holdfast operator lock-pause end"
 	switch left := time.Duration(n.Replica.LocksPaused) * time.Millisecond; {
 	case left > 0 && !command.IsIndefinite(left):
-		r.add(Warning, "locks", command.LockPauseRemedy+"; if the leader's log names sessions without a TTL, do not wait, but run holdfast journal recover or holdfast operator lock-pause indefinite",
+		r.add(Warning, "locks", command.LockPauseRemedy+"; if the leader's log names sessions without a TTL, do not wait, but run holdfast backup journal recover or holdfast operator lock-pause indefinite",
 			"%s", command.DescribeLockPause(left))
 	case left > 0 && !n.Replica.LocksWithheld:
 		r.add(Warning, "locks", endPause, "%s on any key until an operator ends the pause, because %s", command.LocksPaused, command.LockPauseReason)

@@ -45,8 +45,9 @@ func (f *doctorFlags) add(cmd *cobra.Command) {
 func NewCommand() *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
-		Use:   "doctor",
-		Short: "Diagnose problems with the cluster and this host",
+		Use:     "doctor",
+		Aliases: []string{"health"},
+		Short:   "Diagnose problems with the cluster and this host",
 		Long: `Check the clock, disk, limits, certificate, version and lag of every member, and
 the cluster's edges, jobs and backups. Each problem is listed with its remedy, the
 most urgent first. Nothing is changed. If --http-addr names an edge, only that

@@ -139,7 +139,7 @@ func (e Edges) troubles() (t edgeTroubles) {
 // diagnose adds one finding for each cause, however many edges it affects.
 func (e Edges) diagnose(r reporter) {
 	if e.Unexamined != "" {
-		r.add(Note, "members", "run holdfast edges", "cannot check the edges: %s", e.Unexamined)
+		r.add(Note, "members", "run holdfast nodes", "cannot check the edges: %s", e.Unexamined)
 	}
 	group := func(names []string, noun string, s Severity, check, remedy, format string, args ...any) {
 		if len(names) > 0 {
@@ -151,22 +151,22 @@ func (e Edges) diagnose(r reporter) {
 		doubt = ", unless they connect to " + strings.Join(e.Silent, " or ") + ", which did not respond"
 	}
 	group(t.cloned, "edge", Critical, "members",
-		"run holdfast edges to see the hosts, and start one of each pair again with an empty data directory and a name of its own",
+		"run holdfast nodes to see the hosts, and start one of each pair again with an empty data directory and a name of its own",
 		"two hosts use the identity of %s, so no write can be confirmed at its site")
 	group(t.unreachableSites, "site", Warning, "links", "repair each site's link to the members, or start its edges; meanwhile, only stale reads work there",
 		"the edges of %s are all unreachable%s", doubt)
 	group(t.unheardSites, "site", Warning, "links",
 		"repair each site's link, or start its edges; if the voters have moved, run a voter or spare at a former peer address until the sites are back",
 		"the edges of %s are all unreachable%s, and may know only former addresses, because no running member has heard from them", doubt)
-	group(t.unreachable, "edge", Warning, "members", "start each edge, or remove it with holdfast edges remove",
+	group(t.unreachable, "edge", Warning, "members", "start each edge, or remove it with holdfast nodes remove",
 		"%s cannot be reached, although other edges of the same site can%s", doubt)
 	group(t.paused, "edge", Warning, "lag", "run holdfast replica resume against each edge when the pause is no longer needed", "replication to %s is paused")
-	group(t.troubled, "edge", Warning, "copies", "run holdfast edges to see the problems, and holdfast edges log NAME for details", "%s reported a problem")
-	group(t.lagging, "edge", Warning, "lag", "run holdfast edges, and check each site's link and the node that feeds it", "%s may be more than %v stale", maxStaleness)
-	group(t.unknownStaleness, "edge", Warning, "lag", "run holdfast edges, and check each site's link and the node that feeds it", "the staleness of %s is unknown")
+	group(t.troubled, "edge", Warning, "copies", "run holdfast nodes to see the problems, and holdfast nodes log NAME for details", "%s reported a problem")
+	group(t.lagging, "edge", Warning, "lag", "run holdfast nodes, and check each site's link and the node that feeds it", "%s may be more than %v stale", maxStaleness)
+	group(t.unknownStaleness, "edge", Warning, "lag", "run holdfast nodes, and check each site's link and the node that feeds it", "the staleness of %s is unknown")
 	group(t.splitSites, "site", Warning, "links", "check that the edges of each site can reach each other at their --advertise-raft addresses",
 		"at %s, several edges fetch from members, which multiplies the WAN traffic")
-	group(e.LostPrefixes, "site", Warning, "lag", "repeat the lost change of each site's policy; holdfast edges shows the command",
+	group(e.LostPrefixes, "site", Warning, "lag", "repeat the lost change of each site's policy; holdfast nodes shows the command",
 		"the edges of %s serve stale keys, because a recovery lost their prefixes")
 	group(e.WithoutKeys, "site", Warning, "access", "check each site's name and labels against holdfast sites policies; if this is intended, run holdfast sites set SITE --no-keys",
 		"the edges of %s hold no keys")

@@ -50,15 +50,15 @@ func (j Jobs) diagnose(r reporter) {
 	for _, job := range j.All {
 		switch lag := time.Duration(job.LagSeconds) * time.Second; {
 		case job.State == command.JobFailed:
-			r.add(Warning, "jobs", "fix the problem that holdfast jobs shows and resume the job, or stop it with holdfast jobs end", "the %s job %s has failed", job.Kind, job.ID)
+			r.add(Warning, "jobs", "fix the problem that holdfast copy jobs shows and resume the job, or stop it with holdfast copy jobs end", "the %s job %s has failed", job.Kind, job.ID)
 		case job.State == command.JobWaiting:
-			r.add(Warning, "jobs", "fix the problem that holdfast jobs shows", "the %s job %s cannot continue", job.Kind, job.ID)
+			r.add(Warning, "jobs", "fix the problem that holdfast copy jobs shows", "the %s job %s cannot continue", job.Kind, job.ID)
 		case job.Troubled:
-			r.add(Warning, "jobs", "run holdfast jobs show "+job.ID, "the %s job %s is stalled, or its target rejects keys", job.Kind, job.ID)
+			r.add(Warning, "jobs", "run holdfast copy jobs show "+job.ID, "the %s job %s is stalled, or its target rejects keys", job.Kind, job.ID)
 		case lag > mirrorLagLimit:
-			r.add(Warning, "jobs", "run holdfast jobs show "+job.ID, "the target of mirror %s is up to %v behind", job.ID, lag)
+			r.add(Warning, "jobs", "run holdfast copy jobs show "+job.ID, "the target of mirror %s is up to %v behind", job.ID, lag)
 		case job.State == command.JobPaused && job.Kind == command.JobMirror:
-			r.add(Note, "jobs", "run holdfast jobs resume "+job.ID, "mirror %s is paused, so its target receives no changes", job.ID)
+			r.add(Note, "jobs", "run holdfast copy jobs resume "+job.ID, "mirror %s is paused, so its target receives no changes", job.ID)
 		}
 	}
 }

@@ -362,7 +362,7 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 	case errors.Is(err, command.ErrOutcomeUnknown) || cmd.Context().Err() != nil:
 		return 0, problem.New("run the command again to finish", "at least %s: %w", progress, err)
 	case errors.Is(err, command.ErrNotJournaled):
-		return 0, problem.New("check the journals with holdfast journals, and then run the command again", "%s: %w", progress, err)
+		return 0, problem.New("check the journals with holdfast backup journals, and then run the command again", "%s: %w", progress, err)
 	case applied == 0:
 		progress = "nothing was changed"
 	}

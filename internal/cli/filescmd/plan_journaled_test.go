@@ -33,7 +33,7 @@ func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	r := clitest.Run(t, "", "kv", "sync", "--http-addr", server.URL, dir, "app/")
-	if r.Status == 0 || !strings.Contains(r.Err, "1 of 1 changes were applied") || !strings.Contains(r.Err, "holdfast journals") {
+	if r.Status == 0 || !strings.Contains(r.Err, "1 of 1 changes were applied") || !strings.Contains(r.Err, "holdfast backup journals") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -48,7 +48,7 @@ func FindMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, pr
 // WarnOfMirrorGaps warns and returns true unless gaps is nil.
 func WarnOfMirrorGaps(cmd *cobra.Command, gaps *remotecopy.MirrorGaps, prefix string) bool {
 	if gaps != nil {
-		cliutil.Warner(cmd)(fmt.Sprintf("the output is partial, because the keys under %q come from a mirror that does not cover the whole prefix; holdfast mirrors names their owner", prefix))
+		cliutil.Warner(cmd)(fmt.Sprintf("the output is partial, because the keys under %q come from a mirror that does not cover the whole prefix; holdfast copy mirrors names their owner", prefix))
 	}
 	return gaps != nil
 }
@@ -72,7 +72,7 @@ func WarnOfUnfinishedSource(cmd *cobra.Command, c *client.Client, prefix string)
 	ctx, cancel := context.WithTimeout(cmd.Context(), mirrorAdviceTimeout)
 	defer cancel()
 	if _, meta, _ := c.Count(ctx, strings.TrimLeft(prefix, "/"), client.Stale()); meta.UnfinishedMirror {
-		cliutil.Warner(cmd)(fmt.Sprintf("the copy may be partial, because a mirror has not copied all keys under %q; see holdfast mirrors", prefix))
+		cliutil.Warner(cmd)(fmt.Sprintf("the copy may be partial, because a mirror has not copied all keys under %q; see holdfast copy mirrors", prefix))
 	}
 }
 

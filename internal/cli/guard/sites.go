@@ -67,7 +67,7 @@ func WarnOfUnmatchedSites(cmd *cobra.Command, c *client.Client, selectors []stri
 		case command.IsSiteName(selector):
 			fmt.Fprintf(w, "warning: no site is named %s; %s\n", selector, cmp.Or(SuggestSite(selector, sites), outcome))
 		default:
-			fmt.Fprintf(w, "warning: no site matches %q yet; holdfast sites lists the sites and their labels\n", selector)
+			fmt.Fprintf(w, "warning: no site matches %q yet; holdfast nodes --all lists the sites and their labels\n", selector)
 		}
 	}
 }

@@ -24,7 +24,7 @@ type compareSide struct {
 	store     remotecopy.Store
 }
 
-// NewCompareCommand returns the command "holdfast compare".
+// NewCompareCommand returns the command "holdfast copy compare".
 func NewCompareCommand() *cobra.Command {
 	var (
 		f              jobFlags
@@ -48,10 +48,10 @@ warns of this if the permanent key belongs to a mirror, or if it runs in a scrip
 outside strict mode.
 
 ` + endpointHelp,
-		Example: `  holdfast compare here https://other:8501 --prefix app/ --b-token-file token
+		Example: `  holdfast copy compare here https://other:8501 --prefix app/ --b-token-file token
 
   # Make app/ in this cluster match a snapshot file
-  holdfast compare monday.snap here --prefix app/ --repair a-to-b`,
+  holdfast copy compare monday.snap here --prefix app/ --repair a-to-b`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cmp.Or(a.parse(cmd, args[0], prefix), b.parse(cmd, args[1], prefix)); err != nil {

@@ -194,13 +194,13 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 		}
 		return lost.Check(cmd, "force", "leave them out with --except")
 	case !lists && destructiveAction(spec) != "" && spec.Mode != command.ModeMove && predatesPreviews(err, &comparison):
-		return cliutil.Guard(cmd, "force", "the node is too old to check which keys the job overwrites or deletes", "list the differences with holdfast compare")
+		return cliutil.Guard(cmd, "force", "the node is too old to check which keys the job overwrites or deletes", "list the differences with holdfast copy compare")
 	case !predatesPreviews(err, &comparison):
 		return err
 	case f.dryRun:
-		return problem.New("upgrade the cluster, or list the differences with holdfast compare", "--dry-run needs a newer node: this one is too old to preview a job")
+		return problem.New("upgrade the cluster, or list the differences with holdfast copy compare", "--dry-run needs a newer node: this one is too old to preview a job")
 	default:
-		r.notice("the node is too old to preview the changes; holdfast compare lists the differences")
+		r.notice("the node is too old to preview the changes; holdfast copy compare lists the differences")
 	}
 	return nil
 }

@@ -1,5 +1,3 @@
-// Package jobscmd implements holdfast jobs, and the commands that start or imitate jobs: send, mirror,
-// mirrors, compare, import and export.
 package jobscmd
 
 import (
@@ -16,11 +14,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
-// NewCommand returns the command "holdfast jobs".
-func NewCommand() *cobra.Command {
+// NewJobsCommand returns the command "holdfast copy jobs".
+func NewJobsCommand() *cobra.Command {
 	cmd := newJobsList()
 	cmd.Use, cmd.Short = "jobs", "Manage send, mirror and migration jobs"
-	cmd.Example = "  holdfast jobs"
+	cmd.Example = "  holdfast copy jobs"
 	return cliutil.Group(cmd,
 		newJobsList(), newJobsResume(), newJobsEnd(),
 		jobCommand("show", "Show a job and the keys that need attention", showJob),
@@ -38,7 +36,7 @@ func newJobsList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List all jobs",
-		Example: `  holdfast jobs list`,
+		Example: `  holdfast copy jobs list`,
 	}
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		jobs, err := c.Jobs(cmd.Context())
@@ -74,7 +72,7 @@ func jobCommand(name, short string, do func(*namedJob) error) *cobra.Command {
 	j.cmd = &cobra.Command{
 		Use:     name + " ID",
 		Short:   short,
-		Example: "  holdfast jobs " + name + " from-consul",
+		Example: "  holdfast copy jobs " + name + " from-consul",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if args[0] == "" || strings.Contains(args[0], "/") {
@@ -216,7 +214,7 @@ func newJobsEnd() *cobra.Command {
 		return j.conn.Line(j.cmd, struct{ OK bool }{true}, "deleted job %s", j.ID)
 	})
 	cmd.Long = `Stop and delete a job. The target of a mirror becomes writable in its current
-state, even if it is behind. To wait until it is in sync, use "holdfast jobs
+state, even if it is behind. To wait until it is in sync, use "holdfast copy jobs
 switch" instead.`
 	cmd.Flags().Bool(guard.AllowPermanent, false, guard.AllowPermanentHelp)
 	cmd.Flags().BoolVar(&force, "force", false, "end a mirror without contacting its target, which stays read-only")

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// NewMirrorCommand returns the command "holdfast mirror".
+// NewMirrorCommand returns the command "holdfast copy mirror".
 func NewMirrorCommand() *cobra.Command {
 	var (
 		f                jobFlags
@@ -31,14 +31,14 @@ func NewMirrorCommand() *cobra.Command {
 		Long: `Continuously replicate the keys under PREFIX to another cluster (--to) or from
 one (--from). In both cases a node of this cluster makes the connection, and
 another node takes over if it fails. The keys are read-only at the target. The
-command returns when the initial copy is complete; "holdfast jobs" shows the
+command returns when the initial copy is complete; "holdfast copy jobs" shows the
 lag.
 
 ` + endpointHelp,
-		Example: `  holdfast mirror east/ --to http://n1:8500,n2:8500,n3:8500 --id east-to-home
+		Example: `  holdfast copy mirror east/ --to http://n1:8500,n2:8500,n3:8500 --id east-to-home
 
   # Mirror all other keys back, and forward writes to their owner
-  holdfast mirror "" --all --except east/ --from http://n1:8500 --forward`,
+  holdfast copy mirror "" --all --except east/ --from http://n1:8500 --forward`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			here := []command.Endpoint{{Prefix: args[0]}}
@@ -93,12 +93,12 @@ func parseOwner(text string) (command.Endpoint, error) {
 	return e, err
 }
 
-// NewMirrorsCommand returns the command "holdfast mirrors".
+// NewMirrorsCommand returns the command "holdfast copy mirrors".
 func NewMirrorsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "mirrors",
 		Short:   "List the prefixes mirrored into this cluster",
-		Example: `  holdfast mirrors`,
+		Example: `  holdfast copy mirrors`,
 	}
 	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		mirrors, err := c.Mirrors(cmd.Context())
@@ -138,7 +138,7 @@ func newMirrorsRelease() *cobra.Command {
 		Long: `Make a mirror's keys writable in this cluster in their current state, without
 contacting the cluster that owns them. If the owner comes back, its mirror job
 fails and writes nothing more.`,
-		Example: `  holdfast mirrors release east-to-home`,
+		Example: `  holdfast copy mirrors release east-to-home`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
@@ -163,7 +163,7 @@ fails and writes nothing more.`,
 // guardRelease objects to the guarantees that a mirror's target loses if it becomes writable without a switchover.
 func guardRelease(cmd *cobra.Command, prefix string, source command.SourceGuarantees, unfinished bool) error {
 	if unfinished {
-		cliutil.Warner(cmd)(fmt.Sprintf("the mirror is not known to be in sync, so keys under %q may be missing at the target; holdfast jobs switch waits for all keys", prefix))
+		cliutil.Warner(cmd)(fmt.Sprintf("the mirror is not known to be in sync, so keys under %q may be missing at the target; holdfast copy jobs switch waits for all keys", prefix))
 	}
 	if source.Journaled {
 		cliutil.Warner(cmd)(fmt.Sprintf("writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there", prefix))
@@ -172,7 +172,7 @@ func guardRelease(cmd *cobra.Command, prefix string, source command.SourceGuaran
 		return nil
 	}
 	hazard := fmt.Sprintf("the mirror has copied keys that may end with their session or lease, and any that remain under %q become permanent", prefix)
-	return cliutil.Guard(cmd, guard.AllowPermanent, hazard, "use holdfast jobs switch if the source still runs")
+	return cliutil.Guard(cmd, guard.AllowPermanent, hazard, "use holdfast copy jobs switch if the source still runs")
 }
 
 // noteReleasedLocks describes the pause that follows the release of a mirror. Its length is 0 if none is known.

@@ -172,7 +172,7 @@ func (r *jobReport) summary(job command.Job) error {
 	case job.State == command.JobFailed && r.temporary:
 		return problem.New("fix the cause, and run the command again", "%s", job.Problem)
 	case job.State == command.JobFailed:
-		return problem.New("retry with holdfast jobs resume "+job.ID+", or delete the job with holdfast jobs end "+job.ID, "%s", job.Problem)
+		return problem.New("retry with holdfast copy jobs resume "+job.ID+", or delete the job with holdfast copy jobs end "+job.ID, "%s", job.Problem)
 	case job.Counts.Unsettled() > 0:
 		return cliutil.ErrNo
 	}
@@ -191,7 +191,7 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 		},
 		Until: func(job command.Job) bool {
 			if _ = r.out.Flush(); job.State == command.JobPaused {
-				job.Problem = "continue with holdfast jobs resume " + id
+				job.Problem = "continue with holdfast copy jobs resume " + id
 			}
 			if job.Problem != problem && job.Problem != "" && !job.State.Over() {
 				r.notice("%s: %s", job.State, job.Problem)
@@ -208,7 +208,7 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 	}
 	job, err := c.FollowJob(r.cmd.Context(), id, f)
 	if r.cmd.Context().Err() != nil && !r.temporary {
-		r.notice("the job is still running: watch it with holdfast jobs follow %[1]s, or stop it with holdfast jobs end %[1]s", id)
+		r.notice("the job is still running: watch it with holdfast copy jobs follow %[1]s, or stop it with holdfast copy jobs end %[1]s", id)
 	}
 	if err == nil && missed && r.observe != nil && job.State == command.JobDone {
 		err = cliutil.Guard(r.cmd, "force", "the preview is incomplete, so the changes cannot be checked for mistakes", "run the command again, for a narrower prefix if there are millions of changes")

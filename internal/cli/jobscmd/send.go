@@ -32,7 +32,7 @@ type jobFlags struct {
 	unconfirmed   unconfirmedChanges
 	// unknownSessions is set if the source is a file with keys that may end with their session.
 	unknownSessions bool
-	// compared is the source of holdfast compare, whose spec has no source address.
+	// compared is the source of holdfast copy compare, whose spec has no source address.
 	compared *command.Endpoint
 }
 
@@ -128,7 +128,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	}
 	if f.detach {
 		if job.Kind == command.JobSend && job.From.System != "" && !job.AllowPermanent {
-			cliutil.Warner(cmd)("the job leaves out any keys that end with their session, and makes those with a lease permanent; holdfast jobs follow " + job.ID + " names them")
+			cliutil.Warner(cmd)("the job leaves out any keys that end with their session, and makes those with a lease permanent; holdfast copy jobs follow " + job.ID + " names them")
 		}
 		return f.conn.Line(cmd, job, "%s", job.ID)
 	}
@@ -138,12 +138,12 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		if r.counts == (command.JobCounts{WireBytes: r.counts.WireBytes}) {
 			guard.WarnOfEmptySource(cmd, job.From.Prefix)
 		}
-		r.notice("job %[1]s keeps replicating changes; to finish it with both sides equal, run holdfast jobs switch %[1]s", job.ID)
+		r.notice("job %[1]s keeps replicating changes; to finish it with both sides equal, run holdfast copy jobs switch %[1]s", job.ID)
 	}
 	return err
 }
 
-// NewSendCommand returns the command "holdfast send".
+// NewSendCommand returns the command "holdfast copy send".
 func NewSendCommand() *cobra.Command {
 	var (
 		f          jobFlags
@@ -163,12 +163,12 @@ differences are transferred. --mode selects what happens at the target:
   move       like keep, then delete the source keys that all targets have
 
 In a terminal, overwrite, repair and move list their changes and ask for
-confirmation. The job continues if this command exits; see "holdfast jobs". The
+confirmation. The job continues if this command exits; see "holdfast copy jobs". The
 exit status is 1 if any key was in conflict, rejected or missing.
 
 ` + endpointHelp,
-		Example: `  holdfast send app/ --to https://other:8501/new/ --to-token-file token
-  holdfast send app/ --to http://e1:8500 --to http://w1:8500 --mode overwrite`,
+		Example: `  holdfast copy send app/ --to https://other:8501/new/ --to-token-file token
+  holdfast copy send app/ --to http://e1:8500 --to http://w1:8500 --mode overwrite`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, args[0]

@@ -58,7 +58,7 @@ func (f *jobFlags) checksSessions(cmd *cobra.Command, spec *command.JobSpec) boo
 		(f.unknownSessions || spec.From.System != "" || !spec.From.Local() || f.mirrorsSessionKeys(cmd))
 }
 
-const mirrorCopyAdvice = "leave such keys out with --except, use holdfast send --mode keep to add only the missing keys"
+const mirrorCopyAdvice = "leave such keys out with --except, use holdfast copy send --mode keep to add only the missing keys"
 
 // checkMirroredSource requires --force if a preview has found that a mirror's copy would destroy keys that it may
 // never have received. The argument equal is as in pruneTally.sizes.
@@ -70,7 +70,7 @@ func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec
 		} else if k := tally[i].moved; k != nil && len(spec.Keys) == 0 {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "leave it out with --except")
 		} else if k := tally[i].undelivered; k != nil && f.followsMirror && atSource > 0 {
-			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list such keys with --dry-run, and first copy them to the source with holdfast send --keys FILE --mode overwrite")
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list such keys with --dry-run, and first copy them to the source with holdfast copy send --keys FILE --mode overwrite")
 		}
 	}
 	// A target that is reached as Consul or etcd does not know its mirror, but the cluster that runs the job does.

@@ -22,9 +22,9 @@ type Kind struct {
 
 // Snapshot and the values after it are the kinds that KindOf recognizes.
 var (
-	Snapshot   = Kind{"a snapshot file", "restore it with holdfast snapshot restore FILE, or copy only its keys with holdfast import --from FILE"}
+	Snapshot   = Kind{"a snapshot file", "restore it with holdfast snapshot restore FILE, or copy only its keys with holdfast migrate from FILE"}
 	Export     = Kind{"a key export", "import it with holdfast kv import FILE"}
-	consulKind = Kind{"a Consul snapshot", "import its keys with holdfast import --from FILE"}
+	consulKind = Kind{"a Consul snapshot", "import its keys with holdfast migrate from FILE"}
 	etcdKind   = Kind{"an etcd snapshot", consulKind.remedy}
 	Encrypted  = Kind{"encrypted", "if it is a snapshot file, use holdfast restore --from FILE --identity-file KEY"}
 	Gzip       = Kind{"compressed", "decompress it with gunzip first"}

@@ -85,7 +85,7 @@ func continueInBackup(ctx context.Context, c *client.Client, key string, span cl
 			}
 		}
 		if err != nil && first {
-			addNote("history before revision %d has been compacted, so older changes may be missing; holdfast journal print lists those that a journal has. %s",
+			addNote("history before revision %d has been compacted, so older changes may be missing; holdfast backup journal print lists those that a journal has. %s",
 				oldest, whyNoBackup(ctx, c, err))
 			break
 		} else if err != nil || meta.Oldest > want.To {

@@ -67,7 +67,7 @@ import stops in a terminal and in strict mode, and otherwise warns. A record tha
 is marked as ephemeral is left out, because its key ends with a session.
 
 --prefix is added in front of each full key. To replace a prefix instead, use
-"holdfast send OLD/ --file FILE --to here/NEW/".`,
+"holdfast copy send OLD/ --file FILE --to here/NEW/".`,
 		Example: `  holdfast kv import app.json
   consul kv export app/ | holdfast kv import`,
 		Args: cliutil.Args(0, 1),
@@ -111,7 +111,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			buffered := bufio.NewReader(in)
 			if start, _ := buffered.Peek(len(asideStart)); string(start) == asideStart {
 				const hazard = "importing a set-aside file overwrites newer values, and brings back keys that should end with their session"
-				if err := cliutil.Guard(cmd, "force", hazard, "use holdfast journal recover FILE"); err != nil {
+				if err := cliutil.Guard(cmd, "force", hazard, "use holdfast backup journal recover FILE"); err != nil {
 					return err
 				}
 			}

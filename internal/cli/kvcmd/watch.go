@@ -49,8 +49,7 @@ missing or repeating a change. To resume later, pass a line's ID to --after.
 
 ` + follow.Help + `
 
-The command warns if its token loses the right to read some keys. At a node
-below protocol version 8, it may miss a loss that lasts less than 15 seconds.
+The command warns if its token loses the right to read some keys.
 
 If the cluster was rebuilt from a snapshot file, rolled back to a backup, or
 moved to a home site that lacks changes already printed, the command reports

@@ -159,7 +159,7 @@ func parsePair(raw []byte) (client.Pair, string) {
 	case v.Key == nil:
 		return p, "the record has no key"
 	case v.Op == "delete":
-		return p, "the record is a delete, which only holdfast journal recover can apply"
+		return p, "the record is a delete, which only holdfast backup journal recover can apply"
 	case !v.Value.given:
 		// A record may omit an empty value. But a record with an unknown field may have misspelled
 		// "value", and importing it would empty the key.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -187,19 +188,38 @@ any member is unhealthy.`,
 		if err != nil {
 			return err
 		}
-		if err := display.WideTable(cmd, conn, h, healthRows(h), 0); err != nil || h.Healthy {
+		if err := display.WideTable(cmd, conn, h, healthRows(h, fetchMembers(cmd, conn, c)), 0); err != nil || h.Healthy {
 			return err
 		}
 		return errUnhealthy
 	})
 }
 
-func healthRows(h client.Health) [][]string {
-	rows := [][]string{{"NODE", "ID", "PEER ADDRESS", "HEALTHY", "SINCE", "VOTER", "LEADER", "LAST CONTACT", "LAST INDEX", "REASON"}}
+// fetchMembers returns the members by ID, so that a table can describe them as "holdfast nodes" does.
+// It prints a warning if they cannot be listed.
+func fetchMembers(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client) map[string]command.Server {
+	if conn.JSON {
+		return nil
+	}
+	sites, _, err := c.Sites(cmd.Context())
+	if err != nil {
+		cliutil.Warner(cmd)("cannot list the states of the members: " + cliutil.Plain(err.Error()))
+	}
+	members := map[string]command.Server{}
+	for _, site := range sites {
+		for _, s := range site.Servers {
+			members[s.ID] = s
+		}
+	}
+	return members
+}
+
+func healthRows(h client.Health, members map[string]command.Server) [][]string {
+	rows := [][]string{{"NODE", "ID", "PEER ADDRESS", "HEALTHY", "SINCE", "ROLE", "STATE", "LAST CONTACT", "LAST INDEX", "REASON"}}
 	for _, s := range h.Servers {
 		rows = append(rows, []string{
 			s.Name, s.ID, s.Address, fmt.Sprint(s.Healthy), s.StableSince.Local().Format(time.DateTime),
-			fmt.Sprint(s.Voter), fmt.Sprint(s.Leader), s.LastContact, fmt.Sprint(s.LastIndex), s.UnhealthyBecause,
+			display.Role(command.Role(s.Role), s.Voter, s.Leader), display.MemberState(members[s.ID]), s.LastContact, fmt.Sprint(s.LastIndex), s.UnhealthyBecause,
 		})
 	}
 	return rows
@@ -216,19 +236,24 @@ func newAutopilotState() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return display.WideTable(cmd, conn, st, stateRows(st), 0)
+		return display.WideTable(cmd, conn, st, stateRows(st, fetchMembers(cmd, conn, c)), 0)
 	})
 }
 
 // stateRows lists the servers in the order of their names.
-func stateRows(st client.AutopilotState) [][]string {
+func stateRows(st client.AutopilotState, members map[string]command.Server) [][]string {
 	servers := slices.SortedFunc(maps.Values(st.Servers), func(a, b client.ServerState) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.ID, b.ID))
 	})
-	rows := [][]string{{"NODE", "ID", "TYPE", "STATUS", "HEALTHY", "SINCE", "LAST CONTACT", "REASON"}}
+	rows := [][]string{{"NODE", "ID", "ROLE", "STATE", "HEALTHY", "SINCE", "LAST CONTACT", "REASON"}}
 	for _, s := range servers {
+		role := command.Role(s.NodeType)
+		if s.NodeType == "read-replica" { // Consul's term
+			role = command.RoleLearner
+		}
 		rows = append(rows, []string{
-			s.Name, s.ID, s.NodeType, s.Status, fmt.Sprint(s.Healthy), s.StableSince.Local().Format(time.DateTime), s.LastContact, s.UnhealthyBecause,
+			s.Name, s.ID, display.Role(role, s.Status == "voter", s.Status == "leader"), display.MemberState(members[s.ID]),
+			fmt.Sprint(s.Healthy), s.StableSince.Local().Format(time.DateTime), s.LastContact, s.UnhealthyBecause,
 		})
 	}
 	return rows

@@ -103,7 +103,7 @@ func promoted(p *command.PromotionPlan, done bool) string {
 	if done {
 		return fmt.Sprintf("site %s is now the home site, in epoch %d; start its other nodes with --role voter --home to make them voters", p.Site, p.Epoch)
 	}
-	return fmt.Sprintf("%s is becoming the seed of the new home site; run holdfast sites to see when site %s has been promoted", p.Seed, p.Site)
+	return fmt.Sprintf("%s is becoming the seed of the new home site; run holdfast nodes to see when site %s has been promoted", p.Seed, p.Site)
 }
 
 // printPlan prints a promotion plan for the operator to confirm.
@@ -140,7 +140,7 @@ May be lost: every write that was acknowledged at %s after %s.
 lockouts, join token revocations, site policies and backup require. Repeat any
 that were made after that time as soon as the promotion is complete: until then,
 a locked-out host can get in. The backup or a journal may have some of these
-writes. Keep its files: after the promotion, holdfast journal recover LOCATION
+writes. Keep its files: after the promotion, holdfast backup journal recover LOCATION
 writes them to the new home site.
 `
 	for _, s := range p.Members {
@@ -197,7 +197,7 @@ func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Dur
 			}
 		}
 		if !retry.Sleep(ctx, 200*time.Millisecond) {
-			return problem.New("the promotion continues, so check holdfast sites and the seed's log", "site %s has not become the home site after %v", site, wait)
+			return problem.New("the promotion continues, so check holdfast nodes and the seed's log", "site %s has not become the home site after %v", site, wait)
 		}
 	}
 }

@@ -94,7 +94,7 @@ func selectReadmissible(ctx context.Context, c *client.Client, list string, reco
 			}
 		}
 		if len(names) == found {
-			return nil, problem.New("holdfast sites lists the sites and their labels", "no site matches %q", selector)
+			return nil, problem.New("holdfast nodes --all lists the sites and their labels", "no site matches %q", selector)
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names))), nil

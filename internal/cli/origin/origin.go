@@ -89,7 +89,7 @@ const ExposureHelp = "confirm copying protected keys to a place where more clien
 // AddFlags adds the flags that confirm the hazards of an origin.
 func AddFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("allow-wider", false, ExposureHelp)
-	if name := cmd.Name(); name != "mirror" && name != "export" { // These read no files.
+	if name := cmd.Name(); name != "mirror" && name != "to" && name != "export" { // "copy mirror" and "migrate to" read no files.
 		AddAllowForeign(cmd)
 	}
 }

@@ -35,7 +35,7 @@ func checkRevivedMirrors(cmd *cobra.Command, c *client.Client, mirrored command.
 	for _, m := range current {
 		if !slices.ContainsFunc(mirrored, func(s command.MirroredScope) bool { return s.Prefix == m.Prefix }) {
 			hazard := fmt.Sprintf("the lost timeline has no mirror at %q, but the cluster does, and it would overwrite the restored keys", m.Prefix)
-			return cliutil.Guard(cmd, "", hazard, "run holdfast mirrors release "+m.ID+" first")
+			return cliutil.Guard(cmd, "", hazard, "run holdfast copy mirrors release "+m.ID+" first")
 		}
 	}
 	return guard.FailedRead(cmd, "the cluster's mirrors", err)

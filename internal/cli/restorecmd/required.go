@@ -70,7 +70,7 @@ func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info snapfile.Info
 	if cmd.Flags().Lookup("rev") == nil {
 		accept = f.restoreCommand(cmd, info.Revision)
 	}
-	return f.guardRebuild(cmd, info, hazard, "restore from that backup or journal if holdfast journal verify shows a later revision, or accept this file with "+accept)
+	return f.guardRebuild(cmd, info, hazard, "restore from that backup or journal if holdfast backup journal verify shows a later revision, or accept this file with "+accept)
 }
 
 // guardRebuild guards a hazard that arises only if the source is restored into another cluster or a data directory.

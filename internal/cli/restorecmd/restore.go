@@ -96,7 +96,7 @@ with empty data directories.`,
 				}
 				switch {
 				case f.output != "" && folder != nil && a.Keys == 0:
-					return problem.New("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
+					return problem.New("check the prefix with holdfast backup journal print", "no key begins with %q at revision %d", prefix, a.Revision)
 				case f.output != "" && f.dryRun:
 					return f.conn.Line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
 				case f.output != "" && a.Prefix != "":

@@ -142,7 +142,7 @@ func (f *undoFlags) guardOtherJournals(cmd *cobra.Command, info snapfile.Info) e
 		cliutil.Warner(cmd)(hazard)
 		return nil
 	}
-	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("compare their last revisions with holdfast journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
+	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("compare their last revisions with holdfast backup journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
 }
 
 // withJournal calls use with the journal and its selected point in time, and tells the user which
@@ -179,7 +179,7 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 		}
 		if last := r.LastKnownAfter(p); last > p.Revision {
 			if err := cliutil.Guard(cmd, "", fmt.Sprintf("revisions %d to %d are not restored, because their files are quarantined or missing", p.Revision+1, last),
-				fmt.Sprintf("use another copy, or holdfast journal recover if a surviving cluster has the damaged revisions, or accept the loss with --rev %d", p.Revision)); err != nil {
+				fmt.Sprintf("use another copy, or holdfast backup journal recover if a surviving cluster has the damaged revisions, or accept the loss with --rev %d", p.Revision)); err != nil {
 				return err
 			}
 		}
@@ -374,7 +374,7 @@ func (f *undoFlags) guardUnrecovered(cmd *cobra.Command, info snapfile.Info) err
 		names = append(names, fmt.Sprintf("%s up to revision %d", l.Label(), l.Last.Revision))
 	}
 	hazard := "the restored data lacks writes that were lost in a rollback or a site promotion and not recovered; they are in " + cliutil.Some(names, cliutil.NamesShown)
-	return f.guardRebuild(cmd, info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow-foreign --key KEY", info.Revision, lost[0].Timeline))
+	return f.guardRebuild(cmd, info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast backup journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow-foreign --key KEY", info.Revision, lost[0].Timeline))
 }
 
 // checkSavedSiblings is like guard.CheckMissingSlash, for the keys of a snapshot file of the prefix.

@@ -206,7 +206,7 @@ func findRange(ctx context.Context, r *journal.Reader, o client.UndoOptions) (st
 		err = problem.New(fmt.Sprintf("end the range at revision %d or earlier", start.Span.Last.Revision),
 			"the range crosses a gap in the journal, or a change of timeline")
 	case start.Revision >= end.Revision:
-		err = problem.New("check the range with holdfast journal print", "the journal has no revision in the selected range")
+		err = problem.New("check the range with holdfast backup journal print", "the journal has no revision in the selected range")
 	}
 	return start, end.Revision, err
 }

@@ -21,7 +21,7 @@ import (
 // edgesTimeout limits the request for the edges in commands that are mainly about members.
 const edgesTimeout = 5 * time.Second
 
-// NewEdgesCommand returns the command "holdfast edges".
+// NewEdgesCommand returns "holdfast edges", whose listing and subcommands "holdfast nodes" has replaced.
 func NewEdgesCommand() *cobra.Command {
 	var (
 		filter client.EdgeFilter
@@ -42,13 +42,13 @@ edges, and lists only the edges that are out of sync, stale or have a problem.
 
 With --behind, it lists the edges that have not confirmed that revision, and the
 exit status is 1 if there are any.`,
-		Example: `  holdfast edges
-  holdfast edges --site 'shop-*' --behind 1200`,
+		Example: `  holdfast nodes
+  holdfast nodes --site 'shop-*' --behind 1200`,
 	}
 	cmd.Flags().StringVar(&filter.Site, "site", "", "sites whose edges are listed: names, patterns such as 'shop-*' or labels such as region=north, separated by commas")
 	cmd.Flags().Uint64Var(&filter.Behind, "behind", 0, "list only the edges that lack this `revision`, and fail if there are any")
 	cmd.Flags().BoolVar(&all, "all", false, "list every edge, however many sites there are")
-	cmd.AddCommand(newEdgesStatus(), newEdgesLog(), newEdgesCollect(), newEdgesRemove())
+	cmd.AddCommand(edgeCommands()...)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if filter.Behind == 0 && cmd.Flags().Changed("behind") {
 			return problem.New("use 1 or more", "--behind 0 is not a revision")
@@ -69,6 +69,29 @@ exit status is 1 if there are any.`,
 	})
 }
 
+// edgeCommands returns the commands that act on one edge.
+func edgeCommands() []*cobra.Command {
+	return []*cobra.Command{newEdgesStatus(), newEdgesLog(), newEdgesCollect(), newEdgesRemove()}
+}
+
+// rejectMember returns an error with the given remedy if name is that of a member, and not of an edge.
+// If it cannot tell, it leaves the decision to the command's own request.
+func rejectMember(cmd *cobra.Command, c *client.Client, name, remedy string) error {
+	if cmd.Parent().Name() == "edges" { // scripts rely on the node's error codes
+		return nil
+	}
+	sites, _, _ := c.Sites(cmd.Context())
+	member := memberNamed(sites, name)
+	if member.Name == "" {
+		return nil
+	}
+	list, _, _ := c.Edges(cmd.Context(), client.EdgeFilter{})
+	if slices.ContainsFunc(list.Edges, func(e command.Edge) bool { return e.Name == name }) {
+		return nil
+	}
+	return problem.New(remedy, "%s is a %s, and this command applies only to edges", name, member.Role)
+}
+
 // edgesAt returns the edges of the sites that match a comma-separated list of selectors, or
 // all edges if the list is empty. It fails if an item of the list matches no edge.
 func edgesAt(ctx context.Context, c *client.Client, sites string) (command.Edges, error) {
@@ -83,7 +106,7 @@ func edgesAt(ctx context.Context, c *client.Client, sites string) (command.Edges
 	}
 	for _, pattern := range patterns {
 		if !slices.ContainsFunc(list.Edges, func(e command.Edge) bool { return command.SelectsSite(pattern, e.Site, e.Labels) }) {
-			return list, problem.New("holdfast edges --all lists the sites that have edges", "no edge is at a site that matches %q", pattern)
+			return list, problem.New("holdfast nodes --all lists the sites that have edges", "no edge is at a site that matches %q", pattern)
 		}
 	}
 	list.Edges = slices.DeleteFunc(list.Edges, func(e command.Edge) bool {
@@ -102,18 +125,21 @@ again only as a new edge, with an empty data directory. The edge erases its
 replica when it learns of the removal. One that is cut off keeps its data.
 The same applies to its clones, and to the hosts that had its name before.
 Its join token stays valid; see holdfast operator lockout.`,
-		Example: `  holdfast edges remove till-1`,
+		Example: `  holdfast nodes remove till-1`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, cliutil.YesHelp)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		if err := rejectMember(cmd, c, args[0], "remove it with holdfast operator remove-peer --id "+args[0]); err != nil {
+			return err
+		}
 		if cliutil.MustConfirm(cmd, yes) {
 			if err := cliutil.Confirm(cmd, false, "permanently remove the edge "+args[0]); err != nil {
 				return err
 			}
 		}
 		if err := c.RemoveEdge(cmd.Context(), args[0]); cliutil.ErrorCode(err) == command.ErrNoTarget.Code {
-			return problem.New("holdfast edges --all lists the edges", "%w", err)
+			return problem.New("holdfast nodes --all lists the edges", "%w", err)
 		} else if err != nil {
 			return err
 		}
@@ -130,9 +156,16 @@ func admitsEdges(t command.JoinTokenRecord) bool {
 }
 
 func warnOfSilentMembers(cmd *cobra.Command, list command.Edges) {
-	if len(list.Silent) > 0 && len(list.Edges) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s did not respond, so the edges that connect there appear as unreachable\n", strings.Join(list.Silent, ", "))
+	if warning := describeSilentMembers(list); warning != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 	}
+}
+
+func describeSilentMembers(list command.Edges) string {
+	if len(list.Silent) == 0 || len(list.Edges) == 0 {
+		return ""
+	}
+	return strings.Join(list.Silent, ", ") + " did not respond, so the edges that connect there appear as unreachable"
 }
 
 // printEdgesBehind prints the edges that lack a revision, and returns cliutil.ErrNo if there are any.

@@ -26,10 +26,10 @@ func newEdgesCollect() *cobra.Command {
 		Short: "Fetch the changes that an edge has set aside",
 		Long: `Copy an edge's set-aside files into a local directory, over the link that the
 edge has opened. They have the changes that the cluster lost in a rollback or a
-site promotion. Apply each .jsonl file with "holdfast journal recover".
+site promotion. Apply each .jsonl file with "holdfast backup journal recover".
 
 With ACLs, the token needs acl write permission, as for a snapshot.`,
-		Example: `  holdfast edges collect shop-17-a /srv/lost --delete`,
+		Example: `  holdfast nodes collect shop-17-a /srv/lost --delete`,
 		Args:    cliutil.Args(2, 2),
 	}
 	cmd.Flags().BoolVar(&remove, "delete", false, "delete each file at the edge once its copy is on disk")
@@ -37,6 +37,9 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 		ctx, edge, dir := cmd.Context(), args[0], args[1]
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			return problem.New("give an existing directory", "%q is not a directory", dir)
+		}
+		if err := rejectMember(cmd, c, edge, "copy the set-aside files from its data directory"); err != nil {
+			return err
 		}
 		list, _, err := c.EdgeSetAside(ctx, edge, command.SetAsideRequest{})
 		if err != nil {

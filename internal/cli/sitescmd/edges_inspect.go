@@ -23,10 +23,13 @@ passes the request on over the link that the edge has opened, so the edge must
 be connected, but need not be reachable from here.
 
 With ACLs, the token needs agent read permission for the edge's name.`,
-		Example: `  holdfast edges status shop-17-a`,
+		Example: `  holdfast nodes status shop-17-a`,
 		Args:    cliutil.Args(1, 1),
 	}
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		if err := rejectMember(cmd, c, args[0], "run holdfast status with its address in --http-addr, or see holdfast nodes --wide"); err != nil {
+			return err
+		}
 		s, _, err := c.EdgeStatus(cmd.Context(), args[0])
 		if err != nil {
 			return err
@@ -42,7 +45,7 @@ func remoteStatusRows(s command.EdgeStatus) [][]string {
 	}
 	rows := slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", s.Edge.Name, s.Edge.Site, s.Edge.HTTP)}},
-		roleRows(s.Replica),
+		roleRows(s.Replica, command.RoleEdge),
 		[][]string{{"Ready", ready}, {"Uptime", (time.Duration(s.Uptime) * time.Second).String()}},
 		replicaRows(s.Replica),
 		[][]string{{"Version", s.Edge.Version}},
@@ -67,14 +70,17 @@ has opened, so the edge must be connected, but need not be reachable from here.
 
 With ACLs, the token needs agent read permission for the edge's name. It must
 also be allowed to read all keys, because a log can name any key.`,
-		Example: `  holdfast edges log shop-17-a
-  holdfast edges log shop-17-a --lines 1000`,
+		Example: `  holdfast nodes log shop-17-a
+  holdfast nodes log shop-17-a --lines 1000`,
 		Args: cliutil.Args(1, 1),
 	}
 	cmd.Flags().IntVarP(&lines, "lines", "n", 100, fmt.Sprintf("maximum `number` of lines to print, up to %d", command.MaxEdgeLogLines))
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if lines < 1 || lines > command.MaxEdgeLogLines {
 			return problem.New(fmt.Sprintf("use a number from 1 to %d", command.MaxEdgeLogLines), "--lines %d is out of range", lines)
+		}
+		if err := rejectMember(cmd, c, args[0], "read the output of holdfast agent on its host"); err != nil {
+			return err
 		}
 		log, _, err := c.EdgeLog(cmd.Context(), args[0], lines)
 		if err != nil {

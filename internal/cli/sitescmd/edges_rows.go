@@ -12,9 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// staleEdgeSeconds is the staleness above which an edge has a problem, as in the alerting rules.
-const staleEdgeSeconds = 30
-
 // stateCloned is shown in place of the state of a cloned edge, which describes only one of its hosts.
 const stateCloned = "cloned"
 
@@ -28,7 +25,7 @@ func stateOf(e command.Edge) string {
 	if e.Cloned {
 		return stateCloned
 	}
-	if e.State == command.EdgeLevel && (e.Staleness < 0 || e.Staleness > staleEdgeSeconds) {
+	if e.State == command.EdgeLevel && display.IsStale(e.Staleness) {
 		return stateStale
 	}
 	return e.State

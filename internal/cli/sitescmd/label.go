@@ -123,7 +123,7 @@ func selectSites(cmd *cobra.Command, sites []command.Site, list string) (names [
 				return nil, err
 			}
 		default:
-			return nil, problem.New("holdfast sites lists the sites and their labels", "no site matches %q", selector)
+			return nil, problem.New("holdfast nodes --all lists the sites and their labels", "no site matches %q", selector)
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names))), nil
@@ -142,7 +142,7 @@ func confirmRemovedKeys(cmd *cobra.Command, known []command.Site, selected, remo
 		if slices.Contains(keys, key) {
 			continue
 		}
-		advice := cliutil.DidYouMean(key, keys, "", "holdfast sites lists the labels")
+		advice := cliutil.DidYouMean(key, keys, "", "holdfast nodes lists the labels")
 		if err := cliutil.Guard(cmd, "yes", fmt.Sprintf("none of the sites has the label %q", key), advice); err != nil {
 			return err
 		}

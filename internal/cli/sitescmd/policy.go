@@ -218,7 +218,7 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	report := fmt.Sprintf("changed the site policies at revision %d", meta.Index)
 	// A policy without prefixes also changes a subset, if it overrides a pattern that has them.
 	if limitsKeys(policyOf(before, name)) || limitsKeys(policyOf(after, name)) {
-		report += fmt.Sprintf("; check that the edges have it with holdfast edges --behind %d", meta.Index)
+		report += fmt.Sprintf("; check that the edges have it with holdfast nodes --behind %d", meta.Index)
 	}
 	w := cmd.OutOrStdout()
 	if conn.JSON {

@@ -66,16 +66,20 @@ func newReplicaStatus() *cobra.Command {
 		Example: `  holdfast replica status --http-addr e1:8500`,
 	}
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		s, _, err := c.ReplicaStatus(cmd.Context())
+		s, meta, err := c.ReplicaStatus(cmd.Context())
 		if err != nil {
 			return err
 		}
+		var sites []command.Site
+		if !conn.JSON && s.Edge == nil {
+			sites, _, _ = c.Sites(cmd.Context()) // without them, a spare is shown as a learner
+		}
 		return conn.Table(cmd, s, slices.Concat(
-			[][]string{{"Running", fmt.Sprint(s.Running)}}, roleRows(s), replicaRows(s), problemRows(s)))
+			[][]string{{"Running", fmt.Sprint(s.Running)}}, roleRows(s, memberNamed(sites, meta.Node).Role), replicaRows(s), problemRows(s)))
 	})
 }
 
-// NewReplicasCommand returns the command "holdfast replicas".
+// NewReplicasCommand returns "holdfast replicas", a listing that "holdfast nodes" has replaced.
 func NewReplicasCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replicas",
@@ -89,7 +93,7 @@ learner's newest connection. ENTRIES and SENT count the log entries and bytes
 sent to it. FULL and DELTAS count its full and incremental state transfers.
 
 Sites with edges follow in a second table, which the JSON output omits.`,
-		Example: `  holdfast replicas`,
+		Example: `  holdfast nodes --role learner --wide`,
 	}
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Replicas(cmd.Context())
@@ -103,10 +107,6 @@ Sites with edges follow in a second table, which the JSON output omits.`,
 func replicasRows(all []command.Replica) [][]string {
 	rows := [][]string{{"NODE", "SITE", "STATUS", "LAG", "AGE", "LAST SEEN", "LAST REQUEST", "ADDRESS", "ENTRIES", "SENT", "FULL", "DELTAS", "LOG USED"}}
 	for _, r := range all {
-		address := ""
-		if r.RemoteAddress != "" {
-			address = net.JoinHostPort(r.RemoteAddress, strconv.Itoa(r.RemotePort))
-		}
 		status := display.State(r.Status)
 		if r.HistoryFrom > 0 {
 			status += ", fetching history"
@@ -115,12 +115,22 @@ func replicasRows(all []command.Replica) [][]string {
 		if r.Status == "unreachable" && r.Lag.Entries == 0 {
 			lag = "unknown"
 		}
-		rows = append(rows, []string{
-			r.Name, r.Site, status, lag, secondsOrUnknown(r.Lag.Seconds), formatTimestamp(r.LastSeenTimestamp), r.LastRequest, address,
-			units.Count(r.TransferredEntries), units.Bytes(r.TransferredBytes), units.Count(r.SnapshotsSent), units.Count(r.DeltasSent), logUsed(r.Log),
-		})
+		row := []string{r.Name, r.Site, status, lag, secondsOrUnknown(r.Lag.Seconds), formatTimestamp(r.LastSeenTimestamp)}
+		rows = append(rows, append(row, transferCells(r)...))
 	}
 	return rows
+}
+
+// transferCells describes a learner's connection, the data sent to it, and the log retained for it.
+func transferCells(r command.Replica) []string {
+	address := ""
+	if r.RemoteAddress != "" {
+		address = net.JoinHostPort(r.RemoteAddress, strconv.Itoa(r.RemotePort))
+	}
+	return []string{
+		r.LastRequest, address, units.Count(r.TransferredEntries), units.Bytes(r.TransferredBytes),
+		units.Count(r.SnapshotsSent), units.Count(r.DeltasSent), logUsed(r.Log),
+	}
 }
 
 func lagOf(l command.Lag) string {

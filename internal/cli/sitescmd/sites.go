@@ -1,5 +1,5 @@
-// Package sitescmd implements the commands that show and configure the parts of a cluster: sites, edges,
-// replica, replicas, status and top.
+// Package sitescmd implements the commands that show and configure the parts of a cluster: nodes, sites,
+// replica, status and top, and the earlier listings edges and replicas.
 package sitescmd
 
 import (
@@ -21,24 +21,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// NewCommand returns the command "holdfast sites".
+// NewCommand returns the command "holdfast sites". Without a subcommand, it prints the listing that
+// "holdfast nodes" has replaced.
 func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sites",
-		Short: "List sites and their nodes",
-		Long: `List the sites and their nodes, as seen by the node that you connect to. Every
-node can respond, even while it is cut off.
-
-"(home)" after a site's name marks the home site. ROLE says whether a node votes,
-and STATE what it is doing now. PROTOCOL is the protocol version of its binary
-(Level in JSON). With ACLs, any valid token may list the sites.
-
-Sites with edges follow in a second table, and so do sites that have labels but
-no nodes yet. See "holdfast edges" for details.`,
-		Example: `  holdfast sites`,
+		Short: "Manage the policies and labels of sites",
+		Long: `Manage the policies and labels of sites, and show what their programs report.
+To list the sites and their nodes, use "holdfast nodes".`,
+		Example: `  holdfast sites policies`,
 	}
-	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies(), newSitesLabel(), newSitesReports())
-	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		sites, meta, err := allSites(cmd, c)
 		if err != nil {
 			return err
@@ -47,16 +40,24 @@ no nodes yet. See "holdfast edges" for details.`,
 			explainNoLeader(cmd, conn, c, sites)
 		}
 		addPolicies(cmd, c, sites, meta)
-		warnOfUnlistedNodes(cmd, c)
+		status, _ := ownStatus(cmd, c)
+		warnOfUnlistedNodes(cmd, status)
 		return printSites(cmd, conn, sites)
 	})
+	return cliutil.Group(cmd, newSitesSet(), newSitesUnset(), newSitesPolicies(), newSitesLabel(), newSitesReports())
+}
+
+// ownStatus returns the status of the responding node. It is empty if the request fails, because the
+// token may be allowed to list only the sites.
+func ownStatus(cmd *cobra.Command, c *client.Client) (command.ReplicaStatus, client.Meta) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
+	defer cancel()
+	status, meta, _ := c.ReplicaStatus(ctx)
+	return status, meta
 }
 
 // warnOfUnlistedNodes names the dropped nodes and those of other clusters that contact the node, because the list may lack their sites.
-func warnOfUnlistedNodes(cmd *cobra.Command, c *client.Client) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
-	defer cancel()
-	status, _, _ := c.ReplicaStatus(ctx) // the token may be allowed to list only the sites
+func warnOfUnlistedNodes(cmd *cobra.Command, status command.ReplicaStatus) {
 	var names []string
 	for _, n := range status.ForeignNodes {
 		names = append(names, n.String())

@@ -39,7 +39,8 @@ type nodeReport struct {
 	Stalled []string `json:",omitempty"`
 	Replica command.ReplicaStatus
 
-	joining bool // the node knows no members yet
+	role    command.Role // empty unless the node is a member
+	joining bool         // the node knows no members yet
 }
 
 // NewStatusCommand returns the command "holdfast status".
@@ -115,6 +116,7 @@ func fetchNodeReport(ctx context.Context, c *client.Client, conn cliutil.Conn) (
 	}
 	r.Level, r.HeldBackBy = levelOf(sites)
 	r.Stalled, r.joining = stalledIn(sites), len(sites) == 0
+	r.role = memberNamed(sites, r.Node).Role
 	var named *client.Error
 	switch err := c.Ready(ctx); {
 	case err == nil:
@@ -197,7 +199,7 @@ func (r nodeReport) print(w io.Writer) error {
 	}
 	return cliutil.Table(w, slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},
-		roleRows(r.Replica),
+		roleRows(r.Replica, r.role),
 		[][]string{{"Ready", ready}, {"Leader", leader}, {"Datacenter", r.Datacenter}},
 		replicaRows(r.Replica),
 		[][]string{{"Version", r.versionLine()}},
@@ -208,9 +210,13 @@ func (r nodeReport) print(w io.Writer) error {
 }
 
 // roleRows, replicaRows and problemRows return the table rows for a replica's role, its progress
-// and its problems.
-func roleRows(s command.ReplicaStatus) [][]string {
-	return [][]string{{"Role", s.Mode}, {"Status", display.State(s.Status)}}
+// and its problems. configured is the node's role in the list of members, or empty.
+func roleRows(s command.ReplicaStatus, configured command.Role) [][]string {
+	role := s.Mode
+	if leads := s.Mode == "leader"; leads || configured != "" {
+		role = display.Role(cmp.Or(configured, command.RoleVoter), s.Mode == "voter", leads)
+	}
+	return [][]string{{"Role", role}, {"Status", display.State(s.Status)}}
 }
 
 func replicaRows(s command.ReplicaStatus) [][]string {

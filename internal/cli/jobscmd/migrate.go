@@ -15,14 +15,14 @@ import (
 
 const migrateHelp = `The command compares both sides, copies a consistent state, and starts a job
 that follows further changes. To switch over, stop the writers and run "holdfast
-jobs switch", which compares both sides again and ends the job.
+copy jobs switch", which compares both sides again and ends the job.
 
 With --once, the keys are copied and compared, but changes are not followed. The
 exit status is then 1 if a difference remains that --mode should have resolved.
 
 ` + endpointHelp
 
-// migrateFlags are the flags of import and export.
+// migrateFlags are the flags of "migrate from" and "migrate to".
 type migrateFlags struct {
 	jobFlags
 	side sideFlags
@@ -37,34 +37,86 @@ func (f *migrateFlags) add(cmd *cobra.Command, side string) {
 	cmd.Flags().BoolVar(&f.once, "once", false, "copy once according to --mode, and do not follow changes")
 }
 
-// NewImportCommand returns the command "holdfast import".
+// NewMigrateCommand returns the command "holdfast migrate".
+func NewMigrateCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "migrate",
+		Short: "Migrate keys from or to Consul or etcd",
+		Long: `Migrate keys from or to a Consul or etcd cluster. A migration runs as a job,
+which "holdfast copy jobs" shows and switches over.`,
+	}
+	return cliutil.Group(cmd,
+		newMigrateFrom("from (STORE | FILE)", func(args []string) (string, error) { return args[0], checkStoreArgument(args[0]) }),
+		newMigrateTo("to STORE [PREFIX]", func(args []string) ([]string, string, error) {
+			return args[:1], strings.Join(args[1:], ""), checkStoreArgument(args[0])
+		}),
+	)
+}
+
+func checkStoreArgument(store string) error {
+	if strings.TrimSpace(store) == "" {
+		return problem.New("give an address such as consul://host:8500", "STORE is empty")
+	}
+	return nil
+}
+
+// NewImportCommand returns "holdfast import", the earlier form of "holdfast migrate from".
 func NewImportCommand() *cobra.Command {
+	var from string
+	cmd := newMigrateFrom("import --from (STORE | FILE)", func([]string) (string, error) {
+		if from == "" {
+			return "", problem.New("specify a store or a file, as in --from consul://host:8500", "--from is missing")
+		}
+		return from, nil
+	})
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return problem.New("use holdfast migrate from STORE, or import a key export with holdfast kv import FILE", "%s takes no arguments, got %d", cmd.CommandPath(), len(args))
+		}
+		return nil
+	}
+	cmd.Flags().StringVar(&from, "from", "", "store or file to import from")
+	return cmd
+}
+
+// NewExportCommand returns "holdfast export", the earlier form of "holdfast migrate to".
+func NewExportCommand() *cobra.Command {
+	var to []string
+	cmd := newMigrateTo("export [PREFIX] --to STORE", func(args []string) ([]string, string, error) {
+		if len(to) == 0 {
+			return nil, "", problem.New("specify a store, as in --to consul://host:8500, or use holdfast kv export to write a file", "--to is missing")
+		}
+		return to, strings.Join(args, ""), nil
+	})
+	cmd.Args = cliutil.Args(0, 1)
+	cmd.Flags().StringArrayVar(&to, "to", nil, "`store` to export to")
+	return cmd
+}
+
+// newMigrateFrom returns a command that migrates from the store or file that parse finds on the command line.
+func newMigrateFrom(use string, parse func(args []string) (from string, err error)) *cobra.Command {
 	var (
-		f                        migrateFlags
-		from, fromPrefix, prefix string
+		f                  migrateFlags
+		fromPrefix, prefix string
 	)
 	cmd := &cobra.Command{
-		Use:   "import --from (STORE | FILE)",
+		Use:   use,
 		Short: "Migrate keys from Consul or etcd",
 		Long: `Copy the keys of a running Consul or etcd cluster into this cluster, where they
 are read-only until you switch over. Data that Holdfast does not support, such
-as services and leases, is listed. --from can also be a file written by "consul
+as services and leases, is listed. The source can also be a file written by "consul
 kv export", "consul snapshot save" or "etcdctl snapshot save", which is copied
 once.
 
 ` + migrateHelp,
-		Example: `  holdfast import --from consul://consul:8500 --id from-consul
-  holdfast import --from etcd://etcd:2379 --from-prefix /app/ --prefix app/
-  holdfast import --from backup.snap`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return problem.New("name the source with --from, or import a key export with holdfast kv import FILE", "%s takes no arguments, got %d", cmd.CommandPath(), len(args))
-			}
-			return nil
-		},
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if from == "" {
-				return problem.New("specify a store or a file, as in --from consul://host:8500", "--from is missing")
+		Example: `  holdfast migrate from consul://consul:8500 --id from-consul
+  holdfast migrate from etcd://etcd:2379 --from-prefix /app/ --prefix app/
+  holdfast migrate from backup.snap`,
+		Args: cliutil.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			from, err := parse(args)
+			if err != nil {
+				return err
 			}
 			if err := f.setSource(cmd, from, fromPrefix); err != nil {
 				return err
@@ -85,7 +137,6 @@ once.
 		},
 	}
 	f.add(cmd, "from")
-	cmd.Flags().StringVar(&from, "from", "", "store or file to import from")
 	cmd.Flags().StringVar(&fromPrefix, "from-prefix", "", "key prefix to import from the source (default: all keys)")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix that replaces --from-prefix in this cluster (default: the same, without leading slashes)")
 	return cmd
@@ -102,31 +153,29 @@ func (f *migrateFlags) setSource(cmd *cobra.Command, from, prefix string) error 
 		return err
 	}
 	if f.spec.From = source[0]; namesPrefix(from) {
-		err = rejectGiven(cmd, "when --from includes a prefix", "from-prefix")
+		err = rejectGiven(cmd, "when the address of the source includes a prefix", "from-prefix")
 	}
 	return cmp.Or(err, f.side.rejectUnused(cmd, source...))
 }
 
-// NewExportCommand returns the command "holdfast export".
-func NewExportCommand() *cobra.Command {
-	var (
-		f  migrateFlags
-		to []string
-	)
+// newMigrateTo returns a command that migrates to the stores that parse finds on the command line.
+func newMigrateTo(use string, parse func(args []string) (to []string, prefix string, err error)) *cobra.Command {
+	var f migrateFlags
 	cmd := &cobra.Command{
-		Use:   "export [PREFIX] --to STORE",
+		Use:   use,
 		Short: "Migrate keys to Consul or etcd",
 		Long: `Copy keys to a running Consul or etcd cluster. To export keys to a file, use
 "holdfast kv export".
 
 ` + migrateHelp,
-		Example: `  holdfast export app/ --to etcd://etcd:2379//app/ --id to-etcd`,
-		Args:    cliutil.Args(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if len(to) == 0 {
-				return problem.New("specify a store, as in --to consul://host:8500, or use holdfast kv export to write a file", "--to is missing")
+		Example: `  holdfast migrate to etcd://etcd:2379//app/ app/ --id to-etcd`,
+		Args:    cliutil.Args(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			to, prefix, err := parse(args)
+			if err != nil {
+				return err
 			}
-			f.spec.Kind, f.spec.From.Prefix = command.JobSend, strings.Join(args, "")
+			f.spec.Kind, f.spec.From.Prefix = command.JobSend, prefix
 			f.spec.To, err = f.side.endpoints(f.spec.From.Prefix, to...)
 			if err := cmp.Or(err, f.side.rejectUnused(cmd, f.spec.To...), f.complete(cmd)); err != nil {
 				return err
@@ -135,7 +184,6 @@ func NewExportCommand() *cobra.Command {
 		},
 	}
 	f.add(cmd, "to")
-	cmd.Flags().StringArrayVar(&to, "to", nil, "`store` to export to")
 	return cmd
 }
 
