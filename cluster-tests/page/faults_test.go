@@ -69,7 +69,7 @@ func TestClusterView_OperatorActions(t *testing.T) {
 	c := startCluster(t).at("e1")
 	p := c.editor().opens("sites/").sees("The cluster is healthy", "at most")
 	next := c.member("voter")
-	p.clicks("Make leader "+next, "Transfer leadership").sees(next + " leader")
+	p.clicks("Make leader "+next, "Transfer leadership").sees(next + " voter (leader) in sync")
 	p.clicks("Pause e1", "Pause").sees("e1 is paused").clicks("Resume e1", "Resume").sees("The cluster is healthy")
 	p.clicks("Remove w1").sees("cannot rejoin").types("To confirm, type w1", "w1").clicks("Remove").sees("4 nodes at 2 sites")
 	for _, voter := range nodes[:3] {
@@ -78,7 +78,7 @@ func TestClusterView_OperatorActions(t *testing.T) {
 	p.sees("its data is up to").clicks("Promote east", "Show the plan").sees("May be lost")
 	text, err := chromedp.Run(p.tab, chromedp.Text(chromedp.CSS("dialog label code")))
 	check(t, err)
-	p.types("To confirm, type "+text, text).clicks("Promote site").sees("e1 leader")
+	p.types("To confirm, type "+text, text).clicks("Promote site").sees("e1 voter (leader)")
 	p.opens("changes/").sees("Since revision")
 	c.put("after", "v")
 	p.sees("created after")

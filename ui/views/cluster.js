@@ -19,14 +19,34 @@ const perEdge = 15;
 /** viaRemoteMember is the least time between two such requests if they make the leader ask a member over the WAN. */
 const viaRemoteMember = 30_000;
 
+/** roleOf returns a member's role in the words of "holdfast nodes". */
+function roleOf(s) {
+  if (s.State === "leader") return `${s.Role} (leader)`;
+  if (s.Voter === (s.Role === "voter")) return s.Role;
+  return `${s.Role} (${s.Voter ? "voting" : "not voting"})`;
+}
+
+/** hasCaughtUp relies on the API, which reports the role as the state of a member that has caught up. */
+const hasCaughtUp = (s) => ["leader", "voter", "spare", "learner"].includes(s.State);
+const isCurrent = (s) => hasCaughtUp(s) && s.age <= silentAfter;
+
+/** stateOf returns a member's state in the words of "holdfast nodes". */
+function stateOf(s) {
+  if (!hasCaughtUp(s)) return s.State;
+  if (s.Degraded) return "degraded";
+  if (s.Problem || ["full", "stalled", "failed"].includes(s.Disk)) return "faulty";
+  return isCurrent(s) ? "in sync" : "stale";
+}
+
 function toneOf(s) {
   if (s.State === "unknown") return "";
   if (isDown(s) || s.State === "diverged") return "bad";
-  return ["paused", "catching-up"].includes(s.State) || !(s.age <= silentAfter) ? "warn" : "good";
+  return stateOf(s) === "in sync" ? "good" : "warn";
 }
 
+const summaryOf = (s) => (["in sync", "unknown"].includes(stateOf(s)) ? stateOf(s) : `${stateOf(s)}, ${ageOf(s)}`);
+
 function ageOf(s) {
-  if (s.State === "leader") return "up to date";
   if (!(s.age >= 0)) return "staleness unknown";
   return s.age < 1000 ? "under 1 s behind" : `up to ${span(s.age)} behind`;
 }
@@ -52,14 +72,14 @@ function lineTo({ Servers }, { led, self }) {
   if (Servers.every((s) => s.State === "unknown")) return ["", "unknown"];
   if (!led) return self?.State === "paused" ? ["warn", "paused"] : ["bad", "cut off"];
   if (Servers.every((s) => s.State === "unreachable")) return ["bad", "cut off"];
-  return Servers.some((s) => toneOf(s) === "good") ? ["good", "in sync"] : ["warn", "behind"];
+  return Servers.some(isCurrent) ? ["good", "in sync"] : ["warn", "behind"];
 }
 
 function map(cluster, mayOperate) {
   const [home, ...far] = cluster.sites.toSorted((a, b) => Boolean(b.Home) - Boolean(a.Home));
   const member = (s) => h(`li.member.${toneOf(s)}`, { "data-state": s.State },
     h("span.disc", icon(s.State === "leader" ? "leader" : "node")),
-    h("div", h("strong", s.Name), " ", h("span.muted", s.State), h("small", ageOf(s))));
+    h("div", h("strong", s.Name), " ", h("span.muted", roleOf(s)), h("small", summaryOf(s))));
   const place = (site, [tone, label]) => h("section.card.site",
     h("h2", site.Name, badge(label, tone), site.Name === state.site && h("small", "you are here"),
       mayOperate && !cluster.led && cluster.self?.State !== "paused" && !site.Home && button("Promote…", () => promote(site.Name), { kind: "danger.far", "aria-label": `Promote ${site.Name}` })),
@@ -112,9 +132,9 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
   const times = [...lag.Times, (lag.Times.at(-1) ?? 0) + sampleSeconds]; // the last sample is the current value
   const ages = ({ Name, age }) => [...(Object.hasOwn(lag.Staleness, Name) ? lag.Staleness[Name] : lag.Times.map(() => -1)), age >= 0 ? age : -1];
   return table("Members",
-    ["Node", "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
+    ["Node", ["Role", "aside"], "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
     servers.map((s) => [
-      h("strong", { title: `Version ${s.Version}` }, s.Name), badge(s.State, toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
+      h("strong", { title: `Version ${s.Version}` }, s.Name), roleOf(s), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
       chart(times, ages(s)),
       [s.Disk || "unknown", s.DiskFree && h("span.muted", ` · ${size(s.DiskFree)} free`)], address(s), orders(s),
     ]));
@@ -123,7 +143,7 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
 function verdict(cluster) {
   const found = findings(cluster);
   if (found.length) return found.map((finding) => notice(...finding));
-  const unheard = cluster.servers.filter((s) => toneOf(s) !== "good").map((s) => s.Name);
+  const unheard = cluster.servers.filter((s) => !isCurrent(s)).map((s) => s.Name);
   if (unheard.length) return notice("info", `No recent status from ${unheard.join(", ")}.`, "This is normal for a few seconds after a node starts or the leader changes.");
   if (!cluster.edges) return notice("info", "The members are in sync.", "Checking for edges…");
   const spare = spareVotes(cluster.servers.filter((s) => s.Voter));
