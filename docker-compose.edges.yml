@@ -3,7 +3,7 @@
 #   docker compose -f docker-compose.yml -f docker-compose.edges.yml up -d --build
 #   curl -X PUT -d EUR http://127.0.0.1:8500/v1/kv/config/currency      write at home
 #   curl http://127.0.0.1:8505/v1/kv/config/currency?raw                read in shop-1
-#   docker exec holdfast-n1 /bin/holdfast edges                         see who feeds whom
+#   docker exec holdfast-n1 /bin/holdfast nodes                         see who feeds whom
 #
 # shop-1 is behind a firewall. Its edges s1a and s1b are attached only to the site's own network, and Docker drops
 # all packets from other networks to it. One of them dials out to the voters' peer ports, which are published on

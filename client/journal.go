@@ -141,7 +141,7 @@ func (c *Client) AcknowledgeLosses(ctx context.Context, name string) ([]command.
 }
 
 // AckJournal reports to the cluster which revisions a journal has on disk. It is meant for programs
-// that write a journal, such as "holdfast journal".
+// that write a journal, such as "holdfast backup journal".
 //
 // It returns the revision that writes with the [Journaled] option are waiting for. The call blocks
 // for up to one second, and returns early if a write is waiting for a revision that the journal

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// startJournal runs `holdfast journal` until kill is called or the test ends. It returns once the
+// startJournal runs `holdfast backup journal` until kill is called or the test ends. It returns once the
 // journal has caught up with the cluster.
 func startJournal(c *cluster, n *node, name string, args ...string) (kill func()) {
 	c.t.Helper()

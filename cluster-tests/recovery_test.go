@@ -169,7 +169,7 @@ func TestRecovery_RecoversJournaledWritesAfterASitePromotion(t *testing.T) {
 	c.skipFinalCheck = true // the old home does not come back
 	stopJournal()
 	c.heal()
-	c.expectSoon(east, true, "holdfast journal recover", "operator", "promote-site", "east")
+	c.expectSoon(east, true, "holdfast backup journal recover", "operator", "promote-site", "east")
 	c.promote(east, "east")
 	c.expect(east, true, "", "kv", "put", "contested", "new home")
 

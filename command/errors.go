@@ -106,7 +106,7 @@ var (
 		"wait for older results to expire, or raise --idempotency-bytes on every node")
 	// ErrNoTarget means that an operator named a member that does not exist, or that is not
 	// eligible for the request. Nothing was changed.
-	ErrNoTarget = sentinel("no_target", ClassFailed, "member does not exist or is not eligible", "list the members with holdfast sites")
+	ErrNoTarget = sentinel("no_target", ClassFailed, "member does not exist or is not eligible", "list the members with holdfast nodes")
 	// ErrHomeReachable means that a site cannot be promoted because the current home site is still
 	// reachable. Nothing was changed.
 	ErrHomeReachable = sentinel("home_reachable", ClassFailed, "home site is still reachable",
@@ -119,17 +119,17 @@ var (
 	ErrSnapshotFile = sentinel("invalid_archive", ClassFailed, "snapshot file cannot be restored", "use a complete, unmodified snapshot file written by Holdfast, and run only one restore at a time")
 	// ErrJournal means that files of a journal are corrupt or missing, or belong to another
 	// cluster.
-	ErrJournal = sentinel("broken_journal", ClassFailed, "journal is corrupt or incomplete", "run holdfast journal verify to list the affected files, and holdfast journal --repair to set them aside")
+	ErrJournal = sentinel("broken_journal", ClassFailed, "journal is corrupt or incomplete", "run holdfast backup journal verify to list the affected files, and holdfast backup journal --repair to set them aside")
 	// ErrNotJournaled means that a write was committed, but that the journals which its prefix requires
 	// have not confirmed it in time.
 	ErrNotJournaled = sentinel("not_journaled", ClassFailed, "the write is committed, but not journaled",
-		"check the journals with holdfast journals; to write without them, run holdfast backup require PREFIX --remove")
+		"check the journals with holdfast backup journals; to write without them, run holdfast backup require PREFIX --remove")
 	// ErrLockUnconfirmed means that an earlier attempt of a transaction was committed, but that a lock which it
 	// acquired has since been lost, or is in doubt after a recovery.
 	ErrLockUnconfirmed = sentinel("lock_unconfirmed", ClassFailed, "the transaction is committed, but its lock may no longer be held",
 		"do not repeat the writes; acquire the lock again before you rely on it")
 	// ErrUnknownJournal means that no journal has the given name. Nothing was changed.
-	ErrUnknownJournal = sentinel("unknown_journal", ClassFailed, "no such journal", "list the journals with holdfast journals")
+	ErrUnknownJournal = sentinel("unknown_journal", ClassFailed, "no such journal", "list the journals with holdfast backup journals")
 	// ErrNoPointInTime means that neither history nor a backup contains the requested point in time.
 	ErrNoPointInTime = sentinel("no_moment", ClassFailed, "cannot restore that point in time", "choose a time or revision that history or the backup covers, or restore from a journal that covers it")
 	// ErrInvalidCommand means that the state machine cannot apply a command. It indicates a bug,
@@ -190,11 +190,11 @@ var (
 
 	// ErrMirrored means that the keys belong to another store, and only the mirror of that store
 	// may change them here. Nothing was written.
-	ErrMirrored = sentinel("mirrored", ClassImpossible, "keys are a read-only mirror", "write to the cluster that owns the keys; holdfast mirrors lists the owners")
+	ErrMirrored = sentinel("mirrored", ClassImpossible, "keys are a read-only mirror", "write to the cluster that owns the keys; holdfast copy mirrors lists the owners")
 	// ErrInvalidJob means that a job cannot run as specified. Retrying does not help.
-	ErrInvalidJob = sentinel("invalid_job", ClassImpossible, "job cannot run", "check the existing jobs and mirrors with holdfast jobs and holdfast mirrors")
+	ErrInvalidJob = sentinel("invalid_job", ClassImpossible, "job cannot run", "check the existing jobs and mirrors with holdfast copy jobs and holdfast copy mirrors")
 	// ErrJobNotFound means that no job or mirror has the given ID.
-	ErrJobNotFound = sentinel("job_not_found", ClassFailed, "no such job or mirror", "list them with holdfast jobs and holdfast mirrors")
+	ErrJobNotFound = sentinel("job_not_found", ClassFailed, "no such job or mirror", "list them with holdfast copy jobs and holdfast copy mirrors")
 	// ErrRemote means that the other store of a job did not respond, or sent an unexpected
 	// response.
 	ErrRemote = sentinel("remote_failed", ClassFailed, "request to the other store failed", "check the store's address and CA, and that the node that runs the job can reach it")
@@ -248,11 +248,11 @@ var (
 	// ErrNotOnEdge means that an edge received a request that only members serve. Nothing was changed.
 	ErrNotOnEdge = sentinel("not_on_edge", ClassUnavailable, "an edge does not serve this request", "send the request to a voter or a learner")
 	// ErrUnknownEdge means that no edge has the given name.
-	ErrUnknownEdge = sentinel("unknown_edge", ClassFailed, "no such edge", "list the edges with holdfast edges --all")
+	ErrUnknownEdge = sentinel("unknown_edge", ClassFailed, "no such edge", "list the edges with holdfast nodes --all")
 	// ErrEdgeUnreachable means that a request could not be passed on to an edge, or that the edge did not
 	// respond.
 	ErrEdgeUnreachable = sentinel("edge_unreachable", ClassFailed, "edge is unreachable",
-		"try again when holdfast edges shows the edge as connected, or run holdfast status on the edge's host")
+		"try again when holdfast nodes shows the edge as connected, or run holdfast status on the edge's host")
 	// ErrEdgeTooOld means that an edge, or a relay on the way to it, does not accept requests from the cluster.
 	ErrEdgeTooOld = sentinel("edge_too_old", ClassFailed, "edge cannot be read remotely", "upgrade that edge, or run holdfast status on the edge's host")
 	// ErrNotReady means that this node does not have a complete state yet.

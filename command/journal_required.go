@@ -130,7 +130,7 @@ func ReadJournalRequirements(v View) (all []JournalRequirement, revision uint64,
 }
 
 // MissingJournalRemedy tells an operator what to do about a requirement whose journals do not exist.
-const MissingJournalRemedy = "start it with holdfast backup set or holdfast journal, or run holdfast backup require PREFIX --remove"
+const MissingJournalRemedy = "start it with holdfast backup set or holdfast backup journal, or run holdfast backup require PREFIX --remove"
 
 // UnmetRequirements returns the requirements for which too few journals exist, as after a rebuild.
 func UnmetRequirements(all []JournalRequirement, journals []Journal) (unmet []JournalRequirement) {

@@ -24,7 +24,7 @@ const LockPauseRemedy = "wait, or make sure that those holders have stopped and 
 // UnknownLocks explains LockPause.Unknown, and UnknownLocksRemedy tells an operator what to do about it.
 const (
 	UnknownLocks       = "an edge that is older or could not store its updates, or a replica, backup or journal that cannot be read in full, has lost writes and cannot report their locks, so any lock may have a holder that the cluster does not know"
-	UnknownLocksRemedy = "run holdfast operator lock-pause indefinite, stop the clients that may hold locks (holdfast journal recover --dry-run with the identity file lists those in a backup), and run holdfast operator lock-pause end"
+	UnknownLocksRemedy = "run holdfast operator lock-pause indefinite, stop the clients that may hold locks (holdfast backup journal recover --dry-run with the identity file lists those in a backup), and run holdfast operator lock-pause end"
 )
 
 const (

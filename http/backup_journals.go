@@ -39,7 +39,7 @@ type Backups interface {
 func (x *exchange) journalPosition() (command.PointInTime, error) {
 	var after command.PointInTime
 	if _, err := fmt.Sscan(strings.ReplaceAll(x.q.get(paramAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
-		return after, badRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").advise("this endpoint is meant for the holdfast journal command")
+		return after, badRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").advise("this endpoint is meant for the holdfast backup journal command")
 	}
 	return after, nil
 }

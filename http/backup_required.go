@@ -31,7 +31,7 @@ func (s *Server) putJournalRequirement(x *exchange) error {
 	}
 	if have := x.awaitJournals(awaitedJournals{names, need, r.Timeout()}, info.Revision); len(have) < need {
 		return badRequest(fmt.Sprintf("Invalid requirement: %s did not confirm the latest revision within %s, so every write would fail", r.Journaled, r.Wait)).
-			advise("check the journals with holdfast journals")
+			advise("check the journals with holdfast backup journals")
 	}
 	return x.changeJournalRequirement(r.Prefix, &r)
 }

@@ -50,7 +50,7 @@ func (x *exchange) serveRemoteCopy(r *remotecopy.Request) (*remotecopy.Reply, er
 }
 
 // postRemoteCopy serves POST /v1/transfer, which is called by the jobs of other clusters and by
-// holdfast compare.
+// holdfast copy compare.
 func (s *Server) postRemoteCopy(x *exchange) error {
 	body, err := x.readBody(remotecopy.MaxRequest+s.cfg.MaxValue, "Transfer is too large", "send fewer keys per request")
 	if err != nil {

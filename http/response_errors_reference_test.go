@@ -36,10 +36,10 @@ policy, or with another site's session or token. The request had no effect, and 
 - After ~outcome_unknown~, ~request_cancelled~, ~peer_failed~ and ~internal~, the write **may have happened**. Read the
   key before you retry, or send writes with an ~Idempotency-Key~ header, which makes a retry safe (see the
   [HTTP API](api.md)).
-- After ~remote_failed~, the other store of a job or mirror **may have been changed**. Check ~holdfast jobs~.
+- After ~remote_failed~, the other store of a job or mirror **may have been changed**. Check ~holdfast copy jobs~.
 - After ~not_answered~, the transaction **was applied**. Read the keys again to get its result.
 - After ~revision_not_reached~ from a CLI command with ~--journaled~ or ~--await~, the write **was committed**, but the
-  journals or sites have not confirmed it. Do not repeat the write; check ~holdfast journals~ or ~holdfast sites~.
+  journals or sites have not confirmed it. Do not repeat the write; check ~holdfast backup journals~ or ~holdfast nodes~.
   Otherwise, this code comes from a read or from a wait for an earlier revision, which write nothing.
 - After ~compacted~ or ~history_away~ in response to a transaction that you repeated with the same ~Idempotency-Key~,
   the first attempt **was applied**, but the node no longer has the values that it returned.
@@ -139,7 +139,7 @@ var ownErrorDocs = []errorDoc{
 	{codeReplyTooLarge, "400", "Response is larger than the limit", "list a narrower prefix, or export the keys"},
 	{codeACLDisabled, "401", errACLDisabled.text, errACLDisabled.hint},
 	{codeUnknownPath, "404", "Invalid path", "see /v1/openapi.json for all paths"},
-	{codeUnknownSite, "404", "No such site, or no such site policy", "list the sites with holdfast sites"},
+	{codeUnknownSite, "404", "No such site, or no such site policy", "list the sites with holdfast nodes"},
 	{codeMethodNotAllowed, "405", "method not allowed", "use one of the methods in the hint"},
 	{codeStalled, "408", "Request body stalled (no progress for 30 seconds)", "retry the request"},
 	{codeUnconfirmed, "409", "A change of ACLs or of the backup is probably a mistake", hintUnconfirmed},

@@ -251,7 +251,7 @@ func (p siteProgress) checkMatches(set siteSet) error {
 	if rest := p.unmatched(set); len(rest) > 0 {
 		return &problem{
 			status: nethttp.StatusNotFound, code: codeUnknownSite,
-			text: "No such site: " + strconv.Quote(rest[0]), hint: "list the sites with holdfast sites",
+			text: "No such site: " + strconv.Quote(rest[0]), hint: "list the sites with holdfast nodes",
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 )
 
 // A write that changes nothing normally leaves no trace. After a site promotion or a rollback, such a write may
-// still contradict a lost one, which holdfast journal recover must then not bring back. The state therefore
+// still contradict a lost one, which holdfast backup journal recover must then not bring back. The state therefore
 // records these writes for command.RecoveryPeriod: the first put of each key counts as a change, and a delete
 // that finds no key, or that covers a prefix, leaves a mark.
 

@@ -61,7 +61,7 @@ alerts:
     summary: At least one voter is not working.
     cause: >-
       A voter is down or cut off, or Prometheus has no target for it, for example because its pod cannot be scheduled.
-    remedy: Run `holdfast sites` to find the voter. Restart it, or [replace it](../guides/manage-members.md).
+    remedy: Run `holdfast nodes` to find the voter. Restart it, or [replace it](../guides/manage-members.md).
   - name: HoldfastNodeNotReady
     node: true
     severity: warning
@@ -133,8 +133,8 @@ alerts:
       The site's link is down, all of its edges are stopped, or the members reject them. Edges that are running keep
       serving stale reads.
     remedy: >-
-      Run `holdfast edges --site SITE` to see the last contact, and `holdfast doctor` at one of the site's edges to see
-      the reason. If the site is permanently closed, remove its edges with `holdfast edges remove`.
+      Run `holdfast nodes --site SITE` to see the last contact, and `holdfast doctor` at one of the site's edges to see
+      the reason. If the site is permanently closed, remove its edges with `holdfast nodes remove`.
   - name: HoldfastEdgeUnreachable
     severity: info
     expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="unreachable"})
@@ -142,7 +142,7 @@ alerts:
     summary: An edge is not connected, although other edges of its site are.
     cause: The edge or its host is down, or it can reach neither its siblings nor a member.
     remedy: >-
-      Run `holdfast edges --site SITE` to find the edge. Start it, or remove it with `holdfast edges remove`, because
+      Run `holdfast nodes --site SITE` to find the edge. Start it, or remove it with `holdfast nodes remove`, because
       waiting for its site times out meanwhile.
   - name: HoldfastEdgeStale
     severity: warning
@@ -153,7 +153,7 @@ alerts:
       An operator has paused the edge, the site's link has too little bandwidth, or the member that feeds it is cut off
       from the leader.
     remedy: >-
-      Run `holdfast edges --site SITE` to find the edge, and `holdfast edges status NAME` to see its own view. If it is
+      Run `holdfast nodes --site SITE` to find the edge, and `holdfast nodes status NAME` to see its own view. If it is
       fetching its subset, wait for it to finish.
   - name: HoldfastEdgeProblem
     severity: warning
@@ -161,7 +161,7 @@ alerts:
     for: 10m
     summary: An edge reports a problem of its host.
     cause: The edge cannot write its disk, its data is corrupt, or it cannot renew its certificate.
-    remedy: Run `holdfast edges --site SITE` to see the problem, and `holdfast edges log NAME` for the details.
+    remedy: Run `holdfast nodes --site SITE` to see the problem, and `holdfast nodes log NAME` for the details.
   - name: HoldfastEdgeCloned
     severity: critical
     expr: max by (job, site) (holdfast_edge_site_troubled_edges{trouble="cloned"})
@@ -169,7 +169,7 @@ alerts:
     summary: Two hosts use the identity of one edge, so no write can be confirmed at its site.
     cause: The edge's configuration or data directory was copied to a second host, or a host that was replaced is running again.
     remedy: >-
-      Run `holdfast edges --site SITE` to see the addresses of both hosts. Start one of them again with an empty data
+      Run `holdfast nodes --site SITE` to see the addresses of both hosts. Start one of them again with an empty data
       directory and a name of its own. See [Repair a cloned edge](../guides/add-edges.md#repair-a-cloned-edge).
   - name: HoldfastCopyWrong
     node: true
@@ -302,7 +302,7 @@ alerts:
     for: 1h
     summary: The nodes run different versions of Holdfast.
     cause: A rolling upgrade was not finished.
-    remedy: Run `holdfast sites` to see each node's version, and [finish the upgrade](../guides/upgrade.md).
+    remedy: Run `holdfast nodes` to see each node's version, and [finish the upgrade](../guides/upgrade.md).
   - name: HoldfastJournalBehind
     severity: warning
     expr: max by (job, journal) (holdfast_journal_level) == 0
@@ -311,7 +311,7 @@ alerts:
     cause: >-
       The process that writes it is down, or the destination is full, is unreachable or rejects the credentials.
     remedy: >-
-      Run `holdfast journals`, and fix the problem that it reports before compaction drops the missing changes from
+      Run `holdfast backup journals`, and fix the problem that it reports before compaction drops the missing changes from
       the history. Otherwise, [coverage is lost](../concepts/backups.md).
   - name: HoldfastBackupCheckFailed
     severity: critical
@@ -363,7 +363,7 @@ alerts:
     cause: >-
       The other store is unreachable, is full or rejects the job's token, or the link has too little bandwidth.
     remedy: >-
-      Run `holdfast jobs`, and fix the problem that it reports. The job then resumes automatically. See
+      Run `holdfast copy jobs`, and fix the problem that it reports. The job then resumes automatically. See
       [Copy and mirror keys](../guides/copy-and-mirror.md).
 
 # In a panel's expression, $here expands to the label matchers for the dashboard's variables. The legend

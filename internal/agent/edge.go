@@ -251,9 +251,9 @@ func (r *edgeRun) problem() string {
 	fault, aside := r.hostProblem(), setAsideProblem(r.cfg.DataDir)
 	switch {
 	case aside != "" && fault != "": // an upstream shortens a long report
-		return "a file " + command.MayHaveLostChanges + ": run holdfast edges collect; " + fault
+		return "a file " + command.MayHaveLostChanges + ": run holdfast nodes collect; " + fault
 	case aside != "":
-		return aside + ", even under prefixes withdrawn since; run holdfast edges collect"
+		return aside + ", even under prefixes withdrawn since; run holdfast nodes collect"
 	case fault == "" && r.replica.LacksRoomForSync():
 		return command.NoRoomForCopy
 	}

@@ -19,7 +19,7 @@ needs a token with ~agent:read~. [Monitor a cluster](../guides/monitor.md) expla
 lists the rules that use these metrics.
 
 Besides the metrics below, a node exports the standard ~go_*~ and ~process_*~ metrics. There is no metric for the
-lineage. To compare lineages, run ~holdfast sites~ and look at nodes that have the same revision.
+lineage. To compare lineages, run ~holdfast nodes --wide~ and look at nodes that have the same revision.
 `
 
 // metricSections lists the sections of the page. A metric belongs to the first section that has a

@@ -274,7 +274,7 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 			w.Errorf("the readmission of a removed edge: %v", err)
 		}
 		for want, r := range map[string]command.ReadmissionRequest{
-			"a voter or a spare": {Node: n1.name}, "is at site east": {Node: east.name, Site: "shop"}, "'holdfast sites'": {Site: "shpo"},
+			"a voter or a spare": {Node: n1.name}, "is at site east": {Node: east.name, Site: "shop"}, "'holdfast nodes'": {Site: "shpo"},
 			"shop/" + lockedOut.name + " was locked out": {Node: lockedOut.name},
 		} {
 			if _, _, err := n1.kv().Readmit(w.ctx, r); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), want) {

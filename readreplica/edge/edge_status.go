@@ -136,7 +136,7 @@ func (e *Edge) problem() string {
 	if text == "" && e.cfg.Problem != nil {
 		text = e.cfg.Problem()
 	} else if e.needsSetAsideSpace() {
-		text = "a set-aside file takes disk space, so run holdfast edges collect --delete; " + text
+		text = "a set-aside file takes disk space, so run holdfast nodes collect --delete; " + text
 	}
 	if e.historyWaits.Load() {
 		text = cmp.Or(text, noRoomForHistory)

@@ -169,7 +169,7 @@ func (m *memberSource) admit(ctx context.Context, r command.EdgeRecord) error {
 		return nil // its new address or version can wait until there is a leader
 	}
 	if known.ID == "" && m.countEdges(r.Site) >= maxFed {
-		return command.ErrForbidden.With("site %s already has %d edges, which is the limit; remove those that are gone with holdfast edges remove", r.Site, maxFed)
+		return command.ErrForbidden.With("site %s already has %d edges, which is the limit; remove those that are gone with holdfast nodes remove", r.Site, maxFed)
 	}
 	if err := m.member.RegisterEdge(ctx, r); err != nil {
 		return err

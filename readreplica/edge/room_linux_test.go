@@ -294,7 +294,7 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 					_ = os.WriteFile(kept, make([]byte, 12<<20), 0o600) // takes all free space
 					n1.limit("shop", "config/")
 					w.within(time.Minute, "the report names the next step", func() bool { return strings.Contains(n1.reports()[e.name].Problem, "collect --delete") })
-					w.must(os.Remove(kept)) // as holdfast edges collect does
+					w.must(os.Remove(kept)) // as holdfast nodes collect does
 				}
 				if remedy != "shorter history" {
 					n1.limit("shop", "config/")

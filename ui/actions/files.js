@@ -57,7 +57,7 @@ async function checksOf(file, under, signal) {
 
 async function upload(object, { file, under = "", changeTTLs, reason, signal, say }) {
   if (await file.slice(0, asideStart.length).text() === asideStart) {
-    throw Object.assign(new Error("This is a set-aside file, and importing it would overwrite newer values"), { hint: "Use holdfast journal recover." });
+    throw Object.assign(new Error("This is a set-aside file, and importing it would overwrite newer values"), { hint: "Use holdfast backup journal recover." });
   }
   await review(object, await checksOf(file, under, signal).catch((error) => [Promise.reject(error)]), [file.name, under]);
   await pulse();

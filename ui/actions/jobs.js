@@ -47,7 +47,7 @@ export async function showJob(job) {
       }),
       job.Notes?.map((note) => h("p.muted", note)),
       place,
-      h("p.muted", `At most ${resultsShown} results are listed. To see all of them, run `, h("code", `holdfast jobs follow ${job.ID}`), "."),
+      h("p.muted", `At most ${resultsShown} results are listed. To see all of them, run `, h("code", `holdfast copy jobs follow ${job.ID}`), "."),
     ],
   });
   closed.abort();

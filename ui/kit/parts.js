@@ -26,7 +26,7 @@ export const badge = (text, tone = "") => h(`span.badge.${tone}`, text);
 export const notice = (tone, what, ...next) => h(`div.notice.${tone}`, icon(tone), h("div", h("strong", what), " ", next));
 
 /** mirrored renders a notice that the keys are a read-only mirror, if id is set. */
-export const mirrored = (id) => id && notice("info", "This is a read-only mirror.", `Edit these keys at the source of the mirror ${id}. Run holdfast mirrors to find the source.`);
+export const mirrored = (id) => id && notice("info", "This is a read-only mirror.", `Edit these keys at the source of the mirror ${id}. Run holdfast copy mirrors to find the source.`);
 
 const sentence = (text) => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[^.]$/, "$&.")} `;
 

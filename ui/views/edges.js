@@ -62,7 +62,7 @@ export function* ofEdges(edges) {
   if (lost.length) yield ["bad", `${plural(lost.length, "edge site is", "edge sites are")} cut off or down: ${some(lost)}.`, "Repair the link or start the edges. They catch up automatically."];
   for (const [condition, tone, one, many, advice] of [
     ["cloned", "bad", "is cloned", "are cloned", "Two hosts run with one name, or with copies of one data directory. Start one of them again with an empty data directory and a name of its own."],
-    ["unreachable", "bad", "is unreachable", "are unreachable", "Start the edge or repair its network link. If it is permanently lost, run holdfast edges remove."],
+    ["unreachable", "bad", "is unreachable", "are unreachable", "Start the edge or repair its network link. If it is permanently lost, run holdfast nodes remove."],
     ["faulty", "bad", "reports a problem", "report a problem", "The list of edges shows the cause."],
     ["unknown", "warn", "has an unknown state", "have an unknown state", "A member that may be feeding these sites did not respond."],
     ["paused", "warn", "is paused", "are paused", "Run holdfast replica resume against the edge when the pause is no longer needed."],

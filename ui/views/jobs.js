@@ -36,14 +36,14 @@ export function settings({ Settings, Node, Site, Journal, Check }) {
 }
 
 function journals(all) {
-  if (all.length === 0) return startedBy("No journals", "holdfast journal --help");
+  if (all.length === 0) return startedBy("No journals", "holdfast backup journal --help");
   const lacks = ({ Lag }) => (Lag < 0 ? "unknown" : Lag ? plural(Lag, "revision") : "none");
   return table("Journals", ["Name", "State", ["Location", "aside"], "Oldest point in time", "Lag", ["Revision", "figure"], ["Size", "figure"]],
     all.map((j) => [h("strong", j.Name), stateOf(j), j.Location, moment(j.Oldest), lacks(j), number(j.Durable.Revision), size(j.Bytes)]));
 }
 
 function jobs(all, writable) {
-  if (all.length === 0) return startedBy("No jobs", "holdfast mirror --help");
+  if (all.length === 0) return startedBy("No jobs", "holdfast copy mirror --help");
   const end = ({ Addresses, Prefix }) => h("div", h("span.muted", `${Addresses?.join(",") ?? "this cluster"}/`), name(Prefix));
   const keys = (counts) => Object.entries(counts).filter(([what, n]) => n && !what.endsWith("Bytes")).map(([what, n]) => `${number(n)} ${what.toLowerCase()}`).join(", ");
   return recordTable("Jobs", ["Name", "Kind", "State", "From", "To", "Keys", ["Actions", "figure"]], all.map((j) => [

@@ -153,7 +153,7 @@ func (r *Reader) addLocks(ctx context.Context, report *command.Witness) error {
 		return err
 	}
 	report.Locks = locks.Current()
-	if len(bytesutil.MustJSON(locks.required)) <= reportSize { // holdfast journal recover restores any number
+	if len(bytesutil.MustJSON(locks.required)) <= reportSize { // holdfast backup journal recover restores any number
 		report.Required = locks.required
 	}
 	report.AddPause(locks.pause, locks.pausedAt, end.Stamp)

@@ -44,7 +44,7 @@ func idOf(key []byte) keyID {
 
 func (id keyID) matches(key []byte) bool { return len(key) == keyBytes && slices.Equal(idOf(key), id) }
 
-var errNoKey = errors.New("no reachable member has the key that decrypts the job's credentials: provide the credentials again with holdfast jobs resume")
+var errNoKey = errors.New("no reachable member has the key that decrypts the job's credentials: provide the credentials again with holdfast copy jobs resume")
 
 type keyring struct {
 	dir string

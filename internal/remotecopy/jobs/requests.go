@@ -170,7 +170,7 @@ func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
 	err = m.change(ctx, r.newRequest(command.JobProgress{})...)
 	if err != nil && err != errChanged && !errors.Is(err, command.ErrOutcomeUnknown) { // the job was definitely not created
 		// Make the target's keys writable again. If this fails, an operator can do it with
-		// "holdfast mirrors" at the target.
+		// "holdfast copy mirrors" at the target.
 		_ = target.Release(ctx, r.Mirror, false)
 	}
 	return err

@@ -29,7 +29,7 @@ const (
 	resultsTimeout = 10 * time.Second
 )
 
-var errResultsGone = command.ErrCompacted.With("the node that ran the job no longer has its results; run holdfast compare to list the current differences")
+var errResultsGone = command.ErrCompacted.With("the node that ran the job no longer has its results; run holdfast copy compare to list the current differences")
 
 // resultLog stores the results of a run as JSON lines in an unlinked file, so that clients can read
 // them at their own pace.

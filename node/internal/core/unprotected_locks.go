@@ -14,7 +14,7 @@ import (
 const MaxLoggedSessions = 20
 
 // EndlessSessionsRemedy is the advice for lost locks whose holders may outlast a pause of locks.
-const EndlessSessionsRemedy = "run holdfast journal recover, or run holdfast operator lock-pause indefinite and stop their clients"
+const EndlessSessionsRemedy = "run holdfast backup journal recover, or run holdfast operator lock-pause indefinite and stop their clients"
 
 // unprotectedShown is how long the leader's status names the lost locks that it could not pause.
 const unprotectedShown = command.Stamp(time.Hour)

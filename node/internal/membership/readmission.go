@@ -189,7 +189,7 @@ func explainNoReadmission(r command.ReadmissionRequest, known []command.Member, 
 	case i < 0 && j >= 0:
 		return command.ErrNoTarget.With("%s was locked out at %s, so it cannot be readmitted: if you control the host, start it with an empty data directory and a new join token", locked[j].Name(), locked[j].Time.Format(time.RFC3339))
 	case i < 0:
-		return command.ErrNoTarget.With("no learner or edge matches %q: check the name with 'holdfast sites' or 'holdfast edges'; a node that is no longer listed needs a new join token", cmp.Or(r.Node, r.Site))
+		return command.ErrNoTarget.With("no learner or edge matches %q: check the name with 'holdfast nodes'; a node that is no longer listed needs a new join token", cmp.Or(r.Node, r.Site))
 	case known[i].Role.MayVote():
 		return command.ErrNoTarget.With("%s at site %s is a voter or a spare, which cannot be readmitted: it renews its own certificate if it has the cluster secret, and otherwise needs a new join token", known[i].Name, known[i].Site)
 	}
