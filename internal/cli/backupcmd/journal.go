@@ -210,7 +210,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 	files.addRecipients(cmd)
 	files.AddIdentity(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&cfg.Name, "name", "", "name of the journal, as used by \"holdfast journals\" and --journaled")
+	flags.StringVar(&cfg.Name, "name", "", "name of the journal, as used by \"holdfast backup journals\" and --journaled")
 	flags.StringVar(&files.Location, "to", "", "location of the journal: "+LocationHelp)
 	flags.Var((*spanFlag)(&cfg.Interval), "interval", "interval between writes to the journal, unless a client is waiting for one")
 	flags.Var((*spanFlag)(&cfg.BaseEvery), "base-every", "interval between base snapshots; a restore replays the changes since the last one")
