@@ -132,9 +132,9 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
   const times = [...lag.Times, (lag.Times.at(-1) ?? 0) + sampleSeconds]; // the last sample is the current value
   const ages = ({ Name, age }) => [...(Object.hasOwn(lag.Staleness, Name) ? lag.Staleness[Name] : lag.Times.map(() => -1)), age >= 0 ? age : -1];
   return table("Members",
-    ["Node", ["Role", "aside"], "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
+    ["Node", "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
     servers.map((s) => [
-      h("strong", { title: `Version ${s.Version}` }, s.Name), roleOf(s), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
+      h("strong", { title: `Version ${s.Version}` }, s.Name), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
       chart(times, ages(s)),
       [s.Disk || "unknown", s.DiskFree && h("span.muted", ` · ${size(s.DiskFree)} free`)], address(s), orders(s),
     ]));
