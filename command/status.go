@@ -109,7 +109,7 @@ type Server struct {
 	// Degraded is the reason, as the server last reported it, why it cannot commit writes or read
 	// the current state.
 	Degraded string `json:",omitempty"`
-	// Problem is the ReplicaStatus.Problem that the server last reported.
+	// Problem is the ReplicaStatus.Problem that the server last reported. It also mentions unrepaired corruption.
 	Problem string `json:",omitempty"`
 	// Applied is the revision the server last reported.
 	Applied uint64

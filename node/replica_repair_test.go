@@ -660,3 +660,24 @@ func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 		})
 	}
 }
+
+func TestSites_ShowsCorruptionUntilItIsRepaired(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, states, repair := corruptibleCluster(t, false)
+		c.awaitInSync()
+		asked := c.followers()[1]
+		for _, m := range []*member{c.followers()[0], c.leader()} {
+			listed := func(corrupt bool) bool {
+				sites, _, err := asked.n.Load().Sites(t.Context())
+				return err == nil && slices.ContainsFunc(sites[0].Servers, func(s command.Server) bool {
+					return s.ID == m.id.ID && strings.Contains(s.Problem, "corrupt") == corrupt
+				})
+			}
+			repair.close()
+			states[m].corrupt()
+			eventually(t, "the corruption is listed", func() bool { return listed(true) })
+			repair.open()
+			eventually(t, "the corruption is no longer listed", func() bool { return listed(false) })
+		}
+	})
+}

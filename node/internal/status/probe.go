@@ -106,9 +106,7 @@ func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 	}
 	r.FeedsJournal = pb.state.FeedsJournal()
 	r.NoEdges = pb.Cfg.Edges == nil || !pb.Cfg.Edges.HasEdges()
-	if pb.Cfg.Problem != nil {
-		r.Problem = pb.Cfg.Problem()
-	}
+	r.Problem = ownProblem(pb.Env, pb.state)
 	if failure := pb.Failure(); failure != nil && disk.State == command.DiskFailed && pb.Cfg.Self.Role == command.RoleLearner {
 		r.Problem = strings.TrimSuffix(command.GetsNoUpdates+failure.Error()+"; "+r.Problem, "; ")
 	}

@@ -136,8 +136,19 @@ func (re *Reporter) Status() command.NodeStatus {
 	return s
 }
 
-// corruptReason is part of the Degraded status of a learner until its corruption has been repaired.
+// corruptReason describes a member until its corruption has been repaired.
 const corruptReason = "state.db has a corrupt page or record, so reads of some keys may fail until another member has repaired it"
+
+// ownProblem returns this member's command.Server.Problem.
+func ownProblem(env *core.Env, state core.StateReader) (problem string) {
+	if env.Cfg.Problem != nil {
+		problem = env.Cfg.Problem()
+	}
+	if len(state.Corruptions()) > 0 {
+		problem = strings.TrimPrefix(problem+"; "+corruptReason, "; ")
+	}
+	return problem
+}
 
 // servesDespiteDisk reports whether this node, whose status is s, is a learner that stays ready although
 // its disk has failed. That is the case if no other member of its site gets newer data, because there is none
@@ -316,7 +327,7 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 			s.State = "spare"
 		}
 		if m.ID == re.ID {
-			s.Priority, s.TLS = re.Cfg.LeaderPriority, re.ownTLS()
+			s.Priority, s.TLS, s.Problem = re.Cfg.LeaderPriority, re.ownTLS(), ownProblem(re.Env, re.state)
 			lineage := view.Lineage()
 			disk := re.disk.Disk()
 			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), re.availability.CurrentProblem().Text
