@@ -128,17 +128,21 @@ func devRows(nodes []devcluster.NodeState) [][]string {
 		if n.PID > 0 {
 			pid = strconv.Itoa(n.PID)
 		}
-		role, state := display.Role(n.Role, n.Role == command.RoleVoter, n.State == "leader"), display.State(n.State)
-		if n.State == "leader" || n.State == "follower" {
-			state = display.InSync
-		}
-		rows = append(rows, []string{n.Name, n.Site, role, state, n.URL, n.Raft, pid})
+		rows = append(rows, []string{n.Name, n.Site, string(n.Role), display.State(n.State), n.URL, n.Raft, pid})
 	}
 	if slices.ContainsFunc(nodes, func(n devcluster.NodeState) bool { return n.Role == command.RoleEdge }) {
 		rows[0] = append(rows[0], "UPSTREAM")
 		for i, n := range nodes {
 			rows[i+1] = append(rows[i+1], n.Upstream)
 		}
+	}
+	rows[0] = append(rows[0], "REPLICA") // last, because scripts select the other columns by position
+	for i, n := range nodes {
+		state := display.State(n.State)
+		if n.State == "leader" || n.State == "follower" {
+			state = display.InSync
+		}
+		rows[i+1] = append(rows[i+1], state)
 	}
 	return rows
 }

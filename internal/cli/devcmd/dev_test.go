@@ -339,3 +339,10 @@ func TestDev_AgentArgumentsAreValid(t *testing.T) {
 		t.Errorf("the edges are %s, want %s", got, want)
 	}
 }
+
+func TestDevRows_KeepTheReleasedColumns(t *testing.T) {
+	rows := devRows([]devcluster.NodeState{{State: "leader", PID: 7}})
+	if got, want := strings.Join(rows[1], ","), ",,,leader,,,7,in sync"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

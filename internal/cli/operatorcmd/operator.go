@@ -214,12 +214,14 @@ func fetchMembers(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client) map[
 	return members
 }
 
+// healthRows and stateRows put new columns last, because scripts select the others by position.
 func healthRows(h client.Health, members map[string]command.Server) [][]string {
-	rows := [][]string{{"NODE", "ID", "PEER ADDRESS", "HEALTHY", "SINCE", "ROLE", "STATE", "LAST CONTACT", "LAST INDEX", "REASON"}}
+	rows := [][]string{{"NODE", "ID", "PEER ADDRESS", "HEALTHY", "SINCE", "VOTER", "LEADER", "LAST CONTACT", "LAST INDEX", "REASON", "STATE"}}
 	for _, s := range h.Servers {
 		rows = append(rows, []string{
 			s.Name, s.ID, s.Address, fmt.Sprint(s.Healthy), s.StableSince.Local().Format(time.DateTime),
-			display.Role(command.Role(s.Role), s.Voter, s.Leader), display.MemberState(members[s.ID]), s.LastContact, fmt.Sprint(s.LastIndex), s.UnhealthyBecause,
+			fmt.Sprint(s.Voter), fmt.Sprint(s.Leader), s.LastContact, fmt.Sprint(s.LastIndex), s.UnhealthyBecause,
+			display.MemberState(members[s.ID]),
 		})
 	}
 	return rows
@@ -245,15 +247,11 @@ func stateRows(st client.AutopilotState, members map[string]command.Server) [][]
 	servers := slices.SortedFunc(maps.Values(st.Servers), func(a, b client.ServerState) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.ID, b.ID))
 	})
-	rows := [][]string{{"NODE", "ID", "ROLE", "STATE", "HEALTHY", "SINCE", "LAST CONTACT", "REASON"}}
+	rows := [][]string{{"NODE", "ID", "TYPE", "STATUS", "HEALTHY", "SINCE", "LAST CONTACT", "REASON", "STATE"}}
 	for _, s := range servers {
-		role := command.Role(s.NodeType)
-		if s.NodeType == "read-replica" { // Consul's term
-			role = command.RoleLearner
-		}
 		rows = append(rows, []string{
-			s.Name, s.ID, display.Role(role, s.Status == "voter", s.Status == "leader"), display.MemberState(members[s.ID]),
-			fmt.Sprint(s.Healthy), s.StableSince.Local().Format(time.DateTime), s.LastContact, s.UnhealthyBecause,
+			s.Name, s.ID, s.NodeType, s.Status, fmt.Sprint(s.Healthy), s.StableSince.Local().Format(time.DateTime), s.LastContact, s.UnhealthyBecause,
+			display.MemberState(members[s.ID]),
 		})
 	}
 	return rows

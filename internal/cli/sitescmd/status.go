@@ -51,6 +51,7 @@ func NewStatusCommand() *cobra.Command {
 		Short: "Show a node's role, health and staleness",
 		Long: `Show the role, revision, staleness and health of the node that you connect to.
 
+"Role" is what the node does now, followed by its configured role if that differs.
 "Staleness" is an upper bound on how out of date the node's replica may be, so
 even the leader shows a small value. "Last probe" is when the node last
 confirmed that its replica was current. "Faulty link" names a peer that the node
@@ -213,8 +214,8 @@ func (r nodeReport) print(w io.Writer) error {
 // and its problems. configured is the node's role in the list of members, or empty.
 func roleRows(s command.ReplicaStatus, configured command.Role) [][]string {
 	role := s.Mode
-	if leads := s.Mode == "leader"; leads || configured != "" {
-		role = display.Role(cmp.Or(configured, command.RoleVoter), s.Mode == "voter", leads)
+	if configured != "" && string(configured) != s.Mode {
+		role += " (" + string(configured) + ")" // scripts read the first word
 	}
 	return [][]string{{"Role", role}, {"Status", display.State(s.Status)}}
 }
