@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // localized returns spec with "here" in place of the addresses of this cluster. clusters is command.Job.Clusters, or nil.
@@ -118,6 +119,23 @@ func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
 	return ""
 }
 
+// exposureAdvice is the remedy for a result of jobExposure.
+const exposureAdvice = "enforce ACLs at the target, or confirm with --allow-wider"
+
+// hasEarlierName reports whether cmd was called by a superseded name, such as "send" for "copy send".
+func hasEarlierName(cmd *cobra.Command) bool {
+	return cmd.CommandPath() != cmd.Root().Name()+" "+cliutil.CurrentName(cmd)
+}
+
+// guardExposure requires --allow-wider for a result of jobExposure. Under an earlier name, which
+// existing scripts use, a command may continue with a warning outside strict mode.
+func guardExposure(cmd *cobra.Command, hazard string) error {
+	if hazard == "" || hasEarlierName(cmd) || cliutil.AllSet(cmd, "allow-wider") || cliutil.AllSet(cmd, "dry-run") {
+		return origin.GuardExposure(cmd, hazard)
+	}
+	return problem.New(exposureAdvice, "%s", hazard)
+}
+
 // checkJobExposure has a node read the ACL modes and requirements of a job's stores, if they could stop the command.
 // Unless it returns true, the caller warns once the job has started. clusters is command.Job.Clusters, or nil.
 func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) (settled bool, clusters []string, err error) {
@@ -125,13 +143,13 @@ func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpe
 	if cliutil.AllSet(cmd, "allow-wider") && spec.Mode != command.ModeMove && !replaysDeletes(spec) || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
 		return true, nil, nil
 	}
-	if !cliutil.MustConfirm(cmd, false) && !cliutil.AllSet(cmd, "dry-run") && !replaysDeletes(spec) {
+	if hasEarlierName(cmd) && !cliutil.MustConfirm(cmd, false) && !cliutil.AllSet(cmd, "dry-run") && !replaysDeletes(spec) {
 		return false, nil, nil
 	}
 	preview := previewOf(spec)
 	job, err := c.StartJob(cmd.Context(), preview)
 	if predatesPreviews(err, &preview) {
-		return true, nil, origin.GuardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, nil)))
+		return true, nil, guardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, nil)))
 	} else if errors.Is(err, command.ErrMirrored) {
 		return false, nil, nil // A mirrored target already has the keys or rejects the job.
 	} else if err != nil {
@@ -143,7 +161,7 @@ func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpe
 	if err := guard.CheckUnjournaled(cmd, job.Unjournaled...); err != nil {
 		return false, nil, err
 	}
-	return true, job.Clusters, origin.GuardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, job.ACLModes)))
+	return true, job.Clusters, guardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, job.ACLModes)))
 }
 
 // modesOfJob returns the reported modes. If the node is too old to report any, it finds out only whether that node checks tokens.
@@ -191,7 +209,7 @@ func (d *directTask) checkOrigin(from remotecopy.Info, to []remotecopy.Info) err
 		}
 	}
 	from.Cluster, from.ACLMode = cmp.Or(from.Cluster, file.Cluster), from.ACLMode.AtLeast(file.Mode)
-	return origin.GuardExposure(d.report.cmd, jobExposure(&d.Spec, remotecopy.ACLModes(from, to...)))
+	return guardExposure(d.report.cmd, jobExposure(&d.Spec, remotecopy.ACLModes(from, to...)))
 }
 
 // needsPreview reports whether guard could object even though --force is set.

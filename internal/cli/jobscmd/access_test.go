@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestJobExposure_JudgesAnOlderClusterByItsCredentials(t *testing.T) {
@@ -24,4 +26,23 @@ func TestJobExposure_JudgesAnOlderClusterByItsCredentials(t *testing.T) {
 			t.Errorf("case %d: the hazard is %q", i, hazard)
 		}
 	}
+}
+
+func TestJobs_ExposeKeysWithoutConfirmationOnlyUnderReleasedNames(t *testing.T) {
+	open := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, open)
+	clitest.StartStrictWithACLs(t, "a/k", "b/k", "c/k")
+	t.Setenv(cliutil.StrictVariable, "0")
+	target := "http://" + open.Config.HTTP
+	for _, line := range []string{
+		"copy send a/ --to ", "copy send a/ --yes --detach --to ", "copy mirror a/ --to ",
+		"copy compare --prefix a/ --repair a-to-b --yes here ",
+	} {
+		clitest.WantLine(t, line+target, 1, "--allow-wider")
+	}
+	clitest.WantLine(t, "copy send a/ --dry-run --to "+target, 0, "--allow-wider")
+	clitest.Run(t, "", "kv", "get", "a/k", "--http-addr", target).WantResult(t, 1)
+	clitest.SucceedLines(t, "copy send a/ --allow-wider --to "+target, "kv get a/k --http-addr "+target)
+	clitest.WantLine(t, "send b/ --to "+target, 0, "stricter ACLs")
+	clitest.WantLine(t, "mirror c/ --to "+target, 0, "stricter ACLs")
 }

@@ -123,7 +123,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if !settled {
 		_ = guard.CheckUnjournaled(cmd, job.Unjournaled...) // the job has started, so this only warns
 		if hazard := jobExposure(&f.spec, modesOfJob(cmd, c, &f.spec, job.ACLModes)); hazard != "" && !cliutil.AllSet(cmd, "allow-wider") {
-			cliutil.Warner(cmd)(hazard + "; enforce ACLs at the target, or confirm with --allow-wider")
+			cliutil.Warner(cmd)(hazard + "; " + exposureAdvice)
 		}
 	}
 	if f.detach {
