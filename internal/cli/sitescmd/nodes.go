@@ -37,10 +37,26 @@ even while it is cut off, and a warning says what it could not find out. With
 ACLs, any valid token may list the nodes.
 
 A node is "in sync" if it has recently reported that it has caught up, and has
-reported no fault. It is "stale" if its data may be more than 30 seconds old,
-"degraded" if it cannot commit writes or read the current state, and "faulty" if
-it has another problem. An edge is "cloned" if two hosts run with its name or
-data directory. "holdfast doctor" examines each member in more depth.
+reported no fault. The other states are:
+
+  starting     has just started, and has not heard from the leader yet
+  catching-up  is behind, and is receiving the changes
+  stale        has data that may be more than 30 seconds old
+  paused       has its replication paused
+  cut-off      gets no response from a leader
+  unreachable  does not respond
+  degraded     cannot commit writes or read the current state
+  stalled      has a disk that hangs, or makes no progress in replication
+  failed       has a failed disk, or needs a full state transfer
+  damaged      has a corrupted replica
+  diverged     has a replica that differs from the leader's
+  fenced       was left behind by the promotion of another site
+  cloned       is an edge whose name or data directory two hosts use
+  faulty       has another problem, which PROBLEM describes
+  unknown      cannot be assessed by the responding node
+
+If the responding node is paused or knows no leader, no node is "in sync", and
+Partial is true in JSON. "holdfast doctor" examines each member in more depth.
 
 STALENESS is an upper bound on the age of a node's data, and UPSTREAM is the
 node that feeds it, or that last fed it. If more than 20 sites have edges, the
@@ -51,8 +67,8 @@ a learner, ENTRIES and SENT count the log entries and bytes sent to it, FULL and
 DELTAS count its full and incremental state transfers, and LOG USED says how
 much of the Raft log retained for it is used.
 
-With --behind, the exit status is 1 if a node has not confirmed that revision,
-and 2 if some nodes could not be listed.`,
+With --behind, the exit status is 1 if a node has not confirmed that revision or
+no node matches, and otherwise 2 if the list is partial.`,
 		Example: `  holdfast nodes
   holdfast nodes --role learner --wide
   holdfast nodes --site 'shop-*' --behind 1200`,
@@ -116,6 +132,9 @@ func (f *nodesFlags) wants(role command.Role) bool {
 	return len(f.roles) == 0 || slices.Contains(f.roles, string(role))
 }
 
+// kind names the nodes that --role selects.
+func (f *nodesFlags) kind() string { return cmp.Or(strings.Join(f.roles, " or "), "node") }
+
 // filter applies --role and --site. A selector that matches no node is an error, because a mistyped
 // site would otherwise seem to be up to date.
 func (f *nodesFlags) filter(list *nodeList) error {
@@ -127,8 +146,7 @@ func (f *nodesFlags) filter(list *nodeList) error {
 		case list.Partial:
 			return errPartial
 		default:
-			kind := cmp.Or(strings.Join(f.roles, " or "), "node")
-			return problem.New("holdfast nodes --all lists the sites", "no %s is at a site that matches %q", kind, selector)
+			return problem.New("holdfast nodes --all lists the sites", "no %s is at a site that matches %q", f.kind(), selector)
 		}
 	}
 	if len(selectors) > 0 {
@@ -139,7 +157,7 @@ func (f *nodesFlags) filter(list *nodeList) error {
 
 // errPartial replaces a result that the nodes missing from the list could contradict.
 var errPartial = cliutil.WithStatus(cliutil.ExitUnavailable,
-	problem.New("connect to a voter with --http-addr, or try again", "the result is unknown, because some nodes could not be listed"))
+	problem.New("connect to a voter with --http-addr, or try again", "the result is unknown, because the list may be incomplete"))
 
 // printBehind prints the nodes that lack the revision of --behind, and returns cliutil.ErrNo if there are any.
 func (f *nodesFlags) printBehind(cmd *cobra.Command, conn *cliutil.Conn, list *nodeList) error {
@@ -150,6 +168,8 @@ func (f *nodesFlags) printBehind(cmd *cobra.Command, conn *cliutil.Conn, list *n
 		return cmp.Or(display.WideTable(cmd, conn, list, nodeRows(list.Nodes, f.wide), 1), cliutil.ErrNo)
 	case list.Partial:
 		return errPartial
+	case total == 0:
+		return problem.New("holdfast nodes --all lists the roles", "found no %s to check for revision %d", f.kind(), f.behind)
 	}
 	return conn.Line(cmd, list, "no node is behind revision %d (checked %s)", f.behind, units.Plural(total, "node"))
 }

@@ -21,9 +21,11 @@ type nodeList struct {
 	Nodes []listedNode
 	// EmptySites has the sites that have labels but no nodes yet. A filtered list omits them.
 	EmptySites command.SiteLabels `json:",omitempty"`
-	// Partial is set if nodes may be missing, and Warnings says what could not be found out.
+	// Partial is set if nodes or their states may be missing, and Warnings says what could not be found out.
 	Partial  bool
 	Warnings []string `json:",omitempty"`
+
+	paused bool // replication is paused at the responding node, so it contacts no other node
 }
 
 // listedNode describes a member or an edge.
@@ -64,14 +66,19 @@ func (f *nodesFlags) survey(cmd *cobra.Command, c *client.Client) (*nodeList, er
 	}
 	own, ownMeta := ownStatus(cmd, c)
 	warnOfUnlistedNodes(cmd, own)
-	list.addMembers(sites, own.FaultyLinks, f.wide)
+	leader := list.findLeader(sites, own)
+	list.addMembers(sites, leader, own.FaultyLinks, f.wide)
 	if f.wants(command.RoleEdge) {
 		list.addEdges(cmd.Context(), c, f.selectors(), meta)
 	}
 	if f.wide && f.wants(command.RoleLearner) {
 		list.addReplication(cmd.Context(), c)
 	}
+	if leader == "" {
+		list.markUnverified()
+	}
 	list.addOwnView(ownMeta.Node, own)
+	list.addOwnVersion(cmd.Context(), c, meta.Node)
 	if f.sites == "" && len(f.roles) == 0 && f.behind == 0 && !list.Partial {
 		list.EmptySites = fetchLabels(cmd, c, sites)
 		for _, n := range list.Nodes {
@@ -90,12 +97,35 @@ func (l *nodeList) warn(format string, args ...any) {
 	l.Warnings = append(l.Warnings, cliutil.Plain(fmt.Sprintf(format, args...)))
 }
 
-func (l *nodeList) addMembers(sites []command.Site, faulty []command.FaultyLink, wide bool) {
+// findLeader returns the name of the leader. If the responding node has no current report from one, it
+// marks the list as partial, says why, and returns "".
+func (l *nodeList) findLeader(sites []command.Site, own command.ReplicaStatus) string {
 	// A node that is cut off may still name a leader, but does not know that leader's lag.
 	leader := findMember(sites, func(s command.Server) bool { return s.Leader && s.Lag.Seconds >= 0 }).Name
-	if leader == "" {
+	switch {
+	case own.Status == "paused":
+		l.paused = true
+		l.warn("replication is paused at this node, so it does not know the state of the others; connect to another node, or run holdfast replica resume")
+	case leader == "":
 		l.warn("this node has no report from a leader, so the list shows only its own view; run holdfast doctor to find the cause")
+	default:
+		return leader
 	}
+	l.Partial = true
+	return ""
+}
+
+// markUnverified replaces the states that mislead without a leader. An edge may have caught up with an
+// upstream that is itself cut off, and a node that responds need not be healthy.
+func (l *nodeList) markUnverified() {
+	for i, n := range l.Nodes {
+		if n.State == display.InSync || n.State == "reachable" || l.paused && n.State == "unreachable" {
+			l.Nodes[i].State = "unknown"
+		}
+	}
+}
+
+func (l *nodeList) addMembers(sites []command.Site, leader string, faulty []command.FaultyLink, wide bool) {
 	for _, site := range sites {
 		if leader == "" {
 			markReachability([]listedSite{{Site: site}}, faulty)
@@ -145,7 +175,7 @@ func (l *nodeList) addEdges(ctx context.Context, c *client.Client, selectors []s
 		}
 		return
 	}
-	if warning := describeSilentMembers(list); warning != "" {
+	if warning := describeSilentMembers(list); warning != "" && !l.paused {
 		l.warn("%s", warning)
 	}
 	for _, site := range edgeSitesOf(list.Edges) {
@@ -192,6 +222,20 @@ func (l *nodeList) addOwnView(name string, own command.ReplicaStatus) {
 	}
 	if l.Partial {
 		n.Revision = own.Applied
+	}
+}
+
+// addOwnVersion asks the responding node for its version if its entry has none, as at an edge that
+// cannot list the edges. The version stays empty if the token may not read it.
+func (l *nodeList) addOwnVersion(ctx context.Context, c *client.Client, name string) {
+	n := l.named(name)
+	if n == nil || n.Version != "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
+	defer cancel()
+	if self, _, err := c.Self(ctx); err == nil && self.Config.NodeName == name {
+		n.Version = self.Meta["holdfast-version"]
 	}
 }
 

@@ -88,3 +88,39 @@ func TestNodes_SubcommandsExplainWhatToDoForAMember(t *testing.T) {
 	wantNodes(t, "collect n1 .", 1, "data directory")
 	wantNodes(t, "remove e1 --yes", 1, "remove-peer --id e1")
 }
+
+func TestNodes_BehindFailsIfItChecksNoNode(t *testing.T) {
+	serveFleet(t, 1)
+	wantNodes(t, "--role spare --behind 9999", 1, "found no spare")
+	wantNodes(t, "--role spare,voter --behind 1", 0, "checked 1 node")
+	wantNodes(t, "--role spare", 0, "found no nodes")
+}
+
+func TestNodes_CallsNoNodeInSyncWithoutALeader(t *testing.T) {
+	sites := serveFleet(t, 2)["/v1/sites"].([]command.Site)
+	sites[0].Servers[0] = command.Server{Name: "n1", Role: "voter", Voter: true, State: "unknown", LastContact: "1ms"}
+	wantNodes(t, "", 0, "n1 voter unknown", "s1 edge unknown", "s0 edge faulty", "!in sync")
+	wantNodes(t, "--json", 0, `"Partial": true`, "!in sync")
+	wantNodes(t, "--role edge --behind 1", 2, "the result is unknown")
+}
+
+func TestNodes_NamesAPauseAsTheCause(t *testing.T) {
+	responses := serveFleet(t, 1)
+	responses["/v1/replica/status"] = command.ReplicaStatus{Status: "paused"}
+	responses["/v1/agent/self"] = map[string]map[string]string{"Config": {"NodeName": "e1"}, "Meta": {"holdfast-version": "1.2.3"}}
+	edge := clitest.EdgeAt("shop-0", "s0", "n1")
+	edge.State = command.EdgeUnreachable
+	responses["/v1/edges"] = command.Edges{Edges: []command.Edge{edge}, Silent: []string{"n1"}}
+	wantNodes(t, "", 0, "replication is paused", "e1 learner paused", "1.2.3", "!did not respond", "!unreachable")
+}
+
+func TestRoleRows_BeginWithTheReleasedValue(t *testing.T) {
+	for _, tt := range [][3]string{
+		{"leader", "voter", "leader (voter)"}, {"voter", "spare", "voter (spare)"}, {"learner", "spare", "learner (spare)"},
+		{"voter", "voter", "voter"}, {"leader", "", "leader"},
+	} {
+		if got := roleRows(command.ReplicaStatus{Mode: tt[0]}, command.Role(tt[1]))[0][1]; got != tt[2] {
+			t.Errorf("got %q, want %q", got, tt[2])
+		}
+	}
+}
