@@ -56,7 +56,8 @@ func cutRestoreShort(t *testing.T, ahead bool) {
 	}
 	r := rand.New(rand.NewPCG(seed, 0))
 	old, restored := 0, 0
-	for _, op := range someOf(r, began, ended, 60) {
+	// Few operations follow the swap of the files, so a sample alone can miss the restored state.
+	for _, op := range append(someOf(r, began, ended, 60), began, ended) {
 		left := disk.Crash(op, r.Uint64N(3)*seed)
 		s := open(left.Path())
 		if _, err := os.Stat(filepath.Join(left.Path(), datadir.ScratchDir)); !os.IsNotExist(err) {
