@@ -117,6 +117,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	c.warnOfEmptyPrefixes(cmd, f.site, f.prefixes)
 	secret, token, err := c.issueToken(cmd.Context(), role, f.site, f.ttl)
 	if err != nil {
 		return err
@@ -134,6 +135,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 		if policy != nil {
 			fmt.Fprintf(w, "Its site has the policy %q: %s.\n", policy.Site, policy.Describe(f.site))
 		}
+		printHostNeeds(w, n, role)
 		printStart(w, f.out, isLoopback(voters[0].Host), n)
 		_, err := fmt.Fprintf(w, "\nKeep the directory private. Its join token admits one node until\n%s. For a new token, run:\n  %s\n", expiry(token), f.renewCommand(n.Name))
 		return err
@@ -148,7 +150,7 @@ func expiry(token pki.JoinToken) string { return token.Expires.UTC().Format("200
 
 var joinToken = regexp.MustCompile(`hfjoin_[\w.-]+`)
 
-// renewToken replaces the join token and the CA in a node's directory, and keeps the operator's edits.
+// renewToken replaces the join token and the CA in a node's directory, adds any new voters, and keeps the operator's edits.
 func (f *addFlags) renewToken(cmd *cobra.Command) error {
 	if len(cliutil.GivenFlags(cmd, "site", "prefix", "write-prefix", "data-dir")) > 0 {
 		return problem.New("run "+f.renewCommand(f.renew), "--renew does not change a node's site, prefixes or data directory")
@@ -182,7 +184,7 @@ func (f *addFlags) renewToken(cmd *cobra.Command) error {
 	if err := c.revokeIfUnused(cmd.Context(), old.ID); err != nil {
 		return err
 	}
-	for _, next := range []file{{caFile, c.ca()}, {configFile, strings.ReplaceAll(string(text), oldSecret, secret)}} {
+	for _, next := range []file{{caFile, c.ca()}, {configFile, withVoters(strings.ReplaceAll(string(text), oldSecret, secret), c.voters())}} {
 		path := filepath.Join(dir, next.path)
 		if err := atomicfile.Write(path, path+".tmp", []byte(next.text), 0o600); err != nil {
 			return problem.File(path, err)

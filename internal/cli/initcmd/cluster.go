@@ -63,7 +63,7 @@ func openCluster(cmd *cobra.Command, conn *cliutil.Conn, dir string) (*cluster, 
 // join token from the old secret would stop working before the node arrives at its site.
 func (c *cluster) checkSecret(ctx context.Context, dir string) error {
 	secret := shellPath(dir, secretFile)
-	remedy := "check that HOLDFAST_HTTP_ADDR names this cluster; if its secret was rotated, copy a voter's secret file to " + secret +
+	remedy := "load " + shellPath(dir, adminFile) + " into your shell; only if the secret was rotated, copy a voter's secret file to " + secret +
 		", and run: holdfast operator ca --tls-secret-file " + secret + " > " + shellPath(dir, caFile)
 	status, _, err := c.ReplicaStatus(ctx)
 	switch {
@@ -79,7 +79,10 @@ func (c *cluster) checkSecret(ctx context.Context, dir string) error {
 		own = append(own, pki.Fingerprint(a.Cert))
 	}
 	isUnknown := func(ca string) bool { return !slices.Contains(own, ca) }
-	if status.TLS == nil || !slices.Contains(status.TLS.Authorities, own[0]) || slices.ContainsFunc(status.TLS.Authorities, isUnknown) {
+	if status.TLS == nil || !slices.ContainsFunc(own, func(ca string) bool { return slices.Contains(status.TLS.Authorities, ca) }) {
+		return problem.New(remedy, "%s seems to belong to another cluster, because it has no current secret of this one", shellPath(dir))
+	}
+	if !slices.Contains(status.TLS.Authorities, own[0]) || slices.ContainsFunc(status.TLS.Authorities, isUnknown) {
 		return problem.New(remedy, "%s is not the cluster's current secret", secret)
 	}
 	return nil

@@ -3,6 +3,7 @@ package initcmd
 import (
 	_ "embed"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"text/template"
@@ -45,4 +46,19 @@ func yamlString(s string) string {
 		return s
 	}
 	return strconv.Quote(s)
+}
+
+var joinList = regexp.MustCompile(`(?m)^join: \[.+?\]\r?$`)
+
+// withVoters adds the missing voters to the join list of a configuration file, because a site promotion replaces
+// all of them. It keeps the other entries, which the operator may have added, and does not change a list of another form.
+func withVoters(text string, voters []node) string {
+	return joinList.ReplaceAllStringFunc(text, func(line string) string {
+		for _, v := range slices.Backward(voters) {
+			if !regexp.MustCompile(`[\[\s,"']` + regexp.QuoteMeta(v.Peer()) + `\b`).MatchString(line) {
+				line = strings.Replace(line, "[", "["+yamlString(v.Peer())+", ", 1)
+			}
+		}
+		return line
+	})
 }

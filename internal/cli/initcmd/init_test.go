@@ -81,6 +81,7 @@ func TestInit_RejectsBadInputWithoutWriting(t *testing.T) {
 		"--voter a=x --backup /b --backup-recipient secret": "not an age public key",
 		"add --edge a=x --learner b=y":                      "exactly one",
 		"add --edge a=x --site s --prefix config":           "ends with a slash",
+		"add --edge a=x --site s --prefix shops//":          "empty part",
 		"add --learner a=x --site s":                        "cannot read the cluster secret",
 	} {
 		parent := t.TempDir()
@@ -122,5 +123,15 @@ func TestAdminEnv_WorksInEachShell(t *testing.T) {
 				t.Errorf("got %s, %v", got, err)
 			}
 		})
+	}
+}
+
+func TestWithVoters_AddsOnlyMissingAddresses(t *testing.T) {
+	voters := []node{{Host: "db1", PeerPort: "8300"}, {Host: "::1", PeerPort: "8300"}}
+	const want = "node: s1\njoin: [db1:8300, \"[::1]:8300\", old-db1:8300]\nacl: true\n"
+	for _, text := range []string{"node: s1\njoin: [old-db1:8300]\nacl: true\n", want} {
+		if got := withVoters(text, voters); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

@@ -2,8 +2,11 @@ package initcmd
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -21,6 +24,9 @@ func (f *addFlags) wantedPolicy() (*command.SitePolicy, error) {
 	for _, prefix := range all {
 		if !strings.HasSuffix(prefix, "/") || strings.Contains(prefix, "/,") {
 			return nil, problem.New("give each prefix separately, as in --prefix config/", "%q is not a single prefix that ends with a slash", prefix)
+		}
+		if strings.Contains(prefix, "//") {
+			return nil, problem.New("check for a variable that is not set", "the prefix %q has an empty part", prefix)
 		}
 		if _, err := command.CheckPlaceholders(prefix); err != nil {
 			return nil, err
@@ -47,7 +53,7 @@ func (c *cluster) prepareSite(ctx context.Context, role command.Role, site strin
 	switch {
 	case role == command.RoleLearner:
 		if !hasMembers && !now.Subset(site).Covers("") {
-			return nil, problem.New("use --edge, or first run holdfast sites set "+site+" --unrestricted", "a learner holds all keys, which the policy %q does not allow at %s", now.Site, site)
+			return nil, problem.New("use --edge, or first run holdfast sites set "+site+" --unrestricted --allow-wider", "a learner holds all keys, which the policy %q does not allow at %s", now.Site, site)
 		}
 	case wanted == nil:
 		if now == nil || now.NoKeys || len(now.Prefixes) == 0 && !now.Unrestricted {
@@ -89,4 +95,14 @@ func (c *cluster) createPolicy(ctx context.Context, p *command.SitePolicy) (*com
 	}
 	_, err = c.ChangeSitePolicy(ctx, p.Site, change, plan)
 	return plan.Policy, err
+}
+
+// warnOfEmptyPrefixes points out prefixes that may be mistyped. They are not an error, because keys often follow later.
+func (c *cluster) warnOfEmptyPrefixes(cmd *cobra.Command, site string, prefixes []string) {
+	for _, prefix := range prefixes {
+		prefix = strings.ReplaceAll(prefix, "{site}", site)
+		if n, _, err := c.Count(cmd.Context(), prefix); err == nil && n == 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: no key begins with %q yet; if that is a mistake, correct it with holdfast sites set %s\n", prefix, site)
+		}
+	}
 }
