@@ -139,19 +139,58 @@ start n1 n2 n3
 check
 
 crash n1 n2 n3
-rm -r "$top"/hosts/*/data
-holdfast restore --from after.snap --data-dir "$top/hosts/n1/data" --node n1 --site home
+rm -r "$top"/hosts/*/data "$top"/n?.log
 start n1 n2 n3
+for n in n1 n2 n3; do
+	eventually grep 'waiting to join the existing cluster' "$top/$n.log"
+	eventually fails 'has not found a cluster' holdfast status --ready --http-addr ${!n}
+done
+
+# The voters that are waiting join a restored one.
+crash n1
+rm -r "$top/hosts/n1/data"
+holdfast restore --from after.snap --data-dir "$top/hosts/n1/data" --node n1 --site home
+start n1
 check
 
-# A rebuild through a running cluster starts with a new cluster, which has the initial token until the restore.
+# A rebuild through a running cluster needs files without the initial settings.
 crash n1 n2 n3
 rm -r "$top"/hosts/*/data
-start n1 n2 n3
-HOLDFAST_TOKEN=$initial eventually fails 'backup is failing' holdfast doctor
-HOLDFAST_TOKEN=$initial holdfast backup off --yes
-HOLDFAST_TOKEN=$initial holdfast restore --from after.snap --yes
+sed -i.old '/^initial-/d' cluster/n?/holdfast.yaml
+HOLDFAST_STRICT=false start n1 n2 n3
+eventually bootstrap > temporary.json
+temporary=$(field SecretID < temporary.json)
+HOLDFAST_TOKEN=$temporary eventually holdfast operator tls required
+HOLDFAST_TOKEN=$temporary holdfast restore --from after.snap --yes
 check
+`)
+}
+
+func TestInit_FormsASingleVoterOnlyOnce(t *testing.T) {
+	long.Skip(t)
+	t.Parallel()
+	runInitScript(t, `
+holdfast init --out cluster --voter n1=10.0.0.1 --backup /mnt/backups/holdfast
+start n1
+. cluster/admin.env
+eventually holdfast backup status --strict
+eventually compgen -G "$top/hosts/n1/cluster-formed-*"
+crash n1
+rm -r "$top/hosts/n1/data"
+fails cluster-formed- holdfast agent --config "$top/hosts/n1/holdfast.yaml"
+fails 'the backup in' holdfast agent --config cluster/n1/holdfast.yaml --node n2
+
+# The old marker does not affect new files. These keep their marker elsewhere, as the systemd service does.
+rm -r cluster
+holdfast init --out cluster --voter n1=10.0.0.1
+export HOLDFAST_MARKER_DIR=$top
+start n1
+. cluster/admin.env
+eventually holdfast kv put a b
+eventually compgen -G "$top/cluster-formed-*"
+fails '' grep HOLDFAST_MARKER_DIR "$top/n1.log"
+crash n1
+fails "$top/cluster-formed-" holdfast agent --config cluster/n1/holdfast.yaml
 `)
 }
 

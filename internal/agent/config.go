@@ -48,6 +48,9 @@ type Config struct {
 	// on each of them, and 0 on other roles. A node with 0 never forms a cluster. It has no effect
 	// once the node has joined a cluster.
 	BootstrapExpect int
+	// MarkerDirs lists the directories in which a node with ACL.Initial looks for the marker file
+	// that shows that its cluster has formed. It writes the marker to the first.
+	MarkerDirs []string
 	// Join lists the Raft addresses of members, which the node retries forever. Without any, a node
 	// can only form a one-node cluster or resume an existing membership.
 	Join []string

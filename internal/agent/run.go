@@ -89,6 +89,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 	if r.start(
 		r.listenForClients,
 		r.identify,
+		r.formOnlyOnce,
 		r.loadMembers,
 		r.checkAddresses,
 		r.obtainCertificate,
@@ -154,6 +155,8 @@ type nodeRun struct {
 
 	// readOnly is the reason why this is a read-only run (see readonly.go), or nil.
 	readOnly error
+	// joinOnly is the reason why the node ignores BootstrapExpect (see formed.go), or nil.
+	joinOnly error
 	// asideFiles finds the set-aside files of a member, and room calls roomProblem.
 	asideFiles, room dirWatch
 	// replacementTooLarge is set while a read-only run waits for disk space.
@@ -500,6 +503,7 @@ func (r *nodeRun) serve(watch func() error) {
 	r.background.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
 	r.background.Go(r.enforceNodeRanges)
 	r.background.Go(r.watchACLBootstrap)
+	r.background.Go(r.recordFormation)
 	r.background.Go(r.refreshOverrides)
 	r.background.Go(func() { r.jobs.Run(r.ctx) })
 	r.background.Go(func() { r.edges.Run(r.ctx) })

@@ -174,6 +174,7 @@ override variables, and variables override the file.`,
 			if cfg.ConfigFile = f.config; cfg.ConfigFile == "" {
 				cfg.ConfigFile = os.Getenv(cliutil.EnvName("config"))
 			}
+			cfg.MarkerDirs = markerDirs(cfg.ConfigFile)
 			if f.withParent {
 				ctx = cancelOnEOF(ctx, cmd.InOrStdin())
 			}

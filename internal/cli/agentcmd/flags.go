@@ -130,7 +130,9 @@ var Details = map[string]string{
 	"config": "A path in the file is relative to the working directory, unless it begins with `" + cliutil.ConfigDir + "`, which stands " +
 		"for the directory of the file.",
 	"initial-token-hash": "It needs --acl and --tls, and must be the same on all first voters. A cluster that has had tokens or keys, or " +
-		"was restored, does not get the token. The node allows an ACL bootstrap only after holdfast acl reset.",
+		"was restored, does not get the token. The node allows an ACL bootstrap only after holdfast acl reset. " +
+		"A member writes a `cluster-formed-*` file next to its configuration file, or in `" + markerDirVariable + "` if that is set. " +
+		"A voter that finds this file, or a backup in --initial-backup, never forms a cluster.",
 	"initial-backup": "It is stored once, together with the initial token. Use holdfast backup set to change it afterwards.",
 	"join":           "The node retries them until it has joined. List all voters, so that joining works while some are down.",
 	"datacenter": "Clients can pass it as dc. The first voters fix the name, and the cluster rejects a node that has a " +

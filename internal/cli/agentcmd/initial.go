@@ -2,6 +2,8 @@ package agentcmd
 
 import (
 	"net"
+	"os"
+	"path/filepath"
 	"regexp"
 
 	"github.com/holdfast-db/holdfast/http"
@@ -39,6 +41,21 @@ func (f initialFlags) check(c *Config) (err error) {
 		}
 	}
 	return nil
+}
+
+// markerDirVariable names the environment variable with the directory for the marker of a formed cluster.
+// The systemd unit sets it, because the service cannot write next to its configuration file.
+const markerDirVariable = "HOLDFAST_MARKER_DIR"
+
+// markerDirs returns the value of agent.Config.MarkerDirs.
+func markerDirs(configFile string) (dirs []string) {
+	if dir := os.Getenv(markerDirVariable); dir != "" {
+		dirs = append(dirs, dir)
+	}
+	if configFile != "" {
+		dirs = append(dirs, filepath.Dir(configFile))
+	}
+	return dirs
 }
 
 // checkHost enforces --require-host. It exempts a node that has data, which must also start while DNS is down.
