@@ -104,7 +104,7 @@ jepsen: image-context ## run every workload under every fault on real processes 
 # The race detector of Go 1.26 can crash if two threads fire the timers of one testing/synctest bubble at once
 # (https://go.dev/issue/78156), so tests that may use virtual time get one CPU for each package. The detector
 # looks for missing synchronization, and does not need two accesses to be simultaneous.
-RACE = go test -race -cpu 1
+RACE = go test -race -trimpath -vet=off -cpu 1
 
 race: ## run all tests with the race detector, including the clusters' processes
 	$(RACE) -parallel 2 -timeout 45m $(UNIT)
@@ -129,6 +129,9 @@ docs: monitoring ## regenerate the reference pages, and check all links
 	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./command ./http ./internal/agent ./internal/cli/...
 	go test -count 1 ./docs
 
+# With the build flags of the tests, the packages are compiled once for both.
+lint: export CGO_ENABLED := 0
+lint: export GOFLAGS += -trimpath
 lint: ## run gofmt, go vet and staticcheck
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; fi
