@@ -112,7 +112,7 @@ type CoverageRecord struct {
 
 // DescribeUnshared explains Backup.Unshared.
 func DescribeUnshared(nodes []string) string {
-	return "the backup's path leads to other storage on " + strings.Join(nodes, ", ") + " than on its writer, so a change of the writer splits the backup"
+	return "the backup's path leads to other storage on " + strings.Join(nodes, ", ") + " than on its writer, as when a volume is not mounted, so the backup cannot continue there"
 }
 
 // UnsharedRemedy is the remedy for the problem that DescribeUnshared describes.

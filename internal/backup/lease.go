@@ -36,19 +36,24 @@ func (s *Service) Run(ctx context.Context, self string) {
 	task := tasklease.Task{Name: leaseName, Leader: s.Node, Eligible: func() bool {
 		return s.awaitReadable(ctx, command.ReadOptions{Mode: command.ReadStale, MaxStale: 10 * time.Second}) == nil
 	}}
+	next := turn{Service: s, self: self}
 	for ctx.Err() == nil {
 		changed, stop := s.state.Watch(command.Target{Kind: command.TargetSettings})
 		settings, err := s.settings()
 		if settings == nil && err == nil {
+			next = turn{Service: s, self: self}
 			select {
 			case <-changed:
 			case <-ctx.Done():
 			}
 		}
 		stop()
-		if settings != nil && s.awaitTurn(ctx, self) {
-			if lease := task.Acquire(ctx); lease != nil {
-				s.writeBackup(ctx, lease, settings)
+		if settings != nil {
+			if due, restart := next.isDue(ctx, settings); due {
+				if lease := task.Acquire(ctx); lease != nil {
+					s.writeBackup(ctx, lease, settings, restart)
+					next = turn{Service: s, self: self}
+				}
 			}
 		}
 		if settings != nil || err != nil {
@@ -58,8 +63,9 @@ func (s *Service) Run(ctx context.Context, self string) {
 }
 
 // writeBackup runs the journal writer and the nightly check until this node loses the task lease,
-// the settings change, or the writer is stuck and another node could take over.
-func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, settings *command.BackupSettings) {
+// the settings change, or the writer is stuck or lacks the volume and another node could take over.
+// restart is as for lacksVolume.
+func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, settings *command.BackupSettings, restart bool) {
 	p, err := parseSettings(settings)
 	if err != nil {
 		s.log.Error("this node cannot write the backup", "error", err)
@@ -71,7 +77,16 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 		p.Override = settings.Updated.Format(time.RFC3339Nano)
 	}
 	s.log.Info("this node is now writing the backup", "to", settings.To)
-	w := journal.NewWriter(p.Config)
+	var w *journal.Writer
+	var unmounted atomic.Bool
+	p.CheckDir = func(ctx context.Context, dir journal.Dir) error {
+		if ack, _ := w.Status(); s.lacksVolume(ctx, dir, &ack, restart) {
+			unmounted.Store(true)
+			return errOtherStorage
+		}
+		return nil
+	}
+	w = journal.NewWriter(p.Config)
 	var checked atomic.Pointer[command.BackupCheck]
 	stop := start(ctx, w.Run, func(ctx context.Context) { s.checkNightly(ctx, &p, w, &checked) })
 	defer stop()
@@ -83,7 +98,7 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 		}
 	}()
 	lastProgress, durable := time.Now(), uint64(0)
-	for retry.Sleep(ctx, tasklease.ClaimEvery) {
+	for retry.Sleep(ctx, tasklease.ClaimEvery) && !unmounted.Load() {
 		var report []byte
 		if c := checked.Load(); c != nil {
 			report, _ = json.Marshal(leaseReport{settings, c})

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -38,12 +36,8 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 			continue
 		}
 		differs, err := s.differsFromWriter(ctx, journal.Dir(record.Location))
-		if err == nil && differs != slices.Contains(record.Unshared, self) {
-			if record.Unshared = slices.DeleteFunc(record.Unshared, func(id string) bool { return id == self }); differs {
-				record.Unshared = append(record.Unshared, self)
-				s.log.Error(command.DescribeUnshared([]string{"this node"}), "location", record.Location, "remedy", command.UnsharedRemedy)
-			}
-			_, err = s.Propose(ctx, record.Put(backupCoverage, revision)) // a concurrent change causes another check
+		if err == nil {
+			err = s.setUnshared(ctx, record, revision, self, differs) // a concurrent change causes another check
 		}
 		if checked, next = revision, time.Now().Add(sharingPeriod); differs || err != nil {
 			next = time.Now().Add(sharingRetry)
@@ -51,32 +45,28 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 	}
 }
 
-// awaitTurn keeps a member that lacks the backup's volume from claiming the task lease, unless no other has written for
-// tasklease.StuckTimeout. The last writer may have been the only one without the volume. It returns false if ctx is done.
-func (s *Service) awaitTurn(ctx context.Context, self string) bool {
-	for written := time.Now(); time.Since(written) < tasklease.StuckTimeout; {
-		if record, revision := s.recordOfDirectory(); revision == 0 || !slices.Contains(record.Unshared, self) {
-			break
-		}
-		all, _ := s.Node.Journals(ctx) // without a leader, no member can write
-		if !slices.ContainsFunc(all, func(j command.Journal) bool { return j.Name == command.BackupJournal && j.State == "silent" }) {
-			written = time.Now()
-		}
-		if !retry.Sleep(ctx, sharingRetry) {
-			return false
-		}
+// setUnshared adds this member to the record's Unshared or removes it, unless the record has changed since revision.
+func (s *Service) setUnshared(ctx context.Context, record command.CoverageRecord, revision uint64, self string, differs bool) error {
+	if differs == slices.Contains(record.Unshared, self) {
+		return nil
 	}
-	return true
+	if record.Unshared = slices.DeleteFunc(record.Unshared, func(id string) bool { return id == self }); differs {
+		record.Unshared = append(record.Unshared, self)
+		s.log.Error(command.DescribeUnshared([]string{"this node"}), "location", record.Location, "remedy", command.UnsharedRemedy)
+	}
+	_, err := s.Propose(ctx, record.Put(backupCoverage, revision))
+	return err
 }
 
 // recordOfDirectory returns the backup's coverage record, and a revision of 0 unless the backup is written to a directory.
 func (s *Service) recordOfDirectory() (r command.CoverageRecord, revision uint64) {
+	settings, _ := s.settings()
 	v, err := s.state.View()
 	if err != nil {
 		return r, 0
 	}
 	defer v.Close()
-	if r, revision, err = command.ReadCoverageRecord(v, backupCoverage); err != nil || r.Off || !filepath.IsAbs(r.Location) {
+	if r, revision, err = command.ReadCoverageRecord(v, backupCoverage); err != nil || settings == nil || !filepath.IsAbs(r.Location) {
 		return r, 0
 	}
 	return r, revision
@@ -87,15 +77,34 @@ func (s *Service) recordOfDirectory() (r command.CoverageRecord, revision uint64
 // may not have noticed yet that files were lost.
 func (s *Service) differsFromWriter(ctx context.Context, dir journal.Dir) (bool, error) {
 	for again := false; ; again = true {
-		all, err := s.Node.Journals(ctx)
-		i := slices.IndexFunc(all, func(j command.Journal) bool {
-			return j.Name == command.BackupJournal && j.State == "level" && j.Location == dir.String()
-		})
-		if i < 0 {
-			return false, cmp.Or(err, errors.New("the backup has no healthy writer"))
+		reported := s.reportFor(ctx, dir).Durable.Revision
+		reached := max(reported, s.recordedEnd(dir))
+		differs := reached > 0 && dir.IsOtherStorage(ctx, reached)
+		if !differs && reported == 0 { // dir may be an outdated copy
+			return false, errors.New("the backup's writer has not reported")
 		}
-		if differs := dir.IsOtherStorage(ctx, all[i].Durable.Revision); !differs || again || !retry.Sleep(ctx, time.Second) {
+		if !differs || again || !retry.Sleep(ctx, time.Second) {
 			return differs, ctx.Err()
 		}
 	}
+}
+
+// reportFor returns the leader's view of the backup in dir, or the zero value if there is none.
+func (s *Service) reportFor(ctx context.Context, dir journal.Dir) command.Journal {
+	all, _ := s.Node.Journals(ctx) // without a leader, no member can write
+	for _, j := range all {
+		if j.Name == command.BackupJournal && j.Location == dir.String() {
+			return j
+		}
+	}
+	return command.Journal{}
+}
+
+// recordedEnd returns the last revision in the coverage record of the backup in dir, or 0 if there is none. It
+// lags behind the writer's reports, but survives a change of leader.
+func (s *Service) recordedEnd(dir journal.Dir) uint64 {
+	if r, _ := s.recordOfDirectory(); r.Location == dir.String() && len(r.Coverage) > 0 {
+		return r.Coverage[len(r.Coverage)-1].Last.Revision
+	}
+	return 0
 }

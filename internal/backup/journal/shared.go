@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // IsOtherStorage reports whether a writer on this host would use d although it lacks a journal that has reached the
@@ -15,6 +16,16 @@ func (d Dir) IsOtherStorage(ctx context.Context, reached uint64) bool {
 	if _, err := os.ReadDir(filepath.Dir(filepath.Clean(string(d)))); err != nil {
 		return false // Make fails here, or the directory cannot be examined
 	}
+	has, err := d.HasReached(ctx, reached)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && !has
+}
+
+// HasReached reports whether d has a file that ends at or after revision. The file need not be restorable,
+// because a damaged journal is still on the right volume.
+func (d Dir) HasReached(ctx context.Context, revision uint64) (bool, error) {
 	c, err := List(ctx, d)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && (c.newest() == nil || c.newest().Last.Revision < reached)
+	return err == nil && slices.ContainsFunc(c.objects(), func(o Object) bool {
+		f, ok := parseExcluded(o)
+		return ok && f.To.Revision >= revision
+	}), err
 }

@@ -60,6 +60,9 @@ type Config struct {
 	// Override, unless it is empty, lets the writer take over a location that has another writer or a stronger policy.
 	// It is an ID that works once at a location.
 	Override string
+	// CheckDir, if it is set, is called each time before the writer creates or resumes a journal in a directory.
+	// An error keeps the writer from doing so.
+	CheckDir func(context.Context, Dir) error
 	// Scratch returns the place where a base is spooled until it is complete. If it is nil, the
 	// system's temporary directory is used.
 	Scratch func() (disk.Scratch, error)
@@ -185,6 +188,11 @@ func (w *Writer) recordEnd(ctx context.Context) {
 // them.
 func (w *Writer) resume(ctx context.Context) error {
 	if dir, ok := w.cfg.Store.(Dir); ok {
+		if w.cfg.CheckDir != nil {
+			if err := w.cfg.CheckDir(ctx, dir); err != nil {
+				return err
+			}
+		}
 		if err := dir.Make(); err != nil {
 			return err
 		}
