@@ -1,9 +1,11 @@
 package request
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -184,7 +186,8 @@ func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f comma
 	}
 	f.Node, f.Site = az.nameAndSite(from)
 	f.Proof, f.Voter, f.Lenient = command.ProofOf(ctx), az.votesAtHome(from, rules.Home), !rules.proofsRequired
-	if f.Action == command.ActionWrite && f.Proof == nil && (az.isHousekeeping(from.ID, f.Command) || az.withdrawsOwnWaiter(f.Site, f.Command)) {
+	if f.Action == command.ActionWrite && f.Proof == nil &&
+		(az.isHousekeeping(from.ID, f.Command) || az.reportsOwnStorage(from.ID, f.Command) || az.withdrawsOwnWaiter(f.Site, f.Command)) {
 		return nil, nil
 	}
 	// Labels select policies and tokens, so a site that could label itself could choose its own rights.
@@ -226,6 +229,33 @@ func (az *Authorizer) isHousekeeping(member string, c command.Command) bool {
 		}
 	}
 	return true
+}
+
+// reportsOwnStorage reports whether c only adds the member to the backup's command.CoverageRecord.Unshared, or
+// removes it. The write must be conditional on the record that it is compared with, so that it cannot undo a later change.
+func (az *Authorizer) reportsOwnStorage(member string, c command.Command) bool {
+	put, ok := c.(*command.SettingPut)
+	if !ok || !put.CAS || put.Name != command.SettingsOfCoverage+command.BackupJournal {
+		return false
+	}
+	if _, ok := az.cluster.Member(member); !ok {
+		return false
+	}
+	v, err := az.guard.View()
+	if err != nil {
+		return false
+	}
+	defer v.Close()
+	record, revision, err := command.ReadCoverageRecord(v, put.Name)
+	if err != nil || revision == 0 || put.Index != revision {
+		return false
+	}
+	if i := slices.Index(record.Unshared, member); i >= 0 {
+		record.Unshared = slices.Delete(record.Unshared, i, i+1)
+	} else {
+		record.Unshared = append(record.Unshared, member)
+	}
+	return bytes.Equal(put.Value, record.Put(put.Name, revision).Value)
 }
 
 // withdrawsOwnWaiter reports whether c only takes one of a site's sessions out of a queue. A node does that

@@ -2,11 +2,13 @@ package request
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -84,5 +86,41 @@ func TestAuthorizer_TakesAJobsOutcomeWithoutATokenOnlyFromItsRunner(t *testing.T
 		coretest.Is(t, authorizeFrom(t.Context(), l, "n3", outcome), command.ErrForbidden)
 		outcome.Changes = append(outcome.Changes, command.SettingChange{Name: command.SettingACLMode})
 		coretest.Is(t, authorizeFrom(t.Context(), l, "n2", outcome), command.ErrForbidden)
+	})
+}
+
+func TestAuthorizer_LetsAMemberReportOnlyItsOwnBackupStorage(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		const setting = command.SettingsOfCoverage + command.BackupJournal
+		n.Cfg.Authorize = func(context.Context, *command.Forwarded) (*command.Author, error) { return nil, command.ErrForbidden }
+		restrictEast(n, command.SitePolicy{ReadOnly: true})
+		report := func(unshared ...string) *command.SettingPut {
+			r := command.CoverageRecord{Location: "/backup", Losses: []command.Loss{{}}, Unshared: unshared}
+			return r.Put(setting, n.Store.Revision())
+		}
+		send := func(member string, c command.Command) error {
+			w := groupcommit.Write{Encoded: command.AppendProposal(nil, &command.Proposal{Command: c})}
+			from := command.Hello{ID: member, MayOnlyLearn: true}
+			return coretest.Err(l.Writes.authorizeProposal(t.Context(), from, &w))
+		}
+		n.Apply(&command.SettingPut{Name: setting, Value: report("n2").Value})
+		own := report("n2", "l1")
+		withoutLosses := command.CoverageRecord{Location: "/backup", Unshared: []string{"n2", "l1"}}
+		for name, c := range map[string]*command.SettingPut{
+			"adds another member":    report("n2", "n3", "l1"),
+			"removes another member": report("l1"),
+			"clears the losses":      withoutLosses.Put(setting, own.Index),
+			"is unconditional":       {Name: setting, Value: own.Value, Index: own.Index},
+			"names a later revision": {Name: setting, Value: own.Value, CAS: true, Index: own.Index + 1},
+			"names another setting":  {Name: command.SettingHistoryCoverage, Value: own.Value, CAS: true, Index: own.Index},
+		} {
+			if err := send("l1", c); !errors.Is(err, command.ErrForbidden) {
+				t.Errorf("a report that %s returned %v", name, err)
+			}
+		}
+		coretest.Is(t, send("stranger", report("n2", "stranger")), command.ErrForbidden)
+		coretest.Must(t, send("l1", own))
+		n.Apply(own)
+		coretest.Must(t, send("l1", report("n2")))
 	})
 }

@@ -256,7 +256,7 @@ func (pr *Proposer) authorizeProposal(ctx context.Context, from command.Hello, w
 	if err != nil {
 		return p, err
 	}
-	if from.MayOnlyLearn && !command.TraitsOf(p.Command).FromLearner {
+	if from.MayOnlyLearn && !command.TraitsOf(p.Command).FromLearner && !pr.authorizer.reportsOwnStorage(from.ID, p.Command) {
 		return p, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot restore a snapshot file or change the cluster's settings", from.Name)
 	}
 	w.Author = author
