@@ -87,14 +87,16 @@ func (s *Service) recordMoves(ctx context.Context) {
 		if len(moves) == 0 || !retry.Sleep(ctx, moveDelay) {
 			continue
 		}
-		var failed bool
+		var failed, rejected bool
 		for _, m := range moves {
 			if err := s.recordMove(ctx, m); err != nil {
-				failed = true
+				failed, rejected = true, rejected || isRejection(err)
 				s.log.Debug("cannot record that the backup has left a location", "location", m.From, "error", err)
 			}
 		}
-		if failed {
+		if rejected { // a voter has to remove the move from the record
+			retry.Sleep(ctx, rejectionRetry)
+		} else if failed {
 			retry.Sleep(ctx, moveRetry-moveDelay)
 		}
 	}

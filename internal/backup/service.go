@@ -40,6 +40,7 @@ type Service struct {
 	// sorting is a semaphore that limits how many requests sort changes on this node's disk at
 	// once.
 	sorting chan struct{}
+	sharing sharingReport
 }
 
 // New returns the backup service of node n. now returns the node's wall clock time.
@@ -52,6 +53,14 @@ var (
 	readRecent     = command.ReadOptions{Mode: command.ReadStale, MaxStale: 3 * time.Second}
 	readConsistent = command.ReadOptions{Mode: command.ReadConsistent}
 )
+
+// rejectionRetry is how long a member waits before it repeats a rejected write, because the leader logs each one.
+const rejectionRetry = time.Minute
+
+// isRejection reports whether err says that this member lacks the right to make a write.
+func isRejection(err error) bool {
+	return errors.Is(err, command.ErrForbidden) || errors.Is(err, command.ErrWrongCertificate)
+}
 
 // awaitReadable waits until this node's replica is fresh enough for a read with the options o.
 func (s *Service) awaitReadable(ctx context.Context, o command.ReadOptions) error {

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -45,17 +47,36 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 	}
 }
 
+// sharingReport is a member's last attempt to change its entry in command.CoverageRecord.Unshared.
+type sharingReport struct {
+	mu       sync.Mutex // held during an attempt
+	revision uint64     // of the record
+	sent     time.Time
+	err      error
+}
+
 // setUnshared adds this member to the record's Unshared or removes it, unless the record has changed since revision.
+// The leader accepts exactly this change without a token.
 func (s *Service) setUnshared(ctx context.Context, record command.CoverageRecord, revision uint64, self string, differs bool) error {
 	if differs == slices.Contains(record.Unshared, self) {
 		return nil
 	}
+	last := &s.sharing
+	last.mu.Lock()
+	defer last.mu.Unlock()
+	repeated := last.revision == revision
+	if repeated && (last.err == nil || isRejection(last.err)) && time.Since(last.sent) < rejectionRetry {
+		return last.err
+	}
 	if record.Unshared = slices.DeleteFunc(record.Unshared, func(id string) bool { return id == self }); differs {
 		record.Unshared = append(record.Unshared, self)
+	}
+	if differs && !repeated {
 		s.log.Error(command.DescribeUnshared([]string{"this node"}), "location", record.Location, "remedy", command.UnsharedRemedy)
 	}
-	_, err := s.Propose(ctx, record.Put(backupCoverage, revision))
-	return err
+	res, err := s.Propose(ctx, record.Put(backupCoverage, revision))
+	last.revision, last.sent, last.err = revision, time.Now(), cmp.Or(err, res.Err)
+	return last.err
 }
 
 // recordOfDirectory returns the backup's coverage record, and a revision of 0 unless the backup is written to a directory.
