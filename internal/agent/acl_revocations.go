@@ -127,6 +127,6 @@ func (r *nodeRun) revocationsProblem() string {
 // memberProblem returns a member's command.ReplicaStatus.Problem.
 func (r *nodeRun) memberProblem() string {
 	dir := r.cfg.DataDir
-	problems := []string{r.revocationsProblem(), r.portProblem(), r.asideFiles.problem(dir, setAsideProblem), r.room.problem(dir, r.roomProblem)}
+	problems := []string{r.revocationsProblem(), r.portProblem(), r.asideFiles.problem(dir, setAsideProblem), r.room.problem(dir, r.roomProblem), r.backupWatch.result()}
 	return strings.Join(slices.DeleteFunc(problems, func(s string) bool { return s == "" }), "; ")
 }

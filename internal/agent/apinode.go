@@ -18,6 +18,7 @@ type apiNode struct {
 	certificates *certificates    // nil without TLS
 	clock        *homeclock.Clock // nil on a voter or a spare
 	problem      func() string
+	explain      func(command.NodeStatus) command.NodeStatus
 	safeguards   func() map[string]bool
 	rejected     interface {
 		ForeignNodes() []command.ForeignNode
@@ -29,7 +30,9 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 	return s.replica.Read(ctx, o, fn)
 }
 
-func (s apiNode) Status() command.NodeStatus { return s.certificates.explainStatus(s.Node.Status()) }
+func (s apiNode) Status() command.NodeStatus {
+	return s.explain(s.certificates.explainStatus(s.Node.Status()))
+}
 
 func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()

@@ -25,6 +25,11 @@ func (w *dirWatch) problem(dir string, look func(dir string) string) string {
 			w.looking.Store(false)
 		}()
 	}
+	return w.result()
+}
+
+// result returns the last result without starting another call.
+func (w *dirWatch) result() string {
 	text, _ := w.last.Load().(string)
 	return text
 }

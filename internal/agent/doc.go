@@ -7,6 +7,7 @@
 //	run.go        the steps of one run, and the restart loop
 //	start.go      startup steps that wait for the disk
 //	formed.go     evidence that the configuration has already formed a cluster
+//	backup.go     warnings of a backup that is missing or on the data disk
 //	nodeinfo.go   the transport's view of the node
 //	apinode.go    the HTTP API's view of the node
 //	recovery.go   disk failures, and restarts after them

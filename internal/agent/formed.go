@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -21,6 +22,10 @@ const (
 	// joinOnlyLogPeriod is how often such a voter repeats why it forms no cluster.
 	joinOnlyLogPeriod = 30 * time.Second
 )
+
+// startedWithoutData begins the reason why a voter that only joins is not ready. It names no paths,
+// because /readyz needs no token.
+const startedWithoutData = "this voter has started without its data, and a cluster has already formed, so it forms no new one"
 
 // formedMarkerText explains a marker to the operator. The node looks only at the file's name.
 const formedMarkerText = `This node's configuration has formed a Holdfast cluster. Keep this file: it stops
@@ -54,6 +59,14 @@ func (r *nodeRun) formOnlyOnce() error {
 	r.cfg.BootstrapExpect = 0
 	r.joinOnly = problem.New("if no other voter has its data, "+remedy, "%s", cause)
 	return nil
+}
+
+// explainJoinOnly adds startedWithoutData to the status of a voter that waits because of r.joinOnly.
+func (r *nodeRun) explainJoinOnly(s command.NodeStatus) command.NodeStatus {
+	if r.joinOnly != nil && s.NotReadyBecause != "" && r.state.Head().Cluster.ID == "" {
+		s.NotReadyBecause = startedWithoutData + "; " + s.NotReadyBecause
+	}
+	return s
 }
 
 // evidenceOfCluster names the marker or backup that an earlier cluster has left, and says how to

@@ -157,8 +157,8 @@ type nodeRun struct {
 	readOnly error
 	// joinOnly is the reason why the node ignores BootstrapExpect (see formed.go), or nil.
 	joinOnly error
-	// asideFiles finds the set-aside files of a member, and room calls roomProblem.
-	asideFiles, room dirWatch
+	// asideFiles finds the set-aside files of a member, room calls roomProblem, and backupWatch calls backupProblem.
+	asideFiles, room, backupWatch dirWatch
 	// replacementTooLarge is set while a read-only run waits for disk space.
 	replacementTooLarge atomic.Bool
 
@@ -453,7 +453,7 @@ func (r *nodeRun) newNode() (err error) {
 	r.certifyFromState()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
-	front := apiNode{n, r.replica, r.certificates, r.clock(), r.memberProblem, r.safeguards, r.transport}
+	front := apiNode{n, r.replica, r.certificates, r.clock(), r.memberProblem, r.explainJoinOnly, r.safeguards, r.transport}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))
@@ -504,6 +504,7 @@ func (r *nodeRun) serve(watch func() error) {
 	r.background.Go(r.enforceNodeRanges)
 	r.background.Go(r.watchACLBootstrap)
 	r.background.Go(r.recordFormation)
+	r.background.Go(r.watchBackup)
 	r.background.Go(r.refreshOverrides)
 	r.background.Go(func() { r.jobs.Run(r.ctx) })
 	r.background.Go(func() { r.edges.Run(r.ctx) })
