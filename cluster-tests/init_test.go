@@ -69,7 +69,7 @@ func runAClusterSteps(t *testing.T) (create, verify, add, renew string) {
 	if len(steps) != 4 {
 		t.Fatalf("the recipe has %d sh blocks, want 4", len(steps))
 	}
-	return steps[0], steps[1], steps[2], steps[3]
+	return "mkdir /mnt/backups/holdfast\n" + steps[0], steps[1], steps[2], steps[3]
 }
 
 func TestInit_FollowsTheGuide(t *testing.T) {
@@ -145,13 +145,24 @@ for n in n1 n2 n3; do
 	eventually grep 'waiting to join the existing cluster' "$top/$n.log"
 	eventually fails 'has not found a cluster' holdfast status --ready --http-addr ${!n}
 done
+fails 'voters have started without their data' holdfast doctor
 
 # The voters that are waiting join a restored one.
 crash n1
-rm -r "$top/hosts/n1/data"
+mv "$top/hosts/n1/data" waiting
 holdfast restore --from after.snap --data-dir "$top/hosts/n1/data" --node n1 --site home
 start n1
 check
+
+# The rebuilt cluster warns that it has no backup, unless the operator has turned it off.
+holdfast operator lock-pause end --yes
+eventually fails 'no backup runs' holdfast doctor
+holdfast backup set --to /mnt/backups/holdfast/rebuilt
+holdfast backup off --yes
+crash n1 n2 n3
+start n1 n2 n3
+check
+eventually healthy
 
 # A rebuild through a running cluster needs files without the initial settings.
 crash n1 n2 n3
