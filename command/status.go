@@ -468,6 +468,16 @@ const NoRoomForCopy = NoRoom + " for a new copy of the data, which a repair or a
 // GetsNoUpdates begins the Server.Problem of a learner that cannot use its data directory. The cause follows.
 const GetsNoUpdates = "the learner gets no updates: "
 
+// A voter from holdfast init reports these at the end of its ReplicaStatus.Problem.
+const (
+	BackupNotResumed = "no backup runs, because initial-backup does not apply to a rebuilt cluster"
+	BackupOnDataDisk = "the backup is on the same file system as the only member's data, and would be lost with it"
+)
+
+// StartedWithoutData begins the reason why a voter that may only join is not ready. It names no paths,
+// because /readyz needs no token.
+const StartedWithoutData = "this voter has started without its data, and a cluster has already formed, so it forms no new one"
+
 // AwaitsNewCopy is part of the ReplicaStatus.Degraded of a learner that is replacing its data directory.
 // Such a learner reports DiskFailed, although its disk accepts writes.
 const AwaitsNewCopy = "this learner keeps its data until it has fetched a new copy from the cluster"

@@ -11,13 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// A voter from holdfast init reports these at the end of its command.ReplicaStatus.Problem.
-const (
-	BackupNotResumed = "no backup runs, because initial-backup does not apply to a rebuilt cluster"
-	BackupOnDataDisk = "the backup is on the same file system as the only member's data, and would be lost with it"
-)
-
-// backupWatchPeriod is how often such a voter looks for these problems.
+// backupWatchPeriod is how often a voter from holdfast init calls backupProblem.
 const backupWatchPeriod = time.Second
 
 // watchBackup keeps r.backupWatch current until the run ends. A single voter sends no reports, so the
@@ -28,7 +22,7 @@ func (r *nodeRun) watchBackup() {
 	}
 }
 
-// backupProblem returns BackupNotResumed, BackupOnDataDisk or "".
+// backupProblem returns command.BackupNotResumed, command.BackupOnDataDisk or "".
 func (r *nodeRun) backupProblem(dataDir string) string {
 	var (
 		settings command.BackupSettings
@@ -50,9 +44,9 @@ func (r *nodeRun) backupProblem(dataDir string) string {
 	switch {
 	case d == nil || err != nil: // an unreadable state is reported elsewhere
 	case dropped && r.cfg.ACL.Initial.Backup != nil:
-		return BackupNotResumed
+		return command.BackupNotResumed
 	case backsUpToOwnDisk(d.state.Members(), settings.To, dataDir):
-		return BackupOnDataDisk
+		return command.BackupOnDataDisk
 	}
 	return ""
 }

@@ -23,10 +23,6 @@ const (
 	joinOnlyLogPeriod = 30 * time.Second
 )
 
-// startedWithoutData begins the reason why a voter that only joins is not ready. It names no paths,
-// because /readyz needs no token.
-const startedWithoutData = "this voter has started without its data, and a cluster has already formed, so it forms no new one"
-
 // formedMarkerText explains a marker to the operator. The node looks only at the file's name.
 const formedMarkerText = `This node's configuration has formed a Holdfast cluster. Keep this file: it stops
 a voter that starts without its data from forming a second, empty cluster.
@@ -61,10 +57,10 @@ func (r *nodeRun) formOnlyOnce() error {
 	return nil
 }
 
-// explainJoinOnly adds startedWithoutData to the status of a voter that waits because of r.joinOnly.
+// explainJoinOnly adds command.StartedWithoutData to the status of a voter that waits because of r.joinOnly.
 func (r *nodeRun) explainJoinOnly(s command.NodeStatus) command.NodeStatus {
 	if r.joinOnly != nil && s.NotReadyBecause != "" && r.state.Head().Cluster.ID == "" {
-		s.NotReadyBecause = startedWithoutData + "; " + s.NotReadyBecause
+		s.NotReadyBecause = command.StartedWithoutData + "; " + s.NotReadyBecause
 	}
 	return s
 }

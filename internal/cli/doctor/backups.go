@@ -99,8 +99,8 @@ func diagnoseJournal(r reporter, name, state string) {
 // addBackupProblem reports the part of a node's problem that concerns the backup, and returns the rest.
 func (r reporter) addBackupProblem(problem string) string {
 	for text, remedy := range map[string]string{
-		backupNotResumed: "run holdfast backup set --to NEW_LOCATION, and set initial-backup to it on each voter; to run without a backup, remove the initial-backup settings and restart the voters",
-		backupOnDataDisk: "check that the backup's volume is mounted, and run holdfast backup set --to LOCATION with a new location on other storage",
+		command.BackupNotResumed: "run holdfast backup set --to NEW_LOCATION, and set initial-backup to it on each voter; to run without a backup, remove the initial-backup settings and restart the voters",
+		command.BackupOnDataDisk: "check that the backup's volume is mounted, and run holdfast backup set --to LOCATION with a new location on other storage",
 	} {
 		if rest, ok := strings.CutSuffix(problem, text); ok {
 			r.add(Warning, "backups", remedy, "%s", text)

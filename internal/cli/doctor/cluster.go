@@ -24,13 +24,6 @@ const (
 	minAddressSpace    = 128 << 30
 )
 
-// Texts by which doctor recognizes problems that internal/agent reports.
-const (
-	startedWithoutData = "has started without its data"
-	backupNotResumed   = "no backup runs, because initial-backup does not apply to a rebuilt cluster"
-	backupOnDataDisk   = "the backup is on the same file system as the only member's data, and would be lost with it"
-)
-
 const portRemedy = "bring the address up or repair the file on the node's host, or correct the flag and restart the node"
 
 // addProblem reports a node's command.ReplicaStatus.Problem.
@@ -73,7 +66,7 @@ func (c Cluster) diagnose(r reporter) {
 		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.denied }) {
 			return // the cluster may be healthy, and the node's own finding names the cause
 		}
-		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return strings.Contains(n.NotReady, startedWithoutData) }) {
+		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return strings.Contains(n.NotReady, command.StartedWithoutData) }) {
 			r.add(Critical, "members", `mount their data volumes and restart them, or start the voters that have data; if it is lost, see "Disaster recovery" in the manual`,
 				"voters have started without their data, and wait for the cluster that has already formed")
 			return

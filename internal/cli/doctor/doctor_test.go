@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/agent"
 )
 
 func healthy() Cluster {
@@ -74,8 +73,8 @@ func TestDiagnose(t *testing.T) {
 		{func() { n2.Replica.LocksWithheld = true }, "warning locks n2"},
 		{func() { n2.Replica.LocksPaused = 9000 }, "warning locks n2"},
 		{func() { c.Sites[0].Servers[1].Problem = command.NoRoomForCopy }, "warning disks n2"},
-		{func() { n2.Replica.Problem = agent.BackupOnDataDisk }, "warning backups n2"},
-		{func() { n2.Replica.Problem = "it cannot listen; " + agent.BackupNotResumed }, "warning ports n2, warning backups n2"},
+		{func() { n2.Replica.Problem = command.BackupOnDataDisk }, "warning backups n2"},
+		{func() { n2.Replica.Problem = "it cannot listen; " + command.BackupNotResumed }, "warning ports n2, warning backups n2"},
 		{func() {
 			n2.Replica.Disk, n2.Replica.Degraded = command.DiskFailed, "torn (this learner keeps its data until it has fetched a new copy from the cluster)"
 		}, "critical copies n2, warning links n2"},
