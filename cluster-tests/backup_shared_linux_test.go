@@ -114,3 +114,22 @@ func TestBackup_StaysOnItsVolumeUntilNoMemberSeesIt(t *testing.T) {
 	c.expectSoon(voter, false, "can no longer be restored", "backup", "status")
 	write()
 }
+
+func TestBackup_NamesAVoterThatLacksTheParentDirectory(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, voters)
+	volume, mountPoint := t.TempDir(), t.TempDir()
+	c.must(os.Mkdir(filepath.Join(volume, "holdfast"), 0o700))
+	for _, n := range c.nodes {
+		c.startIn(n, volume)
+	}
+	for _, n := range c.nodes {
+		c.waitReady(n)
+	}
+	c.stop(c.nodes[2])
+	c.expect(c.nodes[0], true, "", "backup", "set", "--to", "/proc/self/cwd/holdfast/prod", "--wait", "1m")
+	c.startIn(c.nodes[2], mountPoint)
+	c.expectSoon(c.nodes[0], false, "other storage on n3 than", "backup", "status")
+	c.must(os.Symlink(filepath.Join(volume, "holdfast"), filepath.Join(mountPoint, "holdfast")))
+	c.expectSoon(c.nodes[0], true, "", "backup", "status")
+}

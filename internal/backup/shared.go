@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -39,6 +41,7 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 		}
 		differs, err := s.differsFromWriter(ctx, journal.Dir(record.Location))
 		if err == nil {
+			differs = differs || s.lacksParent(ctx, record, self)
 			err = s.setUnshared(ctx, record, revision, self, differs) // a concurrent change causes another check
 		}
 		if checked, next = revision, time.Now().Add(sharingPeriod); differs || err != nil {
@@ -108,6 +111,19 @@ func (s *Service) differsFromWriter(ctx context.Context, dir journal.Dir) (bool,
 			return differs, ctx.Err()
 		}
 	}
+}
+
+// lacksParent reports whether this member is a voter or a spare that could not continue a working backup, because the parent
+// of its directory is missing. A learner is exempt, because a remote site often has no access to the volume.
+func (s *Service) lacksParent(ctx context.Context, record command.CoverageRecord, self string) bool {
+	if !slices.ContainsFunc(s.state.Members(), func(m command.Member) bool { return m.ID == self && m.Role.MayVote() }) {
+		return false
+	}
+	if _, err := os.Stat(filepath.Dir(filepath.Clean(record.Location))); !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	// A writer that has lost the volume too reports that itself.
+	return slices.Contains(record.Unshared, self) || s.reportFor(ctx, journal.Dir(record.Location)).Problem == ""
 }
 
 // reportFor returns the leader's view of the backup in dir, or the zero value if there is none.
