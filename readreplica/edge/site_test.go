@@ -25,6 +25,7 @@ func TestSite_SharesOneLinkAfterASimultaneousStart(t *testing.T) {
 		if used := wanBytes(shop...); used > 2*size {
 			w.Errorf("the first copy of %d bytes has used %d", size, used)
 		}
+		time.Sleep(5 * time.Second) // in virtual time; the traffic of the start must not count
 		before, singleBefore := wanBytes(shop...), wanBytes(single)
 		for i := range 50 {
 			n1.put("new/"+strconv.Itoa(i), w.noise(100))
