@@ -310,7 +310,8 @@ func (f *finder) connect(ctx context.Context, address string) (*upstream, error)
 		return nil, err
 	}
 	u := &upstream{address: address}
-	if u.link, err = transport.DialEdge(ctx, conn, f.helloTo(address)); err != nil {
+	hello := f.helloTo(address)
+	if u.link, err = transport.DialEdge(ctx, conn, hello); err != nil {
 		return nil, err
 	}
 	u.welcome, err = fromJSON[welcome](u.link.Call(ctx, methodGreet, e.greeting(), 0))
@@ -318,7 +319,7 @@ func (f *finder) connect(ctx context.Context, address string) (*upstream, error)
 		u.close()
 		return nil, &transport.RefusedError{Peer: u.link.Peer.Name, ByPeer: true, Err: fmt.Errorf("the cluster's datacenter is %s, not %s; start the edge with --datacenter %[1]s", dc, e.cfg.Datacenter)}
 	}
-	if err != nil {
+	if err = cmp.Or(err, checkSameCluster(hello.ClusterID, u.welcome.Cluster.ID)); err != nil {
 		u.close()
 		if isRefusal(err) {
 			return nil, &transport.RefusedError{Peer: u.link.Peer.Name, ByPeer: true, Err: err}

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -155,11 +156,11 @@ func (m *memberSource) applied(site string, p progress) (revision uint64, level 
 	return m.index.applied(site, p)
 }
 
-func (m *memberSource) admit(ctx context.Context, r command.EdgeRecord) error {
+func (m *memberSource) admit(ctx context.Context, cluster string, r command.EdgeRecord) error {
 	var known command.EdgeRecord
 	read := func(v command.View) (err error) {
 		known, err = command.ReadEdge(v, r.Name)
-		return err
+		return cmp.Or(checkSameCluster(cluster, v.Cluster().ID), err)
 	}
 	if _, err := m.member.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, read); err != nil || known.SameAs(r) {
 		return err

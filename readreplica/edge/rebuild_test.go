@@ -98,3 +98,35 @@ func TestForeignNodes_HomeNamesThemUntilTheyJoin(t *testing.T) {
 		}
 	})
 }
+
+// The handshake cannot compare the clusters while the upstream has none yet.
+func TestEdge_RefusesAnUpstreamThatJoinsAnotherClusterLater(t *testing.T) {
+	for _, role := range []command.Role{command.RoleVoter, command.RoleEdge} {
+		t.Run(string(role), func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHome(1)
+				shop := w.startSite("shop", 2)
+				old, upstream := shop[1], shop[0]
+				old.put("key", "first cluster")
+				stop(shop...)
+				w.replaceCluster(n1)
+				n1.fill("new/", 20, 10)
+				n1.put("key", "second cluster")
+				if upstream.cfg.DataDir = w.TempDir(); role == command.RoleVoter {
+					upstream = w.add("n2", home, role)
+				}
+				old.cfg.Join = []string{upstream.cfg.Raft}
+				w.cut([]*host{old, upstream}, w.voters)
+				launch(upstream, old)
+				time.Sleep(time.Second)
+				w.heal()
+				w.cut([]*host{old}, w.voters)
+				w.awaitValue(settleTime, "key", "second cluster", upstream)
+				throughout(30*time.Second, time.Second, func() { old.expect("key", "first cluster") })
+				if _, ok := n1.reports()[old.name]; ok {
+					w.Errorf("the new cluster has registered %s", old)
+				}
+			})
+		})
+	}
+}

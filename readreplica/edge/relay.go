@@ -86,7 +86,7 @@ func (r *relay) applied(_ string, p progress) (revision uint64, level bool) {
 
 // admit registers an edge through this edge's upstream, if it can. A site that is cut off feeds a new
 // edge anyway, because the edge's certificate proves that it belongs to the site.
-func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
+func (r *relay) admit(ctx context.Context, cluster string, record command.EdgeRecord) error {
 	known := recordIn(r.edge.cfg.Replica.State().Catalog, record.Name)
 	if err := known.CheckRemoved(record.ID); err != nil {
 		return err
@@ -94,6 +94,9 @@ func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 	u := r.edge.upstream.Load()
 	if u == nil || !u.currentRoute().Home || known.SameAs(record) {
 		return nil
+	}
+	if err := checkSameCluster(cluster, u.welcome.Cluster.ID); err != nil {
+		return err
 	}
 	if rival := known.ID != "" && known.ID != record.ID; !rival && slices.Contains(u.currentRoute().Path, record.Name) {
 		return nil // it feeds this edge, and so registers itself

@@ -32,8 +32,9 @@ type Backend interface {
 
 // source is the part of an upstream that differs between a member and a relay.
 type source interface {
-	// admit returns an error unless the edge may be fed. It registers the edge if necessary.
-	admit(ctx context.Context, r command.EdgeRecord) error
+	// admit returns an error unless the edge may be fed. It registers the edge if necessary. cluster is
+	// the ID from the link's handshake, or "" if the other side had no replica.
+	admit(ctx context.Context, cluster string, r command.EdgeRecord) error
 	// checkUnregistered returns an error unless an edge may be fed although the site's catalog has
 	// no record of it.
 	checkUnregistered(edge command.Hello) error
@@ -301,10 +302,19 @@ func (ss *session) admitInTurn(ctx context.Context, r command.EdgeRecord) error 
 	select {
 	case ss.admitting <- struct{}{}:
 		defer func() { <-ss.admitting }()
-		return ss.source.admit(ctx, r)
+		return ss.source.admit(ctx, ss.peer.ClusterID, r)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// checkSameCluster repeats a check of the handshake, which passes if the upstream has no cluster yet. An edge
+// that followed the upstream into another cluster would replace its data.
+func checkSameCluster(ofEdge, ofUpstream string) error {
+	if ofEdge != "" && ofUpstream != "" && ofEdge != ofUpstream {
+		return command.ErrWrongCluster.With("the edge is in cluster %s, and its upstream is in cluster %s", ofEdge, ofUpstream)
+	}
+	return nil
 }
 
 // open returns the state that the edge may have, after checking that it has not been removed.
@@ -316,6 +326,9 @@ func (ss *session) open() (*offer, error) {
 	record := recordIn(o.catalog, ss.peer.Name)
 	if err = record.CheckRemoved(ss.peer.ID); err == nil && record.ID != ss.peer.ID {
 		err = ss.source.checkUnregistered(ss.peer)
+	}
+	if foreign := checkSameCluster(ss.peer.ClusterID, o.view.Cluster().ID); foreign != nil {
+		err = foreign
 	}
 	if err == nil {
 		err = ss.checkEnforces(o)
