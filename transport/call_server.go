@@ -17,7 +17,9 @@ const maxServed = 1 << 14
 // servedLink is the server side of a call connection.
 type servedLink struct {
 	*link
-	ctx context.Context // canceled when the connection closes
+	// sameCluster is set once both nodes are known to be in one cluster. Only handleFrame uses it.
+	sameCluster bool
+	ctx         context.Context // canceled when the connection closes
 
 	calls map[uint64]context.CancelFunc // calls in progress; guarded by link.mu
 }
@@ -70,6 +72,9 @@ func (l *servedLink) handleFrame(f frame) error {
 	if len(f.body) < requestHeader-frameHeader {
 		return errors.New("request is truncated")
 	}
+	if err := l.checkCluster(); err != nil {
+		return err
+	}
 	j := job{l: l, id: f.id, method: f.method, req: f.body[4:]}
 	if ms := binary.BigEndian.Uint32(f.body); ms > 0 {
 		j.ctx, j.cancel = context.WithTimeout(l.ctx, time.Duration(ms)*time.Millisecond)
@@ -93,6 +98,19 @@ func (l *servedLink) handleFrame(f frame) error {
 	}
 	if !l.t.spawn(func() { l.t.worker(j) }) {
 		j.cancel()
+	}
+	return nil
+}
+
+// checkCluster returns an error if this node has joined another cluster than the caller's since the handshake,
+// which admits any caller to a node without a cluster. The caller's next handshake reports the reason.
+func (l *servedLink) checkCluster() error {
+	if l.sameCluster || l.remote.ClusterID == "" {
+		return nil
+	}
+	own := l.t.hello().ClusterID
+	if l.sameCluster = own == l.remote.ClusterID; !l.sameCluster && own != "" {
+		return command.ErrWrongCluster.With("%s is in cluster %s, and this node has joined cluster %s", l.remote.Name, l.remote.ClusterID, own)
 	}
 	return nil
 }

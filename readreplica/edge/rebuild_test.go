@@ -130,3 +130,27 @@ func TestEdge_RefusesAnUpstreamThatJoinsAnotherClusterLater(t *testing.T) {
 		})
 	}
 }
+
+func TestLearner_DoesNotJoinAnotherClusterThroughAVoterThatWasEmpty(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		learner := w.startLearner("east")
+		learner.put("key", "first cluster")
+		stop(learner)
+		w.replaceCluster(n1)
+		n1.put("key", "second cluster")
+		n2 := w.add("n2", home, command.RoleVoter)
+		learner.cfg.Join = []string{n2.cfg.Raft}
+		w.cut([]*host{learner, n2}, w.voters)
+		launch(n2, learner)
+		time.Sleep(20 * time.Second)
+		w.heal()
+		w.cut([]*host{learner}, w.voters)
+		w.awaitValue(settleTime, "key", "second cluster", n2)
+		time.Sleep(30 * time.Second)
+		learner.expect("key", "first cluster")
+		if sites, _, err := n1.kv().Sites(w.ctx); err != nil || len(sites) != 1 {
+			w.Errorf("the new cluster has %d sites, want only its home site; error: %v", len(sites), err)
+		}
+	})
+}
