@@ -100,7 +100,7 @@ func (c *cluster) createPolicy(ctx context.Context, p *command.SitePolicy) (*com
 // warnOfEmptyPrefixes points out prefixes that may be mistyped. They are not an error, because keys often follow later.
 func (c *cluster) warnOfEmptyPrefixes(cmd *cobra.Command, site string, prefixes []string) {
 	for _, prefix := range prefixes {
-		prefix = strings.ReplaceAll(prefix, "{site}", site)
+		prefix = command.ExpandSite(prefix, site)
 		if n, _, err := c.Count(cmd.Context(), prefix); err == nil && n == 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: no key begins with %q yet; if that is a mistake, correct it with holdfast sites set %s\n", prefix, site)
 		}
