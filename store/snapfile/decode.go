@@ -202,7 +202,7 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 	}
 	switch {
 	case string(magic) != stateMagic:
-		return command.ErrSnapshotFile.With("it is a snapshot of another program; what Consul holds comes over by holdfast migrate from FILE, or by kv export and kv import")
+		return command.ErrSnapshotFile.With("it is a snapshot of another program; to import keys from Consul, use holdfast migrate from FILE, or kv export and kv import")
 	case a.meta.Size != size:
 		return command.ErrSnapshotFile.With("%s has %d bytes, not %d as %s says", stateFile, size, a.meta.Size, metaFile)
 	}

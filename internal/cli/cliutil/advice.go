@@ -37,7 +37,7 @@ var adviceByCode = map[string]string{
 	"disk_full":              "delete keys, or free or add disk space on the voters",
 	"diverged":               otherNode + " while this node repairs its replica",
 	"edge_too_old":           "upgrade the edge, its relay and the members; holdfast nodes shows their versions",
-	"edge_unreachable":       "holdfast nodes shows when the edge was last heard from",
+	"edge_unreachable":       "holdfast nodes --wide shows when the edge was last heard from",
 	"fenced":                 "use a node at the new home site; to bring this node back, stop it and run holdfast rejoin",
 	"forbidden":              "holdfast acl can shows the token's permissions, and holdfast sites policies shows each site's restrictions",
 	"history_away":           otherNode + ", or try again when this node has received the history",
