@@ -60,7 +60,10 @@ func (s *Server) deleteLock(x *exchange) error {
 		return err
 	}
 	res, err := x.propose(&command.Unlock{Key: key, Session: session})
-	return x.replyOrFail(res.OK, err)
+	if err != nil {
+		return err
+	}
+	return x.replyValue(res.OK)
 }
 
 // deleteWaiter serves DELETE /v1/lock-queue/KEY. It leaves the queue and keeps the session. It releases no lock, because
