@@ -62,5 +62,19 @@ func (a *collector) add(op int, rec command.Record) (more bool) {
 		}
 		a.stored = append(a.stored, rec)
 	}
-	return a.wanted && !a.full || a.stores
+	return a.wantsMore()
+}
+
+// wantsMore reports whether add has a use for another record.
+func (a *collector) wantsMore() bool { return a.wanted && !a.full || a.stores }
+
+// result returns the result of a transaction that has succeeded.
+func (a *collector) result() command.Result {
+	res := command.Result{OK: true, Txn: &command.TxnResult{Records: a.records}}
+	if a.full {
+		// The leader admitted the transaction because its result seemed to fit. Since then the data
+		// has grown, or other transactions in the batch have used the budget.
+		res.Err = command.ErrNotAnswered
+	}
+	return res
 }

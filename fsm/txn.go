@@ -15,8 +15,11 @@ import (
 
 // txn applies a transaction. It passes the records that the operations return to the collector.
 func txn(b *store.Batch, c *command.Txn, a *collector) (res command.Result, err error) {
-	d := newDraft(b, len(c.Ops))
 	a.begin(len(c.Ops))
+	if sets := independentSets(c.Ops); sets != nil {
+		return setAll(b, c, sets, a)
+	}
+	d := newDraft(b, len(c.Ops))
 	a.counts = a.stores && slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool { return op.Verb == command.VerbIncr })
 	res.Txn, err = c.Run(func(i int, op *command.TxnOp) ([]command.Record, string, error) {
 		var failed error
@@ -37,13 +40,7 @@ func txn(b *store.Batch, c *command.Txn, a *collector) (res command.Result, err 
 		}
 		return res, err
 	}
-	res.OK, res.Txn.Records = true, a.records
-	if a.full {
-		// The leader admitted the transaction because its result seemed to fit. Since then the data
-		// has grown, or other transactions in the batch have used the budget.
-		res.Err = command.ErrNotAnswered
-	}
-	return res, d.apply()
+	return a.result(), d.apply()
 }
 
 // draft is an overlay on a batch that holds the changes of a transaction so far. The batch does not
