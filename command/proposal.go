@@ -21,8 +21,14 @@ func AppendProposal(entry []byte, p *Proposal) []byte {
 	const maxFixed = 1 + 8 + 3*binary.MaxVarintLen64
 	maxHead := maxFixed + len(p.Author)
 	room := 64
-	if put, ok := p.Command.(*Put); ok {
-		room = 32 + len(put.Session) + len(put.Key) + len(put.Value)
+	switch c := p.Command.(type) {
+	case *Put:
+		room = 32 + len(c.Session) + len(c.Key) + len(c.Value)
+	case *Txn:
+		for i := range c.Ops {
+			op := &c.Ops[i]
+			room += 32 + len(op.Session) + len(op.Key) + len(op.Value)
+		}
 	}
 	full := p.Command.append(make([]byte, maxHead, maxHead+room))
 	body := full[maxHead:]
