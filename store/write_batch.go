@@ -246,8 +246,9 @@ func (b *Batch) GetToReplace(key string, value []byte, flags uint64) (rec comman
 
 // replaced returns the results of GetToReplace for an existing key whose last change is l.
 func (b *Batch) replaced(key string, l located, value []byte, flags uint64) (rec command.Record, same bool, err error) {
-	if l.change == nil && !l.stored.HasMore && l.stored.Differs(value, flags) {
-		return command.Record{Key: key, Flags: l.stored.Flags, CreateRevision: l.stored.Created, ModifyRevision: l.at.Rev}, false, nil
+	// Even in a memtable, the old value is rarely in the CPU's cache.
+	if p := l.pointer(); !p.HasMore && p.Differs(value, flags) {
+		return command.Record{Key: key, Flags: p.Flags, CreateRevision: p.Created, ModifyRevision: l.at.Rev}, false, nil
 	}
 	rec, err = b.peek(key, l)
 	if same = rec.Content().Without(command.AttrLifetime).Equal(command.Content{Value: value, Flags: flags}); !same {

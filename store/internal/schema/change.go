@@ -89,7 +89,8 @@ type Change struct {
 	At, Prev Position
 	Table    Table
 	Deleted  bool
-	bodyAt   uint8 // offset of the body in Enc
+	bodyAt   uint8  // offset of the body in Enc
+	valueSum uint32 // CRC-32C of the value if Encode has computed it, and otherwise 0
 	// Rec is the key's record after the change. For a delete, only Key and ModifyRevision are set.
 	// Rec.Value, and the Key of a delete, share memory with Enc.
 	Rec command.Record
@@ -206,6 +207,7 @@ func (c *Change) Encode(b []byte, h Header, author []byte) []byte {
 		b = bytesutil.AppendText(b, c.Rec.Value)
 		n := len(c.Rec.Value)
 		c.Rec.Value = b[len(b)-n : len(b) : len(b)]
+		c.valueSum = bytesutil.CRC32C(0, c.Rec.Value)
 	}
 	c.Enc = b[start:len(b):len(b)]
 	if c.Deleted {

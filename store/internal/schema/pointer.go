@@ -33,9 +33,13 @@ func (c *Change) Pointer() Pointer {
 	if c.Deleted {
 		return Pointer{At: c.At, Deleted: true}
 	}
+	sum := c.valueSum
+	if sum == 0 {
+		sum = bytesutil.CRC32C(0, c.Rec.Value)
+	}
 	return Pointer{
 		At: c.At, Created: c.Rec.CreateRevision, Flags: c.Rec.Flags,
-		Size: uint64(len(c.Rec.Value)), Sum: bytesutil.CRC32C(0, c.Rec.Value),
+		Size: uint64(len(c.Rec.Value)), Sum: sum,
 		HasMore: c.Rec.LockIndex != 0 || c.Rec.Session != "" || c.Rec.TTL != 0,
 	}
 }
