@@ -144,15 +144,17 @@ func (s *State) flushDue() (due time.Duration, ok bool) {
 	}
 }
 
-// readyToFlush reports whether the active memtable is large enough to be flushed. Small changes
-// benefit from waiting, because more of them then share a page of the keys table. Large changes
-// fill their own pages, so waiting would only cost memory, and they are flushed early. There is no
-// early flush while the file is corrupt, because a flush can invalidate a pending repair request.
+// readyToFlush reports whether the active memtable is large enough to be flushed. Small changes of different
+// keys benefit from waiting, because more of them then share a page of the keys table. Large changes fill
+// their own pages, and superseded changes are not in that table. Waiting would only cost memory and garbage
+// collection, so a memtable of such changes is flushed early. There is no early flush while the file is
+// corrupt, because a flush can invalidate a pending repair request.
 func (s *State) readyToFlush(ver *stateVersion) bool {
-	const largeChange = 16 << 10
+	const largeChange, manySuperseded = 16 << 10, 32 << 10
 	m := ver.active
 	large := m.bytes >= flushBytes && m.bytes >= largeChange*int64(len(m.history))
-	return m.bytes >= s.bufferBound() || large && len(ver.file.corruption.ranges()) == 0
+	superseded := len(m.history)-m.keys.Len() >= max(manySuperseded, m.keys.Len())
+	return m.bytes >= s.bufferBound() || (large || superseded) && len(ver.file.corruption.ranges()) == 0
 }
 
 // flushOnce writes all published changes to the file. When it returns, the changes are durable, or

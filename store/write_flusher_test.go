@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -90,6 +91,22 @@ func TestFlusher_FlushesLargeValuesEarly(t *testing.T) {
 	eventually(t, "a flush of large values", func() bool { return large.Stats().Flushes > 0 })
 	if due, _ := small.flushDue(); due <= 0 || small.Stats().Flushes > 0 {
 		t.Error("small values do not wait")
+	}
+}
+
+func TestReadyToFlush_DoesNotKeepManySupersededChanges(t *testing.T) {
+	s := openTestState(t, StateConfig{})
+	for _, tc := range []struct {
+		keys, changes int
+		want          bool
+	}{{100, 20_000, false}, {100, 40_000, true}, {50_000, 90_000, false}} {
+		ver := &stateVersion{active: newMemtable(), file: s.current.Load().file}
+		for i := range tc.changes {
+			ver.active.add(&schema.Change{Rec: command.Record{Key: fmt.Sprint(i % tc.keys)}})
+		}
+		if got := s.readyToFlush(ver); got != tc.want {
+			t.Errorf("%d changes of %d keys: got %v, want %v", tc.changes, tc.keys, got, tc.want)
+		}
 	}
 }
 
