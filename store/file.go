@@ -713,7 +713,7 @@ func (t *fileTx) changeFast(p schema.Position, key string, c *schema.Change) (er
 		return err
 	}
 	at := p.Bytes()
-	enc, err := t.shared.pages.GetUnverified(root, at[:])
+	enc, err := t.shared.pages.GetUnverified(root, &t.history, at[:])
 	if err != nil {
 		return err
 	}

@@ -9,17 +9,19 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 )
 
 // fileTx is one reader's handle on a read transaction of the state file. It is not safe for
 // concurrent use.
 type fileTx struct {
-	file   *stateFile
-	shared *readTx
-	pages  *pages.View   // for lookups and cursors: the view of shared, or a brief copy of it
-	tables *tableRoots   // set by the first read
-	idle   *pages.Cursor // a cursor over the keys table that the next scan can reuse, or nil
+	file    *stateFile
+	shared  *readTx
+	pages   *pages.View   // for lookups and cursors: the view of shared, or a brief copy of it
+	tables  *tableRoots   // set by the first read
+	idle    *pages.Cursor // a cursor over the keys table that the next scan can reuse, or nil
+	history boltfile.Hint // for the lookups of changeFast
 }
 
 // readTx is a bbolt read transaction. Readers parse its pages themselves, so any number of them can

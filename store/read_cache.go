@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 const (
@@ -93,6 +94,7 @@ type recordScanner struct {
 	v      *View
 	cache  *readCache // may be nil
 	values arena
+	change schema.Change // holds the last record that was read
 }
 
 func (v *View) recordScanner() *recordScanner {
@@ -106,33 +108,43 @@ func (v *View) recordScanner() *recordScanner {
 	return s
 }
 
-// read returns the record that l refers to. The key need be valid only during the call. The cache
-// and the key's deadline apply only if l is the key's newest change.
-func (s *recordScanner) read(key string, l located, newest bool) (command.Record, error) {
-	rec, err := s.stored(key, l, newest)
+// read returns the record that l refers to, which the next call overwrites. The key need be valid only during
+// the call. The cache and the key's deadline apply only if l is the key's newest change.
+func (s *recordScanner) read(key string, l *located, newest bool) (rec *command.Record, err error) {
+	switch rec = &s.change.Rec; {
+	case l.change != nil:
+		*rec = l.change.Rec
+	case newest && s.cache != nil:
+		err = s.loadThroughCache(key, l.at)
+	default:
+		err = s.load(key, l.at)
+	}
 	if err == nil && newest {
-		err = s.v.addExpiry(&rec)
+		err = s.v.addExpiry(rec)
 	}
 	return rec, err
 }
 
-func (s *recordScanner) stored(key string, l located, newest bool) (command.Record, error) {
-	if l.change != nil {
-		return l.change.Rec, nil
+func (s *recordScanner) load(key string, at schema.Position) error {
+	err := s.v.loadRecord(at, strings.Clone(key), &s.change)
+	if err == nil {
+		s.v.ownValue(&s.change.Rec, &s.values)
 	}
-	if !newest {
-		return s.v.record(strings.Clone(key), l, &s.values)
+	return err
+}
+
+func (s *recordScanner) loadThroughCache(key string, at schema.Position) error {
+	rec, cached := &s.change.Rec, false
+	if *rec, cached = s.cache.get(key); cached {
+		return nil
 	}
-	if rec, ok := s.cache.get(key); ok {
-		return rec, nil
-	}
-	rec, err := s.v.record(strings.Clone(key), l, &s.values)
-	if err == nil && s.cache.admits(&rec) { // Unlike in add, the key is a copy already.
-		own := rec
+	err := s.load(key, at)
+	if err == nil && s.cache.admits(rec) { // Unlike in add, the key is a copy already.
+		own := *rec
 		own.Value = bytes.Clone(rec.Value)
 		s.cache.put(own)
 	}
-	return rec, err
+	return err
 }
 
 // trimCache drops the cache if it has not been read since the last call. It also drops a full

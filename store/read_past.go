@@ -84,8 +84,8 @@ func (v *View) errNotBackfilled(rev uint64) error {
 func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) bool) error {
 	records := v.recordScanner()
 	return v.scanAt(prefix, after, rev, func(key string, l located, newest bool) (bool, error) {
-		rec, err := records.read(key, l, newest)
-		return err == nil && fn(rec), err
+		rec, err := records.read(key, &l, newest)
+		return err == nil && fn(*rec), err
 	})
 }
 
@@ -134,12 +134,14 @@ func (v *View) scanAt(prefix, after string, rev uint64, fn func(key string, l lo
 	}
 	back := v.lookback(rev)
 	return v.scan(prefix, skipSystem(prefix, after), true, func(key string, l located) (bool, error) {
-		newest := l.at.Rev <= rev
+		if l.at.Rev <= rev && !l.deleted {
+			return fn(key, l, true)
+		}
 		l, ok, err := back.find(key, l)
 		if err != nil || !ok || l.deleted {
 			return true, err
 		}
-		return fn(key, l, newest)
+		return fn(key, l, false)
 	})
 }
 

@@ -138,8 +138,8 @@ func (v *View) get(key string) (command.Record, error) {
 func (v *View) Scan(prefix, after string, fn func(command.Record) bool) error {
 	records := v.recordScanner()
 	return v.scan(prefix, skipSystem(prefix, after), false, func(key string, l located) (bool, error) {
-		rec, err := records.read(key, l, true)
-		return err == nil && fn(rec), err
+		rec, err := records.read(key, &l, true)
+		return err == nil && fn(*rec), err
 	})
 }
 
@@ -363,15 +363,21 @@ func (o *overlay) record(key string, l located, values *arena) (command.Record, 
 		return l.change.Rec, nil
 	}
 	rec, err := o.peek(key, l)
-	if err != nil || o.borrows && !schema.IsSystem(key) {
-		return rec, err
+	if err == nil {
+		o.ownValue(&rec, values)
 	}
-	if values == nil {
+	return rec, err
+}
+
+// ownValue replaces a value that is in the file with a copy, as described for record.
+func (o *overlay) ownValue(rec *command.Record, values *arena) {
+	switch {
+	case o.borrows && !schema.IsSystem(rec.Key):
+	case values == nil:
 		rec.Value = bytesutil.AppendLarge(make([]byte, 0, len(rec.Value)), rec.Value)
-	} else {
+	default:
 		rec.Value = values.copy(rec.Value)
 	}
-	return rec, nil
 }
 
 // peek is like record, but does not copy the value, which is valid only until the overlay is
@@ -381,13 +387,19 @@ func (o *overlay) peek(key string, l located) (command.Record, error) {
 		return l.change.Rec, nil
 	}
 	var c schema.Change
-	if err := o.load(l.at, key, &c); err != nil {
+	if err := o.loadRecord(l.at, key, &c); err != nil {
 		return command.Record{}, err
 	}
-	if c.Deleted || c.Table != schema.TableKV {
-		return command.Record{}, o.badPointer(key, "it points to a deletion")
-	}
 	return c.Rec, nil
+}
+
+// loadRecord is like load, for a change that must hold a record of key.
+func (o *overlay) loadRecord(p schema.Position, key string, c *schema.Change) error {
+	err := o.load(p, key, c)
+	if err == nil && (c.Deleted || c.Table != schema.TableKV) {
+		return o.badPointer(key, "it points to a deletion")
+	}
+	return err
 }
 
 // badPointer reports and returns corruption of a key's pointer.

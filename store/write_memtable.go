@@ -89,7 +89,7 @@ func (l *memtable) get(key string) (*schema.Change, bool) {
 
 // at returns the change at p, or nil if the memtable does not hold it.
 func (l *memtable) at(p schema.Position) *schema.Change {
-	if l == nil {
+	if l == nil || len(l.history) == 0 || p.Less(l.history[0].At) {
 		return nil
 	}
 	if i := l.from(p); i < len(l.history) && l.history[i].At == p {

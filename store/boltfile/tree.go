@@ -49,9 +49,17 @@ func (t *Tree) malformed(n *Node) error {
 
 // Find returns the element with the given key, or the zero Element if there is none. It does not
 // allocate.
-func (t *Tree) Find(key []byte) (Element, error) {
+func (t *Tree) Find(key []byte) (Element, error) { return t.FindNear(new(Hint), key) }
+
+// FindNear is like Find, but starts at the hint if key is close to it, and updates the hint.
+func (t *Tree) FindNear(h *Hint, key []byte) (Element, error) {
+	id, depth := t.Root, 0
+	if h.moveTo(key) {
+		h.preload(t.Source)
+		id, depth = h.branch.Child(h.branch.At), 1
+	}
 	var n Node
-	for id, depth := t.Root, 0; ; id, depth = n.Child(n.At), depth+1 {
+	for ; ; id, depth = n.Child(n.At), depth+1 {
 		switch err := t.load(&n, id, depth); {
 		case err != nil:
 			return Element{}, err
@@ -62,6 +70,7 @@ func (t *Tree) Find(key []byte) (Element, error) {
 		case n.Leaf:
 			return Element{}, nil
 		}
+		*h = Hint{branch: n, first: n.At, furthest: n.At}
 	}
 }
 

@@ -94,3 +94,54 @@ func TestFindChecked_LooksPastACorruptBranchKey(t *testing.T) {
 		t.Errorf("got %q, %v", e.Key, err)
 	}
 }
+
+// counted is a Source that counts the reads of each page.
+type counted struct {
+	memory
+	reads map[uint64]int
+}
+
+func (c counted) Page(id uint64) ([]byte, error) {
+	c.reads[id]++
+	return c.memory.Page(id)
+}
+
+func TestFindNear_FindsEveryKeyFromEveryHint(t *testing.T) {
+	// Two branches have 20 leaves each, which hold the even keys from 2 to 240.
+	const root = 1000
+	source := counted{memory{}, map[uint64]int{}}
+	source.put(root, "\x02\x7a", root+1, root+2)
+	for branch := range byte(2) {
+		var keys []byte
+		var leaves []uint64
+		for leaf := range byte(20) {
+			first := 2 + 120*branch + 6*leaf
+			source.put(uint64(first), string([]byte{first, first + 2, first + 4}))
+			keys, leaves = append(keys, first), append(leaves, uint64(first))
+		}
+		source.put(root+1+uint64(branch), string(keys), leaves...)
+	}
+	tree, hint := Tree{Source: source, Root: root, Trusted: true}, Hint{}
+	find := func(key byte) {
+		t.Helper()
+		var want []byte
+		if key%2 == 0 && key >= 2 && key <= 240 {
+			want = []byte{key}
+		}
+		if e, err := tree.FindNear(&hint, []byte{key}); err != nil || !slices.Equal(e.Key, want) {
+			t.Fatalf("key %d: got %v and error %v, want %v", key, e.Key, err, want)
+		}
+	}
+	for key := range byte(240) {
+		find(key)
+	}
+	if n := source.reads[root]; n > 24 {
+		t.Errorf("%d of 240 ascending lookups began at the root", n)
+	}
+	for from := range byte(250) {
+		for to := range byte(250) {
+			find(from)
+			find(to)
+		}
+	}
+}

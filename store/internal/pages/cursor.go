@@ -49,7 +49,7 @@ func current(leaf *boltfile.Node) (k, v []byte) {
 // Get returns the value of key in the named table, whose root page is root, or nil if the key is
 // missing.
 func (v *View) Get(table []byte, root uint64, key []byte) ([]byte, error) {
-	b, failed := lookUp(verified{v}, root, key)
+	b, failed := lookUp(verified{v}, root, new(boltfile.Hint), key)
 	if failed == nil {
 		return b, nil
 	}
@@ -67,13 +67,13 @@ func (v *View) Get(table []byte, root uint64, key []byte) ([]byte, error) {
 // GetUnverified is like Get, but skips the page checksums. The caller must verify by other means
 // that the value belongs to key, and must not draw conclusions from an error, a panic or a nil
 // result.
-func (v *View) GetUnverified(root uint64, key []byte) ([]byte, error) {
-	return lookUp(unverified{verified{v}}, root, key)
+func (v *View) GetUnverified(root uint64, hint *boltfile.Hint, key []byte) ([]byte, error) {
+	return lookUp(unverified{verified{v}}, root, hint, key)
 }
 
-func lookUp(source boltfile.Source, root uint64, key []byte) ([]byte, error) {
+func lookUp(source boltfile.Source, root uint64, hint *boltfile.Hint, key []byte) ([]byte, error) {
 	t := boltfile.Tree{Source: source, Root: root, Trusted: true}
-	e, err := t.Find(key)
+	e, err := t.FindNear(hint, key)
 	if e.Bucket {
 		return nil, nil
 	}
