@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
@@ -172,7 +173,8 @@ func (r *request) readResponse(res *http.Response, buf []byte) (a multiplex.Answ
 		return multiplex.ReadAnswer(res, buf)
 	}
 	defer func() { _ = res.Body.Close() }()
-	if *r.leading, buf, err = compact.ReadRecords(res.Body, buf); err != nil {
+	expected, _ := strconv.Atoi(res.Header.Get(compact.CountHeader))
+	if *r.leading, buf, err = compact.ReadRecords(res.Body, buf, expected); err != nil {
 		return a, fmt.Errorf("read the response: %w", err)
 	}
 	return multiplex.Answer{Status: res.StatusCode, Fields: multiplex.FieldsOf(res.Header), Body: buf}, nil

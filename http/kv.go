@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 const (
@@ -138,6 +139,9 @@ func (s *Server) getKey(x *exchange) error {
 		x.setHeader("X-Holdfast-More", "true")
 	}
 	if x.read.hasNextPage {
+		if x.read.total > 0 {
+			x.setHeader(compact.CountHeader, strconv.FormatUint(x.read.total, 10))
+		}
 		return x.stream(func() error { return x.pageAt(x.read.revision, x.page) })
 	}
 	switch {

@@ -26,6 +26,8 @@ type listing struct {
 	from, to    cursor
 	hasNextPage bool
 	revision    uint64
+	// total is the number of records in all pages, or 0 if they have not been counted.
+	total uint64
 }
 
 // cursor is a position in a paged response. It holds the last item written and the number of items
@@ -54,17 +56,30 @@ func (x *exchange) readList(v command.View) (err error) {
 	} else if r.index, err = v.PrefixRevision(r.key); err != nil {
 		return err
 	}
-	if r.more, r.hasNextPage = false, false; x.knows(r.index) {
+	if r.more, r.hasNextPage, r.total = false, false, 0; x.knows(r.index) {
 		return nil
 	}
 	x.openList()
 	if err = x.page(v); err == nil && r.hasNextPage && r.limit > 0 {
 		err = x.countRest(v)
+	} else if err == nil && r.hasNextPage && x.countsAhead() {
+		r.total, _, _ = v.TreeSize(r.key) // a later page reports the error
 	}
 	// Listing the key names of an empty store returns an empty list. Any other empty listing is a
 	// 404.
 	r.found = r.to.count > 0 || r.key == "" && x.q.has(paramKeys)
 	return err
+}
+
+// countsAhead reports whether a listing of several pages gets compact.CountHeader. It does if the client has a use
+// for it, and the records can be counted without reading them.
+func (x *exchange) countsAhead() bool {
+	r := &x.read
+	if !x.compact || x.q.has(paramKeys) || r.past > 0 || r.from.after != "" || x.s.isEdge() {
+		return false
+	}
+	who := x.identity()
+	return who == nil || x.listsAll(who.Authorizer, r.key)
 }
 
 // page appends the items from x.read.from on until the page is full or the listing ends.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 // nodeWithManyKeys returns a node with enough keys under t/ for a listing of many pages.
@@ -110,4 +111,17 @@ func TestListing_ReportsKnownCorruptionInALaterPage(t *testing.T) {
 	w := ask(t, s, "GET", "/v1/kv/t/?recurse", nil)
 	want(t, w, 500, command.ErrCorrupt.Error())
 	wantHeaders(t, w, "X-Consul-Index", "")
+}
+
+func TestListing_AnnouncesTheCountOnlyIfItIsThatOfTheResponse(t *testing.T) {
+	s := newTestServer(t, nodeWithManyKeys())
+	for query, want := range map[string]string{
+		"?recurse": "3000", "1?recurse": "1000", "000?recurse": "", "?recurse&pretty": "",
+		"?recurse&after=t/0999/x": "", "?recurse&limit=2000": "", "?recurse&rev=1": "",
+	} {
+		w := ask(t, s, "GET", "/v1/kv/t/"+query, nil, "Accept", compact.ContentType+", application/json")
+		if got := w.Header().Get(compact.CountHeader); w.Code != nethttp.StatusOK || got != want {
+			t.Errorf("%s: got status %d and count %q, want count %q", query, w.Code, got, want)
+		}
+	}
 }

@@ -37,6 +37,9 @@ const (
 	// ExportType asks for an export as a list of records, whose media type is ContentType. Older clients offer
 	// ContentType in all requests, but can read an export only as JSON.
 	ExportType = "application/vnd.holdfast.compact-export"
+	// CountHeader is an optional header of a long list of records. It has their number, so that the client can
+	// allocate its result once.
+	CountHeader = "X-Holdfast-Count"
 	// StreamField precedes each item in a stream.
 	StreamField = "item:\n"
 	// SizeLen is the length of the size with which an item begins.

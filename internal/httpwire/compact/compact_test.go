@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"strconv"
 	"testing"
 	"time"
 
@@ -102,4 +103,27 @@ func FuzzChanges(f *testing.F) {
 			t.Errorf("%+v became %+v, %v", changes, got, err)
 		}
 	})
+}
+
+func TestReadRecords_UsesTheExpectedCountOnlyForCapacity(t *testing.T) {
+	var list []byte
+	want := make([]command.Record, 1000)
+	for i := range want {
+		if want[i] = (command.Record{Key: strconv.Itoa(i), Value: make([]byte, 2000)}); i == 500 {
+			want[i].Value = make([]byte, 3*partSize)
+		}
+		list = AppendRecord(list, &want[i])
+	}
+	for _, expected := range []int{-1, 0, 300, len(want), math.MaxInt} {
+		leading, rest, err := ReadRecords(bytes.NewReader(AppendEnd(list)), nil, expected)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := cap(leading); expected == len(want) && got != expected || got > maxAhead*len(want) {
+			t.Errorf("%d expected: the capacity is %d", expected, got)
+		}
+		if last, err := Records(rest); err != nil || !reflect.DeepEqual(append(leading, last...), want) {
+			t.Errorf("%d expected: the records differ, error %v", expected, err)
+		}
+	}
 }

@@ -20,11 +20,15 @@ func Records(list []byte) ([]command.Record, error) {
 }
 
 // partSize is the number of bytes that ReadRecords reads before it decodes them.
-const partSize = 1 << 20
+const partSize = 256 << 10
+
+// maxAhead limits how many records ReadRecords allocates for each one that has arrived.
+const maxAhead = 256
 
 // ReadRecords reads a list of records, and decodes the leading records of a long one while the rest is
 // still arriving. The result rest is the list of the remaining records, for [Records]. It is in room if it fits.
-func ReadRecords(r io.Reader, room []byte) (leading []command.Record, rest []byte, err error) {
+// The argument expected is the value of [CountHeader], or 0. It affects only the capacity of the result.
+func ReadRecords(r io.Reader, room []byte, expected int) (leading []command.Record, rest []byte, err error) {
 	for rest = room[:0]; ; {
 		buffer := bytes.NewBuffer(rest)
 		n, err := buffer.ReadFrom(io.LimitReader(r, partSize))
@@ -36,8 +40,12 @@ func ReadRecords(r io.Reader, room []byte) (leading []command.Record, rest []byt
 			continue
 		}
 		d := decoder{left: size}
-		if cap(leading)-len(leading) < 2*count { // Grow early, so that the last records are unlikely to cause a copy.
-			leading = append(make([]command.Record, 0, 2*(len(leading)+count)), leading...)
+		if arrived := len(leading) + count; arrived > cap(leading) {
+			capacity := 2 * arrived
+			if expected >= arrived {
+				capacity = min(expected, maxAhead*arrived)
+			}
+			leading = append(make([]command.Record, 0, capacity), leading...)
 		}
 		if leading, err = appendItems(leading, rest, count, d.record); err != nil {
 			return nil, nil, err
