@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 const (
@@ -50,6 +49,14 @@ func (t *fileTx) cache() *readCache {
 	}
 }
 
+// cache returns the cache of the view's transaction, or nil if the view must not use one.
+func (v *View) cache() *readCache {
+	if v.limit > 0 || v.file == nil {
+		return nil
+	}
+	return v.file.cache()
+}
+
 func (c *readCache) get(key string) (rec command.Record, ok bool) {
 	if c == nil {
 		return rec, false
@@ -87,64 +94,6 @@ func (c *readCache) put(rec command.Record) {
 		c.records = map[string]command.Record{}
 	}
 	c.records[rec.Key] = rec
-}
-
-// recordScanner reads the records of a scan, through the cache where that is possible.
-type recordScanner struct {
-	v      *View
-	cache  *readCache // may be nil
-	values arena
-	change schema.Change // holds the last record that was read
-}
-
-func (v *View) recordScanner() *recordScanner {
-	s := &recordScanner{v: v}
-	if v.limit == 0 && v.file != nil {
-		s.cache = v.file.cache()
-	}
-	if s.cache.isFull() { // The misses of a long scan would cost more than its hits save.
-		s.cache = nil
-	}
-	return s
-}
-
-// read returns the record that l refers to, which the next call overwrites. The key need be valid only during
-// the call. The cache and the key's deadline apply only if l is the key's newest change.
-func (s *recordScanner) read(key string, l *located, newest bool) (rec *command.Record, err error) {
-	switch rec = &s.change.Rec; {
-	case l.change != nil:
-		*rec = l.change.Rec
-	case newest && s.cache != nil:
-		err = s.loadThroughCache(key, l.at)
-	default:
-		err = s.load(key, l.at)
-	}
-	if err == nil && newest {
-		err = s.v.addExpiry(rec)
-	}
-	return rec, err
-}
-
-func (s *recordScanner) load(key string, at schema.Position) error {
-	err := s.v.loadRecord(at, strings.Clone(key), &s.change)
-	if err == nil {
-		s.v.ownValue(&s.change.Rec, &s.values)
-	}
-	return err
-}
-
-func (s *recordScanner) loadThroughCache(key string, at schema.Position) error {
-	rec, cached := &s.change.Rec, false
-	if *rec, cached = s.cache.get(key); cached {
-		return nil
-	}
-	err := s.load(key, at)
-	if err == nil && s.cache.admits(rec) { // Unlike in add, the key is a copy already.
-		own := *rec
-		own.Value = bytes.Clone(rec.Value)
-		s.cache.put(own)
-	}
-	return err
 }
 
 // trimCache drops the cache if it has not been read since the last call. It also drops a full

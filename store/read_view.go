@@ -103,8 +103,14 @@ func (v *View) Stamp() (command.Stamp, time.Time) {
 // command.ErrCorrupt if its data is corrupt.
 func (v *View) Get(key string) (command.Record, error) {
 	rec, err := v.get(key)
-	if err == nil {
-		err = v.addExpiry(&rec)
+	if err == nil && rec.TTL != 0 {
+		err = v.addExpiry(&rec, v.cache(), func() (expiry, error) {
+			l, ok, err := v.find(key, false)
+			if err != nil || !ok {
+				return expiry{}, err
+			}
+			return v.expiryAt(&v.version.meta, key, l)
+		})
 	}
 	return rec, err
 }
@@ -113,8 +119,8 @@ func (v *View) Get(key string) (command.Record, error) {
 func (v *View) get(key string) (command.Record, error) {
 	buffered := v.buffered(key)
 	var cache *readCache
-	if buffered == nil && v.limit == 0 && v.file != nil { // the result depends on the file alone
-		cache = v.file.cache()
+	if buffered == nil { // the result depends on the file alone
+		cache = v.cache()
 	}
 	if rec, ok := cache.get(key); ok {
 		return rec, nil

@@ -169,25 +169,17 @@ func (b *Batch) storeExpiry(key string, e expiry) {
 // cachedExpiry, followed by a key, names the key's expiry in the read cache, whether it is stored or implied.
 const cachedExpiry = schema.SystemSpace + "e:"
 
-// addExpiry sets the Expires field of rec, which must be the current record of its key.
-func (v *View) addExpiry(rec *command.Record) error {
-	if rec.TTL == 0 {
-		return nil
-	}
-	m, buffered := &v.version.meta, v.buffered(rec.Key)
-	var cache *readCache
-	if buffered == nil && v.limit == 0 && v.file != nil && v.buffered(spaceExpiry+rec.Key) == nil {
-		cache = v.file.cache()
-	}
-	if cached, ok := cache.get(cachedExpiry + rec.Key); ok {
+// addExpiry sets the Expires field of rec, which must be the current record of a key with a TTL. It calls
+// read unless the cache, which may be nil, has the key's expiry.
+func (v *View) addExpiry(rec *command.Record, cache *readCache, read func() (expiry, error)) error {
+	m := &v.version.meta
+	if cache == nil || v.buffered(rec.Key) != nil || v.buffered(spaceExpiry+rec.Key) != nil {
+		cache = nil
+	} else if cached, ok := cache.get(cachedExpiry + rec.Key); ok {
 		rec.Expires = storedExpiry(&cached).wallTime(m)
 		return nil
 	}
-	l, ok, err := v.locate(rec.Key, buffered, false)
-	if err != nil || !ok {
-		return err
-	}
-	e, err := v.expiryAt(m, rec.Key, l)
+	e, err := read()
 	if rec.Expires = e.wallTime(m); err == nil && cache != nil {
 		value, flags := e.encode()
 		cache.add(command.Record{Key: cachedExpiry + rec.Key, Value: value, Flags: flags})

@@ -96,11 +96,23 @@ func (o *overlay) expiryAt(m *schema.Meta, key string, l located) (expiry, error
 	case err != nil:
 		return expiry{}, err
 	case ok && !at.deleted:
-		rec, err := o.peek(name, at)
-		if err != nil {
-			return expiry{}, err
-		}
-		return storedExpiry(&rec), nil
+		return o.readExpiry(name, at)
+	}
+	return o.impliedExpiryAt(m, key, l)
+}
+
+// readExpiry reads the record under spaceExpiry that has the given name and the last change l.
+func (o *overlay) readExpiry(name string, l located) (expiry, error) {
+	rec, err := o.peek(name, l)
+	if err != nil {
+		return expiry{}, err
+	}
+	return storedExpiry(&rec), nil
+}
+
+// impliedExpiryAt is like expiryAt, for a key that has no record under spaceExpiry.
+func (o *overlay) impliedExpiryAt(m *schema.Meta, key string, l located) (expiry, error) {
+	switch {
 	case m.Level < command.LevelFleets || l.at.K != 0:
 		return expiry{}, nil
 	case l.change != nil:
