@@ -75,11 +75,8 @@ func (x *exchange) readList(v command.View) (err error) {
 // for it, and the records can be counted without reading them.
 func (x *exchange) countsAhead() bool {
 	r := &x.read
-	if !x.compact || x.q.has(paramKeys) || r.past > 0 || r.from.after != "" || x.s.isEdge() {
-		return false
-	}
-	who := x.identity()
-	return who == nil || x.listsAll(who.Authorizer, r.key)
+	whole := r.past == 0 && r.from.after == "" && (x.guard == nil || x.mayReadTree(r.key))
+	return whole && x.compact && !x.q.has(paramKeys) && !x.s.isEdge()
 }
 
 // page appends the items from x.read.from on until the page is full or the listing ends.
