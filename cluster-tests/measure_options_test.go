@@ -25,8 +25,9 @@ var (
 	optionsTurn   = flag.Duration("options-turn", 50*time.Millisecond, "TestMeasureOptions: the CPU time of a turn of the plain operation; 20s includes the flushes of the state file")
 )
 
-// A cell gets more than minTurns if its cost seems too high, so that noise does not flag it.
-const minTurns, maxTurns = 3, 9
+// A cell gets more than minTurns if its cost seems too high, so that noise does not flag it. Those
+// turns are longer by laterTurnFactor.
+const minTurns, maxTurns, laterTurnFactor = 3, 11, 4
 
 // dataOperation is an operation of the client. Each function returns an error unless the result is as expected.
 type dataOperation struct {
@@ -45,12 +46,15 @@ const (
 
 var valueSizes, batchSizes, listSizes, historySizes = []int{256, 16384}, []int{2, 64}, []int{10, 1000}, []int{2, 100}
 
+// longListSizes adds a list that does not fit into the read cache of a member.
+var longListSizes = []int{10, 1000, 30_000}
+
 var dataOperations = []dataOperation{
 	{"get", "bytes", valueSizes, optionsOfReads + " TTL past", nil, func(c *dataCall) error {
 		rec, _, err := c.api.Get(c.ctx, c.stored("value"), c.reads...)
 		return expectResult(len(rec.Value), c.size, err)
 	}},
-	{"list", "keys", listSizes, optionsOfReads + " TTL past", nil, func(c *dataCall) error {
+	{"list", "keys", longListSizes, optionsOfReads + " TTL past", nil, func(c *dataCall) error {
 		records, _, err := c.api.List(c.ctx, c.stored("list"), c.reads...)
 		return expectResult(len(records), c.size, err)
 	}},
@@ -62,7 +66,7 @@ var dataOperations = []dataOperation{
 		n, _, err := c.api.Count(c.ctx, c.stored("list"), c.reads...)
 		return expectResult(int(n), c.size, err)
 	}},
-	{"export", "keys", listSizes, optionsOfReads + " past", nil, func(c *dataCall) error {
+	{"export", "keys", longListSizes, optionsOfReads + " TTL past", nil, func(c *dataCall) error {
 		n := 0
 		_, err := c.api.Export(c.ctx, c.stored("list"), func(client.Pair) error { n++; return nil }, c.reads...)
 		return expectResult(n, c.size, err)
@@ -147,7 +151,7 @@ var dataOperations = []dataOperation{
 // costReasons explains the cells that may cost over a third more than the plain operation.
 var costReasons = []struct{ cells, reason string }{
 	{`once$`, "stores the result"},
-	{`^(list|fill a cache|transaction/.*gets)/.*/TTL$`, "reads each deadline"},
+	{`^(list|export|fill a cache|transaction/.*gets)/.*/TTL$`, "reads each deadline"},
 	{`/64 .*/TTL$`, "updates each deadline"},
 	{`/schema$`, "parses each value"},
 	{`/consistent$`, "asks the voters"},
@@ -216,6 +220,9 @@ func measureInTurns(row *measurement, cells []*optionsCell) error {
 		for i, c := range cells {
 			row.add(c.option, cpuPerCall.name, 1000*millis(costs[i]))
 			row.add(c.option, relativeCost.name, float64(costs[i])/float64(costs[0]))
+		}
+		if turn == minTurns {
+			perWorker *= laterTurnFactor
 		}
 		if turn >= minTurns && turn%2 == 1 {
 			cells = slices.DeleteFunc(cells, func(c *optionsCell) bool { return c != plain && costReason(row, c.option) != unexplained })
@@ -294,7 +301,7 @@ func startOptionsCluster(t *testing.T, acl bool) *optionsCluster {
 func (c *optionsCluster) storeDataSets(parts int) (revision uint64) {
 	for _, option := range []string{"plain", "TTL"} {
 		call := dataCall{optionsCell: c.cell(dataOperation{}, 0, "voter", option)}
-		for _, call.size = range listSizes {
+		for _, call.size = range longListSizes {
 			c.must(call.importTree(call.stored("list"), call.size/parts))
 		}
 		for _, call.size = range valueSizes {
