@@ -75,7 +75,7 @@ func (x *exchange) readList(v command.View) (err error) {
 // for it, and the records can be counted without reading them.
 func (x *exchange) countsAhead() bool {
 	r := &x.read
-	whole := r.past == 0 && r.from.after == "" && (x.guard == nil || x.mayReadTree(r.key))
+	whole := r.past == 0 && r.from.after == "" && x.mayReadTree(r.key)
 	return whole && x.compact && !x.q.has(paramKeys) && !x.s.isEdge()
 }
 
