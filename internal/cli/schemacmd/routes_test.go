@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
-// join starts a node of a remote site in this process.
+// join starts a node of a remote site in this process, and waits until it serves reads.
 func join(t *testing.T, leader *clitest.Node, role string) *clitest.Node {
 	free := clitest.FreeAddresses(t, 2)
 	args := []string{"--node", role, "--site", role, "--role", role, "--join", leader.Config.Raft, "--log-level=error", "--data-dir", filepath.Join(t.TempDir(), role), "--http", free[0]}
@@ -25,6 +25,7 @@ func join(t *testing.T, leader *clitest.Node, role string) *clitest.Node {
 	n := &clitest.Node{T: t, Config: cfg}
 	n.Start()
 	t.Cleanup(func() { _ = n.Stop() })
+	n.Request(http.MethodGet, "/v1/kv/c/?count&consistent", "")
 	return n
 }
 
