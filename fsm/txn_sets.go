@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// A transaction that only sets different keys cannot fail, and none of its operations sees another, so it
+// A transaction that only sets different keys has no conditions, and none of its operations sees another, so it
 // needs no draft. Its changes and its result must be exactly those that a draft would give, because members
 // that run an earlier release use one.
 

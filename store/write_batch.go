@@ -246,7 +246,7 @@ func (b *Batch) GetToReplace(key string, value []byte, flags uint64) (rec comman
 
 // replaced returns the results of GetToReplace for an existing key whose last change is l.
 func (b *Batch) replaced(key string, l located, value []byte, flags uint64) (rec command.Record, same bool, err error) {
-	// Even in a memtable, the old value is rarely in the CPU's cache.
+	// Compare checksums first, because even a value in a memtable is rarely in the CPU's cache.
 	if p := l.pointer(); !p.HasMore && p.Differs(value, flags) {
 		return command.Record{Key: key, Flags: p.Flags, CreateRevision: p.Created, ModifyRevision: l.at.Rev}, false, nil
 	}

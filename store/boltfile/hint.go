@@ -2,18 +2,18 @@ package boltfile
 
 import "bytes"
 
-// A Hint speeds up a series of lookups whose keys ascend roughly. It remembers the branch above the last leaf,
+// A Hint speeds up a series of lookups in roughly ascending key order. It remembers the branch above the last leaf,
 // so it is valid for only one trusted Tree in one transaction. The zero value is ready to use.
 type Hint struct {
-	branch Node
-	// These fields describe the lookups since the last one that began at the root.
-	lookups         int
-	first, furthest int  // the first and the highest child of branch that they have selected
-	read            byte // keeps the compiler from removing the reads in preload
+	branch   Node
+	lookups  int  // the number of lookups that have started at branch instead of the root
+	first    int  // the index of the child that was selected when branch was stored
+	furthest int  // the index of the last child that preload has read or skipped
+	read     byte // keeps the compiler from removing the reads in preload
 }
 
 const (
-	// hintReach is the number of leaves by which a key may be away from the previous one.
+	// hintReach is the maximum distance from the previous key, in leaves, at which a hint is used.
 	hintReach = 12
 	// denseLookups is the number of lookups per leaf from which preloading a leaf saves time.
 	denseLookups = 2

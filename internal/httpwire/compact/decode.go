@@ -22,7 +22,8 @@ func Records(list []byte) ([]command.Record, error) {
 // partSize is the number of bytes that ReadRecords reads before it decodes them.
 const partSize = 256 << 10
 
-// maxAhead limits how many records ReadRecords allocates for each one that has arrived.
+// maxAhead keeps a wrong [CountHeader] from causing a huge allocation. The capacity of the result is at
+// most this multiple of the number of records that ReadRecords has received.
 const maxAhead = 256
 
 // ReadRecords reads a list of records, and decodes the leading records of a long one while the rest is
