@@ -13,6 +13,8 @@ var toolsImports = []rule{
 		"it loads servers of any kind, and must not favour Holdfast"},
 	{"internal/testutil/allocs", nil,
 		"only tests may use it"},
+	{"internal/testutil/seed", nil,
+		"only tests may use it"},
 	{"internal/testutil/long", nil,
 		"only tests may use it"},
 	{"internal/testutil/fakeclock", []string{"internal/util/retry"},

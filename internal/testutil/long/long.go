@@ -1,12 +1,38 @@
-// Package long marks the tests that make test leaves to make test-long.
+// Package long sorts tests by their cost: make test runs the quick ones, CI adds the long ones, and
+// make soak runs all of them.
 package long
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
+
+// Attribute is the key of the test attribute that marks a skip as intended. Its value is the
+// command that runs the test. Any skip without it fails CI.
+const Attribute = "runs-in"
 
 // Skip skips the test under -short. Use it for a test that takes more than a second of CPU time, or waits for five.
 func Skip(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("this test runs in make test-long")
+		LeaveTo(t, "make test LONG=1")
 	}
+}
+
+// Soaking reports whether HOLDFAST_SOAK is set, which asks for the cases that are too long for CI.
+func Soaking() bool { return os.Getenv("HOLDFAST_SOAK") != "" }
+
+// SoakOnly skips the test unless HOLDFAST_SOAK is set.
+func SoakOnly(t testing.TB) {
+	t.Helper()
+	if !Soaking() {
+		LeaveTo(t, "make soak")
+	}
+}
+
+// LeaveTo skips a test that another command runs.
+func LeaveTo(t testing.TB, command string) {
+	t.Helper()
+	t.Attr(Attribute, command)
+	t.Skipf("this test runs in %s", command)
 }
