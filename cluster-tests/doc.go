@@ -1,36 +1,28 @@
-// Package clustertests tests Holdfast from the outside. It builds the binary, runs whole clusters
-// as processes, kills, pauses, stops and partitions their nodes, and checks the results that
-// clients saw.
+// Package clustertests holds the tests that see Holdfast from the outside.
 //
-// The tests control nodes only through their flags, the HTTP API and the fault switch, a Unix
-// socket through which a node can be told to drop traffic. A bug inside the product therefore
-// cannot hide itself from the tests.
+// These directories run clusters of real processes, through the package harness:
 //
-// Files are grouped by prefix:
+//	api         the HTTP API, Consul's client, the Go client, the CLI, bad input
+//	deploy      Docker Compose, Kubernetes, systemd, arm64, resource limits
+//	disks       disks that fail, hang, fill up, lose power or corrupt data
+//	failover    lost leaders, transfers, partitions, pauses and wrong clocks, under load
+//	guides      the commands of the tutorial and the guides
+//	jepsen      every workload under every fault, and the search for planted bugs
+//	members     spares, learners, and members that move or rejoin
+//	monitoring  metrics, traces, alerts and dashboards
+//	recovery    backups, journals, snapshots, undo, disk rollback, site promotion
+//	remotecopy  send, mirror and compare; migration from and to Consul and etcd
+//	security    TLS, ACLs, logins, lockouts, site policies
+//	upgrade     the data and the running clusters of earlier releases
+//	benchmarks  measurements and their reports (make bench and make bench-*)
 //
-//	harness_*     starting and controlling clusters, test clients, network namespaces
-//	api_*         the HTTP API, Consul's client, the Go client, the CLI, bad input
-//	failover_*    how fast a lost leader is replaced; leadership transfers
-//	faults_*      scripted faults under load: kills, partitions, pauses, wrong clocks
-//	disk_*        disks that fail, hang, fill up, lose power or corrupt data
-//	member_*      spares, learners, and members that move or rejoin
-//	recovery_*    backups, journals, snapshots, undo, disk rollback, site promotion
-//	security_*    TLS, ACLs, lockouts, site policies
-//	transfer_*    send, mirror and compare; migration from and to Consul and etcd
-//	upgrade_*     compatibility with earlier releases
-//	deploy_*      Docker Compose, Kubernetes, systemd, resource limits
-//	alerts_*      the Prometheus alerts and dashboards (make alerts-test)
-//	telemetry_*   metrics and traces
-//	jepsen_*      every workload under every fault, in random order (make jepsen)
-//	planted_*     bugs built in on purpose, which the checkers must detect
-//	measure_*     benchmarks and their reports (make bench and make bench-*)
-//	imports_*     the rules for which package may import which
+// These test in other ways:
 //
-// The -long flag runs more scenarios, and runs them for longer.
+//	compat      the public interfaces, compared with those of the releases
+//	imports     the rules for which package may import which
+//	models      Spin models of Holdfast's own protocols
+//	page        the web UI, in Chromium
+//	sim         whole clusters in virtual time
 //
-// Most tests end with a final check: partitions are healed, all nodes are started, and all must
-// reach the same revision and lineage, with no panic in any log. A failed test keeps its logs and
-// data on disk and prints their location.
-//
-// No other package imports this one.
+// Real and simulated clusters share the packages fault, history, plant, progress and workload.
 package clustertests

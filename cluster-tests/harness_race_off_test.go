@@ -1,5 +1,0 @@
-//go:build !race
-
-package clustertests
-
-const raceDetector = false

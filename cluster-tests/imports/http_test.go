@@ -1,0 +1,24 @@
+package imports
+
+// httpImports is the part of importMap for the HTTP server.
+var httpImports = []rule{
+	{"http/fastconn", []string{"internal/httpwire/header", "internal/httpwire/lockstep"},
+		"it parses requests and writes responses, and leaves their meaning to http"},
+	{"http/internal/connlimit", nil,
+		"it limits connections, whatever they carry"},
+	{"http/internal/jsonenc", nil,
+		"it encodes JSON, whatever it describes"},
+	{"http/internal/guard", []string{"command", "internal/security/acl"},
+		"it enforces a token's permissions on a store, and knows nothing about requests or responses"},
+	{"http/internal/kvjson", []string{"command", "http/internal/jsonenc", "internal/httpwire/compact"},
+		"it encodes records and changes, for responses and change streams alike"},
+	{"http/internal/feed", []string{"command", "http/internal/jsonenc", "http/internal/kvjson", "internal/httpwire/compact", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake"},
+		"it reads and encodes changes once for all streams, and leaves connections and tokens to http"},
+	{"http", []string{
+		"internal/rollout",
+		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc", "http/internal/kvjson", "internal/backup/undo",
+		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/remotecopy",
+		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/sitereport", "internal/valueschema", "ui",
+	},
+		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
+}

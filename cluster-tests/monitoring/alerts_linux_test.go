@@ -1,0 +1,253 @@
+package monitoring
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+)
+
+var alertsFlag = flag.Bool("alerts", false, "run TestAlerts (make alerts-test)")
+
+// alertScenario breaks a healthy cluster and lists the alerts that must then fire.
+type alertScenario struct {
+	name  string
+	fires []string
+	// doctor is text that `holdfast doctor` must print. It is empty if doctor does not check for
+	// this problem.
+	doctor string
+	flags  []string
+	// The function once breaks the cluster, and the function again runs before each scrape. Either
+	// may be nil.
+	once, again func(*monitoredCluster)
+}
+
+// monitoredCluster has three voters and the learner e1, whose disk can be made to fail. All nodes
+// load their certificates from files.
+type monitoredCluster struct {
+	*harness.Cluster
+	n1, e1 *harness.Node
+	disk   *faultfs.FS
+}
+
+func (w *monitoredCluster) write() { harness.Put(w.n1, "k", time.Now().String(), "") }
+
+var alertScenarios = []alertScenario{
+	{name: "a voter dies", fires: []string{"NodeDown", "VoterMissing", "LinkFaulty"}, doctor: "n3: the leader cannot reach",
+		once: func(w *monitoredCluster) { w.Kill(w.Node("n3")) }},
+	{name: "a majority dies", fires: []string{"NoLeader", "NodeNotReady", "RequestsFail"}, doctor: "no leader is known",
+		once: func(w *monitoredCluster) { w.Kill(w.Node("n2"), w.Node("n3")) }, again: (*monitoredCluster).write},
+	{name: "all nodes die", fires: []string{"MetricsAbsent"},
+		once: func(w *monitoredCluster) { w.Kill(w.Nodes...) }},
+	{name: "leaders keep dying", fires: []string{"FrequentElections"},
+		again: func(w *monitoredCluster) {
+			for range 3 {
+				leader := w.WaitLeader()
+				w.Kill(leader)
+				w.WaitLeader(w.Others(leader, w.e1)...)
+				w.Start(leader)
+				w.WaitInSync(time.Minute)
+			}
+		}},
+	{name: "a site is cut off", fires: []string{"CopyStale", "LearnerUnreachable", "LearnerLosingLog"}, doctor: "e1: the node is cut off",
+		flags: []string{"--log-retention-outage", "1m"},
+		once: func(w *monitoredCluster) {
+			w.CutOff("east")
+			for range 400 {
+				w.write()
+			}
+		}},
+	{name: "a record rots where nobody can mend it", fires: []string{"CopyWrong"}, doctor: "corrupt range",
+		once: func(w *monitoredCluster) {
+			const rots = "to be found on disk"
+			w.Wait(time.Minute, "a write succeeds", func() bool { return harness.Put(w.n1, "rots", rots, "").OK })
+			w.WaitInSync(time.Minute)
+			w.Stop(w.e1)
+			w.Start(w.e1)
+			w.WaitReady(w.e1)
+			w.CutOff("east")
+			w.e1.CorruptValue(w.T.(*testing.T), rots)
+		},
+		again: func(w *monitoredCluster) { harness.Read(w.e1, "rots", "stale") }},
+	{name: "a disk fails", fires: []string{"DiskDown"}, doctor: "e1: the disk has failed",
+		once: func(w *monitoredCluster) { harness.FailDisk(w.disk, faultfs.Fault{}) }, again: (*monitoredCluster).write},
+	{name: "a disk is slow", fires: []string{"DiskSlow"}, doctor: "e1: the disk is slow: an append to the Raft log takes",
+		once: func(w *monitoredCluster) { harness.FailDisk(w.disk, faultfs.Fault{Delay: 600 * time.Millisecond}) }, again: (*monitoredCluster).write},
+	{name: "a disk fills", fires: []string{"DiskFull", "DiskFilling"}, doctor: "e1: the disk is full",
+		once: func(w *monitoredCluster) { w.disk.SetFree(64 << 20) }},
+	{name: "a client leaves streams open", fires: []string{"FileDescriptorsLow"}, doctor: "e1: the limit on open files and connections is",
+		once: func(w *monitoredCluster) {
+			w.Must(unix.Prlimit(w.e1.Proc.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 1000, Max: 1000}, nil))
+			for range 620 {
+				conn, err := net.Dial("tcp", w.e1.HTTP)
+				w.Must(err)
+				w.T.Cleanup(func() { conn.Close() })
+				fmt.Fprintf(conn, "GET /v1/changes/?stream HTTP/1.1\r\nHost: %s\r\n\r\n", w.e1.HTTP)
+			}
+		}},
+	{name: "certificates are left to end", fires: []string{"CertificateExpiring", "CertificateNotRenewed"}, doctor: "the certificate expires in",
+		once: func(w *monitoredCluster) { w.issueCertificates(48 * time.Hour); w.WriteFile("tls/e1/tls.key", "") }},
+	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: the node's clock differs",
+		once: func(w *monitoredCluster) { w.e1.Clock.Jump(time.Hour) }},
+	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind", "BackupNotChecked"}, doctor: "journal backup is",
+		once: func(w *monitoredCluster) { w.setBackup("volume/backup") }},
+	{name: "the backup's key is lost", fires: []string{"BackupCheckFailed"}, doctor: "trial restore has failed",
+		once: func(w *monitoredCluster) {
+			said, _, err := w.Run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.Dir, "key"))
+			w.Must(err)
+			_, _, err = w.Run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.Dir, "other"))
+			w.Must(err)
+			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.Dir, "other"))
+		}},
+	{name: "the backup's files are deleted", fires: []string{"CoverageLost"}, doctor: "lost backup coverage: ",
+		once: func(w *monitoredCluster) {
+			w.Expect(w.n1, true, "", "backup", "set", "--to", filepath.Join(w.Dir, "emptied"), "--wait", "1m")
+			w.Expect(w.n1, true, "", "kv", "put", "a", "1", "--journaled", "backup")
+			w.Must(os.RemoveAll(filepath.Join(w.Dir, "emptied")))
+		},
+		again: (*monitoredCluster).write},
+	{name: "a mirror's target dies", fires: []string{"JobTroubled"},
+		once: func(w *monitoredCluster) {
+			other := harness.StartCluster(w.T, harness.Voters[:1])
+			_, _, err := w.Run(time.Minute, w.n1, "mirror", "", "--to", "http://"+other.Nodes[0].HTTP)
+			w.Must(err)
+			other.Kill(other.Nodes...)
+		},
+		again: (*monitoredCluster).write},
+	{name: "a bad release on one node", fires: []string{"VersionsDiffer", "ReplicationStalled"}, doctor: "versions differ",
+		once: func(w *monitoredCluster) {
+			w.e1.Bin = w.badRelease()
+			w.Stop(w.e1)
+			w.Start(w.e1)
+			w.WaitInSync(time.Minute)
+		},
+		again: func(w *monitoredCluster) { harness.Put(w.n1, "large", strings.Repeat("x", 20_000), "") }},
+}
+
+func (w *monitoredCluster) setBackup(to string, flags ...string) {
+	if _, said, err := w.Run(time.Minute, w.n1, append([]string{"backup", "set", "--wait", "0", "--to", filepath.Join(w.Dir, to)}, flags...)...); err != nil {
+		w.T.Log(said)
+	}
+}
+
+// badRelease builds a binary that fails to store large log entries, and returns its path.
+func (w *monitoredCluster) badRelease() string {
+	const head = "func (l *Log) StoreLogs(logs []*raft.Log) error {"
+	file, err := filepath.Abs("../../node/internal/asynclog/asynclog.go")
+	w.Must(err)
+	source, err := os.ReadFile(file)
+	w.Must(err)
+	bad := w.WriteFile("bad.go", strings.Replace(string(source), head, head+"\nif len(logs[0].Data) > 10_000 { return raft.ErrLogNotFound }", 1))
+	bin, err := harness.Build("bad-release", "-ldflags=-w -X main.version=bad", "-overlay", w.WriteFile("overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, file, bad)))
+	w.Must(err)
+	return bin
+}
+
+func (w *monitoredCluster) issueCertificates(life time.Duration) {
+	issue := w.NewIssuer(life)
+	for _, n := range w.Nodes {
+		for name, content := range issue(fmt.Sprintf("holdfast://%s/%s/%s", n.Site, n.Role, n.Name)) {
+			w.WriteFile(filepath.Join("tls", n.Name, name), content)
+		}
+	}
+}
+
+// startMonitored starts a monitoredCluster and waits until no alert fires.
+func startMonitored(t *testing.T, flags ...string) (*monitoredCluster, *recording) {
+	disks, onDisks := harness.WithDisks(t, "e1")
+	c := harness.NewCluster(t, harness.ThreeSites[:4], onDisks, harness.WithClocks, harness.WithFlags(flags...))
+	c.SkipFinalCheck = true
+	w := &monitoredCluster{c, c.Node("n1"), c.Node("e1"), disks["e1"]}
+	t.Cleanup(w.disk.Heal)
+	w.disk.SetFree(100 << 30)
+	w.issueCertificates(90 * 24 * time.Hour)
+	for _, n := range c.Nodes {
+		dir := filepath.Join(c.Dir, "tls", n.Name)
+		n.Args = append(n.Args, "--tls", "files", "--tls-cert", dir+"/tls.crt", "--tls-key", dir+"/tls.key", "--tls-ca", dir+"/ca.crt")
+		c.Start(n)
+	}
+	c.WaitInSync(time.Minute)
+	r := &recording{c: c}
+	r.until(func() { w.write(); r.scrapes = nil }, "max_over_time(ALERTS[1d])")
+	return w, r
+}
+
+func TestAlerts(t *testing.T) {
+	if !*alertsFlag {
+		t.Skip("needs -alerts, and promtool")
+	}
+	for _, s := range alertScenarios {
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			w, r := startMonitored(t, s.flags...)
+			do := func(step func(*monitoredCluster)) {
+				if step != nil {
+					step(w)
+				}
+			}
+			var silent []string
+			for _, name := range s.fires {
+				silent = append(silent, fmt.Sprintf(`absent_over_time(ALERTS{alertname="Holdfast%s", alertstate="firing"}[1d])`, name))
+			}
+			do(s.once)
+			r.until(func() { do(s.again) }, silent...)
+			var said string
+			defer func() { t.Log("doctor:\n" + said) }()
+			w.Wait(time.Minute, "doctor says "+s.doctor, func() bool {
+				said, _, _ = w.Run(time.Minute, w.n1, "doctor")
+				return strings.Contains(said, s.doctor)
+			})
+		})
+	}
+	t.Run("each panel shows something", func(t *testing.T) {
+		t.Parallel()
+		w, r := startMonitored(t)
+		w.setBackup("backup")
+		variables := strings.NewReplacer("$job", "holdfast", "$instance", ".*", "$__rate_interval", "5m")
+		var empty []string
+		for _, name := range []string{"holdfast-cluster.json", "holdfast-nodes.json"} {
+			var dashboard struct {
+				Panels []struct{ Targets [1]struct{ Expr string } }
+			}
+			file, err := os.ReadFile(monitoringDir + name)
+			w.Must(err)
+			w.Must(json.Unmarshal(file, &dashboard))
+			for _, p := range dashboard.Panels {
+				empty = append(empty, "absent("+variables.Replace(p.Targets[0].Expr)+")")
+			}
+		}
+		r.until(w.write, empty...)
+	})
+}
+
+func TestAlertRules_EachHasAScenario(t *testing.T) {
+	rules, err := os.ReadFile(monitoringDir + "rules.yaml")
+	alerts := regexp.MustCompile(`alert: Holdfast(\w+)`).FindAllStringSubmatch(string(rules), -1)
+	if len(alerts) == 0 {
+		t.Fatal("no alerts: ", err)
+	}
+	cases, err := os.ReadFile("../../deploy/monitoring/rules_test.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, alert := range alerts {
+		if strings.Contains(string(cases), `labels: '{alertname="Holdfast`+alert[1]+`"`) {
+			continue // promtool fires it from recorded series
+		}
+		if !slices.ContainsFunc(alertScenarios, func(s alertScenario) bool { return slices.Contains(s.fires, alert[1]) }) {
+			t.Errorf("no scenario fires %s", alert[1])
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package upgrade
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+)
+
+// An upgrade may change nothing, so the ordinary checkers apply. With the first release, the queues become
+// available while Consul's clients are using the same locks.
+func TestUpgrade_WorkloadsKeepTheirGuarantees(t *testing.T) {
+	t.Parallel()
+	t.Run(firstRelease, func(t *testing.T) {
+		upgradeUnderLoad(t, harness.Release(t, firstRelease), []string{"queues acquire", "feeds edit"})
+	})
+	t.Run(thirdRelease, func(t *testing.T) {
+		upgradeUnderLoad(t, harness.Release(t, thirdRelease), workload.CrossedWrites, workload.NewExpiry(), workload.NewIncrements())
+	})
+}
+
+// upgradeUnderLoad upgrades a cluster node by node. The given writes must succeed after each step, and under
+// a leader of each version while the voters are mixed.
+func upgradeUnderLoad(t *testing.T, old string, writes []string, more ...workload.Workload) {
+	c := harness.StartCluster(t, append(slices.Clone(harness.Voters), harness.ThreeSites[3]), harness.WithBinary(old), harness.WithFlags(harness.ShortSessions...))
+	now, err := harness.Binary()
+	c.Must(err)
+	c.Bin = now // for the CLI
+	env := c.SeenByClients(history.New())
+	env.Clients, env.Think = 3, 100*time.Millisecond
+	run, err := workload.Start(t.Context(), env, append(more, workload.NewLocks(), workload.NewQueues(), workload.NewCounter(), workload.NewFeeds())...)
+	c.Must(err)
+	defer run.Stop()
+	await := func(more ...string) {
+		t.Helper()
+		c.Must(env.AwaitWrites(t.Context(), slices.Concat(writes, more, []string{"locks write", "counter write"})...))
+	}
+	await()
+	for i, n := range []*harness.Node{c.Nodes[0], c.Nodes[3], c.Nodes[1], c.Nodes[2]} {
+		upgrade(c, n, now)
+		await()
+		if i != 1 {
+			continue
+		}
+		for _, next := range []*harness.Node{c.Nodes[0], c.Nodes[2]} {
+			c.Wait(time.Minute, next.Name+" leads", func() bool {
+				_, _, _, _ = harness.Call(t.Context(), next, http.MethodPost, "/v1/operator/raft/transfer-leader?id="+next.Name, nil)
+				return c.WaitLeader() == next
+			})
+			await()
+		}
+	}
+	await("queues lock")
+	run.Stop()
+	c.WaitInSync(30 * time.Second)
+	found, err := run.Verify(t.Context())
+	for _, a := range found {
+		t.Error(a)
+	}
+	c.Must(err)
+}
