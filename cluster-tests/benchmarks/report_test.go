@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"bytes"
 	"cmp"
+	"flag"
 	"fmt"
 	"os"
 	"runtime"
@@ -11,14 +12,17 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
+
+var measureFlag = flag.Bool("measure", false, "run the measurements (make bench and make bench-*)")
 
 // requireMeasureFlag skips the test unless -measure is set. target is the make command that runs
 // the test.
 func requireMeasureFlag(t *testing.T, target string) {
 	t.Helper()
-	if !*harness.MeasureFlag {
-		t.Skip("run by " + target)
+	if !*measureFlag {
+		long.LeaveTo(t, target)
 	}
 	if harness.RaceDetector {
 		t.Fatal("figures under the race detector say nothing")

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 var (
@@ -24,8 +25,8 @@ var (
 
 // TestMeasureSend sends random values between two clusters, sends them again, and compares them after one has changed.
 func TestMeasureSend(t *testing.T) {
-	if !*harness.MeasureFlag {
-		t.Skip("run by make bench-send")
+	if !*measureFlag {
+		long.LeaveTo(t, "make bench-send")
 	}
 	const large = 64 << 10
 	memory := *sendMemory << 20

@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // The state file is memory-mapped with room to grow, which needs address space but no memory.
 func TestAgent_ReportsTooLowAddressSpaceLimit(t *testing.T) {
 	t.Parallel()
 	if harness.RaceDetector {
-		t.Skip("SKIPPED: the race detector takes far more")
+		long.LeaveTo(t, "make cluster-test") // the race detector needs far more address space
 	}
 	bin, err := harness.Binary()
 	if err != nil {

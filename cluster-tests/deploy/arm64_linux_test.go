@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 var arm64Flag = flag.String("arm64", "", "run TestARM64_EdgeFollowsAnAMD64Voter with the arm64 binary at this `path` (make arm64-test)")
@@ -40,7 +41,7 @@ func emulated(c *harness.Cluster, program string) string {
 
 func TestARM64_EdgeFollowsAnAMD64Voter(t *testing.T) {
 	if *arm64Flag == "" {
-		t.Skip("needs -arm64")
+		long.LeaveTo(t, "make arm64-test")
 	}
 	c := harness.NewCluster(t, []harness.Spec{harness.Voters[0], {Name: "till", Site: "shop-1", Home: false, Role: command.RoleEdge}})
 	c.SkipFinalCheck = true // The test compares the nodes itself.

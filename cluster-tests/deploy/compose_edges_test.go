@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // TestComposeEdges starts docker-compose.edges.yml. It checks that the home site cannot connect to
 // the edges of shop-1, and that they follow changes and forward writes nevertheless.
 func TestComposeEdges(t *testing.T) {
-	if !*harness.ComposeFlag {
-		t.Skip("run by make compose-test")
+	if !*composeFlag {
+		long.LeaveTo(t, "make compose-test")
 	}
 	specs := slices.Concat(harness.ThreeSites, []harness.Spec{{Name: "s1a", Site: "shop-1"}, {Name: "s1b", Site: "shop-1"}, {Name: "s2a", Site: "shop-2"}})
 	d := harness.ComposedOf(t, "holdfast-ce", specs, "../../docker-compose.yml", "../../docker-compose.edges.yml")

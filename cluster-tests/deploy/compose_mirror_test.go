@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // TestComposeMirror follows the instructions at the top of docker-compose.mirror.yml.
 func TestComposeMirror(t *testing.T) {
-	if !*harness.ComposeFlag {
-		t.Skip("run by make compose-test")
+	if !*composeFlag {
+		long.LeaveTo(t, "make compose-test")
 	}
 	d := harness.ComposedOf(t, "holdfast-cm", []harness.Spec{{Name: "home"}, {Name: "east"}}, "../../docker-compose.mirror.yml")
 	d.Up()

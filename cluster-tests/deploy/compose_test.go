@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -10,13 +11,16 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
+
+var composeFlag = flag.Bool("compose", false, "run the tests of the Compose files (make compose-test)")
 
 // TestCompose starts docker-compose.yml with the image named by HOLDFAST_IMAGE, disconnects the
 // east site from the WAN, and reconnects it.
 func TestCompose(t *testing.T) {
-	if !*harness.ComposeFlag {
-		t.Skip("run by make compose-test")
+	if !*composeFlag {
+		long.LeaveTo(t, "make compose-test")
 	}
 	d := harness.NewComposed(t)
 	d.Up()

@@ -3,7 +3,6 @@ package deploy
 import (
 	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -19,9 +18,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
-
-var kubernetesFlag = flag.Bool("kubernetes", false, "run TestKubernetes (make kubernetes-test)")
 
 // manifest holds the fields of a StatefulSet, ConfigMap or Certificate that the fake kubelet reads.
 type manifest struct {
@@ -227,14 +225,12 @@ func (k *kubelet) runLifecycle() {
 }
 
 func TestKubernetes(t *testing.T) {
-	if !*kubernetesFlag {
-		t.Skip("needs -kubernetes, and root")
-	}
+	long.SoakOnly(t)
 	// Re-execute the test in its own network and mount namespaces, so that it can change
 	// /etc/hosts.
 	if os.Getenv("HOLDFAST_OWN_NAMESPACES") == "" {
 		bin, err := harness.Binary()
-		again := exec.Command("unshare", "--mount", "--net", "sh", "-ec", `ip link set lo up; exec "$0" -test.run ^TestKubernetes$ -test.v -kubernetes`, os.Args[0])
+		again := exec.Command("unshare", "--mount", "--net", "sh", "-ec", `ip link set lo up; exec "$0" -test.run ^TestKubernetes$ -test.v`, os.Args[0])
 		again.Env, again.Stdout, again.Stderr = append(os.Environ(), "HOLDFAST_OWN_NAMESPACES=1", "HOLDFAST_BINARY="+bin), os.Stdout, os.Stderr
 		if err := cmp.Or(err, again.Run()); err != nil {
 			t.Fatal(err)

@@ -20,12 +20,10 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
-var (
-	diskSeed  = flag.Uint64("disk-seed", 0, "TestDiskFaults: the seed of all that is chosen by chance; 0: another one each time")
-	diskSeeds = flag.Int("disk-seeds", 1, "TestDiskFaults: how often each scene runs, each time with the next seed")
-)
+var diskSeeds = flag.Int("disk-seeds", 1, "TestDiskFaults: how often each scene runs, each time with the next seed")
 
 var _ fault.Disks = (*harness.Disks)(nil)
 
@@ -180,12 +178,11 @@ var corruptions = []struct {
 // diskFault is a disk fault scenario and the guarantee that it tests.
 type diskFault struct {
 	name, promise string
-	always        bool // run even without -long
 	act           func(s *diskCluster)
 }
 
 var diskFaults = []diskFault{
-	{"an ill disk", "clients of others go on, and the node is whole again by itself when its disk is", false, func(s *diskCluster) {
+	{"an ill disk", "clients of others go on, and the node is whole again by itself when its disk is", func(s *diskCluster) {
 		for _, i := range s.r.Perm(len(fault.DiskFailures)) {
 			ill := fault.DiskFailures[i]
 			n := s.anyOf(s.Voters())
@@ -211,7 +208,7 @@ var diskFaults = []diskFault{
 			s.WaitReady(n)
 		}
 	}},
-	{"power lost by one", "it comes back with all that it acknowledged, and the others go on", false, func(s *diskCluster) {
+	{"power lost by one", "it comes back with all that it acknowledged, and the others go on", func(s *diskCluster) {
 		for round := range 6 {
 			n := s.WaitLeader()
 			if round%2 == 1 {
@@ -221,19 +218,19 @@ var diskFaults = []diskFault{
 			s.losePower(n)
 		}
 	}},
-	{"power lost by a majority", "nothing acknowledged is lost: what was acknowledged was synced by a majority", true, func(s *diskCluster) {
+	{"power lost by a majority", "nothing acknowledged is lost: what was acknowledged was synced by a majority", func(s *diskCluster) {
 		for range 4 {
 			s.w.AwaitWrites(100)
 			s.losePower(harness.Without(s.Voters(), s.anyOf(s.Voters()))...)
 		}
 	}},
-	{"power lost by all", "nothing acknowledged is lost", false, func(s *diskCluster) {
+	{"power lost by all", "nothing acknowledged is lost", func(s *diskCluster) {
 		for range 4 {
 			s.w.AwaitWrites(100)
 			s.losePower(s.Nodes...)
 		}
 	}},
-	{"a harmed file", "the node is whole again by itself, or does not start and says what to do", false, func(s *diskCluster) {
+	{"a harmed file", "the node is whole again by itself, or does not start and says what to do", func(s *diskCluster) {
 		for _, p := range fault.Parts {
 			for _, h := range corruptions {
 				n := s.anyOf(s.Nodes)
@@ -250,20 +247,20 @@ var diskFaults = []diskFault{
 			}
 		}
 	}},
-	{"a harmed log, and nobody else who has its entries", "who has lost entries that it acknowledged does not vote", true, func(s *diskCluster) {
+	{"a harmed log, and nobody else who has its entries", "who has lost entries that it acknowledged does not vote", func(s *diskCluster) {
 		s.faultOneOfTwo(func(n *harness.Node) {
 			p, h := fault.Log, corruptions[s.r.IntN(len(corruptions))]
 			what, err := h.do(n.Data, p, s.r)
 			s.injected(fmt.Sprintf("%s of the %s of %s: %s", h.name, p.Name, n, what), err)
 		})
 	}},
-	{"a harmed vote, and nobody else who has its entries", "who may have forgotten its vote does not vote", false, func(s *diskCluster) {
+	{"a harmed vote, and nobody else who has its entries", "who may have forgotten its vote does not vote", func(s *diskCluster) {
 		s.faultOneOfTwo(func(n *harness.Node) {
 			what, err := fault.Flip(n.Data, fault.Stable, s.r)
 			s.injected(fmt.Sprintf("%s: %s", n, what), err)
 		})
 	}},
-	{"a harmed record under a running node", "no wrong value is served, and it is mended from a peer", true, func(s *diskCluster) {
+	{"a harmed record under a running node", "no wrong value is served, and it is mended from a peer", func(s *diskCluster) {
 		const keys = 40
 		// No value is a substring of another, or corrupting one would corrupt both.
 		value := func(i int) string { return fmt.Sprintf("%02d is kept here: %s", i, strings.Repeat(fmt.Sprint(i), 60)) }
@@ -289,7 +286,7 @@ var diskFaults = []diskFault{
 			s.w.AwaitWrites(20)
 		}
 	}},
-	{"a wiped disk", "it enters anew, and votes only when it is level", false, func(s *diskCluster) {
+	{"a wiped disk", "it enters anew, and votes only when it is level", func(s *diskCluster) {
 		for range 2 {
 			n := s.anyOf(s.Nodes)
 			s.Kill(n)
@@ -298,7 +295,7 @@ var diskFaults = []diskFault{
 			s.w.AwaitWrites(50)
 		}
 	}},
-	{"a rolled-back disk", "the others remember more of it: it is refused, and enters anew by itself", false, func(s *diskCluster) {
+	{"a rolled-back disk", "the others remember more of it: it is refused, and enters anew by itself", func(s *diskCluster) {
 		n := s.anyOf(s.Nodes)
 		old := filepath.Join(s.T.TempDir(), "old")
 		s.Kill(n)
@@ -316,7 +313,7 @@ var diskFaults = []diskFault{
 		s.Wait(30*time.Second, n.Name+" is another member", func() bool { id := s.ID(n); return id != "" && id != former })
 		s.WaitReady(n)
 	}},
-	{"a rolled-back disk, and nobody else who has its entries", "it is refused by who knows no more than that it had started once more", true, func(s *diskCluster) {
+	{"a rolled-back disk, and nobody else who has its entries", "it is refused by who knows no more than that it had started once more", func(s *diskCluster) {
 		old := filepath.Join(s.T.TempDir(), "old")
 		n := harness.Without(s.Voters(), s.WaitLeader())[0]
 		s.Kill(n)
@@ -332,7 +329,7 @@ var diskFaults = []diskFault{
 			s.T.Errorf("%s takes part with less than it had acknowledged", n)
 		}
 	}},
-	{"power lost by one, while others are frozen or cut off", "whoever leads then has all that was acknowledged", true, func(s *diskCluster) {
+	{"power lost by one, while others are frozen or cut off", "whoever leads then has all that was acknowledged", func(s *diskCluster) {
 		for round := range 4 {
 			leader := s.WaitLeader()
 			others := harness.Without(s.Voters(), leader)
@@ -467,20 +464,14 @@ func (s *diskCluster) faultOneOfTwoAt(n *harness.Node, strike func(*harness.Node
 // diskSites is the cluster that the disk fault scenarios use.
 var diskSites = append(slices.Clone(harness.Voters), harness.Spec{Name: "e1", Site: "east", Home: false, Role: "learner"})
 
-// TestDiskFaults runs the scenarios that have found the most bugs, or all scenarios with -long.
+// TestDiskFaults runs every scenario under load.
 // With -disk-seeds N, each scenario runs N times with consecutive seeds.
 func TestDiskFaults(t *testing.T) {
 	t.Parallel()
 	faultfs.Mount(t) // skips the test if faultfs is unavailable
-	seed := *diskSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
+	seed := seed.Value()
 	for round := range uint64(*diskSeeds) {
 		for i, f := range diskFaults {
-			if !f.always && !*harness.LongFlag {
-				continue
-			}
 			t.Run(f.name, func(st *testing.T) {
 				st.Parallel()
 				store := []string{"wal", "boltdb"}[(round+uint64(i)+seed)%2]

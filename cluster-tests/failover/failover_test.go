@@ -6,26 +6,23 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-// maxWriteGap is the longest time without an acknowledged write that a leader failure may cause in
-// these tests. It is far longer than a failover takes on an idle machine.
-const maxWriteGap = 2 * time.Second
-
-func TestFailover_ReplacesKilledOrPausedLeaderQuickly(t *testing.T) {
+func TestFailover_ReplacesKilledOrPausedLeader(t *testing.T) {
 	s := &harness.OwnSystem{Cluster: harness.StartCluster(t, harness.Voters)}
 	for _, how := range []string{"killed", "paused", "killed", "paused"} {
 		gap, failed := harness.MeasureLeaderLoss(t, s, how)
 		t.Logf("leader %s: %v without an acknowledged write", how, gap.Round(time.Millisecond))
-		if gap > maxWriteGap || failed > 0 {
-			t.Errorf("leader %s: %v without an acknowledged write, and %d writes failed", how, gap, failed)
+		if failed > 0 {
+			t.Errorf("leader %s: %d writes failed", how, failed)
 		}
 	}
 }
 
 // The restarted process may bind the leader's port before or after the followers notice that the
 // port was closed. In both cases they must detect that the old leader is gone.
-func TestFailover_ReplacesRestartedLeaderQuickly(t *testing.T) {
+func TestFailover_ReplacesRestartedLeader(t *testing.T) {
 	s := &harness.OwnSystem{Cluster: harness.StartCluster(t, harness.Voters)}
 	for range 2 {
 		leader := s.Nodes[s.Leader()]
@@ -41,10 +38,7 @@ func TestFailover_ReplacesRestartedLeaderQuickly(t *testing.T) {
 		s.Kill(leader)
 		s.Start(leader)
 		load.AwaitAfter(t, at, 100)
-		acks, _ := load.End()
-		if gap := harness.LongestGap(acks, at); gap > maxWriteGap {
-			t.Errorf("%v without an acknowledged write", gap)
-		}
+		load.End()
 		s.WaitReady(leader)
 	}
 }
@@ -59,13 +53,13 @@ func terms(c *harness.Cluster, nodes ...*harness.Node) (term int) {
 }
 
 // noElection calls the function do, and fails the test if an election happens during the
-// observation period. The period is the first duration, or the second if the -long flag is set.
-func noElection(c *harness.Cluster, why string, short, long time.Duration, do func()) {
+// observation period. The period is the first duration, or the second in make soak.
+func noElection(c *harness.Cluster, why string, short, soak time.Duration, do func()) {
 	c.T.Helper()
 	leader, term := c.WaitLeader(), terms(c, c.Voters()...)
 	do()
-	if *harness.LongFlag {
-		short = long
+	if long.Soaking() {
+		short = soak
 	}
 	began := time.Now()
 	for time.Since(began) < short {

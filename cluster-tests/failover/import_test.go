@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // packageRecord is one record of the Debian package index.
@@ -87,8 +88,8 @@ func TestImport_SurvivesLeaderKillAndPartition(t *testing.T) {
 		{"boltdb", "e1"}, // the importer's own site is cut off during the import
 	} {
 		t.Run(c.logStore+" through "+c.through, func(t *testing.T) {
-			if testing.Short() && c.logStore != "wal" {
-				t.Skip("one log store is enough with -short")
+			if c.logStore != "wal" {
+				long.Skip(t)
 			}
 			t.Parallel()
 			importUnderFaults(t, records, file, c.logStore, c.through)

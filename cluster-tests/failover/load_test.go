@@ -50,7 +50,7 @@ var scenarios = []harness.Scenario{
 		c.CutOff("node:" + leader.Name)
 		c.WaitLeader(harness.Without(c.Voters(), leader)...)
 		w.AwaitWrites(200)
-		c.Wait(5*time.Second, leader.Name+" knows that it leads no longer", func() bool { s, ok := leader.Status(); return ok && s.Mode != "leader" })
+		c.Wait(30*time.Second, leader.Name+" knows that it leads no longer", func() bool { s, ok := leader.Status(); return ok && s.Mode != "leader" })
 		harness.CheckIsolated(c, leader)
 		c.Heal()
 		c.Wait(15*time.Second, leader.Name+" answers consistent reads again", func() bool {

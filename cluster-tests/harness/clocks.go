@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/testutil/fakeclock"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // WithClocks gives each node its own fake clock, as if it ran on its own host.
@@ -45,7 +46,7 @@ func DisturbLeaderClock(c *Cluster, w *Traffic) {
 // AwaitServing waits until more writes have been acknowledged and every node has served more reads.
 func (c *Cluster) AwaitServing(w *Traffic) {
 	c.T.Helper()
-	for range map[bool]int{false: 1, true: 50}[*LongFlag] {
+	for range map[bool]int{false: 1, true: 50}[long.Soaking()] {
 		w.AwaitWrites(50)
 		for _, n := range c.Nodes {
 			w.AwaitReads(n, 10)

@@ -14,11 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/fakeclock"
 )
 
-var (
-	MeasureFlag = flag.Bool("measure", false, "run TestMeasure (make bench)")
-	ComposeFlag = flag.Bool("compose", false, "run TestCompose (make compose-test)")
-)
-
 var keepFlag = flag.String("keep", os.TempDir(), "the `directory` in which a failed test leaves its logs, data and history")
 
 // Spec describes the name, site and role with which a node is started.

@@ -1,7 +1,6 @@
 package harness
 
 import (
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,11 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-var LongFlag = flag.Bool("long", false, "let scenes that show that nothing happens go on for minutes, and others run on both log stores")
-
-// LongestGap returns the longest interval between consecutive acknowledgements, considering only
+// longestGap returns the longest interval between consecutive acknowledgements, considering only
 // intervals that end after the given time. It sorts acks.
-func LongestGap(acks []time.Time, at time.Time) (gap time.Duration) {
+func longestGap(acks []time.Time, at time.Time) (gap time.Duration) {
 	slices.SortFunc(acks, time.Time.Compare)
 	for i, ack := range acks[1:] {
 		if ack.After(at) {
@@ -46,7 +43,7 @@ func MeasureLeaderLoss(t *testing.T, s System, how string) (gap time.Duration, f
 	load.AwaitAfter(t, at, 100)
 	acks, failed := load.End()
 	s.Restore(leader, how)
-	return LongestGap(acks, at), failed
+	return longestGap(acks, at), failed
 }
 
 // Load writes to some nodes until end is called.

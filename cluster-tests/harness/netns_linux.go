@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // Lab is a virtual network for one cluster. Each node runs on its own host, which is a network
@@ -230,6 +231,7 @@ type Link struct {
 	quality atomic.Pointer[fault.Link]
 	running sync.WaitGroup
 	over    chan struct{}
+	rand    *rand.Rand
 }
 
 // linkQueueBytes is the buffer size of a rate-limited link, which is about half a second of traffic
@@ -240,7 +242,7 @@ const linkQueueBytes = 32 << 10
 // number of frames per thousand that the link drops.
 func (l *Lab) Join(a, b string, roundTrip time.Duration, lossy int) {
 	l.T.Helper()
-	w := &Link{Site: b, base: fault.Link{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{})}
+	w := &Link{Site: b, base: fault.Link{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{}), rand: seed.Rand(l.T)}
 	w.quality.Store(&w.base)
 	for i, site := range []string{a, b} {
 		device := fmt.Sprintf("tap%d", 2*len(l.Links)+i)
@@ -302,16 +304,16 @@ func (w *Link) carry(from, to *os.File) {
 			return
 		}
 		q := w.quality.Load()
-		happens := func(of int) bool { return rand.IntN(1000) < of }
+		happens := func(of int) bool { return w.rand.IntN(1000) < of }
 		if happens(q.Loss) {
 			continue
 		}
 		data := bytes.Clone(buf[:n])
 		if happens(q.Corrupt) {
-			data[rand.IntN(n)] ^= 1 << rand.IntN(8)
+			data[w.rand.IntN(n)] ^= 1 << w.rand.IntN(8)
 		}
 		if happens(q.Spoil) {
-			corruptPayload(data)
+			w.corruptPayload(data)
 		}
 		now := time.Now()
 		due := now.Add(q.Delay)
@@ -326,7 +328,7 @@ func (w *Link) carry(from, to *os.File) {
 			due = free.Add(q.Delay)
 		}
 		if q.Jitter > 0 {
-			due = due.Add(rand.N(q.Jitter))
+			due = due.Add(time.Duration(w.rand.Int64N(int64(q.Jitter))))
 		}
 		way := inOrder
 		if happens(q.Reorder) {
@@ -347,7 +349,7 @@ func (w *Link) carry(from, to *os.File) {
 
 // corruptPayload flips two bits in the payload of a TCP/IPv4 frame. It sets one bit and clears
 // another at the same position in two 16-bit words, which the TCP checksum cannot detect.
-func corruptPayload(frame []byte) {
+func (w *Link) corruptPayload(frame []byte) {
 	const ethernet, tcp = 14, 6
 	if len(frame) < ethernet+20 || frame[12] != 8 || frame[13] != 0 || frame[ethernet+9] != tcp {
 		return
@@ -358,7 +360,7 @@ func corruptPayload(frame []byte) {
 	}
 	carried := segment[4*int(segment[12]>>4):]
 	for range 100 {
-		a, b, bit := rand.IntN(len(carried)), rand.IntN(len(carried)), byte(1)<<rand.IntN(8)
+		a, b, bit := w.rand.IntN(len(carried)), w.rand.IntN(len(carried)), byte(1)<<w.rand.IntN(8)
 		if a%2 == b%2 && (carried[a]^carried[b])&bit != 0 {
 			carried[a] ^= bit
 			carried[b] ^= bit

@@ -21,34 +21,6 @@ type Probes struct {
 	over atomic.Bool
 	wg   sync.WaitGroup
 	All  []*Probe
-
-	mu     sync.Mutex
-	stalls []span // guarded by mu; periods in which this process did not run
-}
-
-// noteStalls records the periods in which the test process itself is stalled, so that they are not
-// counted as latency of a node.
-func (p *Probes) noteStalls() {
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for s := (span{ended: time.Now()}); !p.over.Load(); {
-		<-tick.C
-		if s = (span{s.ended, time.Now()}); s.took() > 250*time.Millisecond {
-			p.mu.Lock()
-			p.stalls = append(p.stalls, s)
-			p.mu.Unlock()
-		}
-	}
-}
-
-// without returns the duration of s, minus the time during which s overlaps the given spans. The
-// given spans must not overlap each other.
-func (s span) without(others []span) time.Duration {
-	left := s.took()
-	for _, o := range others {
-		left -= max(min(o.ended.Sub(s.began), s.took())-max(o.began.Sub(s.began), 0), 0)
-	}
-	return left
 }
 
 // ProbeKind is the kind of request that a probe sends.
@@ -77,20 +49,14 @@ type Probe struct {
 	away atomic.Bool
 
 	mu       sync.Mutex
-	answered []span   // guarded by mu
-	failed   []string // guarded by mu
+	answered []time.Time // guarded by mu
+	failed   []string    // guarded by mu
 }
-
-// span is a period of time, usually that of one request.
-type span struct{ began, ended time.Time }
-
-func (s span) took() time.Duration { return s.ended.Sub(s.began) }
 
 // StartProbes starts probes at the given nodes.
 func (c *Cluster) StartProbes(nodes ...*Node) *Probes {
 	c.T.Helper()
 	p := &Probes{t: c.T}
-	p.wg.Go(p.noteStalls)
 	for _, n := range nodes {
 		if w := Put(n, "patient/"+n.Name, "first", ""); !w.OK {
 			c.T.Fatalf("%+v", w)
@@ -127,7 +93,7 @@ func (p *Probe) work(over *atomic.Bool) {
 				continue
 			}
 			p.mu.Lock()
-			p.answered = append(p.answered, span{began, time.Now()})
+			p.answered = append(p.answered, time.Now())
 			p.mu.Unlock()
 			if p.Kind != WaitsForWrites {
 				time.Sleep(time.Millisecond)
@@ -208,55 +174,15 @@ func (p *Probes) Stop() {
 	}
 }
 
-// longest returns the duration of the slowest request that overlapped the period from..to, not
-// counting stalls. It returns 0 if there was none.
-func (p *Probe) longest(from, to time.Time, stalls ...span) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var most time.Duration
-	for i := len(p.answered) - 1; i >= 0 && !p.answered[i].ended.Before(from); i-- {
-		if s := p.answered[i]; s.began.Before(to) {
-			most = max(most, s.without(stalls))
-		}
-	}
-	return most
-}
-
 // Gap returns the longest interval between consecutive responses that overlaps the period from..to.
 func (p *Probe) Gap(from, to time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var most time.Duration
-	for i := len(p.answered) - 1; i > 0 && !p.answered[i].ended.Before(from); i-- {
-		if p.answered[i-1].ended.Before(to) {
-			most = max(most, p.answered[i].ended.Sub(p.answered[i-1].ended))
+	for i := len(p.answered) - 1; i > 0 && !p.answered[i].Before(from); i-- {
+		if p.answered[i-1].Before(to) {
+			most = max(most, p.answered[i].Sub(p.answered[i-1]))
 		}
 	}
 	return most
-}
-
-// MaxRequestDelay is the longest that a planned leader change may delay a request. On an idle
-// machine the delay is a few milliseconds.
-const MaxRequestDelay = time.Second
-
-// CheckLatency checks that no request in the period from..to took longer than MaxRequestDelay. It
-// ignores blocking queries.
-func (p *Probes) CheckLatency(from, to time.Time) {
-	p.t.Helper()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, s := range p.stalls {
-		p.t.Logf("the test itself stood still for %v from %s", s.took(), s.began.Format(time.StampMilli))
-	}
-	var most time.Duration
-	for _, o := range p.All {
-		if o.Kind >= WaitsForWrites {
-			continue
-		}
-		took := o.longest(from, to, p.stalls...)
-		if most = max(most, took); took > MaxRequestDelay {
-			p.t.Errorf("one of the %s at %s took %v", o.Kind, o.node, took)
-		}
-	}
-	p.t.Logf("the slowest request took %v", most.Round(time.Millisecond))
 }

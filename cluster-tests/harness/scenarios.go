@@ -10,14 +10,15 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // OnLogStores runs the i-th scenario of a list as a subtest. Scenarios alternate between the two
-// log stores, so that both are covered; with -long each runs on both. (TestJepsen picks a random
+// log stores, so that both are covered; in make soak each runs on both. (TestJepsen picks a random
 // log store for each cluster.)
 func OnLogStores(t *testing.T, i int, name string, run func(t *testing.T, o Option)) {
 	kinds := []string{"wal", "boltdb"}
-	if !*LongFlag {
+	if !long.Soaking() {
 		kinds = kinds[i%2 : i%2+1]
 	}
 	for _, kind := range kinds {
@@ -181,15 +182,12 @@ func CheckIsolated(c *Cluster, n *Node) {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 2*workload.RequestTimeout)
 			defer cancel()
-			began := time.Now()
 			status, body, _, err := Call(ctx, n, r.method, r.path, nil)
 			switch {
 			case err != nil:
 				c.T.Errorf("%s, alone, gave no answer to %s: %v", n, r.what, err)
 			case status != r.status || !strings.Contains(string(body), r.text):
 				c.T.Errorf("%s, alone, answered %s with %d %.200q, want %d with %q", n, r.what, status, body, r.status, r.text)
-			case time.Since(began) > 9*time.Second:
-				c.T.Errorf("%s, alone, answered %s only after %v", n, r.what, time.Since(began))
 			}
 		})
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/progress"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -26,7 +27,6 @@ var (
 	runtimeFlag   = flag.String("runtime", "", "TestJepsen: what clusters run on: netns, loopback, compose, or all; without it the first that can be had")
 	workloadsFlag = flag.String("workloads", "", "TestJepsen: the workloads, by name, divided by commas; without it all, beside each other")
 	faultsFlag    = flag.String("faults", "", "TestJepsen: the faults, by name or group, divided by commas; without it all")
-	seedFlag      = flag.Uint64("seed", 0, "TestJepsen: what is left open to chance; 0 for a new one")
 	durationFlag  = flag.Duration("duration", 0, "TestJepsen: how long faults act in one round; 0 until each of the round's has acted once")
 	jepsenRounds  = flag.Int("rounds", 2, "TestJepsen: clusters on each runtime; 0 for as many as it takes until each fault has acted")
 	hoursFlag     = flag.Float64("hours", 0, "TestJepsen: go on with new seeds for so many hours (make jepsen HOURS=n)")
@@ -44,10 +44,7 @@ func TestJepsen(t *testing.T) {
 		t.Fatal(err)
 	}
 	loads := workloads(t)
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64N(1 << 32)
-	}
+	seed := seed.Value()
 	results := newJepsenReport()
 	defer func() {
 		fmt.Print(results)
@@ -252,7 +249,7 @@ var spares = []harness.Spec{{Name: "s1", Site: "home", Home: true, Role: command
 
 // command returns the command line that repeats the round.
 func (r round) command() string {
-	args := []string{"go test ./cluster-tests -run '^TestJepsen$' -count 1 -v -timeout 1h", "-runtime " + r.runtime.name, fmt.Sprint("-seed ", r.seed), "-rounds 1"}
+	args := []string{fmt.Sprint(seed.Variable, "=", r.seed), "go test ./cluster-tests/jepsen -run '^TestJepsen$' -count 1 -v -timeout 1h", "-runtime " + r.runtime.name, "-rounds 1"}
 	if *durationFlag > 0 {
 		args = append(args, fmt.Sprint("-duration ", *durationFlag))
 	}

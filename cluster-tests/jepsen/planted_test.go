@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // plantedBug is a bug that is built into the binary on purpose, to show that the checkers detect it
@@ -27,8 +28,8 @@ type plantedBug struct {
 	checker string
 	kinds   []string
 	// simulated means that the same checker must detect the bug in virtual time
-	// (cluster-tests/sim), which is much cheaper. Such a bug is tested on real processes only with
-	// -long.
+	// (cluster-tests/sim), which is much cheaper. Such a bug is tested on real processes only in
+	// make soak.
 	simulated bool
 }
 
@@ -281,8 +282,8 @@ func TestPlantedBugs_AreDetected(t *testing.T) {
 	}
 	for _, bug := range plantedBugs {
 		t.Run(bug.name+": "+bug.breaks, func(t *testing.T) {
-			if bug.simulated && !*harness.LongFlag {
-				t.Skip("SKIPPED: searched for in virtual time; here with -long")
+			if bug.simulated {
+				long.SoakOnly(t) // CI searches for it in virtual time
 			}
 			t.Parallel()
 			found := false

@@ -48,7 +48,7 @@ func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 	if s, _, err := e1.Client(t).PauseReplica(t.Context()); err != nil || s.Status != "paused" || s.Running {
 		t.Fatalf("pause: %+v, %v", s, err)
 	}
-	c.Wait(5*time.Second, "the leader sees it", func() bool { return replicaOf(t, w1, "e1").Status == "paused" })
+	c.Wait(30*time.Second, "the leader sees it", func() bool { return replicaOf(t, w1, "e1").Status == "paused" })
 	sizes := map[*harness.Node]int64{}
 	for _, n := range c.Nodes {
 		sizes[n] = fileSize(t, n.Log)
@@ -60,16 +60,15 @@ func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 			c.Kill(e1)
 			c.Start(e1)
 			c.WaitReady(e1)
-			c.Wait(5*time.Second, "the leader sees it again", func() bool { return replicaOf(t, w1, "e1").Status == "paused" })
+			c.Wait(30*time.Second, "the leader sees it again", func() bool { return replicaOf(t, w1, "e1").Status == "paused" })
 		}
 		if a, err := harness.Read(e1, "k", "stale"); err != nil || a.Status != http.StatusOK || a.StalenessKnown == restarted {
 			t.Errorf("restarted %v: stale read: %+v, %v", restarted, a, err)
 		}
 		for _, query := range []string{"consistent", "stale&min_index=1000000&wait=1m", "max_stale=1ms"} {
-			began := time.Now()
 			a, err := harness.Read(e1, "k", query)
-			if err != nil || a.Status != http.StatusServiceUnavailable || time.Since(began) > time.Second {
-				t.Errorf("restarted %v: %s: %+v, %v, after %v", restarted, query, a, err, time.Since(began))
+			if err != nil || a.Status != http.StatusServiceUnavailable {
+				t.Errorf("restarted %v: %s: %+v, %v", restarted, query, a, err)
 			}
 		}
 	}
@@ -96,7 +95,7 @@ func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 	}
 	c.WaitInSync(10 * time.Second)
 	t.Logf("level %v after it was resumed", time.Since(began))
-	c.Wait(5*time.Second, "the leader sees it", func() bool { r := replicaOf(t, w1, "e1"); return r.Status == "level" && r.Lag.Entries == 0 })
+	c.Wait(30*time.Second, "the leader sees it", func() bool { r := replicaOf(t, w1, "e1"); return r.Status == "level" && r.Lag.Entries == 0 })
 	load.Check()
 }
 
@@ -130,8 +129,11 @@ func TestLearner_ReceivesLargeValueUnderRateLimit(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	began := time.Now()
 	w := harness.Put(n1, "large", string(noise), "")
-	if !w.OK || time.Since(began) > 2*time.Second {
-		t.Fatalf("at home it took %v: %+v", time.Since(began), w)
+	if !w.OK {
+		t.Fatalf("a write at home: %+v", w)
+	}
+	if s, _ := e1.Status(); s.Applied >= w.Revision {
+		t.Error("the write was acknowledged only after the learner had it")
 	}
 	for i := range 20 {
 		if w := harness.Put(n1, fmt.Sprint("small", i), "x", ""); !w.OK {

@@ -20,6 +20,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 var spin = flag.Bool("spin", false, "verify the models, which needs spin and gcc")
@@ -58,7 +60,7 @@ func read(t *testing.T, file string) string {
 
 func needSpin(t *testing.T) {
 	if !*spin {
-		t.Skip("run make model-check")
+		long.LeaveTo(t, "make model-check")
 	}
 }
 

@@ -2,7 +2,6 @@ package monitoring
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -18,8 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
-
-var alertsFlag = flag.Bool("alerts", false, "run TestAlerts (make alerts-test)")
 
 // alertScenario breaks a healthy cluster and lists the alerts that must then fire.
 type alertScenario struct {
@@ -185,9 +182,7 @@ func startMonitored(t *testing.T, flags ...string) (*monitoredCluster, *recordin
 }
 
 func TestAlerts(t *testing.T) {
-	if !*alertsFlag {
-		t.Skip("needs -alerts, and promtool")
-	}
+	needPromtool(t)
 	for _, s := range alertScenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

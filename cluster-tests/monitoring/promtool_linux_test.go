@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
@@ -115,4 +116,18 @@ func (r *recording) until(do func(), queries ...string) {
 		}
 	}
 	r.c.T.Fatal(err)
+}
+
+func needPromtool(t *testing.T) {
+	t.Helper()
+	if _, err := exec.LookPath("promtool"); err != nil {
+		t.Skip(err)
+	}
+}
+
+func TestAlertRules_FireOnRecordedSeries(t *testing.T) {
+	needPromtool(t)
+	if out, err := exec.Command("promtool", "test", "rules", "../../deploy/monitoring/rules_test.yaml").CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
 }

@@ -37,8 +37,7 @@ func TestMain(m *testing.M) {
 func run(m *testing.M) error {
 	chromium, err := findChromium()
 	if err != nil {
-		fmt.Println("the tests of the web page are skipped: install Chromium;", err)
-		return nil
+		return fmt.Errorf("the tests of the web UI need Chromium: %w", err)
 	}
 	dir, err := os.MkdirTemp("", "page")
 	if err != nil {
@@ -69,18 +68,11 @@ func run(m *testing.M) error {
 // zone.
 const zone = "Asia/Kolkata"
 
-// findChromium returns the path of Chromium or Chrome. If neither is installed and the tests run as
-// root, it installs Chromium with apt.
+// findChromium returns the path of Chromium or Chrome.
 func findChromium() (string, error) {
 	for _, name := range []string{"chromium", "google-chrome", "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path, nil
-		}
-	}
-	if os.Geteuid() == 0 {
-		const install = "apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends chromium fonts-inter"
-		if out, err := exec.Command("sh", "-c", install).CombinedOutput(); err != nil {
-			return "", fmt.Errorf("%w: %s", err, out)
 		}
 	}
 	return exec.LookPath("chromium")
@@ -88,6 +80,7 @@ func findChromium() (string, error) {
 
 func skipUnlessAll(t *testing.T) {
 	if !*all {
+		t.Attr("runs-in", "make soak") // as long.SoakOnly does in the main module
 		t.Skip("make page-test-all runs it")
 	}
 }

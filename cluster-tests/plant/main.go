@@ -19,6 +19,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // plant describes one bug as a replacement of the text old with new in a file. old must occur
@@ -79,7 +81,7 @@ func write(root string, plants []plant) (overlay string, err error) {
 		changed := filepath.Join(dir, filepath.FromSlash(file))
 		replace[filepath.Join(root, filepath.FromSlash(file))] = changed
 		source, ferr := format.Source([]byte(text)) // the gofmt check also covers this directory
-		err = errors.Join(err, ferr, os.MkdirAll(filepath.Dir(changed), 0o755), os.WriteFile(changed, source, 0o644))
+		err = errors.Join(err, ferr, os.MkdirAll(filepath.Dir(changed), 0o755), replaceFile(changed, source))
 	}
 	for file, text := range texts {
 		put(file, withImports(text))
@@ -88,7 +90,12 @@ func write(root string, plants []plant) (overlay string, err error) {
 	}
 	b, jerr := json.Marshal(map[string]any{"Replace": replace})
 	overlay = filepath.Join(dir, "overlay.json")
-	return overlay, errors.Join(err, jerr, os.WriteFile(overlay, b, 0o644))
+	return overlay, errors.Join(err, jerr, replaceFile(overlay, b))
+}
+
+// replaceFile writes a file atomically, because the build of another test may be reading it.
+func replaceFile(path string, data []byte) error {
+	return atomicfile.Write(path, fmt.Sprint(path, ".", os.Getpid()), data, 0o644)
 }
 
 // withImports adds the imports that the planted code needs and the original file lacks.

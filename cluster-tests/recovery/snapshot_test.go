@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // importAndSnapshot imports the given number of keys and saves a snapshot. It returns the path of
@@ -56,7 +57,7 @@ func TestSnapshotRestore_SurvivesKilledNodes(t *testing.T) {
 		keys /= 10
 	}
 	file, want := importAndSnapshot(t, c, e1, keys)
-	r := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0))
+	r := seed.Rand(t)
 	for round := range 3 {
 		if w := harness.Put(c.WaitLeader(), "later", fmt.Sprint(round), ""); !w.OK {
 			t.Fatalf("put: %+v", w)

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 var etcdRevisionsFlag = flag.Int("etcd-revisions", 1_000_000, "revisions of other keys in each phase of TestMigrateEtcd_UnderLoad")
@@ -40,9 +41,7 @@ type loneEtcd struct {
 }
 
 func startLoneEtcd(t *testing.T) *loneEtcd {
-	if !*migrateFlag {
-		t.Skip("run by make migrate-test")
-	}
+	long.SoakOnly(t)
 	e := &loneEtcd{t, harness.FreePort(t), &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 2 * etcdLoadWriters}}}
 	grpc, peer := "http://"+harness.FreePort(t), "http://"+harness.FreePort(t)
 	cmd := exec.CommandContext(t.Context(), filepath.Join("../..", "bin", "peers", "etcd"),

@@ -2,7 +2,6 @@ package remotecopy
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"net/http"
 	"os/exec"
@@ -12,16 +11,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-var migrateFlag = flag.Bool("migrate", false, "run the tests of moving in from real etcd and Consul, and out (make migrate-test)")
-
 // realPeer starts a three-node cluster of the named product, such as etcd. It skips the test
-// without -migrate or if the product is not installed.
+// if the product is not installed.
 func realPeer(t *testing.T, name string) harness.System {
-	if !*migrateFlag {
-		t.Skip("run by make migrate-test")
-	}
 	found, absent := harness.Products(nil)
 	for _, p := range found {
 		if p.Name == name {
@@ -79,6 +74,9 @@ func TestImportExport_UsesConsulAPI(t *testing.T) {
 }
 
 func TestMigrateConsul(t *testing.T) {
+	if _, err := exec.LookPath("consul"); err != nil { // Debian has no package
+		long.LeaveTo(t, "the soak workflow, which installs Consul")
+	}
 	consul := realPeer(t, "Consul")
 	c := harness.StartCluster(t, harness.Voters[:1])
 	mirrorOutAndBack(c, "consul://"+strings.Join(consul.Addresses(), ","), 1<<63, func() { consul.Disrupt(0, 0, "killed") })
@@ -90,6 +88,7 @@ func TestMigrateConsul(t *testing.T) {
 }
 
 func TestMigrateEtcd(t *testing.T) {
+	t.Parallel()
 	etcd := realPeer(t, "etcd")
 	c, store := harness.StartCluster(t, harness.Voters[:1]), "etcd://"+strings.Join(etcd.Addresses(), ",")
 	mirrorOutAndBack(c, store, 0, func() { etcd.Disrupt(0, 0, "killed") })

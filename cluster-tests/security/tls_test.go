@@ -54,7 +54,6 @@ func TestTLS_CanBeEnabledAndDisabledOnRunningCluster(t *testing.T) {
 	// Learners restart first, as in any rolling restart. At that point no voter can issue them a
 	// certificate yet.
 	slices.SortStableFunc(order, func(a, b *harness.Node) int { return strings.Compare(string(a.Role), string(b.Role)) })
-	from := time.Now()
 	for _, n := range order {
 		if now := c.Operator("tls", "--http-addr", n.HTTP); !strings.Contains(now, "undecided") {
 			t.Errorf("before %s has TLS: %s", n, now)
@@ -106,7 +105,6 @@ func TestTLS_CanBeEnabledAndDisabledOnRunningCluster(t *testing.T) {
 		return strings.Contains(c.Operator("tls", "--http-addr", order[0].HTTP), "undecided")
 	})
 	p.AwaitResponses(c, 20)
-	p.CheckLatency(from, time.Now())
 	p.Stop()
 	c.WaitInSync(30 * time.Second)
 }

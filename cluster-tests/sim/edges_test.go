@@ -3,7 +3,6 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -22,7 +22,7 @@ import (
 // TestSimPromotionWithEdges promotes a site that lacks revisions which the edges already have. The
 // edges must drop those revisions and follow the new home site, also the one that was down.
 func TestSimPromotionWithEdges(t *testing.T) {
-	base := cmp.Or(*first, uint64(time.Now().Unix()))
+	base := seed.Value()
 	for i := range (*seeds + 79) / 80 {
 		seed := base + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -9,15 +9,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // TestProgress_UnderEachFault runs each grey fault and each long partition alone on its own
 // cluster, with the progress checker and one workload chosen by the seed.
 func TestProgress_UnderEachFault(t *testing.T) {
-	base := *first
-	if base == 0 {
-		base = uint64(time.Now().Unix())
-	}
+	base := seed.Value()
 	for i, f := range slices.DeleteFunc(fault.All(), func(f fault.Fault) bool { return !f.Checkable() }) {
 		t.Run(f.Name, func(t *testing.T) {
 			t.Parallel()
@@ -26,7 +24,7 @@ func TestProgress_UnderEachFault(t *testing.T) {
 				t.Errorf("progress was not checked: %s", out)
 			}
 			if len(out.failures) > 0 {
-				t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run 'TestProgress/^%s$' -seed %d -workloads %q", out, out.dir, f.Name, base, *loads)
+				t.Errorf("%s\nhistory and logs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run 'TestProgress/^%s$' -workloads %q", out, out.dir, base, f.Name, *loads)
 			}
 		})
 	}

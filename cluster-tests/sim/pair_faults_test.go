@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
@@ -24,7 +25,7 @@ import (
 // have exactly the history of its source: no change is lost, invented or reordered, and each keeps
 // its flags, its time and its grouping into revisions.
 func TestSimBetweenClusters(t *testing.T) {
-	base := cmp.Or(*first, uint64(time.Now().Unix()))
+	base := seed.Value()
 	for i := range (*seeds + 39) / 40 {
 		seed := base + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

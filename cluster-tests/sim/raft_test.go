@@ -3,12 +3,12 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -18,14 +18,14 @@ func TestSimRaftFaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	base := cmp.Or(*first, uint64(time.Now().Unix()))
+	base := seed.Value()
 	for _, f := range chosen {
 		for i := range (*seeds + 29) / 30 {
 			seed := base + uint64(i)
 			t.Run(fmt.Sprint(f.Name, "/", seed), func(t *testing.T) {
 				t.Parallel()
 				if out := simulate(t, raftScenario(seed, f)); len(out.failures) > 0 {
-					t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run TestSimRaftFaults/%s -seeds 1 -seed %d", out, out.dir, f.Name, seed)
+					t.Errorf("%s\nhistory and logs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run TestSimRaftFaults/%s -seeds 1", out, out.dir, seed, f.Name)
 				}
 			})
 		}

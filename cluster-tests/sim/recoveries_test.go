@@ -3,7 +3,6 @@
 package sim
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,17 +17,18 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // TestSimRecoveries restores, undoes and promotes while clients use locks, TTLs, counters and feeds.
 func TestSimRecoveries(t *testing.T) {
-	base := cmp.Or(*first, uint64(time.Now().Unix()))
+	base := seed.Value()
 	for i := range (*seeds + 29) / 30 {
 		seed := base + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			if out := simulate(t, recoveryScenario(t, seed)); len(out.failures) > 0 {
-				t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run TestSimRecoveries -seeds 1 -seed %d", out, out.dir, seed)
+				t.Errorf("%s\nhistory and logs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run TestSimRecoveries -seeds 1", out, out.dir, seed)
 			}
 		})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -42,7 +43,7 @@ func keysOfRelease(name string) map[string]string {
 
 // TestSimRollouts rolls out good and bad versions while leaders fail and sites go offline.
 func TestSimRollouts(t *testing.T) {
-	base := cmp.Or(*first, uint64(time.Now().Unix()))
+	base := seed.Value()
 	for i := range (*seeds + 19) / 20 {
 		seed := base + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

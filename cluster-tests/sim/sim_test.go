@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 var (
 	seeds      = flag.Int("seeds", 120, "how many clusters to simulate")
-	first      = flag.Uint64("seed", 0, "the first of them; 0: ever others")
 	length     = flag.Duration("length", 15*time.Second, "how long faults act on each, in virtual time")
 	faults     = flag.String("faults", "all", "names of faults, or of groups of them, divided by commas")
 	edgesEvery = flag.Int("edges", 5, "one cluster in so many has edges; 0: only if the faults need them")
@@ -64,16 +64,13 @@ func runSeeds(t *testing.T, seeds int, o options) {
 	if *loads != "" {
 		o.workloads = strings.Split(*loads, ",")
 	}
-	if *first == 0 {
-		*first = uint64(time.Now().Unix())
-	}
 	var virtual, requests atomic.Int64
 	var mu sync.Mutex
 	acted, missed := map[string]int{}, map[string]int{} // counts by fault name
 	began, name := time.Now(), t.Name()
 	t.Run("seeds", func(t *testing.T) {
 		for i := range seeds {
-			seed := *first + uint64(i)
+			seed := seed.Value() + uint64(i)
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				out := simulate(t, newScenario(seed, o))
@@ -90,7 +87,7 @@ func runSeeds(t *testing.T, seeds int, o options) {
 					}
 				}
 				if len(out.failures) > 0 {
-					t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run ^%s$ -seeds 1 -seed %d -length %v -edges %d -faults %s -workloads %q", out, out.dir, name, seed, *length, *edgesEvery, *faults, *loads)
+					t.Errorf("%s\nhistory and logs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run ^%s$ -seeds 1 -length %v -edges %d -faults %s -workloads %q", out, out.dir, seed, name, *length, *edgesEvery, *faults, *loads)
 				}
 			})
 		}

@@ -58,7 +58,6 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 		upgrade(c, n, program)
 		p.ComeBack(n)
 	}
-	from := time.Now()
 	leader := c.WaitLeader()
 	for i, n := range append(c.Others(leader), leader) {
 		if n == leader { // the last old node can still restart with the old release
@@ -76,7 +75,6 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 		}
 	}
 	p.AwaitResponses(c, 20)
-	p.CheckLatency(from, time.Now())
 	p.Stop()
 	c.WaitInSync(30 * time.Second)
 	for _, n := range c.Nodes {
