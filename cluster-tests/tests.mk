@@ -1,0 +1,91 @@
+# Targets that run tests. The Makefile includes this file, and .ci/run arranges the targets in stages.
+
+.PHONY: test soak compat-test sim-test sim model-check cluster-test compose-test page-test page-test-all pictures jepsen race race-quick fuzz
+
+# Tests sync thousands of small files, which is slow on a busy disk. So they use /dev/shm if it has 4 GB free,
+# unless TMPDIR is set.
+IN_MEMORY := $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/ { print $$2 }' /proc/mounts 2>/dev/null | tail -n 1)
+IN_MEMORY := $(if $(IN_MEMORY),$(shell df -Pk $(IN_MEMORY) | awk 'NR == 2 && $$4 > 4000000 { print $$6 }'))
+test sim-test cluster-test page-test page-test-all pictures race race-quick fuzz: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
+
+# .ci/run replaces GO_TEST. vet is off because lint runs it.
+GO_TEST ?= go test
+TEST     = $(GO_TEST) -vet=off -count 1 -timeout $(if $(HOLDFAST_SOAK),4h,40m)
+
+# Many tests mostly wait, so more of them run at once than there are CPUs.
+CPUS    := $(shell getconf _NPROCESSORS_ONLN)
+WAITERS := $(shell echo $$((2 * $(CPUS))))
+
+# The packages whose tests import the harness run real processes. All others are unit tests, except for two
+# that have their own targets. The slowest are listed first, so that they start first.
+LIST_TESTS = go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}'
+CLUSTERS   = $$($(LIST_TESTS) ./cluster-tests/... | awk '/cluster-tests\/harness[] ]/ && $$1 !~ /compat$$/ { print $$1 }')
+UNIT       = $$($(LIST_TESTS) ./readreplica/edge ./store ./node ./internal/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
+
+test: ## run the quick tests, in at most 8 minutes on two cores; LONG=1 runs all unit tests
+	$(LESS_GC) $(TEST) $(if $(LONG),,-short) -p $(WAITERS) $(UNIT)
+	$(if $(LONG),,$(LESS_GC) $(TEST) -short -run '^TestSim$$' ./cluster-tests/sim)
+
+soak: ## run everything that is too long for CI, with a new seed; STAGES selects some stages
+	.ci/run --soak $(STAGES)
+
+compat-test: ## compare the Go packages, routes, flags, error codes and metrics with the releases
+	$(LESS_GC) $(TEST) ./cluster-tests/compat
+
+sim-test: ## run simulated clusters under faults, and search them for planted bugs
+	$(LESS_GC) $(TEST) ./cluster-tests/sim
+	$(LESS_GC) $(TEST) -overlay "$$(go run ./cluster-tests/plant)" -tags $(GO_TAGS),planted -run TestPlanted ./cluster-tests/sim
+
+SEEDS ?= 1000
+sim: ## run SEEDS longer simulations, starting at HOLDFAST_SEED or else at a new seed
+	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(TEST) -timeout 24h -run '^TestSim' ./cluster-tests/sim -seeds $(SEEDS) -length 60s
+
+model-check: ## verify the models of site promotion, freshness proofs and the lock queue (needs spin and gcc)
+	$(TEST) ./cluster-tests/models -spin
+
+cluster-test: bin/peers/etcd ## run clusters of real processes under faults, with the alerts and a real etcd
+	$(TEST) -p 2 -parallel $(CPUS) $(CLUSTERS)
+
+compose-test: image-context ## test the Compose files, including a site that is cut off and edges behind a firewall
+	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image
+	HOLDFAST_IMAGE=holdfast:compose-test $(TEST) -run '^TestCompose' ./cluster-tests/deploy -compose
+
+# Tests of the web UI in Chromium. They are a separate module, and build the binary themselves.
+PAGE_TEST = cd cluster-tests/page && $(TEST)
+page-test: ## test everyday tasks in the web UI with Chromium
+	$(PAGE_TEST)
+
+page-test-all: ## also test every view, failures, operator actions and a million keys in the web UI
+	$(PAGE_TEST) -v -all -patience 10m
+
+pictures: ## take the screenshots in docs/images/ui
+	$(PAGE_TEST) -run '^(TestEveryView|TestAdmin_EveryView|TestWebUI_Edges)$$' -all -pictures $(CURDIR)/docs/images/ui
+
+HOURS ?= 0
+jepsen: image-context ## run every workload under every fault on real processes (about an hour); HOURS=n continues with further seeds
+	if docker build -q --target prebuilt -t holdfast:jepsen -f Dockerfile bin/image; then export HOLDFAST_IMAGE=holdfast:jepsen; fi; \
+	$(TEST) -run '^TestJepsen$$' -timeout 0 -v ./cluster-tests/jepsen -runtime all -rounds 0 -hours $(HOURS) -report $(CURDIR)/bin/jepsen
+
+# The race detector of Go 1.26 can crash if two threads fire the timers of one testing/synctest bubble at once
+# (https://go.dev/issue/78156), so tests that may use virtual time get one CPU for each package. The detector
+# looks for missing synchronization, and does not need two accesses to be simultaneous.
+RACE = CGO_ENABLED=1 $(LESS_GC) $(TEST) -race -cpu 1 -parallel 2
+
+race: bin/peers/etcd ## run all tests with the race detector, including the clusters' processes
+	$(RACE) -timeout 4h $(UNIT)
+	$(RACE) -timeout 4h ./cluster-tests/sim -seeds 20
+	CGO_ENABLED=1 HOLDFAST_SOAK= $(TEST) -race -short -timeout 4h -p 1 $(CLUSTERS)
+
+# A package is concurrent if its code starts a goroutine or imports a package for synchronization.
+CONCURRENT = $$(git grep -lE '^\s*go [a-zA-Z]|"(golang.org/x/)?sync(/[a-z]+)?"' -- '*.go' ':!*_test.go' ':!cluster-tests' ':!deploy' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
+race-quick: ## run the quick tests of all concurrent packages with the race detector
+	GORACE=atexit_sleep_ms=0 $(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./readreplica/edge ./store ./node $(CONCURRENT)
+
+FUZZ_TIME ?= 1m
+fuzz: ## run each fuzz test for FUZZ_TIME
+	git grep -oE '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | while read -r file name; do \
+		go test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZ_TIME) "./$${file%/*}"; \
+	done
+
+bin/tools/testreport: cluster-tests/testreport/main.go
+	go build -o $@ ./cluster-tests/testreport
