@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// An overlay adds this file to internal/cli, so that the binary prints its command tree and exits.
+func init() {
+	root := newRoot(nil)
+	addBuiltins(root)
+	root.InitDefaultVersionFlag()
+	printCommandTree(root.Name(), root)
+	os.Exit(0)
+}
+
+func printCommandTree(path string, cmd *cobra.Command) {
+	fmt.Println("command", path)
+	cmd.InitDefaultHelpFlag() // also adds the inherited flags
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		kind := strings.TrimSuffix(f.Value.Type(), "64")
+		if f.NoOptDefVal != "" {
+			kind = "[" + kind + "]" // the value is optional
+		}
+		fmt.Printf("flag %s --%s %s\n", path, f.Name, kind)
+		if f.Shorthand != "" {
+			fmt.Printf("flag %s --%s -%s\n", path, f.Name, f.Shorthand)
+		}
+		if cliutil.IsSetting(cmd, f) {
+			fmt.Println("env", path, cliutil.EnvName(f.Name))
+		}
+	})
+	for _, sub := range cmd.Commands() {
+		for _, name := range append([]string{sub.Name()}, sub.Aliases...) {
+			printCommandTree(path+" "+name, sub)
+		}
+	}
+}
