@@ -197,6 +197,9 @@ func (w *Locks) Finish(ctx context.Context, e *Env) error {
 			})
 		}
 	}
+	if err := e.readLastStarts(ctx, w.Name()); err != nil {
+		return err
+	}
 	return e.readAllLogs(ctx, w.Name())
 }
 

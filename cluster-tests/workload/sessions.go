@@ -161,6 +161,7 @@ func (c *sessionClient) destroy(ctx context.Context, id string) {
 
 // grab acquires or releases a lock. name is "acquire" or "release".
 func (c *sessionClient) grab(ctx context.Context, name string, g LockRequest) (got LockResult) {
+	held := false
 	c.ask(ctx, name, g, http.MethodPut, Key(g.Key)+"?"+name+"="+g.Session, []byte(g.Value), func(p *history.Pending, a Response, err error) {
 		if err == nil && a.Status == http.StatusInternalServerError && strings.HasPrefix(string(a.Body), "invalid session") {
 			got.Gone = true
@@ -169,11 +170,17 @@ func (c *sessionClient) grab(ctx context.Context, name string, g LockRequest) (g
 		}
 		recordOutcome(p, a, err, func(a Response) (any, error) {
 			got.OK = a.True()
+			held = !got.OK && c.e.History.Now()-p.Called() >= witnessHold
 			var err error
 			got.Index, err = a.Index()
 			return got, err
 		})
 	})
+	if held {
+		for _, n := range c.e.mayVote() {
+			c.e.readStart(ctx, n, c.name, c.id)
+		}
+	}
 	return got
 }
 
@@ -536,10 +543,6 @@ func (t *lockState) at(index uint64, whole bool) (e Entry, ok bool) {
 	return t.past[i-1].KV, true
 }
 
-// witnessHold is the least time for which the leader holds a request before it refuses a free lock
-// because all voters have restarted, and a witness of a rollback has yet to connect.
-const witnessHold = 3 * time.Second
-
 // checkResponses checks the responses to acquire and release requests against the log.
 func (t *lockChecker) checkResponses(ops []history.Op, l Log) (found []Anomaly) {
 	for _, o := range ops {
@@ -557,10 +560,10 @@ func (t *lockChecker) checkResponses(ops []history.Op, l Log) (found []Anomaly) 
 		switch wrote := string(e.Value) == g.Value; {
 		case got.OK && (!wrote || e.Session != map[string]string{"acquire": g.Session}[o.Name]), got.OK && got.Lock != 0 && got.Lock != e.LockIndex:
 			found = append(found, anomaly("acknowledged but not so", text, o))
-		case !got.OK && o.Name == "acquire" && (e.Session == g.Session || e.Session == "" && got.Index < key.delayed && o.Return-o.Call < witnessHold):
-			found = append(found, anomaly("refused without cause", text, o))
-		case !got.OK && o.Name == "release" && e.Session == g.Session:
-			found = append(found, anomaly("refused without cause", text, o))
+		case !got.OK && (e.Session == g.Session || o.Name == "acquire" && e.Session == "" && got.Index < key.delayed):
+			if !awaitedWitnesses(ops, o) {
+				found = append(found, anomaly("refused without cause", text, o))
+			}
 		}
 	}
 	return found
