@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -37,9 +39,10 @@ type ExpiryListing struct {
 
 const (
 	longestTTL = 3 * time.Second
-	// lastExpiryTime is how long the keys may take to expire after all faults are healed. It leaves
-	// room for a busy machine, and for the 30 s that keys get after a promotion.
-	lastExpiryTime = longestTTL + 45*time.Second
+	// lateExpiry is how long a key may outlive its time in a healthy cluster. It leaves room for a busy machine.
+	lateExpiry = 15 * time.Second
+	// reconnectTime is how long the keys from before a promotion, or another jump of the revision, live after it.
+	reconnectTime = 30 * time.Second
 )
 
 // NewExpiry returns a new Expiry workload.
@@ -109,10 +112,14 @@ func (w *Expiry) read(ctx context.Context, e *Env, n *Node, client int, name, mo
 
 // Finish implements Workload. It gives the keys time to expire, and then lists them at every node.
 func (w *Expiry) Finish(ctx context.Context, e *Env) error {
-	for began := time.Now(); time.Since(began) < lastExpiryTime; {
-		left, _, err := e.Nodes[0].list(ctx, "expiry/", consistent)
+	began, ops := e.History.Now(), e.History.Ops(w.Name())
+	for deadline := began + longestTTL + lateExpiry; e.History.Now() < deadline; {
+		left, revision, err := e.Nodes[0].list(ctx, "expiry/", consistent)
 		if err == nil && len(left) == 0 || !retry.Sleep(ctx, slowPace) {
 			break
+		}
+		if err == nil && !slices.ContainsFunc(left, func(k Entry) bool { return !jumped(k.ModifyIndex, revision) }) {
+			deadline = max(deadline, reconnectBegan(ops, e.History.Faults(), revision, began)+reconnectTime+lateExpiry)
 		}
 	}
 	for i, n := range e.Nodes {
@@ -121,6 +128,24 @@ func (w *Expiry) Finish(ctx context.Context, e *Env) error {
 		}
 	}
 	return nil
+}
+
+// jumped reports whether a jump lies between two revisions. No test makes that many writes.
+func jumped(from, to uint64) bool { return to >= from+command.MinJump }
+
+// reconnectBegan returns the time from which reconnectTime counts for the last jump before revision. That is
+// the first read after the jump, or else now. A later fault postpones it, because it may stop cluster time.
+func reconnectBegan(ops []history.Op, faults []history.Fault, revision uint64, now time.Duration) time.Duration {
+	at := now
+	for _, o := range ops {
+		if got, ok := o.Out.(ExpiryListing); ok && !jumped(got.Revision, revision) {
+			at = min(at, o.Return)
+		}
+	}
+	for _, f := range faults {
+		at = max(at, f.To)
+	}
+	return at
 }
 
 // lifetime records how long a key must exist, according to its acknowledged writes.

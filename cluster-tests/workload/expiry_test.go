@@ -1,8 +1,15 @@
 package workload
 
 import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
 func TestExpiryCheck_FindsEachAnomaly(t *testing.T) {
@@ -40,6 +47,59 @@ func TestExpiryCheck_FindsEachAnomaly(t *testing.T) {
 			m.op(100, 200, "put", k, uint64(5))
 			c.make(&m)
 			wantAnomalies(t, NewExpiry(), m, c.kinds...)
+		})
+	}
+}
+
+// serving is an http.RoundTripper that writes each response itself.
+type serving func(http.ResponseWriter)
+
+func (f serving) RoundTrip(*http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	f(w)
+	return w.Result(), nil
+}
+
+func TestExpiryFinish_WaitsLongerOnlyAfterAJump(t *testing.T) {
+	const s, promoted = time.Second, epochGap + 9
+	never := []string{"never expired"}
+	for name, c := range map[string]struct {
+		modified, revision uint64
+		// A client reads the revision, and Finish begins after idle. The key then remains for stays.
+		idle, stays time.Duration
+		fault       bool // it lasts while the client is idle
+		kinds       []string
+	}{
+		"a busy machine":             {5, 9, 0, 17 * s, false, nil},
+		"no jump":                    {5, 9, 0, 30 * s, false, never},
+		"a key from before the jump": {5, promoted, 0, 30 * s, false, nil},
+		"a key from after the jump":  {promoted, promoted, 0, 30 * s, false, never},
+		"too long after the jump":    {5, promoted, 0, 46 * s, false, never},
+		"a jump long ago":            {5, promoted, 60 * s, 30 * s, false, never},
+		"an outage since the jump":   {5, promoted, 60 * s, 30 * s, true, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				n := &Node{URL: "http://n1", Client: &http.Client{Transport: serving(func(w http.ResponseWriter) {
+					w.Header().Set("X-Holdfast-Applied", fmt.Sprint(c.revision))
+					if time.Since(began) >= c.idle+c.stays {
+						w.WriteHeader(http.StatusNotFound)
+						return
+					}
+					_ = json.NewEncoder(w).Encode([]Entry{{Key: "k", ModifyIndex: c.modified}})
+				})}}
+				w, e := NewExpiry(), &Env{Nodes: []*Node{n}, History: history.New()}
+				w.read(t.Context(), e, n, 0, "read", stale)
+				time.Sleep(c.idle)
+				if c.fault {
+					e.History.RecordFault("kill-all", "", began, time.Now())
+				}
+				if err := w.Finish(t.Context(), e); err != nil {
+					t.Fatal(err)
+				}
+				wantAnomalies(t, w, e.History.Ops(""), c.kinds...)
+			})
 		})
 	}
 }
