@@ -26,7 +26,7 @@ import (
 //   - A consistent response includes every write acknowledged before the request. A default
 //     response may miss only the last 100 ms.
 //   - A query is woken: it does not return long after the node had the change that it was waiting
-//     for. A learner or an edge may first catch up.
+//     for. A learner or an edge that is behind may first catch up, within the query's wait and 30 s.
 //   - At the end, every watcher soon sees the final value.
 type Watches struct{}
 
@@ -45,6 +45,8 @@ const (
 	wakeLimit = 3 * time.Second
 	// holdAbove is the staleness above which a learner or an edge may hold changes back.
 	holdAbove = 3 * time.Second
+	// maxHold is how long it may do so.
+	maxHold = 30 * time.Second
 )
 
 // Wait is the Op.In of a blocking query that waits for an index above Index. Mode is the effective
@@ -227,25 +229,21 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 	if past == nil {
 		return found
 	}
-	responses, caughtUp := map[string]*nodeResponses{}, map[string]*nodeResponses{}
+	responses := map[string]*watchedNode{}
 	var acknowledged watermark
 	for _, o := range ops {
 		if index, ok := o.Out.(uint64); ok {
 			acknowledged.add(o.Return, index)
 		}
-		if seen, ok := o.Out.(WaitResult); ok {
+		if _, ok := o.Out.(WaitResult); ok {
 			if responses[o.Incarnation()] == nil {
-				responses[o.Incarnation()], caughtUp[o.Incarnation()] = &nodeResponses{}, &nodeResponses{}
+				responses[o.Incarnation()] = &watchedNode{}
 			}
-			responses[o.Incarnation()].add(o, seen.Applied)
-			if !seen.Behind {
-				caughtUp[o.Incarnation()].add(o, seen.Applied)
-			}
+			responses[o.Incarnation()].add(o, past)
 		}
 	}
 	acknowledged.prepare()
-	for node, s := range responses {
-		caughtUp[node].prepare()
+	for _, s := range responses {
 		s.prepare()
 	}
 	// Only a put is sure to create the index in its response. A delete of a missing key returns the
@@ -286,17 +284,56 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 		// Look for a late wake-up. Only stale queries are checked, because the others may be
 		// waiting for a leader.
 		if wake := past.next(in.Target, in.Index); in.Mode == stale && in.Index > 0 && wake > 0 && wake <= seen.Applied {
-			at := max(caughtUp[o.Incarnation()].applied.first(wake), o.Call)
+			at := responses[o.Incarnation()].due(o, wake)
 			if at == math.MaxInt64 {
 				continue
 			}
 			proof := responses[o.Incarnation()].firstResponseAfter(at + wakeLimit)
 			if looked := clock.notBefore(seen.Applied + 1); proof < math.MaxInt64 && looked > proof+time.Second {
-				found = append(found, anomaly("missed wake-up", fmt.Sprintf("the node had index %d at %v, and looked after %v", wake, at, looked), o))
+				found = append(found, anomaly("missed wake-up", fmt.Sprintf("index %d was due at %v, and the node looked after %v", wake, at, looked), o))
 			}
 		}
 	}
 	return found
+}
+
+// watchedNode records one node's responses to blocking queries.
+type watchedNode struct {
+	nodeResponses
+	// caughtUp has the revisions at which the node was not behind, and delivered the changes with which it
+	// has woken a stale query. The node holds neither back.
+	caughtUp, delivered watermark
+}
+
+func (n *watchedNode) add(o history.Op, past *keyHistory) {
+	in, seen := o.In.(Wait), o.Out.(WaitResult)
+	n.nodeResponses.add(o, seen.Applied)
+	if !seen.Behind {
+		n.caughtUp.add(o.Return, seen.Applied)
+	} else if in.Mode == stale && in.Index >= max(past.From, 1) && o.Return-o.Call < in.For {
+		if wake := past.next(in.Target, in.Index); wake <= seen.Index {
+			n.delivered.add(o.Return, wake)
+		}
+	}
+}
+
+func (n *watchedNode) prepare() {
+	n.nodeResponses.prepare()
+	n.caughtUp.prepare()
+	n.delivered.prepare()
+}
+
+// due returns the time from which the node had the change at index wake, and no reason to hold it back from the
+// query o. It returns math.MaxInt64 if the responses show no such time.
+func (n *watchedNode) due(o history.Op, wake uint64) time.Duration {
+	had := max(n.applied.first(wake), o.Call)
+	released := min(n.caughtUp.first(wake), n.delivered.first(o.Out.(WaitResult).Index))
+	// Each limit counts from a response, because a frozen node starts no timer.
+	if running := n.firstResponseAfter(had); running < math.MaxInt64 {
+		wait := o.In.(Wait).For
+		released = min(released, running+maxHold, n.firstResponseAfter(o.Call)+wait+wait/16)
+	}
+	return max(had, released)
 }
 
 // wrong compares the response to a blocking query with the log. It describes a mismatch, or returns
