@@ -12,14 +12,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // Ceilings maps benchmark names to the maximum number of allocations per operation. The names are
 // those that `go test -bench` prints, without the GOMAXPROCS suffix.
 type Ceilings map[string]int
-
-// runs is the number of times that a benchmark is measured before its count is reported as wrong.
-const runs = 5
 
 // Check runs the given benchmarks of the package under test for the given number of operations
 // each. It fails t if a benchmark allocates more than its ceiling, or so much less that a
@@ -27,46 +26,33 @@ const runs = 5
 // allocations amount to less than one per operation.
 func Check(t *testing.T, operations int, ceilings Ceilings) {
 	t.Helper()
-	switch {
-	case raceDetector:
-		t.Skip("allocations are not counted: the race detector makes some of its own")
-	case testing.CoverMode() != "":
-		t.Skip("allocations are not counted: what counts coverage keeps functions from being inlined")
+	// The race detector allocates, and coverage counters prevent inlining.
+	if raceDetector || testing.CoverMode() != "" {
+		long.LeaveTo(t, "make test")
 	}
-	seen := map[string][]int{}
-	left := slices.Sorted(maps.Keys(ceilings))
-	for range runs {
-		if len(left) == 0 {
-			return
-		}
-		counts, err := measure(t.Context(), operations, left)
-		if err != nil {
-			t.Fatal(err)
-		}
-		left = slices.DeleteFunc(left, func(name string) bool {
-			seen[name] = append(seen[name], counts[name])
-			held := checkCeiling(ceilings[name], seen[name]) == ""
-			if held && testing.Verbose() {
-				t.Logf("%s: %d, ceiling %d", name, counts[name], ceilings[name])
-			}
-			return held
-		})
+	names := slices.Sorted(maps.Keys(ceilings))
+	counts, err := measure(t.Context(), operations, names)
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, name := range left {
-		t.Errorf("%s: %s", name, checkCeiling(ceilings[name], seen[name]))
-		t.Logf("to see where it allocates: %s", profile(name))
+	for _, name := range names {
+		if problem := checkCeiling(ceilings[name], counts[name]); problem != "" {
+			t.Errorf("%s: %s", name, problem)
+			t.Logf("to see where it allocates: %s", profile(name))
+		} else if testing.Verbose() {
+			t.Logf("%s: %d, ceiling %d", name, counts[name], ceilings[name])
+		}
 	}
 }
 
-// checkCeiling compares a ceiling with the counts of successive runs. It describes the problem, or
+// checkCeiling compares a ceiling with a measured count. It describes the problem, or
 // returns "" if there is none.
-func checkCeiling(ceiling int, seen []int) string {
-	least, most := slices.Min(seen), slices.Max(seen)
+func checkCeiling(ceiling, count int) string {
 	switch {
-	case least > ceiling:
-		return fmt.Sprintf("%d allocations per operation, and the ceiling is %d (seen: %d); spare them, or raise the ceiling and say why in the commit", least, ceiling, seen)
-	case ceiling >= most+3 && 3*ceiling > 4*most:
-		return fmt.Sprintf("%d allocations per operation, far below the ceiling of %d (seen: %d); lower the ceiling, so that it is noticed when they come back", most, ceiling, seen)
+	case count > ceiling:
+		return fmt.Sprintf("%d allocations per operation, and the ceiling is %d; spare them, or raise the ceiling and say why in the commit", count, ceiling)
+	case ceiling >= count+3 && 3*ceiling > 4*count:
+		return fmt.Sprintf("%d allocations per operation, far below the ceiling of %d; lower the ceiling, so that it is noticed when they come back", count, ceiling)
 	}
 	return ""
 }

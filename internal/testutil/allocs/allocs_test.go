@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 var kept [8]*int
@@ -46,7 +48,7 @@ func BenchmarkBroken(b *testing.B) {
 
 func TestMeasure_CountsAllocations(t *testing.T) {
 	if raceDetector {
-		t.Skip("the race detector allocates")
+		long.LeaveTo(t, "make test") // the race detector allocates
 	}
 	want := map[string]int{"BenchmarkNone": 0, "BenchmarkSome/three_of_them_(3)": 3}
 	got, err := measure(t.Context(), 100, []string{"BenchmarkNone", "BenchmarkSome/three_of_them_(3)"})
@@ -68,24 +70,19 @@ func TestMeasure_CountsAllocations(t *testing.T) {
 func TestCheckCeiling_RejectsTooLowAndTooHigh(t *testing.T) {
 	for _, c := range []struct {
 		ceiling int
-		seen    []int
+		seen    int
 		want    string // substring of the message, or empty for no message
 	}{
-		{5, []int{5}, ""},
-		{5, []int{6}, "6 allocations per operation, and the ceiling is 5"},
-		{5, []int{9, 6, 7}, "6 allocations"},
-		{5, []int{9, 5}, ""},
-		{0, []int{1}, "the ceiling is 0"},
-		{2, []int{0}, ""},
-		{3, []int{0}, "far below"},
-		{8, []int{6}, ""},
-		{9, []int{6}, "6 allocations per operation, far below the ceiling of 9"},
-		{9, []int{5, 6}, "6 allocations"},
-		{9, []int{5, 7}, ""},
-		{13, []int{10}, ""},
-		{400, []int{300}, ""},
-		{401, []int{300}, "far below"},
-		{9, []int{20, 1}, ""}, // noisy counts prove neither problem
+		{5, 5, ""},
+		{5, 6, "6 allocations per operation, and the ceiling is 5"},
+		{0, 1, "the ceiling is 0"},
+		{2, 0, ""},
+		{3, 0, "far below"},
+		{8, 6, ""},
+		{9, 6, "6 allocations per operation, far below the ceiling of 9"},
+		{13, 10, ""},
+		{400, 300, ""},
+		{401, 300, "far below"},
 	} {
 		got := checkCeiling(c.ceiling, c.seen)
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {

@@ -5,7 +5,5 @@
 // The package checks allocations and not time, because allocation counts hardly depend on the
 // machine or its load. To remove the remaining noise, benchmarks run a fixed number of operations
 // in a separate process, with GOMAXPROCS=1, and with the garbage collector off because it would
-// empty sync.Pools. A count that is out of bounds is measured again, and fails the test only if
-// every run is out of bounds. The few allocations of background goroutines vanish in the integer
-// division.
+// empty sync.Pools. The few allocations of background goroutines vanish in the integer division.
 package allocs
