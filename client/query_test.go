@@ -4,10 +4,12 @@ import (
 	"math/rand/v2"
 	"net/url"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 func TestQuery_MatchesURLValues(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	names, values := []string{"at", "await", "wait", "stale", "max_stale"}, []string{"", "1", "a&wait=b", "ü /%+"}
 	var q query
 	model := url.Values{}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 func TestNewSubset_SortsAndDropsCoveredPrefixes(t *testing.T) {
@@ -25,7 +27,7 @@ func TestNewSubset_SortsAndDropsCoveredPrefixes(t *testing.T) {
 }
 
 func TestSubset_MatchesItsDefinition(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	words := func(n int) (list []string) {
 		for range n {
 			list = append(list, strings.Join([]string{"a"[:r.IntN(2)], "/b"[:r.IntN(3)], "ab\xff"[r.IntN(4):]}, ""))

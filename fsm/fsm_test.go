@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -330,7 +331,7 @@ func TestApply_RejectsAnEntryWithABadChecksum(t *testing.T) {
 // Equal logs must produce equal stores, however they are split into batches and whenever the
 // process restarts.
 func TestApplyBatch_EqualLogsGiveEqualLineage(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(seed.Value(), 2))
 	var logs []*raft.Log
 	for i := range 400 {
 		key := fmt.Sprint("k", rng.IntN(20))

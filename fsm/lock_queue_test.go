@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -231,7 +232,7 @@ func TestLock_KeepsTheValueOrConsulsFlags(t *testing.T) {
 // Under random commands, waiters that never miss a turn get the lock in order of arrival, a free lock
 // with waiters always has a deadline, and the queue leaves no records behind.
 func TestLockQueue_KeepsItsInvariants(t *testing.T) {
-	m, random := newMachine(t), rand.New(rand.NewPCG(1, 2))
+	m, random := newMachine(t), rand.New(rand.NewPCG(seed.Value(), 2))
 	m.must(session("outsider", 0, command.BehaviorRelease))
 	var ids, waiting []string
 	for step := range 3000 {

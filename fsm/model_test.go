@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -400,7 +401,7 @@ func (r generator) command() command.Command {
 // Every command must behave as in the model, whatever preceded it. Equal logs must produce equal
 // stores, however they are split into batches.
 func TestApply_MatchesTheModelForRandomCommands(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seed.Value()
 	t.Logf("seed %d", seed)
 	model := newModel()
 	r := generator{rand.New(rand.NewPCG(seed, 0)), model, map[string]*command.Once{}}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -184,7 +185,7 @@ func TestQuota_IsCountedAgainAfterARestore(t *testing.T) {
 // A rejected command is applied and then reverted. A replica that never sees the rejected commands must
 // end in the same state, and so must one that counts the usage again at each restart.
 func TestQuota_RevertedCommandsLeaveNoTrace(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seed.Value()
 	r := rand.New(rand.NewPCG(seed, 0))
 	prefix := func() string { return []string{"", "a", "a/", "a/b/", "b/"}[r.IntN(5)] }
 	op := func() command.TxnOp {

@@ -10,13 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store"
 )
 
 // A replica must hold the same data and return the same results as the others, whether it caught up
 // from entries in any batching or by incremental or full state transfers, and across restarts.
 func TestReplicas_AgreeAfterStateTransfersAndRestarts(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seed.Value()
 	t.Logf("seed %d", seed)
 	r := generator{rand.New(rand.NewPCG(seed, 0)), newModel(), map[string]*command.Once{}}
 	f, s := newFSM(t)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // Each run begins with restored keys, and starts to use command.LevelFleets at a different step.
@@ -18,15 +19,15 @@ func TestExpire_IsPunctualAfterAnySequenceOfWrites(t *testing.T) {
 		source.must(putFor(key, "0", time.Minute))
 	}
 	archive := archiveOf(t, source.s)
-	for seed := range 12 {
-		m, r := newMachine(t), rand.New(rand.NewPCG(uint64(seed), 0))
+	for round := range 12 {
+		m, r := newMachine(t), rand.New(rand.NewPCG(seed.Value(), uint64(round)))
 		pieces, restore := staging("id", archive)
 		for _, c := range append(pieces, restore) {
 			m.must(c)
 		}
 		deadlines := map[string]time.Duration{"a": 0, "b": 0, "c": 0} // 0 until the TTL starts
 		for step := range 600 {
-			if step == seed*seed {
+			if step == round*round {
 				m.must(&command.SetSessionDeadlines{})
 			}
 			m.now += time.Duration(r.IntN(4)) * time.Second
@@ -66,16 +67,16 @@ func TestExpire_IsPunctualAfterAnySequenceOfWrites(t *testing.T) {
 			queue := m.deadlines()
 			for _, d := range queue {
 				if at, ok := deadlines[d.Key]; !ok || time.Duration(d.At) > at {
-					t.Fatalf("seed %d, step %d: the queue has %v, but the deadlines are %v", seed, step, d, deadlines)
+					t.Fatalf("round %d, step %d: the queue has %v, but the deadlines are %v", round, step, d, deadlines)
 				}
 			}
 			rec, _ := m.s.Get(key)
 			if at, ok := deadlines[key]; len(queue) != len(deadlines) || ok != (rec.TTL != 0) || at != 0 && rec.Expires.IsZero() {
-				t.Fatalf("seed %d, step %d: got %+v and the queue %v, but the deadlines are %v", seed, step, rec, queue, deadlines)
+				t.Fatalf("round %d, step %d: got %+v and the queue %v, but the deadlines are %v", round, step, rec, queue, deadlines)
 			}
 		}
 		if m.must(&command.DeleteTree{}); m.system("\x00e/")+len(m.deadlines()) > 0 {
-			t.Errorf("seed %d: deadlines remain without their keys", seed)
+			t.Errorf("round %d: deadlines remain without their keys", round)
 		}
 	}
 }

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // The second replica gets each transaction with one more operation, which has no effect but requires a draft.
 func TestSetAll_EqualsADraft(t *testing.T) {
 	direct, directState := newFSM(t)
 	drafted, draftedState := newFSM(t)
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(seed.Value(), 2))
 	key := func() string { return fmt.Sprint("k/", rng.IntN(8)) }
 	value := func() []byte { return bytes.Repeat([]byte("v"), 40*rng.IntN(3)) }
 	for i := uint64(1); i <= 3000; i++ {

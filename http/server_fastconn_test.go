@@ -291,7 +291,7 @@ func FuzzFastConn_RespondsLikeNetHTTP(f *testing.F) {
 		// The responses to these requests can depend on timing.
 		for _, other := range []string{"/metrics", "/v1/agent", "/v1/replica", "stream", "index", "wait"} {
 			if bytes.Contains(input, []byte(other)) {
-				t.Skip()
+				return
 			}
 		}
 		if diff := differs(t, input, max(1, int(piece))); diff != "" {

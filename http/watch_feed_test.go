@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // tap is a feed client for use inside a synctest bubble. While held is set, it accepts no writes.
@@ -279,7 +280,7 @@ func TestFeed_ResumesAfterAnyEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
 		n.waits = true
-		random := rand.New(rand.NewPCG(1, 2))
+		random := rand.New(rand.NewPCG(seed.Value(), 2))
 		change := func() {
 			switch key := fmt.Sprintf("%c/%d", 'a'+rune(random.IntN(3)), random.IntN(4)); random.IntN(4) {
 			case 0:
@@ -801,7 +802,7 @@ func TestFeed_ReconnectingClientsMissNothing(t *testing.T) {
 	for i := range clients {
 		prefix := []string{"", "a/", "a/1", "b/", "c/"}[i%5]
 		last := fmt.Sprintf("%d.%d", writes, []int{2, 0, 0, 1, 2}[i%5])
-		random := rand.New(rand.NewPCG(uint64(i), 7))
+		random := rand.New(rand.NewPCG(seed.Value(), uint64(i)))
 		wg.Go(func() {
 			id, got := "0", []string{}
 			for done := false; !done; resumed.Add(1) {

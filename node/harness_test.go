@@ -27,6 +27,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -48,7 +49,7 @@ func simulated(t *testing.T, test func(t *testing.T)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		lan := simnet.Link{Latency: 50 * time.Microsecond, Jitter: 100 * time.Microsecond}
-		networks.Store(t, simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return lan }))
+		networks.Store(t, simnet.New(seed.Value(), func(_, _ *simnet.Host) simnet.Link { return lan }))
 		defer networks.Delete(t)
 		test(t)
 	})

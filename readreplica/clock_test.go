@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -101,7 +102,7 @@ func TestRead_NeverUnderstatesStalenessUnderClockFaults(t *testing.T) {
 	for name, disturb := range disturbed {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := &pacedNode{fakeNode: newFake(true), began: time.Now(), rand: rand.New(rand.NewPCG(1, uint64(len(name))))}
+				n := &pacedNode{fakeNode: newFake(true), began: time.Now(), rand: rand.New(rand.NewPCG(seed.Value(), uint64(len(name))))}
 				time.Sleep(time.Hour)
 				r := New(Config{}, n)
 				r.Start()

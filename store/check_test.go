@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/marker"
@@ -91,7 +92,7 @@ func checked(t testing.TB, dir string) (stats check.Stats, problems, notes []che
 
 func TestCheck_AcceptsIntactDirectoryAndChangesNothing(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
-		for seed := range storetest.Rounds(uint64(8)) {
+		for seed := range seed.Series(storetest.Rounds(uint64(8))) {
 			t.Run(fmt.Sprint(kind, seed), func(t *testing.T) {
 				dir := stoppedNode(t, kind, seed)
 				before := storetest.Tree(t, dir)
@@ -292,7 +293,7 @@ func TestCheck_FlippedBitIsReportedOrHarmless(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := rand.New(rand.NewPCG(11, 5))
+		r := seed.Rand(t)
 		for _, file := range dataFiles(t, dir) {
 			t.Run(kind+"/"+filepath.Base(file), func(t *testing.T) {
 				whole, err := os.ReadFile(file)
@@ -482,7 +483,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 
 // The leftovers of a crash are notes, not problems.
 func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
-	for seed := range storetest.Rounds(uint64(20)) {
+	for seed := range seed.Series(storetest.Rounds(uint64(20))) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			dir := stoppedNode(t, raftlog.WAL, seed)
 			r := rand.New(rand.NewPCG(seed, 3))

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -30,7 +31,7 @@ func compactAll(t testing.TB, s *State) {
 // Whether a node still stores a compacted delete depends on when it flushed and compacted. The
 // results of later commands must be the same either way.
 func TestCompaction_TimingDoesNotAffectState(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range seed.Series(10) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 11))
 			eager := openTestState(t, StateConfig{BufferBytes: 1, BufferAge: time.Millisecond})

@@ -16,22 +16,19 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 const crashDirVar = "HOLDFAST_TEST_CRASH_DIR"
 
 func crashEntry(index uint64) scriptEntry {
-	return randomEntry(rand.New(rand.NewPCG(9, index)), index)
+	return randomEntry(rand.New(rand.NewPCG(seed.Value(), index)), index)
 }
 
-// TestCrashingProcess is not a test, but the child process that the next test kills. It applies
+// applyForever is the child process that the next test kills. It applies
 // entries forever and prints the index of each one after publishing it.
-func TestCrashingProcess(t *testing.T) {
-	dir := os.Getenv(crashDirVar)
-	if dir == "" {
-		t.Skip("runs as a child of TestKill_ReadsNeverGoBack")
-	}
+func applyForever(t *testing.T, dir string) {
 	s := openTestState(t, StateConfig{Dir: dir, BufferBytes: 32 << 10, BufferAge: 3 * time.Millisecond})
 	for index := s.appliedIndex() + 1; ; index++ {
 		applyScript(t, s, crashEntry(index))
@@ -40,11 +37,14 @@ func TestCrashingProcess(t *testing.T) {
 }
 
 func TestKill_ReadsNeverGoBack(t *testing.T) {
+	if dir := os.Getenv(crashDirVar); dir != "" {
+		applyForever(t, dir)
+	}
 	dir := t.TempDir()
-	r := rand.New(rand.NewPCG(3, 4))
+	r := seed.Rand(t)
 	m, applied := newModel(), uint64(0)
 	for round := range 5 {
-		child := exec.Command(os.Args[0], "-test.run=^TestCrashingProcess$")
+		child := exec.Command(os.Args[0], "-test.run=^TestKill_ReadsNeverGoBack$")
 		child.Env = append(os.Environ(), crashDirVar+"="+dir)
 		out, err := child.StdoutPipe()
 		if err != nil {
@@ -198,7 +198,7 @@ func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := rand.New(rand.NewPCG(5, 6))
+	r := seed.Rand(t)
 	dir := t.TempDir()
 	refused := 0
 	for range 400 {
@@ -209,10 +209,16 @@ func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, datadir.StateFile), bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		f, _, _, err := openStateFile(filepath.Join(dir, datadir.StateFile), 1<<30)
+		f, meta, _, err := openStateFile(filepath.Join(dir, datadir.StateFile), 1<<30)
 		if err != nil {
 			refused++
 			continue
+		}
+		// If the newest header is corrupt, the file opens at the previous transaction. It then
+		// reports that earlier index, so that the node applies the rest from its log.
+		truth := truth
+		if at < 2*os.Getpagesize() && meta.Applied < s.appliedIndex() {
+			truth = nil
 		}
 		tx, err := f.begin()
 		if err == nil {

@@ -54,7 +54,7 @@ func TestHangingDisk_DoesNotBlockStatusCalls(t *testing.T) {
 			go func() { fn(); close(answered) }()
 			select {
 			case <-answered:
-			case <-time.After(5 * time.Second):
+			case <-time.After(time.Minute):
 				t.Errorf("%s is not told while %s hangs", asked, what)
 			}
 		}

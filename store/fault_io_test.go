@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -55,7 +56,7 @@ func runWithFault(t *testing.T, l *scenario, facts []durableFacts, fault faultfs
 // the next start must find all acknowledged data.
 func TestIOFault_LosesNoDurableData(t *testing.T) {
 	long.Skip(t)
-	seed := faultSeed(t)
+	seed := seed.Value()
 	for _, c := range []struct {
 		name  string
 		life  *scenario
@@ -120,7 +121,7 @@ func TestIOFault_InterruptedFirstStartIsRetried(t *testing.T) {
 		met := faultfs.Fault{At: op + 1, Torn: 3, Err: syscall.ENOSPC}
 		t.Run(fmt.Sprint("operation ", op+1), func(t *testing.T) {
 			runWithFault(t, l, rec.facts, met, uint64(op+1))
-			for seed := range uint64(3) {
+			for _, seed := range []uint64{0, seed.Value(), seed.Value() + 1} {
 				rec.losePower(t, op+1, seed)
 			}
 		})

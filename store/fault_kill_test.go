@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
@@ -34,13 +35,9 @@ func killNode(t *testing.T, dir, kind string) (*datadir.Dir, *State, *raftlog.Lo
 	return d, s, openTestLogs(t, d, kind)
 }
 
-// TestNodeToBeKilled is not a test, but the child process that the next test kills. It runs forever
+// runNodeForever is the child process that the next test kills. It runs forever
 // like a node under load, and prints a line after each operation is durable or published.
-func TestNodeToBeKilled(t *testing.T) {
-	dir := os.Getenv(killDirVar)
-	if dir == "" {
-		t.Skip("runs as a child of TestKill_StateAndLogAgree")
-	}
+func runNodeForever(t *testing.T, dir string) {
 	_, s, l := killNode(t, dir, os.Getenv(killKindVar))
 	done := func(err error, what string, n uint64) {
 		if err != nil {
@@ -53,7 +50,7 @@ func TestNodeToBeKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	flushed := s.appliedIndex()
-	r := rand.New(rand.NewPCG(last, 1))
+	r := rand.New(rand.NewPCG(last, seed.Value()))
 	for {
 		if term := killTerm(last + 1); term != killTerm(last) {
 			if err := l.Stable.SetUint64([]byte(raftlog.LastVoteTermKey), term); err != nil {
@@ -93,11 +90,14 @@ func TestNodeToBeKilled(t *testing.T) {
 // After a kill at any point, the log must have every stored entry, the state must have every
 // flushed entry, and there must be no gap between the two.
 func TestKill_StateAndLogAgree(t *testing.T) {
+	if dir := os.Getenv(killDirVar); dir != "" {
+		runNodeForever(t, dir)
+	}
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			r := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0))
+			r := seed.Rand(t)
 			m, modelled := newModel(), uint64(0)
 			known := map[string]uint64{}
 			rounds := 6
@@ -154,7 +154,7 @@ func TestKill_StateAndLogAgree(t *testing.T) {
 // printed in known.
 func runUntilKilled(t *testing.T, dir, kind string, r *rand.Rand, known map[string]uint64) {
 	t.Helper()
-	child := exec.Command(os.Args[0], "-test.run=^TestNodeToBeKilled$")
+	child := exec.Command(os.Args[0], "-test.run=^TestKill_StateAndLogAgree$")
 	child.Env = append(os.Environ(), killDirVar+"="+dir, killKindVar+"="+kind)
 	out, err := child.StdoutPipe()
 	if err != nil {

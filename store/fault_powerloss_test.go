@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // recorded is a scenario that ran without faults, together with the number of disk operations after
@@ -61,7 +62,7 @@ func (r *recorded) losePower(t *testing.T, op int, seed uint64) {
 // them.
 func TestPowerLoss_LosesNoDurableData(t *testing.T) {
 	long.Skip(t)
-	seed := faultSeed(t)
+	seed := seed.Value()
 	for _, c := range []struct {
 		name string
 		life *scenario

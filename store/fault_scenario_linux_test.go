@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
@@ -619,35 +618,14 @@ func (n *testNode) wantStable(before, after durableFacts) {
 	}
 }
 
-// Exhaustive runs take minutes, so an environment variable enables them.
-const (
-	everyOperationVar = "HOLDFAST_TEST_EVERY_OPERATION"
-	faultSeedVar      = "HOLDFAST_TEST_FAULT_SEED"
-)
-
-// faultSeed returns the seed for choosing operations. It differs in each run unless the environment
-// sets it.
-func faultSeed(t *testing.T) uint64 {
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv(faultSeedVar); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("%s=%d; %s=1 tries every operation", faultSeedVar, seed, everyOperationVar)
-	return seed
-}
-
 // someOf returns a sorted random sample of the numbers in the range [first, last]. The last
-// argument limits the size of the sample, except in an exhaustive run, which returns the whole
-// range.
+// argument limits the size of the sample, except in a soak run, which gets the whole range.
 func someOf(r *rand.Rand, first, last, most int) (list []int) {
 	if testing.Short() {
 		most = (most + 3) / 4
 	}
 	n := last - first + 1
-	if os.Getenv(everyOperationVar) != "" || most > n {
+	if long.Soaking() || most > n {
 		most = n
 	}
 	list = r.Perm(n)[:most]

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -16,7 +17,7 @@ import (
 // A crash between two transactions of a flush leaves changes in the file that are newer than its
 // metadata.
 func TestOpenState_RollsBackPartialFlush(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range seed.Series(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 3))
 			s := openTestState(t, StateConfig{BufferAge: time.Hour})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // The backward walk over all changes must find the same change as the key's own chain.
@@ -16,7 +17,7 @@ func TestLookback_MatchesChainOfChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	const changes = 3000
 	for i := uint64(1); i <= changes; i++ {
 		b := s.Begin()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // After a change, only the pages on the path to its key are summarized again.
@@ -42,7 +43,7 @@ func TestPrefixSummary_StaysCachedAcrossChanges(t *testing.T) {
 
 // A cached summary must be dropped when its page is reused.
 func TestPrefixSummary_MatchesScanAfterPageReuse(t *testing.T) {
-	s, r := openTestState(t, StateConfig{}), rand.New(rand.NewPCG(1, 2))
+	s, r := openTestState(t, StateConfig{}), rand.New(rand.NewPCG(seed.Value(), 2))
 	for range 60 {
 		inOneEntry(t, s, func(b *Batch) {
 			for range 1 + r.IntN(400) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -340,7 +341,7 @@ func (p *edgePair) compare() {
 
 func TestEdgeReplica_ReadsLikeAMember(t *testing.T) {
 	long.Skip(t)
-	for seed := range uint64(4) {
+	for seed := range seed.Series(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := newEdgePair(t, seed)
 			for step := range 150 {
@@ -377,7 +378,7 @@ func TestEdgeReplica_ReadsLikeAMemberAfterARestore(t *testing.T) {
 	s, snapshot := clusterWithSnapshot(t)
 	before := s.Revision()
 	restoreInto(t, s, snapshot)
-	p := &edgePair{t: t, rand: rand.New(rand.NewPCG(1, 1)), dir: t.TempDir(), member: s, logged: s.Revision()}
+	p := &edgePair{t: t, rand: rand.New(rand.NewPCG(seed.Value(), 1)), dir: t.TempDir(), member: s, logged: s.Revision()}
 	p.reopen()
 	defer p.replica.Close()
 	p.synchronize()

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
@@ -173,7 +174,7 @@ func TestPageChecksums_AcceptIntactFile(t *testing.T) {
 
 func TestPageChecksums_DetectFlippedBit(t *testing.T) {
 	l := newPageFixture(t)
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	for _, id := range storetest.Sample(l.used) {
 		for range 2 {
 			page := bytes.Clone(l.page(len(l.files)-1, id))
@@ -205,7 +206,7 @@ func TestPageChecksums_DetectLostWrite(t *testing.T) {
 
 func TestPageChecksums_DetectMisplacedPage(t *testing.T) {
 	l := newPageFixture(t)
-	r := rand.New(rand.NewPCG(3, 4))
+	r := seed.Rand(t)
 	last := len(l.files) - 1
 	for range storetest.Rounds(60) {
 		a, b := l.used[r.IntN(len(l.used))], l.used[r.IntN(len(l.used))]

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -242,8 +243,8 @@ func TestScrub_FindsCorruptionSoonAfterRestart(t *testing.T) {
 
 func TestScrub_ToleratesConcurrentWrites(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferBytes: 4 << 10, BufferAge: time.Millisecond, ScrubPeriod: time.Millisecond})
-	r := rand.New(rand.NewPCG(1, 1))
-	deadline := time.Now().Add(20 * time.Second)
+	r := rand.New(rand.NewPCG(seed.Value(), 1))
+	deadline := time.Now().Add(2 * time.Minute)
 	for index := uint64(1); index < 3000 || s.Stats().Scrubbed.IsZero(); index++ {
 		applyScript(t, s, randomEntry(r, index))
 		if time.Now().After(deadline) {

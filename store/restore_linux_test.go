@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -26,7 +27,7 @@ func TestRestore_IsAtomicAcrossPowerLoss(t *testing.T) {
 }
 
 func cutRestoreShort(t *testing.T, ahead bool) {
-	seed := faultSeed(t)
+	seed := seed.Value()
 	_, snapshot := clusterWithSnapshot(t)
 	disk := faultfs.Mount(t)
 	open := func(dir string) *State {

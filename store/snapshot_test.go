@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -127,7 +128,7 @@ func TestArchive_HasOneRevisionDuringWrites(t *testing.T) {
 }
 
 func TestArchive_MatchesModel(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range seed.Series(5) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		s, m := openTestState(t, StateConfig{BufferBytes: 4 << 10}), newModel()
 		for index := uint64(1); index <= 300; index++ {

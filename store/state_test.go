@@ -21,6 +21,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -763,7 +764,7 @@ func TestView_RecordsStayValidAfterClose(t *testing.T) {
 func TestLineage_IsIndependentOfBatchingAndFlushing(t *testing.T) {
 	one := openTestState(t, StateConfig{})
 	two := openTestState(t, StateConfig{BufferBytes: 4 << 10})
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	var entries []scriptEntry
 	for i := uint64(1); i <= 300; i++ {
 		entries = append(entries, randomEntry(r, i))

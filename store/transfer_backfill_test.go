@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -441,7 +442,7 @@ func TestBackfill_RunsAlongsideReadsAndWrites(t *testing.T) {
 	stop, wrote := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(wrote)
-		r := rand.New(rand.NewPCG(1, 2))
+		r := rand.New(rand.NewPCG(seed.Value(), 2))
 		for {
 			select {
 			case <-stop:
@@ -706,7 +707,7 @@ func TestBeginEpoch_CompactsHistoryThatWasNotBackfilled(t *testing.T) {
 // The test applies random operations to a new replica and to its source.
 func TestBackfill_RandomOperationsKeepReplicaEqual(t *testing.T) {
 	long.Skip(t)
-	for seed := range uint64(5) {
+	for seed := range seed.Series(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 22))
 			from := alwaysOmitPast(openTestState(t, StateConfig{BufferBytes: 6 << 10, BufferAge: time.Hour}))

@@ -24,6 +24,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -202,7 +203,7 @@ func beforeChanges(t testing.TB, s *State, rev uint64) uint64 {
 // The test flushes, compacts, restarts and transfers in random order.
 func TestTransfer_RandomOperationsKeepReplicaEqual(t *testing.T) {
 	long.Skip(t)
-	for seed := range uint64(8) {
+	for seed := range seed.Series(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 21))
 			from := openTestState(t, StateConfig{BufferBytes: 6 << 10, BufferAge: time.Hour})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -58,15 +59,16 @@ func (n *testNode) steps(after uint64) (all []string) {
 
 // unreliable returns a cluster that loses some replies, and delivers some requests a second time
 // much later.
-func unreliable(t *testing.T, c *Cluster) *Cluster {
+func unreliable(t *testing.T, random *rand.Rand, c *Cluster) *Cluster {
 	var late sync.WaitGroup
 	t.Cleanup(late.Wait)
 	return &Cluster{Scope: c.Scope, Call: func(ctx context.Context, r *Request) (*Reply, error) {
-		time.Sleep(rand.N(50 * time.Millisecond))
-		if rand.N(3) == 0 {
-			late.Go(func() { time.Sleep(rand.N(3 * time.Second)); _, _ = c.Call(ctx, r) })
+		time.Sleep(time.Duration(random.Int64N(int64(50 * time.Millisecond))))
+		if random.IntN(3) == 0 {
+			delay := time.Duration(random.Int64N(int64(3 * time.Second)))
+			late.Go(func() { time.Sleep(delay); _, _ = c.Call(ctx, r) })
 		}
-		if reply, err := c.Call(ctx, r); rand.N(5) > 0 {
+		if reply, err := c.Call(ctx, r); random.IntN(5) > 0 {
 			return reply, err
 		}
 		return nil, command.ErrRemote
@@ -77,8 +79,9 @@ func TestMirror_AppliesEachChangeOnceWhenTwoNodesRunIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, "a"), newNode(t, "b")
 		must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under(""), b.under(""), false))
+		random := seed.Rand(t)
 		for range 2 {
-			runMirror(t, "m", unreliable(t, a.under("")), unreliable(t, b.under("")))
+			runMirror(t, "m", unreliable(t, random, a.under("")), unreliable(t, random, b.under("")))
 			time.Sleep(time.Minute)
 		}
 		for i := range 300 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // send runs a send and returns its sorted results, such as "conflict:a sent:b".
@@ -102,10 +103,10 @@ func TestSend_RejectsTargetThatOverlapsSourceOrMirror(t *testing.T) {
 // The differences are placed at the boundaries of parts and pages, both singly and in runs that are
 // longer than a page.
 func TestCompare_FindsExactlyTheDifferingKeys(t *testing.T) {
-	for seed, count := range []int{0, 1, partKeys, 3*partKeys + 1, pageParts * partKeys, pageParts*partKeys + 2*pageKeys} {
-		r := rand.New(rand.NewPCG(uint64(seed), 1))
+	for round, count := range []int{0, 1, partKeys, 3*partKeys + 1, pageParts * partKeys, pageParts*partKeys + 2*pageKeys} {
+		r := rand.New(rand.NewPCG(uint64(round), seed.Value()))
 		sides := [2]map[string]string{numbered(count), numbered(count)}
-		sides[seed%2][""] = "the folder itself"
+		sides[round%2][""] = "the folder itself"
 		for range 12 {
 			side, at, how := sides[r.IntN(2)], r.IntN(count/partKeys+2)*partKeys-r.IntN(3), r.IntN(3)
 			for i := range []int{1, 1, 1, 2, pageKeys + 1}[r.IntN(5)] {
@@ -125,7 +126,7 @@ func TestCompare_FindsExactlyTheDifferingKeys(t *testing.T) {
 		b.put("b/000001-left/out=1 a=1 c=1")
 		must(t, b.Flush(t.Context()))
 		var source Store = a.under("a/", "000001-left/")
-		if seed%2 == 1 {
+		if round%2 == 1 {
 			source = spoolOf(t, sides[0])
 		}
 		var got []string

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // contended simulates a Raft in which concurrent entries slow each other down. Each other entry in
@@ -73,7 +75,7 @@ func writers(t *testing.T, c *contended, clients int, point time.Duration, seed 
 
 func TestPacer_BatchesClientsThatWriteBackToBack(t *testing.T) {
 	for _, share := range []float64{1, 0.1, 0} {
-		for seed := range uint64(3) {
+		for seed := range seed.Series(3) {
 			c := &contended{fakeApply: fakeApply{takes: 2 * time.Millisecond}, share: share}
 			size, latency := writers(t, c, 16, 100*time.Microsecond, seed)
 			// If entries do not slow each other down, small entries may be just as good, so only
@@ -95,7 +97,7 @@ func TestPacer_OverlapsEntriesForIndependentWrites(t *testing.T) {
 		const writes = 20_000
 		var took atomic.Int64
 		var wg sync.WaitGroup
-		for chance, i := rand.New(rand.NewPCG(1, 2)), 0; i < writes; i++ {
+		for chance, i := rand.New(rand.NewPCG(seed.Value(), 2)), 0; i < writes; i++ {
 			time.Sleep(time.Duration(chance.ExpFloat64() * float64(a.takes/4)))
 			wg.Go(func() {
 				began := time.Now()
@@ -215,7 +217,7 @@ func TestPacer_RarelyTriesSerialUnderLightLoad(t *testing.T) {
 	var p pacer
 	const entries = 100_000
 	serial := 0
-	for chance, i := rand.New(rand.NewPCG(1, 2)), 0; i < entries; i++ {
+	for chance, i := rand.New(rand.NewPCG(seed.Value(), 2)), 0; i < entries; i++ {
 		latency := 10 * time.Millisecond
 		if p.serial {
 			latency, serial = 11*time.Millisecond, serial+1

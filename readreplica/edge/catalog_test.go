@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -161,7 +162,7 @@ func TestReconciler_RevocationsOvertakeAdditions(t *testing.T) {
 func TestReconciler_StoresOnlySafeStatesWhileTheCatalogChanges(t *testing.T) {
 	long.Skip(t)
 	const clock = policyEntries + "clock"
-	for seed := range uint64(8) {
+	for seed := range seed.Series(8) {
 		r, l := rand.New(rand.NewPCG(seed, 3)), &catalogLink{T: t}
 		states := []*subset.Catalog{nil}
 		for l.connect(); len(states) < 40; {

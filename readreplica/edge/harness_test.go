@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica/edge"
@@ -59,7 +60,7 @@ type world struct {
 func simulate(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{TB: t, ctx: t.Context(), random: rand.NewChaCha8([32]byte{})}
-		w.net = simnet.New(1, func(a, b *simnet.Host) simnet.Link {
+		w.net = simnet.New(seed.Value(), func(a, b *simnet.Host) simnet.Link {
 			if a.Site != b.Site && a.Site != "" && b.Site != "" && !w.nearby {
 				return simnet.Link{Latency: wanLatency}
 			}

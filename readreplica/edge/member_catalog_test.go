@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -256,7 +257,7 @@ func isClosed(c <-chan struct{}) bool {
 
 func TestCatalogs_UpdatesAgreeWithAFullRebuild(t *testing.T) {
 	long.Skip(t)
-	for seed := range uint64(5) {
+	for seed := range seed.Series(5) {
 		r, state := rand.New(rand.NewPCG(seed, 0)), newFakeState()
 		c, err := readCatalogs(state)
 		if err != nil {

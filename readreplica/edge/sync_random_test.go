@@ -2,7 +2,6 @@ package edge_test
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -13,16 +12,15 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
-
-var syncSeeds = flag.Uint64("sync-seeds", 4, "number of seeds for TestSynchronize_ConvergesAfterRandomIncidents")
 
 // Policies, outages and restarts interrupt each other's synchronizations on a slow link. Whatever an
 // edge serves meanwhile must be the state at its revision, and in the end it must have all history.
 func TestSynchronize_ConvergesAfterRandomIncidents(t *testing.T) {
 	long.Skip(t)
 	subsets := [][]string{{"a/"}, {"a/", "b/"}, {"a/1", "c/"}, {"a/", "b/", "c/"}, {"b/2", "c/"}}
-	for seed := range *syncSeeds {
+	for seed := range seed.Series(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			simulate(t, func(w *world) {
 				r := rand.New(rand.NewPCG(seed, 0))

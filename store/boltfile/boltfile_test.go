@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 func TestGet_ReadsFileWrittenByBolt(t *testing.T) {
@@ -71,7 +73,7 @@ func TestVerify_AcceptsFileWrittenByBolt(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	for round := range 30 {
 		err := db.Update(func(tx *bbolt.Tx) error {
 			b, err := tx.CreateBucketIfNotExists(fmt.Appendf(nil, "b%d", round%3))

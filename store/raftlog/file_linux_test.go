@@ -11,13 +11,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// dirOnDisk returns a temporary directory on ext4 or XFS. The default one may be on tmpfs, which
+// cannot evict pages.
+func dirOnDisk(t *testing.T) string {
+	for _, parent := range []string{os.TempDir(), "/var/tmp"} {
+		var volume unix.Statfs_t
+		if unix.Statfs(parent, &volume) == nil && (volume.Type == unix.EXT4_SUPER_MAGIC || volume.Type == unix.XFS_SUPER_MAGIC) {
+			t.Setenv("GOTMPDIR", parent)
+			t.Setenv("TMPDIR", parent)
+			return t.TempDir()
+		}
+	}
+	t.Skip("neither the temporary directory nor /var/tmp is on ext4 or XFS")
+	return ""
+}
+
 func TestSegmentWriter_EvictsSyncedDataFromPageCache(t *testing.T) {
 	const size = 16 * evictUnit
-	dir := t.TempDir()
-	var volume unix.Statfs_t
-	if err := unix.Statfs(dir, &volume); err != nil || volume.Type != unix.EXT4_SUPER_MAGIC && volume.Type != unix.XFS_SUPER_MAGIC {
-		t.Skip("SKIPPED: the temporary directory is on neither ext4 nor XFS")
-	}
+	dir := dirOnDisk(t)
 	file, err := walfs.New().Create(dir, "segment", 2*size)
 	if err != nil {
 		t.Fatal(err)

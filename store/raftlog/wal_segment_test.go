@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
@@ -136,7 +137,7 @@ func testWrite(r *rand.Rand, first uint64, n, longest int) (entries []types.LogE
 // The files are byte for byte identical, so raft-wal can read what segmentWriter writes, also in
 // other releases.
 func TestSegmentWriter_MatchesRaftWALFormat(t *testing.T) {
-	for seed := range storetest.Rounds(uint64(20)) {
+	for seed := range seed.Series(storetest.Rounds(uint64(20))) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 7))
 			base := 1 + r.Uint64N(1000)
@@ -187,7 +188,7 @@ func TestSegmentWriter_MatchesRaftWALFormat(t *testing.T) {
 // A write that is torn at any byte is discarded completely, and the next write replaces it exactly
 // as in raft-wal.
 func TestSegmentWriter_ResumesAfterTornWrite(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 7))
+	r := rand.New(rand.NewPCG(seed.Value(), 7))
 	info := types.SegmentInfo{ID: 7, BaseIndex: 5, MinIndex: 5, Codec: walCodecID, SizeLimit: 1000}
 	p := newSegmentPair(t, info)
 	var acked []int64 // end offsets of the writes

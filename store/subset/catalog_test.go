@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 func entriesOf(c *Catalog, prefix, after string) (all []Entry) {
@@ -25,7 +26,7 @@ func TestCatalog_NilIsEmpty(t *testing.T) {
 }
 
 func TestCatalog_DiffFromReproducesItAndWithChangesNoOriginal(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	catalogs, contents := []*Catalog{nil}, [][]Entry{nil}
 	for range 300 {
 		var d CatalogDiff
@@ -93,7 +94,7 @@ func randomCatalog(r *rand.Rand) (*Catalog, []Entry) {
 }
 
 func TestCatalog_AgreesWithASortedList(t *testing.T) {
-	r := rand.New(rand.NewPCG(3, 4))
+	r := seed.Rand(t)
 	for range 200 {
 		c, want := randomCatalog(r)
 		if got := entriesOf(c, "", ""); !reflect.DeepEqual(got, want) {

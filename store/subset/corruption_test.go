@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
@@ -38,7 +39,7 @@ func newIntactFile(t *testing.T) *intactFile {
 // flips returns one flipped bit for each byte at the start of each page, where the page's structure
 // is, and for some random bytes.
 func (f *intactFile) flips(fn func(offset int, flipped byte)) {
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	for offset, b := range f.data {
 		if at := offset % os.Getpagesize(); at < boltfile.PageHeader+3*boltfile.ElementSize || r.IntN(200) == 0 {
 			fn(offset, b^1<<r.IntN(8))
@@ -194,7 +195,7 @@ func TestOpen_DetectsAFreelistThatOverlapsAnotherPage(t *testing.T) {
 
 // The checks of the page structure must accept every tree that bbolt builds.
 func TestOpen_AcceptsADeepTreeThatGrowsAndShrinks(t *testing.T) {
-	r, random := openHolding(t, t.TempDir(), ""), rand.New(rand.NewPCG(3, 4))
+	r, random := openHolding(t, t.TempDir(), ""), seed.Rand(t)
 	live := map[string]bool{}
 	for round := range 300 {
 		u := next(r)

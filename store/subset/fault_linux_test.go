@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // durableSteps are writes that each change the replica and sync it.
@@ -72,7 +73,7 @@ func TestReplica_SurvivesAPowerLossAtAnyPoint(t *testing.T) {
 	summaries, ops := runDurableSteps(t, disk)
 	for at := range ops[len(ops)-1] + 1 {
 		running, done := slices.BinarySearch(ops, at)
-		for _, seed := range []uint64{0, uint64(at) + 1} {
+		for _, seed := range []uint64{0, uint64(at) + seed.Value()} {
 			if got := summaryAfterPowerLoss(t, disk, at, seed); got != summaries[running] && (done || got != summaries[max(running-1, 0)]) {
 				t.Fatalf("power loss after %d operations, in step %d, with seed %d: %.200s", at, running, seed, got)
 			}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
@@ -270,7 +270,7 @@ func (sp *specimen) eachRecord(t *testing.T, fn func(key []byte, from, to int)) 
 }
 
 func TestOpen_LosesOnlyTheKeyOfACorruptRecord(t *testing.T) {
-	sp, random := newSpecimen(t, 0), rand.New(rand.NewPCG(5, 6))
+	sp, random := newSpecimen(t, 0), seed.Rand(t)
 	sp.eachRecord(t, func(key []byte, from, to int) {
 		var v version
 		v.decode(key)
@@ -300,7 +300,7 @@ func TestOpen_LosesOnlyAKeyWhoseNameIsCorruptEverywhere(t *testing.T) {
 
 func TestOpen_SurvivesAFlippedBitInThePageStructure(t *testing.T) {
 	long.Skip(t)
-	sp, random := newSpecimen(t, 0), rand.New(rand.NewPCG(7, 8))
+	sp, random := newSpecimen(t, 0), seed.Rand(t)
 	sp.eachPage(func(offset, size int) {
 		for _, at := range []int{0, 8, 10, 12, 16, 20, 24, 28} { // each field of the header and of the first element
 			what := fmt.Sprintf("byte %d of page %d flipped", at, offset/size)
@@ -327,7 +327,7 @@ func TestOpen_ServesWhatATruncatedFileStillHas(t *testing.T) {
 
 // A disk that ignores syncs can lose or tear any of the writes of the last commit.
 func TestOpen_SurvivesLostWrites(t *testing.T) {
-	sp, random := newSpecimen(t, 0), rand.New(rand.NewPCG(9, 10))
+	sp, random := newSpecimen(t, 0), seed.Rand(t)
 	for round := range storetest.Rounds(200) {
 		what := fmt.Sprint("round ", round)
 		o := sp.open(t, what, func(files map[string][]byte) {
@@ -354,7 +354,7 @@ func TestOpen_SurvivesLostWrites(t *testing.T) {
 }
 
 func TestOpen_DetectsAPageWithTheContentOfAnother(t *testing.T) {
-	sp, random := newSpecimen(t, 0), rand.New(rand.NewPCG(11, 12))
+	sp, random := newSpecimen(t, 0), seed.Rand(t)
 	data := sp.files[replicaName]
 	sp.eachPage(func(to, size int) {
 		for range storetest.Rounds(4) {

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -37,7 +38,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, id string) *fixture {
-	return &fixture{Cluster: journaltest.NewCluster(t, id), t: t, files: &journaltest.Memory{}, chance: rand.New(rand.NewPCG(1, 2))}
+	return &fixture{Cluster: journaltest.NewCluster(t, id), t: t, files: &journaltest.Memory{}, chance: rand.New(rand.NewPCG(seed.Value(), 2))}
 }
 
 func runFixture(t *testing.T, test func(*testing.T, *fixture)) {

@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -43,7 +44,7 @@ func TestKeeper_RestartsWithTheLastGoodFiles(t *testing.T) {
 			data, dir := filepath.Join(t.TempDir(), ".tls"), t.TempDir()
 			if c.tmpfs {
 				other := "/dev/shm" // this case runs on Linux
-				if os.TempDir() == other {
+				if strings.HasPrefix(dir, other) {
 					other = "/var/tmp"
 				}
 				var err error

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
@@ -39,7 +40,7 @@ type world struct {
 func inVirtualTime(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		line := simnet.Link{Latency: time.Millisecond}
-		test(&world{T: t, net: simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return line })})
+		test(&world{T: t, net: simnet.New(seed.Value(), func(_, _ *simnet.Host) simnet.Link { return line })})
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash/crc32"
+	"iter"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -24,6 +25,17 @@ func Value() uint64 {
 		panic(fmt.Sprintf("%s must be a whole number that is not negative, but is %q", Variable, text))
 	}
 	return n
+}
+
+// Series returns n consecutive seeds, starting with the seed of this run.
+func Series(n uint64) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		for i := range n {
+			if !yield(Value() + i) {
+				return
+			}
+		}
+	}
 }
 
 // Rand returns a generator that depends only on the seed and the test's name, so a test makes the

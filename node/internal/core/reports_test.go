@@ -7,6 +7,7 @@ import (
 	"testing/quick"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // After all voters were rolled back, a learner can have revision 17 at index 25, while the idle
@@ -40,7 +41,7 @@ func TestReports_KeepTheIndexAtWhichAMemberFirstDiffered(t *testing.T) {
 }
 
 func TestCompactReport_CarriesEveryField(t *testing.T) {
-	random := rand.New(rand.NewSource(1))
+	random := rand.New(rand.NewSource(int64(seed.Value())))
 	for range 20 {
 		value, _ := quick.Value(reflect.TypeFor[Report](), random)
 		want := value.Interface().(Report)

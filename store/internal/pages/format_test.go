@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // These tests pin the assumptions that this package makes about bbolt. If one fails after a bbolt
@@ -113,7 +115,7 @@ func TestBoltFormat_ViewAndChecksumsFollowRandomWrites(t *testing.T) {
 	sums := NewChecksums(db.Path(), anyRecord)
 	defer sums.Close()
 	must(t, db.View(sums.Update))
-	r := rand.New(rand.NewPCG(1, 2))
+	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	for range 40 {
 		must(t, db.Update(func(tx *bbolt.Tx) (err error) {
 			v := sums.View(tx)
