@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -199,22 +200,19 @@ func TestImport_ReportsUnacknowledgedRecordsWhenInterrupted(t *testing.T) {
 }
 
 func TestImport_GivesUpWithoutProgress(t *testing.T) {
-	c := connect(t, serve(t, reject(500, "no_leader", "No cluster leader")))
-	// On a busy host, the first attempt alone may use up a short timeout.
-	for _, patience := range []time.Duration{300 * time.Millisecond, 10 * time.Second} {
+	synctest.Test(t, func(t *testing.T) {
+		host := newSimulatedHost(t)
+		c := host.connect(host.serve(reject(500, "no_leader", "No cluster leader")))
+		const patience = 10 * time.Second
 		begin := time.Now()
 		got, err := c.Import(t.Context(), numbered(3), ImportOptions{Patience: patience})
-		if !errors.Is(err, command.ErrNoLeader) || got.Records != 0 {
+		if !errors.Is(err, command.ErrNoLeader) || got.Records != 0 || got.Retries == 0 {
 			t.Errorf("%+v %v", got, err)
 		}
 		if took := time.Since(begin); took < patience {
 			t.Errorf("gave up after %v", took)
 		}
-		if got.Retries > 0 {
-			return
-		}
-	}
-	t.Error("the import was not retried")
+	})
 }
 
 func TestImport_WritesRecordsBeforeAnInvalidOne(t *testing.T) {
@@ -236,15 +234,18 @@ func TestImport_WritesRecordsBeforeAnInvalidOne(t *testing.T) {
 }
 
 func TestImport_FailsWhenStalled(t *testing.T) {
-	c := connect(t, serve(t, func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
-		<-r.Context().Done()
-	}))
-	c.timeout = 50 * time.Millisecond
-	_, err := c.Import(t.Context(), numbered(1), ImportOptions{Patience: time.Millisecond})
-	if !errors.Is(err, errStalled) || !errors.Is(err, command.ErrOutcomeUnknown) {
-		t.Errorf("%v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		host := newSimulatedHost(t)
+		c := host.connect(host.serve(func(_ http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			<-r.Context().Done()
+		}))
+		c.timeout = 50 * time.Millisecond
+		_, err := c.Import(t.Context(), numbered(1), ImportOptions{Patience: time.Millisecond})
+		if !errors.Is(err, errStalled) || !errors.Is(err, command.ErrOutcomeUnknown) {
+			t.Errorf("%v", err)
+		}
+	})
 }
 
 func TestExport_ReadsOnlyCompleteCompactLists(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -56,7 +57,7 @@ func respondWith(body string) http.HandlerFunc {
 
 func connect(t *testing.T, addresses ...string) *Client {
 	t.Helper()
-	c, err := New(Config{Addresses: addresses, Timeout: 5 * time.Second})
+	c, err := New(Config{Addresses: addresses, Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,31 +244,32 @@ func TestFailover_HandlesProxyErrors(t *testing.T) {
 }
 
 func TestFailover_ReadsTryTheNextServer(t *testing.T) {
-	var stuck atomic.Int32
-	hang := serve(t, func(_ http.ResponseWriter, r *http.Request) { stuck.Add(1); <-r.Context().Done() })
-	good := serve(t, respondWith(`["k"]`))
-	for name, first := range map[string]string{
-		"refused":   closed(t),
-		"hung up":   serve(t, hangUp),
-		"no leader": serve(t, reject(500, "no_leader", "No cluster leader")),
-		"too stale": serve(t, reject(503, "too_stale", "too old")),
-		"diverged":  serve(t, reject(503, "diverged", "contents differ")),
-		"silent":    hang,
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := connect(t, first, good)
+	synctest.Test(t, func(t *testing.T) {
+		host := newSimulatedHost(t)
+		var stuck atomic.Int32
+		hang := host.serve(func(_ http.ResponseWriter, r *http.Request) { stuck.Add(1); <-r.Context().Done() })
+		good := host.serve(respondWith(`["k"]`))
+		for name, first := range map[string]string{
+			"refused":   host.closed(),
+			"hung up":   host.serve(hangUp),
+			"no leader": host.serve(reject(500, "no_leader", "No cluster leader")),
+			"too stale": host.serve(reject(503, "too_stale", "too old")),
+			"diverged":  host.serve(reject(503, "diverged", "contents differ")),
+			"silent":    hang,
+		} {
+			c := host.connect(first, good)
 			c.timeout = 200 * time.Millisecond
 			for range 2 {
 				_, meta, err := c.Keys(t.Context(), "", "")
 				if err != nil || meta.Address != good {
-					t.Fatalf("%v, from %s", err, meta.Address)
+					t.Fatalf("%s: %v, from %s", name, err, meta.Address)
 				}
 			}
-		})
-	}
-	if n := stuck.Load(); n != 1 {
-		t.Errorf("the silent server was asked %d times: the client should stay with the one that answers", n)
-	}
+		}
+		if n := stuck.Load(); n != 1 {
+			t.Errorf("the silent server was asked %d times: the client should stay with the one that answers", n)
+		}
+	})
 }
 
 func TestFailover_RetriesWritesOnlyIfTheyHadNoEffect(t *testing.T) {
@@ -358,20 +360,23 @@ func TestClient_DecodesClusterStatus(t *testing.T) {
 }
 
 func TestFailover_SkipsHungServerAfterShortDeadline(t *testing.T) {
-	hangs := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	well := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "true") })
-	c := connect(t, hangs, well)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	// The second call starts with an expired context, which must not count as a server's failure.
-	for range 2 {
-		if _, _, err := c.Put(ctx, "a", nil); err == nil {
-			t.Fatal("a server that hangs has answered")
+	synctest.Test(t, func(t *testing.T) {
+		host := newSimulatedHost(t)
+		hangs := host.serve(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+		well := host.serve(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "true") })
+		c := host.connect(hangs, well)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		// The second call starts with an expired context, which must not count as a server's failure.
+		for range 2 {
+			if _, _, err := c.Put(ctx, "a", nil); err == nil {
+				t.Fatal("a server that hangs has answered")
+			}
 		}
-	}
-	if ok, _, err := c.Put(t.Context(), "a", nil); err != nil || !ok {
-		t.Errorf("the next write: %v, %v", ok, err)
-	}
+		if ok, _, err := c.Put(t.Context(), "a", nil); err != nil || !ok {
+			t.Errorf("the next write: %v, %v", ok, err)
+		}
+	})
 }
 
 func TestFailover_SkipsFencedAndAheadNodes(t *testing.T) {

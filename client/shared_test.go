@@ -38,7 +38,7 @@ func (s *multiplexServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	_, _ = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: %s\r\n\r\n", multiplex.Protocol)
 	(&multiplex.Server{
-		Base: r.WithContext(r.Context()), WriteTimeout: time.Second, IdleTimeout: time.Minute, Stopping: s.stopping,
+		Base: r.WithContext(r.Context()), WriteTimeout: time.Minute, IdleTimeout: time.Minute, Stopping: s.stopping,
 		Answer: func(w *multiplex.Response, r *http.Request) bool {
 			s.shared.Add(1)
 			s.handler(w, r)

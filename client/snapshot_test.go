@@ -81,36 +81,39 @@ func TestRestore_SendsWholeFileToFirstAcceptingServer(t *testing.T) {
 
 // A stalled process keeps its connections open, and the kernel still accepts new ones for it.
 func TestSnapshotAndRestore_DoNotWaitForAHungServer(t *testing.T) {
-	hangs := func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // needed to detect that the client disconnects
-		<-r.Context().Done()
-	}
-	good := serve(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Consul-Index", "12") })
-	impatient := func(addresses ...string) *Client {
-		c := connect(t, addresses...)
-		c.timeout = 200 * time.Millisecond
-		return c
-	}
-	c := impatient(serve(t, hangs), good)
-	if meta, err := c.Restore(t.Context(), strings.NewReader("archive")); err != nil || meta.Index != 12 {
-		t.Errorf("restore: %+v, %v", meta, err)
-	}
-	r, meta, err := impatient(serve(t, hangs), good).Snapshot(t.Context())
-	if err != nil || meta.Index != 12 {
-		t.Fatalf("save: %+v, %v", meta, err)
-	}
-	_ = r.Close()
+	synctest.Test(t, func(t *testing.T) {
+		host := newSimulatedHost(t)
+		hangs := func(_ http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body) // needed to detect that the client disconnects
+			<-r.Context().Done()
+		}
+		good := host.serve(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Consul-Index", "12") })
+		impatient := func(addresses ...string) *Client {
+			c := host.connect(addresses...)
+			c.timeout = 200 * time.Millisecond
+			return c
+		}
+		c := impatient(host.serve(hangs), good)
+		if meta, err := c.Restore(t.Context(), strings.NewReader("archive")); err != nil || meta.Index != 12 {
+			t.Errorf("restore: %+v, %v", meta, err)
+		}
+		r, meta, err := impatient(host.serve(hangs), good).Snapshot(t.Context())
+		if err != nil || meta.Index != 12 {
+			t.Fatalf("save: %+v, %v", meta, err)
+		}
+		_ = r.Close()
 
-	var seen atomic.Bool
-	later := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/healthz" || seen.Load() {
-			seen.Store(true)
-			hangs(w, r)
+		var seen atomic.Bool
+		later := host.serve(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/healthz" || seen.Load() {
+				seen.Store(true)
+				hangs(w, r)
+			}
+		})
+		if _, err := impatient(later, good).Restore(t.Context(), strings.NewReader("archive")); !errors.Is(err, command.ErrOutcomeUnknown) {
+			t.Errorf("one that hangs meanwhile: %v", err)
 		}
 	})
-	if _, err := impatient(later, good).Restore(t.Context(), strings.NewReader("archive")); !errors.Is(err, command.ErrOutcomeUnknown) {
-		t.Errorf("one that hangs meanwhile: %v", err)
-	}
 }
 
 // direct calls a handler without a network, so that a test can run in virtual time.

@@ -6,6 +6,7 @@ import (
 	"runtime/metrics"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -158,6 +159,16 @@ func heap() int64 {
 	return int64(m[0].Value.Uint64())
 }
 
+// cpuTime returns the time that the process has run in user mode. Unlike elapsed time, it does not
+// grow while other processes use the CPU.
+func cpuTime(t *testing.T) time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(usage.Utime.Nano())
+}
+
 // peak returns the highest additional memory use while fn runs.
 func peak(fn func()) int64 {
 	runtime.GC()
@@ -228,10 +239,11 @@ func FuzzEntriesAtTheirLimits(f *testing.F) {
 		if waits {
 			bound += command.MaxAnswer
 		}
-		began := time.Now()
+		before := cpuTime(t)
 		used := peak(func() { do(commands...) })
-		if took := time.Since(began); used > bound || took > 5*time.Second {
-			t.Errorf("%d commands like %T took %v and %d MiB", len(commands), commands[0], took, used>>20)
+		// Short tests also run under the race detector, which multiplies the CPU time.
+		if took := cpuTime(t) - before; used > bound || took > 5*time.Second && !testing.Short() {
+			t.Errorf("%d commands like %T took %v of CPU time and %d MiB", len(commands), commands[0], took, used>>20)
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
@@ -357,24 +358,26 @@ func (s stuck) Write(b []byte) (int, error) {
 // A large result uses part of a shared memory budget until its client has read it. As long as that
 // budget is not used up, slow clients must not block other transactions.
 func TestTxn_SlowReadersDoNotBlockOthers(t *testing.T) {
-	n := nodeWithManyKeys()
-	n.propose = alwaysResult(command.Result{OK: true, Txn: &command.TxnResult{Records: []command.Record{{Key: "k"}}}})
-	s := newTestServer(t, n, func(c *Config) { c.WriteTimeout = time.Second })
-	const body = `[{"KV":{"Verb":"set","Key":"k","Value":""}},{"KV":{"Verb":"get-tree","Key":"t/"}}]`
-	freed := make(chan struct{})
-	var all sync.WaitGroup
-	defer all.Wait()
-	defer close(freed)
-	for range 20 {
-		w := stuck{httptest.NewRecorder(), make(chan struct{}, 1), freed}
-		all.Go(func() { s.ServeHTTP(w, httptest.NewRequest("PUT", "/v1/txn", strings.NewReader(body))) })
-		select {
-		case <-w.reached:
-		case <-time.After(10 * time.Second):
-			t.Fatal("there is no answer")
+	synctest.Test(t, func(t *testing.T) {
+		n := nodeWithManyKeys()
+		n.propose = alwaysResult(command.Result{OK: true, Txn: &command.TxnResult{Records: []command.Record{{Key: "k"}}}})
+		s := newTestServer(t, n, func(c *Config) { c.WriteTimeout = time.Second })
+		const body = `[{"KV":{"Verb":"set","Key":"k","Value":""}},{"KV":{"Verb":"get-tree","Key":"t/"}}]`
+		freed := make(chan struct{})
+		var all sync.WaitGroup
+		defer all.Wait()
+		defer close(freed)
+		for range 20 {
+			w := stuck{httptest.NewRecorder(), make(chan struct{}, 1), freed}
+			all.Go(func() { s.ServeHTTP(w, httptest.NewRequest("PUT", "/v1/txn", strings.NewReader(body))) })
+			select {
+			case <-w.reached:
+			case <-time.After(10 * time.Second):
+				t.Fatal("there is no answer")
+			}
 		}
-	}
-	if w := ask(t, s, "PUT", "/v1/txn", body); w.Code != nethttp.StatusOK {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
+		if w := ask(t, s, "PUT", "/v1/txn", body); w.Code != nethttp.StatusOK {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+	})
 }

@@ -164,7 +164,7 @@ func TestAccess_RejectsCrossOriginWrites(t *testing.T) {
 // Another node or a TLS client that connects to this port gets an error at once, instead of a
 // timeout.
 func TestServer_ExplainsWrongProtocol(t *testing.T) {
-	s := newTestServer(t, newFakeNode())
+	s := newTestServer(t, newFakeNode(), longTimeouts)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -177,7 +177,7 @@ func TestServer_ExplainsWrongProtocol(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		c.SetDeadline(time.Now().Add(5 * time.Second)) // well below ReadHeaderTimeout
+		c.SetDeadline(time.Now().Add(time.Minute)) // well below ReadHeaderTimeout
 		c.Write([]byte(first))
 		answer, err := io.ReadAll(c)
 		if err != nil || !strings.HasPrefix(string(answer), "HTTP/1.1 400") || !strings.Contains(string(answer), "--raft") {

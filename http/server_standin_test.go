@@ -21,7 +21,7 @@ func TestStandIn_ReportsWhyNodeCannotStart(t *testing.T) {
 	}
 	in := NewStandIn(l)
 	defer in.Close()
-	client := &nethttp.Client{Timeout: 5 * time.Second}
+	client := &nethttp.Client{Timeout: time.Minute}
 	defer client.CloseIdleConnections()
 	ask := func(path string) (int, string) {
 		t.Helper()

@@ -63,19 +63,14 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 				return r, err
 			}}
 		}
-		var last uint64
-		version := 0
-		eventually(t, "it leaps", func() bool { // on a busy machine, the delta may time out
-			version++
-			_, last = m.ownLog()
-			m.stop()
-			c.writeMuch(version)
-			m.start()
-			got := m.n.Load().CatchUp()
-			gotDelta := got.Kind == "delta" && got.Records >= 48
-			c.awaitInSync()
-			return gotDelta
-		})
+		_, last := m.ownLog()
+		m.stop()
+		c.writeMuch(1)
+		m.start()
+		if got := m.n.Load().CatchUp(); got.Kind != "delta" || got.Records < 48 {
+			t.Fatalf("it caught up by %+v", got)
+		}
+		c.awaitInSync()
 		if first, _ := m.ownLog(); first != 0 && first <= last+1 {
 			t.Errorf("its log begins at %d, and it ended at %d: what the delta brought came again", first, last)
 		}
@@ -103,53 +98,52 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 // However the delta fails, the member catches up from the log.
 func TestStartupDelta_FallsBackToLog(t *testing.T) {
 	long.Skip(t)
-	t.Parallel()
-	c := newCluster(t, nil)
-	c.awaitInSync()
-	m := c.followers()[0]
-	version := 0
-	for name, open := range map[string]func(tr node.Transport) openAddr{
-		"nobody answers": func(node.Transport) openAddr {
-			return func(ctx context.Context, _ string, _ []byte) (io.ReadCloser, error) {
-				<-ctx.Done()
-				return nil, ctx.Err()
-			}
-		},
-		"the sender dies": func(tr node.Transport) openAddr {
-			return func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
-				r, err := tr.FetchTransferAddr(ctx, addr, req)
-				if err != nil {
-					return nil, err
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		c.awaitInSync()
+		m := c.followers()[0]
+		version := 0
+		for name, open := range map[string]func(tr node.Transport) openAddr{
+			"nobody answers": func(node.Transport) openAddr {
+				return func(ctx context.Context, _ string, _ []byte) (io.ReadCloser, error) {
+					<-ctx.Done()
+					return nil, ctx.Err()
 				}
-				return endsIn(r, iotest.ErrReader(io.ErrUnexpectedEOF)), nil
-			}
-		},
-		"the sender hangs": func(tr node.Transport) openAddr {
-			return func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
-				r, err := tr.FetchTransferAddr(ctx, addr, req)
-				if err != nil {
-					return nil, err
+			},
+			"the sender dies": func(tr node.Transport) openAddr {
+				return func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
+					r, err := tr.FetchTransferAddr(ctx, addr, req)
+					if err != nil {
+						return nil, err
+					}
+					return endsIn(r, iotest.ErrReader(io.ErrUnexpectedEOF)), nil
 				}
-				return endsIn(r, untilDone{ctx}), nil
-			}
-		},
-	} {
-		version++
-		t.Run(name, func(t *testing.T) {
+			},
+			"the sender hangs": func(tr node.Transport) openAddr {
+				return func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
+					r, err := tr.FetchTransferAddr(ctx, addr, req)
+					if err != nil {
+						return nil, err
+					}
+					return endsIn(r, untilDone{ctx}), nil
+				}
+			},
+		} {
+			version++
 			m.stop()
 			c.writeMuch(version)
 			m.wrapTransport = func(tr node.Transport) node.Transport { return fetchHook{tr, open(tr)} }
 			began := time.Now()
 			m.start()
 			if took := time.Since(began); took > testTimeout/4 {
-				t.Errorf("it started after %v", took)
+				t.Errorf("%s: it started after %v", name, took)
 			}
 			if got := m.n.Load().CatchUp(); got.Kind == "delta" {
-				t.Errorf("it caught up by %+v", got)
+				t.Errorf("%s: it caught up by %+v", name, got)
 			}
 			c.awaitInSync()
-		})
-	}
+		}
+	})
 }
 
 // endsIn returns a stream that reads the first MiB from r, and the rest from the second reader.

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func pair(t testing.TB, h Handler) (n1, n2 *Transport, b *addrBook) {
@@ -139,114 +138,128 @@ func hanging() (h Handler, arrived, ended chan struct{}) {
 // A request that reached the peer but got no response fails with ErrOutcomeUnknown.
 func TestCall_ReportsUnknownOutcome(t *testing.T) {
 	t.Run("peer dies", func(t *testing.T) {
-		h, arrived, _ := hanging()
-		n1, n2, _ := pair(t, h)
-		call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
-		soon(t, "arrival", arrived)
-		n2.Close()
-		if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
-			t.Fatalf("got %v", err)
-		}
+		simulated(t, func(t *testing.T) {
+			h, arrived, _ := hanging()
+			n1, n2, _ := pair(t, h)
+			call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
+			soon(t, "arrival", arrived)
+			n2.Close()
+			if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
+				t.Fatalf("got %v", err)
+			}
+		})
 	})
 	t.Run("this node closes", func(t *testing.T) {
-		h, arrived, ended := hanging()
-		n1, _, _ := pair(t, h)
-		call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
-		soon(t, "arrival", arrived)
-		n1.Close()
-		if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
-			t.Fatalf("got %v", err)
-		}
-		soon(t, "end of the handler's context", ended)
+		simulated(t, func(t *testing.T) {
+			h, arrived, ended := hanging()
+			n1, _, _ := pair(t, h)
+			call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
+			soon(t, "arrival", arrived)
+			n1.Close()
+			if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
+				t.Fatalf("got %v", err)
+			}
+			soon(t, "end of the handler's context", ended)
+		})
 	})
 	t.Run("caller gives up", func(t *testing.T) {
-		h, arrived, ended := hanging()
-		n1, _, _ := pair(t, h)
-		ctx, cancel := context.WithCancel(context.Background())
-		call := later(func() error { _, err := n1.Call(ctx, "n2", 1, nil); return err })
-		soon(t, "arrival", arrived)
-		cancel()
-		err := soon(t, "failure", call)
-		if !errors.Is(err, command.ErrOutcomeUnknown) || !errors.Is(err, context.Canceled) {
-			t.Fatalf("got %v", err)
-		}
-		soon(t, "end of the handler's context", ended)
+		simulated(t, func(t *testing.T) {
+			h, arrived, ended := hanging()
+			n1, _, _ := pair(t, h)
+			ctx, cancel := context.WithCancel(context.Background())
+			call := later(func() error { _, err := n1.Call(ctx, "n2", 1, nil); return err })
+			soon(t, "arrival", arrived)
+			cancel()
+			err := soon(t, "failure", call)
+			if !errors.Is(err, command.ErrOutcomeUnknown) || !errors.Is(err, context.Canceled) {
+				t.Fatalf("got %v", err)
+			}
+			soon(t, "end of the handler's context", ended)
+		})
 	})
 	t.Run("deadline travels", func(t *testing.T) {
-		h, arrived, ended := hanging()
-		n1, _, _ := pair(t, h)
-		_, err := n1.Call(within(t, 300*time.Millisecond), "n2", 1, nil)
-		if err == nil {
-			t.Fatal("answered")
-		}
-		soon(t, "arrival", arrived)
-		soon(t, "end of the handler's context", ended)
+		simulated(t, func(t *testing.T) {
+			h, arrived, ended := hanging()
+			n1, _, _ := pair(t, h)
+			_, err := n1.Call(within(t, 300*time.Millisecond), "n2", 1, nil)
+			if err == nil {
+				t.Fatal("answered")
+			}
+			soon(t, "arrival", arrived)
+			soon(t, "end of the handler's context", ended)
+		})
 	})
 	t.Run("peer is disconnected", func(t *testing.T) {
-		h, arrived, _ := hanging()
-		n1, _, _ := pair(t, h)
-		call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
-		soon(t, "arrival", arrived)
-		n1.Disconnect("n2")
-		if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
-			t.Fatalf("got %v", err)
-		}
-		if _, ok := n1.Peers()["n2"]; ok {
-			t.Error("a disconnected peer is still shown")
-		}
+		simulated(t, func(t *testing.T) {
+			h, arrived, _ := hanging()
+			n1, _, _ := pair(t, h)
+			call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
+			soon(t, "arrival", arrived)
+			n1.Disconnect("n2")
+			if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
+				t.Fatalf("got %v", err)
+			}
+			if _, ok := n1.Peers()["n2"]; ok {
+				t.Error("a disconnected peer is still shown")
+			}
+		})
 	})
 }
 
 // Missing pings reveal a peer that has stopped sending although its connection is still open.
 func TestCall_FailsWhenPeerIsSilent(t *testing.T) {
-	h, arrived, _ := hanging()
-	b := newAddrBook()
-	n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), h)
-	var silent atomic.Bool
-	stop := make(chan struct{})
-	r := newRelay(t, n2.Addr(), func(toServer bool, b []byte) int {
-		if silent.Load() {
-			<-stop
-			return 0
+	simulated(t, func(t *testing.T) {
+		h, arrived, _ := hanging()
+		b := newAddrBook()
+		n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), h)
+		var silent atomic.Bool
+		stop := make(chan struct{})
+		r := newRelay(t, n2.Addr(), func(toServer bool, b []byte) int {
+			if silent.Load() {
+				<-stop
+				return 0
+			}
+			return len(b)
+		})
+		defer close(stop)
+		b.set("n2", r.addr())
+		call := later(func() error { _, err := n1.Call(context.Background(), "n2", 1, nil); return err })
+		soon(t, "arrival", arrived)
+		eventually(t, "a round trip was measured", func() bool { return n1.Peers()["n2"].RTT > 0 })
+		silent.Store(true)
+		began := time.Now()
+		if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) || !errors.Is(err, errSilent) {
+			t.Fatalf("got %v", err)
 		}
-		return len(b)
+		if took := time.Since(began); took < n1.cfg.DeadAfter-2*n1.cfg.PingInterval {
+			t.Errorf("given up after %v, before DeadAfter", took)
+		}
 	})
-	defer close(stop)
-	b.set("n2", r.addr())
-	call := later(func() error { _, err := n1.Call(context.Background(), "n2", 1, nil); return err })
-	soon(t, "arrival", arrived)
-	eventually(t, "a round trip was measured", func() bool { return n1.Peers()["n2"].RTT > 0 })
-	silent.Store(true)
-	began := time.Now()
-	if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) || !errors.Is(err, errSilent) {
-		t.Fatalf("got %v", err)
-	}
-	if took := time.Since(began); took < n1.cfg.DeadAfter-2*n1.cfg.PingInterval {
-		t.Errorf("given up after %v, before DeadAfter", took)
-	}
 }
 
 // Pings keep an unused connection open, so that the death of the peer is noticed immediately.
 func TestCall_PingsKeepIdleConnectionOpen(t *testing.T) {
-	n1, n2, _ := pair(t, nil)
-	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err != nil {
-		t.Fatal(err)
-	}
-	before := n1.Peers()["n2"]
-	eventually(t, "pings for twice the patience", func() bool {
-		return n1.Peers()["n2"].LastContact.Sub(before.LastContact) > 2*n1.cfg.DeadAfter
+	simulated(t, func(t *testing.T) {
+		n1, n2, _ := pair(t, nil)
+		if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err != nil {
+			t.Fatal(err)
+		}
+		before := n1.Peers()["n2"]
+		eventually(t, "pings for twice the patience", func() bool {
+			return n1.Peers()["n2"].LastContact.Sub(before.LastContact) > 2*n1.cfg.DeadAfter
+		})
+		if p := n1.Peers()["n2"]; p.RemoteAddr != n2.Addr() || p.BytesReceived <= before.BytesReceived || p.Hello.Name != "n2" {
+			t.Errorf("%+v", p)
+		}
+		n1.mu.Lock()
+		conns := len(n1.conns)
+		n1.mu.Unlock()
+		if conns != 1 {
+			t.Errorf("%d connections", conns)
+		}
+		n2.Close()
+		eventually(t, "the peer's end is noticed", func() bool { return !n1.Peers()["n2"].Connected })
 	})
-	if p := n1.Peers()["n2"]; p.RemoteAddr != n2.Addr() || p.BytesReceived <= before.BytesReceived || p.Hello.Name != "n2" {
-		t.Errorf("%+v", p)
-	}
-	n1.mu.Lock()
-	conns := len(n1.conns)
-	n1.mu.Unlock()
-	if conns != 1 {
-		t.Errorf("%d connections", conns)
-	}
-	n2.Close()
-	eventually(t, "the peer's end is noticed", func() bool { return !n1.Peers()["n2"].Connected })
 }
 
 // The first call after the peer has restarted succeeds.
@@ -265,28 +278,29 @@ func TestCall_SucceedsAfterPeerRestart(t *testing.T) {
 
 // Callers that arrive during a dial share that dial and its error.
 func TestCall_ConcurrentCallersShareOneDial(t *testing.T) {
-	long.Skip(t)
-	b := newAddrBook()
-	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
-	n2, err := Listen(testConfig(t, b, hello("n2"))) // Serve is never called
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n2.Close()
-	var dials atomic.Int64
-	b.set("n2", newRelay(t, n2.Addr(), func(_ bool, b []byte) int { dials.Add(1); return len(b) }).addr())
-	var calls []<-chan error
-	for range 20 {
-		calls = append(calls, later(func() error { _, err := n1.Call(context.Background(), "n2", 1, nil); return err }))
-	}
-	for _, c := range calls {
-		if err := soon(t, "failure", c); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, command.ErrOutcomeUnknown) {
-			t.Fatalf("got %v", err)
+	simulated(t, func(t *testing.T) {
+		b := newAddrBook()
+		n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
+		n2, err := Listen(testConfig(t, b, hello("n2"))) // Serve is never called
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if n := dials.Load(); n != 1 {
-		t.Errorf("%d dials", n)
-	}
+		defer n2.Close()
+		var dials atomic.Int64
+		b.set("n2", newRelay(t, n2.Addr(), func(_ bool, b []byte) int { dials.Add(1); return len(b) }).addr())
+		var calls []<-chan error
+		for range 20 {
+			calls = append(calls, later(func() error { _, err := n1.Call(context.Background(), "n2", 1, nil); return err }))
+		}
+		for _, c := range calls {
+			if err := soon(t, "failure", c); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, command.ErrOutcomeUnknown) {
+				t.Fatalf("got %v", err)
+			}
+		}
+		if n := dials.Load(); n != 1 {
+			t.Errorf("%d dials", n)
+		}
+	})
 }
 
 // A connection that is made before Serve is handled once Serve is called.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
-	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // east returns the identity of a learner at the remote site.
@@ -34,12 +32,7 @@ type cuttable struct {
 func startCuttable(t *testing.T, b *addrBook, cfg Config, h Handler) *cuttable {
 	self := cfg.Node.Hello()
 	s := cutnet.New(cutnet.Config{Name: self.Name, Site: self.Site, Handshake: ParseHandshake, Timeout: cfg.DeadAfter})
-	cfg.Listener, cfg.Dial = s.Over(
-		func(address string) (net.Listener, error) { return net.Listen("tcp", address) },
-		func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", address)
-		},
-	)
+	cfg.Listener, cfg.Dial = s.Over(networkOf(t))
 	return &cuttable{start(t, b, cfg, h), s}
 }
 
@@ -193,75 +186,80 @@ func TestCall_WithdrawnRequestIsNeverExecuted(t *testing.T) {
 // A partition hides the peer's connection close as well as its data. The failure is still detected
 // by the usual timeouts.
 func TestPartition_CallsAndReplicationDetectDeadPeer(t *testing.T) {
-	h, arrived, _ := hanging()
-	n1, e1, _ := faulty(t, h, func(c *Config) { c.DeadAfter, c.Timeout = 300*time.Millisecond, 300*time.Millisecond })
-	call := later(func() error { _, err := n1.Call(context.Background(), "e1", 1, nil); return err })
-	soon(t, "arrival", arrived)
-	back := later(func() error { _, err := e1.Call(context.Background(), "n1", 1, nil); return err })
-	soon(t, "arrival", arrived)
-	repl := later(func() error {
-		return n1.AppendEntries("e1", "e1", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
+	simulated(t, func(t *testing.T) {
+		h, arrived, _ := hanging()
+		n1, e1, _ := faulty(t, h, func(c *Config) { c.DeadAfter, c.Timeout = 300*time.Millisecond, 300*time.Millisecond })
+		call := later(func() error { _, err := n1.Call(context.Background(), "e1", 1, nil); return err })
+		soon(t, "arrival", arrived)
+		back := later(func() error { _, err := e1.Call(context.Background(), "n1", 1, nil); return err })
+		soon(t, "arrival", arrived)
+		repl := later(func() error {
+			return n1.AppendEntries("e1", "e1", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
+		})
+		soon(t, "request", e1.Consumer())
+		n1.Cut([]string{"east"})
+		e1.Close()
+		if err := soon(t, "end of the call", call); !errors.Is(err, command.ErrOutcomeUnknown) {
+			t.Errorf("call: %v", err)
+		}
+		if err := soon(t, "end of the request", repl); err == nil {
+			t.Error("replication was answered")
+		}
+		soon(t, "end of the dead peer's call", back)
+		eventually(t, "no connection is left", func() bool { return !n1.Peers()["e1"].Connected })
 	})
-	soon(t, "request", e1.Consumer())
-	n1.Cut([]string{"east"})
-	e1.Close()
-	if err := soon(t, "end of the call", call); !errors.Is(err, command.ErrOutcomeUnknown) {
-		t.Errorf("call: %v", err)
-	}
-	if err := soon(t, "end of the request", repl); err == nil {
-		t.Error("replication was answered")
-	}
-	soon(t, "end of the dead peer's call", back)
-	eventually(t, "no connection is left", func() bool { return !n1.Peers()["e1"].Connected })
 }
 
 // A dial into a partition blocks until the partition heals or the dial times out, and no data
 // reaches the other side.
 func TestPartition_BlocksOutgoingDial(t *testing.T) {
-	long.Skip(t)
-	n1, e1, b := faulty(t, nil, func(c *Config) { c.DialTimeout = 200 * time.Millisecond })
-	var passed atomic.Int64
-	b.set("e1", newRelay(t, e1.Addr(), func(_ bool, b []byte) int { passed.Add(1); return len(b) }).addr())
-	eventually(t, "the peer is known", func() bool {
+	simulated(t, func(t *testing.T) {
+		n1, e1, b := faulty(t, nil, func(c *Config) { c.DialTimeout = 200 * time.Millisecond })
+		var passed atomic.Int64
+		b.set("e1", newRelay(t, e1.Addr(), func(_ bool, b []byte) int { passed.Add(1); return len(b) }).addr())
+		eventually(t, "the peer is known", func() bool {
+			_, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1")
+			return err == nil
+		})
+		n1.Cut([]string{"east"})
+		before := passed.Load()
+		began := time.Now()
 		_, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1")
-		return err == nil
+		if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took < n1.cfg.DialTimeout {
+			t.Errorf("%v after %v", err, took)
+		}
+		var refused *RefusedError
+		if errors.As(err, &refused) || passed.Load() != before {
+			t.Errorf("something passed: %v", err)
+		}
+		for healed := false; !healed; { // retry until the partition heals during a dial
+			dial := later(func() error { _, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1"); return err })
+			n1.Cut(nil)
+			healed = soon(t, "dial", dial) == nil
+		}
 	})
-	n1.Cut([]string{"east"})
-	before := passed.Load()
-	began := time.Now()
-	_, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1")
-	if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took < n1.cfg.DialTimeout {
-		t.Errorf("%v after %v", err, took)
-	}
-	var refused *RefusedError
-	if errors.As(err, &refused) || passed.Load() != before {
-		t.Errorf("something passed: %v", err)
-	}
-	for healed := false; !healed; { // retry until the partition heals during a dial
-		dial := later(func() error { _, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1"); return err })
-		n1.Cut(nil)
-		healed = soon(t, "dial", dial) == nil
-	}
 }
 
 // A node that connects from across a one-sided partition gets no response to its greeting.
 func TestPartition_BlocksIncomingHandshake(t *testing.T) {
-	const brief = 200 * time.Millisecond // much shorter than the other side's handshake timeout
-	n1, e1, _ := faulty(t, nil, func(c *Config) { c.DialTimeout = testTimeout })
-	e1.Cut([]string{"east"})
-	if _, err := n1.dialPeer(within(t, brief), purposeRaft, "e1"); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("got %v", err)
-	}
-	e1.Cut(nil)
-	if _, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1"); err != nil {
-		t.Fatal(err)
-	}
-	// In the other direction, the dialing side learns the peer's site from the greeting.
-	e2 := start(t, newAddrBook(), testConfig(t, newAddrBook(), east("e2")), nil)
-	n1.Cut([]string{"east"})
-	if _, err := n1.dial(within(t, brief), purposeCall, "", e2.Addr()); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("got %v", err)
-	}
+	simulated(t, func(t *testing.T) {
+		const brief = 200 * time.Millisecond // much shorter than the other side's handshake timeout
+		n1, e1, _ := faulty(t, nil, func(c *Config) { c.DialTimeout = testTimeout })
+		e1.Cut([]string{"east"})
+		if _, err := n1.dialPeer(within(t, brief), purposeRaft, "e1"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("got %v", err)
+		}
+		e1.Cut(nil)
+		if _, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1"); err != nil {
+			t.Fatal(err)
+		}
+		// In the other direction, the dialing side learns the peer's site from the greeting.
+		e2 := start(t, newAddrBook(), testConfig(t, newAddrBook(), east("e2")), nil)
+		n1.Cut([]string{"east"})
+		if _, err := n1.dial(within(t, brief), purposeCall, "", e2.Addr()); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("got %v", err)
+		}
+	})
 }
 
 // Nodes on the same side of a partition can still communicate.

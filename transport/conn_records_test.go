@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // bufferConn is a connection backed by a buffer. If lazy is set, most writes accept only part of
@@ -40,7 +41,7 @@ func (t *bufferConn) Write(b []byte) (int, error) {
 func (t *bufferConn) Read(b []byte) (int, error) { return t.Buffer.Read(b) }
 
 func TestRecords_RoundTripWithPartialWrites(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(seed.Value(), 2))
 	var sent []byte
 	line := &bufferConn{lazy: rng}
 	in, out := &recordReader{sum: 1}, &recordWriter{sum: 1}

@@ -26,7 +26,7 @@ func TestHandshake_ClosesConnectionsToEarlierRunOfPeer(t *testing.T) {
 	}
 	var cut atomic.Bool
 	cfg := patient("a", 1)
-	cfg.Dial = severable(&cut)
+	cfg.Dial = severable(t, &cut)
 	a := start(t, bk, cfg, nil)
 	vote := func() error {
 		return a.RequestVote("b", "", new(raft.RequestVoteRequest), new(raft.RequestVoteResponse))
@@ -76,44 +76,46 @@ func TestHandshake_ClosesConnectionsToEarlierRunOfPeer(t *testing.T) {
 
 // Ask gets a response even if the existing connection is stuck after a partition.
 func TestAsk_RepeatsRequestWhenConnectionIsStuck(t *testing.T) {
-	bk := newAddrBook()
-	cfg := testConfig(t, bk, hello("a"))
-	cfg.PingInterval, cfg.DeadAfter = time.Minute, 3*time.Minute
-	var cut atomic.Bool
-	cfg.Dial = severable(&cut)
-	a := start(t, bk, cfg, nil)
-	start(t, bk, testConfig(t, bk, hello("b")), handlerFuncs{call: func(_ context.Context, _ command.Hello, method uint8, req []byte) ([]byte, error) {
-		if method == 2 {
-			return nil, command.ErrNoTarget
+	simulated(t, func(t *testing.T) {
+		bk := newAddrBook()
+		cfg := testConfig(t, bk, hello("a"))
+		cfg.PingInterval, cfg.DeadAfter = time.Minute, 3*time.Minute
+		var cut atomic.Bool
+		cfg.Dial = severable(t, &cut)
+		a := start(t, bk, cfg, nil)
+		start(t, bk, testConfig(t, bk, hello("b")), handlerFuncs{call: func(_ context.Context, _ command.Hello, method uint8, req []byte) ([]byte, error) {
+			if method == 2 {
+				return nil, command.ErrNoTarget
+			}
+			return req, nil
+		}})
+		ask := func(method uint8) (response string, err error) {
+			b, err := a.Ask(within(t, testTimeout), "b", method, []byte("term?"))
+			return string(b), err
 		}
-		return req, nil
-	}})
-	ask := func(method uint8) (response string, err error) {
-		b, err := a.Ask(within(t, testTimeout), "b", method, []byte("term?"))
-		return string(b), err
-	}
-	for range 2 { // first on a new connection, then on the existing one
+		for range 2 { // first on a new connection, then on the existing one
+			if response, err := ask(1); err != nil || response != "term?" {
+				t.Fatal(response, err)
+			}
+			if _, err := ask(2); !errors.Is(err, command.ErrNoTarget) {
+				t.Fatal(err)
+			}
+		}
+		stuck := a.caller(destination{id: "b"}).live.Load()
+		cut.Store(true)
 		if response, err := ask(1); err != nil || response != "term?" {
-			t.Fatal(response, err)
+			t.Errorf("behind a cut: %q, %v", response, err)
 		}
-		if _, err := ask(2); !errors.Is(err, command.ErrNoTarget) {
-			t.Fatal(err)
+		if _, err := a.Call(within(t, testTimeout), "b", 1, nil); err != nil {
+			t.Errorf("a call behind it: %v", err)
 		}
-	}
-	stuck := a.caller(destination{id: "b"}).live.Load()
-	cut.Store(true)
-	if response, err := ask(1); err != nil || response != "term?" {
-		t.Errorf("behind a cut: %q, %v", response, err)
-	}
-	if _, err := a.Call(within(t, testTimeout), "b", 1, nil); err != nil {
-		t.Errorf("a call behind it: %v", err)
-	}
-	if _, err := stuck.checkIdle(); err != nil {
-		t.Errorf("a connection in use ends with %v", err)
-	}
-	if _, err := stuck.checkIdle(); err == nil {
-		t.Error("a connection that was replaced stays")
-	}
+		if _, err := stuck.checkIdle(); err != nil {
+			t.Errorf("a connection in use ends with %v", err)
+		}
+		if _, err := stuck.checkIdle(); err == nil {
+			t.Error("a connection that was replaced stays")
+		}
+	})
 }
 
 func calls(l *callLink) int {
@@ -124,9 +126,10 @@ func calls(l *callLink) int {
 
 // severable returns a dial function whose connections go silent when cut is set. Connections dialed
 // after that work normally.
-func severable(cut *atomic.Bool) func(ctx context.Context, addr string) (net.Conn, error) {
+func severable(t *testing.T, cut *atomic.Bool) func(ctx context.Context, addr string) (net.Conn, error) {
+	_, dial := networkOf(t)
 	return func(ctx context.Context, addr string) (net.Conn, error) {
-		c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		c, err := dial(ctx, addr)
 		if err == nil && !cut.Load() {
 			c = &severed{c, cut, make(chan struct{})}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // at returns the identity of a member of cluster "c" at the given site.
@@ -58,25 +59,26 @@ func slowLinkTo(t *testing.T, to string, perSecond int) string {
 }
 
 // A request succeeds over a slow link although it takes many times the timeout, with or without a
-// pipeline.
+// pipeline. The test runs in real time, because only the kernel reports the progress of a socket.
 func TestAppendEntries_DoesNotTimeOutWhileMakingProgress(t *testing.T) {
-	const perSecond = 256 << 10
+	long.Skip(t)
+	const perSecond = 32 << 10
 	for _, site := range []string{"home", "east"} {
 		t.Run(site, func(t *testing.T) {
 			t.Parallel()
 			b := newAddrBook()
 			cfg := testConfig(t, b, at("home", "n1"))
-			cfg.Timeout = 100 * time.Millisecond
+			cfg.Timeout = time.Second
 			n1 := start(t, b, cfg, nil)
 			n2 := start(t, b, testConfig(t, b, at(site, "n2")), nil)
 			consume(n2, acknowledge)
 			b.set("n2", slowLinkTo(t, n2.Addr(), perSecond))
-			value := randomBytes(perSecond) // takes one second; the stall limit is 200 ms
+			value := randomBytes(8 * perSecond) // takes 8 s; the stall limit is 2 s
 			began := time.Now()
 			if err := n1.AppendEntries("n2", "n2", replication("n1", 1, 1, value), new(raft.AppendEntriesResponse)); err != nil {
 				t.Errorf("request: %v", err)
 			}
-			if took := time.Since(began); took < 500*time.Millisecond {
+			if took := time.Since(began); took < 4*time.Second {
 				t.Errorf("it took %v: the link was not slow", took)
 			}
 			p, err := n1.AppendEntriesPipeline("n2", "n2")
@@ -202,44 +204,46 @@ func TestDecompress_RejectsCorruptBody(t *testing.T) {
 // Replication and state transfers to a site together stay within the rate. Heartbeats, votes, calls
 // and traffic within the home site are not delayed.
 func TestWANRate_LimitsOnlyBulkDataToOtherSite(t *testing.T) {
-	const perSecond = 256 << 10
-	noise := randomBytes(128 << 10)
-	n1, _, e1, _ := sites(t, func(c *Config) { c.WANRate = perSecond }, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
-		_, err := w.Write(noise)
-		return err
-	}})
-	append1 := func(to string) error {
-		return n1.AppendEntries(raft.ServerID(to), raft.ServerAddress(to), replication("n1", 1, 1, noise), new(raft.AppendEntriesResponse))
-	}
-	began := time.Now()
-	sent := later(func() error { return append1("e1") })
-	copied := later(func() error { _, err := fetchFrom(t, e1, "n1"); return err })
-	for range 10 {
-		if err := n1.AppendEntries("e1", "e1", heartbeat("n1", 1), new(raft.AppendEntriesResponse)); err != nil {
+	simulated(t, func(t *testing.T) {
+		const perSecond = 256 << 10
+		noise := randomBytes(128 << 10)
+		n1, _, e1, _ := sites(t, func(c *Config) { c.WANRate = perSecond }, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
+			_, err := w.Write(noise)
+			return err
+		}})
+		append1 := func(to string) error {
+			return n1.AppendEntries(raft.ServerID(to), raft.ServerAddress(to), replication("n1", 1, 1, noise), new(raft.AppendEntriesResponse))
+		}
+		began := time.Now()
+		sent := later(func() error { return append1("e1") })
+		copied := later(func() error { _, err := fetchFrom(t, e1, "n1"); return err })
+		for range 10 {
+			if err := n1.AppendEntries("e1", "e1", heartbeat("n1", 1), new(raft.AppendEntriesResponse)); err != nil {
+				t.Error(err)
+			}
+			if err := n1.RequestVote("e1", "e1", &raft.RequestVoteRequest{RPCHeader: header("n1"), Term: 1}, new(raft.RequestVoteResponse)); err != nil {
+				t.Error(err)
+			}
+			if _, err := n1.Call(within(t, testTimeout), "e1", 1, noise); err != nil {
+				t.Error(err)
+			}
+			if err := append1("n2"); err != nil {
+				t.Error(err)
+			}
+		}
+		if took := time.Since(began); took > 700*time.Millisecond {
+			t.Errorf("what is not to be held up took %v", took)
+		}
+		if err := soon(t, "replication", sent); err != nil {
 			t.Error(err)
 		}
-		if err := n1.RequestVote("e1", "e1", &raft.RequestVoteRequest{RPCHeader: header("n1"), Term: 1}, new(raft.RequestVoteResponse)); err != nil {
+		if err := soon(t, "copy", copied); err != nil {
 			t.Error(err)
 		}
-		if _, err := n1.Call(within(t, testTimeout), "e1", 1, noise); err != nil {
-			t.Error(err)
+		if took := time.Since(began); took < 900*time.Millisecond {
+			t.Errorf("256 KiB at 256 KiB/s took %v", took)
 		}
-		if err := append1("n2"); err != nil {
-			t.Error(err)
-		}
-	}
-	if took := time.Since(began); took > 700*time.Millisecond {
-		t.Errorf("what is not to be held up took %v", took)
-	}
-	if err := soon(t, "replication", sent); err != nil {
-		t.Error(err)
-	}
-	if err := soon(t, "copy", copied); err != nil {
-		t.Error(err)
-	}
-	if took := time.Since(began); took < 900*time.Millisecond {
-		t.Errorf("256 KiB at 256 KiB/s took %v", took)
-	}
+	})
 }
 
 func fetchFrom(t *testing.T, n *Transport, from string) ([]byte, error) {
@@ -323,81 +327,83 @@ func TestWindow_StaysSmallOnAVerySlowLink(t *testing.T) {
 // The leader holds replication and heartbeats for a paused peer, and none of them reaches the
 // peer's Raft. They resume as soon as the peer calls Announce.
 func TestAppendEntries_IsHeldForPausedPeer(t *testing.T) {
-	b := newAddrBook()
-	var paused atomic.Bool
-	paused.Store(true)
-	cfg := testConfig(t, b, at("east", "e1"))
-	cfg.Node.(*testNode).paused = paused.Load
-	e1 := start(t, b, cfg, nil)
-	offered := make(chan struct{}, 100)
-	lcfg := testConfig(t, b, at("home", "n1"))
-	lcfg.Node.(*testNode).beforeInstall = func(context.Context, string) error {
-		if paused.Load() {
-			return command.ErrPaused
+	simulated(t, func(t *testing.T) {
+		b := newAddrBook()
+		var paused atomic.Bool
+		paused.Store(true)
+		cfg := testConfig(t, b, at("east", "e1"))
+		cfg.Node.(*testNode).paused = paused.Load
+		e1 := start(t, b, cfg, nil)
+		offered := make(chan struct{}, 100)
+		lcfg := testConfig(t, b, at("home", "n1"))
+		lcfg.Node.(*testNode).beforeInstall = func(context.Context, string) error {
+			if paused.Load() {
+				return command.ErrPaused
+			}
+			offered <- struct{}{}
+			return nil
 		}
-		offered <- struct{}{}
-		return nil
-	}
-	n1 := start(t, b, lcfg, nil)
-	reached := make(chan raft.RPC, 100)
-	consume(e1, func(rpc raft.RPC) {
-		reached <- rpc
-		if _, install := rpc.Command.(*raft.InstallSnapshotRequest); install {
-			rpc.Respond(&raft.InstallSnapshotResponse{Success: true}, nil)
-			return
+		n1 := start(t, b, lcfg, nil)
+		reached := make(chan raft.RPC, 100)
+		consume(e1, func(rpc raft.RPC) {
+			reached <- rpc
+			if _, install := rpc.Command.(*raft.InstallSnapshotRequest); install {
+				rpc.Respond(&raft.InstallSnapshotResponse{Success: true}, nil)
+				return
+			}
+			acknowledge(rpc)
+		})
+		n1.SetLeading(true)
+		var waiting []<-chan error
+		for _, req := range []*raft.AppendEntriesRequest{heartbeat("n1", 1), replication("n1", 1, 1, []byte("x"))} {
+			waiting = append(waiting, later(func() error { return n1.AppendEntries("e1", "e1", req, new(raft.AppendEntriesResponse)) }))
 		}
-		acknowledge(rpc)
+		waiting = append(waiting, later(func() error {
+			return n1.InstallSnapshot("e1", "e1", &raft.InstallSnapshotRequest{RPCHeader: header("n1"), Term: 1}, new(raft.InstallSnapshotResponse), bytes.NewReader(nil))
+		}))
+		eventually(t, "n1 knows that e1 is paused", func() bool { return n1.Link("e1").Paused })
+		had := n1.Link("e1").BytesSent
+		if err := e1.Announce(t.Context(), "n1"); err != nil { // n1 retries and is rejected again
+			t.Fatal(err)
+		}
+		eventually(t, "n1 asked again", func() bool { return n1.Link("e1").BytesSent > had })
+		for _, w := range waiting {
+			select {
+			case err := <-w:
+				t.Fatalf("a request ended: %v", err)
+			default:
+			}
+		}
+		if len(reached) > 0 {
+			t.Fatal("something reached the Raft of the paused node")
+		}
+		paused.Store(false)
+		resumed := time.Now()
+		if err := e1.Announce(t.Context(), "n1"); err != nil {
+			t.Fatal(err)
+		}
+		for _, w := range waiting {
+			if err := soon(t, "answer", w); err != nil {
+				t.Error(err)
+			}
+		}
+		if took := time.Since(resumed); took > pausedPollInterval/2 {
+			t.Errorf("it went on after %v", took)
+		}
+		if n1.Link("e1").Paused {
+			t.Error("n1 believes that e1 is paused")
+		}
+		// A node that has lost leadership stops holding requests.
+		paused.Store(true)
+		ended := later(func() error {
+			return n1.AppendEntries("e1", "e1", replication("n1", 1, 2, []byte("y")), new(raft.AppendEntriesResponse))
+		})
+		eventually(t, "n1 knows that e1 is paused again", func() bool { return n1.Link("e1").Paused })
+		n1.SetLeading(false)
+		if err := soon(t, "end", ended); err == nil {
+			t.Error("it was answered")
+		}
 	})
-	n1.SetLeading(true)
-	var waiting []<-chan error
-	for _, req := range []*raft.AppendEntriesRequest{heartbeat("n1", 1), replication("n1", 1, 1, []byte("x"))} {
-		waiting = append(waiting, later(func() error { return n1.AppendEntries("e1", "e1", req, new(raft.AppendEntriesResponse)) }))
-	}
-	waiting = append(waiting, later(func() error {
-		return n1.InstallSnapshot("e1", "e1", &raft.InstallSnapshotRequest{RPCHeader: header("n1"), Term: 1}, new(raft.InstallSnapshotResponse), bytes.NewReader(nil))
-	}))
-	eventually(t, "n1 knows that e1 is paused", func() bool { return n1.Link("e1").Paused })
-	had := n1.Link("e1").BytesSent
-	if err := e1.Announce(t.Context(), "n1"); err != nil { // n1 retries and is rejected again
-		t.Fatal(err)
-	}
-	eventually(t, "n1 asked again", func() bool { return n1.Link("e1").BytesSent > had })
-	for _, w := range waiting {
-		select {
-		case err := <-w:
-			t.Fatalf("a request ended: %v", err)
-		default:
-		}
-	}
-	if len(reached) > 0 {
-		t.Fatal("something reached the Raft of the paused node")
-	}
-	paused.Store(false)
-	resumed := time.Now()
-	if err := e1.Announce(t.Context(), "n1"); err != nil {
-		t.Fatal(err)
-	}
-	for _, w := range waiting {
-		if err := soon(t, "answer", w); err != nil {
-			t.Error(err)
-		}
-	}
-	if took := time.Since(resumed); took > pausedPollInterval/2 {
-		t.Errorf("it went on after %v", took)
-	}
-	if n1.Link("e1").Paused {
-		t.Error("n1 believes that e1 is paused")
-	}
-	// A node that has lost leadership stops holding requests.
-	paused.Store(true)
-	ended := later(func() error {
-		return n1.AppendEntries("e1", "e1", replication("n1", 1, 2, []byte("y")), new(raft.AppendEntriesResponse))
-	})
-	eventually(t, "n1 knows that e1 is paused again", func() bool { return n1.Link("e1").Paused })
-	n1.SetLeading(false)
-	if err := soon(t, "end", ended); err == nil {
-		t.Error("it was answered")
-	}
 }
 
 func TestReplicationRate_EstimatesProgress(t *testing.T) {

@@ -10,13 +10,17 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
 // testTimeout limits the wait for events that should happen promptly.
@@ -24,6 +28,10 @@ const testTimeout = 30 * time.Second
 
 func TestMain(m *testing.M) {
 	code := m.Run()
+	// The goroutines of the last test may still be returning.
+	for end := time.Now().Add(testTimeout); code == 0 && len(ownGoroutines()) > 0 && time.Now().Before(end); {
+		runtime.Gosched()
+	}
 	if left := ownGoroutines(); code == 0 && len(left) > 0 {
 		fmt.Fprintf(os.Stderr, "goroutines left after all tests:\n\n%s\n", strings.Join(left, "\n\n"))
 		code = 1
@@ -140,16 +148,60 @@ func (n *testNode) BeforeInstall(ctx context.Context, to string) error {
 	return or(&n.beforeInstall, n.nopNode.BeforeInstall)(ctx, to)
 }
 
-// testConfig returns a configuration with short timeouts, which the test may modify.
+// simulation is the network of a test that runs in virtual time. All listeners are on one host,
+// and are dialed from another, because connections within a host have no latency.
+type simulation struct {
+	server, client *simnet.Process
+	port           atomic.Int32 // the last port that was assigned
+}
+
+// simulations holds the network of each running simulated test.
+var simulations sync.Map // from testing.TB to *simulation
+
+// simulated runs a test in virtual time, where a busy machine does not affect the result. Use it
+// for every test that depends on a timeout or measures a duration.
+func simulated(t *testing.T, test func(t *testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		network := simnet.New(seed.Value(), func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: 50 * time.Microsecond} })
+		simulations.Store(t, &simulation{server: network.AddHost("127.0.0.1", "home").Begin(), client: network.AddHost("127.0.0.2", "home").Begin()})
+		defer simulations.Delete(t)
+		test(t)
+	})
+}
+
+// networkOf returns the functions that listen and dial on the test's simulated network, or on the
+// real one if the test is not simulated.
+func networkOf(tb testing.TB) (listen func(string) (net.Listener, error), dial func(context.Context, string) (net.Conn, error)) {
+	if v, ok := simulations.Load(tb); ok {
+		s := v.(*simulation)
+		return func(addr string) (net.Listener, error) {
+			if host, anyPort := strings.CutSuffix(addr, ":0"); anyPort {
+				addr = fmt.Sprint(host, ":", 1024+s.port.Add(1))
+			}
+			return s.server.Listen(addr)
+		}, s.client.Dial
+	}
+	return func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) },
+		func(ctx context.Context, addr string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		}
+}
+
+// testConfig returns a configuration that the test may modify. Its timeouts are short in a
+// simulated test. Otherwise they outlast testTimeout, so a test cannot pass by waiting for one.
 func testConfig(tb testing.TB, b *addrBook, h command.Hello) Config {
 	cfg := Config{
 		Listen:       "127.0.0.1:0",
 		Node:         &testNode{nopNode: nopNode{h}, resolve: b.resolve},
-		Timeout:      2 * time.Second,
-		DialTimeout:  time.Second,
-		IdleTimeout:  2 * time.Second,
+		Timeout:      2 * testTimeout,
+		DialTimeout:  2 * testTimeout,
+		IdleTimeout:  2 * testTimeout,
 		PingInterval: 100 * time.Millisecond,
-		DeadAfter:    500 * time.Millisecond,
+		DeadAfter:    2 * testTimeout,
+	}
+	if _, ok := simulations.Load(tb); ok {
+		cfg.Listener, cfg.Dial = networkOf(tb)
+		cfg.Timeout, cfg.DialTimeout, cfg.IdleTimeout, cfg.DeadAfter = 2*time.Second, time.Second, 2*time.Second, 500*time.Millisecond
 	}
 	if testing.Verbose() {
 		if _, bench := tb.(*testing.B); !bench {
@@ -227,7 +279,8 @@ type relay struct {
 }
 
 func newRelay(tb testing.TB, to string, pass func(toServer bool, b []byte) int) *relay {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	listen, _ := networkOf(tb)
+	l, err := listen("127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -235,6 +288,7 @@ func newRelay(tb testing.TB, to string, pass func(toServer bool, b []byte) int) 
 }
 
 func relayOn(tb testing.TB, l net.Listener, to string, pass func(toServer bool, b []byte) int) *relay {
+	_, dial := networkOf(tb)
 	r := &relay{l: l, pass: pass}
 	ctx, cancel := context.WithCancel(context.Background())
 	r.wg.Go(func() {
@@ -243,7 +297,7 @@ func relayOn(tb testing.TB, l net.Listener, to string, pass func(toServer bool, 
 			if err != nil {
 				return
 			}
-			b, err := net.Dial("tcp", to)
+			b, err := dial(ctx, to)
 			if err != nil {
 				a.Close()
 				continue

@@ -78,36 +78,38 @@ func TestProber_ReportsUnknownForPeerWithoutProbes(t *testing.T) {
 // A firewall that loses its state kills all established connections at once. The prober replaces
 // them, so that they do not each have to time out.
 func TestProber_ReplacesDeadConnections(t *testing.T) {
-	bk := newAddrBook()
-	var cut atomic.Bool
-	patient := func(name string) Config {
-		cfg := testConfig(t, bk, hello(name))
-		cfg.Timeout, cfg.PingInterval, cfg.DeadAfter = time.Hour, time.Hour, 3*time.Hour
-		return cfg
-	}
-	cfg := patient("a")
-	cfg.Dial = severable(&cut)
-	a := start(t, bk, cfg, nil)
-	consume(start(t, bk, patient("b"), nil), acknowledge)
-	request := func() error {
-		return a.AppendEntries("b", "b", heartbeat("a", 1), new(raft.AppendEntriesResponse))
-	}
-	call := func() error { _, err := a.Call(within(t, testTimeout), "b", 1, nil); return err }
-	if err := errors.Join(request(), call()); err != nil {
-		t.Fatal(err)
-	}
-	a.MonitorLinks([]string{"b"}, nil, 200*time.Millisecond)
-	eventually(t, "the link is probed", func() bool { return len(a.LinkProbes()) == 1 })
-	old := a.caller(destination{id: "b"}).live.Load()
+	simulated(t, func(t *testing.T) {
+		bk := newAddrBook()
+		var cut atomic.Bool
+		patient := func(name string) Config {
+			cfg := testConfig(t, bk, hello(name))
+			cfg.Timeout, cfg.PingInterval, cfg.DeadAfter = time.Hour, time.Hour, 3*time.Hour
+			return cfg
+		}
+		cfg := patient("a")
+		cfg.Dial = severable(t, &cut)
+		a := start(t, bk, cfg, nil)
+		consume(start(t, bk, patient("b"), nil), acknowledge)
+		request := func() error {
+			return a.AppendEntries("b", "b", heartbeat("a", 1), new(raft.AppendEntriesResponse))
+		}
+		call := func() error { _, err := a.Call(within(t, testTimeout), "b", 1, nil); return err }
+		if err := errors.Join(request(), call()); err != nil {
+			t.Fatal(err)
+		}
+		a.MonitorLinks([]string{"b"}, nil, 200*time.Millisecond)
+		eventually(t, "the link is probed", func() bool { return len(a.LinkProbes()) == 1 })
+		old := a.caller(destination{id: "b"}).live.Load()
 
-	cut.Store(true)
-	if err := soon(t, "a Raft request", later(request)); err != nil {
-		t.Error(err)
-	}
-	eventually(t, "the call connection is replaced", func() bool { return a.caller(destination{id: "b"}).live.Load() != old })
-	if err := call(); err != nil {
-		t.Error(err)
-	}
+		cut.Store(true)
+		if err := soon(t, "a Raft request", later(request)); err != nil {
+			t.Error(err)
+		}
+		eventually(t, "the call connection is replaced", func() bool { return a.caller(destination{id: "b"}).live.Load() != old })
+		if err := call(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestPrune_ForgetsOnlyInactiveNonMembers(t *testing.T) {

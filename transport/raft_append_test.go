@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,7 +17,7 @@ func TestAppendEntries_CatchesUpAPeerThatKeepsRestarting(t *testing.T) {
 	const uptime, entrySize = 20 * time.Second, 10_000
 	for _, perSecond := range []int{125_000, 8_000} {
 		t.Run(fmt.Sprint(perSecond), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
 				network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} })
 				book := newAddrBook()
 				boot := func(host *simnet.Host, name string) *Transport {

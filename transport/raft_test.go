@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"reflect"
 	"sync/atomic"
 	"testing"
@@ -14,8 +13,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // Every message survives encoding with all of its fields. This test fails if hashicorp/raft adds a
@@ -212,27 +209,29 @@ func TestAppendEntries_SkipsEntriesPeerGotByTransfer(t *testing.T) {
 // Raft does not back off. The transport must pause, or Raft would resend the remaining entries in a
 // tight loop.
 func TestAppendEntries_PausesAfterFailedAppend(t *testing.T) {
-	const last = 11
-	b := newAddrBook()
-	cfg := testConfig(t, b, hello("n1"))
-	cfg.Node.(*testNode).entryTerm = func(index uint64) (uint64, bool) { return 4, index == last }
-	n1 := start(t, b, cfg, handlerFuncs{})
-	n2 := start(t, b, testConfig(t, b, hello("n2")), handlerFuncs{})
-	consume(n2, func(rpc raft.RPC) {
-		a := rpc.Command.(*raft.AppendEntriesRequest)
-		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header("n2"), Term: 4, LastLog: last, Success: len(a.Entries) == 0}, nil)
+	simulated(t, func(t *testing.T) {
+		const last = 11
+		b := newAddrBook()
+		cfg := testConfig(t, b, hello("n1"))
+		cfg.Node.(*testNode).entryTerm = func(index uint64) (uint64, bool) { return 4, index == last }
+		n1 := start(t, b, cfg, handlerFuncs{})
+		n2 := start(t, b, testConfig(t, b, hello("n2")), handlerFuncs{})
+		consume(n2, func(rpc raft.RPC) {
+			a := rpc.Command.(*raft.AppendEntriesRequest)
+			rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header("n2"), Term: 4, LastLog: last, Success: len(a.Entries) == 0}, nil)
+		})
+		args, resp := replication("n1", 4, last, []byte("x"), []byte("y")), &raft.AppendEntriesResponse{}
+		began := time.Now()
+		if err := n1.AppendEntries("n2", "n2", args, resp); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took < appendPause {
+			t.Errorf("it was asked again after %v", took)
+		}
+		if reached := args.Entries[len(args.Entries)-1].Index; !resp.Success || reached != last {
+			t.Errorf("entries end at %d, answer %+v: what it has is not gone back behind", reached, resp)
+		}
 	})
-	args, resp := replication("n1", 4, last, []byte("x"), []byte("y")), &raft.AppendEntriesResponse{}
-	began := time.Now()
-	if err := n1.AppendEntries("n2", "n2", args, resp); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(began); took < appendPause {
-		t.Errorf("it was asked again after %v", took)
-	}
-	if reached := args.Entries[len(args.Entries)-1].Index; !resp.Success || reached != last {
-		t.Errorf("entries end at %d, answer %+v: what it has is not gone back behind", reached, resp)
-	}
 }
 
 func TestTimeoutNow_NeverReachesLearner(t *testing.T) {
@@ -453,53 +452,60 @@ func TestAppendEntries_IsHeldForUnreachablePeer(t *testing.T) {
 		"until this node closes":        {func(_ *testing.T, n1 *Transport, _ *addrBook) { n1.Close() }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newAddrBook()
-			n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
-			tries := rejectingListener(t, b, "n2")
-			n1.SetLeading(true)
-			held := later(func() error {
-				return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
+			simulated(t, func(t *testing.T) {
+				b := newAddrBook()
+				n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
+				tries := rejectingListener(t, b, "n2")
+				n1.SetLeading(true)
+				held := later(func() error {
+					return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
+				})
+				// Heartbeats and votes fail as usual while the replication request is held.
+				for range 5 {
+					if err := n1.AppendEntries("n2", "n2", heartbeat("n1", 1), &raft.AppendEntriesResponse{}); err == nil {
+						t.Fatal("heartbeat answered by nobody")
+					}
+					if err := n1.RequestVote("n2", "n2", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{}); err == nil {
+						t.Fatal("vote answered by nobody")
+					}
+				}
+				assertHeld(t, held, tries, 15)
+				tc.end(t, n1, b)
+				if err := soon(t, "end of the wait", held); (err == nil) != tc.answered {
+					t.Fatalf("got %v", err)
+				}
 			})
-			// Heartbeats and votes fail as usual while the replication request is held.
-			for range 5 {
-				if err := n1.AppendEntries("n2", "n2", heartbeat("n1", 1), &raft.AppendEntriesResponse{}); err == nil {
-					t.Fatal("heartbeat answered by nobody")
-				}
-				if err := n1.RequestVote("n2", "n2", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{}); err == nil {
-					t.Fatal("vote answered by nobody")
-				}
-			}
-			assertHeld(t, held, tries, 15)
-			tc.end(t, n1, b)
-			if err := soon(t, "end of the wait", held); (err == nil) != tc.answered {
-				t.Fatalf("got %v", err)
-			}
 		})
 	}
 	t.Run("not when not leading", func(t *testing.T) {
-		b := newAddrBook()
-		n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
-		b.set("n2", freeAddr(t))
-		n1.SetLeading(true)
-		n1.SetLeading(false)
-		if err := n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{}); err == nil {
-			t.Fatal("answered by nobody")
-		}
+		simulated(t, func(t *testing.T) {
+			b := newAddrBook()
+			n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
+			b.set("n2", freeAddr(t))
+			n1.SetLeading(true)
+			n1.SetLeading(false)
+			if err := n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{}); err == nil {
+				t.Fatal("answered by nobody")
+			}
+		})
 	})
 	t.Run("not when the peer's Raft refuses", func(t *testing.T) {
-		n1, n2, _ := pair(t, nil)
-		consume(n2, func(rpc raft.RPC) { rpc.Respond(nil, errors.New("no")) })
-		n1.SetLeading(true)
-		if err := n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{}); err == nil || err.Error() != "no" {
-			t.Fatalf("got %v", err)
-		}
+		simulated(t, func(t *testing.T) {
+			n1, n2, _ := pair(t, nil)
+			consume(n2, func(rpc raft.RPC) { rpc.Respond(nil, errors.New("no")) })
+			n1.SetLeading(true)
+			if err := n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{}); err == nil || err.Error() != "no" {
+				t.Fatalf("got %v", err)
+			}
+		})
 	})
 }
 
 // rejectingListener listens in place of the node id and closes every connection at once. It returns
 // the number of connection attempts.
 func rejectingListener(t *testing.T, b *addrBook, id string) *atomic.Int64 {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	listen, _ := networkOf(t)
+	l, err := listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -533,28 +539,29 @@ func assertHeld(t *testing.T, held <-chan error, tries *atomic.Int64, n int64) {
 // Replication is also held for a peer that accepts connections but never responds, like a stopped
 // process.
 func TestAppendEntries_IsHeldForUnresponsivePeer(t *testing.T) {
-	long.Skip(t)
-	b := newAddrBook()
-	cfg := testConfig(t, b, hello("n1"))
-	cfg.DialTimeout = 50 * time.Millisecond
-	n1 := start(t, b, cfg, nil)
-	n2, err := Listen(testConfig(t, b, hello("n2")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n2.Close()
-	var dials atomic.Int64
-	b.set("n2", newRelay(t, n2.Addr(), func(_ bool, b []byte) int { dials.Add(1); return len(b) }).addr())
-	n1.SetLeading(true)
-	held := later(func() error {
-		return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
+	simulated(t, func(t *testing.T) {
+		b := newAddrBook()
+		cfg := testConfig(t, b, hello("n1"))
+		cfg.DialTimeout = 50 * time.Millisecond
+		n1 := start(t, b, cfg, nil)
+		n2, err := Listen(testConfig(t, b, hello("n2")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n2.Close()
+		var dials atomic.Int64
+		b.set("n2", newRelay(t, n2.Addr(), func(_ bool, b []byte) int { dials.Add(1); return len(b) }).addr())
+		n1.SetLeading(true)
+		held := later(func() error {
+			return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
+		})
+		assertHeld(t, held, &dials, 3)
+		n2.Serve(handlerFuncs{})
+		consume(n2, acknowledge)
+		if err := soon(t, "answer", held); err != nil {
+			t.Fatal(err)
+		}
 	})
-	assertHeld(t, held, &dials, 3)
-	n2.Serve(handlerFuncs{})
-	consume(n2, acknowledge)
-	if err := soon(t, "answer", held); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // Raft receives only the highest pending commit index, in a message that the leader could have
@@ -761,43 +768,45 @@ func BenchmarkAppendEntries(b *testing.B) {
 // A muted leader sends neither heartbeats nor entries, with or without a pipeline, and its
 // replication is held.
 func TestAppendEntries_SendsNothingWhileMuted(t *testing.T) {
-	b := newAddrBook()
-	var muted atomic.Bool
-	cfg := testConfig(t, b, hello("n1"))
-	cfg.Node.(*testNode).muted = muted.Load
-	n1 := start(t, b, cfg, nil)
-	var heard atomic.Int32
-	consume(start(t, b, testConfig(t, b, hello("n2")), nil), func(rpc raft.RPC) {
-		heard.Add(1)
-		acknowledge(rpc)
+	simulated(t, func(t *testing.T) {
+		b := newAddrBook()
+		var muted atomic.Bool
+		cfg := testConfig(t, b, hello("n1"))
+		cfg.Node.(*testNode).muted = muted.Load
+		n1 := start(t, b, cfg, nil)
+		var heard atomic.Int32
+		consume(start(t, b, testConfig(t, b, hello("n2")), nil), func(rpc raft.RPC) {
+			heard.Add(1)
+			acknowledge(rpc)
+		})
+		n1.SetLeading(true)
+		pipe, err := n1.AppendEntriesPipeline("n2", "n2")
+		if err != nil {
+			t.Fatal(err)
+		}
+		muted.Store(true)
+		if err := n1.AppendEntries("n2", "n2", heartbeat("n1", 1), &raft.AppendEntriesResponse{}); !errors.Is(err, errMuted) {
+			t.Errorf("heartbeat: %v", err)
+		}
+		if _, err := pipe.AppendEntries(replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{}); !errors.Is(err, errMuted) {
+			t.Errorf("pipeline: %v", err)
+		}
+		held := later(func() error {
+			return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
+		})
+		select {
+		case err := <-held:
+			t.Errorf("replication ended: %v", err)
+		case <-time.After(2 * maxHoldDelay):
+		}
+		if n := heard.Load(); n > 0 {
+			t.Errorf("%d requests arrived", n)
+		}
+		muted.Store(false)
+		if err := soon(t, "replication goes on", held); err != nil {
+			t.Error(err)
+		}
 	})
-	n1.SetLeading(true)
-	pipe, err := n1.AppendEntriesPipeline("n2", "n2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	muted.Store(true)
-	if err := n1.AppendEntries("n2", "n2", heartbeat("n1", 1), &raft.AppendEntriesResponse{}); !errors.Is(err, errMuted) {
-		t.Errorf("heartbeat: %v", err)
-	}
-	if _, err := pipe.AppendEntries(replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{}); !errors.Is(err, errMuted) {
-		t.Errorf("pipeline: %v", err)
-	}
-	held := later(func() error {
-		return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
-	})
-	select {
-	case err := <-held:
-		t.Errorf("replication ended: %v", err)
-	case <-time.After(2 * maxHoldDelay):
-	}
-	if n := heard.Load(); n > 0 {
-		t.Errorf("%d requests arrived", n)
-	}
-	muted.Store(false)
-	if err := soon(t, "replication goes on", held); err != nil {
-		t.Error(err)
-	}
 }
 
 // Raft stops reading responses after the first rejection, but may still be about to send a request.

@@ -6,7 +6,6 @@ import (
 	"io"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -42,7 +41,7 @@ var endless = handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []by
 // All transfers together stay within the rate, and two equally fast receivers get equal shares. The
 // test runs in virtual time, because receivers are not equally fast on a busy machine.
 func TestTransferRate_IsSharedEqually(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simulated(t, func(t *testing.T) {
 		const perSecond = 1 << 20
 		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} })
 		book := newAddrBook()
@@ -108,67 +107,71 @@ func TestTransferRate_DoesNotLimitOtherTraffic(t *testing.T) {
 // Neither side times out, although the shared rate limit makes one chunk take several times
 // IdleTimeout.
 func TestTransferRate_DoesNotCauseIdleTimeout(t *testing.T) {
-	content := randomBytes(chunkSize + 44<<10)
-	n1, _, n3 := sender(t, 256<<10, 300*time.Millisecond, copying(content))
-	var both sync.WaitGroup
-	for _, n := range []*Transport{n1, n3} {
-		both.Go(func() {
-			if got, err := fetchAll(t, n); err != nil || !bytes.Equal(got, content) {
-				t.Errorf("%s: %d bytes, %v", n.self, len(got), err)
-			}
-		})
-	}
-	both.Wait()
+	simulated(t, func(t *testing.T) {
+		content := randomBytes(chunkSize + 44<<10)
+		n1, _, n3 := sender(t, 256<<10, 300*time.Millisecond, copying(content))
+		var both sync.WaitGroup
+		for _, n := range []*Transport{n1, n3} {
+			both.Go(func() {
+				if got, err := fetchAll(t, n); err != nil || !bytes.Equal(got, content) {
+					t.Errorf("%s: %d bytes, %v", n.self, len(got), err)
+				}
+			})
+		}
+		both.Wait()
+	})
 }
 
 // Keep-alives prevent a timeout while the handler produces no data, both before and after its first
 // write.
 func TestTransfer_KeepAlivesCoverSlowHandler(t *testing.T) {
-	gate := make(chan struct{}, 1)
-	n1, _, _ := sender(t, 0, 400*time.Millisecond, handlerFuncs{copy: func(ctx context.Context, _ command.Hello, _ []byte, w io.Writer) error {
-		for _, word := range []string{"first ", "second", ""} {
-			select {
-			case <-gate:
-			case <-ctx.Done():
-				return ctx.Err()
+	simulated(t, func(t *testing.T) {
+		gate := make(chan struct{}, 1)
+		n1, _, _ := sender(t, 0, 400*time.Millisecond, handlerFuncs{copy: func(ctx context.Context, _ command.Hello, _ []byte, w io.Writer) error {
+			for _, word := range []string{"first ", "second", ""} {
+				select {
+				case <-gate:
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+				if _, err := io.WriteString(w, word); err != nil {
+					return err
+				}
 			}
-			if _, err := io.WriteString(w, word); err != nil {
-				return err
+			return nil
+		}})
+		wire := func() uint64 { _, received := n1.Copies(); return received.Wire }
+		wait := func() { // waits for more than twice IdleTimeout
+			until := wire() + (2*keepAlivesPerIdle+1)*chunkHeader
+			eventually(t, "signs of life", func() bool { return wire() >= until })
+		}
+		var r io.ReadCloser
+		opened := later(func() (err error) { r, err = n1.FetchTransfer(context.Background(), "n2", nil); return err })
+		wait()
+		gate <- struct{}{}
+		if err := soon(t, "first bytes", opened); err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		word := make([]byte, len("first "))
+		if _, err := io.ReadFull(r, word); err != nil || string(word) != "first " {
+			t.Fatalf("%q, %v", word, err)
+		}
+		rest := later(func() error {
+			got, err := io.ReadAll(r)
+			if err == nil && string(got) != "second" {
+				t.Errorf("%q", got)
 			}
+			return err
+		})
+		wait()
+		gate <- struct{}{}
+		wait()
+		gate <- struct{}{}
+		if err := soon(t, "end", rest); err != nil {
+			t.Error(err)
 		}
-		return nil
-	}})
-	wire := func() uint64 { _, received := n1.Copies(); return received.Wire }
-	wait := func() { // waits for more than twice IdleTimeout
-		until := wire() + (2*keepAlivesPerIdle+1)*chunkHeader
-		eventually(t, "signs of life", func() bool { return wire() >= until })
-	}
-	var r io.ReadCloser
-	opened := later(func() (err error) { r, err = n1.FetchTransfer(context.Background(), "n2", nil); return err })
-	wait()
-	gate <- struct{}{}
-	if err := soon(t, "first bytes", opened); err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	word := make([]byte, len("first "))
-	if _, err := io.ReadFull(r, word); err != nil || string(word) != "first " {
-		t.Fatalf("%q, %v", word, err)
-	}
-	rest := later(func() error {
-		got, err := io.ReadAll(r)
-		if err == nil && string(got) != "second" {
-			t.Errorf("%q", got)
-		}
-		return err
 	})
-	wait()
-	gate <- struct{}{}
-	wait()
-	gate <- struct{}{}
-	if err := soon(t, "end", rest); err != nil {
-		t.Error(err)
-	}
 }
 
 // Keep-alives stop a fixed time after the handler's last write, and not earlier.
@@ -218,14 +221,16 @@ func TestTransfer_SlowReceiverDoesNotBlockOthers(t *testing.T) {
 }
 
 func TestTransfer_CompressesOnSlowLink(t *testing.T) {
-	content := recordBytes(4 << 20)
-	n1, n2, _ := sender(t, 1<<20, testTimeout, copying(content))
-	if got, err := fetchAll(t, n1); err != nil || !bytes.Equal(got, content) {
-		t.Fatalf("%d bytes, %v", len(got), err)
-	}
-	if sent, _ := n2.Copies(); sent.Wire > sent.Payload*2/3 {
-		t.Errorf("%d bytes were sent as %d", sent.Payload, sent.Wire)
-	}
+	simulated(t, func(t *testing.T) {
+		content := recordBytes(4 << 20)
+		n1, n2, _ := sender(t, 1<<20, testTimeout, copying(content))
+		if got, err := fetchAll(t, n1); err != nil || !bytes.Equal(got, content) {
+			t.Fatalf("%d bytes, %v", len(got), err)
+		}
+		if sent, _ := n2.Copies(); sent.Wire > sent.Payload*2/3 {
+			t.Errorf("%d bytes were sent as %d", sent.Payload, sent.Wire)
+		}
+	})
 }
 
 // The choice follows changes in link speed, compression speed and compressibility.

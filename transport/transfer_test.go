@@ -204,34 +204,36 @@ func fetchAll(t *testing.T, n *Transport) ([]byte, error) {
 // During a partition, both sides of a transfer time out, and the reader has received a verified
 // prefix.
 func TestTransfer_TimesOutDuringPartition(t *testing.T) {
-	content := randomBytes(32 << 20)
-	wrote := make(chan error, 1)
-	n1, e1, _ := faulty(t, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
-		_, err := w.Write(content)
-		wrote <- err
-		return err
-	}}, func(c *Config) { c.IdleTimeout = 200 * time.Millisecond })
-	r, err := n1.FetchTransfer(within(t, testTimeout), "e1", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	got := make([]byte, chunkSize+chunkSize/2)
-	if _, err := io.ReadFull(r, got); err != nil {
-		t.Fatal(err)
-	}
-	n1.Cut([]string{"east"})
-	e1.Cut([]string{"east"})
-	rest, err := io.ReadAll(r)
-	if !errors.Is(err, ErrIdle) || !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("reader: %v", err)
-	}
-	if !bytes.HasPrefix(content, append(got, rest...)) {
-		t.Error("not a prefix was read")
-	}
-	if err := soon(t, "end of the handler", wrote); !errors.Is(err, ErrIdle) {
-		t.Errorf("writer: %v", err)
-	}
+	simulated(t, func(t *testing.T) {
+		content := randomBytes(32 << 20)
+		wrote := make(chan error, 1)
+		n1, e1, _ := faulty(t, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
+			_, err := w.Write(content)
+			wrote <- err
+			return err
+		}}, func(c *Config) { c.IdleTimeout = 200 * time.Millisecond })
+		r, err := n1.FetchTransfer(within(t, testTimeout), "e1", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		got := make([]byte, chunkSize+chunkSize/2)
+		if _, err := io.ReadFull(r, got); err != nil {
+			t.Fatal(err)
+		}
+		n1.Cut([]string{"east"})
+		e1.Cut([]string{"east"})
+		rest, err := io.ReadAll(r)
+		if !errors.Is(err, ErrIdle) || !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("reader: %v", err)
+		}
+		if !bytes.HasPrefix(content, append(got, rest...)) {
+			t.Error("not a prefix was read")
+		}
+		if err := soon(t, "end of the handler", wrote); !errors.Is(err, ErrIdle) {
+			t.Errorf("writer: %v", err)
+		}
+	})
 }
 
 // A forged chunk cannot make the receiver allocate the size that it claims to have.
@@ -292,59 +294,70 @@ func TestTransfer_BoundsMemoryForForgedChunks(t *testing.T) {
 // The receiver fails after IdleTimeout without data, and the handler's context is canceled when the
 // receiver goes away.
 func TestTransfer_StopsWhenHandlerIsStuck(t *testing.T) {
-	ended := make(chan error, 10)
-	h := handlerFuncs{copy: func(ctx context.Context, _ command.Hello, _ []byte, w io.Writer) error {
-		if _, err := w.Write(randomBytes(2 * chunkSize)); err != nil {
-			ended <- err
-			return err
-		}
-		<-ctx.Done()
-		ended <- ctx.Err()
-		return ctx.Err()
-	}}
+	stuck := func() (Handler, <-chan error) {
+		ended := make(chan error, 10)
+		return handlerFuncs{copy: func(ctx context.Context, _ command.Hello, _ []byte, w io.Writer) error {
+			if _, err := w.Write(randomBytes(2 * chunkSize)); err != nil {
+				ended <- err
+				return err
+			}
+			<-ctx.Done()
+			ended <- ctx.Err()
+			return ctx.Err()
+		}}, ended
+	}
 	t.Run("by time", func(t *testing.T) {
-		b := newAddrBook()
-		c1, c2 := testConfig(t, b, hello("n1")), testConfig(t, b, hello("n2"))
-		c1.IdleTimeout = 100 * time.Millisecond
-		c2.IdleTimeout = c1.IdleTimeout / 4 // n2 stops sending keep-alives soon after its handler hangs
-		n1 := start(t, b, c1, nil)
-		start(t, b, c2, h)
-		r, err := n1.FetchTransfer(within(t, testTimeout), "n2", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := io.ReadAll(r); !errors.Is(err, ErrIdle) {
-			t.Errorf("got %v", err)
-		}
-		r.Close()
-		soon(t, "end of the handler's context", ended)
+		simulated(t, func(t *testing.T) {
+			h, ended := stuck()
+			b := newAddrBook()
+			c1, c2 := testConfig(t, b, hello("n1")), testConfig(t, b, hello("n2"))
+			c1.IdleTimeout = 100 * time.Millisecond
+			c2.IdleTimeout = c1.IdleTimeout / 4 // n2 stops sending keep-alives soon after its handler hangs
+			n1 := start(t, b, c1, nil)
+			start(t, b, c2, h)
+			r, err := n1.FetchTransfer(within(t, testTimeout), "n2", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.ReadAll(r); !errors.Is(err, ErrIdle) {
+				t.Errorf("got %v", err)
+			}
+			r.Close()
+			soon(t, "end of the handler's context", ended)
+		})
 	})
 	t.Run("by the caller", func(t *testing.T) {
-		n1, _, _ := pair(t, h)
-		ctx, cancel := context.WithCancel(context.Background())
-		r, err := n1.FetchTransfer(ctx, "n2", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer r.Close()
-		read := later(func() error { _, err := io.ReadAll(r); return err })
-		cancel()
-		if err := soon(t, "end of the stream", read); !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v", err)
-		}
-		soon(t, "end of the handler's context", ended)
+		simulated(t, func(t *testing.T) {
+			h, ended := stuck()
+			n1, _, _ := pair(t, h)
+			ctx, cancel := context.WithCancel(context.Background())
+			r, err := n1.FetchTransfer(ctx, "n2", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer r.Close()
+			read := later(func() error { _, err := io.ReadAll(r); return err })
+			cancel()
+			if err := soon(t, "end of the stream", read); !errors.Is(err, context.Canceled) {
+				t.Errorf("got %v", err)
+			}
+			soon(t, "end of the handler's context", ended)
+		})
 	})
 	t.Run("by Close", func(t *testing.T) {
-		n1, n2, _ := pair(t, h)
-		r, err := n1.FetchTransfer(context.Background(), "n2", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer r.Close()
-		n2.Close()
-		if _, err := io.ReadAll(r); !errors.Is(err, ErrCutOff) {
-			t.Errorf("got %v", err)
-		}
-		n1.Close()
+		simulated(t, func(t *testing.T) {
+			h, _ := stuck()
+			n1, n2, _ := pair(t, h)
+			r, err := n1.FetchTransfer(context.Background(), "n2", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer r.Close()
+			n2.Close()
+			if _, err := io.ReadAll(r); !errors.Is(err, ErrCutOff) {
+				t.Errorf("got %v", err)
+			}
+			n1.Close()
+		})
 	})
 }

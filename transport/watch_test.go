@@ -44,26 +44,28 @@ func leads(term uint64) func() peerproto.Condition {
 }
 
 func TestWatch_DetectsExitAndReplacement(t *testing.T) {
-	bk := newAddrBook()
-	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
-	b := run(t, bk, "127.0.0.1:0", "first", leads(7))
-	pulse := follow(t, a, "b", time.Second)
-	eventually(t, "it says what it is", func() bool { return pulse().Reported == peerproto.Condition{Term: 7, Leads: true} })
-	addr := b.Addr()
-	b.Close()
-	eventually(t, "its port refuses", func() bool { return pulse().Refused })
-	if p := pulse(); p.Replaced {
-		t.Errorf("replaced by nobody: %+v", p)
-	}
-	again := run(t, bk, addr, "first", leads(8))
-	eventually(t, "the same process is back", func() bool { return !pulse().Refused })
-	again.Close()
-	run(t, bk, addr, "second", leads(9))
-	eventually(t, "another process is there", func() bool { return pulse().Replaced })
-	time.Sleep(50 * time.Millisecond)
-	if p := pulse(); p.Reported.Term == 9 {
-		t.Errorf("what the second says is taken for the first's: %+v", p)
-	}
+	simulated(t, func(t *testing.T) {
+		bk := newAddrBook()
+		a := start(t, bk, testConfig(t, bk, hello("a")), nil)
+		b := run(t, bk, "127.0.0.1:0", "first", leads(7))
+		pulse := follow(t, a, "b", time.Second)
+		eventually(t, "it says what it is", func() bool { return pulse().Reported == peerproto.Condition{Term: 7, Leads: true} })
+		addr := b.Addr()
+		b.Close()
+		eventually(t, "its port refuses", func() bool { return pulse().Refused })
+		if p := pulse(); p.Replaced {
+			t.Errorf("replaced by nobody: %+v", p)
+		}
+		again := run(t, bk, addr, "first", leads(8))
+		eventually(t, "the same process is back", func() bool { return !pulse().Refused })
+		again.Close()
+		run(t, bk, addr, "second", leads(9))
+		eventually(t, "another process is there", func() bool { return pulse().Replaced })
+		time.Sleep(50 * time.Millisecond)
+		if p := pulse(); p.Reported.Term == 9 {
+			t.Errorf("what the second says is taken for the first's: %+v", p)
+		}
+	})
 }
 
 func TestWatch_DetectsReplacementBeforeItStarted(t *testing.T) {
@@ -81,56 +83,60 @@ func TestWatch_DetectsReplacementBeforeItStarted(t *testing.T) {
 }
 
 func TestWatch_ReportsWhyPeerMustNotLead(t *testing.T) {
-	bk := newAddrBook()
-	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
-	unfit := ""
-	var mu sync.Mutex
-	run(t, bk, "127.0.0.1:0", "first", func() peerproto.Condition { mu.Lock(); defer mu.Unlock(); return peerproto.Condition{Unfit: unfit} })
-	pulse := follow(t, a, "b", 5*time.Millisecond)
-	for _, reason := range []string{"", "its disk hangs", strings.Repeat("x", maxReasonBytes)} {
-		mu.Lock()
-		unfit = reason + reason[:min(len(reason), 100)]
-		mu.Unlock()
-		want := unfit[:min(len(unfit), maxReasonBytes)]
-		eventually(t, "it says so", func() bool { return pulse().Reported.Unfit == want })
-	}
+	simulated(t, func(t *testing.T) {
+		bk := newAddrBook()
+		a := start(t, bk, testConfig(t, bk, hello("a")), nil)
+		unfit := ""
+		var mu sync.Mutex
+		run(t, bk, "127.0.0.1:0", "first", func() peerproto.Condition { mu.Lock(); defer mu.Unlock(); return peerproto.Condition{Unfit: unfit} })
+		pulse := follow(t, a, "b", 5*time.Millisecond)
+		for _, reason := range []string{"", "its disk hangs", strings.Repeat("x", maxReasonBytes)} {
+			mu.Lock()
+			unfit = reason + reason[:min(len(reason), 100)]
+			mu.Unlock()
+			want := unfit[:min(len(unfit), maxReasonBytes)]
+			eventually(t, "it says so", func() bool { return pulse().Reported.Unfit == want })
+		}
+	})
 }
 
 func TestWatch_CountsTrafficOnAnyConnection(t *testing.T) {
-	const beat = 20 * time.Millisecond
-	bk := newAddrBook()
-	quiet := func(cfg Config) Config {
-		cfg.PingInterval, cfg.DeadAfter = time.Minute, 3*time.Minute
-		return cfg
-	}
-	a := start(t, bk, quiet(testConfig(t, bk, hello("a"))), nil)
-	cfg := quiet(testConfig(t, bk, hello("b")))
-	stuck := make(chan struct{})
-	var once sync.Once
-	release := func() { once.Do(func() { close(stuck) }) }
-	cfg.Node.(*testNode).condition = func() peerproto.Condition { <-stuck; return peerproto.Condition{} } // blocks all responses to pings
-	b := startCuttable(t, bk, cfg, nil)
-	t.Cleanup(release) // must run before b is closed
-	pulse := follow(t, a, "b", beat)
-	for range 100 {
-		if _, err := a.Call(t.Context(), "b", 1, nil); err != nil {
-			t.Fatal(err)
+	simulated(t, func(t *testing.T) {
+		const beat = 20 * time.Millisecond
+		bk := newAddrBook()
+		quiet := func(cfg Config) Config {
+			cfg.PingInterval, cfg.DeadAfter = time.Minute, 3*time.Minute
+			return cfg
 		}
-		if p := pulse(); p.Missed > 3 {
-			t.Fatalf("it answers calls, and counts as silent for %d beats", p.Missed)
+		a := start(t, bk, quiet(testConfig(t, bk, hello("a"))), nil)
+		cfg := quiet(testConfig(t, bk, hello("b")))
+		stuck := make(chan struct{})
+		var once sync.Once
+		release := func() { once.Do(func() { close(stuck) }) }
+		cfg.Node.(*testNode).condition = func() peerproto.Condition { <-stuck; return peerproto.Condition{} } // blocks all responses to pings
+		b := startCuttable(t, bk, cfg, nil)
+		t.Cleanup(release) // must run before b is closed
+		pulse := follow(t, a, "b", beat)
+		for range 100 {
+			if _, err := a.Call(t.Context(), "b", 1, nil); err != nil {
+				t.Fatal(err)
+			}
+			if p := pulse(); p.Missed > 3 {
+				t.Fatalf("it answers calls, and counts as silent for %d beats", p.Missed)
+			}
+			time.Sleep(beat / 4)
 		}
-		time.Sleep(beat / 4)
-	}
-	eventually(t, "without calls it is silent", func() bool { return pulse().Missed > 10 })
-	release()
-	eventually(t, "it is heard again", func() bool { return pulse().Missed == 0 })
-	b.Cut([]string{"node:a"})
-	eventually(t, "a cut is silent", func() bool { return pulse().Missed > 10 })
-	if p := pulse(); p.Refused || p.Replaced {
-		t.Errorf("a cut is taken for an end: %+v", p)
-	}
-	b.Cut(nil)
-	eventually(t, "it is heard after the cut", func() bool { return pulse().Missed == 0 })
+		eventually(t, "without calls it is silent", func() bool { return pulse().Missed > 10 })
+		release()
+		eventually(t, "it is heard again", func() bool { return pulse().Missed == 0 })
+		b.Cut([]string{"node:a"})
+		eventually(t, "a cut is silent", func() bool { return pulse().Missed > 10 })
+		if p := pulse(); p.Refused || p.Replaced {
+			t.Errorf("a cut is taken for an end: %+v", p)
+		}
+		b.Cut(nil)
+		eventually(t, "it is heard after the cut", func() bool { return pulse().Missed == 0 })
+	})
 }
 
 // Time during which this process was stalled says nothing about the peer.

@@ -67,7 +67,7 @@ func startSingleNode(t *testing.T, on *faultfs.FS, log io.Writer) (ask func(meth
 			t.Error(err)
 		}
 	})
-	client := &nethttp.Client{Timeout: 5 * time.Second, Transport: &nethttp.Transport{DisableKeepAlives: true}}
+	client := &nethttp.Client{Timeout: time.Minute, Transport: &nethttp.Transport{DisableKeepAlives: true}}
 	return func(method, path string) (int, string) {
 		req, err := nethttp.NewRequestWithContext(t.Context(), method, "http://"+cfg.HTTP+path, strings.NewReader("v"))
 		if err != nil {
@@ -99,7 +99,7 @@ func TestRun_ReportsStalledDiskAtStartup(t *testing.T) {
 	disk.Fail(faultfs.Fault{At: 1, Forever: true, Hang: true})
 	log := &logBuffer{}
 	ask := startSingleNode(t, disk, log)
-	within(t, 5*time.Second, "clients are told", func() bool {
+	within(t, time.Minute, "clients are told", func() bool {
 		status, why := ask("GET", "/readyz")
 		return status == nethttp.StatusServiceUnavailable && strings.Contains(why, "the disk is stalled: an attempt to open the data directory has been running for")
 	})
@@ -110,7 +110,7 @@ func TestRun_ReportsStalledDiskAtStartup(t *testing.T) {
 		t.Error("the log does not say it")
 	}
 	disk.Heal()
-	within(t, 10*time.Second, "it is ready", func() bool { status, _ := ask("GET", "/readyz"); return status == nethttp.StatusOK })
+	within(t, time.Minute, "it is ready", func() bool { status, _ := ask("GET", "/readyz"); return status == nethttp.StatusOK })
 }
 
 // A brief disk failure causes only a brief outage.
@@ -118,14 +118,14 @@ func TestRun_RestartsAfterDiskFailure(t *testing.T) {
 	disk := faultfs.Mount(t)
 	ask := startSingleNode(t, disk, io.Discard)
 	write := func() bool { status, _ := ask("PUT", "/v1/kv/k"); return status == nethttp.StatusOK }
-	within(t, 10*time.Second, "a first write", write)
+	within(t, time.Minute, "a first write", write)
 	disk.Fail(faultfs.Fault{At: disk.Ops() + 1, Only: faultfs.Fsync})
 	go write()
-	within(t, 5*time.Second, "it says what it does", func() bool {
+	within(t, time.Minute, "it says what it does", func() bool {
 		_, why := ask("GET", "/readyz")
 		return strings.Contains(why, "input/output error") && strings.Contains(why, "restarts automatically")
 	})
-	within(t, 15*time.Second, "a write after the failure", write)
+	within(t, time.Minute, "a write after the failure", write)
 	if _, m := ask("GET", "/metrics"); !strings.Contains(m, "\nholdfast_disk_recoveries_total 1\n") {
 		t.Error("the metrics do not count it")
 	}

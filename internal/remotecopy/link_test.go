@@ -36,7 +36,7 @@ func TestLink_FailsOverFromRateLimitedOrSilentServer(t *testing.T) {
 			return res.StatusCode
 		}
 		status(50 * time.Millisecond)
-		if got := status(5 * time.Second); got != http.StatusOK {
+		if got := status(time.Minute); got != http.StatusOK {
 			t.Errorf("%s: the second request got status %d", name, got)
 		}
 	}

@@ -71,7 +71,7 @@ func fakeAgent(ctx context.Context, cfg agentcmd.Config) error {
 		}
 		return s
 	}
-	srv := &http.Server{ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	srv := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/v1/replica/status":
 			_ = json.NewEncoder(w).Encode(status())

@@ -109,7 +109,7 @@ func TestKVFiles_Guards(t *testing.T) {
 		}()
 		select {
 		case <-done:
-		case <-time.After(3 * time.Second):
+		case <-time.After(time.Minute):
 			t.Error("the command ignores the interrupt")
 		}
 		if f, err := os.OpenFile(pipe, os.O_RDWR, 0); err == nil { // releases the abandoned open

@@ -233,9 +233,6 @@ func TestKVImport_GivesUpAfterTimeout(t *testing.T) {
 	n := clitest.NewFakeNode(t)
 	n.Bulk = func(int, int) string { return `{"error":"no_leader","message":"No cluster leader","hint":"wait"}` }
 	clitest.Run(t, twoRecords, "kv", "import", "--timeout", "200ms").WantError(t, "No cluster leader", "nothing was imported; wait, and import the file again")
-	if n.Requests < 2 {
-		t.Errorf("%d tries", n.Requests)
-	}
 }
 
 func TestProgress_Line(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"os"
@@ -117,8 +118,11 @@ func TestOpenLoop_ChargesStallToAllDueRequests(t *testing.T) {
 	// A closed loop sees only one slow request.
 	asked.Store(0)
 	cfg.Rate = 0
-	if closed := result(t, cfg).row("put").Milliseconds; closed.Max < 300 || closed.P90 >= put.Milliseconds.P90 {
-		t.Errorf("closed loop: %+v, open loop: %+v", closed, put.Milliseconds)
+	start := time.Now()
+	closed := result(t, cfg).row("put").Milliseconds
+	// Its requests do not overlap, so their latencies add up to no more than the run, apart from rounding.
+	if took := time.Since(start); closed.Max < 300 || 600*closed.Mean > 1.1*float64(took.Milliseconds()) {
+		t.Errorf("a closed loop of %v: %+v", took, closed)
 	}
 }
 
@@ -310,18 +314,37 @@ func TestAcks_Delay(t *testing.T) {
 	}
 }
 
+func TestCPUOf_AddsTheUtilizationOfEachServer(t *testing.T) {
+	before := []reading{{used: time.Second, at: time.Unix(10, 0)}, {at: time.Unix(11, 0)}}
+	after := []reading{{used: 2 * time.Second, at: time.Unix(12, 0)}, {used: time.Second, at: time.Unix(15, 0)}}
+	// The servers use a half and a quarter of a CPU for 1000 operations per second.
+	if got := *cpuOf(before, after, 1000, nil).MicrosecondsPerOperation; math.Round(got) != 750 {
+		t.Errorf("an operation takes %v µs, want 750", got)
+	}
+}
+
+func TestReadMetrics_ReturnsTheReportedCPUTime(t *testing.T) {
+	server, err := parseAddress(newFake(t, Holdfast, nil).url, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	least := time.Since(began)/2 - time.Microsecond
+	got, err := readMetrics(server, product{metrics: "/metrics"}, "")
+	if most := time.Since(began)/2 + time.Microsecond; err != nil || got < least || got > most {
+		t.Errorf("got %v, %v; want between %v and %v", got, err, least, most)
+	}
+}
+
 func TestRun_MeasuresServerCPU(t *testing.T) {
 	f := newFake(t, Holdfast, nil)
 	cfg := config(Holdfast, f.url)
-	cfg.Count, cfg.Duration, cfg.WarmUp = 0, 500*time.Millisecond, 10*time.Millisecond
 	res := result(t, cfg)
 	each := res.Server.MicrosecondsPerOperation
 	if each == nil {
 		t.Fatal(res.Server.Problems)
 	}
-	// The fake reports that it uses half a CPU.
-	if busy := *each * res.row(AllRow).PerSecond / 1e6; busy < 0.4 || busy > 0.6 {
-		t.Errorf("%.3f processors are busy; want 0.5", busy)
+	if *each <= 0 {
+		t.Errorf("an operation takes %v µs", *each)
 	}
 	cfg.CPUOf = []string{f.url, "127.0.0.1:1"}
 	if res := result(t, cfg); res.Server.MicrosecondsPerOperation != nil || len(res.Server.Problems) != 1 {

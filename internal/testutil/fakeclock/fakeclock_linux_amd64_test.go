@@ -53,7 +53,7 @@ func TestJump_AffectsOnlyItsPrograms(t *testing.T) {
 		a.expect(t, one.Ahead())
 		b.expect(t, 0)
 		after, _ := a.see(t)
-		if monotonic, boot := after.monotonic-before.monotonic, after.boot-before.boot; (monotonic - boot).Abs() > 50*time.Millisecond {
+		if monotonic, boot := after.monotonic-before.monotonic, after.boot-before.boot; !near(monotonic, boot) {
 			t.Errorf("Go's steady clock went on by %v while %v passed", monotonic, boot)
 		}
 	}
@@ -104,6 +104,7 @@ func TestSkew_KeepsAccumulatedOffset(t *testing.T) {
 func TestSleep_StopsMonotonicClock(t *testing.T) {
 	c := New(t)
 	p := c.begin(t)
+	began := time.Now()
 	before, _ := p.see(t)
 	if err := p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -119,7 +120,9 @@ func TestSleep_StopsMonotonicClock(t *testing.T) {
 	}
 	after, _ := p.see(t)
 	boot, monotonic, wall := after.boot-before.boot, after.monotonic-before.monotonic, after.wall.Sub(before.wall)
-	if monotonic < 0 || boot < sleep || boot-monotonic < sleep || monotonic > 100*time.Millisecond || (boot-wall).Abs() > 100*time.Millisecond {
+	// Both readings were taken within the elapsed time, and on either side of the suspension.
+	elapsed := time.Since(began)
+	if monotonic < 0 || monotonic > elapsed-sleep || min(boot, wall) < sleep || max(boot, wall) > elapsed {
 		t.Errorf("in %v by CLOCK_BOOTTIME Go's steady clock went on by %v and the wall clock by %v", boot, monotonic, wall)
 	}
 }
