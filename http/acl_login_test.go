@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // loginServer is a leader with the auth method k8s, and the policy team-a.
@@ -184,6 +185,7 @@ func TestLogin_IsAuditedWithoutCredentials(t *testing.T) {
 }
 
 func TestDeleteAuthMethod_DeletesMoreTokensThanOneChangeHolds(t *testing.T) {
+	long.Skip(t)
 	s := newLoginServer(t)
 	all := &command.SettingsChange{}
 	for range 1100 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // nodeWithManyKeys returns a node with enough keys under t/ for a listing of many pages.
@@ -26,6 +27,7 @@ func nodeWithManyKeys() *fakeNode {
 
 // All pages come from one revision, despite concurrent writes.
 func TestListing_ServesAllPagesFromOneRevision(t *testing.T) {
+	long.Skip(t)
 	for _, query := range []string{"recurse", "keys", "keys&separator=/", "recurse&after=t/0999/x", "recurse&limit=2000", "keys&limit=2999&after=t/"} {
 		n := nodeWithManyKeys()
 		s := newTestServer(t, n)

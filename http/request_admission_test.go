@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // stalledServer returns a server whose writes block until commit is closed. waiting counts the
@@ -107,6 +108,7 @@ func TestAdmission_BoundsBodiesOfStalledWrites(t *testing.T) {
 }
 
 func TestAdmission_AcceptsOrdinaryBursts(t *testing.T) {
+	long.Skip(t)
 	for size, requests := range map[int]int{command.DefaultMaxValue: 256, 32 << 20: 3} {
 		synctest.Test(t, func(t *testing.T) {
 			s, commit, _ := stalledServer(t, func(c *Config) { c.MaxValue = int64(size) })

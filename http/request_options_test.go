@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // Abbreviations for promisesOfRoutes.
@@ -233,6 +234,7 @@ func TestParams_EachHasOneRuleForOtherRoutes(t *testing.T) {
 }
 
 func TestRoutes_ImplementOrRejectEveryOption(t *testing.T) {
+	long.Skip(t)
 	served := map[string]bool{}
 	for _, rt := range routes() {
 		name := rt.method + " " + rt.path

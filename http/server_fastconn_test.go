@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // script is a fake connection that delivers fixed input in pieces, followed by EOF, and records the
@@ -261,6 +262,7 @@ func needsNoNetHTTP(t *testing.T, request string) (served bool) {
 }
 
 func TestFastConn_RespondsLikeNetHTTP(t *testing.T) {
+	long.Skip(t)
 	for _, row := range rawRequests {
 		name := row.request[:min(len(row.request), 120)]
 		for _, tail := range []string{"", probe, "BAD\r\n\r\n"} {

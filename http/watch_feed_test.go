@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -277,6 +278,7 @@ func TestFeed_StreamsChanges(t *testing.T) {
 // A client that reconnects with the ID of any event gets exactly the events after it. This holds on
 // every node, whether the events come from the hub or from the store.
 func TestFeed_ResumesAfterAnyEvent(t *testing.T) {
+	long.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode()
 		n.waits = true
@@ -422,6 +424,7 @@ func TestFeed_InitListsOneRevisionThenStreams(t *testing.T) {
 }
 
 func TestFeed_ReportsCompactedPosition(t *testing.T) {
+	long.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		for name, open := range map[string]func(n *fakeNode, s *Server) *tap{
 			"from": func(n *fakeNode, s *Server) *tap { n.compact(4); return follow(t, s, "?from=3") },
@@ -596,6 +599,7 @@ func TestFeed_HeartbeatAdvancesPosition(t *testing.T) {
 }
 
 func TestFeed_SlowClientBlocksNoOthersAndMissesNothing(t *testing.T) {
+	long.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		n, s := liveNode(t)
 		slow, quick, rare := followHeld(t, s, "a/"), follow(t, s, "a/"), follow(t, s, "b")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestConditionalWrite_UsesETagAsCAS(t *testing.T) {
@@ -358,6 +359,7 @@ func TestGetApplied_WaitsForSiteRevision(t *testing.T) {
 }
 
 func TestKeyPath_PreservesOrRejectsEveryByte(t *testing.T) {
+	long.Skip(t)
 	for c := range 256 {
 		key := "k" + string([]byte{byte(c)}) + "k"
 		for _, method := range []string{"PUT", "DELETE"} {

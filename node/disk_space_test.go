@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -67,6 +68,7 @@ func TestReclaim_FullDisksDropDeletedValuesAndTheLog(t *testing.T) {
 }
 
 func TestReclaim_FullDisksKeepHistoryThatWouldFreeTooLittle(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c, disks := withDeletedValues(t, 1)
 		c.fillDisks(disks, fullDisk)
@@ -78,6 +80,7 @@ func TestReclaim_FullDisksKeepHistoryThatWouldFreeTooLittle(t *testing.T) {
 }
 
 func TestReclaim_OneFullFollowerCostsHistoryOnlyIfThatHelps(t *testing.T) {
+	long.Skip(t)
 	for mib, helps := range map[int]bool{1: false, 4: true} {
 		t.Run(fmt.Sprint(mib, " MiB"), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -117,6 +120,7 @@ func TestReclaim_WaitsForARunningJournalButNotForever(t *testing.T) {
 }
 
 func TestReclaim_DropsTheChunksOfAnAbandonedRestore(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
@@ -174,6 +178,7 @@ func TestPropose_RejectsADeleteThatNeedsMoreSpaceThanIsFree(t *testing.T) {
 }
 
 func TestTrimLog_BoundsFewLargeEntriesInBytes(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		const size = 1 << 20
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })

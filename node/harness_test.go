@@ -1113,6 +1113,7 @@ func (b breaking) FetchTransfer(ctx context.Context, to string, req []byte) (io.
 // A state transfer must complete even if the link never stays up long enough for all of it, and
 // must not resend much data.
 func TestStateTransfer_ResumesOverBreakingLink(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
 			cfg.LogRetention = 1
@@ -1203,6 +1204,7 @@ func TestStateTransfer_SurvivesLeaderChange(t *testing.T) {
 // A state transfer over a slow link may take hours. The log that is written in that time must not
 // fill the leader's disk, and the transfer must still be usable.
 func TestStateTransfer_KeepsLogBounded(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		checkSingleTransfer(t, 4<<20, func(c *cluster) {
 			leader := c.leader()

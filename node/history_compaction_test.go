@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
 func TestCompaction_WaitsForAWorkingJournalUpToTheSizeLimit(t *testing.T) {
+	long.Skip(t)
 	for name, tc := range map[string]struct {
 		valueBytes int
 		problem    string
@@ -64,6 +66,7 @@ func TestCompaction_WaitsForAJournalThatAdvancesDespiteProblems(t *testing.T) {
 
 // A journal that follows a slow learner can be silent or stalled for a while, above all during an election.
 func TestCompaction_WaitsForAJournalThroughAnInterruption(t *testing.T) {
+	long.Skip(t)
 	for name, election := range map[string]bool{"same leader": false, "new leader": true} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

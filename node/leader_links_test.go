@@ -134,6 +134,7 @@ var greyFaults = map[string]simnet.Grey{
 }
 
 func TestLinks_LeaderWithFaultyLinksIsReplaced(t *testing.T) {
+	long.Skip(t)
 	for name, fault := range greyFaults {
 		for _, direction := range []string{"outbound", "inbound"} {
 			t.Run(name+"/"+direction, func(t *testing.T) {
@@ -159,6 +160,7 @@ func TestLinks_LeaderWithFaultyLinksIsReplaced(t *testing.T) {
 // Each end of the faulty link is part of a working majority, but only the third voter can serve
 // both ends.
 func TestLinks_LeadershipMovesToTheVoterThatReachesAll(t *testing.T) {
+	long.Skip(t)
 	for name, fault := range greyFaults {
 		for _, direction := range []string{"outbound", "inbound"} {
 			t.Run(name+"/"+direction, func(t *testing.T) {
@@ -183,6 +185,7 @@ func TestLinks_LeadershipMovesToTheVoterThatReachesAll(t *testing.T) {
 }
 
 func TestLinks_FiveVotersFindALeaderThatReachesAll(t *testing.T) {
+	long.Skip(t)
 	for cut := 1; cut <= 4; cut++ {
 		t.Run(fmt.Sprint(cut, " faulty links"), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -317,6 +320,7 @@ func TestAvailability_VoterNamesItsFaultyLink(t *testing.T) {
 }
 
 func TestAvailability_LearnerNamesItsFaultyLinkAndStaysReady(t *testing.T) {
+	long.Skip(t)
 	for name, tc := range map[string]struct {
 		fault    simnet.Grey
 		outbound bool
@@ -417,6 +421,7 @@ func TestAvailability_VoterThatIsBehindIsNotReady(t *testing.T) {
 }
 
 func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
+	long.Skip(t)
 	for _, roundTrip := range []time.Duration{600 * time.Millisecond, 1100 * time.Millisecond, peerproto.MaxRoundTrip} {
 		for _, when := range []string{"from the start", "all of a sudden"} {
 			t.Run(fmt.Sprint(roundTrip, " ", when), func(t *testing.T) {
@@ -468,6 +473,7 @@ func TestRoundTrip_DistantLearnerGivesUpTaskLease(t *testing.T) {
 }
 
 func TestRoundTrip_LearnerKeepsUpOverALongLink(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
@@ -490,6 +496,7 @@ func TestRoundTrip_LearnerKeepsUpOverALongLink(t *testing.T) {
 
 // Raft sends only 64 entries per round trip to a member that is behind.
 func TestRoundTrip_LearnerCatchesUpOverALongLink(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -162,6 +163,7 @@ func TestTransferLeader_ReachesTargetAfterAnotherVoterWins(t *testing.T) {
 }
 
 func TestTransferLeader_FailsAndKeepsLeaderIfTargetNeverTakesOver(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		var refused atomic.Pointer[member]
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -146,6 +147,7 @@ func (o older) Call(ctx context.Context, to string, method uint8, req []byte) ([
 // log has uncommitted entries beyond the snapshot, Raft keeps treating the last of them as the end
 // of the log.
 func TestStateTransfer_RestartsMemberWhoseLogExtendsPastIt(t *testing.T) {
+	long.Skip(t)
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -43,6 +44,7 @@ func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
 }
 
 func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
+	long.Skip(t)
 	for name, tc := range map[string]struct {
 		trimmed, rolledBack bool
 	}{
@@ -103,6 +105,7 @@ func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
 }
 
 func TestRepair_SetsLostChangesAsideBeforeItFetchesAnything(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1 := c.add("e1", "east", command.RoleLearner)

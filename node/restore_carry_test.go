@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -22,6 +23,7 @@ func (s lockStateHook) LockState() (command.LockState, error) {
 }
 
 func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
+	long.Skip(t)
 	for name, fails := range map[string]bool{"carried over": false, "leader fails": true} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

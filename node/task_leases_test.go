@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
 func TestClaim_GrantsOneHolderAndPrefersLearners(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.add("e1", "east", command.RoleLearner)

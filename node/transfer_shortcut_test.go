@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -67,6 +68,7 @@ func (m measuredPace) Link(id string) command.Link {
 }
 
 func TestShortcuts_DeferOverwrittenValuesOnlyOnSlowLink(t *testing.T) {
+	long.Skip(t)
 	for name, tc := range map[string]struct {
 		pace     float64
 		history  uint64 // the retention in bytes, if it is not the default

@@ -91,6 +91,7 @@ func checked(t testing.TB, dir string) (stats check.Stats, problems, notes []che
 }
 
 func TestCheck_AcceptsIntactDirectoryAndChangesNothing(t *testing.T) {
+	long.Skip(t)
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		for seed := range seed.Series(storetest.Rounds(uint64(8))) {
 			t.Run(fmt.Sprint(kind, seed), func(t *testing.T) {
@@ -337,6 +338,7 @@ func TestCheck_FlippedBitIsReportedOrHarmless(t *testing.T) {
 }
 
 func TestCheck_ReportsTruncatedFiles(t *testing.T) {
+	long.Skip(t)
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		dir := stoppedNode(t, kind, 3)
 		want, err := contentsOf(t, dir)
@@ -483,6 +485,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 
 // The leftovers of a crash are notes, not problems.
 func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
+	long.Skip(t)
 	for seed := range seed.Series(storetest.Rounds(uint64(20))) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			dir := stoppedNode(t, raftlog.WAL, seed)

@@ -127,6 +127,7 @@ func TestHoldForStream_StalledReceiverHoldsBoundedHistoryAndStillFinishes(t *tes
 }
 
 func TestHoldForStream_OverlappingStreamsShareOneBudget(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := openTestState(t, StateConfig{})
@@ -151,6 +152,7 @@ func TestHoldForStream_OverlappingStreamsShareOneBudget(t *testing.T) {
 }
 
 func TestHoldForStream_YieldsToAFullDisk(t *testing.T) {
+	long.Skip(t)
 	for name, before := range map[string]int{"while it holds history": 0, "while it is sent from a temporary file": 20} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

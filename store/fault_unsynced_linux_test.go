@@ -4,12 +4,14 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 // A restarted node sees the unsynced writes of its killed predecessor in the page cache, and Raft
 // then relies on that data. The node must therefore sync the data when it starts.
 func TestRestart_MakesUnsyncedWritesDurable(t *testing.T) {
+	long.Skip(t)
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		for _, unfinished := range []step{appendLog(6, 6, 1), voteFor(7, "n3"), flush()} {
 			t.Run(kind+"/"+unfinished.name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // putExpiringKeys writes every step-th of n keys, in revisions of perRevision keys. Each has its own TTL
@@ -30,6 +31,7 @@ func putExpiringKeys(t testing.TB, s *State, n, step, perRevision int, ttl time.
 }
 
 func TestScan_ReportsTheSameDeadlinesAsGet(t *testing.T) {
+	long.Skip(t)
 	const keys = 2000
 	s := openTestState(t, StateConfig{})
 	check := func(when string) {

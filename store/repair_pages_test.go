@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -173,6 +174,7 @@ func TestPageChecksums_AcceptIntactFile(t *testing.T) {
 }
 
 func TestPageChecksums_DetectFlippedBit(t *testing.T) {
+	long.Skip(t)
 	l := newPageFixture(t)
 	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	for _, id := range storetest.Sample(l.used) {
@@ -188,6 +190,7 @@ func TestPageChecksums_DetectFlippedBit(t *testing.T) {
 
 // A lost write leaves a page with its contents from one or more flushes ago.
 func TestPageChecksums_DetectLostWrite(t *testing.T) {
+	long.Skip(t)
 	l := newPageFixture(t)
 	last, n := len(l.files)-1, 0
 	for _, id := range storetest.Sample(l.used) {

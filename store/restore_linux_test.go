@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
@@ -21,6 +22,7 @@ import (
 // After a power loss at any point of a restore, the next start must find either the old or the
 // restored state. From the old state, replaying the restore must give the same result.
 func TestRestore_IsAtomicAcrossPowerLoss(t *testing.T) {
+	long.Skip(t)
 	for _, ahead := range []bool{false, true} {
 		t.Run(fmt.Sprintf("ahead=%v", ahead), func(t *testing.T) { cutRestoreShort(t, ahead) })
 	}
@@ -91,6 +93,7 @@ func cutRestoreShort(t *testing.T, ahead bool) {
 
 // A disk that fills up at any stage delays a restore but does not fail it.
 func TestRestore_WaitsForSpace(t *testing.T) {
+	long.Skip(t)
 	_, snapshot := clusterWithSnapshot(t)
 	build := func(t *testing.T, s *State, c *command.Restore) {
 		if err := s.BuildRestore(t.Context(), c); err != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -254,6 +255,7 @@ func TestRestore_IncompleteSnapshotChangesNothing(t *testing.T) {
 }
 
 func TestRestore_HandlesLargeSnapshot(t *testing.T) {
+	long.Skip(t)
 	from := openTestState(t, StateConfig{})
 	r := rand.New(rand.NewPCG(1, 2))
 	random := make([]byte, 512<<10)

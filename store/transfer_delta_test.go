@@ -24,7 +24,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
-	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -503,6 +502,7 @@ func manyChanges(t testing.TB, s *State) {
 }
 
 func TestDelta_IsAtomicForViews(t *testing.T) {
+	long.Skip(t)
 	for name, cfg := range deltaWays {
 		t.Run(name, func(t *testing.T) { viewsSeeBeforeOrAfter(t, cfg) })
 	}
@@ -759,6 +759,7 @@ func truncated(stream []byte, at int) io.Reader {
 }
 
 func TestTransfer_ResumesAfterInterruption(t *testing.T) {
+	long.Skip(t)
 	for _, kind := range []string{command.CopyFull, command.CopyDelta} {
 		for name, end := range map[string]func(stream []byte, n int) int{
 			"after every frame":       func(s []byte, n int) int { return frames(s)[n] },

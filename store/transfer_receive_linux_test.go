@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -51,6 +52,7 @@ func TestWriteCopy_KeepsNoLeaseForFullReceiver(t *testing.T) {
 }
 
 func TestRoomForCopy_WaitsForSpaceOrTimeout(t *testing.T) {
+	long.Skip(t)
 	dir := t.TempDir()
 	var free atomic.Uint64
 	volume := disk.New(dir, hclog.NewNullLogger(), nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -44,6 +45,7 @@ func withoutWaiting(t *testing.T, what string, do func() error) error {
 
 // The rewrite's file may be the reason why the disk is full.
 func TestRewrite_YieldsToFlushWaitingForSpace(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	s, free := withFlushWaiting(t)
 	if withoutWaiting(t, "the rewrite", s.rewrite) == nil {
@@ -60,6 +62,7 @@ func TestRewrite_YieldsToFlushWaitingForSpace(t *testing.T) {
 
 // The swap frees the old file's space and cancels the flush into that file.
 func TestSwapCopy_OvertakesFlushWaitingForSpace(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	s, free := withFlushWaiting(t)
 	from := someState(t)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -78,6 +79,7 @@ func TestBackfill_RemovesItsFileOnFullDisk(t *testing.T) {
 }
 
 func TestFlush_DropsInterruptedTransferOnFullDisk(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	d := filledBy(t, datadir.IncomingDir)
 	s, stream := openTestState(t, d.cfg), writeCopy(t, someState(t))
@@ -101,6 +103,7 @@ func awaitingRepair(t *testing.T, cfg StateConfig) (*State, []byte) {
 }
 
 func TestRepair_WaitingForSpaceDoesNotBlockRewrite(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	d := filledBy(t, datadir.StateFile)
 	s, stream := awaitingRepair(t, d.cfg)

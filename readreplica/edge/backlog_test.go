@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // followVersion calls see with each value of app/version that the different kinds of followers get at a node.
@@ -44,6 +45,7 @@ func (h *host) followVersion(ctx context.Context, running *sync.WaitGroup, see f
 }
 
 func TestBlockingQueries_SkipAVersionThatWasRolledBackWhileTheSiteWasAway(t *testing.T) {
+	long.Skip(t)
 	// The links survive the shorter outage, and then deliver the bad version from their buffers.
 	for _, away := range []time.Duration{6 * time.Second, 40 * time.Second} {
 		t.Run(away.String(), func(t *testing.T) {

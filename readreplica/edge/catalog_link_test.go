@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // createSessions creates n sessions of an edge. Their names take size bytes even if they are compressed.
@@ -52,6 +53,7 @@ func TestCatalog_IsNotSentAgainAfterRestarts(t *testing.T) {
 }
 
 func TestCatalog_RevocationOvertakesSessionsOnASlowLink(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHomeWithACLs()
 		n1.put("key", "value")

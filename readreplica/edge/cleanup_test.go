@@ -8,9 +8,11 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestReadmit_CoversALearnerThatAutopilotHasCleanedUp(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		w.useTLS()
 		n1 := w.startHomeWithACLs()

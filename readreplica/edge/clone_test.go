@@ -27,6 +27,7 @@ func (h *host) isConfirmed(site string) bool {
 }
 
 func TestClone_IsReportedAndDoesNotSatisfyAwait(t *testing.T) {
+	long.Skip(t)
 	// Each case returns the original and its copy. Both hosts of a copy that was made of a running edge look
 	// like a restart until both have been heard from.
 	for name, start := range map[string]func(w *world) (original, twin *host){

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
@@ -107,6 +108,7 @@ func TestEdge_AvoidsTheLeader(t *testing.T) {
 }
 
 func TestEdge_ResumesAtAnotherMember(t *testing.T) {
+	long.Skip(t)
 	for name, c := range map[string]struct {
 		fault func(w *world, upstream *host)
 		limit time.Duration
@@ -138,6 +140,7 @@ func TestEdge_ResumesAtAnotherMember(t *testing.T) {
 }
 
 func TestEdge_ResumesSoonAfterAnOutageOfAnyLength(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		e := w.startEdge("shop")
@@ -362,6 +365,7 @@ func TestEdge_SurvivesCorruptionInTransit(t *testing.T) {
 }
 
 func TestEdge_IdleSiteStaysWithinWANBudget(t *testing.T) {
+	long.Skip(t)
 	const (
 		limit  = 10 // MB a day
 		window = 2 * time.Minute

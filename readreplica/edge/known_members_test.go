@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // promote makes the site of a learner the home site. The voters must have been stopped.
@@ -50,6 +51,7 @@ func (h *host) loseReplica() {
 }
 
 func TestLostReplica_FindsVotersThatJoinDoesNotName(t *testing.T) {
+	long.Skip(t)
 	for _, name := range []string{"promotion", "promotion and lost certificate", "replaced voter"} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -105,6 +107,7 @@ func TestLostReplica_EdgeFollowsNeitherTheFormerHomeNorAnotherCluster(t *testing
 
 // The old voter and the other learners do not respond, so each attempt to reach them times out.
 func TestDamagedLearner_RecoversFromVotersThatMovedDuringTheOutage(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		old := w.startHomeForRecovery("")
 		old.put("corrupt", "a value to corrupt")

@@ -113,6 +113,7 @@ func (h *host) deleteTokens(tokens ...client.Token) {
 }
 
 func TestLearner_LearnsOfRevocationsOfUnusedTokens(t *testing.T) {
+	long.Skip(t)
 	for name, compacted := range map[string]bool{"from history": false, "after history was compacted": true} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 func TestLearner_ReusesItsIntactStateForANewCopy(t *testing.T) {
+	long.Skip(t)
 	for _, file := range []string{raftlog.StableFile, raftlog.BoltFile, datadir.IdentityFile} {
 		t.Run(file, func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -40,6 +42,7 @@ func TestLearner_ReusesItsIntactStateForANewCopy(t *testing.T) {
 }
 
 func TestLearner_FinishesANewCopyDespiteRegularRestarts(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		h := w.startLearner("east")
@@ -60,6 +63,7 @@ func TestLearner_FinishesANewCopyDespiteRegularRestarts(t *testing.T) {
 }
 
 func TestLearner_FinishesItsFirstCopyDespiteRegularRestarts(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		for i := range 6 { // a long log makes the leader choose a state transfer
@@ -79,6 +83,7 @@ func TestLearner_FinishesItsFirstCopyDespiteRegularRestarts(t *testing.T) {
 }
 
 func TestLearner_AndItsEdgeGetCurrentValuesAfterEachBurst(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		learner := w.startLearner("east")

@@ -123,6 +123,7 @@ func TestRecovery_EnforcesLostChangesAsFarAsTheWitnessIsTrusted(t *testing.T) {
 }
 
 func TestRollback_WithholdsWithdrawnKeysFromNewSites(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHomeForRecovery("")
 		n1.put("key", "value")
@@ -148,6 +149,7 @@ func TestRollback_WithholdsWithdrawnKeysFromNewSites(t *testing.T) {
 }
 
 func TestRollback_GuardsTheSitesOfALostPolicy(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHomeForRecovery("")
 		n1.put("key", "value")

@@ -77,6 +77,7 @@ func TestRollback_ListsLostSecurityChanges(t *testing.T) {
 }
 
 func TestRollback_WidensASiteOnlyOnPurpose(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		w.configure = func(cfg *agent.Config) { cfg.LogStore = raftlog.Bolt }
 		n1 := w.startHome(1)

@@ -19,6 +19,7 @@ func (w *world) flap(e *host, bytes int64, done func() bool) {
 }
 
 func TestEdge_ResumesALargeTransferOnANewLink(t *testing.T) {
+	long.Skip(t)
 	const size = 450_000
 	largeValue := func(n1 *host) { n1.put("menu/image", n1.w.noise(size)) }
 	for name, c := range map[string]struct {

@@ -205,6 +205,7 @@ func TestEdge_FollowsWithoutRoomToEraseWithdrawnKeys(t *testing.T) {
 }
 
 func TestEdge_RepairsARecordWithoutRoomForACopy(t *testing.T) {
+	long.Skip(t)
 	for _, running := range []bool{false, true} {
 		simulate(t, func(w *world) {
 			n1, e, _ := w.startCramped()

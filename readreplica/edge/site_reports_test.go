@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // report sends a report about app/, and checks the receipt.
@@ -35,6 +36,7 @@ func (h *host) awaitReports(limit time.Duration, n int, state command.SiteState,
 }
 
 func TestReports_ReachTheLeaderAcrossPartitionsAndFailovers(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(3)
 		good, bad := n1.put("app/a", "good"), n1.put("app/a", "bad")

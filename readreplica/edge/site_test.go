@@ -13,6 +13,7 @@ import (
 )
 
 func TestSite_SharesOneLinkAfterASimultaneousStart(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		const size = 300 * 1000
 		n1 := w.startHome(3)
@@ -68,6 +69,7 @@ func TestSite_SoonAbandonsASecondFirstCopy(t *testing.T) {
 }
 
 func TestSite_ReplacesItsRelayWithinFiveSeconds(t *testing.T) {
+	long.Skip(t)
 	for name, fault := range map[string]func(*host){"killed": (*host).kill, "power loss": (*host).losePower, "hanging": (*host).hang} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -88,6 +90,7 @@ func TestSite_ReplacesItsRelayWithinFiveSeconds(t *testing.T) {
 // Each edge notices a hanging relay at another time, so one may first try a sibling that still
 // follows that relay.
 func TestSite_ReplacesItsRelayInTimeWhateverTheOrderOfDetection(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		shop := w.startSite("shop", 5)

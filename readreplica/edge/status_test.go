@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestEdge_RefillsCorruptReplicaFromSiblingWhileCutOff(t *testing.T) {
@@ -46,6 +47,7 @@ func TestEdge_WithWrongDatacenterIsNotRegistered(t *testing.T) {
 }
 
 func TestReports_ListSiblingsThatWaitForTheFirstCopy(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		n1.fill("k/", 1000, 2<<10)
@@ -87,6 +89,7 @@ func TestReports_DoNotCountRevisionsOfAPrefixThatAnEdgeLacks(t *testing.T) {
 // A relay that fed both hosts would let one of them fall behind unnoticed, because the cluster waits
 // for only one edge of each name.
 func TestRelay_FeedsOnlyTheRegisteredHostOfAName(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		relay, first := w.startEdge("shop-1"), w.add("first", "shop-1", command.RoleEdge)

@@ -113,6 +113,7 @@ func TestSubset_RejectsRequestsBeyondIt(t *testing.T) {
 }
 
 func TestSubset_WideningTransfersOnlyTheNewKeys(t *testing.T) {
+	long.Skip(t)
 	for name, wider := range map[string][]string{"another prefix": {"a/held/", "a/new/"}, "a shorter prefix": {"a/"}} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {

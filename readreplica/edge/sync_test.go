@@ -58,6 +58,7 @@ func (h *host) rewrite(key string, n, size int) (value string) {
 }
 
 func TestSynchronize_ServesCurrentValuesBeforeHistory(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		const size = 60 * 20_000
 		n1 := w.startHome(1)
@@ -94,6 +95,7 @@ func TestSynchronize_ServesCurrentValuesBeforeHistory(t *testing.T) {
 }
 
 func TestSubset_HeldKeysAndRevocationsFlowWhileAPrefixIsAdded(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHomeWithACLs()
 		n1.limit("shop", "config/")
@@ -196,6 +198,7 @@ func TestSynchronize_FetchesOnlyTheKeysThatDiffer(t *testing.T) {
 
 // Between two edges that are otherwise equal, the IDs decide which yields, so the test tries both orders.
 func TestSite_JoinsAFirstCopyThatIsUnderWay(t *testing.T) {
+	long.Skip(t)
 	for first := range 2 {
 		simulate(t, func(w *world) {
 			const size = 300 * 1000
@@ -215,6 +218,7 @@ func TestSite_JoinsAFirstCopyThatIsUnderWay(t *testing.T) {
 }
 
 func TestSitePolicy_LimitsTheHistoryOfEdges(t *testing.T) {
+	long.Skip(t)
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		_, err := n1.kv().SetSitePolicy(w.ctx, command.SitePolicy{Site: "shop", ReadOnly: true, HistoryAge: "1m"})

@@ -18,11 +18,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 func TestWriter_DetectsRejectedAndDiscardedS3Writes(t *testing.T) {
+	long.Skip(t)
 	objects := s3mem.New()
 	must(0, objects.CreateBucket("backups"))
 	var answer atomic.Int32 // if nonzero, the status returned for writes

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestJournalPrint_ListsTheChangesAfterAGap(t *testing.T) {
@@ -61,6 +62,7 @@ func TestJournalWrite_KeepsTheCoverageOfAFilteredListing(t *testing.T) {
 }
 
 func TestJournalWrite_KeepsTheACLModeAndMirrorsOfItsSource(t *testing.T) {
+	long.Skip(t)
 	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
 	backup := filepath.Join(t.TempDir(), "backup")

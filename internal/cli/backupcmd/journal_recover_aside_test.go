@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestJournalRecover_KeepsNewerValuesThanThoseOfASetAsideFile(t *testing.T) {
@@ -128,6 +129,7 @@ func TestJournalRecover_KeepsLaterWritesThatChangedNothing(t *testing.T) {
 }
 
 func TestJournalRecover_IgnoresManyDeletesUnderAnotherPrefix(t *testing.T) {
+	long.Skip(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	t.Chdir(t.TempDir())
 	clitest.SucceedLines(t, "operator advance-revision --yes")

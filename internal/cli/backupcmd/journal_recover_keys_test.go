@@ -88,6 +88,7 @@ func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
 }
 
 func TestJournalRecover_DoesNotCountExpiryAsAChange(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "k")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)

@@ -7,9 +7,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestJournalRecover_ProtectsLostLocksAndNamesLostRequirements(t *testing.T) {
+	long.Skip(t)
 	l, backup, saved := clitest.NewNode(t), t.TempDir(), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "a/k")
 	flush := func(value string) {

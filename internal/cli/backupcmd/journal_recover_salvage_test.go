@@ -8,9 +8,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestJournalRecover_NeedsOnlyTheFilesWithLostWrites(t *testing.T) {
+	long.Skip(t)
 	l, backup, saved, abandoned := clitest.NewNode(t), t.TempDir(), t.TempDir(), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k")
 	check := func(errs ...error) {

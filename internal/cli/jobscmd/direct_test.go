@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestBackupRequire_AppliesToCommandsThatSkipWrites(t *testing.T) {
+	long.Skip(t)
 	l, backup := clitest.NewNode(t), filepath.Join(t.TempDir(), "backup")
 	clitest.StartNodeWithKeys(t, l, "other/k")
 	t.Chdir(clitest.DirWith(t, map[string]string{"d/k": "v", "doc.json": `{"k":"v"}`, "aside": `{"revision":2,"op":"put","key":"t/k","value":"dg=="}`}))

@@ -20,6 +20,7 @@ import (
 )
 
 func TestJobs_RememberWhatAnEarlierJobLeftOut(t *testing.T) {
+	long.Skip(t)
 	clitest.StartStrictWithACLs(t, "app/a", "app/b", "app/secret/pw")
 	const mirror = "mirror app/ --to here/copy/ --except app/secret/ --replace --yes"
 	clitest.SucceedLines(t, mirror+" --id m", "kv cp app/a app/c")
@@ -37,12 +38,14 @@ func TestJobs_RememberWhatAnEarlierJobLeftOut(t *testing.T) {
 }
 
 func TestKVMove_GuardsLeavingARequiredPrefix(t *testing.T) {
+	long.Skip(t)
 	clitest.StartStrictWithACLs(t, "tf/a")
 	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require tf/", "kv mv tf/a tf/b")
 	clitest.WantLine(t, "kv mv --recurse tf/ terraform/", 1, "--allow-narrower")
 }
 
 func TestKVMove_GuardsRequirementsAndMirrorsThatItsTokenCannotList(t *testing.T) {
+	long.Skip(t)
 	clitest.StartStrictWithACLs(t, "team/x/a", "team/x/tf/a", "team/x/z", "team/m/a", "team/m/secret/k")
 	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require team/x/tf/", "mirror team/m/ --to here/copy/ --except team/m/secret/")
 	t.Setenv("CONSUL_HTTP_TOKEN", clitest.TokenFrom(t, "acl", "token", "create", "--root", "team/", "--write-prefix", "team/").SecretID)
@@ -94,6 +97,7 @@ func TestJobs_AreComparedWithEndedOnesAtBothClusters(t *testing.T) {
 }
 
 func TestMirror_FailbackKeepsWritesThatWereNeverDelivered(t *testing.T) {
+	long.Skip(t)
 	b := "http://" + clitest.StartMirrorPair(t, "g/a g/b")
 	clitest.SucceedLines(t, "mirror g/ --id g --to "+b, "jobs switch g", "kv put g/late 1", "kv put g/a newer --http-addr "+b)
 	failback := "mirror g/ --replace --yes --from " + b
@@ -131,6 +135,7 @@ func TestJobs_RememberTheExclusionsOfCopiesWithoutAJob(t *testing.T) {
 }
 
 func TestSend_GuardsMovingRequiredKeysToAnotherCluster(t *testing.T) {
+	long.Skip(t)
 	b := "http://" + clitest.StartMirrorPair(t, "tf/a other/a")
 	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require tf/", "send other/ --mode move --yes --to "+b)
 	move := "send tf/ --mode move --yes --allow-wider --to " + b
@@ -177,6 +182,7 @@ func TestJobs_GuardTheFirstCopyAfterARebuild(t *testing.T) {
 }
 
 func TestJobs_TakeNoConfirmationFromBeforeARecovery(t *testing.T) {
+	long.Skip(t)
 	b := "http://" + clitest.StartMirrorPair(t, "n/1 n/2 n/3 n/secret/k")
 	repair := "send n/ --except n/secret/ --mode repair --yes --to " + b
 	clitest.SucceedLines(t, repair)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestSend_RejectsAMoveIntoAMirror(t *testing.T) {
+	long.Skip(t)
 	b := clitest.StartMirrorPair(t, "p/a q/a")
 	clitest.Succeed(t, "mirror", "p/", "--from", os.Getenv("HOLDFAST_HTTP_ADDR"), "--http-addr", b)
 	clitest.Succeed(t, "mirror", "q/", "--to", "consul://"+b, "--id", "q")

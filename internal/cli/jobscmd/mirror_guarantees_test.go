@@ -31,6 +31,7 @@ func startMigration(t *testing.T) string {
 }
 
 func TestImport_NamesTheKeysThatItLeavesOut(t *testing.T) {
+	long.Skip(t)
 	from := "consul://" + startMigration(t) + "/m/"
 	clitest.WantOnStderr(t, 0, "m/member", "import", "--once", "--from", from, "--prefix", "once/", "--json")
 	clitest.Succeed(t, "import", "--id", "m", "--from", from)
@@ -64,6 +65,7 @@ func TestImport_GuardsKeysOfUnknownSessions(t *testing.T) {
 }
 
 func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
+	long.Skip(t)
 	from := "consul://" + startMigration(t) + "/m/"
 	clitest.Succeed(t, "import", "--id", "timed", "--from", from, "--prefix", "timed/")
 	clitest.WantOnStderr(t, 0, "paused for 1h0m", "jobs", "end", "timed")
@@ -163,6 +165,7 @@ func TestKVImport_GuardsTheLockedKeysOfAListing(t *testing.T) {
 }
 
 func TestUndo_GuardsTheSessionKeysOfAFormerMirror(t *testing.T) {
+	long.Skip(t)
 	clitest.Succeed(t, "mirror", "m/", "--id", "m", "--from", startMigration(t))
 	revision := func() uint64 {
 		var written display.WriteReport

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestCheckDenyRules_CoversTeamTokensAndPipes(t *testing.T) {
@@ -46,6 +47,7 @@ func TestCopies_GuardAPublicPrefixOfAnotherCluster(t *testing.T) {
 }
 
 func TestMirror_GuardsKeysThatDoNotExistYet(t *testing.T) {
+	long.Skip(t)
 	clitest.StartStrictWithACLs(t, "app/k")
 	clitest.EditFile(t, "team", `key_prefix "" {policy="read"} key_prefix "app/secret/" {policy="deny"} key_prefix "safe/secret/" {policy="deny"}`)
 	clitest.EditFile(t, "public", `key_prefix "www/public/" {policy="read"}`)

@@ -15,6 +15,7 @@ import (
 )
 
 func TestKVHistory_ListsTheChangesThatARestoreHasDiscarded(t *testing.T) {
+	long.Skip(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	file := filepath.Join(t.TempDir(), "file")
 	clitest.Succeed(t, "backup", "set", "--to", filepath.Join(t.TempDir(), "backup"))
@@ -147,6 +148,7 @@ func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
 }
 
 func TestKVGet_AuthorizesAPrefixInTheBackup(t *testing.T) {
+	long.Skip(t)
 	clitest.StartStrictWithACLs(t, "app/a", "app/secret", "other")
 	clitest.Succeed(t, "backup", "set", "--to", filepath.Join(t.TempDir(), "backup"))
 	var last display.WriteReport
@@ -179,6 +181,7 @@ func TestKVGet_DoesNotTakeAnOlderNodesHistoryForTheBackup(t *testing.T) {
 }
 
 func TestKVHistory_DoesNotSkipToARestoredChangeAtItsLimit(t *testing.T) {
+	long.Skip(t)
 	clitest.StartStrictWithKeys(t, "other")
 	clitest.SucceedLines(t, "backup set --wait 1m --to "+t.TempDir(), "kv put k v0", "snapshot save file", "kv put k v1 --journaled backup --wait 1m",
 		"snapshot restore file --yes", "kv put k v2 --journaled backup --wait 1m")

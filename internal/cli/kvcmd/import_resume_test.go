@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestKVImport_KeepsAWriteBetweenTwoAttempts(t *testing.T) {
@@ -34,6 +35,7 @@ func TestKVImport_KeepsAWriteBetweenTwoAttempts(t *testing.T) {
 }
 
 func TestKVImport_AwaitsJournalsForRecordsThatItDoesNotResend(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "other")
 	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")})
