@@ -18,8 +18,8 @@ GO_TAGS     := nomsgpack
 export GOFLAGS += -tags=$(GO_TAGS) -trimpath
 export CGO_ENABLED := 0
 GO_BUILD    := go build -ldflags "$(if $(VERSION),-X main.version=$(VERSION)) $(if $(COMMIT),-X main.commit=$(COMMIT))"
-# The compiler, the linker and most tests are faster with less garbage collection.
-LESS_GC     := GOGC=400
+# The compiler, the linker and most tests are faster with less garbage collection, and if they keep freed pages.
+LESS_GC     := GOGC=400 GODEBUG=madvdontneed=0
 
 .PHONY: help build dev lint bench bench-store bench-scale bench-switchover bench-feed bench-watch bench-backup bench-quotas bench-security bench-idle bench-edges bench-leader bench-peers bench-profile bench-growth peers image-context clean
 
@@ -39,7 +39,7 @@ docs: monitoring ## regenerate the reference pages, and check all links
 	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./command ./http ./internal/agent ./internal/cli/...
 	go test -count 1 ./docs
 
-lint: export $(LESS_GC)
+lint: export GOGC := 400
 lint: ## run gofmt, go vet and staticcheck
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; fi

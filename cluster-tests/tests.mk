@@ -44,7 +44,7 @@ model-check: ## verify the models of site promotion, freshness proofs and the lo
 	$(TEST) ./cluster-tests/models -spin
 
 cluster-test: bin/peers/etcd ## run clusters of real processes under faults, with the alerts and a real etcd
-	$(TEST) -p 2 -parallel $(CPUS) $(CLUSTERS)
+	$(TEST) -p 3 -parallel $(CPUS) $(CLUSTERS)
 
 compose-test: image-context ## test the Compose files, including a site that is cut off and edges behind a firewall
 	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image
@@ -68,8 +68,9 @@ jepsen: image-context ## run every workload under every fault on real processes 
 
 # The race detector of Go 1.26 can crash if two threads fire the timers of one testing/synctest bubble at once
 # (https://go.dev/issue/78156), so tests that may use virtual time get one CPU for each package. The detector
-# looks for missing synchronization, and does not need two accesses to be simultaneous.
-RACE = CGO_ENABLED=1 $(LESS_GC) $(TEST) -race -cpu 1 -parallel 2
+# looks for missing synchronization, and does not need two accesses to be simultaneous. It is faster with
+# a small heap, so only the compiler gets LESS_GC.
+RACE = CGO_ENABLED=1 $(LESS_GC) $(TEST) -exec 'env GOGC=100 GORACE=atexit_sleep_ms=0' -race -cpu 1 -parallel 2
 
 race: bin/peers/etcd ## run all tests with the race detector, including the clusters' processes
 	$(RACE) -timeout 4h $(UNIT)
@@ -79,7 +80,7 @@ race: bin/peers/etcd ## run all tests with the race detector, including the clus
 # A package is concurrent if its code starts a goroutine or imports a package for synchronization.
 CONCURRENT = $$(git grep -lE '^\s*go [a-zA-Z]|"(golang.org/x/)?sync(/[a-z]+)?"' -- '*.go' ':!*_test.go' ':!cluster-tests' ':!deploy' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
 race-quick: ## run the quick tests of all concurrent packages with the race detector
-	GORACE=atexit_sleep_ms=0 $(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./readreplica/edge ./store ./node $(CONCURRENT)
+	$(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./readreplica/edge ./store ./node $(CONCURRENT)
 
 FUZZ_TIME ?= 1m
 fuzz: ## run each fuzz test for FUZZ_TIME

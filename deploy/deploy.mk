@@ -10,7 +10,7 @@ UNOPTIMIZED       := $(foreach host,github.com google.golang.org helm.sh k8s.io 
 
 .PHONY: release check-tag packages packages-test systemd-test manifests chart-test arm64-test monitoring examples-test
 
-bin/tools/%: export $(LESS_GC)
+bin/tools/%: export GOGC := 400
 
 # A release has a directory of its own, which is emptied first, because everything in it gets published.
 release: bin/tools/helm ## build and verify all files of a release in bin/release

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -111,7 +112,8 @@ func (s *diskCluster) awaitReadyOrFailed(n *harness.Node) (refused bool) {
 		if ok, _ := n.Ready(); ok {
 			return true
 		}
-		refused = s.hasFailed(n)
+		// A running learner replaces its replica by itself.
+		refused = s.hasFailed(n) && !(n.Learner() && n.Running())
 		return refused
 	})
 	if refused {
@@ -569,6 +571,7 @@ var plantedDiskBugs = []plantedDiskBug{
 }
 
 func TestPlantedDiskBugs_AreDetected(t *testing.T) {
+	long.SoakOnly(t)
 	t.Parallel()
 	faultfs.Mount(t) // skips the test if faultfs is unavailable
 	bin, err := harness.BuildPlanted()

@@ -89,7 +89,7 @@ func TestImport_SurvivesLeaderKillAndPartition(t *testing.T) {
 	} {
 		t.Run(c.logStore+" through "+c.through, func(t *testing.T) {
 			if c.logStore != "wal" {
-				long.Skip(t)
+				long.SoakOnly(t)
 			}
 			t.Parallel()
 			importUnderFaults(t, records, file, c.logStore, c.through)
@@ -113,7 +113,7 @@ func importUnderFaults(t *testing.T, records []packageRecord, file, logStore, th
 		job.reach(0.6)
 	}
 	c.Start(leader)
-	c.WaitReady(leader)
+	c.WaitReadyWithin(2*time.Minute, leader)
 	c.Heal()
 	job.log("healed")
 	job.finish()

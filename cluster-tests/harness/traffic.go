@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -46,7 +47,10 @@ func (c *Cluster) Load(more ...workload.Workload) *Traffic {
 func (c *Cluster) SeenByClients(recorded *history.History) *workload.Env {
 	// Clients pause between operations, or one cluster would take all CPU time from the tests that
 	// run in parallel.
-	e := &workload.Env{History: recorded, Seed: seed.Rand(c.T).Uint64(), Clients: 6, Think: 4 * time.Millisecond}
+	e := &workload.Env{History: recorded, Seed: seed.Rand(c.T).Uint64(), Clients: 6, Think: 15 * time.Millisecond}
+	if long.Soaking() {
+		e.Think = 4 * time.Millisecond
+	}
 	for _, n := range c.Nodes {
 		e.Nodes = append(e.Nodes, n.API())
 	}

@@ -11,7 +11,7 @@ var toolsImports = []rule{
 		"it runs nodes as processes, and sees them as clients do"},
 	{"internal/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem", "internal/util/retry"},
 		"it loads servers of any kind, and must not favour Holdfast"},
-	{"internal/testutil/allocs", nil,
+	{"internal/testutil/allocs", []string{"internal/testutil/long"},
 		"only tests may use it"},
 	{"internal/testutil/seed", nil,
 		"only tests may use it"},
@@ -44,7 +44,7 @@ var toolsImports = []rule{
 		"it only describes the directories below it"},
 	{"cluster-tests/harness", []string{
 		"client", "cluster-tests/fault", "cluster-tests/history", "cluster-tests/workload", "command",
-		"internal/devtools/bench", "internal/testutil/fakeclock", "internal/testutil/faultfs",
+		"internal/devtools/bench", "internal/security/pki", "internal/testutil/fakeclock", "internal/testutil/faultfs",
 		"internal/testutil/long", "internal/testutil/seed", "internal/util/retry",
 	},
 		"it runs nodes as processes, and sees them as clients and operators do"},

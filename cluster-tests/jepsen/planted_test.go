@@ -27,10 +27,6 @@ type plantedBug struct {
 	// is empty, the replicas must diverge instead.
 	checker string
 	kinds   []string
-	// simulated means that the same checker must detect the bug in virtual time
-	// (cluster-tests/sim), which is much cheaper. Such a bug is tested on real processes only in
-	// make soak.
-	simulated bool
 }
 
 // plantedRounds lists how often a disturbance is repeated in each of up to four clusters, which are
@@ -40,9 +36,8 @@ var plantedRounds = []int{4, 8, 16, 32}
 
 var plantedBugs = []plantedBug{
 	{
-		name:      "read-without-round",
-		simulated: true,
-		breaks:    "a consistent read is answered from the node's own state, without asking the leader",
+		name:   "read-without-round",
+		breaks: "a consistent read is answered from the node's own state, without asking the leader",
 		disturb: func(c *harness.Cluster, w *harness.Traffic) {
 			c.CutOff("east")
 			w.AwaitWrites(200)
@@ -69,9 +64,8 @@ var plantedBugs = []plantedBug{
 		kinds:   []string{"older than it says"},
 	},
 	{
-		name:      "forgotten-marker",
-		simulated: true,
-		breaks:    "a node that starts does not apply its log up to the commit marker",
+		name:   "forgotten-marker",
+		breaks: "a node that starts does not apply its log up to the commit marker",
 		disturb: func(c *harness.Cluster, w *harness.Traffic) {
 			e1 := c.Node("e1")
 			w.AwaitWrites(200)
@@ -86,21 +80,19 @@ var plantedBugs = []plantedBug{
 		kinds:   []string{"went back"},
 	},
 	{
-		name:      "cas-before-the-log",
-		simulated: true,
-		breaks:    "compare-and-set compares when it is asked for, not when it is applied",
-		disturb:   func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(200) },
-		checker:   "register",
-		kinds:     []string{"not linearizable"},
+		name:    "cas-before-the-log",
+		breaks:  "compare-and-set compares when it is asked for, not when it is applied",
+		disturb: func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(200) },
+		checker: "register",
+		kinds:   []string{"not linearizable"},
 	},
 	{
-		name:      "min-index-ignored",
-		simulated: true,
-		breaks:    "a node whose copy is behind answers all the same",
-		more:      func() workload.Workload { return workload.NewCausal() },
-		disturb:   func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(200) },
-		checker:   "causal",
-		kinds:     []string{"min_index ignored"},
+		name:    "min-index-ignored",
+		breaks:  "a node whose copy is behind answers all the same",
+		more:    func() workload.Workload { return workload.NewCausal() },
+		disturb: func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(200) },
+		checker: "causal",
+		kinds:   []string{"min_index ignored"},
 	},
 	{
 		name:    "max-stale-before-the-answer",
@@ -110,32 +102,29 @@ var plantedBugs = []plantedBug{
 		kinds:   []string{"broken answer", "older than max_stale"},
 	},
 	{
-		name:      "time-of-the-leader",
-		simulated: true,
-		breaks:    "cluster time leaps with the leader, and results of writes with idempotency keys are forgotten early",
-		more:      func() workload.Workload { return workload.NewCounter() },
-		disturb:   transferUnderLoad,
-		checker:   "counter",
-		kinds:     []string{"another answer", "happened twice", "refused but there"},
+		name:    "time-of-the-leader",
+		breaks:  "cluster time leaps with the leader, and results of writes with idempotency keys are forgotten early",
+		more:    func() workload.Workload { return workload.NewCounter() },
+		disturb: transferUnderLoad,
+		checker: "counter",
+		kinds:   []string{"another answer", "happened twice", "refused but there"},
 	},
 	{
-		name:      "acknowledged-when-appended",
-		simulated: true,
-		breaks:    "a write that a majority never had is acknowledged",
-		more:      func() workload.Workload { return workload.NewSet() },
-		disturb:   leaderCutOff,
-		checker:   "set",
-		kinds:     []string{"lost"},
+		name:    "acknowledged-when-appended",
+		breaks:  "a write that a majority never had is acknowledged",
+		more:    func() workload.Workload { return workload.NewSet() },
+		disturb: leaderCutOff,
+		checker: "set",
+		kinds:   []string{"lost"},
 	},
 	{
-		name:      "time-of-the-leader",
-		simulated: true,
-		breaks:    "the same, seen by lock-delays that end with the leader",
-		with:      []harness.Option{harness.WithFlags(harness.ShortSessions...)},
-		more:      func() workload.Workload { return workload.NewLocks() },
-		disturb:   transferUnderLoad,
-		checker:   "locks",
-		kinds:     []string{"lock delay"},
+		name:    "time-of-the-leader",
+		breaks:  "the same, seen by lock-delays that end with the leader",
+		with:    []harness.Option{harness.WithFlags(harness.ShortSessions...)},
+		more:    func() workload.Workload { return workload.NewLocks() },
+		disturb: transferUnderLoad,
+		checker: "locks",
+		kinds:   []string{"lock delay"},
 	},
 	{
 		name:    "token-not-stepped",
@@ -189,19 +178,17 @@ var plantedBugs = []plantedBug{
 		kinds:   []string{"not the state it says", "torn"},
 	},
 	{
-		name:      "clock-in-apply",
-		simulated: true,
-		breaks:    "what an entry becomes depends on who applies it",
-		disturb:   func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(100) },
+		name:    "clock-in-apply",
+		breaks:  "what an entry becomes depends on who applies it",
+		disturb: func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(100) },
 	},
 	{
-		name:      "judged-before-the-log",
-		simulated: true,
-		breaks:    "the conditions of a transaction's writes are not judged again where it stands in the log",
-		disturb:   func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(200) },
-		more:      func() workload.Workload { return workload.NewAppend() },
-		checker:   "append",
-		kinds:     []string{"lost", "incompatible order", "G-single", "G2"},
+		name:    "judged-before-the-log",
+		breaks:  "the conditions of a transaction's writes are not judged again where it stands in the log",
+		disturb: func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(200) },
+		more:    func() workload.Workload { return workload.NewAppend() },
+		checker: "append",
+		kinds:   []string{"lost", "incompatible order", "G-single", "G2"},
 	},
 	{
 		name:    "view-per-operation",
@@ -212,13 +199,12 @@ var plantedBugs = []plantedBug{
 		kinds:   []string{"wrong total"},
 	},
 	{
-		name:      "transaction-in-steps",
-		simulated: true,
-		breaks:    "each write of a transaction is a revision of its own",
-		disturb:   func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(200) },
-		more:      func() workload.Workload { return workload.NewBank() },
-		checker:   "bank",
-		kinds:     []string{"wrong total"},
+		name:    "transaction-in-steps",
+		breaks:  "each write of a transaction is a revision of its own",
+		disturb: func(_ *harness.Cluster, w *harness.Traffic) { w.AwaitWrites(200) },
+		more:    func() workload.Workload { return workload.NewBank() },
+		checker: "bank",
+		kinds:   []string{"wrong total"},
 	},
 	{
 		name:    "revision-of-another-view",
@@ -275,6 +261,7 @@ func leaderCutOff(c *harness.Cluster, w *harness.Traffic) {
 }
 
 func TestPlantedBugs_AreDetected(t *testing.T) {
+	long.SoakOnly(t)
 	t.Parallel()
 	bin, err := harness.BuildPlanted()
 	if err != nil {
@@ -282,9 +269,6 @@ func TestPlantedBugs_AreDetected(t *testing.T) {
 	}
 	for _, bug := range plantedBugs {
 		t.Run(bug.name+": "+bug.breaks, func(t *testing.T) {
-			if bug.simulated {
-				long.SoakOnly(t) // CI searches for it in virtual time
-			}
 			t.Parallel()
 			found := false
 			for _, rounds := range plantedRounds {

@@ -210,6 +210,7 @@ func TestAlerts(t *testing.T) {
 		t.Parallel()
 		w, r := startMonitored(t)
 		w.setBackup("backup")
+		w.Expect(w.n1, true, "", "quota", "set", "team/", "--bytes", "1MiB")
 		variables := strings.NewReplacer("$job", "holdfast", "$instance", ".*", "$__rate_interval", "5m")
 		var empty []string
 		for _, name := range []string{"holdfast-cluster.json", "holdfast-nodes.json"} {

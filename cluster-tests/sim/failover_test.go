@@ -84,7 +84,7 @@ func TestPausedLearner_RejectsFreshReadsAtOnce(t *testing.T) {
 	t.Parallel()
 	withVotersAndLearner(t, func(s *side) {
 		learner := s.members[3]
-		_, err := s.do(s.ctx, learner, http.MethodPost, "/v1/replica/pause", nil)
+		_, err := s.do(s.ctx, learner, http.MethodPut, "/v1/replica/pause", nil)
 		s.must(err)
 		for _, query := range []string{"consistent", "stale&min_index=1000000&wait=1m", "max_stale=1ms"} {
 			s.wantWithin(time.Second, http.StatusServiceUnavailable, learner, http.MethodGet, query)

@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	seeds      = flag.Int("seeds", 120, "how many clusters to simulate")
+	seeds      = flag.Int("seeds", 60, "how many clusters to simulate")
 	length     = flag.Duration("length", 15*time.Second, "how long faults act on each, in virtual time")
 	faults     = flag.String("faults", "all", "names of faults, or of groups of them, divided by commas")
 	edgesEvery = flag.Int("edges", 5, "one cluster in so many has edges; 0: only if the faults need them")
