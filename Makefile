@@ -77,6 +77,10 @@ bench-send: ## measure copying and comparing between clusters
 bench-expiry: ## measure how 1,000,000 keys that expire together delay other writes
 	go test -run '^TestMeasureExpiry$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure $(EXPIRY_FLAGS)
 
+.PHONY: bench-migrate
+bench-migrate: bin/peers/etcd ## measure mirroring from a real etcd under load
+	HOLDFAST_SOAK=1 go test -run '^TestMigrateEtcd_UnderLoad$$' -count 1 -timeout 1h -v ./cluster-tests/remotecopy
+
 bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy use on another
 	go test -p 1 -run '^$$' -bench Accounting ./http ./node/internal/ledger
 	go test -run '^TestMeasure(Quotas|Neighbors)$$' -count 1 -timeout 20m -v ./cluster-tests/benchmarks -measure

@@ -1,4 +1,4 @@
-# Cases that the scenarios in cluster-tests cannot produce with one cluster. `make alerts-test` runs them.
+# Cases that the scenarios in cluster-tests cannot produce with one cluster. A test in cluster-tests/monitoring runs them.
 rule_files: [../helm/holdfast/monitoring/rules.yaml]
 tests:
   - name: no node was ever scraped

@@ -1,6 +1,6 @@
 # The source of the alerting rules, the dashboards and the runbook docs/reference/alerts.md, which `make
 # monitoring` generates. Each Prometheus job is one cluster, and has "holdfast" in its name. Each alert needs
-# a scenario in cluster-tests/alerts_linux_test.go, or a case in rules_test.yaml. An alert with `node: true`
+# a scenario in cluster-tests/monitoring/alerts_linux_test.go, or a case in rules_test.yaml. An alert with `node: true`
 # is about one scraped node, and the generator adds the label of its site.
 
 records:
