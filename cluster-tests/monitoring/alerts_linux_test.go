@@ -96,9 +96,9 @@ var alertScenarios = []alertScenario{
 		}},
 	{name: "certificates are left to end", fires: []string{"CertificateExpiring", "CertificateNotRenewed"}, doctor: "the certificate expires in",
 		once: func(w *monitoredCluster) { w.issueCertificates(48 * time.Hour); w.WriteFile("tls/e1/tls.key", "") }},
-	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: the node's clock differs",
+	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: the host's clock",
 		once: func(w *monitoredCluster) { w.e1.Clock.Jump(time.Hour) }},
-	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind", "BackupNotChecked"}, doctor: "journal backup is",
+	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind", "BackupNotChecked"}, doctor: "the backup is failing",
 		once: func(w *monitoredCluster) { w.setBackup("volume/backup") }},
 	{name: "the backup's key is lost", fires: []string{"BackupCheckFailed"}, doctor: "trial restore has failed",
 		once: func(w *monitoredCluster) {
