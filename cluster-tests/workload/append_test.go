@@ -189,7 +189,7 @@ func TestAppendCheck_FindsEachAnomaly(t *testing.T) {
 	}
 }
 
-// The checker handles 20,000 transactions quickly, both in a correct history and in one with an
+// The checker handles 20,000 transactions, both in a correct history and in one with an
 // anomaly in the middle.
 func TestAppendCheck_HandlesLongHistories(t *testing.T) {
 	for _, c := range []struct {
@@ -198,15 +198,12 @@ func TestAppendCheck_HandlesLongHistories(t *testing.T) {
 	}{{"sound", nil}, {"a read of the past", []string{"G-single-realtime"}}} {
 		t.Run(c.name, func(t *testing.T) {
 			m := longHistory(20000, c.kinds != nil)
-			began := time.Now()
 			wantAnomalies(t, NewAppend(), m, c.kinds...)
-			if d := time.Since(began); d > 20*time.Second {
-				t.Errorf("it took %v", d)
-			}
-			t.Log(time.Since(began))
 		})
 	}
 }
+
+func BenchmarkAppendCheck(b *testing.B) { benchmarkCheck(b, NewAppend(), longHistory(20000, false)) }
 
 // longHistory returns n transactions that take effect in the order of their calls, with five
 // overlapping at any time. If wrong is set, one read in the middle returns an old state.

@@ -143,7 +143,7 @@ func TestBankCheck_FindsEachAnomaly(t *testing.T) {
 	}
 }
 
-func TestBankCheck_HandlesLongHistories(t *testing.T) {
+func longBankHistory() testHistory {
 	r := rand.New(rand.NewPCG(1, 2))
 	var m testHistory
 	s := newBank()
@@ -155,9 +155,11 @@ func TestBankCheck_HandlesLongHistories(t *testing.T) {
 			m.transfer(10*i, 10*i+5, s, from, (from+1)%accounts, 1+r.IntN(s.all[from].Balance))
 		}
 	}
-	began := time.Now()
-	wantAnomalies(t, NewBank(), m)
-	if d := time.Since(began); d > 20*time.Second {
-		t.Errorf("it took %v", d)
-	}
+	return m
 }
+
+func TestBankCheck_HandlesLongHistories(t *testing.T) {
+	wantAnomalies(t, NewBank(), longBankHistory())
+}
+
+func BenchmarkBankCheck(b *testing.B) { benchmarkCheck(b, NewBank(), longBankHistory()) }

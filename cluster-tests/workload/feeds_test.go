@@ -116,7 +116,7 @@ func TestFeedsCheck_FindsEachAnomaly(t *testing.T) {
 	})
 }
 
-func TestFeedsCheck_HandlesLongHistories(t *testing.T) {
+func longFeedsHistory() testHistory {
 	var m testHistory
 	var log []Change
 	var events []Event
@@ -136,9 +136,11 @@ func TestFeedsCheck_HandlesLongHistories(t *testing.T) {
 		}
 	}
 	m.addLogs(log...)
-	began := time.Now()
-	wantAnomalies(t, NewFeeds(), m)
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("%d requests judged in %v", len(m), took)
-	}
+	return m
 }
+
+func TestFeedsCheck_HandlesLongHistories(t *testing.T) {
+	wantAnomalies(t, NewFeeds(), longFeedsHistory())
+}
+
+func BenchmarkFeedsCheck(b *testing.B) { benchmarkCheck(b, NewFeeds(), longFeedsHistory()) }

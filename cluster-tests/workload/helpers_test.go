@@ -43,3 +43,9 @@ func wantAnomalies(t *testing.T, w Workload, ops testHistory, kinds ...string) {
 		t.Errorf("found %q, not %q, in\n%v", found, kinds, ops)
 	}
 }
+
+func benchmarkCheck(b *testing.B, w Workload, m testHistory) {
+	for b.Loop() {
+		w.Check(m)
+	}
+}

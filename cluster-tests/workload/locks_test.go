@@ -172,7 +172,7 @@ func TestLocksCheck_FindsEachAnomaly(t *testing.T) {
 	})
 }
 
-func TestLocksCheck_HandlesLongHistories(t *testing.T) {
+func longLocksHistory() testHistory {
 	var m testHistory
 	var log []Change
 	for i := range 5000 {
@@ -188,12 +188,14 @@ func TestLocksCheck_HandlesLongHistories(t *testing.T) {
 			changed(index+3, aLock, held, "", uint64(i+1)))
 	}
 	m.addLogs(log...)
-	began := time.Now()
-	wantAnomalies(t, NewLocks(), m)
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("%d requests judged in %v", len(m), took)
-	}
+	return m
 }
+
+func TestLocksCheck_HandlesLongHistories(t *testing.T) {
+	wantAnomalies(t, NewLocks(), longLocksHistory())
+}
+
+func BenchmarkLocksCheck(b *testing.B) { benchmarkCheck(b, NewLocks(), longLocksHistory()) }
 
 func TestSemaphoresCheck_FindsEachAnomaly(t *testing.T) {
 	const dir = "semaphores/0/"

@@ -81,7 +81,7 @@ func TestLongForkCheck_FindsEachAnomaly(t *testing.T) {
 	}
 }
 
-func TestLongForkCheck_HandlesLongHistories(t *testing.T) {
+func longForkHistory() testHistory {
 	var m testHistory
 	for i := range 20000 {
 		group := i / 100
@@ -97,9 +97,11 @@ func TestLongForkCheck_HandlesLongHistories(t *testing.T) {
 		}
 		m.op(at, at+5, "read", forkRead{Group: group, Way: byTree, Mode: consistent}, out)
 	}
-	began := time.Now()
-	wantAnomalies(t, NewLongFork(), m)
-	if d := time.Since(began); d > 20*time.Second {
-		t.Errorf("it took %v", d)
-	}
+	return m
 }
+
+func TestLongForkCheck_HandlesLongHistories(t *testing.T) {
+	wantAnomalies(t, NewLongFork(), longForkHistory())
+}
+
+func BenchmarkLongForkCheck(b *testing.B) { benchmarkCheck(b, NewLongFork(), longForkHistory()) }

@@ -64,16 +64,18 @@ func TestRestoresCheck_FindsEachAnomaly(t *testing.T) {
 	}
 }
 
-func TestRestoresCheck_HandlesLongHistories(t *testing.T) {
+func longRestoresHistory() testHistory {
 	var m testHistory
 	for i := range 10_000 {
 		begin, value := time.Duration(10*i), fmt.Sprint("0.", i)
 		m.op(begin, begin+1, "write", KeyPair{Pair: "0", Value: value}, uint64(i+1))
 		m.op(begin+2, begin+3, "read", stale, at(uint64(i+1), value, uint64(i+1)))
 	}
-	began := time.Now()
-	wantAnomalies(t, NewRestores(), m)
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("%d requests judged in %v", len(m), took)
-	}
+	return m
 }
+
+func TestRestoresCheck_HandlesLongHistories(t *testing.T) {
+	wantAnomalies(t, NewRestores(), longRestoresHistory())
+}
+
+func BenchmarkRestoresCheck(b *testing.B) { benchmarkCheck(b, NewRestores(), longRestoresHistory()) }

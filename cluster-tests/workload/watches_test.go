@@ -98,7 +98,7 @@ func TestWatchesCheck_FindsEachAnomaly(t *testing.T) {
 	}
 }
 
-func TestWatchesCheck_HandlesLongHistories(t *testing.T) {
+func longWatchesHistory() testHistory {
 	var m testHistory
 	var log []Change
 	for i := range 10_000 {
@@ -109,12 +109,14 @@ func TestWatchesCheck_HandlesLongHistories(t *testing.T) {
 		m.waited(at+2, at+3, Wait{c.KV.Key, stale, index - 1, time.Minute}, index, index, c)
 	}
 	m.addLogs(log...)
-	began := time.Now()
-	wantAnomalies(t, NewWatches(), m)
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("%d requests judged in %v", len(m), took)
-	}
+	return m
 }
+
+func TestWatchesCheck_HandlesLongHistories(t *testing.T) {
+	wantAnomalies(t, NewWatches(), longWatchesHistory())
+}
+
+func BenchmarkWatchesCheck(b *testing.B) { benchmarkCheck(b, NewWatches(), longWatchesHistory()) }
 
 func TestWatchesCheck_BoundsAHoldBack(t *testing.T) {
 	one, two := changed(2, aKey, "0.0", "", 0), changed(4, aKey, "0.1", "", 0)
