@@ -144,5 +144,5 @@ func TestMigrateEtcd(t *testing.T) {
 	c.ExpectStatus(0, "jobs resume e --remote-token root:a:b")
 	has("e/k", "")
 	c.ExpectStatus(0, "jobs switch e", "1 equal", "users are not copied: 1 (root)", `such as "e/%FF"`)
-	has("e/%FF", "1")
+	has("e/%25FF", "1")
 }
