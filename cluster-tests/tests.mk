@@ -80,13 +80,15 @@ race: bin/peers/etcd ## run all tests with the race detector, including the clus
 # A package is concurrent if its code starts a goroutine or imports a package for synchronization.
 CONCURRENT = $$(git grep -lE '^\s*go [a-zA-Z]|"(golang.org/x/)?sync(/[a-z]+)?"' -- '*.go' ':!*_test.go' ':!cluster-tests' ':!deploy' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
 race-quick: ## run the quick tests of all concurrent packages with the race detector
-	$(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./readreplica/edge ./store ./node $(CONCURRENT)
+	concurrent=$(CONCURRENT); \
+	$(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./readreplica/edge ./store ./node $$concurrent
 
 FUZZ_TIME ?= 1m
 fuzz: ## run each fuzz test for FUZZ_TIME
-	git grep -oE '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | while read -r file name; do \
-		go test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZ_TIME) "./$${file%/*}"; \
-	done
+	git grep -oE '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | { failed=0; while read -r file name; do \
+		go test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZ_TIME) "./$${file%/*}" || failed=1; \
+	done; exit $$failed; }
 
-bin/tools/testreport: cluster-tests/testreport/main.go
+.PHONY: bin/tools/testreport
+bin/tools/testreport:
 	go build -o $@ ./cluster-tests/testreport

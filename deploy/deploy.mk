@@ -31,7 +31,7 @@ packages-test: ## test that the packages are reproducible, install, upgrade and 
 	deploy/release/test
 	deploy/packages/test
 
-systemd-test: ## run packages-test, including the unit under systemd; pulls a Debian image unless SYSTEMD_IMAGE is set
+systemd-test: ## test the packages with their unit under systemd; pulls a Debian image unless SYSTEMD_IMAGE is set
 	$(if $(SYSTEMD_IMAGE),,docker build -q -t holdfast:systemd - <<<$$'FROM debian:12\nRUN apt-get update && apt-get install -y curl procps systemd && rm /usr/sbin/policy-rc.d /etc/dpkg/dpkg.cfg.d/docker*')
 	SYSTEMD_IMAGE=$(or $(SYSTEMD_IMAGE),holdfast:systemd) deploy/packages/test
 

@@ -32,3 +32,11 @@ jobs:
         run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
           sudo env "PATH=$PATH" .ci/run
+      - name: Collect the logs and histories
+        if: failure()
+        run: sudo tar czf evidence.tar.gz --ignore-failed-read --exclude '*.db' --exclude '*.wal' bin/ci {/dev/shm,/tmp}/{hf,holdfast}-*
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: ci
+          path: evidence.tar.gz

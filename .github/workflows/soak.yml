@@ -48,15 +48,17 @@ jobs:
             sudo tee /etc/apt/sources.list.d/hashicorp.list
           sudo .ci/install consul terraform vault
       - name: Run make soak
+        timeout-minutes: 340
         run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          sudo env "PATH=$PATH" "HOLDFAST_SEED=$SEED" make soak STAGES=${{ matrix.stage }}
+          sudo env "PATH=$PATH" "HOLDFAST_SEED=$SEED" EXAMPLES="terraform vault" make soak STAGES=${{ matrix.stage }}
         env:
           SEED: ${{ inputs.seed || github.run_id }}
+      - name: Collect the logs and histories
+        if: failure()
+        run: sudo tar czf evidence.tar.gz --ignore-failed-read --exclude '*.db' --exclude '*.wal' bin/ci bin/jepsen.* $(git ls-files --others --exclude-standard) {/dev/shm,/tmp}/{hf,holdfast}-*
       - uses: actions/upload-artifact@v6
         if: failure()
         with:
           name: soak-${{ matrix.stage }}
-          path: |
-            bin/ci
-            **/testdata/fuzz
+          path: evidence.tar.gz

@@ -37,7 +37,7 @@ func feedAt(ctx context.Context, n *harness.Node, prefix, after string, take fun
 	}
 	req.Header.Set("Accept", "text/event-stream")
 	req.Header.Set("Last-Event-ID", after)
-	res, err := harness.HttpClient.Do(req)
+	res, err := harness.HTTPClient.Do(req)
 	if err != nil {
 		return err
 	}

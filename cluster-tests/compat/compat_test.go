@@ -2,7 +2,8 @@
 // docs/reference/compatibility.md promises.
 //
 // The baseline is read from each release's commit, so the checkout needs its history. Only the command
-// tree is stored, in testdata/COMMIT.txt, because listing it takes a build of the release.
+// tree is stored, in testdata/COMMIT.txt, because listing it takes a build of the release. Routes, error
+// codes and metrics come from the reference, which the unit tests keep equal to the code.
 //
 // After a release, append its commit to releases and run:
 //
@@ -46,8 +47,8 @@ const workingTree = "../.."
 func TestWorkingTree_KeepsReleasedInterface(t *testing.T) {
 	api := loadAPI(t, workingTree)
 	now := slices.Concat(sourceFacts(t, workingTree), commandFacts(t, workingTree))
-	for i, commit := range releases {
-		t.Run(commit, func(t *testing.T) {
+	for i, commit := range slices.Backward(releases) {
+		kept := t.Run(commit, func(t *testing.T) {
 			last := i == len(releases)-1
 			tree, file := extract(t, commit), "testdata/"+commit+".txt"
 			if last && *record {
@@ -65,6 +66,9 @@ func TestWorkingTree_KeepsReleasedInterface(t *testing.T) {
 				}
 			}
 		})
+		if !kept { // the earlier releases would repeat the list
+			t.Fatal("programs of this release may break; see docs/reference/compatibility.md")
+		}
 	}
 }
 

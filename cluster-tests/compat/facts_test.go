@@ -75,7 +75,7 @@ func referenceFacts(t *testing.T, tree string) (facts []string) {
 
 var (
 	envName    = regexp.MustCompile(`^"((?:HOLDFAST|CONSUL|AWS|OTEL)_[A-Z0-9_]+)["=]`)
-	notProduct = regexp.MustCompile(`^(\..+|cluster-tests|deploy|examples|testdata|testutil|faultfs|planted|.*test)$`)
+	notProduct = regexp.MustCompile(`^(\..+|bin|cluster-tests|deploy|examples|testdata|testutil|faultfs|planted|.*test)$`)
 )
 
 // envFacts returns the environment variables that string literals in the product's code name. That

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// HttpClient is shared by all test clients, so that connections are reused.
-var HttpClient = &http.Client{Transport: &http.Transport{
+// HTTPClient is shared by all test clients, so that connections are reused.
+var HTTPClient = &http.Client{Transport: &http.Transport{
 	MaxIdleConnsPerHost: 512,
 	DisableCompression:  true,
 	DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
@@ -27,7 +27,7 @@ var HttpClient = &http.Client{Transport: &http.Transport{
 
 // API returns the node in the form that package workload uses.
 func (n *Node) API() *workload.Node {
-	return &workload.Node{Name: n.Name, Site: n.Site, Voter: !n.Learner(), URL: "http://" + n.HTTP, Client: HttpClient}
+	return &workload.Node{Name: n.Name, Site: n.Site, Voter: !n.Learner(), URL: "http://" + n.HTTP, Client: HTTPClient}
 }
 
 // Get sends a GET request to a node and reads the whole response.
@@ -134,7 +134,7 @@ func Export(n *Node, prefix, query string, each func(key string, value []byte) e
 	if err != nil {
 		return err
 	}
-	resp, err := HttpClient.Do(req)
+	resp, err := HTTPClient.Do(req)
 	if err != nil {
 		return err
 	}

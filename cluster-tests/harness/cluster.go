@@ -36,6 +36,12 @@ var (
 		Spec{"w1", "west", false, command.RoleLearner})
 )
 
+// LoneVoter is a cluster of one node.
+var LoneVoter = []Spec{Voters[0]}
+
+// AndLearner returns the given nodes and the learner e1.
+func AndLearner(s []Spec) []Spec { return append(slices.Clone(s), ThreeSites[3]) }
+
 // Cluster is a set of nodes that each run as a separate process. Its methods fail the test on an
 // error, unless they return one. They may be called concurrently, but not for the same node.
 type Cluster struct {
@@ -61,6 +67,11 @@ type Cluster struct {
 
 // Option configures a cluster before its nodes are created.
 type Option func(*Cluster)
+
+// WithFlags passes additional flags to all nodes.
+func WithFlags(flags ...string) Option {
+	return func(c *Cluster) { c.Extra = append(c.Extra, flags...) }
+}
 
 // WithLogStore makes all nodes use the given log store.
 func WithLogStore(kind string) Option {
@@ -277,15 +288,4 @@ func (c *Cluster) Named(names ...string) []*Node {
 var (
 	KeepHistory = []string{"--history-age", "1000h", "--history-changes", "1000000000", "--history-bytes", "1024GiB"}
 	DropHistory = []string{"--history-age", "1s", "--history-changes", "1000"}
-)
-
-// WithFlags passes additional flags to all nodes.
-func WithFlags(flags ...string) Option {
-	return func(c *Cluster) { c.Extra = append(c.Extra, flags...) }
-}
-
-var (
-	LoneVoter  = []Spec{{"n1", "home", true, command.RoleVoter}}
-	eastOne    = Spec{"e1", "east", false, command.RoleLearner}
-	AndLearner = func(s []Spec) []Spec { return append(slices.Clone(s), eastOne) }
 )

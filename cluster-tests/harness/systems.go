@@ -57,7 +57,7 @@ func Products(specs []Spec) (found []Product, absent []string) {
 		{"etcd", "etcd", newEtcd},
 		{"Consul", "consul", newConsul},
 	} {
-		path, err := exec.LookPath(filepath.Join("../..", "bin", "peers", p.binary))
+		path, err := exec.LookPath(filepath.Join(root, "bin", "peers", p.binary))
 		if err != nil {
 			path, err = exec.LookPath(p.binary)
 		}
@@ -78,7 +78,7 @@ func Products(specs []Spec) (found []Product, absent []string) {
 	return found, absent
 }
 
-// OwnSystem implements system for Holdfast.
+// OwnSystem implements System for Holdfast.
 type OwnSystem struct {
 	*Cluster
 	HTTPS []string // HTTPS URL of each node; nil without TLS
@@ -269,7 +269,7 @@ func (p *peers) settled(ask func(node int) (member, error)) int {
 	return leader
 }
 
-// Etcd implements system for etcd, which is measured through both its HTTP gateway and its Go
+// Etcd implements System for etcd, which is measured through both its HTTP gateway and its Go
 // client.
 type Etcd struct {
 	*peers
@@ -335,7 +335,7 @@ func (e Etcd) Disrupt(voter, to int, how string) {
 	e.peers.Disrupt(voter, to, how)
 }
 
-// consulServers implements system for three Consul servers, without client agents.
+// consulServers implements System for three Consul servers, without client agents.
 type consulServers struct{ *peers }
 
 func newConsul(t *testing.T, binary string) System {

@@ -84,7 +84,7 @@ func runtimesAsked(t *testing.T) []platform {
 		case named:
 			t.Fatalf("runtime %s: %s", rt.name, why)
 		default:
-			fmt.Printf("SKIPPED: runtime %s: %s\n", rt.name, why)
+			t.Run(rt.name, func(t *testing.T) { t.Skip(why) })
 		}
 		if *runtimeFlag == "" && len(asked) == 1 {
 			break

@@ -26,7 +26,7 @@ type sharingTransport struct {
 func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ask := multiplex.Request{Method: r.Method, Target: r.URL.RequestURI(), Fields: multiplex.FieldsOf(r.Header)}
 	if !multiplex.CanShare(ask.Target) { // may be a stream, which cannot be buffered
-		return harness.HttpClient.Transport.RoundTrip(r)
+		return harness.HTTPClient.Transport.RoundTrip(r)
 	}
 	if r.ContentLength > 0 {
 		var err error
@@ -39,7 +39,7 @@ func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	shared := true
 	a, _, err := s.pool.Do(r.Context(), &ask, func() (multiplex.Answer, bool, error) {
 		shared = false
-		res, err := harness.HttpClient.Transport.RoundTrip(r)
+		res, err := harness.HTTPClient.Transport.RoundTrip(r)
 		if err != nil {
 			return multiplex.Answer{}, true, err
 		}

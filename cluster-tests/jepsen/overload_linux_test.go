@@ -114,7 +114,7 @@ func (r crowdRequest) make(ctx context.Context, n *harness.Node) {
 	req, err := http.NewRequestWithContext(ctx, r.method, "http://"+n.HTTP+r.path, bytes.NewReader(r.body))
 	if err == nil {
 		var res *http.Response
-		if res, err = harness.HttpClient.Do(req); err == nil {
+		if res, err = harness.HTTPClient.Do(req); err == nil {
 			_, err = io.Copy(io.Discard, res.Body)
 			_ = res.Body.Close()
 			if res.StatusCode == http.StatusOK && err == nil {

@@ -65,7 +65,7 @@ func membersOf(nodes []*harness.Node) []fault.Member {
 func clientsOf(nodes []*harness.Node) []*workload.Node {
 	all := make([]*workload.Node, len(nodes))
 	for i, n := range nodes {
-		all[i] = &workload.Node{Name: n.Name, Site: n.Site, Voter: n.Role == command.RoleVoter, Edge: n.IsEdge(), URL: "http://" + n.HTTP, Client: harness.HttpClient}
+		all[i] = &workload.Node{Name: n.Name, Site: n.Site, Voter: n.Role == command.RoleVoter, Edge: n.IsEdge(), URL: "http://" + n.HTTP, Client: harness.HTTPClient}
 	}
 	return all
 }

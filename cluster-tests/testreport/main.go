@@ -92,7 +92,7 @@ func report(in io.Reader, out io.Writer) error {
 		case "skip":
 			if e.Test != "" && leftTo == "" {
 				flush(e.name)
-				problems = append(problems, fmt.Errorf("skipped unexpectedly: %s", e.name))
+				problems = append(problems, fmt.Errorf("skipped unexpectedly: %s; provide what it needs, or skip it through internal/testutil/long", e.name))
 			}
 			delete(output, e.name)
 		case "fail":
