@@ -205,6 +205,11 @@ var diskFaults = []diskFault{
 				s.Start(n)
 			case 1:
 				s.Kill(n)
+				if ill.Fails || ill.FailsOneSync {
+					// A failed sync may drop the commit marker, and the kill may come before the node has
+					// written it again. docs/concepts/consistency.md allows older stale reads then.
+					s.noteStateLoss(n)
+				}
 				s.Start(n)
 			}
 			s.WaitReady(n)

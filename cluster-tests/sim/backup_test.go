@@ -79,15 +79,18 @@ func (b backedUp) put(node, key, value string) uint64 {
 	return meta.Index
 }
 
+func atLearner(s command.Backup) bool { return s.Node != "" && s.Site != home }
+
 func TestBackup_SurvivesWriterLossAndDetectsCorruption(t *testing.T) {
 	withBackup(t, func(t *testing.T, b backedUp) {
-		first := b.await("n1", "the first check", func(s command.Backup) bool { return s.Check.Restored })
+		// A voter may write the backup until a learner takes it over.
+		first := b.await("n1", "the first check at a learner", func(s command.Backup) bool { return atLearner(s) && s.Check.Restored })
 		b.put("n2", "a", "1")
 		b.must(b.kill(b.members[slices.IndexFunc(b.members, func(m *member) bool { return m.Name == first.Node })]))
 		b.put("n2", "a", "2")
-		second := b.await("n1", "another writer", func(s command.Backup) bool { return s.Node != first.Node })
+		second := b.await("n1", "another writer", func(s command.Backup) bool { return atLearner(s) && s.Node != first.Node })
 		c, err := journal.List(t.Context(), b.files)
-		if b.must(err); first.Site == home || second.Site == home || len(c.Spans) != 1 {
+		if b.must(err); len(c.Spans) != 1 {
 			t.Fatalf("%s and %s have written %+v", first.Node, second.Node, c.Spans)
 		}
 		// Only the check notices this corruption, because the size stays the same and the directory gets no event.
