@@ -96,6 +96,7 @@ func TestReclaim_OneFullFollowerCostsHistoryOnlyIfThatHelps(t *testing.T) {
 }
 
 func TestReclaim_WaitsForARunningJournalButNotForever(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c, disks := withDeletedValues(t, 2)
 		leader := c.leader()

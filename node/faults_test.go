@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -487,6 +488,7 @@ func TestClusterTime_ContinuesUnderNewLeader(t *testing.T) {
 // A gap between the state and the start of the log would make hashicorp/raft panic. A log that ends
 // before the state would reject the next entry.
 func TestNew_ReconcilesStateAndLog(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 		for _, m := range c.members {

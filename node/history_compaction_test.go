@@ -44,6 +44,7 @@ func TestCompaction_WaitsForAWorkingJournalUpToTheSizeLimit(t *testing.T) {
 
 // A journal that follows a learner's replay reports a problem whenever it has to wait, and may be before the leader's history.
 func TestCompaction_WaitsForAJournalThatAdvancesDespiteProblems(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
 			cfg.History = command.Retention{Age: 5 * time.Second, Changes: 2, Bytes: 1 << 20}

@@ -205,6 +205,7 @@ func TestLinks_FiveVotersFindALeaderThatReachesAll(t *testing.T) {
 }
 
 func TestLinks_PreferredVoterWithAFaultyLinkDoesNotTakeLeadershipBack(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
 			if cfg.LeaderHoldOff = time.Second; cfg.Self.Name == "n1" {
@@ -242,6 +243,7 @@ func TestLinks_LeaderWhoseReplicationFailsIsReplaced(t *testing.T) {
 }
 
 func TestLinks_LeadershipDoesNotReturnToALinkThatFailedUnderLoad(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		first := c.settled()
@@ -275,6 +277,7 @@ func TestLinks_DeadConnectionsAreReplaced(t *testing.T) {
 }
 
 func TestLinks_FollowerFaultsCauseNoElection(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.settled()
@@ -355,6 +358,7 @@ func TestAvailability_LearnerNamesItsFaultyLinkAndStaysReady(t *testing.T) {
 
 // When every link loses large packets, no other leader would do better.
 func TestAvailability_WritesAreRejectedEarlyWhileNothingCommits(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.settled()

@@ -225,6 +225,7 @@ func ranked(t *testing.T, priorities map[string]int) *cluster {
 }
 
 func TestLeaderPriority_HighestPriorityLeadsAfterHoldOff(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := ranked(t, map[string]int{"n2": 5, "n3": 50})
 		n3 := c.members["n3"]

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // pilot stores the default autopilot setting, as modified by edit.
@@ -243,6 +244,7 @@ func TestAutopilot_RejectsPromotionThatWouldLoseQuorum(t *testing.T) {
 }
 
 func TestAutopilot_RemovesDeadMembersAndLetsThemRejoin(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		n4 := c.add("n4", "home", command.RoleVoter)

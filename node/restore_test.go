@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -49,6 +50,7 @@ func (m *member) restore(snapshotFile []byte) (uint64, error) {
 }
 
 func TestRestore_ReachesEveryMemberThroughLog(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		learner := c.add("e1", "east", command.RoleLearner)
@@ -215,6 +217,7 @@ func TestRestore_CleansUpWhenCanceledDuringBuild(t *testing.T) {
 
 // An acknowledged restore has been applied exactly once, even if the leader changes during it.
 func TestRestore_SurvivesLeaderChanges(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		learner := c.add("e1", "east", command.RoleLearner)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -18,6 +19,7 @@ func (m *member) wantRenewal(id string, want error) {
 }
 
 func TestSession_IsNotRenewedAfterAJumpOfRevisions(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.leader()

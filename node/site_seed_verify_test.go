@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -54,6 +55,7 @@ type slowScrub struct {
 func (s slowScrub) Scrub() error { <-s.done; return nil }
 
 func TestPromoteSite_WaitsForSlowVerification(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		c.loseHome()

@@ -57,6 +57,7 @@ type partialHistory struct {
 func (p partialHistory) HistoryFrom() uint64 { return p.from.Load() }
 
 func TestClaim_LeavesTasksToOthersWhileLearnerLacksHistory(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)

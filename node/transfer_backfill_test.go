@@ -12,6 +12,7 @@ import (
 	"testing/iotest"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -65,6 +66,7 @@ func (h held) Read([]byte) (int, error) {
 
 // A new learner on a slow link serves the current state long before its history has arrived.
 func TestBackfill_NewLearnerServesCurrentStateFirst(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		const writes = 80

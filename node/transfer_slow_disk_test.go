@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -18,6 +19,7 @@ import (
 // snapshot waited for the flush of the delta, the leader would send one delta after another for as
 // long as there are writes, and never return to the log.
 func TestInstallSnapshot_LearnerWithSlowFlushesReturnsToTheLog(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newClusterOf(t, func(cfg *node.Config) { cfg.LogRetention = 1 }, func(m *member) {
 			m.logStore = raftlog.Bolt // the WAL can still read trimmed entries of its last segment

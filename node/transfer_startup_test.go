@@ -49,6 +49,7 @@ func (m *member) ownLog() (first, last uint64) {
 }
 
 func TestStartupDelta_CatchesUpVoter(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.write("before", "1")

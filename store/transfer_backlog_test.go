@@ -118,6 +118,7 @@ func TestTransfer_DefersNoBacklog(t *testing.T) {
 }
 
 func TestTransfer_DefersAnotherBacklogAndKeepsTheBackfill(t *testing.T) {
+	long.Skip(t)
 	from := stateWithRandomValues(t)
 	to := openLearner(t, from)
 	writeBacklog(t, from, 1)

@@ -6,14 +6,12 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
-	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // The test imports the Debian package index through the learner w1, while successive leaders get a
 // grey fault and the east site has the latency of a satellite link. The import must make progress
 // under each fault.
 func TestImport_ContinuesUnderGreyFaults(t *testing.T) {
-	long.SoakOnly(t)
 	records, file := debianPackages(t)
 	t.Parallel()
 	l := harness.NewLab(t, harness.ThreeSites)

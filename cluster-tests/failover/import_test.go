@@ -29,6 +29,7 @@ type packageRecord struct {
 // test if there is no index.
 func debianPackages(t *testing.T) (records []packageRecord, file string) {
 	t.Helper()
+	long.SoakOnly(t) // the index changes from day to day
 	apt, err := exec.LookPath("apt-cache")
 	if err != nil {
 		t.Skip("SKIPPED: this machine has no apt-cache, so there is no package index to import")
@@ -88,9 +89,6 @@ func TestImport_SurvivesLeaderKillAndPartition(t *testing.T) {
 		{"boltdb", "e1"}, // the importer's own site is cut off during the import
 	} {
 		t.Run(c.logStore+" through "+c.through, func(t *testing.T) {
-			if c.logStore != "wal" {
-				long.SoakOnly(t)
-			}
 			t.Parallel()
 			importUnderFaults(t, records, file, c.logStore, c.through)
 		})

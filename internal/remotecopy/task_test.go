@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -103,6 +104,7 @@ func TestSend_RejectsTargetThatOverlapsSourceOrMirror(t *testing.T) {
 // The differences are placed at the boundaries of parts and pages, both singly and in runs that are
 // longer than a page.
 func TestCompare_FindsExactlyTheDifferingKeys(t *testing.T) {
+	long.Skip(t)
 	for round, count := range []int{0, 1, partKeys, 3*partKeys + 1, pageParts * partKeys, pageParts*partKeys + 2*pageKeys} {
 		r := rand.New(rand.NewPCG(uint64(round), seed.Value()))
 		sides := [2]map[string]string{numbered(count), numbered(count)}

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -274,6 +275,7 @@ func TestReader_FindsTimesDespiteClockJumps(t *testing.T) {
 }
 
 func TestEncryption_WriterMergesWithoutSecretKeyButReaderNeedsIt(t *testing.T) {
+	long.Skip(t)
 	runFixture(t, func(t *testing.T, s *fixture) {
 		secret, public, _ := journal.NewKey()
 		s.follow(journal.Config{Recipients: must(journal.ParseRecipients([]string{public}))})

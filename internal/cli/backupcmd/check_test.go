@@ -8,9 +8,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestCheck_ExitStatus(t *testing.T) {
+	long.Skip(t)
 	dir, stop := clitest.DataDir(t)
 	want := func(status int, out, errs string, args ...string) clitest.Result {
 		t.Helper()

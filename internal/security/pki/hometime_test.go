@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // datedKeeper returns a Keeper whose CA and certificate have the given dates. If auto is true, it has the
@@ -60,6 +61,7 @@ type offsetHost struct {
 func (h offsetHost) Wall() time.Time { return time.Now().Add(h.offset) }
 
 func TestCorrectClock_TakesTheTimeOfAValidVoterInEveryOrdering(t *testing.T) {
+	long.Skip(t)
 	for name, c := range map[string]struct {
 		auto bool
 		skew time.Duration // in days

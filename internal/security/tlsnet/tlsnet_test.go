@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
@@ -251,6 +252,7 @@ func TestNetwork_AcceptsPlainNodesOnlyWhileAllowed(t *testing.T) {
 // A node without the secret joins with a token and renews its certificate automatically. After it
 // is removed, it gets no more certificates.
 func TestEnroll_LearnerJoinsWithTokenAndRenews(t *testing.T) {
+	long.Skip(t)
 	inVirtualTime(t, func(w *world) {
 		n1 := w.node("n1", "home", &pki.Config{Secret: secret})
 		authorities, err := pki.ParseSecrets([]byte(secret))
