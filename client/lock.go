@@ -29,7 +29,8 @@ type LockOptions struct {
 	Value []byte
 	// Name is a human-readable name for the session.
 	Name string
-	// Try makes Lock return ErrLockHeld instead of waiting if the lock is not available.
+	// Try makes Lock return ErrLockHeld instead of waiting if the lock is not available, or ErrBusy
+	// while locks are paused after a recovery.
 	Try bool
 }
 

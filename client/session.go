@@ -100,6 +100,12 @@ func (c *Client) RevokeSession(ctx context.Context, id string, opts ...WriteOpti
 	return meta, err
 }
 
+// OnlyQueued makes [Client.RevokeSession] wait for the TTL only if the session has used a lock queue, as those
+// of [Client.Lock] do. Any other session is destroyed as in Consul.
+func OnlyQueued() WriteOption {
+	return func(o *writeOptions) { o.query.Set("match", "queued") }
+}
+
 // RetainedLocks returns the sessions, by key, for which locks under prefix are kept although the key was deleted
 // or the session was revoked. A put with [Release] frees such a lock. An edge lists none. If there are too many
 // locks to list, RetainedLocks returns an error along with those that it has found.

@@ -8,7 +8,11 @@ import "time"
 //
 // The level of a cluster is the lowest level of its members. The cluster rejects a joining node
 // with a lower level, and no node proposes a command that needs a higher one.
-const Level = 8
+const Level = 9
+
+// LevelLockRules is the lowest command level at which only the sessions that use [Lock] keep a lock whose key
+// is deleted, and that supports SessionDestroy.OnlyQueued.
+const LevelLockRules = 9
 
 // LevelFleets is the lowest command level that supports the settings for large numbers of sites:
 // labels, site patterns and placeholders in tokens and quotas, and limits on the history of edges.
@@ -94,6 +98,8 @@ const (
 	KindSessionExpire       Kind = 29
 	KindPurge               Kind = 30
 	KindRolloutStep         Kind = 31
+	// KindSessionRevokeQueued was added in command level 9.
+	KindSessionRevokeQueued Kind = 32
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

@@ -208,6 +208,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &SessionDestroy{ID: body.rest()}
 	case KindSessionRevoke:
 		c = &SessionDestroy{ID: body.rest(), Revoke: true}
+	case KindSessionRevokeQueued:
+		c = &SessionDestroy{ID: body.rest(), Revoke: true, OnlyQueued: true}
 	case KindSessionExpire:
 		c = &SessionDestroy{ID: body.rest(), Expired: true}
 	case KindTxn:

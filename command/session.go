@@ -65,6 +65,8 @@ type SessionDestroy struct {
 	// Revoke is set if the session's client may still be running. Its locks and semaphores then stay
 	// unavailable for Session.GiveUpTime, or until it releases them.
 	Revoke bool
+	// OnlyQueued limits Revoke to a session that has used [Lock]. It requires LevelLockRules.
+	OnlyQueued bool
 	// Expired is set if the TTL has run out, once the cluster has used LevelFleets. Without Revoke and Expired,
 	// the command counts as the client's own, and frees the locks whose keys were deleted.
 	Expired bool
@@ -75,6 +77,9 @@ func (*SessionCreate) Kind() Kind { return KindSessionCreate }
 
 // Kind implements Command.
 func (c *SessionDestroy) Kind() Kind {
+	if c.Revoke && c.OnlyQueued {
+		return KindSessionRevokeQueued
+	}
 	if c.Revoke {
 		return KindSessionRevoke
 	}

@@ -163,7 +163,9 @@ func (c *SessionCreate) traits() Traits {
 
 func (c *SessionDestroy) traits() Traits {
 	t := Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
-	if c.Revoke || c.Expired {
+	if c.Revoke && c.OnlyQueued {
+		t.Level = LevelLockRules
+	} else if c.Revoke || c.Expired {
 		t.Level = LevelFleets
 	}
 	return t

@@ -52,6 +52,11 @@ func destroySession(b *store.Batch, c command.SessionDestroy) error {
 	if err != nil || !ok {
 		return err
 	}
+	if c.Revoke && c.OnlyQueued {
+		if c.Revoke, err = isQueueUser(b, c.ID); err != nil {
+			return err
+		}
+	}
 	return endSession(b, s, c)
 }
 
@@ -176,8 +181,8 @@ func putLocked(b *store.Batch, before string, rec *command.Record) error {
 		return nil
 	}
 	hold := command.Record{Key: lockIndexKey(rec.Session, rec.Key), CreateRevision: b.NextRevision()}
-	if protectsHolders(b) && (rec.Flags == command.ConsulLockFlags || rec.Flags == command.ConsulSemaphoreFlags) {
-		hold.Flags = rec.Flags // for outlastsDeletion, because any put replaces the key's own flags
+	if delaysConsulLocks(b) && (rec.Flags == command.ConsulLockFlags || rec.Flags == command.ConsulSemaphoreFlags) {
+		hold.Flags = rec.Flags // for delaysAfterDeletion, because any put replaces the key's own flags
 	}
 	b.Put(hold)
 	if _, err := endRetention(b, rec.Key, rec.Session); err != nil {

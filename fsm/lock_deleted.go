@@ -1,26 +1,19 @@
 package fsm
 
 import (
-	"bytes"
-	"cmp"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// The holder of a lock may not notice that its key is deleted. Once the cluster has used
-// command.LevelFleets, a delete therefore frees a lock only if it may be the holder's own release.
+// The holder of a lock may not notice that its key is deleted. Once the cluster has used command.LevelFleets,
+// a session that uses command.Lock therefore retains the lock without the key, until it releases the lock
+// or ends. For any other session a delete frees the lock, as in Consul (but see lock_level8.go).
 //
-// A session that uses command.Lock has command.Unlock for that purpose, so it retains the lock without the
-// key until it releases the lock or ends. These records under store.SpaceRetained describe that:
+// These records under store.SpaceRetained describe that:
 //
 //	"s/" + session + "/"        the session uses command.Lock; empty, or when it last withdrew a fresh waiter
 //	"s/" + session + "/" + key  empty; the session retains the lock on key
 //	"k/" + key                  the session that retains the lock
-//
-// A client of Consul may never release a lock that it knows to be gone, and may keep its session. Its
-// lock gets a lock-delay instead, whose value names the session. An empty record "s/" + session + "/" + key under
-// store.SpaceDelays exists for as long as that delay, so that the client can end it by destroying the session.
 
 // deletion says how a key is deleted.
 type deletion uint8
@@ -49,6 +42,11 @@ func markQueueUser(b *store.Batch, session string) error {
 	return mark(b, retainedName(session, ""))
 }
 
+func isQueueUser(b *store.Batch, session string) (bool, error) {
+	_, marked, err := b.Modified(retainedName(session, ""))
+	return marked, err
+}
+
 // outlastsDeletion reports whether other sessions must wait for the lock on key after the key is deleted,
 // and whether the holder retains the lock. For deletedByName, the key must still exist.
 func outlastsDeletion(b *store.Batch, key, holder string, how deletion) (outlasts, retained bool, err error) {
@@ -58,20 +56,11 @@ func outlastsDeletion(b *store.Batch, key, holder string, how deletion) (outlast
 	if unclaimed, err := isUnclaimed(b, key); err != nil || unclaimed {
 		return false, false, err
 	}
-	if _, retained, err = b.Modified(retainedName(holder, "")); err != nil || retained || how == deletedIndirectly {
-		return true, retained, err
+	if retained, err = isQueueUser(b, holder); err != nil || retained {
+		return true, true, err
 	}
-	hold, _, err := b.Get(lockIndexKey(holder, key))
-	if err != nil {
-		return false, false, err
-	}
-	rec, _, err := b.Get(key)
-	rec.Flags = cmp.Or(hold.Flags, rec.Flags)
-	if list := rec.Semaphore(); list != "" && rec.Flags == command.ConsulSemaphoreFlags {
-		holders, _, err := b.Get(list)
-		return bytes.Contains(holders.Value, []byte(holder)), false, err
-	}
-	return rec.Flags == command.ConsulLockFlags, false, err // Consul's own lock clients never delete a key that is held
+	outlasts, err = delaysAfterDeletion(b, key, holder, how)
+	return outlasts, false, err
 }
 
 // protectHolder keeps other sessions from the lock on a key that is being deleted.
@@ -85,19 +74,6 @@ func protectHolder(b *store.Batch, key, holder string, how deletion) error {
 		return b.Set(retainerName(key), []byte(holder), 0)
 	}
 	return awaitHolder(b, key, holder)
-}
-
-// awaitHolder starts a lock-delay that gives holder time to notice a delete.
-func awaitHolder(b *store.Batch, key, holder string) error {
-	s, _, err := b.Session(holder)
-	if err == nil {
-		err = deleteExpired(b, store.SpaceDelays, delaysPurged)
-	}
-	if err != nil {
-		return err
-	}
-	// A holder that is cut off gives up when its renewals have failed for the TTL.
-	return putExpiring(b, store.SpaceDelays, key, s.GiveUpTime(), []byte(holder))
 }
 
 // retainerOf returns the session that retains the lock on key, or "" if there is none.

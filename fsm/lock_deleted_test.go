@@ -78,7 +78,27 @@ func TestDeletedLock_StaysWithItsQueuedHolder(t *testing.T) {
 	}
 }
 
-func TestDeletedLock_IsDelayedUnlessTheDeleteMayBeARelease(t *testing.T) {
+var useLockRules = &command.SessionDestroy{Revoke: true, OnlyQueued: true}
+
+func TestDeletedLock_IsFreeAtOnceUnlessItWasQueued(t *testing.T) {
+	for name, d := range deletions {
+		for _, lock := range []command.Command{
+			&command.Put{Key: "k", Mode: command.PutAcquire, Session: "a"},
+			&command.Put{Key: "k", Mode: command.PutAcquire, Session: "a", Flags: command.ConsulLockFlags},
+			lockOf("a"),
+		} {
+			t.Run(name, func(t *testing.T) {
+				m := protecting(t)
+				m.must(lock)
+				m.must(useLockRules)
+				d.do(m)
+				m.wantAcquire("b", lock.Kind() == command.KindPut)
+			})
+		}
+	}
+}
+
+func TestDeletedLock_IsDelayedAtLevel8UnlessTheDeleteMayBeARelease(t *testing.T) {
 	for name, d := range deletions {
 		for _, flags := range []uint64{0, command.ConsulLockFlags} {
 			t.Run(name, func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 )
 
 // In Consul's recipe for semaphores, a contender takes the place of any holder whose own key is not locked.
-// While a lock outlasts such a key (see lock_deleted.go), the list of holders must therefore not pass its place on.
+// While that lock waits for its holder, as after a revocation, the list of holders must therefore not pass its place on.
 
 // displacesHolder reports whether list, as the new value of key, admits a session to a semaphore and omits
 // a contender that may still count itself as a holder.
@@ -65,7 +65,7 @@ func (d *draft) displacesHolder(key string, list []byte) (bool, error) {
 		}
 		switch how := d.deletionOf(own); {
 		case holder != id, how == deletedByHolder:
-		case drafted.CreateRevision != stored.CreateRevision:
+		case drafted.CreateRevision != stored.CreateRevision && delaysConsulLocks(d.b):
 			return true, nil
 		case rec.Session != id:
 			if outlasts, _, err := outlastsDeletion(d.b, own, id, how); err != nil || outlasts {
@@ -76,49 +76,7 @@ func (d *draft) displacesHolder(key string, list []byte) (bool, error) {
 	return displacesHolder(d.b, key, list)
 }
 
-// listedHolder returns session if key is its contender's key in a semaphore that lists it as a holder. A lock-delay
-// that names the session keeps its place.
-func listedHolder(b *store.Batch, key, session string) ([]byte, error) {
-	contender := command.Record{Key: key, Session: session}
-	if contender.Semaphore() == "" {
-		return nil, nil
-	}
-	if list, _, err := b.Get(contender.Semaphore()); !bytes.Contains(list.Value, []byte(session)) {
-		return nil, err
-	}
-	return []byte(session), nil
-}
-
 // sessionsOnlyIn returns the sessions that list names and other does not.
 func sessionsOnlyIn(list, other []byte) []string {
 	return slices.DeleteFunc(command.SessionsIn(list), func(id string) bool { return bytes.Contains(other, []byte(id)) })
-}
-
-// protectListedHolders keeps the places of a semaphore's holders if key, which is being deleted, lists them.
-func protectListedHolders(b *store.Batch, key string) error {
-	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
-	if !ok || !protectsHolders(b) {
-		return nil
-	}
-	list, _, err := b.Get(key)
-	for _, id := range command.SessionsIn(list.Value) {
-		holder, _, err := b.Holder(prefix + "/" + id)
-		if holder == id {
-			err = awaitHolder(b, prefix+"/"+id, id)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return err
-}
-
-// listWithoutContenders returns the key of the list of holders that prefix matches without matching the keys
-// of its contenders, or "" if there can be none.
-func listWithoutContenders(prefix string) string {
-	i := strings.LastIndexByte(prefix, '/')
-	if i < 0 || i == len(prefix)-1 || !strings.HasPrefix(command.SemaphoreSuffix, prefix[i:]) {
-		return ""
-	}
-	return prefix[:i] + command.SemaphoreSuffix
 }

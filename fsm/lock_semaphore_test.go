@@ -35,7 +35,7 @@ func (m *machine) wantHolders(list string, want bool) {
 	}
 }
 
-func TestSemaphore_WaitsForAHolderThatMayNotHaveNoticedItsLoss(t *testing.T) {
+func TestSemaphore_WaitsAfterARevocationAndAtLevel8AfterADelete(t *testing.T) {
 	for name, loss := range map[string]command.Command{
 		"tree":               &command.DeleteTree{Prefix: "s/"},
 		"txn tree":           txnOf(command.TxnOp{Verb: command.VerbDeleteTree, Key: "s"}),
@@ -52,6 +52,11 @@ func TestSemaphore_WaitsForAHolderThatMayNotHaveNoticedItsLoss(t *testing.T) {
 			m.wantHolders(secondContender, false)
 			m.pass(time.Second)
 			m.wantHolders(secondContender, true)
+
+			m = heldSemaphore(t)
+			m.must(useLockRules)
+			m.must(loss)
+			m.wantHolders(secondContender, name != "revoke")
 		})
 	}
 }
@@ -82,7 +87,7 @@ func TestSemaphore_PassesInATransactionOnlyAfterAnUnlock(t *testing.T) {
 	}
 }
 
-func TestSemaphore_WaitsForAListedConsulClientWhoseKeyIsDeleted(t *testing.T) {
+func TestSemaphore_WaitsAtLevel8ForAListedConsulClientWhoseKeyIsDeleted(t *testing.T) {
 	own := "s/" + firstContender
 	for _, del := range []command.Command{&command.Delete{Key: own}, txnOf(command.TxnOp{Verb: command.VerbDelete, Key: own})} {
 		for list, free := range map[string]bool{firstContender: false, "": true} {
@@ -97,7 +102,7 @@ func TestSemaphore_WaitsForAListedConsulClientWhoseKeyIsDeleted(t *testing.T) {
 	}
 }
 
-func TestSemaphore_WaitsForTheLockDelayOfAnExpiredHolder(t *testing.T) {
+func TestSemaphore_WaitsAtLevel8ForTheLockDelayOfAnExpiredHolder(t *testing.T) {
 	for list, free := range map[string]bool{firstContender: false, "": true} {
 		m := heldSemaphore(t)
 		m.wantHolders(list, true)
@@ -106,4 +111,11 @@ func TestSemaphore_WaitsForTheLockDelayOfAnExpiredHolder(t *testing.T) {
 		m.pass(testLockDelay)
 		m.wantHolders(secondContender, true)
 	}
+}
+
+func TestSemaphore_IsFreeAtOnceAfterItsHolderHasExpired(t *testing.T) {
+	m := heldSemaphore(t)
+	m.must(useLockRules)
+	m.must(&command.SessionDestroy{ID: firstContender, Expired: true})
+	m.wantHolders(secondContender, true)
 }

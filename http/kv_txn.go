@@ -278,7 +278,7 @@ func (t *txn) checkHoldersAtLeader(mode command.ReadMode) error {
 		if !t.ops[i].ChecksHolder() {
 			continue
 		}
-		res, err := t.x.store.Propose(t.x.r.Context(), &command.Txn{Ops: t.ops[i : i+1]})
+		res, err := t.x.proposeWhenDecidable(&command.Txn{Ops: t.ops[i : i+1]})
 		if err = cmp.Or(err, res.Err); err != nil && !isForbidden(err) {
 			return err
 		}

@@ -224,6 +224,8 @@ func explain(err error) (p *problem, known bool) {
 				if e.Code == command.ErrNoLeader.Code && e.Detail != "" {
 					p.hint = e.Detail + "; " + e.Hint
 				}
+			case e.Detail == command.ErrLocksUndecided.Detail:
+				p.text, p.hint = e.Detail, "try again"
 			case e.Code == command.ErrBusy.Code && strings.HasPrefix(e.Detail, command.LocksPaused): // not an overload
 				p.text, p.hint = e.Detail, command.LockPauseRemedy
 			case strings.HasPrefix(e.Detail, command.OverShare):

@@ -117,7 +117,7 @@ var routeTable = []route{
 	{"DELETE", "/v1/lock-queue/*key", (*Server).deleteWaiter, ruleData, options{params: set(paramSession), edge: true}},
 	{"PUT", "/v1/session/create", (*Server).createSession, ruleData, options{params: paramsOfWaits, idempotent: true, edge: true}},
 	{"PUT", "/v1/session/destroy/*id", (*Server).destroySession, ruleData, options{params: paramsOfWaits, idempotent: true, edge: true}}, // naturally idempotent, as are revoke and renew
-	{"PUT", "/v1/session/revoke/*id", (*Server).revokeSession, ruleData, options{params: paramsOfWaits, idempotent: true, edge: true}},
+	{"PUT", "/v1/session/revoke/*id", (*Server).revokeSession, ruleData, options{params: paramsOfWaits | set(paramMatch), idempotent: true, edge: true}},
 	{"PUT", "/v1/session/renew/*id", (*Server).renewSession, ruleData, options{idempotent: true, edge: true}},
 	{"GET", "/v1/session/info/*id", (*Server).getSession, ruleData, options{params: paramsOfReads, edge: true}},
 	{"GET", "/v1/session/list", (*Server).getSessions, ruleData, options{params: paramsOfReads, edge: true}},

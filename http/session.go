@@ -201,7 +201,15 @@ func (x *exchange) endSession(revoke bool) error {
 	if err != nil {
 		return err
 	}
-	if _, err := x.propose(&command.SessionDestroy{ID: id, Revoke: revoke}); err != nil {
+	queued := x.q.has(paramMatch)
+	if queued && x.q.get(paramMatch) != "queued" {
+		return badRequest("Invalid match: must be queued")
+	}
+	_, err = x.propose(&command.SessionDestroy{ID: id, Revoke: revoke, OnlyQueued: queued})
+	if queued && needsUpgrade(err) {
+		_, err = x.propose(&command.SessionDestroy{ID: id, Revoke: revoke})
+	}
+	if err != nil {
 		return err
 	}
 	return x.replyValue(true)

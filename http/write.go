@@ -74,7 +74,7 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 	if x.auditing() {
 		changes = x.settingChanges(c)
 	}
-	res, err := x.store.Propose(x.r.Context(), c)
+	res, err := x.proposeWhenDecidable(c)
 	if err == nil && res.OK {
 		x.changes = append(x.changes, changes...)
 	}

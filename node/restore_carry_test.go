@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -48,7 +49,7 @@ func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
 				do := func(w command.Command) bool {
 					t.Helper()
 					res, err := c.followers()[1].n.Load().Propose(t.Context(), w)
-					if err != nil || res.Err != nil {
+					if err != nil && !errors.Is(err, command.ErrBusy) || res.Err != nil {
 						t.Fatalf("%+v: %+v, %v", w, res, err)
 					}
 					return res.OK

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -50,7 +51,7 @@ func TestRestore_AdmitsNoSecondHolderToASemaphoreIfTheLeaderFails(t *testing.T) 
 		c := &cluster{t: t, members: map[string]*member{}}
 		do := func(w command.Command) bool {
 			res, err := c.leader().n.Load().Propose(t.Context(), w)
-			if err != nil {
+			if err != nil && !errors.Is(err, command.ErrBusy) {
 				t.Errorf("%+v: %v", w, err)
 			}
 			return res.OK
@@ -86,7 +87,7 @@ func TestRestore_AdmitsNoSecondHolderToASemaphoreIfTheLeaderFails(t *testing.T) 
 	})
 }
 
-func TestRestore_KeepsThePlaceOfAHolderWhoseSemaphoreWasDeleted(t *testing.T) {
+func TestRestore_KeepsThePlaceOfARevokedHolderInASemaphore(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		const first, second = "aaaaaaaa-0000-4000-8000-000000000000", "bbbbbbbb-0000-4000-8000-000000000000"
 		m := newCluster(t, nil).leader()
@@ -97,7 +98,7 @@ func TestRestore_KeepsThePlaceOfAHolderWhoseSemaphoreWasDeleted(t *testing.T) {
 		}
 		do(&command.SessionCreate{Session: command.Session{ID: first, TTL: "1m"}}, true)
 		do(&command.Put{Key: "s/" + first, Mode: command.PutAcquire, Session: first}, true)
-		do(&command.DeleteTree{Prefix: "s/"}, true)
+		do(&command.SessionDestroy{ID: first, Revoke: true}, true)
 		if _, err := m.restore(m.snapshotFile()); err != nil {
 			t.Fatal(err)
 		}

@@ -579,6 +579,8 @@ func putMeta(tx *bbolt.Tx, m schema.Meta, members []schema.Member, setMembers bo
 		return err
 	}
 	switch {
+	case m.Level >= command.LevelLockRules:
+		m.Format = schema.LockRulesFormat
 	case m.Level >= command.LevelFleets:
 		m.Format = schema.FleetsFormat
 	case m.Level >= command.LevelExpiry:

@@ -328,7 +328,7 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 		r.meta.Level = max(r.meta.Level, command.LevelExpiry)
 	}
 	if schema.IsFleetSetting(rec) {
-		r.meta.Level = command.LevelFleets
+		r.meta.Level = max(r.meta.Level, command.LevelFleets)
 	}
 	r.last = at
 	c := schema.Change{At: at, Table: schema.TableKV, Rec: *rec}

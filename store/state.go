@@ -111,10 +111,11 @@ type State struct {
 	log    hclog.Logger
 	marker *marker.File
 	idle   *marker.IdleFile
-	// started and startedClean describe the commit marker that OpenState found. They do not change
+	// These fields describe the commit marker that OpenState found. They do not change
 	// afterwards.
 	started      uint64
 	startedClean bool
+	wasClosed    bool
 	// readOnly is set by OpenStateReadOnly. Such a state runs no goroutines.
 	readOnly bool
 	spare    *spareFile // nil without StateConfig.Rescue
@@ -276,7 +277,7 @@ func (s *State) openMarker(m schema.Meta) error {
 	s.started = max(last.Index, m.Applied)
 	s.startedClean = m.Applied == 0
 	if found {
-		s.startedClean = last.Clean || last.Boot == boot
+		s.startedClean, s.wasClosed = last.Clean || last.Boot == boot, last.Clean
 	}
 	if !s.startedClean {
 		s.log.Warn("the host was not shut down cleanly: until this node catches up, its reads may return older data than before",
@@ -533,6 +534,10 @@ func (s *State) Configuration() (raft.Configuration, uint64) {
 // the machine lost power or the marker was lost, in which case earlier reads may have seen later
 // entries.
 func (s *State) Marker() (index uint64, clean bool) { return s.started, s.startedClean }
+
+// WasClosed reports whether the previous process closed the state. It is false after a crash, and for a copy of
+// a running node's disk.
+func (s *State) WasClosed() bool { return s.wasClosed }
 
 // RecordFresh records the wall time at which the current state was known to be fresh. The time is
 // stored in the commit marker. It survives a process crash immediately, and a power loss after the

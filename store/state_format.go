@@ -12,9 +12,9 @@ import (
 // and expose keys. The leader's check of a member's level does not help if the leader itself is
 // downgraded. Each file that has such a setting therefore gets a format that those builds reject.
 
-// raisesToFleets reports whether a change of the metadata gives the state file schema.FleetsFormat.
-func raisesToFleets(was, now *schema.Meta) bool {
-	return was.Level < command.LevelFleets && now.Level >= command.LevelFleets
+// raisesFormat reports whether a change of the metadata gives the state file schema.FleetsFormat or a later one.
+func raisesFormat(was, now *schema.Meta) bool {
+	return was.Level < now.Level && now.Level >= command.LevelFleets
 }
 
 // flushFormatLimit is the timeout of flushFormat. A flush can be stalled by a full disk or a corrupt
@@ -31,6 +31,6 @@ func (s *State) flushFormat() {
 	ctx, cancel := context.WithTimeout(s.ctx, flushFormatLimit)
 	defer cancel()
 	if err := s.Flush(ctx); err != nil && !s.isClosed() {
-		s.log.Warn("cannot write the state file in its new format yet", "format", schema.FleetsFormat, "error", err)
+		s.log.Warn("cannot write the state file in its new format yet", "error", err)
 	}
 }

@@ -395,7 +395,7 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState)
 	m.Raise(now.RaftIndex, now.RaftTerm, now.Conf, now.ConfIndex)
 
 	// An older build would apply a saved delta, because the state file still has its former format.
-	mem, small := newMemtable(), sp.memoryBytes <= s.maxDeltaMemory() && !raisesToFleets(now, &m)
+	mem, small := newMemtable(), sp.memoryBytes <= s.maxDeltaMemory() && !raisesFormat(now, &m)
 	if small {
 		if mem, err = sp.memtable(own); err != nil {
 			return err

@@ -660,7 +660,7 @@ func (b *Batch) Publish() error {
 		return b.fail(err)
 	}
 	b.Discard()
-	if raisesToFleets(&b.base.meta, &b.meta) {
+	if raisesFormat(&b.base.meta, &b.meta) {
 		s.flushFormat()
 	}
 	return s.waitForBuffer()

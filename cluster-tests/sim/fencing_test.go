@@ -5,6 +5,7 @@ package sim
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -131,10 +132,19 @@ func (s *side) wantAcquire(key, ttl string, want bool) string {
 	kv := s.only(s.members[0].Name, "")
 	id, _, err := kv.CreateSession(s.ctx, client.Session{TTL: ttl})
 	s.must(err)
-	if ok, _, err := kv.Put(s.ctx, key, nil, client.Acquire(id)); ok != want || err != nil {
+	if ok, _, err := kv.Put(s.ctx, key, nil, client.Acquire(id)); ok != want || err != nil && !errors.Is(err, client.ErrBusy) {
 		s.t.Errorf("the acquire of %s returned %v, %v", key, ok, err)
 	}
 	return id
+}
+
+// lockInQueue takes a lock through /v1/lock.
+func (s *side) lockInQueue(key, id string) {
+	req, err := http.NewRequestWithContext(s.ctx, http.MethodPut, "http://"+at(s.members[0].Name, httpPort)+"/v1/lock/"+key+"?session="+id, nil)
+	s.must(err)
+	res, err := s.operator.Do(req)
+	s.must(err)
+	s.must(res.Body.Close())
 }
 
 // wantUsable tries, at each node, the requests that depend on a session's lock.
@@ -245,11 +255,10 @@ func TestLockPause_CoversLostLocksThatOutlastTheirKeyOrSession(t *testing.T) {
 				endless := a.wantAcquire("kept", "", true)
 				a.restartVoters(a.Backup)
 				a.lastToken()
-				_, _, err := kv.Put(a.ctx, "deleted/endless", nil, client.Acquire(endless))
-				a.must(err)
-				a.wantAcquire("deleted/timed", "2m", true)
+				a.lockInQueue("deleted/endless", endless)
+				a.lockInQueue("deleted/timed", a.wantAcquire("deleted/timed", "2m", true))
 				ended := a.wantAcquire("deleted/ended", "", true)
-				_, _, err = kv.Txn(a.ctx, []client.TxnOp{{Verb: command.VerbDeleteTree, Key: "deleted/"}})
+				_, _, err := kv.Txn(a.ctx, []client.TxnOp{{Verb: command.VerbDeleteTree, Key: "deleted/"}})
 				a.must(err)
 				_, err = kv.DestroySession(a.ctx, ended)
 				a.must(err)
@@ -297,7 +306,7 @@ func TestLock_IsConfirmedToARetryOnlyWhileItIsHeld(t *testing.T) {
 			t.Helper()
 			for _, m := range a.members {
 				at := a.only(m.Name, "")
-				if ok, _, err := at.Put(a.ctx, "k", nil, client.Acquire(id), client.IdempotencyKey("put")); ok != want || err != nil {
+				if ok, _, err := at.Put(a.ctx, "k", nil, client.Acquire(id), client.IdempotencyKey("put")); ok != want || err != nil && !errors.Is(err, client.ErrBusy) {
 					t.Errorf("the acquire at %s returned %v, %v", m.Name, ok, err)
 				}
 				_, _, err := at.Txn(a.ctx, []client.TxnOp{{Verb: command.VerbLock, Key: "k", Session: id}, {Verb: command.VerbSet, Key: "other"}}, client.IdempotencyKey("txn"))

@@ -51,16 +51,17 @@ func TestRestore_DoesNotRepeatAnIdempotentWrite(t *testing.T) {
 	})
 }
 
-func TestDeletedLock_OfConsulIsDelayedAfterAPlainPut(t *testing.T) {
+func TestConsulLock_IsFreeAfterADeleteOrADestroy(t *testing.T) {
 	t.Parallel()
-	withPair(t, plan{voters: 1, sites: map[string]int{"east": 1}}, plan{}, func(t *testing.T, a, _ *side) {
-		a.lastToken()
-		const consulLockFlags = 0x2ddccbc058a50c18
-		_, _, err := a.only(a.members[1].Name, "").Put(a.ctx, "k", nil, client.Acquire(a.wantAcquire("other", "1h", true)), client.Flags(consulLockFlags))
+	withPair(t, plan{voters: 1}, plan{}, func(t *testing.T, a, _ *side) {
+		a.putExpiring("uses-level-8", time.Hour)
+		_, _, err := a.kv.Put(a.ctx, "k", nil, client.Acquire(a.wantAcquire("other", "1h", true)), client.Flags(consul.LockFlagValue))
 		a.must(err)
-		a.write("k=v")
 		_, _, err = a.kv.Delete(a.ctx, "k")
 		a.must(err)
-		a.wantAcquire("k", "", false)
+		_, err = a.kv.RevokeSession(a.ctx, a.wantAcquire("k", "1h", true), client.OnlyQueued())
+		a.must(err)
+		time.Sleep(16 * time.Second) // the lock-delay
+		a.wantAcquire("k", "", true)
 	})
 }

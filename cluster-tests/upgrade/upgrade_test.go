@@ -23,6 +23,9 @@ const firstRelease = "cfe687c"
 // secondRelease is the commit of the release that introduced ACLs.
 const secondRelease = "ca15011"
 
+// fourthRelease is the commit of the release at command level 8.
+const fourthRelease = "4fa03c2"
+
 // upgrade restarts a node with the given binary, which may be newer or older, and waits until the
 // cluster is healthy.
 func upgrade(c *harness.Cluster, n *harness.Node, program string) {
@@ -162,7 +165,7 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 // also holds answers.json, with the bodies and indexes that the voter returned for some requests.
 func TestUpgrade_OpensTheDataOfEachRelease(t *testing.T) {
 	t.Parallel()
-	for _, format := range []string{"format-3", "format-4", "format-5", "format-6"} {
+	for _, format := range []string{"format-3", "format-4", "format-5", "format-6", "format-7"} {
 		t.Run(format, func(t *testing.T) { checkStoredData(t, "../testdata/"+format+".tar.gz") })
 	}
 }

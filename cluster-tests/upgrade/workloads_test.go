@@ -18,9 +18,11 @@ func TestUpgrade_WorkloadsKeepTheirGuarantees(t *testing.T) {
 	t.Run(firstRelease, func(t *testing.T) {
 		upgradeUnderLoad(t, harness.Release(t, firstRelease), []string{"queues acquire", "feeds edit"})
 	})
-	t.Run(thirdRelease, func(t *testing.T) {
-		upgradeUnderLoad(t, harness.Release(t, thirdRelease), workload.CrossedWrites, workload.NewExpiry(), workload.NewIncrements())
-	})
+	for _, release := range []string{thirdRelease, fourthRelease} {
+		t.Run(release, func(t *testing.T) {
+			upgradeUnderLoad(t, harness.Release(t, release), workload.CrossedWrites, workload.NewExpiry(), workload.NewIncrements())
+		})
+	}
 }
 
 // upgradeUnderLoad upgrades a cluster node by node. The given writes must succeed after each step, and under

@@ -197,9 +197,6 @@ func (w *Locks) Finish(ctx context.Context, e *Env) error {
 			})
 		}
 	}
-	if err := e.readLastStarts(ctx, w.Name()); err != nil {
-		return err
-	}
 	return e.readAllLogs(ctx, w.Name())
 }
 

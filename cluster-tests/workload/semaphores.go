@@ -174,9 +174,6 @@ func (w *Semaphores) Finish(ctx context.Context, e *Env) error {
 			return h.grab(ctx, "acquire", LockRequest{dir + h.session, h.session, h.value("contender")}).OK && h.swap(limited, dir, true)
 		})
 	}
-	if err := e.readLastStarts(ctx, w.Name()); err != nil {
-		return err
-	}
 	return e.readAllLogs(ctx, w.Name())
 }
 

@@ -130,7 +130,7 @@ func (c *sessionClient) hold(ctx context.Context, s Session) (h *holder, ok bool
 }
 
 // checkFree records whether acquire succeeds within the timeout. Each attempt has a new session, because a
-// leader that waits for the witnesses of a rollback may take longer than the TTL to refuse a lock.
+// leader that waits for the witnesses of a rollback may take longer than the TTL to respond.
 func (c *sessionClient) checkFree(ctx context.Context, key string, s Session, timeout time.Duration, acquire func(*holder) bool) {
 	p, free := c.e.History.Call(history.Op{Workload: c.name, Client: finalClient + 1, Node: c.e.Nodes[0].Name, Name: "free", In: key}), false
 	for !free && c.e.History.Now()-p.Called() < timeout && retry.Sleep(ctx, slowPace) {
@@ -161,7 +161,6 @@ func (c *sessionClient) destroy(ctx context.Context, id string) {
 
 // grab acquires or releases a lock. name is "acquire" or "release".
 func (c *sessionClient) grab(ctx context.Context, name string, g LockRequest) (got LockResult) {
-	held := false
 	c.ask(ctx, name, g, http.MethodPut, Key(g.Key)+"?"+name+"="+g.Session, []byte(g.Value), func(p *history.Pending, a Response, err error) {
 		if err == nil && a.Status == http.StatusInternalServerError && strings.HasPrefix(string(a.Body), "invalid session") {
 			got.Gone = true
@@ -170,17 +169,11 @@ func (c *sessionClient) grab(ctx context.Context, name string, g LockRequest) (g
 		}
 		recordOutcome(p, a, err, func(a Response) (any, error) {
 			got.OK = a.True()
-			held = !got.OK && c.e.History.Now()-p.Called() >= witnessHold
 			var err error
 			got.Index, err = a.Index()
 			return got, err
 		})
 	})
-	if held {
-		for _, n := range c.e.mayVote() {
-			c.e.readStart(ctx, n, c.name, c.id)
-		}
-	}
 	return got
 }
 
@@ -561,9 +554,7 @@ func (t *lockChecker) checkResponses(ops []history.Op, l Log) (found []Anomaly) 
 		case got.OK && (!wrote || e.Session != map[string]string{"acquire": g.Session}[o.Name]), got.OK && got.Lock != 0 && got.Lock != e.LockIndex:
 			found = append(found, anomaly("acknowledged but not so", text, o))
 		case !got.OK && (e.Session == g.Session || o.Name == "acquire" && e.Session == "" && got.Index < key.delayed):
-			if !awaitedWitnesses(ops, o) {
-				found = append(found, anomaly("refused without cause", text, o))
-			}
+			found = append(found, anomaly("refused without cause", text, o))
 		}
 	}
 	return found

@@ -32,11 +32,10 @@ func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 	return all, err
 }
 
-// isOutdated reports whether the writer of j is older than all members. A missing version proves that only
-// once no member can have dropped it from the writer's report.
+// isOutdated reports whether the writer of j is too old for the current journal format. A missing version proves
+// that only once no member can have dropped it from the writer's report.
 func (s *Service) isOutdated(j *command.Journal) bool {
-	return j.Location != "" && j.Name != command.BackupJournal &&
-		!slices.ContainsFunc(s.state.Members(), func(m command.Member) bool { return m.Level < command.LevelFleets || m.Level <= j.Level })
+	return j.Location != "" && j.Name != command.BackupJournal && j.Level < command.LevelFleets && s.state.Level() >= command.LevelFleets
 }
 
 // Backup returns the status of the backup as last reported to the leader, and the intervals that

@@ -14,14 +14,14 @@ const waitersShown = 10;
 function end(s) {
   const hasTTL = /[1-9]/.test(s.TTL);
   const delay = span(s.LockDelay / 1e6);
-  const choice = (label, verb) => ({ label, kind: "danger", run: ({ signal }) => write(`session/${verb}/${encodeURIComponent(s.ID)}`, { signal }) });
+  const choice = (label, verb, query) => ({ label, kind: "danger", run: ({ signal }) => write(`session/${verb}/${encodeURIComponent(s.ID)}`, { signal, query }) });
   return dialog({
     title: `Destroy the session ${s.Name || s.ID}?`,
     writes: true,
     content: notice("warn", s.Behavior === "delete" ? "The keys that it has locked will be deleted." : "Its locks will be released.", hasTTL
-      ? `Its client may keep working until it notices, so other clients wait for the TTL of ${s.TTL} plus ${delay}. If you skip the TTL while the client is running, a lock can have two holders.`
+      ? `Its client may keep working until it notices. Other clients wait for ${delay}, and also for the TTL of ${s.TTL} if the session has used /v1/lock. If you skip the TTL while the client is running, a lock can have two holders.`
       : `The session has no TTL, so its client may never notice. Stop the client first, because other clients can acquire the locks after ${delay}.`),
-    choices: hasTTL ? [choice("Destroy session", "revoke"), choice("Client has stopped: skip the TTL", "destroy")] : [choice("Destroy session", "destroy")],
+    choices: hasTTL ? [choice("Destroy session", "revoke", { match: "queued" }), choice("Client has stopped: skip the TTL", "destroy")] : [choice("Destroy session", "destroy")],
   });
 }
 

@@ -142,15 +142,10 @@ func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 		return held
 	}
 	if rec.Session == "" {
-		// A lock without a session is never granted, but the leader first rejects it if the key is paused.
-		_, _, err := c.Txn(ctx, []client.TxnOp{{Verb: command.VerbLock, Key: key}})
-		if _, extent, ok := strings.Cut(fmt.Sprint(err), command.LocksPaused); ok {
-			return "is paused: " + command.LocksPaused + extent
-		}
 		if retained, _, _ := c.RetainedLocks(ctx, key, client.Consistent()); retained[key] != "" {
 			return display.Retention(retained[key])
 		}
-		return "has no holder now, but is in its lock delay, is kept for the session that held it when the key was deleted, is passing to another session, or is paused after a restore or a site promotion"
+		return "has no holder now, but is in its lock delay, is kept for the session that held it when the key was deleted, or is passing to another session"
 	}
 	s, _, err := c.Session(ctx, rec.Session)
 	if err != nil || s.Name == "" {

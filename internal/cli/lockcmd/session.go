@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -94,11 +95,11 @@ func newSessionDestroy() *cobra.Command {
 session's behaviour is "delete". Destroying a session that does not exist is not
 an error.
 
-The session's client may be cut off and still running. On a terminal and in
-strict mode, its locks and semaphores therefore stay unavailable for the
-session's TTL plus its lock-delay. Otherwise the command only warns. If you
-know that the client has stopped, use --force. At a voter or learner, --force
-also ends the waits that an earlier destroy or the deletion of a key has started.`,
+Its locks are free after its lock-delay, as in Consul. The locks of "holdfast
+lock", the Go client and /v1/lock also wait for the session's TTL, on a terminal
+and in strict mode, because their holder may be cut off and still running. If you
+know that it has stopped, use --force. At a voter or learner, --force also ends
+the waits that an earlier destroy or the deletion of a key has started.`,
 		Example: `  holdfast session destroy adf4238a-882b-9ddc-4a9d-5b6758e4159e`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -115,17 +116,12 @@ also ends the waits that an earlier destroy or the deletion of a key has started
 			}
 			// Look the session up first, because destroying a missing session gets the same
 			// response.
-			s, _, absent := c.Session(cmd.Context(), args[0], client.Consistent())
+			_, _, absent := c.Session(cmd.Context(), args[0], client.Consistent())
 			existed := !errors.Is(absent, command.ErrSessionNotFound)
 			var meta client.Meta
-			switch ttl, _ := time.ParseDuration(s.TTL); {
-			case force || !existed:
+			if force || !existed || !cliutil.MustConfirm(cmd, false) { // a script may be the session's own client
 				meta, err = c.DestroySessionWith(cmd.Context(), args[0], opts...)
-			case absent == nil && ttl == 0:
-				meta, err = destroyGuarded(cmd, c, args[0], "the session has no TTL", opts)
-			case !cliutil.MustConfirm(cmd, false): // a script may be the session's own client, and lock again at once
-				meta, err = destroyGuarded(cmd, c, args[0], "a script waits for the session's TTL only in strict mode", opts)
-			default:
+			} else {
 				meta, err = revokeSession(cmd, c, args[0], opts)
 			}
 			if err == nil {
@@ -181,24 +177,19 @@ func freeRetainedLocks(cmd *cobra.Command, c *client.Client, id string, destroye
 	return freed, nil
 }
 
-// revokeSession destroys a session, and gives its client time to stop if the cluster supports that.
+// revokeSession destroys a session, and gives the holder of a queued lock time to stop if the cluster supports that.
 func revokeSession(cmd *cobra.Command, c *client.Client, id string, opts []client.WriteOption) (client.Meta, error) {
-	meta, err := c.RevokeSession(cmd.Context(), id, opts...)
+	meta, err := c.RevokeSession(cmd.Context(), id, append(opts, client.OnlyQueued())...)
 	if errors.Is(err, command.ErrCommandLevel) {
-		return destroyGuarded(cmd, c, id, "waiting for the session's TTL needs protocol version 8", opts)
+		return c.DestroySessionWith(cmd.Context(), id, opts...)
+	} else if err != nil {
+		return meta, err
 	}
-	if err == nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: any locks of the session stay unavailable for its TTL plus its lock-delay, so that its client can stop; once it has, repeat the command with --force")
+	retained, _, _ := c.RetainedLocks(cmd.Context(), "") // only for the note
+	if slices.Contains(slices.Collect(maps.Values(retained)), id) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: the session's locks stay unavailable for its TTL plus its lock-delay, so that its client can stop; once it has, repeat the command with --force")
 	}
-	return meta, err
-}
-
-// destroyGuarded destroys a session whose client cannot be waited for, for the given reason.
-func destroyGuarded(cmd *cobra.Command, c *client.Client, id, reason string, opts []client.WriteOption) (client.Meta, error) {
-	if err := cliutil.Guard(cmd, "force", reason+", so its locks can get a second holder while its client is still running", "let the client end its session"); err != nil {
-		return client.Meta{}, err
-	}
-	return c.DestroySessionWith(cmd.Context(), id, opts...)
+	return meta, nil
 }
 
 // maxLockDelay is the longest lock delay. Like Consul, a node accepts a longer one and shortens it.

@@ -4,7 +4,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -29,7 +28,7 @@ func TestSessionDestroy_ReportsWhetherSessionExisted(t *testing.T) {
 	clitest.Run(t, "", "session", "destroy", "typo", "--json").WantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 7,\n  \"Existed\": false\n}\n")
 }
 
-func TestSessionDestroy_IsGuardedAtAnOlderNode(t *testing.T) {
+func TestSessionDestroy_WorksAtAnOlderNode(t *testing.T) {
 	mux := http.NewServeMux()
 	for route, body := range map[string]string{"/v1/session/info/s": `[{"ID":"s","TTL":"1m"}]`, "/v1/session/destroy/s": "true"} {
 		mux.HandleFunc(route, func(w http.ResponseWriter, _ *http.Request) {
@@ -45,9 +44,9 @@ func TestSessionDestroy_IsGuardedAtAnOlderNode(t *testing.T) {
 	s := httptest.NewServer(mux)
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	for status, strict := range []string{"0", "1"} {
+	for _, strict := range []string{"0", "1"} {
 		t.Setenv("HOLDFAST_STRICT", strict)
-		if r := clitest.Run(t, "", "session", "destroy", "s"); r.Status != status || !strings.Contains(r.Err, "second holder") {
+		if r := clitest.Run(t, "", "session", "destroy", "s"); r.Status != 0 {
 			t.Errorf("with strict=%s: %+v", strict, r)
 		}
 	}

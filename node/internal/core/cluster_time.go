@@ -67,13 +67,12 @@ type ClusterTime struct {
 	Since   time.Duration // start of the leadership, on the monotonic clock
 	Elapsed func() time.Duration
 
-	LocksUnknown    atomic.Bool  // command.LockPause.Unknown, for reporting
-	WithheldKeys    atomic.Value // command.ReplicaStatus.WithheldKeys
-	UnheardJournals atomic.Value // command.ReplicaStatus.UnheardJournals
-	Unprotected     unprotectedLocks
-	Unreached       atomic.Uint64 // command.ReplicaStatus.UnreachedRevision
-	// These cluster times are only for reporting; see KnownLockPause.
-	LocksPausedUntil, WitnessesAwaitedUntil atomic.Int64
+	LocksUnknown     atomic.Bool  // command.LockPause.Unknown, for reporting
+	WithheldKeys     atomic.Value // command.ReplicaStatus.WithheldKeys
+	UnheardJournals  atomic.Value // command.ReplicaStatus.UnheardJournals
+	Unprotected      unprotectedLocks
+	Unreached        atomic.Uint64 // command.ReplicaStatus.UnreachedRevision
+	LocksPausedUntil atomic.Int64  // a cluster time, for KnownLockPause
 }
 
 // Now returns the current cluster time.
@@ -81,8 +80,7 @@ func (t *ClusterTime) Now() command.Stamp { return t.Base + command.Stamp(t.Elap
 
 // KnownLockPause returns for how much longer locks are paused, without reading the state.
 func (t *ClusterTime) KnownLockPause() time.Duration {
-	until := max(t.LocksPausedUntil.Load(), t.WitnessesAwaitedUntil.Load())
-	return max(time.Duration(until-int64(t.Now())), 0)
+	return max(time.Duration(t.LocksPausedUntil.Load()-int64(t.Now())), 0)
 }
 
 // NewTenure returns the clock of a leadership that begins now, at the cluster time base.

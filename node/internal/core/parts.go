@@ -168,6 +168,8 @@ type SpaceState interface {
 	StateReader
 	// LockState returns a copy of the current sessions, locks and lock-delays.
 	LockState() (command.LockState, error)
+	// WasClosed reports whether the previous process stopped cleanly.
+	WasClosed() bool
 	// SessionWithCreator returns a session and its author, which is nil if it is unknown.
 	SessionWithCreator(id string) (command.Session, *command.Author, error)
 	// SpaceToDelete estimates the space needed to record the deletion of all keys under the prefixes.

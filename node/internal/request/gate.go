@@ -53,8 +53,6 @@ type WriteGate struct {
 
 	// schemaVersion increases whenever this leader may have changed a schema, and is even during a change; see SchemaGate.
 	schemaVersion atomic.Uint64
-
-	raisedIn atomic.Pointer[core.ClusterTime] // the last tenure in which raiseLevelFor has committed its command
 }
 
 // submit commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.

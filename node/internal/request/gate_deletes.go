@@ -194,6 +194,11 @@ func (wg *WriteGate) checkRoomToDelete(need uint64, advice string) error {
 // ExpireSession destroys a session whose TTL has run out, if this node still leads in term.
 func (wg *WriteGate) ExpireSession(term uint64, id string) error {
 	c := &command.SessionDestroy{ID: id, Expired: wg.state.HasUsedLevel(command.LevelFleets)}
+	if c.Expired { // the session may hold a place in a semaphore
+		if err := wg.raiseLevel(wg.Ctx, term, useLockRules); err != nil {
+			return err
+		}
+	}
 	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, c)}
 	_, err := wg.SubmitWithRoom(wg.Ctx, w, 0)
 	if errors.Is(err, command.ErrDiskFull) && wg.Deletes.shouldLogRejection(time.Now()) {

@@ -9,43 +9,60 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// Once the log has had a command of command.LevelFleets, a lock outlasts the deletion of its key, a restore keeps the
-// results of idempotent writes, writes that change nothing are recorded after a recovery, and a put with a TTL stores fewer records.
-// Such a command rules out a downgrade, so the leader commits one only before a write for which these rules can matter.
+// Some rules of the state machine begin with the first command of a level. With command.LevelFleets, a queued lock
+// outlasts the deletion of its key, a restore keeps the results of idempotent writes, writes that change nothing are
+// recorded after a recovery, and a put with a TTL stores fewer records. With command.LevelLockRules, other locks
+// behave as in Consul. Such a command rules out a downgrade, so the leader commits one only before a write for
+// which its rules can matter.
 
-// raiseLevelFor commits a command of command.LevelFleets that changes nothing, if w needs one and all
-// members support it. It does so once per term. After an error, w must not be submitted.
+// raiseLevelFor calls raiseLevel for the levels whose rules can matter to w. After an error, w must not be submitted.
 func (wg *WriteGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) error {
-	_, needed := w.Command.(*command.Lock)
-	if put, ok := w.Command.(*command.Put); ok { // the lock index records the flags of Consul's lock clients
-		needed = put.Mode == command.PutAcquire && put.Flags != 0
-		needed = needed || put.TTL != 0 && !wg.state.HasUsedLevel(command.LevelFleets)
+	if w.Deletes && wg.mayRaiseTo(command.LevelLockRules) {
+		if found, err := hasSessions(wg.state); err != nil {
+			return err
+		} else if found {
+			return wg.raiseLevel(ctx, w.Term, useLockRules)
+		}
 	}
-	needed = needed || wg.followsPromotion(w.Command)
-	if !needed && !w.Deletes && w.Restore == "" {
+	if wg.mayRaiseTo(command.LevelFleets) && wg.needsFleets(w) {
+		return wg.raiseLevel(ctx, w.Term, useFleets)
+	}
+	return nil
+}
+
+// These commands change nothing but the level that the cluster has used.
+var (
+	useFleets    = &command.SetSessionDeadlines{}
+	useLockRules = &command.SessionDestroy{Revoke: true, OnlyQueued: true}
+)
+
+// mayRaiseTo reports whether all members support a level that the cluster has not used.
+func (wg *WriteGate) mayRaiseTo(level uint32) bool {
+	return !wg.state.HasUsedLevel(level) && wg.state.Level() >= level
+}
+
+// raiseLevel commits useFleets or useLockRules, unless that is needless or a member is too old.
+func (wg *WriteGate) raiseLevel(ctx context.Context, term uint64, c command.Command) error {
+	level := command.TraitsOf(c).Level
+	if !wg.mayRaiseTo(level) {
 		return nil
 	}
-	tenure := wg.cluster.Tenure()
-	if tenure != nil && wg.raisedIn.Load() == tenure || wg.state.Level() < command.LevelFleets {
-		return nil
-	}
-	var err error
-	if w.Restore != "" {
-		needed = wg.state.HasResults()
-	} else if w.Level == command.LevelExpiry && wg.state.LastJump() > 0 {
-		needed = true // see command.LockPause.Jumped
-	} else if !needed {
-		needed, err = hasSessions(wg.state)
-	}
-	if err != nil || !needed {
-		return err
-	}
-	if err = wg.SetSessionDeadlines(ctx, w.Term); err == nil {
-		wg.raisedIn.Store(tenure)
-	} else if errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrCommandLevel) {
-		return command.ErrNotLeader // w itself was not proposed, so it can be tried again
+	_, err := wg.group.Submit(ctx, groupcommit.Write{Term: term, Level: level, Encoded: command.Append(nil, c)})
+	if errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrCommandLevel) {
+		return command.ErrNotLeader // the caller's write was not proposed, so it can be tried again
 	}
 	return err
+}
+
+// needsFleets reports whether the rules of command.LevelFleets can matter to w.
+func (wg *WriteGate) needsFleets(w groupcommit.Write) bool {
+	if w.Restore != "" {
+		return wg.state.HasResults()
+	}
+	_, queued := w.Command.(*command.Lock)
+	put, _ := w.Command.(*command.Put)
+	expires := w.Deletes && w.Level == command.LevelExpiry && wg.state.LastJump() > 0 // see command.LockPause.Jumped
+	return queued || put != nil && put.TTL != 0 || expires || wg.followsPromotion(w.Command)
 }
 
 func hasSessions(state core.StateReader) (found bool, err error) {
@@ -60,7 +77,7 @@ func hasSessions(state core.StateReader) (found bool, err error) {
 
 // followsPromotion reports whether c may contradict a write that a recent site promotion has lost, unnoticed.
 func (wg *WriteGate) followsPromotion(c command.Command) bool {
-	if c == nil || wg.state.LastJump() == 0 || wg.state.HasUsedLevel(command.LevelFleets) || command.TraitsOf(c).Right != command.RightKeys {
+	if c == nil || wg.state.LastJump() == 0 || command.TraitsOf(c).Right != command.RightKeys {
 		return false
 	}
 	forks := wg.state.Forks()

@@ -14,6 +14,6 @@ func TestWriteGate_RulesOutADowngradeOnlyIfADeleteMayMeetALock(t *testing.T) {
 		coretest.Must(t, propose(t.Context(), l, &command.Put{Key: "k"}))
 		coretest.Equal(t, "raised early", n.Store.HasUsedLevel(command.LevelFleets), false)
 		coretest.Must(t, propose(t.Context(), l, &command.Delete{Key: "k"}))
-		coretest.Equal(t, "raised", n.Store.HasUsedLevel(command.LevelFleets), true)
+		coretest.Equal(t, "raised", n.Store.HasUsedLevel(command.LevelLockRules), true)
 	})
 }

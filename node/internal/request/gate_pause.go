@@ -26,12 +26,12 @@ func (wg *WriteGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	if clock == nil { // the entry with the pause may not be applied yet
 		return res, false, command.ErrNotLeader
 	}
-	heard := wg.witnesses.awaitWitnesses(ctx)
-	var awaited command.Stamp
-	if !heard {
-		awaited = clock.Now() + command.Stamp(max(WitnessWait-wg.cluster.ServiceTime(), time.Second))
+	if !wg.continuesAfterCleanStop(w.Command) && !wg.witnesses.awaitWitnesses(ctx) {
+		if wg.cluster.Tenure() != clock {
+			return res, false, command.ErrNotLeader
+		}
+		return res, true, command.ErrLocksUndecided
 	}
-	clock.WitnessesAwaitedUntil.Store(int64(awaited))
 	var left, giveUp time.Duration
 	var expired []command.TxnError
 	var acquired map[string]string
@@ -44,7 +44,6 @@ func (wg *WriteGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 		if MaintainLockPause(view, p, now) {
 			return true
 		}
-		p.Until = max(p.Until, awaited)
 		left, giveUp, expired = examineLocks(view, w.Command, p, now)
 		for key, session := range acquired {
 			rec, _ := view.Get(key) // a lock that cannot be read is not confirmed
@@ -55,16 +54,42 @@ func (wg *WriteGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	switch refused = left > 0 || len(expired) > 0; {
 	case err != nil:
 		return res, false, err
-	case (refused || lost) && repeated:
-		if refused = len(acquired) > 0; refused {
-			res, err = wg.replayUnconfirmed(ctx, w)
-		}
+	case repeated && len(acquired) == 0:
+		refused = false
+	case lost, refused && repeated && w.Command.Kind() == command.KindTxn:
+		refused = true
+		res, err = wg.replayUnconfirmed(ctx, w)
 	case refused:
 		res, err = wg.refuseLock(w.Command, left, expired)
 	case giveUp > max(p.Recent, command.MinLockPause):
 		err = wg.recordGiveUpTime(ctx, giveUp, clock.Now())
 	}
 	return res, refused, err
+}
+
+// continuesAfterCleanStop reports whether c need not wait for witnesses, because it gives no lock a new holder, this
+// node was stopped cleanly, and nothing points to a rollback so far.
+func (wg *WriteGate) continuesAfterCleanStop(c command.Command) bool {
+	if wg.witnesses.IsSettled() || wg.witnesses.suspectsRollback() || !wg.state.WasClosed() {
+		return false
+	}
+	view, err := wg.state.View()
+	if err != nil {
+		return false
+	}
+	defer view.Close()
+	for op := range command.Ops(c) {
+		if listsHolders(&op) && addsHolder(view, op.Key, op.Value) {
+			return false
+		}
+		if op.Verb == command.VerbLock {
+			rec, _ := view.Get(op.Key) // a key that cannot be read has no holder
+			if unclaimed, err := view.Unclaimed(op.Key); err != nil || unclaimed || rec.Session != op.Session {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // replayUnconfirmed returns the stored result of w, whose lock is lost or in doubt, unless that result would
@@ -188,16 +213,15 @@ func addsHolder(view command.View, key string, list []byte) (adds bool) {
 	return adds || err != nil
 }
 
-// refuseLock returns the outcome of c, given the results of examineLocks. A single attempt gets false, as it does during a
-// lock-delay, because Consul's lock clients give up after an error.
+// refuseLock returns the outcome of c, given the results of examineLocks. It is never a plain false, which would
+// mean that another session has the lock.
 func (wg *WriteGate) refuseLock(c command.Command, left time.Duration, expired []command.TxnError) (command.Result, error) {
-	if lock, ok := c.(*command.Lock); ok && !lock.Wait || c.Kind() == command.KindPut {
-		return command.Result{Revision: wg.state.Revision()}, nil
-	}
-	if len(expired) > 0 && c.Kind() == command.KindTxn {
+	switch put, _ := c.(*command.Put); {
+	case len(expired) > 0 && c.Kind() == command.KindTxn:
 		return command.Result{Revision: wg.state.Revision(), Txn: &command.TxnResult{Errors: expired}}, nil
-	}
-	if left == 0 {
+	case len(expired) > 0 && put != nil:
+		return command.Result{Err: command.ErrInvalidSession.With("%q", put.Session)}, nil
+	case left == 0:
 		return command.Result{}, command.ErrSessionNotFound
 	}
 	return command.Result{}, command.ErrBusy.With("%s", command.DescribeLockPause(left))

@@ -18,9 +18,10 @@ func TestWriteGate_RefusesOnlyLocksDuringAPause(t *testing.T) {
 		connect(n, l)
 		session := newSession(n, "n1")
 		pauseLocks(n, command.LockPause{Length: time.Minute})
-		coretest.Is(t, propose(t.Context(), l, acquire("lock", session)), errFalse) // Consul's clients would give up after an error
+		coretest.Is(t, propose(t.Context(), l, acquire("lock", session)), command.ErrBusy)
+		coretest.Is(t, propose(t.Context(), l, &command.Lock{Key: "lock", Session: session}), command.ErrBusy)
 		coretest.Is(t, propose(t.Context(), l, &command.Lock{Key: "lock", Session: session, Wait: true}), command.ErrBusy)
-		coretest.Is(t, propose(t.Context(), l, &command.Put{Key: "s" + command.SemaphoreSuffix, Value: []byte(`{"Holders":{"new":true}}`)}), errFalse)
+		coretest.Is(t, propose(t.Context(), l, &command.Put{Key: "s" + command.SemaphoreSuffix, Value: []byte(`{"Holders":{"new":true}}`)}), command.ErrBusy)
 		coretest.Must(t, propose(t.Context(), l, &command.Put{Key: "k"}))
 		coretest.Advance(time.Minute)
 		coretest.Must(t, propose(t.Context(), l, acquire("lock", session)))
@@ -36,7 +37,7 @@ func TestWriteGate_EndsThePauseOfALostLockWhenItsHolderReleasesIt(t *testing.T) 
 			coretest.Must(t, coretest.Err(l.Writes.Propose(t.Context(), &command.Put{Key: "lock", Mode: command.PutRelease, Session: session})))
 			return propose(t.Context(), l, acquire("lock", next))
 		}
-		coretest.Is(t, acquireAfterReleaseBy(next), errFalse)
+		coretest.Is(t, acquireAfterReleaseBy(next), command.ErrBusy)
 		coretest.Must(t, acquireAfterReleaseBy(holder))
 	})
 }

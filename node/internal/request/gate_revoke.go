@@ -7,8 +7,8 @@ import (
 )
 
 // revokeIfForeign turns w into a revocation if it destroys the session of another token, whose holder may not
-// notice before its TTL has passed. Consul's tools have only one way to end a session. A session without a
-// lock-delay has opted out.
+// notice before its TTL has passed. That affects only a session that has used command.Lock, once all members can
+// tell the difference. A session without a lock-delay has opted out.
 func (wg *WriteGate) revokeIfForeign(w *groupcommit.Write) {
 	destroy, ok := w.Command.(*command.SessionDestroy)
 	caller := share.UserOf(w.Author).Owner
@@ -20,7 +20,7 @@ func (wg *WriteGate) revokeIfForeign(w *groupcommit.Write) {
 		return
 	}
 	if p, _, err := command.DecodeProposal(w.Encoded); err == nil {
-		p.Command = &command.SessionDestroy{ID: destroy.ID, Revoke: true}
+		p.Command = &command.SessionDestroy{ID: destroy.ID, Revoke: true, OnlyQueued: wg.state.Level() >= command.LevelLockRules}
 		w.Encoded = command.AppendProposal(nil, &p)
 		describe(w, p.Command)
 	}

@@ -24,7 +24,7 @@ type treeState struct {
 }
 
 func (s *treeState) View() (command.View, error) { return s.view, nil }
-func (s *treeState) LastJump() uint64            { return 0 }
+func (s *treeState) HasUsedLevel(uint32) bool    { return true }
 func (s *treeState) Flush(context.Context) error { s.flushed++; return nil }
 
 type treeView struct {

@@ -39,7 +39,7 @@ type witnessRequest struct {
 // awaitWitnesses runs on the leader before it grants a lock. It waits until the witnesses have had their
 // chance to reveal a rollback, and for any jump in progress. It reports whether the lock may be granted.
 func (wi *WitnessGate) awaitWitnesses(ctx context.Context) bool {
-	if wi.IsSettled() && wi.Greeted.Load() == nil && len(wi.Turn) == 0 {
+	if wi.IsSettled() && !wi.suspectsRollback() {
 		return true
 	}
 	r := witnessRequest{ctx, make(chan bool, 1)}
@@ -51,6 +51,9 @@ func (wi *WitnessGate) awaitWitnesses(ctx context.Context) bool {
 	}
 	return false
 }
+
+// suspectsRollback reports whether a peer may be ahead of this node, or a jump is in progress.
+func (wi *WitnessGate) suspectsRollback() bool { return wi.Greeted.Load() != nil || len(wi.Turn) > 0 }
 
 // IsSettled reports whether the cluster has served for long enough to have heard its witnesses.
 func (wi *WitnessGate) IsSettled() bool {

@@ -15,7 +15,7 @@ func TestWitnessGate_LeavesLocksToTheRollbackDetectorWhileAPeerIsAhead(t *testin
 		coretest.Must(t, propose(t.Context(), l, acquire("a", session)))
 
 		l.Witnesses.NoteGreeting(command.Hello{ClusterID: coretest.ClusterID, Revision: 100})
-		for mayGrant, want := range map[bool]error{false: errFalse, true: nil} {
+		for mayGrant, want := range map[bool]error{false: command.ErrBusy, true: nil} {
 			done := coretest.Go(func() error { return propose(t.Context(), l, acquire("b", session)) })
 			coretest.Equal(t, "locks decided without the detector", len(done), 0)
 			(<-l.Witnesses.Requests).MayGrant <- mayGrant

@@ -33,7 +33,7 @@ func (rb *Detector) hearWitnesses(ctx context.Context) bool {
 	defer cancel()
 	for !rb.witnesses.IsSettled() || len(rb.witnesses.Turn) > 0 || rb.examineGreeting(ctx) != nil {
 		rb.polling.Do(func() { go rb.pollWitnesses() })
-		if core.AwaitRetry(ctx) != nil {
+		if rb.cluster.Tenure() == nil || core.AwaitRetry(ctx) != nil {
 			return false
 		}
 	}

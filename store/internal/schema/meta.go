@@ -74,10 +74,10 @@ type Meta struct {
 	Outages command.Outages `json:"outages,omitempty"`
 }
 
-// DecodeMeta decodes the RecordState record. It reports all formats from Format to FleetsFormat as Format.
+// DecodeMeta decodes the RecordState record. It reports all formats from Format to LockRulesFormat as Format.
 func DecodeMeta(b []byte) (m Meta, err error) {
 	err = DecodeJSON("state", b, &m)
-	if m.Format > Format && m.Format <= FleetsFormat {
+	if m.Format > Format && m.Format <= LockRulesFormat {
 		m.Format = Format
 	}
 	return m, err

@@ -34,6 +34,10 @@ const ExpiryFormat = 5
 // encoding is the same, but older builds would misread its settings and expose keys.
 const FleetsFormat = 6
 
+// LockRulesFormat is FleetsFormat for a state that has used command.LevelLockRules. Its encoding is the
+// same, but older builds would apply later deletes differently.
+const LockRulesFormat = 7
+
 // MaxFrameSize limits a frame of a state transfer. It is far above the size of a page that holds the
 // largest possible change.
 const MaxFrameSize = 64 << 20
@@ -42,7 +46,7 @@ const MaxFrameSize = 64 << 20
 func CheckFormat(format int) error {
 	switch {
 	case format > Format:
-		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, FleetsFormat)
+		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, LockRulesFormat)
 	case format < Format:
 		return fmt.Errorf("state format %d is older than this version supports (format %d); move the data directory away so that the node joins as a new member"+command.KeepDataDir, format, Format)
 	}

@@ -1,0 +1,48 @@
+package http
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// undecidedLockWait outlasts the leader's wait for witnesses after a start.
+	undecidedLockWait = 10 * time.Second
+	// consulLockWait is how long Consul's lock and semaphore clients wait for the end of a pause. They give up
+	// after any error, and have no timeout. It is the longest wait of a blocking query.
+	consulLockWait = 10 * time.Minute
+	// lockRetryDelay is the time between two attempts of a request that waits.
+	lockRetryDelay = 500 * time.Millisecond
+)
+
+// proposeWhenDecidable proposes c, and repeats that for a limited time while the leader cannot decide on its locks.
+func (x *exchange) proposeWhenDecidable(c command.Command) (command.Result, error) {
+	for {
+		res, err := x.store.Propose(x.r.Context(), c)
+		if err == nil || time.Since(x.start) >= lockWait(c, err) || x.s.stopping.Err() != nil {
+			return res, err
+		}
+		x.pending = pending{deadline: time.Now().Add(lockRetryDelay)}
+		if err := x.sleep(nil, nil, nil); err != nil {
+			return res, err
+		}
+	}
+}
+
+// lockWait returns for how long a request waits instead of failing with err.
+func lockWait(c command.Command, err error) time.Duration {
+	e, ok := errors.AsType[*command.Error](err)
+	if !ok || e.Code != command.ErrBusy.Code || !strings.HasPrefix(e.Detail, command.LocksPaused) {
+		return 0
+	}
+	if put, ok := c.(*command.Put); ok && (put.Flags == command.ConsulLockFlags || put.Flags == command.ConsulSemaphoreFlags) {
+		return consulLockWait
+	}
+	if e.Detail == command.ErrLocksUndecided.Detail {
+		return undecidedLockWait
+	}
+	return 0
+}
