@@ -27,7 +27,10 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	if key == "" || len(key) > command.MaxOnceKey || !printable(key) {
 		return nil, badRequest("Invalid Idempotency-Key: it must be 1 to " + strconv.Itoa(command.MaxOnceKey) + " printable ASCII characters")
 	}
-	key = x.storedIdempotencyKey(key, c)
+	key, err := x.storedIdempotencyKey(key, c)
+	if err != nil {
+		return nil, err
+	}
 	once := &command.Once{Key: key, Retention: x.s.cfg.OnceRetention, Limit: uint64(x.s.cfg.OnceBytes), Command: c}
 	if x.user.Administrator {
 		once.Limit += once.Limit / 8 // even many tokens together cannot lock out an operator
@@ -45,12 +48,13 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 //
 // Older versions derive the name only from the key and the token's root prefix. To recognize a
 // retry throughout an upgrade, this old name is used until all members are upgraded, and afterwards
-// if a result is still stored under it.
-func (x *exchange) storedIdempotencyKey(key string, c command.Command) string {
+// if a result is still stored under it. A node that cannot read its state returns an error, because a
+// retry under the wrong name would be applied again.
+func (x *exchange) storedIdempotencyKey(key string, c command.Command) (string, error) {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
 	_, isSession := c.(*command.SessionCreate)
 	if who := x.identity(); who != nil && (who.PerSite || isSession && who.DependsOnSite()) && !who.IsForOneSite() {
-		return scoped(who.Secret) + idempotencySuffix(x.s.status.Status().Site)
+		return scoped(who.Secret) + idempotencySuffix(x.s.status.Status().Site), nil
 	}
 	stored, token := key, ""
 	if root := x.root(); root != "" {
@@ -61,10 +65,10 @@ func (x *exchange) storedIdempotencyKey(key string, c command.Command) string {
 	} else if x.guard != nil && x.guard.Identity().Accessor != acl.Anonymous { // a client certificate
 		token = x.guard.Identity().Accessor
 	} else {
-		return stored
+		return stored, nil
 	}
-	// If the state cannot be read, the write fails too.
-	_, _ = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+	keepsOldName := true
+	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 		if !x.s.scopesByToken.Load() {
 			members, err := v.Members()
 			if len(members) == 0 || !command.AllSupport(members, command.LevelSites) {
@@ -75,13 +79,13 @@ func (x *exchange) storedIdempotencyKey(key string, c command.Command) string {
 			}
 			x.s.scopesByToken.Store(true)
 		}
-		remembered, err := v.Remembers(stored)
-		if !remembered {
-			stored = scoped(token)
-		}
+		keepsOldName, err = v.Remembers(stored)
 		return err
 	})
-	return stored
+	if keepsOldName {
+		return stored, err
+	}
+	return scoped(token), err
 }
 
 // idempotencySuffix ends the stored idempotency keys that belong to one site.

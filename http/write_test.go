@@ -384,3 +384,17 @@ func TestKeyPath_PreservesOrRejectsEveryByte(t *testing.T) {
 		}
 	}
 }
+
+func TestIdempotencyKey_FailsAtANodeThatCannotReadItsState(t *testing.T) {
+	s := newGuarded(t)
+	headers := []string{"X-Consul-Token", s.root, "Idempotency-Key", "key-1"}
+	want(t, ask(t, s, "PUT", "/v1/kv/a", "v", headers...), 200, "true")
+	before := len(s.n.proposed)
+	s.n.read = func(context.Context, command.ReadOptions) error { return command.ErrDiverged }
+	if w := ask(t, s, "PUT", "/v1/kv/a", "v", headers...); w.Code != 503 {
+		t.Errorf("got %d %q", w.Code, w.Body)
+	}
+	if len(s.n.proposed) > before {
+		t.Errorf("proposed %+v, and its retry as %+v", s.n.proposed[before-1], s.n.proposed[before])
+	}
+}
