@@ -162,7 +162,7 @@ func (x *exchange) guardRequest(rt *route) error {
 	mode := x.s.aclMode()
 	// Setting the mode needs a management token even while ACLs are off, so that it cannot lock out the operator.
 	setsMode := rt.path == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
-	if mode == command.ACLOff && !setsMode {
+	if x.unenforced = mode == command.ACLOff && !setsMode; x.unenforced {
 		x.store = x.s.untilEnforced
 		if headerValue(x.r.Header, headerReason) != "" {
 			x.store = &storeWithReason{x.store, x}

@@ -7,9 +7,21 @@ import (
 	"time"
 )
 
+// reauthorize returns an error if the request may no longer use its route, because its token was revoked or
+// ACLs were turned on. It follows each transfer whose duration the client controls.
+func (x *exchange) reauthorize() error {
+	switch {
+	case x.guard != nil:
+		return x.guard.Identify()
+	case x.unenforced:
+		return x.s.errIfEnforcing()
+	}
+	return nil
+}
+
 // onRevocation runs a callback on another goroutine when the request's token expires, is deleted or
 // no longer allows the route. Once the returned stop function has returned, the callback is not
-// running and will not be called. The exchange must have a guard.
+// running and will not be called.
 func (x *exchange) onRevocation(revoked func(error)) (stop func()) {
 	stopped := make(chan struct{})
 	var watching sync.WaitGroup
@@ -52,13 +64,8 @@ func (x *exchange) whileAuthorized(ctx context.Context, wait func(context.Contex
 }
 
 // uploadBody returns the request body for a long upload. Reading fails once the token is revoked, even if the client has
-// stopped sending.
-func (x *exchange) uploadBody() io.Reader {
-	if x.guard == nil {
-		return x.r.Body
-	}
-	return authorizedBody{x}
-}
+// stopped sending, or once ACLs are turned on.
+func (x *exchange) uploadBody() io.Reader { return authorizedBody{x} }
 
 // stalledUpload is how long a read of an upload may block before the token is watched. The watch costs
 // more than most reads, and the token is checked after each read anyway.
@@ -68,7 +75,7 @@ type authorizedBody struct{ x *exchange }
 
 func (b authorizedBody) Read(p []byte) (int, error) {
 	x := b.x
-	if err := x.guard.Identify(); err != nil {
+	if err := x.reauthorize(); err != nil {
 		return 0, err
 	}
 	var revoked error
@@ -87,7 +94,7 @@ func (b authorizedBody) Read(p []byte) (int, error) {
 	if revoked != nil {
 		return 0, revoked
 	}
-	if err := x.guard.Identify(); err != nil {
+	if err := x.reauthorize(); err != nil {
 		return 0, err
 	}
 	return n, err

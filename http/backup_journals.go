@@ -52,10 +52,8 @@ func (s *Server) getJournalChanges(x *exchange) error {
 	}
 	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
 	// The call may have blocked, so check the token again.
-	if err == nil && x.guard != nil {
-		_, err = x.guard.BackupWriter(io.Discard).Write(nil)
-	} else if err == nil {
-		err = s.errIfEnforcing()
+	if err == nil {
+		err = x.reauthorize()
 	}
 	if err != nil {
 		return err
@@ -84,9 +82,6 @@ func (s *Server) getJournalBase(x *exchange) error {
 			h := x.w.Header()
 			h["Content-Type"], h["X-Holdfast-Base"] = kindGzip, []string{string(text)}
 			x.beginStream()
-			if x.guard != nil {
-				return x.guard.BackupWriter(streamWriter{x})
-			}
 			return streamWriter{x}
 		})
 	}

@@ -44,10 +44,14 @@ func (s *Server) getSnapshot(x *exchange) error {
 	}
 }
 
-// streamWriter writes a response without buffering, and renews the write deadline for each write.
+// streamWriter writes a response without buffering, for as long as the request is authorized. It renews the
+// write deadline for each write.
 type streamWriter struct{ x *exchange }
 
 func (w streamWriter) Write(b []byte) (int, error) {
+	if err := w.x.reauthorize(); err != nil {
+		return 0, err
+	}
 	w.x.extendWriteDeadline()
 	return w.x.w.Write(b)
 }

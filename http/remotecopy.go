@@ -39,6 +39,7 @@ func (x *exchange) serveRemoteCopy(r *remotecopy.Request) (*remotecopy.Reply, er
 		return nil, err
 	}
 	t := x.s.CopyServer(a)
+	t.Node = x.s.untilEnforced
 	if g := x.guard; g != nil {
 		t.Node = meteredStore{x.s.unguarded, x}
 		t.Who = func(context.Context) (*acl.Identity, error) {

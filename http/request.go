@@ -68,6 +68,8 @@ type exchange struct {
 	// ownGuard is the storage that the guard field points to. Keeping it in the pooled exchange
 	// saves an allocation.
 	ownGuard tokenGuard
+	// unenforced is set if the request began while ACLs were off.
+	unenforced bool
 
 	memory bodyMemory
 

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -45,8 +46,13 @@ func (x *exchange) readValue(key string) ([]byte, error) {
 }
 
 // readBody is readLimitedBody with a fixed error text and hint for a body that is too large.
+// It then authorizes the request again, because not every handler acts through x.store.
 func (x *exchange) readBody(limit int64, text, hint string) ([]byte, error) {
-	return x.readLimitedBody(limit, func(sizes string) error { return tooLarge(text+" ("+sizes+")", hint) })
+	body, err := x.readLimitedBody(limit, func(sizes string) error { return tooLarge(text+" ("+sizes+")", hint) })
+	if err != nil {
+		return nil, err
+	}
+	return body, x.reauthorize()
 }
 
 // readLimitedBody reads the whole body. If the body exceeds limit bytes, it returns the result of
@@ -154,8 +160,8 @@ func valueTooLarge(key, sizes string) error {
 
 // brokenBody converts an error from reading the body to an error for the client.
 func (x *exchange) brokenBody(err error) error {
-	if p, ok := asProblem(err); ok { // the token was revoked
-		return p
+	if _, ok := asProblem(err); ok || errors.Is(err, command.ErrNotReady) { // from reauthorize
+		return err
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return &problem{

@@ -82,7 +82,7 @@ func (rs *Restorer) Restore(ctx context.Context, snapshotFile io.Reader) (revisi
 		if err = rs.upToDate(ctx); err == nil {
 			digest, err = request.RestrictionsDigest(rs.state)
 		}
-		return err
+		return cmp.Or(err, rs.checkAuthorized(ctx))
 	}
 	err = rs.state.SpoolRestore(ctx, snapshotFile, ready, func(snapshotFile io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error {
 		c := command.Restore{ID: restorePrefix(rs.ID) + rand.Text() + request.DigestMark + digest}
@@ -110,6 +110,24 @@ func (rs *Restorer) Restore(ctx context.Context, snapshotFile io.Reader) (revisi
 		return err
 	})
 	return revision, err
+}
+
+// checkAuthorized rejects a restore that began while ACLs were off if they are on now. The digest of the
+// restrictions, which must be taken first, reveals a later change.
+func (rs *Restorer) checkAuthorized(ctx context.Context) error {
+	if p := command.ProofOf(ctx); p == nil || p.Checked {
+		return nil
+	}
+	v, err := rs.state.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	setting, _, err := command.ReadACLSetting(v)
+	if setting.Mode.Enforces() {
+		return command.ErrNotReady.With("it has begun to enforce ACLs, so repeat the request")
+	}
+	return err
 }
 
 // restorePrefix begins the IDs of a member's restores.
