@@ -28,7 +28,7 @@ var (
 )
 
 // maxUnpublished limits the time for which a cache collects a backlog of changes before it shows them.
-const maxUnpublished = 30 * time.Second
+const maxUnpublished = time.Second
 
 // needsReload reports whether err is no failure of the cluster, but calls for a new listing.
 func needsReload(err error) bool {

@@ -225,7 +225,7 @@ func (s *Server) getChanges(x *exchange) error {
 			continue
 		}
 		if mayHold && c.count > 0 {
-			switch outcome, _, err := x.awaitBacklog(opts, info, c.at, deadline); {
+			switch outcome, err := x.awaitBacklog(opts, info, c.at, deadline); {
 			case err != nil:
 				return err
 			case outcome == holdEnded:

@@ -26,7 +26,7 @@ import (
 //   - A consistent response includes every write acknowledged before the request. A default
 //     response may miss only the last 100 ms.
 //   - A query is woken: it does not return long after the node had the change that it was waiting
-//     for. A learner or an edge that is behind may first catch up, within the query's wait and 30 s.
+//     for. A learner or an edge that is behind may first wait 1.5 s for more changes.
 //   - At the end, every watcher soon sees the final value.
 type Watches struct{}
 
@@ -46,7 +46,7 @@ const (
 	// holdAbove is the staleness above which a learner or an edge may hold changes back.
 	holdAbove = 3 * time.Second
 	// maxHold is how long it may do so.
-	maxHold = 30 * time.Second
+	maxHold = 1500 * time.Millisecond
 )
 
 // Wait is the Op.In of a blocking query that waits for an index above Index. Mode is the effective
@@ -239,7 +239,7 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 			if responses[o.Incarnation()] == nil {
 				responses[o.Incarnation()] = &watchedNode{}
 			}
-			responses[o.Incarnation()].add(o, past)
+			responses[o.Incarnation()].add(o)
 		}
 	}
 	acknowledged.prepare()
@@ -300,38 +300,31 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 // watchedNode records one node's responses to blocking queries.
 type watchedNode struct {
 	nodeResponses
-	// caughtUp has the revisions at which the node was not behind, and delivered the changes with which it
-	// has woken a stale query. The node holds neither back.
-	caughtUp, delivered watermark
+	// caughtUp has the revisions at which the node was not behind. It does not hold them back.
+	caughtUp watermark
 }
 
-func (n *watchedNode) add(o history.Op, past *keyHistory) {
-	in, seen := o.In.(Wait), o.Out.(WaitResult)
+func (n *watchedNode) add(o history.Op) {
+	seen := o.Out.(WaitResult)
 	n.nodeResponses.add(o, seen.Applied)
 	if !seen.Behind {
 		n.caughtUp.add(o.Return, seen.Applied)
-	} else if in.Mode == stale && in.Index >= max(past.From, 1) && o.Return-o.Call < in.For {
-		if wake := past.next(in.Target, in.Index); wake <= seen.Index {
-			n.delivered.add(o.Return, wake)
-		}
 	}
 }
 
 func (n *watchedNode) prepare() {
 	n.nodeResponses.prepare()
 	n.caughtUp.prepare()
-	n.delivered.prepare()
 }
 
 // due returns the time from which the node had the change at index wake, and no reason to hold it back from the
 // query o. It returns math.MaxInt64 if the responses show no such time.
 func (n *watchedNode) due(o history.Op, wake uint64) time.Duration {
 	had := max(n.applied.first(wake), o.Call)
-	released := min(n.caughtUp.first(wake), n.delivered.first(o.Out.(WaitResult).Index))
-	// Each limit counts from a response, because a frozen node starts no timer.
+	released := n.caughtUp.first(wake)
+	// The hold counts from a response, because a frozen node starts no timer.
 	if running := n.firstResponseAfter(had); running < math.MaxInt64 {
-		wait := o.In.(Wait).For
-		released = min(released, running+maxHold, n.firstResponseAfter(o.Call)+wait+wait/16)
+		released = min(released, running+maxHold)
 	}
 	return max(had, released)
 }

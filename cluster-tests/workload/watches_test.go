@@ -122,18 +122,13 @@ func TestWatchesCheck_BoundsAHoldBack(t *testing.T) {
 	one, two := changed(2, aKey, "0.0", "", 0), changed(4, aKey, "0.1", "", 0)
 	missed := []string{"missed wake-up"}
 	for name, c := range map[string]struct {
-		// The query waits for the second change. Meanwhile another client reads it every second, with this index.
-		wait, woken, behindUntil time.Duration
-		index                    uint64
-		kinds                    []string
+		// The query waits for the second change. Meanwhile another client reads it every second.
+		woken, behindUntil time.Duration
+		kinds              []string
 	}{
-		"until the node has caught up":   {60_000, 20_000, 20_000, 0, nil},
-		"after the node has caught up":   {60_000, 20_000, 10_000, 0, missed},
-		"for the longest hold":           {60_000, 30_000, 90_000, 0, nil},
-		"beyond the longest hold":        {60_000, 40_000, 90_000, 0, missed},
-		"for the whole wait":             {15_000, 15_900, 90_000, 0, nil},
-		"beyond the wait":                {5_000, 14_000, 90_000, 0, missed},
-		"while others are woken with it": {60_000, 20_000, 90_000, 2, missed},
+		"for the longest hold":      {7_000, 90_000, nil},
+		"beyond the longest hold":   {9_000, 90_000, missed},
+		"at a node that is in sync": {7_000, 0, missed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			result := func(at time.Duration, applied uint64) WaitResult {
@@ -141,10 +136,10 @@ func TestWatchesCheck_BoundsAHoldBack(t *testing.T) {
 			}
 			var m testHistory
 			m.op(0, 1, "edit", []Edit{{Target: aKey, Value: "0.0"}}, uint64(2))
-			m.op(3, c.woken, "wait", Wait{aKey, stale, 2, c.wait * time.Millisecond}, result(c.woken, 20))
+			m.op(3, c.woken, "wait", Wait{aKey, stale, 2, time.Minute}, result(c.woken, 20))
 			m.op(4, 5, "edit", []Edit{{Target: aKey, Value: "0.1"}}, uint64(4))
 			for at := time.Duration(10); at < c.woken; at += 1000 {
-				m.op(at, at+1, "wait", Wait{aKey, stale, c.index, time.Minute}, result(at, 4))
+				m.op(at, at+1, "wait", Wait{aKey, stale, 0, time.Minute}, result(at, 4))
 			}
 			m.op(c.woken-2, c.woken-1, "edit", []Edit{{Target: "watches/1/0", Value: "0.2"}}, uint64(20))
 			m.addLogs(one, two, changed(20, "watches/1/0", "0.2", "", 0))

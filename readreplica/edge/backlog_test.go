@@ -14,7 +14,7 @@ import (
 
 // followVersion calls see with each value of app/version that the different kinds of followers get at a node.
 func (h *host) followVersion(ctx context.Context, running *sync.WaitGroup, see func(who, value string)) {
-	for _, wait := range []time.Duration{7 * time.Second, time.Minute} {
+	for _, wait := range []time.Duration{25 * time.Second, time.Minute} {
 		running.Go(func() {
 			for index := uint64(0); ctx.Err() == nil; {
 				r, meta, err := h.kv().Get(ctx, "app/version", client.Block(index, wait))
@@ -84,7 +84,7 @@ func TestBlockingQueries_SkipAVersionThatWasRolledBackWhileTheSiteWasAway(t *tes
 				n1.fill("app/data/", 2500, 2000) // more than one list of changes
 				n1.put("app/version", "restored")
 				time.Sleep(away)
-				w.throttle("east", 2<<20)
+				w.throttle("east", 16<<20)
 				w.heal()
 				w.within(settleTime, "all have the restored version", allSee("restored"))
 			})
@@ -92,24 +92,37 @@ func TestBlockingQueries_SkipAVersionThatWasRolledBackWhileTheSiteWasAway(t *tes
 	}
 }
 
-func TestBlockingQueries_EndInTimeAndStayMonotonicDuringABacklog(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		index := n1.put("key", "old")
-		h := w.startEdge("shop")
-		w.cutOff("shop")
-		n1.put("key", "new")
-		n1.fill("data/", 1000, 2000)
-		w.throttle("shop", 16<<10)
-		time.AfterFunc(6*time.Second, w.heal)
-		r, meta, err := h.kv().Get(w.ctx, "key", client.Block(index, 20*time.Second))
-		if string(r.Value) != "old" || meta.Index != index || meta.Staleness < 20*time.Second {
-			w.Errorf("a query from before the backlog got %q, %+v, %v", r.Value, meta, err)
-		}
-		h.expect("key", "new")
-		h.expect("key", "new", client.Block(index, time.Second))
-		w.within(30*time.Second, "the edge gives up", func() bool { return h.get("key", client.Block(index, time.Minute)) == "new" })
-	})
+func TestBlockingQueries_GetAValueSoonAfterTheirNodeServesIt(t *testing.T) {
+	for _, link := range []string{"trickles", "fails again"} {
+		t.Run(link, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHome(1)
+				n1.put("app/version", "old")
+				h := w.startEdge("shop")
+				var running sync.WaitGroup
+				defer running.Wait()
+				ctx, cancel := context.WithCancel(w.ctx)
+				defer cancel()
+				var last sync.Map
+				h.followVersion(ctx, &running, func(who, value string) { last.Store(who, value) })
+				w.cutOff("shop")
+				n1.put("app/version", "new")
+				n1.fill("data/", 1000, 2000)
+				w.throttle("shop", 16<<10)
+				time.AfterFunc(6*time.Second, w.heal)
+				w.awaitValue(settleTime, "app/version", "new", h)
+				if link == "fails again" {
+					w.cutOff("shop")
+				}
+				time.Sleep(2 * time.Second)
+				for who, value := range last.Range {
+					if value != "new" {
+						w.Errorf("%s has %q", who, value)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestBlockingQueries_AreNotDelayedAtAnIdleSite(t *testing.T) {

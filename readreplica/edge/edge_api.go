@@ -41,7 +41,7 @@ func (e *Edge) Read(ctx context.Context, o command.ReadOptions, fn func(command.
 }
 
 // HoldBack is as readreplica.Reader.HoldBack.
-func (e *Edge) HoldBack(o command.ReadOptions, info command.ReadInfo, index uint64) (ended <-chan struct{}, settled command.ReadInfo) {
+func (e *Edge) HoldBack(o command.ReadOptions, info command.ReadInfo, index uint64) (ended <-chan struct{}) {
 	return e.reader.HoldBack(o, info, index)
 }
 

@@ -151,7 +151,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	}
 	source.c, source.inherited = c, flags.inherit(os.Environ(), token)
 	defer source.close()
-	source.confirmer = hooks.Confirmer{Client: c, Prefix: flags.prefixes[0], Required: flags.hooks.Any()}
+	source.confirmer = hooks.Confirmer{Required: flags.hooks.Any()}
 	versions := &versions{hooks: &flags.hooks, log: source.log, retry: make(chan struct{}, 1)}
 	if flags.follows() {
 		flags.hooks.Inherit(token, source.log)

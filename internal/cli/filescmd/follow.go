@@ -148,7 +148,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	if f.client, r.opts, err = f.reads.Open(cmd, &f.conn); err != nil {
 		return err
 	}
-	r.confirmer = hooks.Confirmer{Client: f.client, Prefix: prefixes[0], Required: f.hooks.Any()}
+	r.confirmer = hooks.Confirmer{Required: f.hooks.Any()}
 	if f.hooks.Any() {
 		err = r.openInstaller()
 	} else {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -110,34 +107,19 @@ func TestReporter_RepeatsOnlyWhatHolds(t *testing.T) {
 	})
 }
 
-func TestConfirmer_WithoutHooksWaitsOnlyForACatchUp(t *testing.T) {
-	for _, status := range []string{"catching-up", "cut-off"} {
-		var restricted atomic.Bool
-		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			switch {
-			case r.URL.Path != "/v1/replica/status":
-				w.Header().Set("X-Consul-KnownLeader", fmt.Sprint(status == "catching-up"))
-				fmt.Fprint(w, "[]")
-			case restricted.Load():
-				w.WriteHeader(http.StatusForbidden)
-			default:
-				fmt.Fprintf(w, `{"Status":%q}`, status)
-			}
-		}))
-		t.Cleanup(node.Close)
-		c, err := client.New(client.Config{Addresses: []string{node.URL}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, required := range []bool{false, true, false} {
-			restricted.Store(i == 2)
-			confirmer := Confirmer{Client: c, Required: required}
-			err := confirmer.Confirm(t.Context(), func(context.Context) error { return command.ErrNoLeader })
-			if (err != nil) != (required || status == "catching-up") {
-				t.Errorf("%s, required %v: %v", status, required, err)
+func TestConfirmer_HoldsAChangeBackOnlyIfRequired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, required := range []bool{false, true} {
+			confirmer, began := Confirmer{Required: required}, time.Now()
+			err := confirmer.Confirm(t.Context(), func(ctx context.Context) error {
+				<-ctx.Done()
+				return ctx.Err()
+			})
+			if took := time.Since(began); (err != nil) != required || !required && took > time.Second {
+				t.Errorf("required %v: %v after %v", required, err, took)
 			}
 		}
-	}
+	})
 }
 
 func TestReporter_CloseSilencesAWatchWithoutHidingAFailure(t *testing.T) {
