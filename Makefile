@@ -83,7 +83,7 @@ bench-migrate: bin/peers/etcd ## measure mirroring from a real etcd under load
 
 bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy use on another
 	go test -p 1 -run '^$$' -bench Accounting ./http ./node/internal/ledger
-	go test -run '^TestMeasure(Quotas|Neighbors)$$' -count 1 -timeout 20m -v ./cluster-tests/benchmarks -measure
+	go test -run '^TestMeasure(Quotas|Neighbors)$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure
 
 .PHONY: bench-login
 bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens

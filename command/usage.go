@@ -161,7 +161,7 @@ type OwnerUsage struct {
 type ClientUsage struct {
 	OwnerInfo
 	Requests float64
-	// Cost is measured in ordinary requests. Delayed counts waits because of that cost, and Rejected the
+	// Cost is measured in ordinary requests. Delayed counts waits for other teams, and Rejected the
 	// requests that exceeded a rate, a quota or a share.
 	Cost, Delayed, Rejected float64
 }

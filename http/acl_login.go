@@ -80,11 +80,8 @@ func (s *Server) postLogin(x *exchange) error {
 	}
 	if err != nil {
 		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
-		limited := errors.Is(err, command.ErrTooManyRequests)
-		if limited {
+		if errors.Is(err, command.ErrTooManyRequests) {
 			x.setHeader("Retry-After", "1")
-		}
-		if limited || s.cfg.Meter.Contended(0) { // a failed login has no owner to charge
 			x.delayRejection()
 		}
 		return err
@@ -191,7 +188,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 	}
 	secret, term := newUUID(), s.status.Status().Term
 	unbound := newLoginToken(m, claims, l, secret)
-	if err := s.admitLogin(ctx, &unbound); err != nil {
+	if err := s.admitLogin(&unbound); err != nil {
 		return nil, err
 	}
 	var (

@@ -17,7 +17,7 @@ import (
 )
 
 // tokenGuard is the guard of one request. It resolves the request's token and keeps it current while
-// the request runs. It also paces the client's writes, and redacts errors that could name hidden keys.
+// the request runs. It also makes large writes give way, and redacts errors that could name hidden keys.
 type tokenGuard struct {
 	guard.Guard
 	x *exchange
@@ -325,7 +325,7 @@ func (s *Server) readTokens(ctx context.Context, newest bool, fn func(command.Vi
 
 // Propose implements guard.Store.
 func (g *tokenGuard) Propose(ctx context.Context, c command.Command) (command.Result, error) {
-	return g.x.proposePaced(ctx, c, func() (command.Result, error) { return g.Guard.Propose(ctx, c) })
+	return g.x.proposeShared(ctx, c, func() (command.Result, error) { return g.Guard.Propose(ctx, c) })
 }
 
 // Submit implements guard.Client.
@@ -368,14 +368,6 @@ func (g *tokenGuard) readFuture(ctx context.Context, o command.ReadOptions, fn f
 		return err
 	})
 	return info, err
-}
-
-// Evaluate implements guard.Client.
-func (g *tokenGuard) Evaluate(v command.View, fn func(command.View) error) error {
-	if g.x.scans {
-		defer g.x.oweTime(time.Now())
-	}
-	return fn(v)
 }
 
 // Export implements guard.Store.

@@ -446,6 +446,7 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 		if u.req.Brief {
 			u.line(struct{ Progress command.UndoProgress }{progress})
 		}
+		defer u.x.betweenPages()
 		if err := u.send(); err != nil || u.x.s.stopping.Err() == nil {
 			return err
 		}
@@ -528,7 +529,7 @@ func (u *undoRun) line(v any) {
 func (u *undoRun) send() error {
 	defer u.x.resetReply()
 	u.x.extendWriteDeadline()
-	defer u.x.payForPiece(len(u.x.out))
+	u.x.chargePiece(len(u.x.out))
 	return cmp.Or(u.x.write(u.x.out), nethttp.NewResponseController(u.x.w).Flush())
 }
 

@@ -262,9 +262,9 @@ func BenchmarkAccounting(b *testing.B) {
 				whole, began = whole+time.Since(began), time.Now()
 				for range turn {
 					if _ = x.openAccount(rt); body != "" {
-						_, _ = x.proposePaced(ctx, put, func() (command.Result, error) { return command.Result{}, nil })
+						_, _ = x.proposeShared(ctx, put, func() (command.Result, error) { return command.Result{}, nil })
 					}
-					x.payForReply(512)
+					x.charge(512 * costOfSentByte)
 				}
 				accounting += time.Since(began)
 			}

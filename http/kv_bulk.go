@@ -700,6 +700,7 @@ func (e *export) record(r command.Record) error {
 	}
 	e.count++
 	if len(x.out) >= streamPiece {
+		defer x.betweenPages()
 		return e.send()
 	}
 	return nil
@@ -730,7 +731,7 @@ func (e *export) send() error {
 	}
 	x.extendWriteDeadline()
 	_, err := x.w.Write(x.out)
-	x.payForPiece(2 * len(x.out)) // an export reads without a view, so this includes its scan
+	x.chargePiece(len(x.out))
 	x.out = x.out[:0]
 	return err
 }

@@ -99,7 +99,6 @@ func (c *changes) nextHeader() {
 
 // getHistory serves GET /v1/history/KEY. It lists the retained changes of a key, newest first.
 func (s *Server) getHistory(x *exchange) error {
-	x.takeTurn()
 	if x.q.has(paramRecurse) && x.q.has(paramIn) {
 		return s.getPrefixOfBackup(x)
 	}
@@ -170,9 +169,6 @@ func (s *Server) getHistory(x *exchange) error {
 // getChanges serves GET /v1/changes/PREFIX. It lists the changes of all keys under a prefix, oldest
 // first, in whole revisions.
 func (s *Server) getChanges(x *exchange) error {
-	if !x.q.has(paramStream) {
-		x.takeTurn()
-	}
 	prefix := x.pathArg()
 	// Mark the response even if no unreadable key exists now, because such a key may have been
 	// deleted or may be written later.
@@ -198,7 +194,7 @@ func (s *Server) getChanges(x *exchange) error {
 		return err
 	}
 	var index uint64 // the response is complete up to this revision
-	deadline := x.start.Add(opts.Wait)
+	deadline, paused := x.start.Add(opts.Wait), false
 	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.q.has(paramTo); ; {
 		info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 			x.clusterHeader(v.Cluster().ID)
@@ -216,6 +212,10 @@ func (s *Server) getChanges(x *exchange) error {
 		}
 		if err != nil {
 			return x.failRead(&info, err)
+		}
+		if !paused && x.pausedAfterRead() {
+			paused = true
+			continue
 		}
 		if waiting && c.count == 0 && c.next <= c.to {
 			// There are no matching changes before c.next, so they need not be searched again. Read

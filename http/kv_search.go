@@ -79,6 +79,7 @@ func (s *Server) getSearch(x *exchange) error {
 	if err != nil {
 		return err
 	}
+	x.betweenPages()
 	info, err := x.store.Read(x.r.Context(), opts, func(command.View) error { return nil })
 	fill(&revision, info.Revision)
 	reached := searchProgress{after: wanted.resumeAfter(x.q.get(paramAfter))}
@@ -106,15 +107,15 @@ func (s *Server) getSearch(x *exchange) error {
 	x.markHiddenKeys(wanted.prefix, revision)
 	x.w.Header()["Content-Type"] = kindNDJSON
 	x.begin(nethttp.StatusOK)
-	defer func() { x.payForPiece(len(x.out)) }()
 	for {
+		x.chargePiece(len(x.out))
 		x.extendWriteDeadline()
 		if x.write(x.out) != nil || reached.Done || x.r.Context().Value(headKey{}) != nil {
 			return nil
 		}
 		// If the client is gone, the next write fails.
 		_ = nethttp.NewResponseController(x.w).Flush()
-		x.payForPiece(len(x.out))
+		x.betweenPages()
 		if cmp.Or(x.r.Context().Err(), s.stopping.Err()) != nil || nextPage() != nil {
 			panic(nethttp.ErrAbortHandler)
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/http/internal/kvjson"
-	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 const (
@@ -206,7 +205,6 @@ func (t *txn) reserve() (release func(), err error) {
 		// A local read error is ignored, because the transaction may still succeed on the leader.
 		return func() {}, nil
 	}
-	x.pay(x.r.Context(), costOfWrittenByte/4*share.Cost(size), maxPacing) // all other writes wait while the state machine reads this
 	return x.acquire(x.s.responseMemory, min(size, command.MaxAnswer), errNoResponseMemory)
 }
 

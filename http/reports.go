@@ -68,7 +68,6 @@ func (s *Server) putReport(x *exchange) error {
 		return err
 	}
 	e.Revision = info.Revision
-	x.endTurn()
 	delivered, err := s.cfg.Reports.PutReport(x.r.Context(), e, ttl)
 	if errors.Is(err, sitereport.ErrFull) {
 		return &problem{
@@ -130,7 +129,6 @@ func (s *Server) getReports(x *exchange) error {
 	if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, checkReportSupport); err != nil {
 		return err
 	}
-	x.endTurn()
 	all, err := s.cfg.Reports.ListReports(x.r.Context(), x.root()+prefix)
 	visible := []command.SiteReport{}
 	for _, r := range all {

@@ -4,7 +4,6 @@ import (
 	nethttp "net/http"
 	"runtime/debug"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -73,14 +72,9 @@ type exchange struct {
 
 	memory bodyMemory
 
-	// user and account are zero unless the request has a valid token. owed is the share.Cost that it has yet to
-	// pay, and scans is set if its reads may visit many keys.
-	user         share.User
-	account      *share.Account
-	owed         atomic.Int64
-	scans        bool
-	hasTurn      bool        // see takeTurn
-	paidForWrite atomic.Bool // the cost of the body is paid
+	// user and account are zero unless the request has a valid token.
+	user    share.User
+	account *share.Account
 
 	read keyRead
 	// known is the index that the client of a blocking query has already seen. The query waits for
@@ -243,12 +237,7 @@ func (x *exchange) release() {
 	x.s, x.store, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
 	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
 	x.ownGuard, x.changes = tokenGuard{}, nil
-	if x.account != nil {
-		x.endTurn()
-		x.paidForWrite.Store(false)
-		x.user, x.account, x.scans = share.User{}, nil, false
-		x.owed.Store(0)
-	}
+	x.user, x.account = share.User{}, nil
 	x.read.clear()
 	x.compact = false
 	x.known, x.pending, x.indenter, x.lateStatus, x.overQuota = 0, pending{}, nil, 0, false

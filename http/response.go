@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 // resetReply discards the buffered response body.
@@ -47,7 +48,7 @@ func (x *exchange) reply(status int, kind []string) error {
 	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
 		x.setHeader("Content-Length", strconv.FormatInt(size, 10))
 	}
-	x.payForReply(size)
+	x.charge(costOfSentByte * share.Cost(size))
 	x.begin(status)
 	for _, b := range x.more {
 		if x.write(b) != nil {
@@ -98,7 +99,6 @@ func (x *exchange) replyStatus(status int, v any) error {
 
 // replyEmpty sends a status and headers only.
 func (x *exchange) replyEmpty(status int) error {
-	x.payForReply(0)
 	x.begin(status)
 	x.w.WriteHeaderNow()
 	return nil

@@ -39,10 +39,11 @@ func (x *exchange) stream(next func() error) error {
 		if x.extendWriteDeadline(); x.write(x.out) != nil {
 			return nil // the client is gone
 		}
-		if x.payForPiece(len(x.out)); !x.read.hasNextPage {
+		if x.chargePiece(len(x.out)); !x.read.hasNextPage {
 			x.endIndented()
 			return nil
 		}
+		x.betweenPages()
 		x.read.from = x.read.to
 		if err := next(); err != nil {
 			x.log().Debug("streaming response was interrupted", "path", x.r.URL.Path, "error", err)

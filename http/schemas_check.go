@@ -116,7 +116,6 @@ func (x *exchange) validateValue(schemas *valueschema.Set, key string, value []b
 		x.identity().Sign(&author)
 		ctx = command.WithAuthor(ctx, &author)
 	}
-	defer x.oweTime(time.Now())
 	err := schemas.Validate(ctx, x.root()+key, value)
 	if v, ok := err.(*command.Violation); ok {
 		v.Key = key

@@ -257,7 +257,6 @@ func (s *Server) getSession(x *exchange) error {
 
 // getSessions serves GET /v1/session/list.
 func (s *Server) getSessions(x *exchange) error {
-	x.takeTurn()
 	x.edgeHeader()
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error { return v.Sessions(give) })
 }
@@ -271,7 +270,6 @@ func (s *Server) getNodeSessions(x *exchange) error {
 	if err := x.checkNodeIsAtSite(name); err != nil {
 		return err
 	}
-	x.takeTurn()
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error {
 		return v.Sessions(func(session command.Session) bool { return session.Node != name || give(session) })
 	})

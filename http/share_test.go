@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http/httptest"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -69,48 +68,11 @@ func TestConnections_WithoutATokenGiveWayFirst(t *testing.T) {
 	})
 }
 
-func TestCost_SlowsDownOnlyLargeRequestsOfCompetingTeams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newGuarded(t)
-		var policy struct{ ID string }
-		var team struct{ SecretID string }
-		s.json(&policy, s.root, "PUT", "/v1/acl/policy", `{"Name": "team", "Rules": "key_prefix \"\" { policy = \"write\" }"}`)
-		s.json(&team, s.root, "PUT", "/v1/acl/token", `{"Policies": [{"Name": "team"}], "RateLimit": 200}`)
-		large := strings.Repeat("v", 500_000)
-		slowed := func(secret, method, path, body string) bool {
-			began := time.Now()
-			for i := 0; i < 30 && time.Since(began) == 0; i++ {
-				if w := ask(t, s, method, path, body, "X-Consul-Token", secret); w.Code != 200 {
-					t.Fatalf("%s %s: %d %s", method, path, w.Code, w.Body)
-				}
-			}
-			return time.Since(began) > 0
-		}
-		if slowed(team.SecretID, "PUT", "/v1/kv/a/1", large) || slowed(s.root, "PUT", "/v1/kv/a/2", large) {
-			t.Error("a lone team or an administrator was slowed down")
-		}
-		for line, body := range map[string]string{
-			"PUT /v1/kv/a/1": large, "PUT /v1/bulk/": `{"key":"b","value":"` + large + `"}`, "GET /v1/kv/a/1": "", "GET /v1/kv/a/?recurse": "", "GET /v1/bulk/a/": "",
-		} {
-			time.Sleep(time.Minute)
-			slowed(s.root, "PUT", "/v1/kv/k", "")
-			method, path, _ := strings.Cut(line, " ")
-			if !slowed(team.SecretID, method, path, body) || slowed(team.SecretID, "PUT", "/v1/kv/heartbeat", "1") {
-				t.Errorf("%s was not slowed down, or has delayed a small write", line)
-			}
-			began := time.Now()
-			if slowed(team.SecretID, "PUT", "/v1/kv/heartbeat?ttl=2s", large[:10_000]); time.Since(began) > time.Second/2 {
-				t.Errorf("%s has delayed a large heartbeat by %v", line, time.Since(began))
-			}
-		}
-	})
-}
-
 func TestLogin_CountsTowardTheRateOfItsSubject(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGuarded(t)
 		logIn := func(subject string) error {
-			return s.admitLogin(t.Context(), &acl.Token{Accessor: newUUID(), RateGroup: subject, RateLimit: 1})
+			return s.admitLogin(&acl.Token{Accessor: newUUID(), RateGroup: subject, RateLimit: 1})
 		}
 		if first, second, other := logIn("a"), logIn("a"), logIn("b"); first != nil || other != nil || !errors.Is(second, command.ErrTooManyRequests) {
 			t.Error(first, second, other)

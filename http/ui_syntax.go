@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -20,14 +19,14 @@ func (s *Server) postYAML(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	x.takeTurn()
+	s.giveWay(x.r.Context(), x.identity(), nil)
 	// Limit concurrent parses, because a syntax tree is many times larger than its text.
 	if err := s.pageSlots.Acquire(x.r.Context(), x.user, 1); err != nil {
 		return err
 	}
 	problem := func() string {
 		defer s.pageSlots.Release(x.user, 1)
-		defer x.oweTime(time.Now())
+		defer x.beginLarge()()
 		return yamlProblem(text)
 	}()
 	return x.replyValue(struct{ Problem string }{problem})

@@ -40,7 +40,10 @@ func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 		return info, err
 	}
 	if x.known == 0 {
-		return x.readTarget(t, o, evaluate)
+		if info, err = x.readTarget(t, o, evaluate); err == nil && x.pausedAfterRead() {
+			return x.readTarget(t, o, evaluate)
+		}
+		return info, err
 	}
 	return x.blockRead(t, o, evaluate, index)
 }
@@ -158,7 +161,6 @@ func (x *exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 // returns an error if the token is revoked or the request is canceled. If the request waits for a
 // write, it also returns an error when the token no longer allows that write.
 func (x *exchange) sleep(changed, leaderless <-chan struct{}, write command.Command) error {
-	x.endTurn()
 	over := time.NewTimer(time.Until(x.pending.deadline))
 	defer over.Stop()
 	for {

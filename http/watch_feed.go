@@ -354,7 +354,7 @@ func (f *feedRequest) send(b []byte) error {
 	}
 	// A failed flush cancels the request's context.
 	_ = nethttp.NewResponseController(f.x.w).Flush()
-	f.x.payForPiece(len(b))
+	f.x.chargePiece(len(b))
 	return nil
 }
 

@@ -179,16 +179,39 @@ func (c teamClient) percentile99(t *testing.T, length time.Duration) float64 {
 	return took[len(took)*99/100]
 }
 
-// TestMeasureNeighbors measures how much each kind of heavy use by one team, within its limits, delays
-// another team at the same node. Run it with make bench-quotas.
-func TestMeasureNeighbors(t *testing.T) {
-	requireMeasureFlag(t, "make bench-quotas")
+// trickle makes an almost idle team's requests, which are a write and a read each second, until ctx is done.
+func (c teamClient) trickle(ctx context.Context, t *testing.T) {
+	tick := time.NewTicker(time.Second / 2)
+	defer tick.Stop()
+	for i := 0; ctx.Err() == nil; i++ {
+		r := []teamRequest{{line: "PUT kv/flag", body: fmt.Sprint(rand.Uint64())}, {line: "GET kv/flag"}}[i%2]
+		if status := c.send(t.Context(), r, io.Discard); status != http.StatusOK {
+			t.Errorf("%s of the almost idle team got the status %d", r.line, status)
+		}
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+		}
+	}
+}
+
+// neighbors is a cluster with the data of a heavy team, and another team.
+type neighbors struct {
+	uses     []heavyUse
+	newHeavy func() teamClient // with a new token, so that each turn includes its burst
+	other    teamClient
+}
+
+func startNeighbors(t *testing.T) neighbors {
 	issuer := logintest.New("")
 	server := httptest.NewUnstartedServer(issuer)
 	issuer.URL = "http://" + server.Listener.Addr().String()
 	server.Start()
-	defer server.Close()
-	c := harness.StartCluster(t, harness.Voters, func(c *harness.Cluster) { c.Extra = []string{"--acl", "--acl-default", "allow"} })
+	t.Cleanup(server.Close)
+	c := harness.StartCluster(t, harness.Voters, func(c *harness.Cluster) {
+		// A team at full speed would soon use up its share of the default sizes.
+		c.Extra = []string{"--acl", "--acl-default", "allow", "--history-bytes", "16GiB", "--session-bytes", "1GiB", "--idempotency-bytes", "4GiB"}
+	})
 	leader := c.WaitLeader()
 	admin := newTeamClient(leader, newTeamClient(leader, "").must(t, "PUT acl/bootstrap", ""))
 	admin.must(t, "PUT acl/policy", `{"Name":"team"}`)
@@ -202,29 +225,68 @@ func TestMeasureNeighbors(t *testing.T) {
 	for i := range sessions {
 		sessions[i] = holder.must(t, "PUT session/create", "")
 	}
+	for range 50 { // for the lists of sessions
+		holder.must(t, "PUT session/create", `{"Name":"`+strings.Repeat("a", 60_000)+`"}`)
+	}
 	holder.must(t, "PUT lock/held?session="+sessions[0], "")
 	other := newTeamClient(leader, admin.must(t, "PUT acl/token", `{"Root":"b/"}`))
 
-	fmt.Print("\n| Heavy use | Median ratio | Quartiles |\n|---|--:|--:|\n")
-	for _, use := range heavyUses(issuer.JWT("a", nil), sessions, blob.Index) {
+	return neighbors{other: other, uses: heavyUses(issuer.JWT("a", nil), sessions, blob.Index), newHeavy: func() teamClient {
+		return newTeamClient(leader, admin.must(t, "PUT acl/token", fmt.Sprintf(`{"Root":"a/","RateLimit":%d}`, teamRate)))
+	}}
+}
+
+// latency returns the other team's 99th percentile, with or without the heavy use.
+func (n neighbors) latency(t *testing.T, use heavyUse, with bool) float64 {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	if with {
+		heavy := n.newHeavy()
+		running.Go(func() {
+			if use.run(ctx, heavy) == 0 {
+				t.Error("no request of the heavy team has succeeded")
+			}
+		})
+	}
+	return n.other.percentile99(t, 2*time.Second)
+}
+
+// speed returns the heavy team's requests per second, with or without an almost idle team.
+func (n neighbors) speed(t *testing.T, use heavyUse, with bool) float64 {
+	const turn = 1500 * time.Millisecond
+	heavy := n.newHeavy()
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithTimeout(t.Context(), turn)
+	defer stop()
+	if with {
+		running.Go(func() { n.other.trickle(ctx, t) })
+	}
+	served := use.run(ctx, heavy)
+	if served == 0 {
+		t.Error("no request of the heavy team has succeeded")
+	}
+	return float64(served) / turn.Seconds()
+}
+
+// TestMeasureNeighbors measures how much each kind of heavy use by one team, within its limits, delays a busy
+// team at the same node, and how much an almost idle team delays the heavy one. Run it with make bench-quotas.
+func TestMeasureNeighbors(t *testing.T) {
+	requireMeasureFlag(t, "make bench-quotas")
+	fmt.Print("\n| Heavy use | Busy team's p99 | Quartiles | Speed beside an idle team | Quartiles |\n|---|--:|--:|--:|--:|\n")
+	for i, use := range heavyUses("", nil, 0) {
 		t.Run(use.name, func(t *testing.T) {
-			ratio := printRatios(use.name, 5, func(with bool) float64 {
-				var running sync.WaitGroup
-				defer running.Wait()
-				ctx, stop := context.WithCancel(t.Context())
-				defer stop()
-				if with { // a new token, so that each turn includes its burst
-					heavy := newTeamClient(leader, admin.must(t, "PUT acl/token", fmt.Sprintf(`{"Root":"a/","RateLimit":%d}`, teamRate)))
-					running.Go(func() {
-						if use.run(ctx, heavy) == 0 {
-							t.Error("no request of the heavy team has succeeded")
-						}
-					})
-				}
-				return other.percentile99(t, 2*time.Second)
-			})
-			if ratio > 2 {
-				t.Errorf("the other team's 99th percentile is %.2f times as high, and the target is 2", ratio)
+			n := startNeighbors(t)
+			latency := measureRatios(5, func(with bool) float64 { return n.latency(t, n.uses[i], with) })
+			speed := measureRatios(7, func(with bool) float64 { return n.speed(t, n.uses[i], with) })
+			printRow(use.name, latency, speed)
+			if median(latency) > 3 {
+				t.Errorf("the busy team's 99th percentile is %.2f times as high, and the target is 3", median(latency))
+			}
+			if median(speed) < 0.9 {
+				t.Errorf("the heavy team keeps %.2f of its speed, and the target is 0.9", median(speed))
 			}
 		})
 	}

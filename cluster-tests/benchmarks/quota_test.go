@@ -87,15 +87,27 @@ func setQuotas(c *harness.Cluster, api *client.Client, create bool) {
 	}
 }
 
-// printRatios prints a table row with the ratio of measure(true) to measure(false) over several rounds, and returns its median.
-func printRatios(name string, rounds int, measure func(with bool) float64) float64 {
-	var ratios []float64
+// printRatios prints a table row with the result of measureRatios.
+func printRatios(name string, rounds int, measure func(with bool) float64) {
+	printRow(name, measureRatios(rounds, measure))
+}
+
+// measureRatios returns the sorted ratios of measure(true) to measure(false) over several rounds.
+func measureRatios(rounds int, measure func(with bool) float64) (ratios []float64) {
 	for range rounds {
 		first := rand.N(2) == 0
 		of := map[bool]float64{first: measure(first), !first: measure(!first)}
 		ratios = append(ratios, of[true]/of[false])
 	}
 	slices.Sort(ratios)
-	fmt.Printf("| %s | %.2f | %.2f to %.2f |\n", name, median(ratios), ratios[rounds/4], ratios[rounds*3/4])
-	return median(ratios)
+	return ratios
+}
+
+// printRow prints a table row with the median and the quartiles of each sorted series.
+func printRow(name string, series ...[]float64) {
+	fmt.Printf("| %s |", name)
+	for _, s := range series {
+		fmt.Printf(" %.2f | %.2f to %.2f |", median(s), s[len(s)/4], s[len(s)*3/4])
+	}
+	fmt.Println()
 }

@@ -2,7 +2,6 @@ package share
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -11,15 +10,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Cost measures work.
+// Cost measures work for reports.
 type Cost int64
 
 // Request is the Cost of an ordinary request.
 const Request Cost = 1 << 16
 
 const (
-	// competesFor is how long an owner counts as active after a request for data.
-	competesFor = 10 * time.Second
 	// accountLife is the number of calls of Meter.Sample after which an unused account is forgotten. It
 	// outlasts the longest blocking query.
 	accountLife = 70
@@ -29,13 +26,10 @@ const (
 
 // Meter records which owners use one node. The zero value is ready to use.
 type Meter struct {
-	mu       sync.Mutex
-	accounts map[command.Owner]*Account
-	// active holds the two owners that have used data most recently, which shows for any owner whether it is alone.
-	active [2]struct {
-		owner command.Owner
-		at    time.Time
-	}
+	Priority Priority
+
+	mu        sync.Mutex
+	accounts  map[command.Owner]*Account
 	sampled   [2]time.Time // when the current and the previous interval began
 	resources []resource
 }
@@ -54,9 +48,6 @@ type Holdings interface {
 // Account holds the recent use that one owner has made of a node.
 type Account struct {
 	meter *Meter
-	owner command.Owner
-	pacer *Pacer
-	turn  chan struct{} // semaphore of size 1; see TakeTurn
 
 	// These fields are guarded by Meter.mu.
 	info      command.OwnerInfo
@@ -77,24 +68,13 @@ func (m *Meter) Register(name, unit string, parts ...Holdings) {
 	m.resources = append(m.resources, resource{name, unit, parts})
 }
 
-// Begin counts a request, and returns the account of its owner. Only an owner that uses data competes
-// with others, so that monitoring slows nobody down.
-func (m *Meter) Begin(info command.OwnerInfo, usesData bool, now time.Time) *Account {
+// Begin counts a request, and returns the account of its owner.
+func (m *Meter) Begin(info command.OwnerInfo) *Account {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	a := m.account(info)
-	if a.intervals[0].requests++; usesData {
-		m.markActive(a.owner, now)
-	}
+	a.intervals[0].requests++
 	return a
-}
-
-// Forwarded is like Begin for a write that another node has counted.
-func (m *Meter) Forwarded(info command.OwnerInfo) *Account {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.markActive(info.AccessorID.Owner(), time.Now())
-	return m.account(info)
 }
 
 func (m *Meter) account(info command.OwnerInfo) *Account {
@@ -104,56 +84,12 @@ func (m *Meter) account(info command.OwnerInfo) *Account {
 		if m.accounts == nil {
 			m.accounts, m.sampled = map[command.Owner]*Account{}, [2]time.Time{time.Now(), time.Now()}
 		}
-		a = &Account{meter: m, owner: owner, pacer: NewPacer(), turn: make(chan struct{}, 1)}
+		a = &Account{meter: m}
 		m.accounts[owner] = a
 	}
 	a.info, a.idle = info, 0
 	return a
 }
-
-func (m *Meter) markActive(owner command.Owner, now time.Time) {
-	if m.active[0].owner != owner {
-		m.active[1] = m.active[0]
-	}
-	m.active[0].owner, m.active[0].at = owner, now
-}
-
-// Active returns up to two owners that have used data within the last second.
-func (m *Meter) Active() (owners [2]command.Owner) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for i, a := range m.active {
-		if time.Since(a.at) < time.Second {
-			owners[i] = a.owner
-		}
-	}
-	return owners
-}
-
-// NoteActive records the result of Active at another node.
-func (m *Meter) NoteActive(owners [2]command.Owner) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, owner := range owners {
-		if owner != 0 {
-			m.markActive(owner, time.Now())
-		}
-	}
-}
-
-// Contended reports whether any other owner than the given one is active.
-func (m *Meter) Contended(owner command.Owner) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	other := m.active[0]
-	if other.owner == owner {
-		other = m.active[1]
-	}
-	return other.owner != 0 && time.Since(other.at) < competesFor
-}
-
-// Contended reports whether another owner is active.
-func (a *Account) Contended() bool { return a.meter.Contended(a.owner) }
 
 // Charge records work beyond that of an ordinary request.
 func (a *Account) Charge(cost Cost) {
@@ -169,57 +105,20 @@ func (a *Account) Reject() {
 	a.intervals[0].rejected++
 }
 
-// Delay records that an operation was held back.
-func (a *Account) Delay() {
-	a.meter.mu.Lock()
-	defer a.meter.mu.Unlock()
+// Delay records that an operation of an owner was held back.
+func (m *Meter) Delay(info command.OwnerInfo) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	a := m.account(info)
 	a.intervals[0].delayed, a.delayedAt = a.intervals[0].delayed+1, time.Now()
 }
 
-// DelayedWithin reports whether Delay was called within the last d.
+// DelayedWithin reports whether Meter.Delay was called within the last d.
 func (a *Account) DelayedWithin(d time.Duration) bool {
 	a.meter.mu.Lock()
 	defer a.meter.mu.Unlock()
 	return time.Since(a.delayedAt) < d
 }
-
-// Pace holds the owner's work to rate, in ordinary requests per second, while another owner is active. It
-// lets more through if an operation would otherwise wait for longer than the timeout, because a client that
-// gives up has in effect been rejected. It reports whether it has waited.
-func (a *Account) Pace(ctx context.Context, cost Cost, rate float64, timeout time.Duration) bool {
-	if !a.Contended() {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	gap := time.Duration(float64(cost) / float64(Request) / rate * float64(time.Second))
-	delayed, _ := a.pacer.Wait(ctx, func(waiters int64) time.Duration { return min(gap, timeout*3/4/time.Duration(waiters)) })
-	if delayed {
-		a.Delay()
-	}
-	return delayed
-}
-
-// TakeTurn makes the owner's operations of unknown cost run one at a time, so that each is paced before the next
-// begins. It gives up after the timeout, and much sooner if none is being paced. If it returns true, the caller must call EndTurn.
-func (a *Account) TakeTurn(ctx context.Context, timeout time.Duration) bool {
-	const unpaced = 200 * time.Millisecond
-	for began := time.Now(); ; {
-		select {
-		case a.turn <- struct{}{}:
-			return true
-		case <-ctx.Done():
-			return false
-		case <-time.After(unpaced):
-		}
-		if time.Since(began) >= timeout || a.pacer.waiters.Load() == 0 && !a.DelayedWithin(unpaced) {
-			return false
-		}
-	}
-}
-
-// EndTurn ends the turn that TakeTurn has granted.
-func (a *Account) EndTurn() { <-a.turn }
 
 // Sample begins a new interval. Reports cover that interval and the previous one.
 func (m *Meter) Sample(now time.Time) {

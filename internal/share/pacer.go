@@ -2,7 +2,6 @@ package share
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -14,34 +13,29 @@ const burst = time.Second
 
 // Pacer lets operations proceed in order, and leaves a gap after each that depends on its cost.
 type Pacer struct {
-	waiters atomic.Int64
-	turn    chan struct{} // semaphore of size 1
-	next    time.Time     // guarded by turn
+	turn chan struct{} // semaphore of size 1
+	next time.Time     // guarded by turn
 }
 
 // NewPacer returns an idle Pacer.
 func NewPacer() *Pacer { return &Pacer{turn: make(chan struct{}, 1)} }
 
-// Wait blocks until the gaps of all earlier operations have passed, and reports whether that took any time.
-// It then calls gap with the number of waiting operations, including this one. If ctx is done first, the
-// operation leaves no gap.
-func (p *Pacer) Wait(ctx context.Context, gap func(waiters int64) time.Duration) (delayed bool, err error) {
-	p.waiters.Add(1)
-	defer p.waiters.Add(-1)
+// Wait blocks until the gaps of all earlier operations have passed. If ctx is done first, the operation leaves no gap.
+func (p *Pacer) Wait(ctx context.Context, gap time.Duration) error {
 	select {
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
 	case <-ctx.Done():
-		return true, ctx.Err()
+		return ctx.Err()
 	}
 	wait := time.Until(p.next)
 	if wait > 0 && !retry.Sleep(ctx, wait) {
-		return true, ctx.Err()
+		return ctx.Err()
 	} else if wait < -burst {
 		p.next = time.Now().Add(-burst)
 	}
-	p.next = p.next.Add(gap(p.waiters.Load()))
-	return wait > 0, nil
+	p.next = p.next.Add(gap)
+	return nil
 }
 
 // LargestUrgent is the size of a value above which a lock is paced like any other write, because its delay loses nothing.

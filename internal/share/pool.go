@@ -1,8 +1,8 @@
 // Package share divides shared resources among the tokens and login subjects that use them.
 //
 // One rule, [Limit], applies to everything that can be held. A [Pool] counts what each owner holds, and
-// a [Semaphore] makes owners wait for it. Work cannot be held, so a [Pacer] spreads it over time. A
-// [Meter] records the requests of each owner at one node.
+// a [Semaphore] makes owners wait for it. [Priority] pauses large work that holds up other teams, and a [Pacer]
+// rations scarce history. A [Meter] records the requests of each owner at one node.
 package share
 
 import (

@@ -3,7 +3,6 @@ package share
 import (
 	"context"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,36 +71,12 @@ func TestSemaphore_ServesOwnersInTurn(t *testing.T) {
 
 func ownerInfo(n byte) command.OwnerInfo { return command.OwnerInfo{AccessorID: command.UUID{15: n}} }
 
-func TestAccount_IsPacedOnlyWhileAnotherOwnerUsesData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var m Meter
-		a := m.Begin(ownerInfo(1), true, time.Now())
-		want := func(when string, operations int, least, most time.Duration) {
-			began := time.Now()
-			var running sync.WaitGroup
-			for range operations {
-				running.Go(func() { a.Pace(t.Context(), 100*Request, 100, 8*time.Second) })
-			}
-			if running.Wait(); time.Since(began) < least || time.Since(began) > most {
-				t.Errorf("%s: took %v", when, time.Since(began))
-			}
-		}
-		m.Begin(ownerInfo(2), false, time.Now())
-		want("beside monitoring", 5, 0, 0)
-		m.NoteActive([2]command.Owner{2})
-		want("beside a client", 5, 3*time.Second, 3*time.Second)
-		want("with many connections", 500, 5*time.Second, 8*time.Second)
-		time.Sleep(competesFor)
-		want("alone again", 5, 0, 0)
-	})
-}
-
 func TestMeter_ForgetsIdleOwnersThatHoldNothing(t *testing.T) {
 	var m Meter
 	s := NewSemaphore(4, 0)
 	m.Register("slots", "", s)
-	m.Begin(ownerInfo(1), true, time.Now())
-	m.Begin(ownerInfo(2), true, time.Now()).Charge(Request)
+	m.Begin(ownerInfo(1))
+	m.Begin(ownerInfo(2)).Charge(Request)
 	s.TryAcquire(User{Owner: 1}, 1)
 	if u := m.Report("n"); len(u.Clients) != 2 || u.Clients[0].OwnerInfo != ownerInfo(2) {
 		t.Errorf("got %+v", u)

@@ -44,8 +44,6 @@ type Client interface {
 	Identify() error
 	// Submit proposes a command that the guard has allowed, with the client as its author.
 	Submit(ctx context.Context, c command.Command) (command.Result, error)
-	// Evaluate calls fn with the guarded view v, and charges the work to the client.
-	Evaluate(v command.View, fn func(command.View) error) error
 }
 
 // Denial is the error for an operation that the token does not allow.

@@ -79,7 +79,7 @@ var guardedReads = sync.Pool{New: func() any {
 	r := &guardedRead{}
 	r.run = func(v command.View) error {
 		r.view.viewMetadata, r.view.view = v, v
-		return r.view.g.Client.Evaluate(&r.view, r.fn)
+		return r.fn(&r.view)
 	}
 	return r
 }}

@@ -36,8 +36,6 @@ type Report struct {
 	Problem string `json:"problem,omitempty"`
 	// FeedsJournal is set by a learner that must catch up in order, because a journal is written from it.
 	FeedsJournal bool `json:"feeds_journal,omitempty"`
-	// Active is a voter's share.Meter.Active, from which the leader learns of clients that only read.
-	Active [2]command.Owner `json:"active,omitzero"`
 	// KeptTime is the cluster time that a voter saves on its disk after this probe, or 0 if it saves none.
 	KeptTime command.Stamp `json:"kept_time,omitempty"`
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"testing/quick"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -45,7 +44,7 @@ func TestCompactReport_CarriesEveryField(t *testing.T) {
 	for range 20 {
 		value, _ := quick.Value(reflect.TypeFor[Report](), random)
 		want := value.Interface().(Report)
-		want.Active, want.KeptTime = [2]command.Owner{}, 0 // only the home site reports these
+		want.KeptTime = 0 // only the home site reports it
 		b := want.EncodeCompact()
 		if got, err := DecodeCompactReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("got %+v, %v; want %+v", got, err, want)

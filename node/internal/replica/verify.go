@@ -118,7 +118,6 @@ func (vf *Verifier) compareOnce(ctx context.Context, leader string) error {
 // compares with the leader's.
 func (vf *Verifier) RecordReport(id string, r core.Report, applied uint64) core.Comparison {
 	v := vf.compare(r)
-	vf.Cfg.Meter.NoteActive(r.Active)
 	member := vf.reports.Record(id, r, v, vf.Cfg.Clock.Monotonic(), applied)
 	if compacted := r.Revision > 0 && r.Revision < vf.state.OldestRevision(); v == core.Equal || compacted || vf.disk.TransferRescues(r) {
 		vf.shortcuts.seekShortcut(id, r)

@@ -91,6 +91,11 @@ func (sg *ShareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 	if displaces && w.Adds && !sg.awaitHistory(ctx, &w) {
 		return command.Result{Err: command.ErrHistoryShare}, nil
 	}
+	if p := &sg.Cfg.Meter.Priority; claim.Team != 0 && share.IsLarge(w.Command) {
+		defer p.BeginLarge(claim.Team)()
+	} else if claim.Team != 0 {
+		defer p.EndSmall(claim.Team, p.BeginSmall(claim.Team))
+	}
 	return sg.gate.submit(ctx, w)
 }
 
@@ -203,7 +208,7 @@ func (sg *ShareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_, err := pacer.Wait(ctx, func(int64) time.Duration { return gap })
+	err := pacer.Wait(ctx, gap)
 	return err == nil || urgent && size <= share.LargestUrgent || sg.isDue(w.Command)
 }
 

@@ -29,7 +29,7 @@ func TestShareGate_AdmitsADueHeartbeatWithALongTTL(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		heartbeat := &command.Put{Key: "k", TTL: 3 * time.Minute}
 		n.Apply(heartbeat)
-		coretest.Must(t, coretest.Err(l.Shares.small.Wait(t.Context(), func(int64) time.Duration { return time.Hour })))
+		coretest.Must(t, l.Shares.small.Wait(t.Context(), time.Hour))
 		admits := func(c command.Command) bool {
 			return l.Shares.awaitHistory(t.Context(), &groupcommit.Write{Command: c})
 		}

@@ -102,7 +102,7 @@ func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 		r.Degraded = p.Text
 	}
 	if pb.Cfg.Self.Role.MayVote() {
-		r.Active, r.KeptTime = pb.Cfg.Meter.Active(), pb.keeper.KeptTime()
+		r.KeptTime = pb.keeper.KeptTime()
 	}
 	r.FeedsJournal = pb.state.FeedsJournal()
 	r.NoEdges = pb.Cfg.Edges == nil || !pb.Cfg.Edges.HasEdges()

@@ -1,0 +1,110 @@
+package http
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// maxHoldBack is how long a request that is being slowed down may wait in all for one resource.
+const maxHoldBack = time.Minute
+
+// teamOf returns the team under which share.Priority knows a client.
+func teamOf(who *acl.Identity) command.Owner {
+	var a command.Author
+	who.Sign(&a)
+	return cmp.Or(a.Team, who.ID.Owner())
+}
+
+// giveWay precedes a step of large work, which writes c unless that is nil. It is share.Priority.Wait for a client.
+// The caller must hold no view and no page slot.
+func (s *Server) giveWay(ctx context.Context, who *acl.Identity, c command.Command) (paused bool) {
+	if who == nil || who.IsAdministrator() {
+		return false
+	}
+	length := share.ShortPause
+	if who.RateLimit > 0 {
+		length = share.LongPause
+	}
+	if limit, _ := share.Urgency(c); !s.cfg.Meter.Priority.Wait(ctx, teamOf(who), length, limit) {
+		return false
+	}
+	s.cfg.Meter.Delay(who.OwnerInfo())
+	return true
+}
+
+// beginLarge is share.Priority.BeginLarge for the request's client.
+func (x *exchange) beginLarge() (end func()) {
+	if x.account == nil {
+		return func() {}
+	}
+	return x.s.cfg.Meter.Priority.BeginLarge(teamOf(x.identity()))
+}
+
+// betweenPages notes that a large read is making progress, and gives way. A blocking query is exempt, because
+// it must not hear of a change late.
+func (x *exchange) betweenPages() (paused bool) {
+	if known, _ := x.q.index(); known > 0 || x.q.has(paramWait) {
+		return false
+	}
+	x.beginLarge()()
+	return x.s.giveWay(x.r.Context(), x.identity(), nil)
+}
+
+// pausedAfterRead calls betweenPages if a read has built a large response. If it returns true, the
+// caller must read once more.
+func (x *exchange) pausedAfterRead() bool {
+	return x.gathered+int64(len(x.out)) >= streamPiece && x.betweenPages()
+}
+
+// proposeShared gives way if c is large, and calls propose until the leader no longer holds the write back.
+// The function propose must check the token.
+func (x *exchange) proposeShared(ctx context.Context, c command.Command, propose func() (command.Result, error)) (command.Result, error) {
+	if x.charge(costOfWrite(c)); share.IsLarge(c) {
+		if x.s.giveWay(ctx, x.identity(), c) && ctx.Err() != nil {
+			return command.Result{}, ctx.Err()
+		}
+		defer x.beginLarge()()
+	}
+	for began := (time.Time{}); ; {
+		res, err := propose()
+		refusal := cmp.Or(err, res.Err)
+		if refusal == nil || !command.IsWriteDelayed(refusal) {
+			return res, err
+		}
+		x.s.cfg.Meter.Delay(x.identity().OwnerInfo())
+		if began = cmp.Or(began, time.Now()); time.Since(began) > maxHoldBack || x.s.stopping.Err() != nil || !retry.Sleep(ctx, rand.N(rejectionDelay)) {
+			return command.Result{}, refusal
+		}
+	}
+}
+
+// meteredStore applies proposeShared for a handler that checks permissions without the guard.
+type meteredStore struct {
+	guard.Store
+	x *exchange
+}
+
+// Propose implements guard.Store.
+func (m meteredStore) Propose(ctx context.Context, c command.Command) (command.Result, error) {
+	return m.x.proposeShared(ctx, c, func() (command.Result, error) {
+		if err := m.x.guard.Identify(); err != nil {
+			return command.Result{}, err
+		}
+		for op := range command.Ops(c) { // the token may have lost a right during the delay
+			if op.Verb.Writes() && op.Verb != command.VerbDeleteTree {
+				if err := m.x.guard.Need(acl.Write, acl.Key, op.Key); err != nil {
+					return command.Result{}, err
+				}
+			}
+		}
+		return m.Store.Propose(ctx, c)
+	})
+}

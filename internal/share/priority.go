@@ -1,0 +1,182 @@
+package share
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+const (
+	// tolerated is the delay that a team may cause before it must pause. One request counts for at most
+	// perRequest, and the sum fades at 1/fading of real time, so occasional requests never cause a pause.
+	tolerated  = 20 * time.Millisecond
+	perRequest = 12 * time.Millisecond
+	fading     = 8
+	// quiet is the time without a request of another team that ends a pause early.
+	quiet = 20 * time.Millisecond
+)
+
+// The lengths of a pause. A short one protects most requests of a busy team, and a long one 99% of them.
+const (
+	ShortPause = 100 * time.Millisecond
+	LongPause  = 2 * time.Second
+)
+
+// Priority pauses a team's large work while that keeps other teams' requests queueing for the log or the CPUs.
+// Reordering a queue would not be enough, because a large step cannot be interrupted once it has begun.
+// The zero value is ready to use.
+type Priority struct {
+	mu      sync.Mutex
+	workers map[command.Owner]*worker
+	writing Pool[command.Owner] // small writes in progress
+	usual   time.Duration       // about the median time of a small write beside no large work
+	probing bool
+}
+
+// worker is a team that is doing large work.
+type worker struct {
+	running  int           // steps in progress
+	worked   time.Time     // when the last step ended
+	caused   time.Duration // the delay of others, as of causedAt
+	causedAt time.Time
+	othersAt time.Time // the last request of another team
+	pausedAt time.Time // zero unless the team must pause
+}
+
+// IsLarge reports whether c may take much longer to commit than an ordinary write.
+func IsLarge(c command.Command) bool {
+	const bytesPerOp = LargestUrgent / 100
+	size := -bytesPerOp
+	for op := range command.Ops(c) {
+		if size += bytesPerOp + len(op.Key) + len(op.Value); size > LargestUrgent || op.Verb == command.VerbDeleteTree || op.Verb == command.VerbGetTree {
+			return true
+		}
+	}
+	s := command.TraitsOf(c).CreatesSession
+	return s != nil && len(s.Name) > LargestUrgent
+}
+
+// BeginLarge marks a step of large work, until the caller calls end. A step must not wait for its client.
+func (p *Priority) BeginLarge(team command.Owner) (end func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := p.workers[team]
+	if w == nil {
+		if p.workers == nil {
+			p.workers = map[command.Owner]*worker{}
+		}
+		w = &worker{}
+		p.workers[team] = w
+	}
+	w.running++
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		w.running, w.worked = w.running-1, time.Now()
+	}
+}
+
+// BeginSmall marks a small write at the leader. The caller must pass the result to EndSmall.
+func (p *Priority) BeginSmall(team command.Owner) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.writing.Add(team, 1)
+	return time.Now()
+}
+
+// EndSmall records how long a small write has taken. Anything above twice the usual time counts as queueing.
+func (p *Priority) EndSmall(team command.Owner, began time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.writing.Add(team, -1)
+	switch took := time.Since(began); {
+	case p.observe(team, began, 2*p.usual):
+	case p.usual == 0:
+		p.usual = took
+	case took > p.usual:
+		p.usual += p.usual / 8
+	default:
+		p.usual -= p.usual / 9
+	}
+}
+
+// Arrive records a request for data. A request's wait for a CPU is over before the node sees it, so beside the
+// large work of another team, a goroutine measures that wait.
+func (p *Priority) Arrive(team command.Owner, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for other, w := range p.workers {
+		if w.running == 0 && now.Sub(w.worked) > tolerated*fading && now.Sub(w.pausedAt) > LongPause {
+			delete(p.workers, other)
+		} else if other != team {
+			if w.othersAt = now; !p.probing && w.pausedAt.IsZero() {
+				p.probing = true
+				go p.probe(team, time.Now())
+			}
+		}
+	}
+}
+
+func (p *Priority) probe(team command.Owner, began time.Time) {
+	runtime.Gosched()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.probing = false
+	p.observe(team, began, time.Millisecond)
+}
+
+// observe attributes the time by which an operation has exceeded the expected one to the other teams that
+// did large work meanwhile. It reports whether there was any large work. The caller must hold mu.
+func (p *Priority) observe(team command.Owner, began time.Time, expected time.Duration) (overlapped bool) {
+	now := time.Now()
+	for other, w := range p.workers {
+		worked := w.running > 0 || w.worked.After(began)
+		if overlapped = overlapped || worked; other == team {
+			continue
+		}
+		w.othersAt = now
+		passed := now.Sub(w.causedAt)
+		delay := min(now.Sub(began)-expected, passed) // concurrent delays count once
+		if !worked || delay <= 0 || !w.pausedAt.IsZero() {
+			continue
+		}
+		w.caused, w.causedAt = max(w.caused-(passed-delay)/fading, 0)+min(delay, perRequest), now
+		if w.caused > tolerated {
+			w.caused, w.pausedAt = 0, now
+		}
+	}
+	return overlapped
+}
+
+// Wait blocks until the team's current pause of the given length ends, ctx is done, or a nonzero limit has passed.
+// Wait reports whether there was a pause, after which the caller must repeat its checks of tokens and staleness.
+func (p *Priority) Wait(ctx context.Context, team command.Owner, length, limit time.Duration) (paused bool) {
+	left := p.pauseLeft(team, length)
+	if limit > 0 {
+		left = min(left, limit)
+	}
+	paused = left > 0
+	for end := time.Now().Add(left); left > 0 && retry.Sleep(ctx, min(left, quiet/2)); {
+		left = min(p.pauseLeft(team, length), time.Until(end))
+	}
+	return paused
+}
+
+func (p *Priority) pauseLeft(team command.Owner, length time.Duration) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := p.workers[team]
+	if w == nil {
+		return 0
+	}
+	left := length - time.Since(w.pausedAt)
+	if left <= 0 || time.Since(w.othersAt) >= quiet && p.writing.Total() == p.writing.Of(team) {
+		w.pausedAt = time.Time{}
+		return 0
+	}
+	return left
+}
