@@ -5,15 +5,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
-	"strconv"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,6 +21,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -43,9 +42,11 @@ type Config struct {
 	// Addresses lists the servers in order of preference. Each is host:port, http://host:port,
 	// https://host:port, unix:///path for a Unix socket, or https+unix:///path for a Unix socket
 	// with TLS. If the list is empty, DefaultAddress is used.
+	//
+	// An address without a scheme uses HTTPS if TLS is set or another address uses HTTPS.
 	Addresses []string
 	// TLS configures connections to https addresses. If it is nil, the system's root CAs are used.
-	// TLS.Config builds a configuration from files.
+	// TLS.Config builds a configuration from files. The unchanged configuration of a zero [TLS] counts as not set.
 	TLS *tls.Config
 	// Token is the secret of the ACL token to send with every request. It may be empty.
 	Token string
@@ -75,10 +76,11 @@ type Config struct {
 	Timeout time.Duration
 	// DialTimeout limits the time to establish a connection, and therefore the delay that an
 	// unreachable server causes before the next one is tried. Zero means DefaultDialTimeout.
+	// It starts after the lookup of the server's name, which may take up to 8 seconds.
 	DialTimeout time.Duration
-	// HTTP, if not nil, is used for all requests. DialTimeout and TLS are then ignored, and
-	// requests are not multiplexed. The HTTP client must not follow redirects of writes, because
-	// that turns a PUT into a GET.
+	// HTTP, if not nil, is used for all requests. DialTimeout is then ignored, TLS only selects the
+	// scheme, and requests are not multiplexed. The HTTP client must not follow redirects, because
+	// that turns a PUT into a GET, and passes the token on.
 	HTTP *http.Client
 	// OnHealth, if not nil, is called when the client's caches, watches, locks or calls of Follow
 	// stop being up to date, when the kind of problem changes, and when all of them have recovered.
@@ -97,6 +99,7 @@ type Config struct {
 // A Client is safe for concurrent use by multiple goroutines. It multiplexes concurrent requests
 // over a few connections, so a program should reuse one Client.
 type Client struct {
+	given   route.Given
 	seeds   []server
 	servers atomic.Pointer[[]server] // in failover order
 	token   string
@@ -126,12 +129,6 @@ type Client struct {
 	shared *sharedConns
 }
 
-// server holds a server's address as it was configured, and the base URL derived from it.
-type server struct {
-	address string
-	base    url.URL
-}
-
 // New returns a client for the given configuration. It does not connect to any server. It returns
 // an error only if an address, cfg.Login, cfg.RootSite or cfg.Reason is invalid.
 func New(cfg Config) (*Client, error) {
@@ -152,23 +149,8 @@ func New(cfg Config) (*Client, error) {
 		cfg.DialTimeout = DefaultDialTimeout
 	}
 	cfg.Token = strings.TrimSpace(cfg.Token)
-	var shared *sharedConns
-	if cfg.HTTP == nil {
-		dialer := &net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
-		cfg.HTTP = &http.Client{
-			Transport: &http.Transport{
-				Proxy:               http.ProxyFromEnvironment,
-				DialContext:         dialTo(dialer, cfg.TLS),
-				TLSClientConfig:     cfg.TLS,
-				TLSHandshakeTimeout: cfg.DialTimeout,
-				MaxIdleConnsPerHost: 256,
-				IdleConnTimeout:     90 * time.Second,
-			},
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		}
-		shared = &sharedConns{cfg: cfg, token: cfg.Token, dial: dialTo(dialer, cfg.TLS), pools: map[string]*multiplex.Pool{}}
-	}
-	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize, http: cfg.HTTP, shared: shared}
+	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize}
+	c.given = route.Given{Addresses: slices.Clone(cfg.Addresses), TLS: hasSettings(cfg.TLS)}
 	if c.rootSite.note(cfg.RootSite); cfg.RootSite == "" {
 		c.rootSite.warn = cfg.OnRootSiteNeeded
 	}
@@ -185,68 +167,17 @@ func New(cfg Config) (*Client, error) {
 		c.login = &loginState{c: c, how: *cfg.Login}
 	}
 	for _, a := range cfg.Addresses {
-		s, err := parseServer(a)
+		s, err := parseServer(c.given, a)
 		if err != nil {
 			return nil, err
 		}
 		c.seeds = append(c.seeds, s)
 	}
 	c.servers.Store(&c.seeds)
+	if c.http = cfg.httpClient(c.seeds); cfg.HTTP == nil {
+		c.shared = &sharedConns{cfg: cfg, token: cfg.Token, pools: map[string]*multiplex.Pool{}}
+	}
 	return c, nil
-}
-
-// socketHost is the suffix of URL host names that denote a Unix socket. The rest of the name is the
-// socket's path in hexadecimal.
-const socketHost = ".unix"
-
-// withTLS is added to the synthetic host name of a Unix socket, before the socketHost suffix, if
-// the socket uses TLS. The dialer then performs the handshake itself, because net/http would verify
-// the certificate against the synthetic name.
-const withTLS = ".tls"
-
-// dialTo returns a dial function that connects to a Unix socket if the host name ends in
-// socketHost, and passes any other address to d.
-func dialTo(d *net.Dialer, conf *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		if host, _, err := net.SplitHostPort(address); err == nil {
-			if digits, ok := strings.CutSuffix(host, socketHost); ok {
-				digits, secure := strings.CutSuffix(digits, withTLS)
-				if path, err := hex.DecodeString(digits); err == nil {
-					if secure {
-						tlsConf := cmp.Or(conf, &tls.Config{}).Clone()
-						tlsConf.ServerName = cmp.Or(tlsConf.ServerName, "localhost")
-						return (&tls.Dialer{NetDialer: d, Config: tlsConf}).DialContext(ctx, "unix", string(path))
-					}
-					return d.DialContext(ctx, "unix", string(path))
-				}
-			}
-		}
-		return d.DialContext(ctx, network, address)
-	}
-}
-
-func parseServer(address string) (server, error) {
-	raw := strings.TrimSpace(address)
-	if path, ok := strings.CutPrefix(raw, "unix://"); ok && path != "" {
-		return server{address: raw, base: url.URL{Scheme: "http", Host: hex.EncodeToString([]byte(path)) + socketHost}}, nil
-	}
-	if path, ok := strings.CutPrefix(raw, "https+unix://"); ok && path != "" {
-		return server{address: raw, base: url.URL{Scheme: "http", Host: hex.EncodeToString([]byte(path)) + withTLS + socketHost}}, nil
-	}
-	if !strings.Contains(raw, "://") {
-		raw = "http://" + raw
-	}
-	u, err := url.Parse(raw)
-	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") ||
-		strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
-		return server{}, fmt.Errorf("%q is not a server address: it must be host:port, http(s)://host:port or unix:///path", address)
-	}
-	if port := u.Port(); port != "" {
-		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return server{}, fmt.Errorf("%q is not a server address: port %s is not between 1 and 65535", address, port)
-		}
-	}
-	return server{address: strings.TrimSpace(address), base: url.URL{Scheme: u.Scheme, Host: u.Host}}, nil
 }
 
 // Addresses returns the addresses that the client was configured with. [Client.Servers] also

@@ -28,6 +28,8 @@ const (
 // Configured addresses that match no member come last. Discover updates the list soon after the
 // membership changes, and otherwise about every 30 seconds. It retries failed requests.
 //
+// A client that uses TLS adds only the members that advertise an https address (--advertise-http).
+//
 // While an edge responds to Discover, the client uses only the configured addresses. An edge site
 // often has no route to the client ports of the members.
 func (c *Client) Discover(ctx context.Context) error {
@@ -36,10 +38,11 @@ func (c *Client) Discover(ctx context.Context) error {
 		sites, meta, err := c.sitesSince(ctx, index)
 		if err == nil {
 			index = meta.Index
-			if !meta.Edge {
-				c.setServers(c.sortByLatency(ctx, sites))
-			} else if !slices.Equal(c.Servers(), c.Addresses()) {
-				c.setServers(nil)
+			if meta.Edge {
+				sites = nil
+			}
+			if found := c.sortByLatency(ctx, sites); len(found) > 0 || !slices.Equal(c.Servers(), c.Addresses()) {
+				c.setServers(found)
 			}
 		}
 		if ctx.Err() != nil {
@@ -66,7 +69,7 @@ func (c *Client) sitesSince(ctx context.Context, index uint64) ([]command.Site, 
 	return call[[]command.Site](ctx, c, r)
 }
 
-// sortByLatency returns the servers of all sites. Ready servers come first, ordered by the latency
+// sortByLatency returns the usable servers of all sites. Ready servers come first, ordered by the latency
 // of their readiness check.
 func (c *Client) sortByLatency(ctx context.Context, sites []command.Site) []server {
 	type candidate struct {
@@ -80,10 +83,12 @@ func (c *Client) sortByLatency(ctx context.Context, sites []command.Site) []serv
 	)
 	for _, site := range sites {
 		for _, sv := range site.Servers {
-			s, err := parseServer(sv.HTTP)
-			if err != nil {
-				continue // The server advertises no HTTP address.
+			address, allowed := c.given.Advertised(sv.HTTP)
+			base, err := c.given.URL(address)
+			if err != nil || !allowed {
+				continue
 			}
+			s := server{address: sv.HTTP, base: base}
 			wg.Go(func() {
 				took := c.readyLatency(ctx, s)
 				mu.Lock()

@@ -30,8 +30,8 @@
 //
 // # Connecting to a secure cluster
 //
-// A cluster with TLS and ACLs needs its CA certificate, a token, and addresses that begin with
-// https://. An address without a scheme uses plain HTTP, even if [Config].TLS is set.
+// A cluster with TLS and ACLs needs its CA certificate, a token, and the addresses of its HTTPS
+// ports. If [Config].TLS is set, the client uses plain HTTP only where an address says http:// or unix://.
 //
 //	tlsConfig, err := client.TLS{CAFile: "ca.pem"}.Config()
 //	if err != nil {

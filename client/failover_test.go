@@ -290,7 +290,7 @@ func TestWatchAndSession_OutlastARateLimit(t *testing.T) {
 func TestDiscover_ForgetsConnectionsOfRemovedNodes(t *testing.T) {
 	c := connect(t, "a:1")
 	for i := range 10 {
-		s, _ := parseServer(fmt.Sprint("b:", i+1))
+		s, _ := parseServer(c.given, fmt.Sprint("b:", i+1))
 		c.setServers([]server{s})
 		c.shared.pool(&s, "", firstRootSite)
 	}

@@ -19,8 +19,7 @@ import (
 // sharedConns holds the multiplexed connections that carry a client's short requests. See package
 // multiplex.
 type sharedConns struct {
-	cfg  Config
-	dial func(ctx context.Context, network, address string) (net.Conn, error)
+	cfg Config
 
 	mu    sync.RWMutex
 	token string                     // the secret that the connections were opened with; guarded by mu
@@ -57,7 +56,7 @@ func (c *sharedConns) pool(s *server, token, rootSite string) *multiplex.Pool {
 }
 
 func (c *sharedConns) newPool(base url.URL, rootSite string) *multiplex.Pool {
-	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &base}); err != nil || proxy != nil {
+	if proxy, err := proxyFor(&http.Request{URL: &base}); err != nil || proxy != nil {
 		return nil
 	}
 	h := http.Header{"Accept": {acceptResponse}, headerRootSite: {rootSite}}
@@ -75,7 +74,7 @@ func (c *sharedConns) newPool(base url.URL, rootSite string) *multiplex.Pool {
 
 // connect dials a server. For HTTPS, the TLS handshake happens when the connection is first used.
 func (c *sharedConns) connect(ctx context.Context, base *url.URL) (net.Conn, error) {
-	conn, err := c.dial(ctx, "tcp", net.JoinHostPort(base.Hostname(), cmp.Or(base.Port(), base.Scheme)))
+	conn, err := c.cfg.dial(ctx, "tcp", net.JoinHostPort(base.Hostname(), cmp.Or(base.Port(), base.Scheme)))
 	if err != nil || base.Scheme != "https" {
 		return conn, err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strconv"
 
 	"golang.org/x/text/encoding/unicode"
@@ -63,6 +64,9 @@ func Environment() (t TLS, ssl bool, err error) {
 // later. It returns an error if a file cannot be read or does not contain a usable certificate or
 // key.
 func (t TLS) Config() (*tls.Config, error) {
+	if t == (TLS{}) {
+		return blankConfig(), nil
+	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.Insecure}
 	if t.CAPath != "" {
 		pool, err := loadCAPath(t.CAPath)
@@ -98,6 +102,17 @@ func (t TLS) Config() (*tls.Config, error) {
 		c.Certificates = []tls.Certificate{pair}
 	}
 	return c, nil
+}
+
+// blankConfig returns the configuration of a zero TLS. Programs pass it to New when their optional settings are absent, so
+// it does not ask for TLS. The empty list tells it apart from a configuration that a program has built itself.
+func blankConfig() *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{}}
+}
+
+// hasSettings reports whether conf asks for TLS.
+func hasSettings(conf *tls.Config) bool {
+	return conf != nil && !reflect.DeepEqual(conf.Clone(), blankConfig())
 }
 
 // loadCAPath returns the certificates in the files of a directory. It skips subdirectories, dangling links and files

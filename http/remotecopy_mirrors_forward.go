@@ -98,7 +98,7 @@ func (x *exchange) checkNeedsNoJournal(c command.Command, rejection error) error
 func (x *exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once string) error {
 	link, err := x.s.ownerLink(m.Owner)
 	if err != nil {
-		return err
+		return reworded(command.ErrMirrored, "the key is mirrored, and the write was not forwarded to its owner: "+err.Error())
 	}
 	ctx, cancel := context.WithTimeout(x.r.Context(), forwardTimeout)
 	defer cancel()
@@ -130,14 +130,14 @@ type ownerLinks struct {
 }
 
 func (s *Server) ownerLink(owner command.Endpoint) (*remotecopy.Link, error) {
-	name := [...]string{owner.String(), owner.CA, owner.ServerName}
+	name := [...]string{fmt.Sprint(owner.Addresses, owner.Prefix), owner.CA, owner.ServerName}
 	o := &s.owners
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if link := o.links[name]; link != nil {
 		return link, nil
 	}
-	link, err := remotecopy.NewLink(owner, remotecopy.Network{Dial: s.cfg.Dial})
+	link, err := remotecopy.NewOwnerLink(owner, remotecopy.Network{Dial: s.cfg.Dial})
 	if err != nil {
 		return nil, err
 	}

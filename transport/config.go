@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 // Default values for the fields of Config that are left zero.
@@ -88,9 +90,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Listener = func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
 	}
 	if c.Dial == nil {
-		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", address)
-		}
+		c.Dial = netdial.Peer
 	}
 	for _, d := range []struct {
 		name  string

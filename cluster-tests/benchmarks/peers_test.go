@@ -311,7 +311,9 @@ func benchCommand(s *harness.OwnSystem, cfg bench.Config, op bench.Op, address s
 		"--connections", fmt.Sprint(cfg.Connections), "--mix", op.String(), "--keys", fmt.Sprint(cfg.Keys), "--prefix", cfg.Prefix, "--value-size", fmt.Sprint(cfg.ValueSize),
 		"--txn-ops", fmt.Sprint(cfg.TxnOps), "--watchers", fmt.Sprint(cfg.Watchers), "--watch-by", string(cfg.WatchBy),
 		"--seed", fmt.Sprint(cfg.Seed), "--warm-up", cfg.WarmUp.String(), "--duration", cfg.Duration.String(), "--fill=false")
-	cmd.Env = append(os.Environ(), "CONSUL_HTTP_SSL_VERIFY=false")
+	if strings.HasPrefix(address, "https://") {
+		cmd.Env = append(os.Environ(), "CONSUL_HTTP_SSL_VERIFY=false")
+	}
 	return cmd
 }
 

@@ -6,7 +6,7 @@ var cliImports = []rule{
 		"it exports spans, whatever they describe"},
 	{"internal/cli/cliutil", []string{
 		"client", "command", "internal/remotecopy", "internal/util/atomicfile", "internal/util/bytesutil",
-		"internal/util/problem", "internal/util/termsafe", "internal/util/units", "store/datadir",
+		"internal/util/problem", "internal/util/termsafe", "internal/util/units", "store/datadir", "internal/httpwire/route",
 	},
 		"it has the helpers that all commands share"},
 	{"internal/cli/agentcmd", []string{
@@ -22,7 +22,7 @@ var cliImports = []rule{
 		"it writes the files from which agents start"},
 	{"internal/cli/doctor", []string{
 		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/security/login",
-		"internal/util/problem", "internal/util/units", "store/disk",
+		"internal/util/problem", "internal/util/units", "store/disk", "internal/httpwire/route", "internal/util/netdial",
 	},
 		"it sees nodes from outside, as an operator does"},
 	{"internal/cli/display", []string{
@@ -129,7 +129,7 @@ var cliImports = []rule{
 	{"internal/cli/jobscmd", []string{
 		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/guard", "internal/cli/keyfile",
 		"internal/cli/kvexport", "internal/cli/origin", "internal/remotecopy", "internal/remotecopy/foreign",
-		"internal/remotecopy/jobs", "internal/util/problem", "internal/util/retry", "internal/util/units",
+		"internal/remotecopy/jobs", "internal/util/problem", "internal/util/retry", "internal/util/units", "internal/httpwire/route",
 	},
 		"it starts jobs, or runs their tasks itself"},
 	{"internal/cli/filescmd", []string{

@@ -4,7 +4,7 @@ package imports
 var nodeImports = []rule{
 	{"transport", []string{
 		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/deadline",
-		"internal/util/retry", "internal/util/wake",
+		"internal/util/retry", "internal/util/wake", "internal/util/netdial",
 	},
 		"it moves bytes between nodes, and does not interpret them"},
 	{"node/groupcommit", []string{"command", "internal/util/deadline"},
@@ -107,7 +107,7 @@ var nodeImports = []rule{
 		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/remotecopy", "internal/remotecopy/jobs",
 		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/retry", "internal/util/wake",
 		"node", "readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog",
-		"store/subset", "transport",
+		"store/subset", "transport", "internal/util/netdial",
 	},
 		"it assembles a node in the same way for the binary and for tests"},
 }

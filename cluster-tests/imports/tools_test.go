@@ -9,7 +9,7 @@ var toolsImports = []rule{
 		"internal/util/units", "internal/util/wake",
 	},
 		"it runs nodes as processes, and sees them as clients do"},
-	{"internal/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem", "internal/util/retry"},
+	{"internal/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem", "internal/util/retry", "internal/httpwire/route"},
 		"it loads servers of any kind, and must not favour Holdfast"},
 	{"internal/testutil/allocs", []string{"internal/testutil/long"},
 		"only tests may use it"},

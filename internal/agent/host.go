@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -66,7 +67,7 @@ func (h *Host) dial(ctx context.Context, address string) (net.Conn, error) {
 	if h.Dial != nil {
 		return h.Dial(ctx, address)
 	}
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
+	return netdial.Peer(ctx, address)
 }
 
 func (h *Host) log() io.Writer {

@@ -15,7 +15,7 @@ func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
 	return jobs.New(jobs.Config{
 		Node: n, Self: r.info.self, Dir: r.cfg.DataDir, MayRun: r.node.MayRunJobs,
 		Server: func(a command.Author) *remotecopy.Server { return r.api.CopyServer(a) },
-		Dial:   r.host.dial, WANRate: r.cfg.WANRate, Log: r.log.Named("jobs"),
+		Dial:   r.host.Dial, WANRate: r.cfg.WANRate, Log: r.log.Named("jobs"),
 	})
 }
 

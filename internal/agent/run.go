@@ -459,7 +459,7 @@ func (r *nodeRun) newNode() (err error) {
 	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Rollouts: n, Lockouts: n, Logins: n, Edges: front, Reports: n, HoldBack: front.replica.HoldBack, Quotas: r.state.Quotas, Dial: r.host.dial,
+		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Rollouts: n, Lockouts: n, Logins: n, Edges: front, Reports: n, HoldBack: front.replica.HoldBack, Quotas: r.state.Quotas, Dial: r.host.Dial,
 		Meter: r.nodeConfig.Meter, Usage: n, Strict: r.cfg.Strict,
 		Access: r.clientAccess(), ACL: r.acl(r.state.View), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), rolloutMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, front)

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -181,16 +182,31 @@ func TestRemedy_SaysThatTheSiteIsCutOff(t *testing.T) {
 	}
 }
 
-func TestCLI_GuardsTLSFlagsWithAPlainAddress(t *testing.T) {
+func TestCLI_WithTLSSettingsUsesPlainTextOnlyIfAsked(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "k")
-	clitest.WantOnStderr(t, 0, "not encrypted", "kv", "get", "k", "--ca-file=ca.pem")
-	t.Setenv("HOLDFAST_STRICT", "1")
-	clitest.WantOnStderr(t, 1, "not encrypted", "kv", "get", "k", "--ca-file=ca.pem")
-	clitest.WantNoWarning(t, "kv get k --ca-file=ca.pem --http-addr=http://"+l.Config.HTTP)
-	t.Setenv("HOLDFAST_CA_FILE", "ca.pem")
-	clitest.WantNoWarning(t, "kv get k")
-	t.Setenv("HOLDFAST_TOKEN", "secret")
-	clitest.WantGuarded(t, "kv get k", "although HOLDFAST_CA_FILE is set")
-	clitest.WantNoWarning(t, "kv get k --http-addr=http://"+l.Config.HTTP)
+	plain, secure := "http://"+l.Config.HTTP, "https://"+l.Config.HTTP
+	for _, args := range []string{
+		"kv get k --tls-server-name=n",
+		"kv get k --http-addr=" + l.Config.HTTP + "," + secure,
+		"copy send k --to " + l.Config.HTTP + "/b --to-tls-server-name=n",
+		"copy compare here here/b --a-tls-server-name=n",
+		"copy compare " + l.Config.HTTP + " " + plain + "/b --tls-server-name=n",
+	} {
+		clitest.WantOnStderr(t, 2, secure, strings.Fields(args)...)
+	}
+	server := httptest.NewTLSServer(nil) // only for its certificate
+	server.Close()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	mirror := []string{"copy", "mirror", "a/", "--to", "here/b/", "--forward", "--owner-ca-file", ca}
+	clitest.WantOnStderr(t, 1, "--owner", mirror...)
+	clitest.Succeed(t, append(mirror, "--owner", plain)...)
+	clitest.Succeed(t, "kv", "put", "b/k", "forwarded")
+
+	t.Setenv("CONSUL_TLS_SERVER_NAME", "n")
+	clitest.WantOnStderr(t, 2, secure, "kv", "get", "k")
+	clitest.WantNoWarning(t, "kv get k --ca-file=ca.pem --http-addr="+plain)
 }

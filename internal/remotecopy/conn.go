@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 // MinRate is the lowest allowed rate limit, in bytes per second. At a lower rate, the target could
@@ -28,12 +30,12 @@ func NewLimit(perSecond int64) []*rate.Limiter {
 }
 
 func (n *Network) dial(ctx context.Context, address string, stall time.Duration) (conn net.Conn, err error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
 	if n.Dial != nil {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
 		conn, err = n.Dial(ctx, address)
 	} else {
-		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
+		conn, err = netdial.Dial(ctx, address, dialTimeout)
 	}
 	if err != nil {
 		return nil, err

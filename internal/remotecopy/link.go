@@ -20,6 +20,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 )
 
 const (
@@ -120,6 +121,22 @@ func (c *monitoredConn) Read(b []byte) (int, error) {
 func (c *monitoredConn) Close() error {
 	c.closed.Store(true)
 	return c.Conn.Close()
+}
+
+// HasTLSSettings reports whether e has a setting that only TLS uses.
+func HasTLSSettings(e *command.Endpoint) bool {
+	return e.CA != "" || e.ServerName != "" || e.Credentials.Certificate != ""
+}
+
+// NewOwnerLink returns the Link over which a mirror's target forwards writes. It omits the plain addresses of an owner
+// with TLS settings, because earlier releases stored whatever the owner's voters advertised.
+func NewOwnerLink(owner command.Endpoint, n Network) (*Link, error) {
+	owner.Addresses = route.Given{TLS: HasTLSSettings(&owner)}.Usable(owner.Addresses)
+	if owner.Local() {
+		return nil, command.ErrInvalidJob.With("the mirror uses TLS, but has no https address to forward writes to: " +
+			"create it with --owner https://HOST:PORT, or with --owner http://HOST:PORT to forward tokens in plain text")
+	}
+	return NewLink(owner, n)
 }
 
 func tlsConfig(e *command.Endpoint, base *tls.Config) (*tls.Config, error) {

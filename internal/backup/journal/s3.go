@@ -22,6 +22,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 // stallTimeout is how long a connection to an object store may go without transferring any data.
@@ -110,8 +112,8 @@ func providerOf(q url.Values) (credentials.Provider, error) {
 	return &credentials.Chain{Providers: []credentials.Provider{&credentials.EnvAWS{}, newAWSProfile("")}}, nil
 }
 
-func (b *bucket) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	c, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, network, address)
+func (b *bucket) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	c, err := netdial.Dial(ctx, address, 10*time.Second)
 	if err != nil {
 		return nil, err
 	}

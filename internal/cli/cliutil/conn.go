@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -62,8 +63,8 @@ func (f *Conn) Add(cmd *cobra.Command) {
 		fs.StringVar(&f.AuthMethod, "auth-method", "", "`name` of the auth method to log in with; as a flag, it overrides a token in the environment")
 		fs.StringVar(&f.BearerTokenFile, "bearer-token-file", "", "`file` with the JWT to log in with")
 		fs.StringVar(&f.FallbackTokenFile, "fallback-token-file", "", "`file` with a token from an earlier login, for when --auth-method cannot reach the leader")
-		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses; does not turn on TLS")
-		fs.StringVar(&f.TLS.CAPath, "ca-path", "", "`directory` with the CA certificates that verify https:// addresses")
+		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify the nodes; addresses without a scheme then use HTTPS")
+		fs.StringVar(&f.TLS.CAPath, "ca-path", "", "`directory` with the CA certificates that verify the nodes")
 		fs.StringVar(&f.TLS.CertFile, "client-cert", "", "`file` with the client certificate, for mTLS")
 		fs.StringVar(&f.TLS.KeyFile, "client-key", "", "`file` with the private key of the client certificate")
 		fs.StringVar(&f.TLS.ServerName, "tls-server-name", "", "`name` to expect in the server's certificate (default: the host in the address)")
@@ -173,35 +174,10 @@ func (f *Conn) SecretOrLogin() (string, error) {
 // saved on Windows.
 func TrimWord(word string) string { return strings.TrimSpace(strings.TrimPrefix(word, "\ufeff")) }
 
-// guardPlain objects to an address without a scheme if the command line has a flag that only TLS uses.
-// The flag's environment variable may be meant for other addresses, so it counts only if a token is at stake.
-func (f *Conn) guardPlain(addresses []string) error {
-	i := slices.IndexFunc(addresses, func(a string) bool { return !strings.Contains(a, "://") })
-	if i < 0 || f.flags == nil {
-		return nil
-	}
-	for _, flag := range []string{"ca-file", "ca-path", "client-cert", "tls-server-name"} {
-		setting := "--" + flag
-		if !onCommandLine(f.flags, flag) {
-			if value, _ := f.flags.GetString(flag); value == "" || !f.Authenticates() {
-				continue
-			}
-			setting = "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-		}
-		return WarnOrRefuse(f.stderr(), problem.New("begin the address with https://, or confirm with http://",
-			"the connection to %s is not encrypted, although %s is set", addresses[i], setting))
-	}
-	return nil
-}
-
-// Secure returns the TLS configuration and the addresses. The flags take precedence over Consul's
-// environment variables. If those variables enable TLS, addresses without a scheme get https. The
-// configuration is nil if no address uses TLS.
-func (f *Conn) Secure() (*tls.Config, []string, error) {
-	t, ssl, err := client.Environment()
-	if err != nil {
-		return nil, nil, problem.New("correct or unset the variable", "%w", err)
-	}
+// tlsSettings returns the TLS settings, and the value of CONSUL_HTTP_SSL. The flags take precedence over Consul's
+// environment variables.
+func (f *Conn) tlsSettings() (t client.TLS, ssl bool, err error) {
+	t, ssl, err = client.Environment()
 	if f.TLS.CAFile != "" || f.TLS.CAPath != "" {
 		t.CAFile, t.CAPath = f.TLS.CAFile, f.TLS.CAPath
 	}
@@ -209,21 +185,34 @@ func (f *Conn) Secure() (*tls.Config, []string, error) {
 		t.CertFile, t.KeyFile = f.TLS.CertFile, f.TLS.KeyFile
 	}
 	t.ServerName = cmp.Or(f.TLS.ServerName, t.ServerName)
-	addresses := slices.Clone(f.Addresses)
+	return t, ssl, err
+}
+
+// Given returns the settings that decide which connections use TLS.
+func (f *Conn) Given() route.Given {
+	t, ssl, _ := f.tlsSettings() // Secure reports the error
+	return route.Given{Addresses: f.Addresses, TLS: ssl || t != client.TLS{}}
+}
+
+// Secure returns the TLS configuration and the addresses, of which those that use TLS have a scheme. The
+// configuration is nil if no address uses TLS.
+func (f *Conn) Secure() (*tls.Config, []string, error) {
+	t, ssl, err := f.tlsSettings()
+	if err != nil {
+		return nil, nil, problem.New("correct or unset the variable", "%w", err)
+	}
+	given, addresses := f.Given(), slices.Clone(f.Addresses)
+	if len(addresses) == 0 {
+		addresses = []string{client.DefaultAddress}
+	}
 	for i, a := range addresses {
-		if ssl && !strings.Contains(a, "://") {
-			addresses[i] = "https://" + strings.TrimSpace(a)
+		if a = given.Complete(a); route.Encrypted(a) {
+			addresses[i] = a
 		} else if ssl && strings.HasPrefix(a, UnixScheme) {
 			addresses[i] = "https+" + a
 		}
 	}
-	if err := f.guardPlain(addresses); err != nil {
-		return nil, nil, err
-	}
-	if !slices.ContainsFunc(addresses, func(a string) bool {
-		a = strings.TrimSpace(a)
-		return strings.HasPrefix(a, "https://") || strings.HasPrefix(a, "https+"+UnixScheme)
-	}) {
+	if !slices.ContainsFunc(addresses, route.Encrypted) {
 		return nil, addresses, nil
 	}
 	conf, err := t.Config()
@@ -276,6 +265,11 @@ func CompleteEndpoint(f Conn, e *command.Endpoint, n *remotecopy.Network) (err e
 	if !e.Local() {
 		f.Addresses = e.Addresses
 	}
+	given := f.Given()
+	given.TLS, f.Addresses = given.TLS || remotecopy.HasTLSSettings(e), nil
+	for _, a := range given.Addresses {
+		f.Addresses = append(f.Addresses, given.Complete(a))
+	}
 	if n.TLS, e.Addresses, err = f.Secure(); err != nil {
 		return err
 	}
@@ -287,9 +281,7 @@ func CompleteEndpoint(f Conn, e *command.Endpoint, n *remotecopy.Network) (err e
 			}
 			break
 		}
-		if e.Addresses[i] = strings.TrimSuffix(strings.TrimSpace(a), "/"); !strings.Contains(a, "://") {
-			e.Addresses[i] = "http://" + e.Addresses[i]
-		}
+		e.Addresses[i] = strings.TrimSuffix(a, "/")
 	}
 	if e.Credentials.Token == "" {
 		e.Credentials.Token, err = f.SecretOrLogin()

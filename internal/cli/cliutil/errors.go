@@ -52,7 +52,7 @@ func unreachableRemedy(err *client.UnreachableError) string {
 		case errors.As(t.Err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate"):
 			return "the node requires a client certificate from a CA in its --client-ca: pass one with --client-cert and --client-key"
 		case errors.Is(t.Err, http.ErrSchemeMismatch):
-			return "this port does not use TLS: write http:// before the address"
+			return "this port does not use TLS: use the node's HTTPS port, or write http:// before the address"
 		}
 		if bare := !strings.Contains(t.Address, "://"); bare && !strings.Contains(strings.Trim(t.Address, "[]"), ":") {
 			return fmt.Sprintf("add the client port (8500 by default), as in --http-addr %s:8500", t.Address)

@@ -106,6 +106,9 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 				return err
 			}
 			cfg.Target, cfg.Distribution, cfg.WatchBy = bench.Target(target), bench.Distribution(distribution), bench.WatchBy(watchBy)
+			if !flags.Changed("http-addr") {
+				conn.Addresses = []string{cfg.Target.DefaultAddress()}
+			}
 			if cfg.TLS, cfg.Addresses, err = conn.Secure(); err != nil {
 				return err
 			}
@@ -119,9 +122,6 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 				if cfg.Token, err = secretWithSite(cmd.Context(), conn, cfg.Token); err != nil {
 					return err
 				}
-			}
-			if !flags.Changed("http-addr") {
-				cfg.Addresses = []string{cfg.Target.DefaultAddress()}
 			}
 			if w := cmd.ErrOrStderr(); cliutil.IsTerminal(w) {
 				cfg.Progress = func(m bench.Progress) { _, _ = fmt.Fprintln(w, progressLine(m)) }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -92,6 +92,9 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 		if e.host.BadSettings = err != nil; err == nil {
 			e.settings, local = flags, hostSettings(cfg)
 			if !cmd.Flags().Changed("http-addr") {
+				if f.Given().WantsTLS() && cfg.HTTPS != "" && !strings.HasPrefix(cfg.HTTPS, cliutil.UnixScheme) {
+					cfg.HTTP = "" // selects the HTTPS port
+				}
 				f.Addresses = []string{cfg.ClientAddress()}
 			}
 		}
@@ -106,7 +109,8 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 		return e, err
 	}
 	dial := func(address string) (*client.Client, error) {
-		if err := checkMemberAddress(address, given.Addresses(), token != ""); err != nil {
+		address, err := memberAddress(address, f.Given(), token != "")
+		if err != nil {
 			return nil, err
 		}
 		conn := f.Conn
@@ -130,32 +134,25 @@ func (*plainPortError) Error() string {
 	return "the node advertises a port without TLS, so doctor did not contact it"
 }
 
-// checkMemberAddress rejects a member's advertised address if it is less protected than the addresses that the user gave.
-// A user who connects with TLS, or only to this host, has not agreed to send a token over the network in plain text.
-func checkMemberAddress(address string, given []string, hasToken bool) error {
-	encrypted := func(address string) bool { return strings.HasPrefix(address, "https") }
-	remote := func(address string) bool { return !isOnThisHost(address) }
-	switch {
-	case encrypted(address) || slices.Contains(given, address):
-		return nil
-	case slices.ContainsFunc(given, encrypted):
-		return &plainPortError{"add the node's HTTPS address to --http-addr, or restart the node with --https and --advertise-http https://HOST:PORT"}
-	case hasToken && remote(address) && !slices.ContainsFunc(given, remote):
-		return &plainPortError{"add the node's HTTPS address to --http-addr, or add its plain address to send the token anyway"}
+// memberAddress returns the address at which to contact a member, unless it is less protected than the addresses that the user
+// gave. A user who connects with TLS, or only to this host, has not agreed to send a token over the network in plain text.
+func memberAddress(advertised string, given route.Given, hasToken bool) (string, error) {
+	switch address, allowed := given.Advertised(advertised); {
+	case !allowed:
+		return "", &plainPortError{"add the node's HTTPS address to --http-addr, or restart the node with --https and --advertise-http https://HOST:PORT"}
+	case hasToken && !route.Encrypted(address) && isRemote(address) && !slices.ContainsFunc(given.Addresses, isRemote):
+		return "", &plainPortError{"add the node's HTTPS address to --http-addr, or add its plain address with http:// to send the token anyway"}
+	case given.WantsTLS():
+		return address, nil
 	}
-	return nil
+	return advertised, nil
 }
 
-// isOnThisHost reports whether address is a Unix socket or a loopback address.
-func isOnThisHost(address string) bool {
-	if strings.HasPrefix(address, cliutil.UnixScheme) {
-		return true
-	}
-	if !strings.Contains(address, "://") {
-		address = "http://" + address
-	}
-	u, err := url.Parse(address)
-	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
+// isRemote reports whether address is neither a Unix socket nor a loopback address.
+func isRemote(address string) bool {
+	u, _ := route.Given{}.URL(address) // an invalid address counts as remote
+	socket, _ := route.Socket(u.Host)
+	return socket == "" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()
 }
 
 func hostSettings(cfg agentcmd.Config) *Settings {

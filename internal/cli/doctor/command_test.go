@@ -7,9 +7,10 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 )
 
-func TestCheckMemberAddress_KeepsTokenOffPlainLinks(t *testing.T) {
+func TestMemberAddress_KeepsTokenOffPlainLinks(t *testing.T) {
 	for _, c := range []struct {
 		given, member  string
 		token, allowed bool
@@ -22,7 +23,7 @@ func TestCheckMemberAddress_KeepsTokenOffPlainLinks(t *testing.T) {
 		{"192.0.2.1:8500", "192.0.2.2:8500", true, true},
 		{"127.0.0.1:8500", "192.0.2.2:8500", false, true},
 	} {
-		if err := checkMemberAddress(c.member, []string{c.given}, c.token); (err == nil) != c.allowed {
+		if _, err := memberAddress(c.member, route.Given{Addresses: []string{c.given}}, c.token); (err == nil) != c.allowed {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -31,7 +32,8 @@ func TestCheckMemberAddress_KeepsTokenOffPlainLinks(t *testing.T) {
 func TestDiagnose_SkippedPlainPortIsNotAStoppedNode(t *testing.T) {
 	for given, want := range map[string]string{"https://192.0.2.1:8501": "--advertise-http https://", "127.0.0.1:8500": "to send the token anyway"} {
 		dial := func(address string) (*client.Client, error) {
-			return nil, checkMemberAddress(address, []string{given}, true)
+			_, err := memberAddress(address, route.Given{Addresses: []string{given}}, true)
+			return nil, err
 		}
 		findings := Diagnose(Host{}, Examine(t.Context(), []string{"192.0.2.2:8500"}, dial, time.Second))
 		i := slices.IndexFunc(findings, func(f Finding) bool { return strings.Contains(f.Problem, "without TLS") })

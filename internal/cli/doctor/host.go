@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -114,7 +115,7 @@ func (h *Host) examinePorts(ctx context.Context, s *Settings, timeout time.Durat
 	failures := make([]string, len(s.Join))
 	for i, address := range s.Join {
 		dialing.Go(func() {
-			if conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", address); err != nil {
+			if conn, err := netdial.Dial(ctx, address, timeout); err != nil {
 				failures[i] = err.Error()
 			} else {
 				_ = conn.Close()

@@ -2,11 +2,11 @@ package doctor
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 )
 
 // diagnoseHTTPSOutage reports if the default lifetime of certificates limits the outage that a site
@@ -28,7 +28,7 @@ func (c Cluster) diagnoseHTTPSOutage(r reporter) {
 
 // hasRemoteHTTPS reports whether a learner or an edge is known to serve HTTPS with a certificate from another node.
 func (c Cluster) hasRemoteHTTPS() bool {
-	return slices.ContainsFunc(c.Edges.All, func(e command.Edge) bool { return strings.HasPrefix(e.HTTP, "https://") }) ||
+	return slices.ContainsFunc(c.Edges.All, func(e command.Edge) bool { return route.Encrypted(e.HTTP) }) ||
 		slices.ContainsFunc(c.Nodes, func(n Node) bool {
 			s := n.Replica
 			return s.TLS != nil && (s.TLS.IssuesForHTTPS || s.Mode == "learner" && s.Safeguards["https"] && s.TLS.Lifetime == "")

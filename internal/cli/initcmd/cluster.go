@@ -45,7 +45,9 @@ func openCluster(cmd *cobra.Command, conn *cliutil.Conn, dir string) (*cluster, 
 		// The file's token is sent only to the file's addresses.
 		conn.Addresses, conn.Token = strings.Split(adminSetting(admin, "http-addr"), ","), cmp.Or(conn.Token, adminSetting(admin, "token"))
 	}
-	conn.TLS.CAFile = cmp.Or(conn.TLS.CAFile, filepath.Join(dir, caFile))
+	if conn.Given().WantsTLS() {
+		conn.TLS.CAFile = cmp.Or(conn.TLS.CAFile, filepath.Join(dir, caFile))
+	}
 	if c.Client, err = conn.Open(); err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -54,7 +55,8 @@ outside strict mode.
   holdfast copy compare monday.snap here --prefix app/ --repair a-to-b`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := cmp.Or(a.parse(cmd, args[0], prefix), b.parse(cmd, args[1], prefix)); err != nil {
+			given := route.Given{Addresses: args, TLS: f.conn.Given().WantsTLS()} // --token applies to both sides
+			if err := cmp.Or(a.parse(cmd, args[0], prefix, given), b.parse(cmd, args[1], prefix, given)); err != nil {
 				return err
 			}
 			if err := rejectUnusedCompareFlags(cmd, &a, &b, repair != ""); err != nil {
@@ -142,12 +144,13 @@ func rejectUnusedCompareFlags(cmd *cobra.Command, a, b *compareSide, repair bool
 
 func (c *compareSide) isHoldfast() bool { return c.file == "" && c.endpoint.System == "" }
 
-func (c *compareSide) parse(cmd *cobra.Command, text, prefix string) (err error) {
+func (c *compareSide) parse(cmd *cobra.Command, text, prefix string, given route.Given) (err error) {
 	if c.endpoint.Prefix = prefix; namesFile(text) {
 		c.file = text
 		return c.flags.rejectAll(cmd, "on a file")
 	}
-	if c.endpoint, err = parseEndpoint(text, prefix); err != nil {
+	given.TLS = given.TLS || c.flags.hasTLS(0)
+	if c.endpoint, err = parseEndpoint(text, prefix, given); err != nil {
 		return err
 	}
 	// The credential and TLS flags of a side are normally used only for remote stores. But compare

@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -25,11 +27,8 @@ const thisCluster = "here"
 // parseEndpoint parses the address of a store, which may end with a key prefix. The argument same
 // is the default prefix, which is used if the address has none. A prefix in the address gets a
 // trailing slash if the default is empty or ends with a slash.
-func parseEndpoint(text, same string) (e command.Endpoint, err error) {
-	scheme, rest, ok := strings.Cut(strings.TrimSpace(text), "://")
-	if !ok {
-		scheme, rest = "http", scheme
-	}
+func parseEndpoint(text, same string, given route.Given) (e command.Endpoint, err error) {
+	scheme, rest, _ := strings.Cut(given.Complete(text), "://")
 	hosts, path, _ := strings.Cut(rest, "/")
 	if strings.Contains(hosts, "@") {
 		return e, problem.New("pass the token, or etcd's USER:PASSWORD, with a token flag", "a store address cannot contain a user or password")
@@ -45,7 +44,7 @@ func parseEndpoint(text, same string) (e command.Endpoint, err error) {
 	}
 	wrong := problem.New("use a form such as https://a:8501,b:8501/prefix/, consul://host:8500 or etcd://host:2379", "%q is not a valid store address", text)
 	for host := range strings.SplitSeq(hosts, ",") {
-		if hosts == thisCluster && !ok {
+		if hosts == thisCluster && !strings.Contains(text, "://") {
 			break
 		}
 		if name, port, err := net.SplitHostPort(host); err != nil || name == "" || port == "" {
@@ -116,7 +115,7 @@ func (f *sideFlags) endpoints(same string, texts ...string) ([]command.Endpoint,
 	all := make([]command.Endpoint, len(texts))
 	for i, text := range texts {
 		var err error
-		if all[i], err = parseEndpoint(text, same); err == nil {
+		if all[i], err = parseEndpoint(text, same, route.Given{Addresses: texts, TLS: f.hasTLS(i)}); err == nil {
 			err = f.fill(&all[i], i, len(all))
 		}
 		if err != nil {
@@ -124,6 +123,13 @@ func (f *sideFlags) endpoints(same string, texts ...string) ([]command.Endpoint,
 		}
 	}
 	return all, nil
+}
+
+// hasTLS reports whether there are TLS settings for store i.
+func (f *sideFlags) hasTLS(i int) bool {
+	return slices.ContainsFunc([][]string{f.ca, f.serverName, f.certificate, f.key}, func(values []string) bool {
+		return len(values) > 0 && values[i%len(values)] != ""
+	})
 }
 
 // fill sets the credentials and TLS settings of e, which is endpoint i of n.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 )
 
 func TestParseEndpoint_Prefixes(t *testing.T) {
@@ -17,7 +18,7 @@ func TestParseEndpoint_Prefixes(t *testing.T) {
 		"here/copy":               "here/copy/",
 		"ftp://a:1":               "", "http://a": "", "a:1,": "", "": "", "etcd://root:secret@a:1": "",
 	} {
-		if e, err := parseEndpoint(text, "app/"); (err != nil) != (want == "") || err == nil && e.String() != want || err != nil && strings.Contains(err.Error(), "secret") {
+		if e, err := parseEndpoint(text, "app/", route.Given{}); (err != nil) != (want == "") || err == nil && e.String() != want || err != nil && strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q is %v, %v; want %q", text, e, err, want)
 		}
 	}
@@ -46,7 +47,7 @@ func TestTransferCommands_RejectInvalidJobs(t *testing.T) {
 }
 
 func TestTransferCommands_RejectQueriesAndPatternsAsPrefixes(t *testing.T) {
-	if e, err := parseEndpoint("consul://a:8500/?dc=east", ""); err == nil {
+	if e, err := parseEndpoint("consul://a:8500/?dc=east", "", route.Given{}); err == nil {
 		t.Errorf("a query is taken as %q", e.Prefix)
 	}
 	if f := (jobFlags{except: []string{"secret/*"}}); f.complete(NewSendCommand()) == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -56,7 +57,7 @@ lag.
 				err = cmp.Or(err, toSide.rejectAll(cmd, "with --from"), fromSide.rejectUnused(cmd, source...))
 			}
 			if err == nil && owner != "" {
-				f.spec.Owner, err = parseOwner(owner)
+				f.spec.Owner, err = parseOwner(owner, route.Given{Addresses: slices.Concat(source[0].Addresses, f.spec.To[0].Addresses), TLS: ownerCA != ""})
 			}
 			if err == nil && ownerCA != "" {
 				f.spec.Owner.CA, err = textOfFile(ownerCA)
@@ -85,8 +86,8 @@ lag.
 }
 
 // parseOwner parses --owner. It rejects a prefix, because a job uses only the owner's addresses.
-func parseOwner(text string) (command.Endpoint, error) {
-	e, err := parseEndpoint(text, "")
+func parseOwner(text string, given route.Given) (command.Endpoint, error) {
+	e, err := parseEndpoint(text, "", given)
 	if err == nil && (e.Local() || namesPrefix(text)) {
 		err = problem.New("use a form such as https://a:8501,b:8501", "--owner takes addresses without a prefix, not %q", text)
 	}

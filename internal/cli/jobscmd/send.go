@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -284,5 +285,5 @@ func (f *sideFlags) rejectUnused(cmd *cobra.Command, stores ...command.Endpoint)
 }
 
 func usesTLS(e command.Endpoint) bool {
-	return slices.ContainsFunc(e.Addresses, func(a string) bool { return strings.HasPrefix(a, "https://") })
+	return slices.ContainsFunc(e.Addresses, route.Encrypted)
 }

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http/httputil"
-	"net/url"
 	"os"
 	"slices"
 	"strconv"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/httpwire/lockstep"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 )
 
 // address is a parsed server address.
@@ -31,13 +31,8 @@ type address struct {
 // parseAddress parses a server address, written as host:port or as a URL without a path. The port
 // parameter is the default for an address that has no port.
 func parseAddress(given, port string) (address, error) {
-	text := strings.TrimSpace(given)
-	if !strings.Contains(text, "://") {
-		text = "http://" + text
-	}
-	u, err := url.Parse(text)
-	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") ||
-		strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
+	u, err := route.Given{}.URL(given)
+	if socket, _ := route.Socket(u.Host); err != nil || socket != "" {
 		return address{}, fmt.Errorf("%q is not a server address", given)
 	}
 	if u.Port() != "" {

@@ -75,6 +75,6 @@ func (m *Manager) updateOwner(ctx context.Context, r *record) error {
 		return remotecopy.ErrReleased
 	}
 	mirror := info.Mirrors[i].Mirror
-	mirror.Owner.CA, mirror.Owner.ServerName = owner.CA, owner.ServerName
+	mirror.Owner.Addresses, mirror.Owner.CA, mirror.Owner.ServerName = owner.Addresses, owner.CA, owner.ServerName
 	return target.Own(ctx, mirror)
 }

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
@@ -188,19 +188,21 @@ func (m *Manager) owner(ctx context.Context, s *command.JobSpec) (command.Endpoi
 			return owner, err
 		}
 		for _, member := range members {
-			if address := member.HTTPAddr; member.Role == command.RoleVoter {
-				if !strings.Contains(address, "://") {
-					address = "http://" + address
-				}
-				owner.Addresses = append(owner.Addresses, address)
+			if member.Role == command.RoleVoter {
+				owner.Addresses = append(owner.Addresses, member.HTTPAddr)
 			}
 		}
+		wantsTLS := route.Given{Addresses: s.To[0].Addresses, TLS: remotecopy.HasTLSSettings(&owner)}.WantsTLS()
+		owner.Addresses = route.Given{TLS: s.Forward && wantsTLS}.Usable(owner.Addresses)
 	}
 	if !s.Forward {
 		owner.CA = ""
 		return owner, nil
 	}
-	_, err := remotecopy.NewLink(owner, remotecopy.Network{})
+	if !slices.ContainsFunc(owner.Addresses, route.Encrypted) {
+		owner.CA, owner.ServerName = "", "" // tells the target that the user has chosen plain text
+	}
+	_, err := remotecopy.NewOwnerLink(owner, remotecopy.Network{})
 	return owner, err
 }
 

@@ -10,12 +10,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 const (
@@ -219,7 +222,10 @@ func (r *remoteKeys) client() *http.Client {
 			conf.RootCAs = x509.NewCertPool()
 			conf.RootCAs.AppendCertsFromPEM([]byte(r.source.ca))
 		}
-		transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf, DisableKeepAlives: true, MaxResponseHeaderBytes: maxDocument}
+		dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+			return netdial.Dial(ctx, address, fetchTimeout)
+		}
+		transport = &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial, TLSClientConfig: conf, DisableKeepAlives: true, MaxResponseHeaderBytes: maxDocument}
 	}
 	return &http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
 		if len(via) > maxRedirects || !r.source.mayFollow(next.URL.String()) {

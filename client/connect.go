@@ -1,0 +1,71 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
+)
+
+// server holds a server's address as it was configured, and the base URL derived from it.
+type server struct {
+	address string
+	base    url.URL
+}
+
+func parseServer(given route.Given, address string) (server, error) {
+	base, err := given.URL(address)
+	return server{address: strings.TrimSpace(address), base: base}, err
+}
+
+// proxyFor returns the proxy for a request, or nil if there is none.
+var proxyFor = route.Proxy(http.ProxyFromEnvironment)
+
+// httpClient returns the HTTP client for requests to the given servers.
+func (cfg *Config) httpClient(servers []server) *http.Client {
+	if cfg.HTTP == nil {
+		return &http.Client{
+			Transport: &http.Transport{
+				Proxy:               proxyFor,
+				DialContext:         cfg.dial,
+				TLSClientConfig:     cfg.TLS,
+				TLSHandshakeTimeout: cfg.DialTimeout,
+				MaxIdleConnsPerHost: 256,
+				IdleConnTimeout:     90 * time.Second,
+			},
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		}
+	}
+	isSocket := func(s server) bool { path, _ := route.Socket(s.base.Host); return path != "" }
+	t, ok := cmp.Or(cfg.HTTP.Transport, http.DefaultTransport).(*http.Transport)
+	if !ok || t.Proxy == nil || !slices.ContainsFunc(servers, isSocket) {
+		return cfg.HTTP
+	}
+	own, t := *cfg.HTTP, t.Clone()
+	own.Transport, t.Proxy = t, route.Proxy(t.Proxy)
+	return &own
+}
+
+// dial connects to the host and port of a server's base URL, or of a proxy.
+func (cfg *Config) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	host, _, _ := net.SplitHostPort(address) // Dial reports an invalid address.
+	path, secure := route.Socket(host)
+	if path == "" {
+		return netdial.Dial(ctx, address, cfg.DialTimeout)
+	}
+	d := &net.Dialer{Timeout: cfg.DialTimeout}
+	if !secure {
+		return d.DialContext(ctx, "unix", path)
+	}
+	conf := cmp.Or(cfg.TLS, &tls.Config{}).Clone()
+	conf.ServerName = cmp.Or(conf.ServerName, "localhost")
+	return (&tls.Dialer{NetDialer: d, Config: conf}).DialContext(ctx, "unix", path)
+}
