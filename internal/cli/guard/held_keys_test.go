@@ -115,7 +115,7 @@ func TestCopies_KeepTheHoldersOfASemaphoreInUse(t *testing.T) {
 	}
 }
 
-func TestRestore_SkipsTheHoldersOfADeletedSemaphore(t *testing.T) {
+func TestRestore_SkipsASemaphoreThatWaitsForARevokedHolder(t *testing.T) {
 	l, file := clitest.NewNode(t), filepath.Join(t.TempDir(), "a.snap")
 	clitest.StartNodeWithKeys(t, l, "app/config")
 	l.Request("PUT", "/v1/kv/app/sem/.lock", "aaaaaaaa-0000-4000-8000-000000000000")
@@ -124,6 +124,7 @@ func TestRestore_SkipsTheHoldersOfADeletedSemaphore(t *testing.T) {
 	l.Request("PUT", "/v1/kv/app/sem/"+id+"?acquire="+id, "")
 	l.Request("PUT", "/v1/kv/app/sem/.lock", id)
 	clitest.SucceedLines(t, "kv cp app/sem/.lock latest")
+	l.Request("PUT", "/v1/session/revoke/"+id, "")
 	l.Request("DELETE", "/v1/kv/app/?recurse", "")
 	if r := clitest.Run(t, "", "restore", "--from", file, "--prefix", "app/", "--yes"); !strings.Contains(r.Out, "1 conflict") {
 		t.Errorf("restore: %+v", r)

@@ -69,7 +69,7 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 	from := "consul://" + startMigration(t) + "/m/"
 	clitest.Succeed(t, "import", "--id", "timed", "--from", from, "--prefix", "timed/")
 	clitest.WantOnStderr(t, 0, "paused for 1h0m", "jobs", "end", "timed")
-	clitest.WantOnStderr(t, cliutil.ExitLockHeld, "", "lock", "--try", "timed/job", "--", "true")
+	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "timed/job", "--", "true")
 
 	t.Setenv(cliutil.StrictVariable, "1")
 	for _, args := range [][]string{{"jobs", "end"}, {"mirrors", "release"}} {
@@ -82,7 +82,7 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 		}
 		clitest.WantOnStderr(t, 1, "permanent", append(args, id, "--yes")...)
 		clitest.WantOnStderr(t, 0, "lock-pause end", append(args, id, "--yes", "--allow-permanent")...)
-		clitest.WantOnStderr(t, cliutil.ExitLockHeld, "", "lock", "--try", prefix+"job", "--", "true")
+		clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", prefix+"job", "--", "true")
 		clitest.Succeed(t, "lock", "--try", "elsewhere", "--", "true")
 		// A rebuild keeps only those pauses of keys that have no end.
 		file := filepath.Join(t.TempDir(), "own.snap")
@@ -122,7 +122,7 @@ func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 	clitest.StartNodeWithKeys(t, source, "free/a", "timed/a", "held/a", "revoked/a", "deleted/a")
 	for _, id := range []string{"timed", "held", "revoked", "deleted"} {
 		session := strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h", "--lock-delay", "60s").Out)
-		source.Request("PUT", "/v1/kv/"+id+"/k?acquire="+session, "")
+		source.Request("PUT", "/v1/lock/"+id+"/k?session="+session, "")
 		if id == "revoked" {
 			source.Request("PUT", "/v1/session/revoke/"+session, "")
 		}
@@ -139,12 +139,12 @@ func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 	for _, id := range []string{"free", "timed", "held", "revoked", "deleted"} {
 		clitest.Succeed(t, "mirror", id+"/", "--id", id, "--from", "http://"+source.Config.HTTP)
 	}
-	wantSwitch("timed", "paused for 1h1m", cliutil.ExitLockHeld)
+	wantSwitch("timed", "paused for 1h1m", 1)
 	t.Setenv(cliutil.StrictVariable, "1")
 	wantSwitch("free", "done", 0)
 	for _, id := range []string{"held", "revoked", "deleted"} {
 		clitest.WantOnStderr(t, 1, "second holder", "jobs", "switch", id)
-		wantSwitch(id, "lock-pause end", cliutil.ExitLockHeld)
+		wantSwitch(id, "lock-pause end", 1)
 	}
 	// A rebuild keeps only those pauses of keys that have no end.
 	file := filepath.Join(t.TempDir(), "own.snap")

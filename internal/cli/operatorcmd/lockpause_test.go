@@ -25,7 +25,7 @@ func TestRecovery_KeepsLocksPausedInStrictMode(t *testing.T) {
 		if r := clitest.Succeed(t, append(args, "--yes")...); strings.Contains(r.Out, "at least 30s") {
 			t.Errorf("%q reports a timed pause: %+v", args, r)
 		}
-		if r := clitest.Run(t, "", "lock", "--try", "job", "--", "true"); r.Status != cliutil.ExitLockHeld {
+		if r := clitest.Run(t, "", "lock", "--try", "job", "--", "true"); r.Status != 1 {
 			t.Errorf("%q: %+v", args, r)
 		}
 		// A rebuild shows the length of the pause, and must not shorten it.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestRestorePrefix_GuardsTheLocksOfAnotherCluster(t *testing.T) {
@@ -26,7 +25,7 @@ func TestRestorePrefix_GuardsTheLocksOfAnotherCluster(t *testing.T) {
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv("HOLDFAST_STRICT", "1")
 	clitest.WantOnStderr(t, 0, "a/held", "restore", "--from", file, "--prefix", "a/", "--yes")
-	clitest.WantOnStderr(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "a/held", "--", "true")
+	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "a/held", "--", "true")
 	clitest.Succeed(t, "lock", "--try", "a/other", "--", "true")
 }
 

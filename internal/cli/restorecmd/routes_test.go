@@ -82,13 +82,13 @@ func TestRestorePrefix_PausesOnlyTheLocksThatAnotherClusterHeld(t *testing.T) {
 			clitest.Succeed(t, "restore", "--from", from, "--prefix", "l/", "--yes")
 		}
 		wantHoldersCovered(t, l, from)
-		clitest.WantOnStderr(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "l/timed", "--", "true")
+		clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "l/timed", "--", "true")
 		clitest.Succeed(t, "lock", "--try", "l/free", "--", "true")
 		clitest.Succeed(t, "lock", "--try", "outside", "--", "true")
 	}
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
 	clitest.Succeed(t, "restore", "--from", file, "--prefix", "outside", "--yes") // changes no key
-	clitest.WantOnStderr(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "outside", "--", "true")
+	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "outside", "--", "true")
 
 	undo := []string{"undo", "l/", "--from", dir, "--author", "reason:mistake", "--force", "--yes", "--allow-foreign"}
 	clitest.WantOnStderr(t, 0, "second holder", undo...)
@@ -97,5 +97,5 @@ func TestRestorePrefix_PausesOnlyTheLocksThatAnotherClusterHeld(t *testing.T) {
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.Succeed(t, undo...)
-	clitest.WantOnStderr(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "l/timed", "--", "true")
+	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "l/timed", "--", "true")
 }

@@ -48,7 +48,7 @@ func wantPauseOnEveryRoute(t *testing.T, source string, length time.Duration, wi
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.Succeed(t, "restore", "--from", file, "--prefix", "l/", "--yes", "--allow-foreign")
-	clitest.WantOnStderr(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "l/free", "--", "true")
+	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "l/free", "--", "true")
 	clitest.Succeed(t, "lock", "--try", "other", "--", "true")
 }
 
