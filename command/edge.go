@@ -146,6 +146,8 @@ type EdgeReport struct {
 	Older bool `json:",omitempty"`
 	// TLS is set if the edge's last link is known to have used TLS.
 	TLS bool `json:",omitempty"`
+	// Health is the edge's last report on itself, or nil. Clients get it through /v1/conditions.
+	Health *NodeHealth `json:",omitempty"`
 }
 
 // EdgeCannotWrite is part of each EdgeReport.Problem that concerns a full or failed disk.

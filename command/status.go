@@ -111,6 +111,8 @@ type Server struct {
 	Degraded string `json:",omitempty"`
 	// Problem is the ReplicaStatus.Problem that the server last reported. It also mentions unrepaired corruption.
 	Problem string `json:",omitempty"`
+	// Health is the server's last report on itself, or nil. Clients get it through /v1/conditions.
+	Health *NodeHealth `json:",omitempty"`
 	// Applied is the revision the server last reported.
 	Applied uint64
 	Lineage string // in hex, at Applied; empty if the server has not reported
@@ -217,6 +219,8 @@ type ReplicaStatus struct {
 	Problem string `json:",omitempty"`
 	// TLS is the status of the node's certificate, or nil if it has none.
 	TLS *TLSState `json:",omitempty"`
+	// Health is the node's report on itself. Clients get it through /v1/conditions.
+	Health *NodeHealth `json:",omitempty"`
 	// Edge is set if the node is an edge.
 	Edge *EdgeState `json:",omitempty"`
 }
