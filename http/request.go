@@ -237,7 +237,7 @@ func (x *exchange) release() {
 	x.s, x.store, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
 	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
 	x.ownGuard, x.changes = tokenGuard{}, nil
-	x.user, x.account = share.User{}, nil
+	x.user, x.account, x.unenforced = share.User{}, nil, false
 	x.read.clear()
 	x.compact = false
 	x.known, x.pending, x.indenter, x.lateStatus, x.overQuota = 0, pending{}, nil, 0, false

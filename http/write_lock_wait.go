@@ -38,8 +38,10 @@ func lockWait(c command.Command, err error) time.Duration {
 	if !ok || e.Code != command.ErrBusy.Code || !strings.HasPrefix(e.Detail, command.LocksPaused) {
 		return 0
 	}
-	if put, ok := c.(*command.Put); ok && (put.Flags == command.ConsulLockFlags || put.Flags == command.ConsulSemaphoreFlags) {
-		return consulLockWait
+	for op := range command.Ops(c) {
+		if op.Flags == command.ConsulLockFlags || op.Flags == command.ConsulSemaphoreFlags {
+			return consulLockWait
+		}
 	}
 	if e.Detail == command.ErrLocksUndecided.Detail {
 		return undecidedLockWait

@@ -113,12 +113,8 @@ func (g *Guard) WriteSnapshot(ctx context.Context, begin func(uint64) io.Writer)
 	if err := g.Need(acl.Write, acl.ACL, ""); err != nil {
 		return err
 	}
-	return g.Unguarded.WriteSnapshot(ctx, func(revision uint64) io.Writer { return g.BackupWriter(begin(revision)) })
+	return g.Unguarded.WriteSnapshot(ctx, func(revision uint64) io.Writer { return guardedWriter{begin(revision), g} })
 }
-
-// BackupWriter returns a writer that passes on a snapshot file or journal data for as long as the token
-// has acl:write.
-func (g *Guard) BackupWriter(to io.Writer) io.Writer { return guardedWriter{to, g} }
 
 type guardedWriter struct {
 	to io.Writer

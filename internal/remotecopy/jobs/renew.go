@@ -60,6 +60,7 @@ func (m *Manager) updateOwner(ctx context.Context, r *record) error {
 	if err != nil {
 		return err
 	}
+	owner.CA, owner.ServerName = ownerTLS(&r.Spec) // an earlier CLI may have added the http:// of a stored address
 	t, err := m.open(ctx, r, &remotecopy.Counter{})
 	if err != nil {
 		return err
