@@ -11,7 +11,7 @@ var (
 	NoQuorum = declare(Kind{
 		Code: "no_quorum", Severity: command.SeverityCritical, Area: "quorum", Alert: "HoldfastNoLeader", For: 30 * time.Second,
 		Summary: "the voters have no leader, so writes fail",
-		Remedy:  "start a majority of the voters, or repair the network between them",
+		Remedy:  "start a majority of the voters, or repair the network between them; if the home site is lost for good, see holdfast operator promote-site --help",
 	})
 	VoterUnreachable = declare(Kind{
 		Code: "voter_unreachable", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastVoterMissing", For: 5 * time.Minute,
@@ -29,6 +29,55 @@ var (
 		Code: "site_unreachable", Severity: command.SeverityWarning, Area: "links", Alert: "HoldfastEdgeSiteUnreachable", For: 10 * time.Minute,
 		Summary:     "the site's edges have no contact with the cluster",
 		Remedy:      "repair the site's link, or start its edges; meanwhile, only stale reads work there",
+		ExplainedBy: []*Kind{NoQuorum},
+	})
+	EdgeUnreachable = declare(Kind{
+		Code: "edge_unreachable", Severity: command.SeverityWarning, Area: "members", Alert: "HoldfastEdgeUnreachable", For: 30 * time.Minute,
+		Summary:     "the edge is down or cut off, although other edges of its site are connected",
+		Remedy:      "start the edge, or remove it with holdfast nodes remove",
+		ExplainedBy: []*Kind{NoQuorum, SiteUnreachable},
+	})
+	EdgeCloned = declare(Kind{
+		Code: "edge_cloned", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastEdgeCloned", For: time.Minute,
+		Summary: "two hosts use the edge's identity, so no write can be confirmed at its site",
+		Remedy:  "start one of the hosts again with an empty data directory and a name of its own",
+	})
+	SiteSplit = declare(Kind{
+		Code: "site_split", Severity: command.SeverityWarning, Area: "links",
+		Summary: "several edges of the site fetch from members, which multiplies its WAN traffic",
+		Remedy:  "check that the site's edges can reach each other at their --advertise-raft addresses",
+	})
+	LinkFaulty = declare(Kind{
+		Code: "link_faulty", Severity: command.SeverityWarning, Area: "links", Alert: "HoldfastLinkFaulty", For: 5 * time.Minute,
+		Summary:     "a link to another running member loses messages",
+		Remedy:      "check the network and the firewalls between the two nodes",
+		ExplainedBy: []*Kind{NoQuorum, VoterUnreachable, LearnerUnreachable},
+	})
+	ReplicationStalled = declare(Kind{
+		Code: "replication_stalled", Severity: command.SeverityCritical, Area: "lag", Alert: "HoldfastReplicationStalled", For: time.Minute,
+		Summary:     "the node responds, but its Raft log does not advance",
+		Remedy:      "read the logs of the leader and the node",
+		ExplainedBy: []*Kind{NoQuorum},
+	})
+	NotJoined = declare(Kind{
+		Code: "not_joined", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastNodeNotReady", For: 5 * time.Minute,
+		Summary: "the node has not joined a cluster yet",
+		Remedy:  "start the voters, and check the node's --join, --bootstrap-expect and data volume",
+	})
+	JoinRejected = declare(Kind{
+		Code: "join_rejected", Severity: command.SeverityWarning, Area: "members",
+		Summary: "a new node has tried to join, and was rejected",
+		Remedy:  "correct the node's flags or join token and start it again, or stop it",
+	})
+	VersionsDiffer = declare(Kind{
+		Code: "versions_differ", Severity: command.SeverityWarning, Area: "versions", Alert: "HoldfastVersionsDiffer", For: time.Hour,
+		Summary: "the members run different versions",
+		Remedy:  "finish the rolling upgrade",
+	})
+	CheckFailed = declare(Kind{
+		Code: "check_failed", Severity: command.SeverityWarning, Area: "members",
+		Summary:     "a health check could not run, so problems may be missing from this list",
+		Remedy:      "try again; if the check keeps failing, read the leader's log",
 		ExplainedBy: []*Kind{NoQuorum},
 	})
 )

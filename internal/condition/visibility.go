@@ -1,0 +1,26 @@
+package condition
+
+import "github.com/holdfast-db/holdfast/command"
+
+// Hidden replaces a subject that the reader may not see.
+const Hidden = "<hidden>"
+
+// Redact returns c without its cause. It also hides the subject, unless that is a node, a site or the cluster.
+func Redact(c command.Condition) command.Condition {
+	c.Cause = ""
+	if c.Subject != c.Node && c.Subject != c.Site && c.Subject != Cluster.Name {
+		c.Subject = Hidden
+	}
+	return c
+}
+
+// ForSite returns a copy of list for a site that must not learn the keys of other sites.
+func ForSite(list []command.Condition, site string) []command.Condition {
+	visible := make([]command.Condition, len(list))
+	for i, c := range list {
+		if visible[i] = c; KindOf(c).Private && c.Site != site {
+			visible[i] = Redact(c)
+		}
+	}
+	return visible
+}
