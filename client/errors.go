@@ -20,9 +20,10 @@ import (
 // [errors.Is] matches an Error with the sentinel error that has the same code, such as [ErrKeyNotFound].
 // Use [errors.As] to read the details.
 type Error struct {
-	Address string // the server's address; empty if no request was sent
-	Status  int    // the HTTP status; 0 if there was no response
-	Code    string // a stable error code; empty if the response was not from Holdfast
+	Address string         // the server's address; empty if no request was sent
+	Status  int            // the HTTP status; 0 if there was no response
+	Code    string         // a stable error code; empty if the response was not from Holdfast
+	Reason  command.Reason // tells apart the cases of some codes; usually empty
 	Message string
 	Hint    string // advice on how to fix the problem; may be empty
 	// Applied is the revision that the server had reached, if the error is
@@ -169,6 +170,7 @@ func readError(s server, res *http.Response) error {
 	var wire struct {
 		Error, Message, Hint string
 		Local                bool
+		Reason               command.Reason
 	}
 	if json.Unmarshal(b, &wire) != nil || wire.Message == "" || strings.Trim(wire.Error, codeLetters) != "" {
 		wire.Error, wire.Hint, wire.Local = res.Header.Get("X-Holdfast-Error"), "", false
@@ -191,6 +193,12 @@ func readError(s server, res *http.Response) error {
 		Next:     number(res.Header.Get("X-Holdfast-Next")),
 		sentinel: sentinelOf(wire.Error),
 		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
+	}
+	if e.Reason = wire.Reason; e.Reason == "" {
+		e.Reason = command.ReleasedReason(e.Code, e.Message)
+	}
+	if known, ok := e.sentinel.(*command.Error); ok && e.Reason != "" {
+		e.sentinel = known.Because(e.Reason) // for command.ReasonOf
 	}
 	switch {
 	case res.StatusCode == http.StatusNotFound && meta.Index > 0:

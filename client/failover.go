@@ -199,7 +199,7 @@ func (c *Client) isStrangersRefusal(err error) bool {
 	}
 	served, _ := c.cluster.state(e.Address)
 	_, followed := c.followed.Load(e.Address) // Older nodes do not state their cluster.
-	return !served && !followed || strings.Contains(e.Message, "the client uses the keys of site")
+	return !served && !followed || e.Reason == command.ReasonOtherSite
 }
 
 // skipServer makes later requests start at the server after s. It does nothing if the client has

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -52,7 +51,7 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 			return errQueueWithdrawn
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case err != nil && !isTemporary(err), o.Try && (needsOperator(err) || isPause(err)):
+		case err != nil && !isTemporary(err), o.Try && (needsOperator(err) || command.ReasonOf(err) == command.ReasonLocksPaused):
 			return err
 		case (first || o.Try) && isLocalRefusal(err): // Do not wait for a server that may never respond.
 			return err
@@ -68,12 +67,6 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 // needsOperator reports whether a request failed for a reason that usually lasts until an operator acts.
 func needsOperator(err error) bool {
 	return command.ClassNoSpace.Has(err) || errors.Is(err, command.ErrNotJournaled)
-}
-
-// isPause reports whether the cluster has refused a lock because it grants none for now.
-func isPause(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.Code == command.ErrBusy.Code && strings.HasPrefix(e.Message, command.LocksPaused)
 }
 
 // awaitTurn sends one request for the lock, and reports whether the session holds it.

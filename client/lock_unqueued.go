@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -82,7 +81,7 @@ func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder 
 		}
 		switch failed := res.Errors[0]; {
 		case failed.OpIndex == 0: // The key has changed since it was read.
-		case strings.HasPrefix(failed.What, command.ErrInvalidSession.Message):
+		case command.TxnError{What: failed.What}.Reason() == command.ReasonInvalidSession:
 			return false, command.ErrInvalidSession
 		default:
 			return false, nil

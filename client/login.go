@@ -129,7 +129,7 @@ func (c *Client) lostToken(err error) bool {
 	if !ok || c.login == nil || e.Status != http.StatusForbidden {
 		return false
 	}
-	return strings.TrimPrefix(e.Message, "Permission denied: ") == "ACL not found"
+	return e.Reason == command.ReasonUnknownToken
 }
 
 // loginPause is the time after a failed login in which no other is tried.

@@ -150,15 +150,11 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 			}
 		}
 	})
-	if old := new(Error); o.selects() && errors.As(err, &old) && (old.Message == selectionUnknown || old.Code == command.ErrSnapshotFile.Code) {
+	if old := new(Error); o.selects() && errors.As(err, &old) && (old.Reason == command.ReasonNoSelection || old.Code == command.ErrSnapshotFile.Code) {
 		old.Message, old.Hint = "this node is too old to select changes by author or range", "upgrade the node, or use a node that has been upgraded"
 	}
 	return plan, sum, err
 }
-
-// selectionUnknown is the error message of an older node that ignores the parameters for selecting
-// changes by range or author.
-const selectionUnknown = "Give one of at, rev and change"
 
 func (o *UndoOptions) selects() bool {
 	return o.Author != "" || o.FirstRevision > 0 || o.LastRevision > 0 || !o.Since.IsZero() || !o.Until.IsZero()

@@ -52,7 +52,7 @@ func (c *Client) update(ctx context.Context, op TxnOp, o writeOptions) (command.
 	}
 	res, meta, err := c.txn(ctx, []TxnOp{op}, o)
 	switch rejected, _ := errors.AsType[*Error](err); {
-	case rejected != nil && strings.Contains(rejected.Message, "unknown field"):
+	case rejected != nil && rejected.Reason == command.ReasonUnknownField:
 		return command.Record{}, meta, tooOldForUpdates(rejected.Address, rejected.Status)
 	case err != nil:
 		return command.Record{}, meta, err

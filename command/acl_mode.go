@@ -93,10 +93,6 @@ const (
 	AssumedOffRemedy = "with a management token, run holdfast acl mode deny, or holdfast acl mode off if this is intended"
 )
 
-// IgnoresACLs is the problem that an edge below LevelFleets reports if it runs without --acl. Released
-// versions send this text, so it must not change.
-const IgnoresACLs = "the cluster uses ACLs, but this node allows all reads"
-
 // ReadACLSetting returns the cluster's ACLSetting and its revision, which is 0 if there is none.
 func ReadACLSetting(v SettingsReader) (s ACLSetting, revision uint64, err error) {
 	value, revision, err := v.Setting(SettingACLMode)

@@ -26,15 +26,6 @@ func NewIncrement(delta int64, least, most *int64) *Increment {
 // MaxCounterSize is the length of the longest value that an increment writes.
 const MaxCounterSize = len("-9223372036854775808")
 
-// The parts of the reasons for which an operation fails that TxnError.Err recognizes. Reasons are
-// replicated state, and must never be reworded.
-const (
-	failedIncr  = "failed to increment key "
-	notANumber  = ", value is not a 64-bit decimal integer"
-	failedRenew = "failed to renew key "
-	keyMissing  = " doesn't exist"
-)
-
 // Add returns the value that results from incrementing rec, the current record of key, or else the
 // reason why that fails. A key that does not exist counts as 0. White space around the number is
 // ignored, because values that come from files often end with a newline.

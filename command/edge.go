@@ -150,12 +150,6 @@ type EdgeReport struct {
 	Health *NodeHealth `json:",omitempty"`
 }
 
-// EdgeCannotWrite is part of each EdgeReport.Problem that concerns a full or failed disk.
-const EdgeCannotWrite = "cannot write to the data directory"
-
-// EdgeKeepsLostPrefixes is part of the problem of an edge that serves prefixes whose grant a recovery has lost.
-const EdgeKeepsLostPrefixes = "stale, because a recovery lost prefixes of this site"
-
 // Connected reports whether a member has a connection from the edge, directly or through other edges.
 func (r EdgeReport) Connected() bool { return r.State != EdgeUnreachable }
 

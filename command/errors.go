@@ -15,13 +15,15 @@ import (
 // Message tells the person who sent the request what is wrong, and Hint what to do about it. Detail
 // is optional. It describes one occurrence of the error and is appended to the message.
 //
-// Only Code and Detail are sent to other nodes or stored. The Detail of an error that the state
+// Code, Detail and Reason are sent to other nodes, and only the first two are stored.
+// The Detail of an error that the state
 // machine returns is replicated state, and must never be reworded.
 type Error struct {
 	Code    string
 	Message string
 	Hint    string
 	Detail  string
+	Reason  Reason
 }
 
 // Error returns the message, followed by the detail if there is one.
@@ -314,6 +316,7 @@ func sentinel(code string, class Class, message, hint string) *Error {
 type wireError struct {
 	Code   string `json:"code"`
 	Detail string `json:"detail,omitempty"`
+	Reason Reason `json:"reason,omitempty"`
 }
 
 // EncodeError encodes err for another node. An error without a code is sent as its text.
@@ -321,7 +324,7 @@ func EncodeError(err error) []byte {
 	var e *Error
 	w := wireError{Detail: err.Error()}
 	if errors.As(err, &e) {
-		w = wireError{Code: e.Code, Detail: e.Detail}
+		w = wireError{Code: e.Code, Detail: e.Detail, Reason: e.Reason}
 	}
 	return bytesutil.MustJSON(w)
 }
@@ -334,16 +337,21 @@ func DecodeError(b []byte) error {
 	if err := json.Unmarshal(b, &w); err != nil {
 		return ErrPeer.With("cannot decode the node's error response: %v", err)
 	}
-	if s, ok := sentinels[w.Code]; ok {
-		if w.Detail == "" {
-			return s
-		}
-		return s.With("%s", w.Detail)
+	e, known := sentinels[w.Code]
+	switch {
+	case known && w.Detail == "" && w.Reason == "":
+		return e
+	case known:
+		e = e.With("%s", w.Detail)
+	case w.Code != "":
+		e = ErrPeer.With("%s: %s", w.Code, w.Detail)
+	default:
+		e = ErrPeer.With("%s", w.Detail)
 	}
-	if w.Code != "" {
-		return ErrPeer.With("%s: %s", w.Code, w.Detail)
+	if e.Reason = w.Reason; e.Reason == "" {
+		e.Reason = ReleasedReason(e.Code, e.Detail)
 	}
-	return ErrPeer.With("%s", w.Detail)
+	return e
 }
 
 // KeepDataDir ends each remedy that advises starting a node without its data.

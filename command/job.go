@@ -253,6 +253,7 @@ type KeyResult struct {
 	Target  int    `json:",omitempty"` // index into JobSpec.To
 	Outcome Outcome
 	Detail  string `json:",omitempty"`
+	Reason  Reason `json:",omitempty"` // see Is
 	// From and To describe the key at the source and at the target, for a difference or a conflict.
 	// Each is nil if that side lacks the key.
 	From *KeyVersion `json:",omitempty"`

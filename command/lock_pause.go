@@ -12,11 +12,8 @@ import (
 // derives a new one.
 const SettingLockPause = "lock-pause"
 
-// LocksPaused begins the detail of the [ErrBusy] with which the leader rejects a lock during a pause.
-const LocksPaused = "no locks are granted"
-
 // ErrLocksUndecided is the [ErrBusy] of a leader that has yet to hear the witnesses of a possible rollback.
-var ErrLocksUndecided = ErrBusy.With("%s yet, because the voters have just started and are waiting to hear from the sites and the backup", LocksPaused)
+var ErrLocksUndecided = ErrBusy.With("%s yet, because the voters have just started and are waiting to hear from the sites and the backup", LocksPaused).Because(ReasonLocksUndecided)
 
 // LockPauseReason explains a pause in errors, logs and diagnostics.
 const LockPauseReason = "holders from before a restore, a rollback, a site promotion or the end of a mirror may still be running"

@@ -452,36 +452,3 @@ type FaultyLink struct {
 	// Problem describes the fault in a sentence that names both nodes.
 	Problem string
 }
-
-// MayHaveLostChanges is part of each problem of a member or an edge that names a set-aside file.
-const MayHaveLostChanges = "may have changes that the cluster lost"
-
-// MayAcceptDeletedToken is part of each ReplicaStatus.Problem that concerns a learner's revocations.
-const MayAcceptDeletedToken = "may accept a deleted token until it has a link"
-
-// NoRoom is part of each problem of a learner or an edge whose disk is too small, but not yet full.
-const NoRoom = "too little disk space"
-
-// NoRoomForPrefixes is part of the problem of an edge whose disk cannot take the prefixes that its site has gained.
-const NoRoomForPrefixes = NoRoom + " for the added prefixes"
-
-// NoRoomForCopy is the problem of a learner or an edge that may be unable to repair or replace its replica.
-// It has no numbers, so that the node's report does not change.
-const NoRoomForCopy = NoRoom + " for a new copy of the data, which a repair or a long outage requires"
-
-// GetsNoUpdates begins the Server.Problem of a learner that cannot use its data directory. The cause follows.
-const GetsNoUpdates = "the learner gets no updates: "
-
-// A voter from holdfast init reports these at the end of its ReplicaStatus.Problem.
-const (
-	BackupNotResumed = "no backup runs, because initial-backup does not apply to a rebuilt cluster"
-	BackupOnDataDisk = "the backup is on the same file system as the only member's data, and would be lost with it"
-)
-
-// StartedWithoutData begins the reason why a voter that may only join is not ready. It names no paths,
-// because /readyz needs no token.
-const StartedWithoutData = "this voter has started without its data, and a cluster has already formed, so it forms no new one"
-
-// AwaitsNewCopy is part of the ReplicaStatus.Degraded of a learner that is replacing its data directory.
-// Such a learner reports DiskFailed, although its disk accepts writes.
-const AwaitsNewCopy = "this learner keeps its data until it has fetched a new copy from the cluster"

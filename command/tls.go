@@ -106,13 +106,9 @@ type TLSState struct {
 }
 
 const (
-	// RetiredSecret is part of TLSState.Problem while the node is configured with such a secret.
-	RetiredSecret = "a cluster secret is ignored, because a locked-out host held it and it has been replaced"
 	// RetiredCA and RetiredCARemedy describe a node in TLSState.WithRetiredCA.
 	RetiredCA       = "the certificate is from a CA that is no longer trusted"
 	RetiredCARemedy = "put the old cluster secret back as the second line of the voters' secret files; if that secret was stolen, give the node a new join token instead; if the node has a secret file of its own, correct that file"
-	// CertificateNotSaved is part of TLSState.Problem if the node has its certificate only in memory.
-	CertificateNotSaved = "cannot save the certificate, so it would be lost at a restart"
 )
 
 // CheckKeyUnencrypted returns an error if a private key in PEM format is protected by a passphrase.

@@ -127,20 +127,6 @@ type TxnError struct {
 	What string
 }
 
-// Err returns the error that stands for a failed VerbIncr or VerbRenew.
-func (e TxnError) Err() *Error {
-	kind := ErrOutOfBounds
-	switch {
-	case strings.HasSuffix(e.What, keyMissing):
-		kind = ErrKeyNotFound
-	case strings.HasPrefix(e.What, failedRenew):
-		kind = ErrNoTTL
-	case strings.HasSuffix(e.What, notANumber):
-		kind = ErrNotANumber
-	}
-	return kind.With("%s", e.What)
-}
-
 // Unchanged evaluates the condition of a check-and-set with the given index. If the key exists, its
 // ModifyRevision, passed as modified, must equal the index. If the key does not exist, the index
 // must be 0.

@@ -169,10 +169,6 @@ type ClientUsage struct {
 const (
 	// HourlyQuota begins the ResourceUsage.Name of a limit on the bytes per hour, and is followed by the prefix.
 	HourlyQuota = "hourly-quota:"
-	// BytesPerHour is the unit in the error of such a quota.
-	BytesPerHour = "bytes of writes per hour"
-	// OverShare begins the Detail of the errors of ShareExceeded.
-	OverShare = "this token or its team has used up its share"
 
 	// OverShareRemedy and HourlyQuotaRemedy replace the hints of those errors.
 	OverShareRemedy   = "use less of it, or retry later; an operator can see its users with holdfast top"
@@ -188,14 +184,14 @@ func ShareExceeded(r Resource, used, capacity int64) *Error {
 	case ResourceSessions, ResourceLogins:
 		code = ErrQuotaExceeded
 	}
-	return code.With("%s of the resource %q (%d of %d bytes), and nothing was written", OverShare, r, used, capacity)
+	return code.With("%s of the resource %q (%d of %d bytes), and nothing was written", OverShare, r, used, capacity).Because(ReasonOverShare)
 }
 
 // ErrHistoryShare is like the result of ShareExceeded for ResourceHistory.
-var ErrHistoryShare = ErrBusy.With("%s of recent history, and nothing was written", OverShare)
+var ErrHistoryShare = ErrBusy.With("%s of recent history, and nothing was written", OverShare).Because(ReasonOverShare)
 
 // IsWriteDelayed reports whether the leader has only held back a write, so that it should be proposed again.
 func IsWriteDelayed(err error) bool {
 	e, ok := errors.AsType[*Error](err)
-	return ok && e.Code == ErrBusy.Code && strings.HasPrefix(e.Detail, OverShare)
+	return ok && e.Code == ErrBusy.Code && e.Reason == ReasonOverShare
 }

@@ -48,7 +48,7 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 		return command.Result{Err: command.ErrInvalidSession.With("%q", c.Session)}, err
 	}
 	if left, err := pauseLeft(b, c.Key); err != nil || left > 0 {
-		return command.Result{Err: command.ErrBusy.With("%s", command.DescribeLockPause(left))}, err
+		return command.Result{Err: command.ErrBusy.With("%s", command.DescribeLockPause(left)).Because(command.ReasonLocksPaused)}, err
 	}
 	if err := markQueueUser(b, c.Session); err != nil {
 		return command.Result{}, err

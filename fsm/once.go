@@ -44,6 +44,9 @@ func once(b *store.Batch, c *command.Once, a *collector) (command.Result, error)
 	if res.Txn != nil {
 		known.Txn = &command.TxnResult{Records: a.stored, Errors: res.Txn.Errors}
 	}
+	if e, ok := known.Err.(*command.Error); ok {
+		known.Err = e.Because("") // older members store no reason
+	}
 	if a.full {
 		known.Err = nil // this error depends on the node's memory budget, so it must not be stored
 	}

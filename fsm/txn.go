@@ -199,7 +199,7 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	}
 	if op.Verb == command.VerbCAS {
 		if no, err := d.displacesHolder(op.Key, op.Value); err != nil || no {
-			return nil, fmt.Sprintf("failed to set key %q due to lock delay", op.Key), err
+			return nil, fmt.Sprintf("failed to set key %q %s", op.Key, command.DueToLockDelay), err
 		}
 	}
 	if op.Verb == command.VerbDelete || op.Verb == command.VerbDeleteCAS {
@@ -240,7 +240,7 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	switch {
 	case op.Verb == command.VerbLock && rec.Session == "":
 		if no, err := d.mustWait(op); err != nil || no {
-			return nil, fmt.Sprintf("failed to lock key %q due to lock delay", op.Key), err
+			return nil, fmt.Sprintf("failed to lock key %q %s", op.Key, command.DueToLockDelay), err
 		}
 		rec.Session, changed = op.Session, true
 		rec.LockIndex++

@@ -97,7 +97,7 @@ func notFound(what string, err error) error {
 		return err
 	}
 	return forbidden("Requested "+what+" does not exist: "+acl.ErrNotFound.Error(),
-		"list what exists with holdfast acl token list, policy list or role list")
+		"list what exists with holdfast acl token list, policy list or role list").because(command.ReasonNoSuchRecord)
 }
 
 // maxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
@@ -419,7 +419,8 @@ func resolveLinks[T any](v command.View, what string, links []link, byID, byName
 		}
 		one, err := find(v, name)
 		if errors.Is(err, acl.ErrNotFound) {
-			return nil, badRequest(fmt.Sprintf("No such ACL %s: %q", what, cmp.Or(l.Name, l.ID)))
+			reason := map[string]command.Reason{"policy": command.ReasonNoSuchPolicy, "role": command.ReasonNoSuchRole}[what]
+			return nil, badRequest(fmt.Sprintf("No such ACL %s: %q", what, cmp.Or(l.Name, l.ID))).because(reason)
 		}
 		if err != nil {
 			return nil, err

@@ -111,7 +111,7 @@ func invalidLogin(l command.Login) string {
 // postLogout serves POST /v1/acl/logout, which deletes the request's own token.
 func (s *Server) postLogout(x *exchange) error {
 	if x.secret() == "" {
-		return command.ErrForbidden.With("%v: send the token that is to be deleted", acl.ErrNotFound)
+		return command.ErrForbidden.With("%v: send the token that is to be deleted", acl.ErrNotFound).Because(command.ReasonLoginDenied)
 	}
 	if _, err := x.passLogin(command.Login{Logout: x.secret()}); err != nil {
 		return err
@@ -161,7 +161,7 @@ var errMethodChanged = command.ErrBusy.With("the auth method or its binding rule
 
 func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error) {
 	if why := invalidLogin(l); why != "" {
-		return nil, command.ErrForbidden.With("%s", why)
+		return nil, command.ErrForbidden.With("%s", why).Because(command.ReasonLoginDenied)
 	}
 	var m *acl.AuthMethod
 	err := s.readTokens(ctx, true, func(v command.View) (err error) {
@@ -169,7 +169,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		return err
 	})
 	if errors.Is(err, acl.ErrNotFound) {
-		return nil, command.ErrForbidden.With("auth method %q does not exist", l.AuthMethod)
+		return nil, command.ErrForbidden.With("auth method %q does not exist", l.AuthMethod).Because(command.ReasonLoginDenied)
 	} else if err != nil {
 		return nil, err
 	}
@@ -325,7 +325,7 @@ func (s *Server) logOut(ctx context.Context, l command.Login) (*tokenReply, erro
 		})
 		switch {
 		case errors.Is(err, acl.ErrNotFound):
-			return nil, command.ErrForbidden.With("%v", err)
+			return nil, command.ErrForbidden.With("%v", err).Because(command.ReasonUnknownToken)
 		case err != nil:
 			return nil, err
 		case t.AuthMethod == "":

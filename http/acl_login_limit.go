@@ -38,7 +38,7 @@ func (l *workloadLimit) admit(r acl.Records, term uint64, t *acl.Token) error {
 		return err
 	}
 	if n >= maxWorkloadTokens {
-		return command.ErrBusy.With("%s of tokens: it already has %d; reuse tokens, or log out", command.OverShare, n)
+		return command.ErrBusy.With("%s of tokens: it already has %d; reuse tokens, or log out", command.OverShare, n).Because(command.ReasonOverShare)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

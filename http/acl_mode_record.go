@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"reflect"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -64,7 +63,7 @@ func (s *Server) askLeaderAboutTokens(ctx context.Context) {
 	}
 	_, err := s.unguarded.RenewSession(command.WithProof(ctx, command.Proof{Secret: newUUID()}), newUUID())
 	switch {
-	case errors.Is(err, command.ErrForbidden) && strings.Contains(err.Error(), acl.ErrNotFound.Error()):
+	case command.ReasonOf(err) == command.ReasonUnknownToken:
 		s.enforcement.ofLeader.Store(leaderChecksTokens)
 		s.log.Warn("the cluster enforces ACLs, so this node serves only requests with a token until the voters have recorded the ACL mode")
 	case (errors.Is(err, command.ErrSessionNotFound) || errors.Is(err, command.ErrForbidden)) && !leads():

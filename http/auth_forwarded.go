@@ -55,9 +55,9 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	}
 	switch p, ok := asProblem(err); {
 	case errors.Is(err, acl.ErrNotFound):
-		err = command.ErrForbidden.With("%v", err)
+		err = command.ErrForbidden.With("%v", err).Because(command.ReasonUnknownToken)
 	case ok:
-		err = command.ErrForbidden.With("%s; %s", strings.TrimPrefix(p.text, command.ErrForbidden.Message+": "), p.hint)
+		err = command.ErrForbidden.With("%s; %s", strings.TrimPrefix(p.text, command.ErrForbidden.Message+": "), p.hint).Because(p.reason)
 	}
 	if errors.Is(err, command.ErrForbidden) {
 		s.auditForwarded(f, who)

@@ -195,13 +195,15 @@ func (g *tokenGuard) Identify() error {
 		if awaitsBootstrap(ctx, g.Unguarded) {
 			p.text = "ACL system must be bootstrapped before making any requests that require authorization: " + p.text
 			p.hint = "run holdfast acl bootstrap to create the first token"
+		} else {
+			p.reason = command.ReasonUnknownToken
 		}
 		return p
 	}
 	if errors.Is(err, command.ErrNoLeader) {
 		return &problem{
-			status: nethttp.StatusInternalServerError, code: command.ErrNoLeader.Code,
-			text: command.ErrNoLeader.Message + ": this node does not know the token, and cannot reach the leader to look it up", hint: "check the token; a recently created token works here once this node can reach the leader again",
+			status: nethttp.StatusInternalServerError, code: command.ErrNoLeader.Code, reason: command.ReasonUnverifiedToken,
+			text: command.ErrNoLeader.Message + ": this node " + command.TokenNotKnownHere + ", and cannot reach the leader to look it up", hint: "check the token; a recently created token works here once this node can reach the leader again",
 		}
 	}
 	if err != nil {

@@ -127,7 +127,7 @@ func (x *exchange) checkExport(prefix string, revision uint64) error {
 	return &problem{
 		status: nethttp.StatusForbidden, code: codeForbidden, hintInText: true,
 		text: fmt.Sprintf("Permission denied: %s may not read all keys under %q, so the export would be incomplete", who, prefix),
-		hint: "use a token that may read them, or export only the readable keys with ?partial (holdfast kv export --partial)",
+		hint: "use a token that may read them, or export only the readable keys with ?partial (holdfast kv export --partial)", reason: command.ReasonHiddenKeys,
 	}
 }
 

@@ -114,7 +114,7 @@ func (x *exchange) commitStep(step *keycopy.Step, w waits) (failure string, err 
 	case errors.Is(err, command.ErrNotAnswered): // it was applied, and its records are not needed
 	case err != nil:
 		return "", err
-	case !res.OK && strings.HasSuffix(res.Txn.Errors[0].What, "due to lock delay"):
+	case !res.OK && res.Txn.Errors[0].Reason() == command.ReasonLockDelay:
 		refusal := command.ErrKeyLocked.With("%q lists the holders of a semaphore that waits for an earlier holder", step.Ops[res.Txn.Errors[0].Op].Key)
 		refusal.Hint = "retry after that holder's TTL and lock delay"
 		return "", refusal

@@ -17,6 +17,7 @@ import (
 type problem struct {
 	status int
 	code   string // stable, for programs
+	reason command.Reason
 	text   string // the cause; the body of a plain-text response
 	hint   string // the suggested remedy
 	// hintInText appends the hint to a plain-text response, after the text that clients match.
@@ -195,10 +196,17 @@ func (p *problem) advise(hint string) *problem {
 	return &q
 }
 
+// because returns a copy of p with the given reason.
+func (p *problem) because(r command.Reason) *problem {
+	q := *p
+	q.reason = r
+	return &q
+}
+
 // asProblem returns the problem that err wraps, or the one for an error of package guard.
 func asProblem(err error) (*problem, bool) {
 	if d, ok := errors.AsType[*guard.Denial](err); ok {
-		return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: d.Text, hint: d.Hint, hintInText: true, local: d.Local}, true
+		return &problem{status: nethttp.StatusForbidden, code: codeForbidden, reason: d.Reason, text: d.Text, hint: d.Hint, hintInText: true, local: d.Local}, true
 	}
 	if e, ok := errors.AsType[*guard.KeyTooLongError](err); ok {
 		return badRequest(e.Error()), true
@@ -214,7 +222,7 @@ func explain(err error) (p *problem, known bool) {
 	}
 	if e, ok := errors.AsType[*command.Error](err); ok {
 		if r, ok := errorTable[e.Code]; ok {
-			p = &problem{status: r.status, code: e.Code, text: e.Error(), hint: e.Hint, local: r.local}
+			p = &problem{status: r.status, code: e.Code, reason: e.Reason, text: e.Error(), hint: e.Hint, local: r.local}
 			if e.Code == command.ErrWrongCertificate.Code { // the error's own hint is for a node that tries to join
 				p.hint = "send the request to a node that has a voter's certificate"
 			}
@@ -224,13 +232,13 @@ func explain(err error) (p *problem, known bool) {
 				if e.Code == command.ErrNoLeader.Code && e.Detail != "" {
 					p.hint = e.Detail + "; " + e.Hint
 				}
-			case e.Detail == command.ErrLocksUndecided.Detail:
+			case e.Reason == command.ReasonLocksUndecided:
 				p.text, p.hint = e.Detail, "try again"
-			case e.Code == command.ErrBusy.Code && strings.HasPrefix(e.Detail, command.LocksPaused): // not an overload
+			case e.Reason == command.ReasonLocksPaused: // not an overload
 				p.text, p.hint = e.Detail, command.LockPauseRemedy
-			case strings.HasPrefix(e.Detail, command.OverShare):
+			case e.Reason == command.ReasonOverShare:
 				p.text, p.hint = e.Detail, command.OverShareRemedy
-			case e.Code == command.ErrQuotaExceeded.Code && strings.Contains(e.Detail, command.BytesPerHour):
+			case e.Reason == command.ReasonHourlyQuota:
 				p.hint = command.HourlyQuotaRemedy
 			case r.detail && e.Detail != "":
 				p.text = e.Detail
@@ -262,6 +270,9 @@ func appendProblem(b []byte, p *problem, withStatus bool) []byte {
 	b = jsonenc.AppendString(b, p.text)
 	b = append(b, `,"hint":`...)
 	b = jsonenc.AppendString(b, p.hint)
+	if p.reason != "" {
+		b = jsonenc.AppendString(append(b, `,"reason":`...), string(p.reason))
+	}
 	if p.local {
 		b = append(b, `,"local":true`...)
 	}
@@ -273,6 +284,6 @@ func appendProblem(b []byte, p *problem, withStatus bool) []byte {
 }
 
 // refusedHere returns a denial after which a client can try its next address.
-func refusedHere(hint, format string, args ...any) error {
+func refusedHere(hint, format string, args ...any) *problem {
 	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, local: true, text: "Permission denied: " + fmt.Sprintf(format, args...), hint: hint}
 }

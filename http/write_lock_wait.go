@@ -1,8 +1,6 @@
 package http
 
 import (
-	"errors"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -34,8 +32,8 @@ func (x *exchange) proposeWhenDecidable(c command.Command) (command.Result, erro
 
 // lockWait returns for how long a request waits instead of failing with err.
 func lockWait(c command.Command, err error) time.Duration {
-	e, ok := errors.AsType[*command.Error](err)
-	if !ok || e.Code != command.ErrBusy.Code || !strings.HasPrefix(e.Detail, command.LocksPaused) {
+	reason := command.ReasonOf(err)
+	if reason != command.ReasonLocksPaused && reason != command.ReasonLocksUndecided {
 		return 0
 	}
 	for op := range command.Ops(c) {
@@ -43,7 +41,7 @@ func lockWait(c command.Command, err error) time.Duration {
 			return consulLockWait
 		}
 	}
-	if e.Detail == command.ErrLocksUndecided.Detail {
+	if reason == command.ReasonLocksUndecided {
 		return undecidedLockWait
 	}
 	return 0

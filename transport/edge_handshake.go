@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -41,7 +40,7 @@ func DialEdge(ctx context.Context, nc net.Conn, self command.Hello) (l *EdgeLink
 	}
 	if len(theirs.Refusal) > 0 {
 		reason := decodePeerError(theirs.Hello, theirs.Refusal)
-		if strings.Contains(reason.Error(), "connection for unknown") {
+		if command.ReasonOf(reason) == command.ReasonNoEdges {
 			reason = command.ErrCommandLevel.With("%s runs a version that does not support edges", theirs.Name)
 		}
 		return nil, &RefusedError{Peer: theirs.Name, ByPeer: true, Err: reason}

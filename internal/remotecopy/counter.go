@@ -82,8 +82,8 @@ type recipient struct {
 	tally   *Counter
 	// ephemeral, if not nil, is set before an item is written that ends with its session.
 	ephemeral *atomic.Bool
-	// whyDeleted is the Detail of the results of deletes.
-	whyDeleted string
+	// whyDeleted is the reason in the results of deletes.
+	whyDeleted command.Reason
 }
 
 // write applies a batch, and counts the outcome of each item.
@@ -112,9 +112,11 @@ func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
 		case to.source:
 			r.Outcome = command.OutcomeMoved
 		case it.Deleted:
-			r.Outcome, r.Detail = command.OutcomeDeleted, to.whyDeleted
+			r.Outcome = command.OutcomeDeleted
+			r.Explain(to.whyDeleted)
 		case it.MaybeEphemeral && b.Mirror == "":
-			r.Detail = strings.TrimSuffix(MayEndWithSession+"; "+describeLoss(it, to.lacking), "; ")
+			r.Explain(command.ReasonMayEndWithSession)
+			r.Detail = strings.TrimSuffix(r.Detail+"; "+describeLoss(it, to.lacking), "; ")
 		default:
 			r.Detail = describeLoss(it, to.lacking)
 		}

@@ -11,17 +11,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The Details of preview results that rest on a copy, which may be older or smaller than the original.
-const (
-	WouldRevertOwner     = "would be overwritten or deleted, although the source is a mirror of the target, and may be partial or out of date"
-	WouldDeleteUncovered = "would be deleted, although the source is a mirror that may never have received it"
-	WouldDropUndelivered = "would be overwritten or deleted, although it was written after an earlier mirror had stopped"
-	WouldDropForeignCopy = "would be overwritten or deleted, although the target was a mirror of another cluster, and may have writes that a rebuild has lost"
-	WouldRevertCopy      = "would be overwritten or deleted, although it is a copy of a write that the source may have lost"
-	WouldDropEarlierCopy = "would be overwritten or deleted, although it is a copy from before the source was created or restored"
-	WouldDeleteMoved     = "would be deleted, although a job has moved it to the target"
-)
-
 // mirrorCoverage describes which keys the mirrors in a store have copied.
 type mirrorCoverage struct {
 	Info
@@ -111,26 +100,26 @@ func (c *mirrorCoverage) wasMirroredFromElsewhere(to *Info, key string) bool {
 	return false
 }
 
-// doubts returns a function that gives the Detail for a change that the copy cannot justify at a target, or "".
-func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
+// doubts returns a function that gives the reason for a change that the copy cannot justify at a target, or "".
+func (c *mirrorCoverage) doubts(to *Info) func(pair) command.Reason {
 	toOwner := slices.ContainsFunc(c.origins()[1:], func(o Origin) bool { return MayBeSameCluster(o.Cluster, to.Cluster) && o.Overlaps(to.Scope) })
-	return func(p pair) string {
+	return func(p pair) command.Reason {
 		switch {
 		case p.from == nil && (c.mayLack(p.key()) || toOwner && c.mirrorAbove(p.key()) < 0):
-			return WouldDeleteUncovered
+			return command.ReasonWouldDeleteUncovered
 		case p.to != nil && toOwner && c.mirrorAbove(p.key()) >= 0:
-			return WouldRevertOwner
+			return command.ReasonWouldRevertOwner
 		case p.from == nil && p.to.Moved:
-			return WouldDeleteMoved
+			return command.ReasonWouldDeleteMoved
 		case p.to != nil && c.wasMirroredFromElsewhere(to, p.key()):
-			return WouldDropForeignCopy
+			return command.ReasonWouldDropForeignCopy
 		case p.to != nil && c.isLaterThanMirrors(to, p.to):
-			return WouldDropUndelivered
+			return command.ReasonWouldDropUndelivered
 		case p.to == nil || !p.to.Copied || c.Began == 0 || c.Cluster == to.Cluster:
 		case p.from != nil && p.from.Written != 0 && p.from.Written < p.to.Written, c.Outages.LostAfter(math.MaxUint64, p.to.Written) > 0:
-			return WouldRevertCopy
+			return command.ReasonWouldRevertCopy
 		case p.to.Written < c.Began:
-			return WouldDropEarlierCopy
+			return command.ReasonWouldDropEarlierCopy
 		}
 		return ""
 	}

@@ -82,12 +82,6 @@ func (e equality) endsLock(p pair) bool {
 	return e.keepLocks && p.to != nil && p.to.Locked && (p.from == nil || p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0)
 }
 
-// EndsWithSession is the Detail of a result for a key that the target lacks, and that a send leaves out.
-const EndsWithSession = "ends with its session, so a copy would be permanent"
-
-// MayEndWithSession begins the Detail of a result for a key with Item.MaybeEphemeral that is copied.
-const MayEndWithSession = "may end with its session, but a copy does not"
-
 // leavesOut reports whether a send must not create the key. A mirror does, because it also copies the delete.
 func (e equality) leavesOut(p pair) bool {
 	return e.sessions && !e.allowPermanent && p.to == nil && p.from.Ephemeral
@@ -114,7 +108,7 @@ func (e equality) result(p pair, target int, outcome command.Outcome) command.Ke
 		return r
 	}
 	if p.to == nil && p.from.Ephemeral {
-		r.Detail = EndsWithSession
+		r.Explain(command.ReasonEndsWithSession)
 	}
 	if p.from == nil || p.to == nil {
 		return r

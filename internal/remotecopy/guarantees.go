@@ -123,7 +123,7 @@ func (m *Mirror) deleteEphemeral(ctx context.Context) error {
 	}
 	defer to.Close()
 	c := copier{to: m.recipient(), next: Batch{Mirror: m.ID, Expect: m.stored}}
-	c.to.whyDeleted = EndsWithSession
+	c.to.whyDeleted = command.ReasonEndsWithSession
 	return c.batching(ctx, func(ctx context.Context) error {
 		return to.lookUp(ctx, m.ending, false, func(items []Item) error {
 			for i := range items {

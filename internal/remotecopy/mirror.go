@@ -69,7 +69,7 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 	}
 	if !replace {
 		if it, err := firstItem(ctx, target, Range{}); it != nil {
-			return command.ErrInvalidJob.With("the target already has keys under its prefix, such as %q, and the mirror would overwrite or delete them: use --replace to allow this", to[0].Scope.Prefix+it.Key)
+			return command.ErrInvalidJob.With("the target already has keys under its prefix, such as %q, and the mirror would overwrite or delete them: use --replace to allow this", to[0].Scope.Prefix+it.Key).Because(command.ReasonTargetNotEmpty)
 		} else if err != nil {
 			return err
 		}

@@ -8,12 +8,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// WouldMove is the Detail of a preview result for a key that a move would delete at the source.
-const WouldMove = "would be deleted at the source"
-
-// WouldOverwriteHeld is the Detail of a preview result for a key that has a lock or a lease at the target.
-const WouldOverwriteHeld = "would be overwritten, although it is locked or expires there"
-
 // preview reports each change that Send would make now, and writes nothing.
 func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
 	t.Counter.resetComparison()
@@ -52,7 +46,7 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 
 // previewPairs reports how copier.resolve would handle the differing pairs. Like resolve, it
 // confirms deletes with a second read.
-func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck, doubt func(pair) string, invalid map[string]string) error {
+func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck, doubt func(pair) command.Reason, invalid map[string]string) error {
 	var absent []pair
 	for _, p := range pairs {
 		if p.from != nil {
@@ -69,28 +63,30 @@ func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pai
 }
 
 // previewPair reports the change that would resolve one difference. If doubt is set, it describes a delete or an overwrite.
-func (t *Task) previewPair(rules equality, target int, p pair, doubt, violation string) {
+func (t *Task) previewPair(rules equality, target int, p pair, doubt command.Reason, violation string) {
 	r := rules.result(p, target, command.OutcomeDifferent)
 	switch mode := t.effectiveMode(); {
 	case rules.endsLock(p):
 		r.Outcome = command.OutcomeConflict
 	case p.from == nil:
-		r.Detail = cmp.Or(doubt, "would be deleted at the target")
+		r.Detail = "would be deleted at the target"
+		r.Explain(doubt)
 	case rules.leavesOut(p):
 		r.Outcome = skippedAs(mode)
 	case p.to == nil && p.from.MaybeEphemeral:
-		r.Detail = MayEndWithSession
+		r.Explain(command.ReasonMayEndWithSession)
 	case p.to == nil:
 		r.Detail = "would be created"
 	case mode == command.ModeKeep || mode == command.ModeMove || rules.onlyHeld(p):
 		r.Outcome = command.OutcomeConflict
 	case p.to.Locked:
-		r.Detail = WouldOverwriteHeld
+		r.Explain(command.ReasonWouldOverwriteHeld)
 	default:
-		r.Detail = cmp.Or(doubt, "would be overwritten")
+		r.Detail = "would be overwritten"
+		r.Explain(doubt)
 	}
 	if violation != "" && r.Outcome == command.OutcomeDifferent {
-		r.Outcome, r.Detail = command.OutcomeRefused, violation
+		r.Outcome, r.Detail, r.Reason = command.OutcomeRefused, violation, ""
 	}
 	t.Counter.add(r, 0)
 }
@@ -122,7 +118,9 @@ func (t *Task) previewMoved(ctx context.Context, items []Item, targets []*differ
 		}
 	}
 	for i := range items {
-		t.Counter.add(command.KeyResult{Key: items[i].Key, Outcome: command.OutcomeDifferent, Detail: WouldMove}, 0)
+		r := command.KeyResult{Key: items[i].Key, Outcome: command.OutcomeDifferent}
+		r.Explain(command.ReasonWouldMove)
+		t.Counter.add(r, 0)
 	}
 	return nil
 }

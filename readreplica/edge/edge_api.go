@@ -82,7 +82,7 @@ func (e *Edge) withUpstream(ctx context.Context, do func(*upstream) (again bool,
 			if _, coded := errors.AsType[*command.Error](last); coded {
 				return last
 			}
-			return command.ErrNoLeader.With("%s", e.status.whyCutOff())
+			return command.ErrNoLeader.With("%s", e.status.whyCutOff()).Because(command.ReasonCutOff)
 		}
 		if !retry.SleepOr(ctx, retryPause, rerouted) {
 			return errors.Join(ctx.Err(), last)

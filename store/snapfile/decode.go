@@ -99,7 +99,7 @@ func Decode(r io.Reader, to Visitor) (Info, raft.SnapshotMeta, error) {
 		err = source.err
 	case errors.As(err, &known):
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		err = command.ErrSnapshotFile.With("it is cut short")
+		err = command.ErrSnapshotFile.With("it is cut short").Because(command.ReasonTruncated)
 	default:
 		err = command.ErrSnapshotFile.With("%v", err)
 	}

@@ -64,7 +64,7 @@ export function prefixHazard(prefix) {
 }
 
 /** latestOf calls load, and returns null if the record does not exist. */
-const latestOf = (load, ...args) => load(...args).catch((error) => (/^Requested [\w -]+ does not exist/.test(error.message) ? null : Promise.reject(unwritten(error))));
+const latestOf = (load, ...args) => load(...args).catch((error) => (error.reason === "no_such_record" ? null : Promise.reject(unwritten(error))));
 
 function describe(value) {
   if (Array.isArray(value)) return value.map((entry) => entry.Name ?? describe(entry)).join(", ");

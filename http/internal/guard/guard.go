@@ -48,9 +48,10 @@ type Client interface {
 
 // Denial is the error for an operation that the token does not allow.
 type Denial struct {
-	Text  string // the cause, in the wording that Consul's clients match
-	Hint  string // the deciding rule, and a rule that would allow the operation
-	Local bool   // another site may decide differently
+	Text   string // the cause, in the wording that Consul's clients match
+	Hint   string // the deciding rule, and a rule that would allow the operation
+	Local  bool   // another site may decide differently
+	Reason command.Reason
 }
 
 // Error implements error.
@@ -114,7 +115,9 @@ func AllowedWithRoot(access acl.Access, r acl.Resource) bool {
 // decided, or else gives the reason why, and suggests the missing rule. Any of these may be empty.
 func (g *Guard) Deny(permission, missing string, decided *acl.Rule, why string) error {
 	text, implicit := "token with AccessorID '"+g.Identity().Accessor+"'", ""
+	var reason command.Reason
 	if g.Identity().Accessor == acl.Anonymous {
+		reason = command.ReasonNoToken
 		text, implicit = "anonymous token", ". The anonymous token is used implicitly when a request does not specify a token."
 	}
 	if decided != nil {
@@ -124,7 +127,7 @@ func (g *Guard) Deny(permission, missing string, decided *acl.Rule, why string) 
 	if missing != "" {
 		why += "; this rule would allow it: " + missing
 	}
-	return &Denial{Text: "Permission denied: " + text + " lacks permission '" + permission + implicit, Hint: why, Local: g.Identity().DependsOnSite()}
+	return &Denial{Text: "Permission denied: " + text + " lacks permission '" + permission + implicit, Hint: why, Reason: reason, Local: g.Identity().DependsOnSite()}
 }
 
 // MayPropose returns an error unless the token may propose c. It checks the access to each key of

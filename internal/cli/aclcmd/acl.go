@@ -468,7 +468,7 @@ func resolveToken(ctx context.Context, conn *cliutil.Conn, c *client.Client, nam
 	}
 	defer own.Close()
 	t, _, err := own.Token(ctx, "self")
-	if err != nil && strings.Contains(err.Error(), "ACL not found") {
+	if r := command.ReasonOf(err); r == command.ReasonUnknownToken || r == command.ReasonNoSuchRecord {
 		// name is not a secret. It may be the accessor ID of a token that is gone, or that the
 		// caller cannot list.
 		return name, nil

@@ -120,33 +120,27 @@ const cutOffAdvice = "repair the site's link, or set --http-addr to a node at th
 var httpTerms = regexp.MustCompile(`/v1/|\b(GET|PUT|POST|DELETE)\b|\bX-[A-Z]|Idempotency-Key|(^|[ (])\?[a-z]|(^|[ (])[a-z_]+=\S|` +
 	`\b(max_stale|min_index|first_rev|last_rev|openapi)\b|percent-encode|query parameter|\bheader\b`)
 
-// loginTerms matches the reasons for which a login is denied.
-var loginTerms = regexp.MustCompile(`\b(JWT|auth method|binding rule)\b`)
+// adviceByReason takes precedence over adviceByCode. Empty advice means that the message has the remedy.
+var adviceByReason = map[command.Reason]string{
+	command.ReasonNoToken:        noTokenAdvice,
+	command.ReasonLoginDenied:    "compare the JWT's claims with holdfast acl auth-method read and holdfast acl binding-rule list",
+	command.ReasonHiddenKeys:     "use a token that can read all the keys, or export only the readable ones with holdfast kv export --partial",
+	command.ReasonNoSuchPolicy:   "holdfast acl policy list shows the existing policies",
+	command.ReasonNoSuchRole:     "holdfast acl role list shows the existing roles",
+	command.ReasonTargetNotEmpty: "",
+	command.ReasonNoCA:           "",
+}
 
-// advice returns the remedy for an error with the given code, message and hint. It keeps a hint
+// advice returns the remedy for an error with the given code, reason and hint. It keeps a hint
 // that is specific to this failure, such as the ACL rule that is missing, unless it is about HTTP.
-func advice(code, message, hint string) string {
-	general, known := adviceByCode[code]
-	forHTTP := httpTerms.MatchString(hint)
-	switch {
-	case code == command.ErrForbidden.Code && strings.Contains(message, "anonymous token lacks"):
-		return noTokenAdvice
-	case code == command.ErrForbidden.Code && loginTerms.MatchString(message):
-		return "compare the JWT's claims with holdfast acl auth-method read and holdfast acl binding-rule list"
-	case code == command.ErrForbidden.Code && strings.Contains(hint, "--partial"):
-		return "use a token that can read all the keys, or export only the readable ones with holdfast kv export --partial"
-	case code == command.ErrForbidden.Code && forHTTP && strings.Contains(message, "does not exist"):
-		return "holdfast acl token list, holdfast acl policy list and holdfast acl role list show what exists"
-	case code == command.ErrNoLeader.Code && strings.Contains(hint, "cut off from the home site"):
+func advice(code string, reason command.Reason, hint string) string {
+	if specific, ok := adviceByReason[reason]; ok {
+		return specific
+	}
+	switch general, known := adviceByCode[code]; {
+	case reason == command.ReasonCutOff:
 		return strings.TrimSuffix(hint, "; "+command.ErrNoLeader.Hint) + "; " + cutOffAdvice
-	case strings.Contains(message, "No such ACL policy"):
-		return "holdfast acl policy list shows the existing policies"
-	case strings.Contains(message, "No such ACL role"):
-		return "holdfast acl role list shows the existing roles"
-	case code == command.ErrInvalidJob.Code && strings.Contains(message, "use --replace"),
-		code == command.ErrNoTarget.Code && strings.Contains(message, "with --tls files"):
-		return "" // the message has the remedy
-	case forHTTP, known && (hint == "" || hint == defaultHint(code)):
+	case httpTerms.MatchString(hint), known && (hint == "" || hint == defaultHint(code)):
 		return general
 	}
 	return hint
@@ -167,10 +161,10 @@ func Remedy(err error) string {
 		return unreachableRemedy(e)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok {
-		return advice(e.Code, e.Message, e.Hint)
+		return advice(e.Code, e.Reason, e.Hint)
 	}
 	if e, ok := errors.AsType[*command.Error](err); ok {
-		return advice(e.Code, e.Message, e.Hint)
+		return advice(e.Code, e.Reason, e.Hint)
 	}
 	return ""
 }

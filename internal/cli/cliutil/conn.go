@@ -300,7 +300,7 @@ func IfUnchanged(ctx context.Context, index uint64, write func(context.Context) 
 	case !ok:
 	case e.Code == "changed":
 		return problem.New("review it, and run the command again", "the setting has changed since this command read it: %w", err)
-	case e.Code == "command_level", strings.Contains(e.Message, `Unsupported parameter "cas"`):
+	case e.Code == "command_level", e.Reason == command.ReasonUnsupportedCAS:
 		return write(ctx)
 	}
 	return err

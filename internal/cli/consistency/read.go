@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -167,7 +166,7 @@ func (f *ReadFlags) Report(w io.Writer, m client.Meta) {
 func SuggestStale(cmd *cobra.Command, err error) error {
 	stale, noFlag := cmd.Flags().GetBool("stale")
 	// A stale read fails too if the node needs the leader to look up the token.
-	if noFlag != nil || stale || !errors.Is(err, command.ErrNoLeader) || strings.Contains(err.Error(), "does not know the token") {
+	if noFlag != nil || stale || !errors.Is(err, command.ErrNoLeader) || command.ReasonOf(err) == command.ReasonUnverifiedToken {
 		return err
 	}
 	how := "add --stale"

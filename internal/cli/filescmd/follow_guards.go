@@ -174,7 +174,7 @@ func (f *followFlags) guardMirrorGaps(cmd *cobra.Command, gaps *remotecopy.Mirro
 		switch {
 		// If this cluster has supplied the file, then its key was really deleted.
 		case file.deleted && gaps.Contains(file.becomes) && origin.KeyNoteAt(file.path).Cluster != source.Cluster:
-			return cliutil.Guard(cmd, "force", cliutil.Printable(file.path)+" "+remotecopy.WouldDeleteUncovered, "skip such files with --exclude, "+advice)
+			return cliutil.Guard(cmd, "force", cliutil.Printable(file.path)+" "+"would be deleted, although the source is a mirror that may never have received it", "skip such files with --exclude, "+advice)
 		case file.becomes == "" && !gaps.Unfinished && !file.Partial && file.Cluster != source.Cluster && len(origin.RegularContents(file.path)) > 0 && !cliutil.AllSet(cmd, "force"):
 			return cliutil.Guard(cmd, "partial", file.path+" would be replaced, although it may have values that the mirror leaves out", advice)
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // LostAttributes collects the keys from which a command removes an attribute that its user has not mentioned.
@@ -55,7 +54,7 @@ func (l *LostAttributes) AddPreviewed(spec *command.JobSpec, k command.KeyResult
 		return
 	}
 	target := &spec.To[k.Target]
-	if k.Detail == remotecopy.WouldOverwriteHeld {
+	if k.Is(command.ReasonWouldOverwriteHeld) {
 		l.held = append(l.held, target.Prefix+k.Key)
 	}
 	switch {

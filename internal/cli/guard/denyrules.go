@@ -48,7 +48,7 @@ func CheckDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list 
 			hazard, advice = "an edge cannot check whether the copied keys leave a deny rule", "send the command to a voter or a learner"
 			return nil
 		}
-		if err != nil && strings.Contains(err.Error(), `"CopyTo"`) {
+		if command.ReasonOf(err) == command.ReasonUnknownField {
 			cliutil.Warner(cmd)("the node is too old to check whether the copied keys leave a deny rule")
 		}
 		return err

@@ -3,6 +3,8 @@ package initcmd
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -69,7 +71,7 @@ func (c *cluster) checkSecret(ctx context.Context, dir string) error {
 		", and run: holdfast operator ca --tls-secret-file " + secret + " > " + shellPath(dir, caFile)
 	status, _, err := c.ReplicaStatus(ctx)
 	switch {
-	case err != nil && strings.Contains(err.Error(), "unknown authority"):
+	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return problem.New(remedy, "the cluster has another CA: %v", err)
 	case cliutil.IsUnavailable(err):
 		return problem.New("start the voters first", "a node can be added only to a running cluster: %w", err)

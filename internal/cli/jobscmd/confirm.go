@@ -214,12 +214,8 @@ func mayTakeOver(spec *command.JobSpec, err error) bool {
 // predatesPreviews reports whether err comes from a node that does not support previews. Such a
 // node treats the preview as a plain comparison, which has no mode and only one target.
 func predatesPreviews(err error, preview *command.JobSpec) bool {
-	if !errors.Is(err, command.ErrInvalidJob) {
-		return false
-	}
-	targets := len(preview.To)
-	return strings.Contains(err.Error(), "only a send has a mode") ||
-		strings.Contains(err.Error(), "a job has one target") && targets > 1 && targets <= jobs.MaxTargets
+	reason, targets := command.ReasonOf(err), len(preview.To)
+	return reason == command.ReasonModeWithoutSend || reason == command.ReasonTooManyTargets && targets > 1 && targets <= jobs.MaxTargets
 }
 
 // runComparison runs the report's comparison as a job on the cluster, prints the results, and

@@ -102,16 +102,16 @@ type pruneTally []struct {
 
 func (p pruneTally) add(k command.KeyResult) {
 	t := &p[k.Target]
-	if t.doubtful == nil && (k.Detail == remotecopy.WouldRevertOwner || k.Detail == remotecopy.WouldDeleteUncovered) {
+	if t.doubtful == nil && (k.Is(command.ReasonWouldRevertOwner) || k.Is(command.ReasonWouldDeleteUncovered)) {
 		t.doubtful = new(k)
 	}
-	if t.lostCopy == nil && k.Detail == remotecopy.WouldDropEarlierCopy || k.Detail == remotecopy.WouldRevertCopy {
+	if t.lostCopy == nil && k.Is(command.ReasonWouldDropEarlierCopy) || k.Is(command.ReasonWouldRevertCopy) {
 		t.lostCopy = new(k)
 	}
-	if t.moved == nil && k.Detail == remotecopy.WouldDeleteMoved {
+	if t.moved == nil && k.Is(command.ReasonWouldDeleteMoved) {
 		t.moved = new(k)
 	}
-	if t.undelivered == nil && (k.Detail == remotecopy.WouldDropUndelivered || k.Detail == remotecopy.WouldDropForeignCopy) {
+	if t.undelivered == nil && (k.Is(command.ReasonWouldDropUndelivered) || k.Is(command.ReasonWouldDropForeignCopy)) {
 		t.undelivered = new(k)
 	}
 	if k.To != nil && k.Outcome == command.OutcomeDifferent && !t.destroys {

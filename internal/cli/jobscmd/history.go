@@ -132,7 +132,7 @@ func (f *jobFlags) checkFirstAfterRecovery(cmd *cobra.Command, spec *command.Job
 		if t.destroys && f.unconfirmed.destroys && f.unconfirmed.recovered {
 			hazard := fmt.Sprintf("%s, so the target may have the only copy of keys such as %q", cause, spec.To[i].Prefix+t.firstDestroyed)
 			err = cliutil.Guard(cmd, "force", hazard, "list the changes with --dry-run")
-		} else if k := t.lostCopy; k != nil && (f.unconfirmed.destroys || k.Detail == remotecopy.WouldRevertCopy) {
+		} else if k := t.lostCopy; k != nil && (f.unconfirmed.destroys || k.Is(command.ReasonWouldRevertCopy)) {
 			err = cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list the changes with --dry-run")
 		}
 		if t.created > 0 && f.unconfirmed.recovered && f.unconfirmed.creates && (equal+t.changed > 0 || f.unconfirmed.exports && t.oldestCreated < f.unconfirmed.sourceIndex) && err == nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -223,7 +222,7 @@ func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	var promised func(command.KeyResult) bool
 	if f.spec.Mode != command.ModeMove {
 		promised = func(k command.KeyResult) bool {
-			if k.Detail == remotecopy.EndsWithSession && !f.spec.AllowPermanent {
+			if k.Is(command.ReasonEndsWithSession) && !f.spec.AllowPermanent {
 				leftOut++
 				return false
 			}

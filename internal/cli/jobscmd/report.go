@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -75,7 +74,7 @@ func (r *jobReport) result(k command.KeyResult) error {
 		outcome = "rejected" // as in the summary
 	}
 	line := fmt.Sprintf("%-9s %s", outcome, cmp.Or(targetKey, k.Key))
-	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved && k.Detail != remotecopy.WouldMove {
+	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved && !k.Is(command.ReasonWouldMove) {
 		line += "  at " + r.spec.To[k.Target].String()
 	}
 	if k.Detail != "" {

@@ -4,23 +4,21 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // sessionKeys collects the keys among a job's results that end with their session, or may do so.
 type sessionKeys struct{ leftOut, unknown []string }
 
 func (s *sessionKeys) add(prefix string, k command.KeyResult) {
-	if k.Detail == remotecopy.EndsWithSession {
+	if k.Is(command.ReasonEndsWithSession) {
 		s.leftOut = append(s.leftOut, prefix+k.Key)
-	} else if strings.HasPrefix(k.Detail, remotecopy.MayEndWithSession) {
+	} else if k.Is(command.ReasonMayEndWithSession) {
 		s.unknown = append(s.unknown, prefix+k.Key)
 	}
 }

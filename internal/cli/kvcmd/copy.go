@@ -235,7 +235,7 @@ func (f *copier) explain(err error, res client.CopyResult) error {
 	case unknown:
 		return problem.New("check the target, and run the same command again to resume, unless the target keys also start with FROM",
 			"%s either no keys or those of the first step, up to %s: %w", f.done, units.Count(command.CopyStepKeys), err)
-	case errors.Is(err, command.ErrKeyExists) && strings.Contains(err.Error(), "would remain in the list"):
+	case command.ReasonOf(err) == command.ReasonMixedList:
 		return problem.New("delete the list at the target first, or choose another target", "%w", err)
 	case errors.Is(err, command.ErrKeyExists):
 		return problem.New("compare it with its source, and add --overwrite to replace it, or choose another target", "%w", err)

@@ -37,8 +37,8 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 			return uncovered, problem.New("swap the two times", "--since is later than --until")
 		}
 		found, err := consistency.RevisionAt(cmd.Context(), c, until, opts)
-		if e, ok := errors.AsType[*client.Error](err); ok && strings.Contains(e.Hint, "--rev") {
-			e.Hint = strings.ReplaceAll(e.Hint, "--rev", "--to") + " instead of --until"
+		if e, ok := errors.AsType[*client.Error](err); ok {
+			e.Hint = strings.ReplaceAll(e.Hint, "--rev", "--to")
 		}
 		if err != nil {
 			return uncovered, err

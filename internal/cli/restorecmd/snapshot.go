@@ -375,7 +375,7 @@ func explainBadSnapshot(err error, path string, head []byte) error {
 		is = "is empty"
 	case kind != keyfile.Encrypted && !bytes.HasPrefix(head, []byte(gzipMagic)):
 		is, remedy = "is not a Holdfast snapshot file", "use a file that holdfast snapshot save has written"
-	case invalid.Detail == "it is cut short":
+	case invalid.Reason == command.ReasonTruncated:
 		is = "is truncated"
 	case invalid.Hint != command.ErrSnapshotFile.Hint:
 		remedy = invalid.Hint

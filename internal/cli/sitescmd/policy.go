@@ -192,7 +192,7 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	}
 	var meta client.Meta
 	plan, err := c.PlanSitePolicy(cmd.Context(), name, change)
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && strings.Contains(e.Message, "dry_run") {
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && e.Reason == command.ReasonUnsupportedDryRun {
 		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change, allow.wider)
 	} else if err == nil {
 		if err = checkCopiesNoLostPolicy(cmd, c, plan.CopiedFrom); err != nil {

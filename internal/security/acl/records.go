@@ -75,7 +75,7 @@ type Records interface {
 
 // ErrNotFound means that a token, policy or role does not exist. Consul's clients match its text,
 // so it must not change.
-var ErrNotFound = errors.New("ACL not found")
+var ErrNotFound = errors.New(command.ACLNotFound)
 
 // Revisions holds the revisions at which a record was created and last modified.
 type Revisions struct {

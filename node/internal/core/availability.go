@@ -226,7 +226,11 @@ type Problem struct {
 // err returns the error for a request that has failed because of the problem. The error's hint has
 // the remedy.
 func (p Problem) err() error {
-	return command.ErrNoLeader.With("%s", p.Text)
+	err := command.ErrNoLeader.With("%s", p.Text)
+	if p.Kind == ProblemCutOff {
+		err.Reason = command.ReasonCutOff
+	}
+	return err
 }
 
 // Problem returns the reason why this node is degraded. Its kind is NoProblem if the node is

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -76,10 +75,9 @@ func (rt *Router) ExplainEdgeCall(leader string, err error) error {
 }
 
 // isUnknownMethod reports whether err is the response of a node that does not know the method that
-// was called. Such a response has no code, and its text depends on the node's version.
+// was called.
 func isUnknownMethod(err error) bool {
-	return errors.Is(err, command.ErrPeer) &&
-		(strings.Contains(err.Error(), "does not support peer method") || strings.Contains(err.Error(), "is not known to this build"))
+	return command.ReasonOf(err) == command.ReasonUnknownMethod
 }
 
 // ErrIgnoresEdges returns the error for a member that is too old to support edges.

@@ -224,5 +224,5 @@ func (wg *WriteGate) refuseLock(c command.Command, left time.Duration, expired [
 	case left == 0:
 		return command.Result{}, command.ErrSessionNotFound
 	}
-	return command.Result{}, command.ErrBusy.With("%s", command.DescribeLockPause(left))
+	return command.Result{}, command.ErrBusy.With("%s", command.DescribeLockPause(left)).Because(command.ReasonLocksPaused)
 }
