@@ -4,87 +4,150 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
+// alert is an alert name with its labels. source.yaml explains the fields.
 type alert struct {
-	Name, Severity, Expr, For, Summary, Cause, Remedy string
-	// Node is set if each series of Expr is about one scraped node.
-	Node bool
+	Name, Severity, Subject, Join, Edges string
+	Node                                 bool
+	Expr, Summary, Cause, Remedy         string
+	For                                  time.Duration
 }
 
-// siteOfNodes has one series with the site of each node, also for a day after the node has gone down.
-const siteOfNodes = "topk by (job, instance) (1, group by (job, instance, site) (last_over_time(holdfast_node_info[1d])))"
-
-// expr returns the rule's expression. For a node, it adds the site. The second alternative keeps the alert
-// for a node whose site is unknown.
-func (a alert) expr() string {
-	if !a.Node {
-		return a.Expr
-	}
-	return fmt.Sprintf("((%[1]s) * on (job, instance) group_left (site) %[2]s) or on (job, instance) (%[1]s)", a.Expr, siteOfNodes)
-}
-
-// summary returns the text of a notification. It begins with the site if the alert has one.
-func (a alert) summary() string {
-	if !a.Node && !strings.Contains(a.Expr, "site") {
-		return a.Summary
-	}
-	return "{{ with $labels.site }}Site {{ . }}: {{ end }}" + a.Summary
+// trigger says that a kind of condition raises an alert.
+type trigger struct {
+	kind     *condition.Kind
+	alert    alert
+	wait     time.Duration
+	matchers string // further label matchers, each after a comma
 }
 
 const (
-	runbookURL = "https://github.com/holdfast-db/holdfast/blob/main/" + runbookFile
-	madeFrom   = "Generated from deploy/monitoring/source.yaml by `make monitoring`."
+	// source.yaml records these two series.
+	conditions = "job_subject:holdfast_condition:max"
+	nodes      = "instance:holdfast_node:info"
+
+	atEdges, atMembers = `, edge="true"`, `, edge=""`
+
+	repositoryURL = "https://github.com/holdfast-db/holdfast/blob/main/"
+	madeFrom      = "Generated from deploy/monitoring/source.yaml by `make monitoring`."
 )
 
-func (s source) rules() ([]byte, error) {
+var generalAlerts = map[command.Severity]string{command.SeverityCritical: "HoldfastCritical", command.SeverityWarning: "HoldfastWarning"}
+
+// triggers pairs the kinds with their alerts. It fails if an alert is undeclared or could never fire.
+func (s source) triggers() (all []trigger, err error) {
+	named := map[string]alert{}
+	for _, a := range s.Alerts {
+		named[a.Name] = a
+	}
+	for _, k := range condition.Kinds() {
+		name := cmp.Or(k.Alert, generalAlerts[k.Severity])
+		switch a, declared := named[name]; {
+		case name == "":
+		case !declared:
+			return nil, fmt.Errorf("source.yaml lacks the alert %s, which %s raises", name, k.Code)
+		case a.Edges != "":
+			all = append(all, trigger{k, a, k.For, atMembers}, trigger{k, named[a.Edges], named[a.Edges].For, atEdges})
+		default:
+			all = append(all, trigger{k, a, cmp.Or(k.For, a.For), ""})
+		}
+	}
+	for _, a := range s.Alerts {
+		if a.Expr == "" && !slices.ContainsFunc(all, func(t trigger) bool { return t.alert.Name == a.Name }) {
+			return nil, fmt.Errorf("no condition raises the alert %s", a.Name)
+		}
+	}
+	return all, nil
+}
+
+// expr returns the rule's expression. It hides symptoms as condition.Leading does, because the node
+// that reports a symptom may be cut off from the node that knows the cause.
+func (t trigger) expr() string {
+	present := fmt.Sprintf("max without (edge) (%s{code=%q%s})", conditions, t.kind.Code, t.matchers)
+	expr := present
+	if t.alert.Subject != "" {
+		expr = copySubject(present, t.alert.Subject)
+	}
+	if t.alert.Node {
+		t.alert.Join = nodes
+	}
+	if t.alert.Join != "" {
+		expr = fmt.Sprintf("(%s * on (job, subject) group_left (site) %s\nor on (job, subject) %s)", t.alert.Join, present, expr)
+	}
+	if len(t.kind.ExplainedBy) == 0 {
+		return expr
+	}
+	causes := fmt.Sprintf("%s{code=~%q", conditions, strings.Join(causesOf(t.kind, "%s"), "|"))
+	return fmt.Sprintf("%s\nunless on (job, subject) %s}\nunless on (job, site) %s\nunless on (job) %s, subject=%q}",
+		expr, causes, copySubject(causes+"}", "site"), causes, condition.Cluster.Name)
+}
+
+func copySubject(expr, label string) string {
+	return fmt.Sprintf(`label_replace(%s, %q, "$1", "subject", "(.*)")`, expr, label)
+}
+
+// causesOf formats the code of each kind that explains k.
+func causesOf(k *condition.Kind, format string) (codes []string) {
+	for _, cause := range k.ExplainedBy {
+		codes = append(codes, fmt.Sprintf(format, cause.Code))
+	}
+	return codes
+}
+
+func (t trigger) rule() object {
+	return object{
+		"alert": t.alert.Name, "expr": t.expr(), "for": duration(t.wait), "labels": object{"severity": t.alert.Severity, "code": t.kind.Code},
+		"annotations": annotations(t.kind.Summary, t.kind.Remedy, conditionsFile+"#"+t.kind.Code),
+	}
+}
+
+// rule returns the rule of an alert that has its own expression. For a node, it adds the name and
+// the site if they are known.
+func (a alert) rule() object {
+	expr := a.Expr
+	if a.Node {
+		expr = fmt.Sprintf("((%[1]s) * on (job, instance) group_left (subject, site) %[2]s) or on (job, instance) (%[1]s)", expr, nodes)
+	}
+	return object{
+		"alert": a.Name, "expr": expr, "for": duration(a.For), "labels": object{"severity": a.Severity},
+		"annotations": annotations(a.Summary, a.Cause, runbookFile+"#"+strings.ToLower(a.Name)),
+	}
+}
+
+func annotations(summary, description, page string) object {
+	const place = "{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}"
+	return object{"summary": place + summary, "description": description, "runbook_url": repositoryURL + page}
+}
+
+func duration(d time.Duration) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+}
+
+func (s source) rules(triggers []trigger) ([]byte, error) {
 	var rules []any
 	for _, r := range s.Records {
 		rules = append(rules, r)
 	}
 	for _, a := range s.Alerts {
-		rules = append(rules, object{
-			"alert": a.Name, "expr": a.expr(), "for": cmp.Or(a.For, "0s"), "labels": object{"severity": a.Severity},
-			"annotations": object{"summary": a.summary(), "runbook_url": runbookURL + "#" + strings.ToLower(a.Name)},
-		})
+		if a.Expr != "" {
+			rules = append(rules, a.rule())
+		}
+	}
+	for _, t := range triggers {
+		rules = append(rules, t.rule())
 	}
 	b := bytes.NewBufferString("# " + madeFrom + "\n")
 	encoder := yaml.NewEncoder(b)
 	encoder.SetIndent(2)
 	err := encoder.Encode(object{"groups": []object{{"name": "holdfast", "rules": rules}}})
 	return b.Bytes(), err
-}
-
-const runbookIntro = `# Alerts
-
-This page is the runbook for the Prometheus alerts that ship with Holdfast. Each alert links to its section here.
-To install the rules and the Grafana dashboards, see [Monitor a cluster](../guides/monitor.md). The metrics are
-described in [Metrics](metrics.md).
-
-The rules assume that each cluster is one Prometheus job, and that the job has "holdfast" in its name.
-An alert about a node or a site has the label "site", and its summary begins with the site's name. The rules
-add that label to the expressions below where they lack it.
-
-| Alert | Severity | Meaning |
-|---|---|---|
-`
-
-// runbook returns the manual's page about the alerts.
-func (s source) runbook() []byte {
-	b := fmt.Appendf(nil, "<!-- %s Do not edit. -->\n\n%s", madeFrom, runbookIntro)
-	for _, a := range s.Alerts {
-		b = fmt.Appendf(b, "| [%s](#%s) | %s | %s |\n", a.Name, strings.ToLower(a.Name), a.Severity, a.Summary)
-	}
-	for _, a := range s.Alerts {
-		when := "immediately"
-		if a.For != "" {
-			when = "after " + a.For
-		}
-		b = fmt.Appendf(b, "\n## %s\n\n%s\n\n- **Severity:** %s. The alert fires %s.\n- **Likely causes:** %s\n- **What to do:** %s\n\n```promql\n%s\n```\n",
-			a.Name, a.Summary, a.Severity, when, a.Cause, a.Remedy, a.Expr)
-	}
-	return b
 }

@@ -1,5 +1,5 @@
-// Command monitoring generates the Prometheus rules, the Grafana dashboards and the alert runbook
-// from source.yaml. `make monitoring` runs it in the repository's root.
+// Command monitoring generates the Prometheus rules, the Grafana dashboards and the pages on alerts and conditions
+// from source.yaml and package condition. `make monitoring` runs it in the repository's root.
 package main
 
 import (
@@ -15,8 +15,9 @@ import (
 var sourceFile []byte
 
 const (
-	runbookFile = "docs/reference/alerts.md"
-	outputDir   = "deploy/helm/holdfast/monitoring/" // a chart can read only its own files
+	runbookFile    = "docs/reference/alerts.md"
+	conditionsFile = "docs/reference/conditions.md"
+	outputDir      = "deploy/helm/holdfast/monitoring/" // a chart can read only its own files
 )
 
 type source struct {
@@ -54,9 +55,13 @@ func generate() (files map[string][]byte, err error) {
 			return nil, err
 		}
 	}
-	if files[outputDir+"rules.yaml"], err = s.rules(); err != nil {
+	triggers, err := s.triggers()
+	if err != nil {
 		return nil, err
 	}
-	files[runbookFile] = s.runbook()
+	if files[outputDir+"rules.yaml"], err = s.rules(triggers); err != nil {
+		return nil, err
+	}
+	files[runbookFile], files[conditionsFile] = s.runbook(triggers), conditionsPage(triggers)
 	return files, nil
 }

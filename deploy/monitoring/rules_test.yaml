@@ -22,80 +22,116 @@ tests:
       - expr: count by (job) (ALERTS{alertname="HoldfastMetricsAbsent", alertstate="firing"})
         eval_time: 25m
         exp_samples: [{labels: '{job="holdfast-a"}', value: 1}, {labels: '{job="holdfast-b"}', value: 1}]
-  - name: the alerts about edges name each site, also across a change of the leader
+  - name: a dead voter raises one alert, however long it is down
     interval: 1m
     input_series:
-      - {series: 'holdfast_edge_site_unreachable{job="holdfast", instance="n1", site="lost"}', values: 1x5 stale}
-      - {series: 'holdfast_edge_site_unreachable{job="holdfast", instance="n2", site="lost"}', values: _x6 1x30}
-      - {series: 'holdfast_edge_site_unreachable{job="holdfast", instance="n2", site="back"}', values: _x6 1x3 stale}
-      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="a", trouble="stale"}', values: 1x35}
-      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="b", trouble="paused"}', values: 1x35}
-      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="c", trouble="cloned"}', values: 1x35}
-      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="d", trouble="problem"}', values: 2x35}
-      - {series: 'holdfast_edge_site_troubled_edges{job="holdfast", instance="n2", site="e", trouble="unreachable"}', values: 1x35}
-    alert_rule_test:
-      - alertname: HoldfastEdgeSiteUnreachable
-        eval_time: 11m
-        exp_alerts:
-          - exp_labels: {job: holdfast, severity: warning, site: lost}
-            exp_annotations:
-              summary: "Site lost: A site has edges, but none of them is connected to a member."
-              runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastedgesiteunreachable
+      - {series: 'up{job="holdfast", instance="n3:1"}', values: 1x1 0x90}
+      - {series: 'holdfast_node_info{job="holdfast", instance="n3:1", node="n3", site="home"}', values: 1x1 stale}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="voter_unreachable", subject="n3", site="home"}', values: 1x90}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="voter_unreachable", subject="n3", site="home"}', values: 1x90}
     promql_expr_test:
-      - expr: count by (alertname, site) (ALERTS{alertname=~"HoldfastEdge.*", alertstate="firing"})
-        eval_time: 32m
+      - expr: count by (alertname, code, subject, site) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
+        eval_time: 70m
         exp_samples:
-          - {labels: '{alertname="HoldfastEdgeSiteUnreachable", site="lost"}', value: 1}
-          - {labels: '{alertname="HoldfastEdgeStale", site="a"}', value: 1}
-          - {labels: '{alertname="HoldfastEdgeStale", site="b"}', value: 1}
-          - {labels: '{alertname="HoldfastEdgeCloned", site="c"}', value: 1}
-          - {labels: '{alertname="HoldfastEdgeProblem", site="d"}', value: 1}
-          - {labels: '{alertname="HoldfastEdgeUnreachable", site="e"}', value: 1}
-  - name: the alerts about a node name its site, also after an upgrade, and fire if the site is unknown
+          - {labels: '{alertname="HoldfastVoterMissing", code="voter_unreachable", subject="n3", site="home"}', value: 1}
+  - name: a voter that is cut off alone is not a lost quorum
     interval: 1m
     input_series:
-      - {series: 'holdfast_node_info{job="holdfast", instance="e1", site="east", version="1"}', values: 1x1 stale}
-      - {series: 'holdfast_node_info{job="holdfast", instance="e1", site="east", version="2"}', values: _x2 1x1 stale}
-      - {series: 'up{job="holdfast", instance="e1"}', values: 1x3 0x20}
-      - {series: 'up{job="holdfast", instance="new"}', values: 0x23}
-      - {series: 'holdfast_learner_status{job="holdfast", instance="n1", learner="e1", site="east", status="unreachable"}', values: 1x23}
+      - {series: 'holdfast_raft_leader{job="holdfast", instance="n1:1"}', values: 1x9}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="voter_unreachable", subject="n3", site="home"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n3:1", code="no_quorum", subject="cluster"}', values: 1x35}
     promql_expr_test:
-      - expr: count by (alertname, instance, site) (ALERTS{alertname=~"HoldfastNodeDown|HoldfastLearner.*", alertstate="firing"})
-        eval_time: 20m
+      - expr: count by (alertname, subject) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
+        eval_time: 6m
         exp_samples:
-          - {labels: '{alertname="HoldfastNodeDown", instance="e1", site="east"}', value: 1}
+          - {labels: '{alertname="HoldfastVoterMissing", subject="n3"}', value: 1}
+  - name: a lost quorum raises no alert for a learner
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="no_quorum", subject="cluster"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="e1:1", code="learner_unreachable", subject="e1", site="east"}', values: 1x35}
+      - {series: 'holdfast_http_request_seconds_count{job="holdfast", instance="e1:1", route="/v1/kv", code="503"}', values: 0+60x9}
+    promql_expr_test:
+      - expr: count by (alertname, subject) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="HoldfastNoLeader", subject="cluster"}', value: 1}
+  - name: the loss of all voters is a lost quorum
+    interval: 1m
+    input_series:
+      - {series: 'up{job="holdfast", instance="n1:1"}', values: 1x1 0x90}
+      - {series: 'holdfast_node_info{job="holdfast", instance="n1:1", node="n1", site="home"}', values: 1x1 stale}
+      - {series: 'holdfast_raft_leader{job="holdfast", instance="n1:1"}', values: 1x1 stale}
+      - {series: 'holdfast_raft_known_leader{job="holdfast", instance="e1:1"}', values: 1x1 0x9}
+      - {series: 'holdfast_condition{job="holdfast", instance="e1:1", code="learner_unreachable", subject="e1", site="east"}', values: 1x35}
+    promql_expr_test:
+      - expr: count by (alertname, subject) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="HoldfastNoLeader", subject="cluster"}', value: 1}
+          - {labels: '{alertname="HoldfastNodeDown", subject="n1"}', value: 1}
+  - name: a failed scrape names the node, also after an upgrade, and fires if the node is unknown
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_node_info{job="holdfast", instance="e1:1", node="e1", site="east", version="1"}', values: 1x2 stale}
+      - {series: 'holdfast_node_info{job="holdfast", instance="e1:1", node="e1", site="east", version="2"}', values: _x2 1x1 stale}
+      - {series: 'up{job="holdfast", instance="e1:1"}', values: 1x3 0x9}
+      - {series: 'up{job="holdfast", instance="new"}', values: 0x9}
+    promql_expr_test:
+      - expr: count by (alertname, instance, subject, site) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="HoldfastNodeDown", instance="e1:1", subject="e1", site="east"}', value: 1}
           - {labels: '{alertname="HoldfastNodeDown", instance="new"}', value: 1}
-          - {labels: '{alertname="HoldfastLearnerUnreachable", site="east"}', value: 1}
-  - name: a node awaits readmission, and one voter has seen it
+  - name: edges have alerts of their own, also across a change of the leader
     interval: 1m
     input_series:
-      - {series: 'holdfast_tls_nodes_awaiting_readmission{job="holdfast", instance="n1"}', values: 0x10}
-      - {series: 'holdfast_tls_nodes_awaiting_readmission{job="holdfast", instance="n2"}', values: 1x10}
+      - {series: 'holdfast_edges{job="holdfast", instance="n2:1", state="level"}', values: 9x12}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="site_unreachable", subject="lost", site="lost"}', values: 1x5 stale}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="site_unreachable", subject="lost", site="lost"}', values: _x6 1x9}
+      - {series: 'holdfast_condition{job="holdfast", instance="till", code="replica_stale", subject="till", site="lost"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="replication_paused", subject="a1", site="a"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="disk_full", subject="b1", site="b"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="disk_full", subject="e1", site="east"}', values: 1x35}
+      - {series: 'holdfast_learner_status{job="holdfast", instance="n2:1", learner="e1"}', values: 1x12}
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertname="HoldfastNodeAwaitsReadmission", alertstate="firing"})
+      - expr: count by (alertname, severity, site) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="HoldfastEdgeSiteUnreachable", severity="warning", site="lost"}', value: 1}
+          - {labels: '{alertname="HoldfastEdgeStale", severity="warning", site="a"}', value: 1}
+          - {labels: '{alertname="HoldfastEdgeProblem", severity="warning", site="b"}', value: 1}
+          - {labels: '{alertname="HoldfastDiskFull", severity="critical", site="east"}', value: 1}
+  - name: alerts have the labels by which users route them
+    interval: 1m
+    input_series:
+      - {series: 'up{job="holdfast", instance="n2:1"}', values: 1x35}
+      - {series: 'holdfast_node_info{job="holdfast", instance="n2:1", node="n2", site="home"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="disk_full", subject="n2", site="home"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="disk_full", subject="n2", site="home"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="learner_unreachable", subject="e1", site="east"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="quota_full", subject="a/"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="journal_failing", subject="vault"}', values: 1x35}
+    promql_expr_test:
+      - expr: count by (alertname, instance, learner, prefix, journal, owner, resource, from, to) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="HoldfastDiskFull", instance="n2:1"}', value: 1}
+          - {labels: '{alertname="HoldfastLearnerUnreachable", learner="e1"}', value: 1}
+          - {labels: '{alertname="HoldfastQuotaNearlyFull", prefix="a/"}', value: 1}
+          - {labels: '{alertname="HoldfastJournalBehind", journal="vault"}', value: 1}
+  - name: other conditions raise a general alert, except for notes
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="locks_paused", subject="cluster"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="rival_home", subject="east"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="mirror_paused", subject="m"}', values: 1x35}
+    promql_expr_test:
+      - expr: count by (alertname, code) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
         eval_time: 6m
-        exp_samples: [{labels: '{alertname="HoldfastNodeAwaitsReadmission"}', value: 1}]
-  - name: a team has nearly filled the history
-    interval: 1m
-    input_series:
-      - {series: 'holdfast_usage_ratio{job="holdfast", instance="n1", resource="history"}', values: 0.82x10}
-      - {series: 'holdfast_usage_largest_ratio{job="holdfast", instance="n1", resource="history", owner="a"}', values: 0.6x10}
-      - {series: 'holdfast_usage_ratio{job="holdfast", instance="n1", resource="sessions"}', values: 0.79x10}
-      - {series: 'holdfast_usage_largest_ratio{job="holdfast", instance="n1", resource="sessions", owner="b"}', values: 0.79x10}
-    promql_expr_test:
-      - expr: count by (alertname, owner) (ALERTS{alertname="HoldfastSharedResourceNearlyFull", alertstate="firing"})
-        eval_time: 2m
-        exp_samples: [{labels: '{alertname="HoldfastSharedResourceNearlyFull", owner="a"}', value: 1}]
-  - name: one of two quotas is nearly full
-    interval: 1m
-    input_series:
-      - {series: 'holdfast_quota_used_ratio{job="holdfast", instance="n1", prefix="a/"}', values: 0.8x10}
-      - {series: 'holdfast_quota_used_ratio{job="holdfast", instance="n2", prefix="a/"}', values: 0.8x10}
-      - {series: 'holdfast_quota_used_ratio{job="holdfast", instance="n1", prefix="b/"}', values: 0.79x10}
-    promql_expr_test:
-      - expr: count by (alertname, prefix) (ALERTS{alertname="HoldfastQuotaNearlyFull", alertstate="firing"})
-        eval_time: 6m
-        exp_samples: [{labels: '{alertname="HoldfastQuotaNearlyFull", prefix="a/"}', value: 1}]
+        exp_samples:
+          - {labels: '{alertname="HoldfastWarning", code="locks_paused"}', value: 1}
+          - {labels: '{alertname="HoldfastCritical", code="rival_home"}', value: 1}
   - name: writes over a quota are not failures, but writes to a full store are, also at an older node
     interval: 1m
     input_series:
@@ -108,32 +144,3 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="HoldfastRequestsFail", alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{instance="full"}', value: 1}, {labels: '{instance="old"}', value: 1}]
-  - name: an edge does not count as a voter
-    interval: 1m
-    input_series:
-      - {series: 'holdfast_raft_voters{job="holdfast-a", instance="n1"}', values: 2x10}
-      - {series: 'holdfast_raft_leader{job="holdfast-a", instance="n1"}', values: 1x10}
-      - {series: 'holdfast_replica_status{job="holdfast-a", instance="n1", mode="leader", status="level"}', values: 1x10}
-      - {series: 'holdfast_replica_status{job="holdfast-a", instance="till", mode="edge", status="level"}', values: 1x10}
-      - {series: 'holdfast_replica_status{job="holdfast-b", instance="till", mode="edge", status="cut-off"}', values: 1x10}
-      - {series: 'holdfast_raft_known_leader{job="holdfast-b", instance="till"}', values: 0x10}
-    promql_expr_test:
-      - expr: count by (alertname, job) (ALERTS{alertname=~"HoldfastVoterMissing|HoldfastNoLeader", alertstate="firing"})
-        eval_time: 8m
-        exp_samples: [{labels: '{alertname="HoldfastVoterMissing", job="holdfast-a"}', value: 1}]
-  - name: a rollout halts, fails after its completion, or waits too long
-    interval: 1m
-    input_series:
-      - {series: 'holdfast_rollouts_halted{job="holdfast-a", instance="n1"}', values: 1x10}
-      - {series: 'holdfast_rollouts_halted{job="holdfast-a", instance="n2"}', values: 0x10}
-      - {series: 'holdfast_rollouts_halted{job="holdfast-b", instance="n1"}', values: 0x10}
-      - {series: 'holdfast_rollout_sites_failed{job="holdfast-b", instance="n1"}', values: 2x10}
-      - {series: 'holdfast_rollouts_waiting_seconds{job="holdfast-b", instance="n1"}', values: 0+60x10}
-      - {series: 'holdfast_rollouts_waiting_seconds{job="holdfast-c", instance="n1"}', values: 1800+60x10}
-    promql_expr_test:
-      - expr: count by (alertname, job) (ALERTS{alertname=~"HoldfastRollout.*", alertstate="firing"})
-        eval_time: 5m
-        exp_samples:
-          - {labels: '{alertname="HoldfastRolloutHalted", job="holdfast-a"}', value: 1}
-          - {labels: '{alertname="HoldfastRolloutHalted", job="holdfast-b"}', value: 1}
-          - {labels: '{alertname="HoldfastRolloutWaiting", job="holdfast-c"}', value: 1}
