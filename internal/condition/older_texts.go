@@ -1,0 +1,45 @@
+package condition
+
+import (
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Nodes below protocol version 9 report their problems only as sentences. No other file may interpret those.
+
+// olderTexts lists the parts of those sentences that identify a kind.
+var olderTexts = []struct {
+	part string
+	kind *Kind
+}{
+	{command.AwaitsNewCopy, ReplicaReplacing},
+	{command.GetsNoUpdates, DiskFailed},
+	{command.StartedWithoutData, StartedWithoutData},
+	{command.MayAcceptDeletedToken, RevocationsUnsaved},
+	{command.MayHaveLostChanges, ChangesSetAside},
+	{command.EdgeKeepsLostPrefixes, PrefixesLost},
+	{command.IgnoresACLs, ACLsIgnored},
+	{command.NoRoom, DiskLow},
+	{command.BackupNotResumed, BackupNotResumed},
+	{command.BackupOnDataDisk, BackupOnDataDisk},
+}
+
+// OfOlderNode translates the Problem of a node that reports no conditions, and the reason why it is degraded or not ready.
+func OfOlderNode(self Subject, problem, reason string) (list []command.Condition) {
+	known := problem == ""
+	for _, t := range olderTexts {
+		inProblem := strings.Contains(problem, t.part)
+		if known = known || inProblem; inProblem || strings.Contains(reason, t.part) {
+			// The rest of the sentence may name keys.
+			list = append(list, t.kind.At(self, "the node reports %q", strings.TrimSuffix(t.part, ": ")))
+		}
+	}
+	if !known {
+		list = append(list, NodeProblem.At(self, "%s", shorten(problem, maxReportedCause)))
+	}
+	return list
+}
+
+// OlderEdgeIgnoresACLs reports whether an edge's Problem says that it runs without --acl.
+func OlderEdgeIgnoresACLs(problem string) bool { return strings.Contains(problem, command.IgnoresACLs) }
