@@ -77,6 +77,20 @@ const EdgeCannotWrite = "cannot write to the data directory"
 // EdgeKeepsLostPrefixes is part of the problem of an edge that serves prefixes whose grant a recovery has lost.
 const EdgeKeepsLostPrefixes = "stale, because a recovery lost prefixes of this site"
 
+// IgnoresACLs reports whether the edge is an older one that runs without --acl.
+func (r EdgeReport) IgnoresACLs() bool { return strings.Contains(r.Problem, IgnoresACLs) }
+
+// CannotWrite reports whether the edge's disk is full or has failed.
+func (r EdgeReport) CannotWrite() bool { return strings.Contains(r.Problem, EdgeCannotWrite) }
+
+// LacksRoom reports whether the edge's disk is too small, but not yet full.
+func (r EdgeReport) LacksRoom() bool { return strings.Contains(r.Problem, NoRoom) }
+
+// LacksRoomForPrefixes reports whether the edge's disk cannot take the prefixes that its site has gained.
+func (r EdgeReport) LacksRoomForPrefixes() bool {
+	return strings.Contains(r.Problem, NoRoomForPrefixes)
+}
+
 // The parts of the reasons for which an operation fails that TxnError.Err recognizes. Reasons are
 // replicated state, and must never be reworded.
 const (

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -104,7 +103,7 @@ func checkEdgesEnforce(edges []command.Edge, mode command.ACLMode, force bool, w
 	}
 	var open, older []string
 	for _, e := range edges {
-		if strings.Contains(e.Problem, command.IgnoresACLs) {
+		if e.IgnoresACLs() {
 			open = append(open, e.Site+"/"+e.Name)
 		} else if e.Older {
 			older = append(older, e.Site+"/"+e.Name)
@@ -151,7 +150,7 @@ func oldACLModeWarnings(sites []command.Site, edges []command.Edge) (warnings []
 	for _, e := range edges {
 		if !e.Connected() {
 			unreachable = append(unreachable, e.Site+"/"+e.Name)
-		} else if strings.Contains(e.Problem, command.EdgeCannotWrite) {
+		} else if e.CannotWrite() {
 			unwritable = append(unwritable, e.Site+"/"+e.Name)
 		}
 	}

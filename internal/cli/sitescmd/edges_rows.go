@@ -112,7 +112,7 @@ func describeRevision(revision uint64, edges ...command.Edge) string {
 	switch {
 	case revision > 0:
 		return fmt.Sprint(revision)
-	case slices.ContainsFunc(edges, func(e command.Edge) bool { return strings.Contains(e.Problem, command.NoRoomForPrefixes) }):
+	case slices.ContainsFunc(edges, command.Edge.LacksRoomForPrefixes):
 		return "prefix does not fit"
 	}
 	return "unknown"

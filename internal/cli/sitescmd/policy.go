@@ -299,7 +299,7 @@ func checkRoomToWidenAgain(cmd *cobra.Command, c *client.Client, sites ...comman
 	}
 	var cramped []string
 	for _, e := range all.Edges {
-		if (strings.Contains(e.Problem, command.NoRoom) || strings.Contains(e.Problem, command.EdgeCannotWrite)) &&
+		if (e.LacksRoom() || e.CannotWrite()) &&
 			slices.ContainsFunc(sites, func(n command.NarrowerSite) bool { return n.Site == e.Site }) {
 			cramped = append(cramped, e.Name)
 		}
