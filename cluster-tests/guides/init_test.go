@@ -31,7 +31,7 @@ eventually() { local end=$((SECONDS + 40)); until "$@"; do ((SECONDS < end)) || 
 # fails TEXT COMMAND... expects the command to fail with the text.
 fails() { local out; ! out=$("${@:2}" 2>&1) && [[ $out == *"$1"* ]]; }
 # healthy runs doctor, but tolerates findings about the machine that runs the tests.
-healthy() { holdfast doctor > doctor.txt || { cat doctor.txt; test -s doctor.txt && ! grep -iE '^ *[0-9]+\. (warning|critical)' doctor.txt | grep -vE 'disk|clock|limit'; }; }
+healthy() { holdfast doctor > doctor.txt || { cat doctor.txt; test -s doctor.txt && ! grep -iE '^ *[0-9]+\. (warning|critical)' doctor.txt | grep -vE 'disk|clock|open_files|address_space'; }; }
 set -x
 `
 
@@ -79,6 +79,7 @@ func TestInit_FollowsTheGuide(t *testing.T) {
 	create, verify, add, renew := runAClusterSteps(t)
 	runInitScript(t, create+"start n1 n2 n3\n"+verify+add+renew+`
 start e1 s1
+grep -F ",$e1" cluster/admin.env
 for at in $e1 $s1; do eventually holdfast kv get --http-addr $at config/greeting; done
 for at in $n1 $e1 $s1; do fails denied env -u HOLDFAST_TOKEN holdfast kv get --http-addr $at config/greeting; done
 holdfast kv put --http-addr $s1 shops/shop-1/open yes
@@ -146,7 +147,7 @@ for n in n1 n2 n3; do
 	eventually grep 'waiting to join the existing cluster' "$top/$n.log"
 	eventually fails 'has not found a cluster' holdfast status --ready --http-addr ${!n}
 done
-fails 'voters have started without their data' holdfast doctor
+fails started_without_data holdfast doctor
 
 # The voters that are waiting join a restored one.
 crash n1
@@ -157,7 +158,7 @@ check
 
 # The rebuilt cluster warns that it has no backup, unless the operator has turned it off.
 holdfast operator lock-pause end --yes
-eventually fails 'no backup runs' holdfast doctor
+eventually fails backup_not_resumed holdfast doctor
 holdfast backup set --to /mnt/backups/holdfast/rebuilt
 holdfast backup off --yes
 crash n1 n2 n3
@@ -214,7 +215,7 @@ holdfast init --out cluster --voter n1=10.0.0.1 --backup /mnt/backups/unmounted/
 start n1
 . cluster/admin.env
 eventually holdfast kv put a b
-eventually fails 'backup is failing' holdfast doctor
+eventually fails journal_failing holdfast doctor
 fails unmounted holdfast backup status
 `)
 }

@@ -29,7 +29,7 @@ func TestBackup_NamesAMemberThatLacksItsVolume(t *testing.T) {
 	}
 	c.Expect(c.Nodes[0], true, "", "backup", "set", "--to", "/proc/self/cwd/backup", "--wait", "0")
 	c.ExpectSoon(c.Nodes[0], false, "other storage", "backup", "status")
-	c.Expect(c.Nodes[0], false, "other storage", "doctor")
+	c.Expect(c.Nodes[0], false, "backup_unshared", "doctor")
 	c.Expect(c.Nodes[0], true, "", "backup", "set", "--to", volume, "--wait", "0")
 	c.ExpectSoon(c.Nodes[0], true, "", "backup", "status")
 }
@@ -81,7 +81,7 @@ func TestBackup_StaysOnItsVolumeUntilNoMemberSeesIt(t *testing.T) {
 			t.Fatalf("the empty mount point has %v, %v", files, err)
 		}
 		c.ExpectSoon(voter, false, "other storage on e1 than", "backup", "status")
-		c.Expect(voter, false, "other storage on e1 than", "doctor")
+		c.Expect(voter, false, "backup_unshared", "doctor")
 	}
 	home := t.TempDir()
 	mount(home, volume)

@@ -182,7 +182,7 @@ func TestBackup_ALossOfCoverageStaysUntilItIsAcknowledged(t *testing.T) {
 	c.ExpectSoon(n, false, "can no longer be restored", "backup", "status")
 	c.Stop(n)
 	c.Start(n)
-	c.ExpectSoon(n, false, "lost backup coverage", "doctor")
+	c.ExpectSoon(n, false, "coverage_lost", "doctor")
 	if losses, _ := n.Metric("holdfast_coverage_losses"); losses != "1" {
 		t.Errorf("holdfast_coverage_losses is %q", losses)
 	}

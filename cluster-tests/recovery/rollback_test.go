@@ -261,7 +261,7 @@ func TestRollback_ReportsABackupThatOnlyALearnerKnows(t *testing.T) {
 	c.Stop(n)
 	putBack()
 	c.Start(n)
-	c.ExpectSoon(n, false, "backup settings", "doctor")
+	c.ExpectSoon(n, false, "security_changes_lost", "doctor")
 	c.ExpectSoon(n, false, "not journaled", "kv", "put", "vault/b", "1")
 }
 

@@ -78,7 +78,7 @@ func TestStrict_IgnoresAStrayNodeOfAnotherCluster(t *testing.T) {
 	c.Start(n)
 	c.WaitReady(n)
 	c.StartRemote("e1", nil, "--role", "edge", "--data-dir", edge.Data)
-	c.ExpectSoon(n, false, "another cluster", "doctor")
+	c.ExpectSoon(n, false, "foreign_node", "doctor")
 	c.Expect(n, true, "", "kv", "put", "a", "1")
 }
 

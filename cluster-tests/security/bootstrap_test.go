@@ -20,6 +20,6 @@ func TestACLBootstrap_SaysThatOtherNodesStayOpen(t *testing.T) {
 	c.Expect(n, true, "holdfast acl mode deny", "acl", "bootstrap")
 	c.Wait(time.Minute, "doctor reports the open nodes", func() bool {
 		out, _, _ := c.Run(time.Minute, c.Nodes[1], "doctor")
-		return strings.Contains(out, "need a token only at "+n.Name)
+		return strings.Contains(out, "acl_modes_differ") && strings.Contains(out, n.Name)
 	})
 }

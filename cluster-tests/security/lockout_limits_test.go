@@ -75,7 +75,7 @@ func TestLockout_AsksForANewSecretOnlyIfTheHostMayHoldIt(t *testing.T) {
 				t.Errorf("exposed is %v, but the lockout returned %v\n%s", want, err, out)
 			}
 		}
-		if out, _, _ := c.Run(30*time.Second, c.Nodes[0], "doctor", "--json"); strings.Contains(out, "can still get in") != want {
+		if out, _, _ := c.Run(30*time.Second, c.Nodes[0], "doctor", "--json"); strings.Contains(out, "lockout_ineffective") != want {
 			t.Errorf("exposed is %v, but doctor printed:\n%s", want, out)
 		}
 	}

@@ -109,7 +109,7 @@ func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
 	run(0, "sites label shop-1 --remove state --allow-wider")
 	run(0, "sites set shop-* --prefix other/ --allow-wider", "warning: site shop-1 would stop serving 1 key")
 	run(0, "sites unset shop-* --allow-empty")
-	run(1, "doctor", "the edges of 1 site hold no keys")
+	run(1, "doctor", "site_without_keys")
 	c.ExpectSoon(shop, false, "no keys", "kv", "get", "config/secret")
 	c.Expect(shop, false, "", "kv", "put", "config/secret", "2")
 	c.Expect(east, true, "", "kv", "put", "config/secret", "3") // members are not affected
