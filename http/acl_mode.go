@@ -181,16 +181,8 @@ func (x *exchange) guardRequest(rt *route) error {
 // aclModeSetting is the body of a PUT to aclModePath.
 type aclModeSetting struct{ Mode command.ACLMode }
 
-// getACLMode serves GET /v1/acl/mode. The mode is "unknown" while none is recorded for existing tokens.
-func getACLMode(v command.View) (command.ACLStatus, error) {
-	mode, err := acl.RecordedMode(v)
-	status := command.ACLStatus{Mode: cmp.Or(mode, "unknown"), Assumed: acl.IsAssumedOff(v)}
-	if setting, _, _ := command.ReadACLSetting(v); mode == command.ACLAllow { // RecordedMode has reported this error
-		status.DenyingNodes = setting.StricterThan(mode)
-	}
-	err = cmp.Or(err, status.ReadLosses(v))
-	return status, err
-}
+// getACLMode serves GET /v1/acl/mode.
+func getACLMode(v command.View) (command.ACLStatus, error) { return acl.Status(v) }
 
 // putACLMode serves PUT /v1/acl/mode.
 func (s *Server) putACLMode(x *exchange) error {

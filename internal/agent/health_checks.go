@@ -1,6 +1,82 @@
 package agent
 
-import "github.com/holdfast-db/holdfast/internal/health"
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/health/features"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
 
 // healthChecks returns the checks of the features, which the leader runs.
-func (r *nodeRun) healthChecks() []health.Check { return nil }
+func (r *nodeRun) healthChecks() []health.Check {
+	var acls features.ACLs
+	return []health.Check{
+		{Name: "backups", Run: func(ctx context.Context, _ health.Facts) ([]command.Condition, error) {
+			status, err := r.backups.Backup(ctx)
+			journals, journalsErr := r.backups.Journals(ctx)
+			if err = cmp.Or(err, journalsErr); err != nil {
+				return nil, err
+			}
+			b := features.Backups{Backup: status, Journals: journals, Now: r.node.Clock().Wall(), Leading: r.node.Leading()}
+			return b.Conditions(), nil
+		}},
+		{Name: "jobs", Run: func(ctx context.Context, _ health.Facts) ([]command.Condition, error) {
+			all, err := r.jobs.ListWith(ctx, command.ReadStale)
+			return features.Jobs(all), err
+		}},
+		{Name: "rollouts", Run: func(context.Context, health.Facts) ([]command.Condition, error) {
+			return features.Rollouts(r.node.RolloutSummaries()), nil
+		}},
+		{Name: "quotas", Run: func(context.Context, health.Facts) ([]command.Condition, error) {
+			all, err := r.state.Quotas()
+			return features.Quotas(all), err
+		}},
+		{Name: "shared resources", Run: r.checkUsage},
+		r.checkOfState("restrictions", func(v command.View, _ health.Facts) ([]command.Condition, error) {
+			status, err := acl.Status(v)
+			lost, lostErr := command.ReadLostSecurity(v)
+			if err = cmp.Or(err, lostErr); err == nil && status.NarrowedSites > 0 {
+				lost.KeyLimited, err = command.NarrowedSites(v)
+			}
+			return features.Restrictions(status, lost), err
+		}),
+		r.checkOfState("ACLs", func(v command.View, f health.Facts) ([]command.Condition, error) {
+			if mode, err := acl.RecordedMode(v); err != nil || mode == command.ACLOff && !r.cfg.ACL.Enabled {
+				return nil, err
+			}
+			return acls.Conditions(v, f.Edges.Edges, time.Now())
+		}),
+		r.checkOfState("site policies", func(v command.View, f health.Facts) ([]command.Condition, error) {
+			policies, err := command.ReadSitePolicies(v)
+			return features.SitePolicies(policies, f), err
+		}),
+		r.checkOfState("certificates", func(v command.View, f health.Facts) ([]command.Condition, error) {
+			lockouts, err := command.Lockouts(v)
+			expired, expiredErr := command.ReadReadmissions(v, time.Now())
+			return features.Trust{Facts: f, Lockouts: lockouts, Expired: expired.Waiting}.Conditions(), cmp.Or(err, expiredErr)
+		}),
+	}
+}
+
+// checkOfState returns a check that reads the local state.
+func (r *nodeRun) checkOfState(name string, run func(command.View, health.Facts) ([]command.Condition, error)) health.Check {
+	return health.Check{Name: name, Run: func(_ context.Context, f health.Facts) (list []command.Condition, err error) {
+		err = r.info.read(func(v command.View) (err error) { list, err = run(v, f); return err })
+		return list, err
+	}}
+}
+
+// usageCountTime is how long a new leader may take to count the shared resources.
+const usageCountTime = time.Minute
+
+func (r *nodeRun) checkUsage(ctx context.Context, _ health.Facts) ([]command.Condition, error) {
+	u, err := r.node.LocalUsage(ctx)
+	if r.node.Leading() < usageCountTime {
+		err = nil
+	}
+	return features.Usage(u), err
+}

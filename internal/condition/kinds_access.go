@@ -1,6 +1,10 @@
 package condition
 
-import "github.com/holdfast-db/holdfast/command"
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
 
 // The kinds that concern ACLs, logins and site policies.
 var (
@@ -43,6 +47,11 @@ var (
 		Code: "safeguards_differ", Severity: command.SeverityWarning, Area: "access",
 		Summary: "the node lacks a safeguard that another member of its site has",
 		Remedy:  "give all members of the site the same security flags",
+	})
+	EdgeIgnoresACLs = declare(Kind{
+		Code: "edge_ignores_acls", Severity: command.SeverityCritical, Area: "access", Alert: "HoldfastEdgeProblem", For: 10 * time.Minute,
+		Summary: "anyone can read the keys on this older edge, because it runs without --acl",
+		Remedy:  "upgrade the edge, or restart it with --acl",
 	})
 	AnonymousManagement = declare(Kind{
 		Code: "anonymous_management", Severity: command.SeverityCritical, Area: "access",

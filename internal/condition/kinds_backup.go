@@ -10,7 +10,7 @@ import (
 var (
 	JournalFailing = declare(Kind{
 		Code: "journal_failing", Severity: command.SeverityWarning, Area: "backups", Alert: "HoldfastJournalBehind", For: 10 * time.Minute, Private: true,
-		Summary: "the backup or journal is not receiving the latest changes",
+		Summary: "the backup or journal does not protect the latest changes",
 		Remedy:  "repair its location or start its writer before compaction drops the missing changes; holdfast backup journals shows its progress",
 	})
 	RequiredJournalFailing = declare(Kind{

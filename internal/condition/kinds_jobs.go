@@ -10,7 +10,7 @@ import (
 var (
 	JobTroubled = declare(Kind{
 		Code: "job_troubled", Severity: command.SeverityWarning, Area: "jobs", Alert: "HoldfastJobTroubled", For: 10 * time.Minute, Private: true,
-		Summary: "the job is not keeping its target up to date",
+		Summary: "the job has failed, is blocked or is falling behind",
 		Remedy:  "fix the cause, which holdfast copy jobs show ID explains; resume a failed job with holdfast copy jobs resume, or stop it with holdfast copy jobs end",
 	})
 	MirrorPaused = declare(Kind{

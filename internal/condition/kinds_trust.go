@@ -38,6 +38,11 @@ var (
 		Summary: "nodes issue certificates with different lifetimes, so any site may get the shortest",
 		Remedy:  "give every node that has the cluster secret the same --tls-cert-lifetime",
 	})
+	LifetimeShort = declare(Kind{
+		Code: "certificate_lifetime_short", Severity: command.SeverityNote, Area: "certificates",
+		Summary: "a learner or an edge serves HTTPS with a certificate that may expire during an outage",
+		Remedy:  "set --tls-cert-lifetime to more than your longest outage, such as 8760h",
+	})
 	TLSUnused = declare(Kind{
 		Code: "tls_unused", Severity: command.SeverityWarning, Area: "certificates",
 		Summary: "the node does not use TLS, although others do; unless TLS is required, any host that reaches a peer port can join and read all data",

@@ -89,9 +89,10 @@ type survey struct {
 
 // published is the outcome of the last round.
 type published struct {
-	metrics Metrics
-	urgent  map[string]bool
-	waits   bool // whether any rollout has work left
+	summaries []Summary
+	metrics   Metrics
+	urgent    map[string]bool
+	waits     bool // whether any rollout has work left
 	// reversed holds the rollouts whose rollback has begun. Their status need not wait for a survey.
 	reversed map[string]bool
 }
@@ -106,6 +107,9 @@ func New(c Cluster, reports Reports, log hclog.Logger) *Engine {
 
 // Metrics returns the metrics as of the last round.
 func (e *Engine) Metrics() Metrics { return e.published.Load().metrics }
+
+// Summaries returns the rollouts as of the last round. The caller must not change them.
+func (e *Engine) Summaries() []Summary { return e.published.Load().summaries }
 
 // Urgent reports whether an unfinished rollout may depend on a site's reports.
 func (e *Engine) Urgent(site string) bool {
@@ -244,7 +248,7 @@ func (e *Engine) decideAll(d *round) (all []*step, _ error) {
 	if slices.ContainsFunc(all, func(st *step) bool { return st.Restores }) { // a rollback waits for no journal
 		all = slices.DeleteFunc(all, func(st *step) bool { return st.endsWave })
 	}
-	out.metrics = d.metrics()
+	out.summaries, out.metrics = d.summarize()
 	e.published.Store(out)
 	return all, nil
 }

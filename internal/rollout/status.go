@@ -150,6 +150,15 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 	return v, err
 }
 
+// Summary is the status of one rollout for monitoring.
+type Summary struct {
+	command.Rollout
+	// Failing counts the sites at which the completed version is failing.
+	Failing int
+	// Waiting is the time for which the rollout has needed reports or an operator.
+	Waiting time.Duration
+}
+
 // Metrics summarizes the rollouts for monitoring.
 type Metrics struct {
 	// Active counts the rollouts that are not over.
@@ -161,18 +170,21 @@ type Metrics struct {
 	Waiting time.Duration
 }
 
-func (d *round) metrics() (m Metrics) {
+func (d *round) summarize() (all []Summary, m Metrics) {
 	for _, r := range d.rollouts {
+		p := d.memory[r.ID]
+		s := Summary{Rollout: d.summary(r), Failing: p.failing, Waiting: d.now.Sub(cmp.Or(p.stuckSince, d.now))}
+		all = append(all, s)
 		if !r.State.Over() {
 			m.Active++
 		}
 		if d.haltStands(r) {
 			m.Halted, m.FailedSites = m.Halted+1, m.FailedSites+r.Counts[command.SiteFailed]
 		}
-		m.FailedSites += d.memory[r.ID].failing
-		m.Waiting = max(m.Waiting, d.now.Sub(cmp.Or(d.memory[r.ID].stuckSince, d.now)))
+		m.FailedSites += s.Failing
+		m.Waiting = max(m.Waiting, s.Waiting)
 	}
-	return m
+	return all, m
 }
 
 // haltStands reports whether a failure has halted r, and no later rollout to its target has completed.

@@ -22,7 +22,12 @@ const (
 
 // List returns all jobs, oldest first.
 func (m *Manager) List(ctx context.Context) ([]command.Job, error) {
-	records, err := read(ctx, m.Node, command.ReadConsistent, readRecords)
+	return m.ListWith(ctx, command.ReadConsistent)
+}
+
+// ListWith is like List, but reads in the given mode.
+func (m *Manager) ListWith(ctx context.Context, mode command.ReadMode) ([]command.Job, error) {
+	records, err := read(ctx, m.Node, mode, readRecords)
 	if err != nil {
 		return nil, err
 	}

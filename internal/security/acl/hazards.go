@@ -423,3 +423,9 @@ func (w *review) boundBy(b *BindingRule) grants {
 	}
 	return nil
 }
+
+// AnonymousManages reports whether a client without a token may manage ACLs.
+func AnonymousManages(v command.View) bool {
+	w := review{resolver: &Resolver{}, before: v}
+	return managesACLs(w.grantsOf(v, Hash(anonymousSecret)))
+}

@@ -52,3 +52,14 @@ func EnforcedAtLastWrite(v command.View) (enforced bool, err error) {
 	})
 	return enforced, err
 }
+
+// Status describes the cluster's ACL mode. The mode is "unknown" while none is recorded for existing tokens.
+func Status(v command.View) (command.ACLStatus, error) {
+	mode, err := RecordedMode(v)
+	status := command.ACLStatus{Mode: cmp.Or(mode, "unknown"), Assumed: IsAssumedOff(v)}
+	if setting, _, _ := command.ReadACLSetting(v); mode == command.ACLAllow { // RecordedMode has reported this error
+		status.DenyingNodes = setting.StricterThan(mode)
+	}
+	err = cmp.Or(err, status.ReadLosses(v))
+	return status, err
+}

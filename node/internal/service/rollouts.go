@@ -71,6 +71,14 @@ func (ro *Rollouts) RolloutMetrics() rollout.Metrics {
 	return rollout.Metrics{}
 }
 
+// RolloutSummaries returns the rollouts without asking any site, or nil unless this node leads.
+func (ro *Rollouts) RolloutSummaries() []rollout.Summary {
+	if e := ro.engine.Load(); e != nil {
+		return e.Summaries()
+	}
+	return nil
+}
+
 // ServeRollouts carries out the request of one of this node's clients on the leader. See rollout.Engine.Serve.
 func (ro *Rollouts) ServeRollouts(ctx context.Context, q rollout.Request) ([]command.Rollout, error) {
 	if level := ro.state.Level(); level != 0 && level < command.LevelFleets {

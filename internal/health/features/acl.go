@@ -1,0 +1,148 @@
+package features
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+// tokenScanPeriod is the longest time for which a scan of all tokens is reused.
+const tokenScanPeriod = 10 * time.Minute
+
+// ACLs examines policies, tokens and logins. Its zero value is ready, and it is safe for concurrent use.
+type ACLs struct {
+	mu sync.Mutex
+	// suspects holds the hashes of the tokens that had a condition at the last scan. Others rarely
+	// get one while basis stays the same, so only these are read again.
+	suspects []string
+	basis    scanBasis
+	scanned  time.Time
+}
+
+// scanBasis holds the facts whose change may give any token a condition.
+type scanBasis struct {
+	restored, members, methods uint64 // revisions
+	olderEdges                 int
+}
+
+// Conditions returns the conditions of a cluster that enforces ACLs.
+func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) ([]command.Condition, error) {
+	policies, policiesErr := acl.Policies(v)
+	rules, rulesErr := acl.BindingRules(v, "")
+	var l list
+	if acl.AnonymousManages(v) {
+		l.add(condition.AnonymousManagement, condition.Cluster, "")
+	}
+	for _, e := range edges {
+		if e.Health == nil && condition.OlderEdgeIgnoresACLs(e.Problem) {
+			l.add(condition.EdgeIgnoresACLs, condition.Node(e.Name, e.Site), "")
+		}
+	}
+	var literal, selectors, missing []string
+	for _, p := range policies {
+		if p.MatchesSiteLiterally() {
+			literal = append(literal, p.Name)
+		}
+	}
+	older := slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return !e.Older })
+	perSite, tokensErr := a.addTokens(&l, v, older, now)
+	for _, b := range rules {
+		if command.MentionsSite(b.Selector) {
+			selectors = append(selectors, b.ID)
+		}
+		if command.HasSitePlaceholder(b.BindName) {
+			perSite = append(perSite, nil)
+		}
+		if bindsNothing(v, b) {
+			missing = append(missing, fmt.Sprintf("a binding rule of auth method %s names the %s %q, which does not exist", b.AuthMethod, b.BindType, b.BindName))
+		}
+	}
+	var rejecting []string
+	for _, e := range older {
+		if slices.ContainsFunc(perSite, e.MayRejectSiteRoot) {
+			rejecting = append(rejecting, e.Name)
+		}
+	}
+	l.addFor(literal, condition.PlaceholderLiteral, condition.Named("ACL policies"), "an earlier version stored %s")
+	l.addFor(selectors, condition.PlaceholderLiteral, condition.Named("binding rules"), "it is in the selector of %s")
+	l.addFor(missing, condition.BindingMissing, condition.Named("binding rules"), "%s")
+	l.addFor(rejecting, condition.PlaceholderUnsupported, condition.Named("edges"), "%s")
+	l.addFor(slices.Sorted(maps.Keys(acl.UnscopedLogins(v))), condition.AuthMethodUnscoped, condition.Named("auth methods"), "%s")
+	return l, cmp.Or(policiesErr, rulesErr, tokensErr)
+}
+
+func bindsNothing(v command.View, b *acl.BindingRule) bool {
+	var err error
+	switch b.BindType {
+	case "policy":
+		_, err = acl.PolicyByName(v, b.BindName)
+	case "role":
+		_, err = acl.RoleByName(v, b.BindName)
+	}
+	return errors.Is(err, acl.ErrNotFound) && !strings.Contains(b.BindName, "${")
+}
+
+// addTokens adds the conditions of the tokens. It returns the sites of each token that an older edge may reject.
+func (a *ACLs) addTokens(l *list, v command.View, older []command.Edge, now time.Time) (perSite [][]string, err error) {
+	methods, err := acl.AuthMethods(v)
+	if err != nil {
+		return nil, err
+	}
+	basis, scoped := scanBasis{restored: v.Restored(), members: v.MembersRevision(), olderEdges: len(older)}, map[string]bool{}
+	for _, m := range methods {
+		basis.methods, scoped[m.Name] = max(basis.methods, m.Modify), m.TokenScope == command.TokenScopeSite
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	tokens, err := a.readTokens(v, basis, now)
+	if err != nil {
+		return nil, err
+	}
+	var literal, unscoped []string
+	a.suspects = nil
+	for _, t := range tokens {
+		switch {
+		case !t.Expires.IsZero() && now.After(t.Expires):
+			continue
+		case !t.PerSite && command.MentionsSite(t.Root):
+			literal = append(literal, t.Accessor)
+		case scoped[t.AuthMethod] && len(t.Sites) == 0:
+			unscoped = append(unscoped, t.Accessor)
+		case t.PerSite && t.AuthMethod == "" && len(older) > 0: // binding rules stand for the tokens of logins
+			perSite = append(perSite, t.Sites)
+		default:
+			continue
+		}
+		a.suspects = append(a.suspects, strings.Clone(t.Secret))
+	}
+	l.addFor(literal, condition.PlaceholderLiteral, condition.Named("tokens"), "all sites share the root prefix of %s")
+	l.addFor(unscoped, condition.TokenUnscoped, condition.Named("tokens"), "%s")
+	return perSite, nil
+}
+
+// readTokens returns all tokens if a scan is due, and otherwise the suspects.
+func (a *ACLs) readTokens(v command.View, basis scanBasis, now time.Time) (tokens []*acl.Token, err error) {
+	if basis != a.basis || now.Sub(a.scanned) > tokenScanPeriod {
+		if tokens, err = acl.Tokens(v); err == nil {
+			a.basis, a.scanned = basis, now
+		}
+		return tokens, err
+	}
+	for _, hash := range a.suspects {
+		if t, err := acl.TokenBySecret(v, hash); err == nil {
+			tokens = append(tokens, t)
+		} else if !errors.Is(err, acl.ErrNotFound) {
+			return nil, err
+		}
+	}
+	return tokens, nil
+}

@@ -1,0 +1,57 @@
+package features
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/rollout"
+)
+
+const (
+	maxMirrorLag   = 5 * time.Minute
+	maxRolloutWait = 30 * time.Minute
+)
+
+// Jobs returns the conditions of sends, mirrors and comparisons.
+func Jobs(all []command.Job) []command.Condition {
+	var l list
+	for _, j := range all {
+		switch job := condition.Named(j.ID); {
+		case j.State == command.JobFailed:
+			l.add(condition.JobTroubled, job, "the %s job has failed: %s", j.Kind, j.Problem)
+		case j.State == command.JobWaiting:
+			l.add(condition.JobTroubled, job, "the %s job cannot continue: %s", j.Kind, j.Problem)
+		case j.Problem != "":
+			l.add(condition.JobTroubled, job, "%s", j.Problem)
+		case j.Lag != nil && j.Lag.Seconds > maxMirrorLag.Seconds():
+			l.add(condition.JobTroubled, job, "the mirror's target is up to %v behind", time.Duration(j.Lag.Seconds)*time.Second)
+		case j.State == command.JobPaused && j.Kind == command.JobMirror:
+			l.add(condition.MirrorPaused, job, "")
+		}
+	}
+	return l
+}
+
+// Rollouts returns the conditions of the rollouts that need an operator.
+func Rollouts(all []rollout.Summary) []command.Condition {
+	var l list
+	for _, r := range all {
+		var kind *condition.Kind
+		switch {
+		case r.Halted && !r.Resolved:
+			kind = condition.RolloutHalted
+		case r.Failing > 0:
+			kind = condition.RolloutFailing
+		case r.State == command.RolloutPaused, r.State == command.RolloutRollingBack, r.State == command.RolloutComplete && r.Reason != "":
+			kind = condition.RolloutWaiting
+		case r.Waiting > maxRolloutWait:
+			kind = condition.RolloutStalled
+		default:
+			continue
+		}
+		l.add(kind, condition.Named(r.ID), "%s", cmp.Or(r.Reason, string(r.State)))
+	}
+	return l
+}

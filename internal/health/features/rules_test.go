@@ -1,0 +1,184 @@
+package features
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/rollout"
+)
+
+var now = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
+
+// expect compares the leading conditions with want, which lists them as code:subject.
+func expect(t *testing.T, name string, all []command.Condition, want string) {
+	t.Helper()
+	var got []string
+	for _, c := range condition.Leading(all) {
+		got = append(got, c.Code+":"+c.Subject)
+		if strings.Contains(c.Cause, "%!") {
+			t.Errorf("%s: malformed cause %q", name, c.Cause)
+		}
+	}
+	if strings.Join(got, " ") != want {
+		t.Errorf("%s: got %q, want %q", name, got, want)
+	}
+}
+
+func TestBackups_GiveOneConditionForEachCause(t *testing.T) {
+	const reason = "no space left"
+	fail := func(b *Backups) { b.Journals[0].State, b.Journals[0].Problem = "failing", reason }
+	silence := func(b *Backups, seconds float64) {
+		b.Journals[0].State, b.Journals[0].SilentSeconds = "silent", seconds
+	}
+	require := func(b *Backups, names string) {
+		b.Required = []command.JournalRequirement{{Prefix: "a/", Journaled: names}}
+	}
+	loss := command.Loss{Interval: command.Interval{Source: command.SourceBackup, Name: "backup", Timeline: 2}}
+	for _, c := range []struct {
+		name, want string
+		change     func(*Backups)
+	}{
+		{"healthy", "", func(b *Backups) { require(b, "backup") }},
+		{"no backup", "", func(b *Backups) { b.Backup, b.Journals = command.Backup{}, nil }},
+		{"election", "", func(b *Backups) { silence(b, 2); require(b, "backup"); b.Check, b.Leading = nil, 2*time.Second }},
+		{"error from the election", "", func(b *Backups) { fail(b); b.Leading = time.Second }},
+		{"writer restarts", "", func(b *Backups) { silence(b, 15) }},
+		{"just set", "", func(b *Backups) { silence(b, 3600); b.Check, b.Settings.Updated = nil, now }},
+		{"just set wrongly", "journal_failing:backup", func(b *Backups) { fail(b); b.Leading, b.Settings.Updated = time.Second, now }},
+		{"failing and unchecked", "journal_failing:backup", func(b *Backups) { fail(b); b.Check = nil }},
+		{"failing with its check", "journal_failing:backup", func(b *Backups) { fail(b); b.Check.Problem = reason }},
+		{"failing writer yields", "journal_failing:backup", func(b *Backups) { fail(b); silence(b, 11) }},
+		{"silent", "journal_failing:backup", func(b *Backups) { silence(b, 60) }},
+		{"behind", "journal_failing:backup", func(b *Backups) { b.Journals[0].State = "behind" }},
+		{"required and failing", "required_journal_failing:backup", func(b *Backups) { fail(b); require(b, "backup") }},
+		{"required and missing", "required_journal_missing:a/", func(b *Backups) { require(b, "other") }},
+		{"old writer", "journal_writer_outdated:backup", func(b *Backups) { b.Journals[0].Outdated = true }},
+		{"check fails", "backup_check_failed:backup", func(b *Backups) { b.Check.Problem, b.Check.LacksKey = reason, true }},
+		{"never checked", "backup_not_checked:backup", func(b *Backups) { b.Check = nil }},
+		{"old check", "backup_not_checked:backup", func(b *Backups) { b.Now = now.Add(27 * time.Hour) }},
+		{"key missing", "backup_key_missing:backup", func(b *Backups) { b.Check.LacksKey = true }},
+		{"plain files", "backup_unencrypted:backup", func(b *Backups) { b.Check.UnencryptedUntil = now }},
+		{"unshared", "backup_unshared:backup", func(b *Backups) { b.Unshared = []string{"n2"} }},
+		{"moved", "backup_move_unrecorded:backup", func(b *Backups) { b.UnrecordedMoves = []string{"/old"} }},
+		{"losses", "coverage_lost:backup", func(b *Backups) { b.Losses = []command.Loss{loss, loss} }},
+		{"unrecovered", "writes_unrecovered:backup timeline 2", func(b *Backups) { b.Unrecovered = []command.Loss{loss} }},
+	} {
+		b := Backups{Journals: []command.Journal{{Name: "backup", State: "level"}}, Now: now, Leading: time.Hour}
+		b.Settings, b.Check = &command.BackupSettings{}, &command.BackupCheck{Time: now}
+		c.change(&b)
+		got := condition.Leading(b.Conditions())
+		expect(t, c.name, got, c.want)
+		if len(got) > 0 && b.Journals[0].Problem != "" && !strings.Contains(got[0].Cause, reason) {
+			t.Errorf("%s: the cause %q lacks the writer's error", c.name, got[0].Cause)
+		}
+	}
+}
+
+func TestRules_NameTheirSubject(t *testing.T) {
+	job := func(p command.JobProgress) []command.Condition {
+		return Jobs([]command.Job{{JobSpec: command.JobSpec{ID: "j", Kind: command.JobMirror}, JobProgress: p}})
+	}
+	roll := func(r command.Rollout, failing int, waiting time.Duration) []command.Condition {
+		r.ID = "r"
+		return Rollouts([]rollout.Summary{{Rollout: r, Failing: failing, Waiting: waiting}})
+	}
+	quota := func(prefix string, keys uint64) []command.Condition {
+		q := command.Quota{Prefix: prefix}
+		q.Keys, q.MaxKeys = keys, 100
+		return Quotas([]command.Quota{q})
+	}
+	usage := func(name, node string, used int64) []command.Condition {
+		return Usage(command.Usage{Resources: []command.ResourceUsage{{Name: name, Node: node, Used: used, Capacity: 100}}})
+	}
+	policy := func(p ...command.SitePolicy) []command.Condition {
+		return SitePolicies(p, health.Facts{Sites: []command.Site{{Name: "hq", Home: true}}, Edges: command.Edges{Edges: []command.Edge{{Site: "hq"}, {Site: "shop"}}}})
+	}
+	mode := func(s command.ACLStatus) []command.Condition { return Restrictions(s, command.LostSecurity{}) }
+	for i, c := range []struct {
+		got  []command.Condition
+		want string
+	}{
+		{job(command.JobProgress{State: command.JobPending, Lag: &command.MirrorLag{Seconds: 20}}), ""},
+		{job(command.JobProgress{State: command.JobFailed}), "job_troubled:j"},
+		{job(command.JobProgress{State: command.JobWaiting}), "job_troubled:j"},
+		{job(command.JobProgress{Problem: "stalled"}), "job_troubled:j"},
+		{job(command.JobProgress{Lag: &command.MirrorLag{Seconds: 301}}), "job_troubled:j"},
+		{job(command.JobProgress{State: command.JobPaused}), "mirror_paused:j"},
+		{roll(command.Rollout{State: command.RolloutRunning, Reason: "baking"}, 0, time.Minute), ""},
+		{roll(command.Rollout{State: command.RolloutRunning}, 0, time.Hour), "rollout_stalled:r"},
+		{roll(command.Rollout{State: command.RolloutRollingBack, Halted: true}, 0, 0), "rollout_halted:r"},
+		{roll(command.Rollout{State: command.RolloutRolledBack, Halted: true, Resolved: true}, 0, 0), ""},
+		{roll(command.Rollout{State: command.RolloutPaused}, 0, 0), "rollout_waiting:r"},
+		{roll(command.Rollout{State: command.RolloutComplete, Reason: "failing"}, 1, 0), "rollout_failing:r"},
+		{quota("a/", 79), ""},
+		{quota("a/", 80), "quota_nearly_full:a/"},
+		{quota("a/", 95), "quota_full:a/"},
+		{quota("", 100), "quota_full:all keys"},
+		{quota("a/{site}/", 0), "placeholder_literal:quotas"},
+		{usage("history", "", 79), ""},
+		{usage("history", "", 80), "history_nearly_full:history"},
+		{usage(command.HourlyQuota+"a/", "", 90), "hourly_quota_nearly_full:a/"},
+		{usage("connections", "n1", 90), "resource_nearly_full:connections at n1"},
+		{policy(), ""},
+		{policy(command.SitePolicy{Site: "shop", NoKeys: true}), ""},
+		{policy(command.SitePolicy{Site: "*", NoKeys: true}), "site_without_keys:shop"},
+		{policy(command.SitePolicy{Site: "*", Prefixes: []string{"a/{site}/"}}), ""},
+		{policy(command.SitePolicy{Site: "*", Prefixes: []string{"a/{site}"}}), "placeholder_misused:site policies"},
+		{mode(command.ACLStatus{Mode: command.ACLOff}), ""},
+		{mode(command.ACLStatus{Assumed: true}), "acls_assumed_off:cluster"},
+		{mode(command.ACLStatus{DenyingNodes: []string{"n1"}}), "acl_modes_differ:cluster"},
+		{mode(command.ACLStatus{LostMode: command.ACLDeny}), "acl_mode_lost:cluster"},
+		{Restrictions(command.ACLStatus{}, command.LostSecurity{Truncated: true, KeyLimited: []string{"shop"}}), "security_changes_lost:cluster site_policy_lost:shop"},
+	} {
+		expect(t, fmt.Sprint("row ", i), c.got, c.want)
+	}
+}
+
+func TestTrust_ComparesNodes(t *testing.T) {
+	var (
+		f          Trust
+		n1, n2, e1 *command.NodeHealth
+	)
+	report := func(lifetime string) *command.NodeHealth {
+		return &command.NodeHealth{Safeguards: map[string]bool{"https": true}, TLS: &command.TLSState{Lifetime: lifetime, Authorities: []string{"ca"}}}
+	}
+	rotate := func() { n1.TLS.Authorities = []string{"ca", "old"} }
+	for _, c := range []struct {
+		name, want string
+		change     func()
+	}{
+		{"healthy", "", func() {}},
+		{"no TLS", "", func() { n1.TLS, n2.TLS, e1.TLS, f.Edges.Edges[0].TLS = nil, nil, nil, false }},
+		{"no report yet", "", func() { f.Sites[0].Servers[1].Health = nil }},
+		{"plain member", "tls_unused:n2", func() { n2.TLS = nil }},
+		{"plain older member", "tls_unused:n2", func() { f.Sites[0].Servers[1] = command.Server{Name: "n2", TLS: command.TLSUnused} }},
+		{"plain edge", "tls_unused:e1", func() { f.Edges.Edges[0].TLS = false }},
+		{"safeguard", "safeguards_differ:n2", func() { n2.Safeguards["https"] = false }},
+		{"confined voter", "site_unconfined:n2", func() { n2.TLS.Name, f.Sites[0].Policy = "spiffe://c/voter/n2", &command.SitePolicy{ReadOnly: true} }},
+		{"lifetimes", "certificate_lifetimes_differ:cluster", func() { n2.TLS.Lifetime = "1h" }},
+		{"default lifetime", "", func() { n1.TLS.DefaultLifetime = true }},
+		{"default lifetime with HTTPS", "certificate_lifetime_short:cluster", func() { n1.TLS.DefaultLifetime, f.Edges.Edges[0].HTTP = true, "https://e1" }},
+		{"rotated", "rotation_ready:cluster", rotate},
+		{"old CA", "rotation_pending:cluster", func() { rotate(); e1.TLS.Authorities = []string{"old", "ca"} }},
+		{"unknown CA", "rotation_pending:cluster", func() { rotate(); f.Edges.Edges[0].Health = nil }},
+		{"unsaved certificate", "rotation_pending:cluster", func() { rotate(); e1.Conditions = []command.Condition{{Code: condition.CertificateNotRenewed.Code}} }},
+		{"retired CA", "ca_retired:e1", func() { n2.TLS.WithRetiredCA = []string{"e1"} }},
+		{"lockout", "", func() { f.Lockouts = []command.Lockout{{Site: "shop", ExposedCAs: []string{"old"}}} }},
+		{"exposed secret", "lockout_ineffective:shop", func() { f.Lockouts = []command.Lockout{{Site: "shop", ExposedCAs: []string{"ca"}}} }},
+		{"expired", "readmission_needed:shop", func() { f.Expired = []command.ExpiredNode{{Name: "e1", Site: "shop"}} }},
+	} {
+		f, n1, n2, e1 = Trust{}, report("720h"), report("720h"), report("")
+		f.Sites = []command.Site{{Name: "hq", Servers: []command.Server{{Name: "n1", Health: n1}, {Name: "n2", Health: n2}}}}
+		f.Edges.Edges = []command.Edge{{Name: "e1", Site: "shop", EdgeReport: command.EdgeReport{State: command.EdgeLevel, TLS: true, Health: e1}}}
+		c.change()
+		for _, h := range []*command.NodeHealth{n1, n2, e1} {
+			*h = *condition.Compact(h) // the leader gets no more than this
+		}
+		expect(t, c.name, f.Conditions(), c.want)
+	}
+}

@@ -1,0 +1,147 @@
+package features
+
+import (
+	"cmp"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+)
+
+// Trust holds the facts about the nodes' certificates and safeguards.
+type Trust struct {
+	health.Facts
+	Lockouts []command.Lockout
+	Expired  []command.ExpiredNode
+}
+
+// peer is a member or an edge. Its TLSState is zero if it has reported none.
+type peer struct {
+	node condition.Subject
+	command.TLSState
+	safeguards map[string]bool
+	reported   bool
+	unrenewed  bool // it cannot renew or save its certificate
+	plain      bool // it is known to connect without TLS
+	remote     bool // it serves HTTPS with a certificate from another node
+}
+
+func newPeer(name, site string, h *command.NodeHealth) peer {
+	p := peer{node: condition.Node(name, site), reported: h != nil}
+	if h != nil {
+		p.TLSState, p.safeguards = *cmp.Or(h.TLS, &command.TLSState{}), h.Safeguards
+		p.unrenewed = slices.ContainsFunc(h.Conditions, condition.CertificateNotRenewed.Is)
+	}
+	return p
+}
+
+// namesOf returns the names of the peers that match.
+func namesOf(peers []peer, match func(peer) bool) (names []string) {
+	for _, p := range peers {
+		if match(p) {
+			names = append(names, p.node.Name)
+		}
+	}
+	return names
+}
+
+// Conditions compares the nodes with each other, and with the cluster's settings.
+func (t Trust) Conditions() []command.Condition {
+	var l list
+	var members []peer
+	versions, usesTLS := map[string]bool{}, false
+	for _, site := range t.Sites {
+		for _, s := range site.Servers {
+			p := newPeer(s.Name, site.Name, s.Health)
+			p.plain = s.TLS == command.TLSUnused && !p.reported || p.reported && s.Health.TLS == nil
+			p.remote = s.Role == command.RoleLearner && p.safeguards["https"] && p.Lifetime == ""
+			members, versions[s.Version] = append(members, p), true
+			usesTLS = usesTLS || p.reported && !p.plain
+		}
+		l.addSafeguards(members[len(members)-len(site.Servers):], site.Policy)
+	}
+	all := slices.Clip(members)
+	for _, e := range t.Edges.Edges {
+		p := newPeer(e.Name, e.Site, e.Health)
+		p.plain = e.Connected() && !e.TLS && !e.Older && len(versions) == 1 // older upstreams do not report TLS
+		p.remote = route.Encrypted(e.HTTP)
+		all = append(all, p)
+	}
+	for _, p := range all {
+		if p.plain && usesTLS {
+			l.add(condition.TLSUnused, p.node, "")
+		}
+		for _, name := range p.WithRetiredCA {
+			l.add(condition.CARetired, condition.Node(name, ""), "the node cannot connect to %s", p.node.Name)
+		}
+	}
+	for _, lockout := range t.Lockouts {
+		trusting := namesOf(members, func(p peer) bool { return slices.ContainsFunc(p.Authorities, lockout.Exposes) })
+		l.addFor(trusting, condition.LockoutIneffective, condition.Named(lockout.Name()), "the secret is trusted by %s")
+	}
+	expired := map[string][]string{}
+	for _, n := range t.Expired {
+		expired[n.Site] = append(expired[n.Site], n.Site+"/"+n.Name)
+	}
+	for site, names := range expired {
+		l.addFor(names, condition.ReadmissionNeeded, condition.Site(site), "%s")
+	}
+	l.addRotation(members, all)
+	l.addLifetimes(members, all)
+	return l
+}
+
+// addSafeguards compares the members of one site. Sites may differ on purpose, because each has its own network.
+func (l *list) addSafeguards(site []peer, policy *command.SitePolicy) {
+	for _, p := range site {
+		if name, err := url.Parse(p.Name); err == nil && strings.HasPrefix(name.Path, "/voter/") && policy.RestrictsMembers() {
+			l.add(condition.SiteUnconfined, p.node, "the site policy %q would not confine an intruder on its host", policy.Site)
+		}
+		var lacking []string
+		for _, flag := range slices.Sorted(maps.Keys(p.safeguards)) {
+			if others := namesOf(site, func(o peer) bool { return o.safeguards[flag] }); others != nil && !p.safeguards[flag] {
+				lacking = append(lacking, "without --"+flag+", unlike "+others[0])
+			}
+		}
+		l.addFor(lacking, condition.SafeguardsDiffer, p.node, "the node runs %s")
+	}
+}
+
+// addRotation finds the nodes that the removal of an old cluster secret could cut off. A node without a
+// report is among them, and so is one that may not have saved its new certificate.
+func (l *list) addRotation(members, all []peer) {
+	i := slices.IndexFunc(members, func(p peer) bool { return p.Lifetime != "" && len(p.Authorities) > 1 })
+	if i < 0 {
+		return
+	}
+	pending := namesOf(all, func(p peer) bool {
+		return slices.Index(p.Authorities, members[i].Authorities[0]) != 0 || p.unrenewed
+	})
+	if l.addFor(pending, condition.RotationPending, condition.Cluster, "%s"); pending == nil {
+		l.add(condition.RotationReady, condition.Cluster, "")
+	}
+}
+
+func (l *list) addLifetimes(members, all []peer) {
+	var each []string
+	for _, p := range members {
+		if p.Lifetime != "" {
+			each = append(each, p.Lifetime+" on "+some(namesOf(members, func(o peer) bool { return o.Lifetime == p.Lifetime })))
+		}
+	}
+	if each = slices.Compact(slices.Sorted(slices.Values(each))); len(each) > 1 {
+		l.add(condition.LifetimesDiffer, condition.Cluster, "%s", strings.Join(each, "; "))
+	}
+	unset := namesOf(members, func(p peer) bool { return p.DefaultLifetime })
+	if unset != nil && slices.ContainsFunc(all, func(p peer) bool { return p.remote || p.IssuesForHTTPS }) {
+		const days = int(command.DefaultCertLifetime / (24 * time.Hour))
+		l.add(condition.LifetimeShort, condition.Cluster, "the lifetime is not set on %s, so clients fail once their site has been cut off for %d days (%d with an earlier release)",
+			some(unset), days-days/command.EarlyRenewals, days/3)
+	}
+}

@@ -1,0 +1,66 @@
+package features
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// fullAt is the fraction at which a quota counts as full. A limit in bytes rejects writes before it is reached exactly.
+const fullAt = 0.95
+
+// Quotas returns the conditions of the quotas.
+func Quotas(all []command.Quota) []command.Condition {
+	var l list
+	var literal []string
+	for _, q := range all {
+		if !q.PerSite && command.MentionsSite(q.Prefix) {
+			literal = append(literal, q.Prefix)
+		}
+		if q.Used() >= fullAt {
+			l.add(condition.QuotaFull, ofPrefix(q.Prefix), "%s", describeUse(q))
+		} else if q.Used() >= command.ScarceAt {
+			l.add(condition.QuotaNearlyFull, ofPrefix(q.Prefix), "%s", describeUse(q))
+		}
+	}
+	l.addFor(literal, condition.PlaceholderLiteral, condition.Named("quotas"), "it limits no site in %s")
+	return l
+}
+
+func describeUse(q command.Quota) string {
+	var used []string
+	if q.MaxKeys > 0 {
+		used = append(used, fmt.Sprintf("%s of %s", units.Count(q.Keys), units.Plural(q.MaxKeys, "key")))
+	}
+	if q.MaxBytes > 0 {
+		used = append(used, units.Bytes(q.Bytes)+" of "+units.Bytes(q.MaxBytes))
+	}
+	return "the prefix holds " + strings.Join(used, " and ")
+}
+
+// Usage returns the conditions of the shared resources that are running short.
+func Usage(u command.Usage) []command.Condition {
+	var l list
+	for _, r := range u.Resources {
+		if r.Ratio() < command.ScarceAt {
+			continue
+		}
+		kind, subject := condition.ResourceNearlyFull, condition.Subject{Name: r.Name, Node: r.Node}
+		if prefix, ok := strings.CutPrefix(r.Name, command.HourlyQuota); ok {
+			kind, subject = condition.HourlyQuotaNearlyFull, ofPrefix(prefix)
+		} else if r.Name == command.ResourceHistory.String() {
+			kind = condition.HistoryNearlyFull
+		} else if r.Node != "" {
+			subject.Name += " at " + r.Node
+		}
+		var user string
+		if len(r.Owners) > 0 {
+			user = ", and its largest user is " + r.Owners[0].String()
+		}
+		l.add(kind, subject, "the resource %s is %d%% used%s", r.Name, int(100*r.Ratio()), user)
+	}
+	return l
+}
