@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -29,17 +30,26 @@ func parseServer(given route.Given, address string) (server, error) {
 // proxyFor returns the proxy for a request, or nil if there is none.
 var proxyFor = route.Proxy(http.ProxyFromEnvironment)
 
+// checkTunnel reports a proxy that refuses a tunnel in the same way as net/http reports one that is down.
+func checkTunnel(_ context.Context, proxy *url.URL, _ *http.Request, res *http.Response) error {
+	if res.StatusCode == http.StatusOK {
+		return nil
+	}
+	return &net.OpError{Op: "proxyconnect", Net: "tcp", Err: fmt.Errorf("the proxy %s responded with %s", proxy.Host, res.Status)}
+}
+
 // httpClient returns the HTTP client for requests to the given servers.
 func (cfg *Config) httpClient(servers []server) *http.Client {
 	if cfg.HTTP == nil {
 		return &http.Client{
 			Transport: &http.Transport{
-				Proxy:               proxyFor,
-				DialContext:         cfg.dial,
-				TLSClientConfig:     cfg.TLS,
-				TLSHandshakeTimeout: cfg.DialTimeout,
-				MaxIdleConnsPerHost: 256,
-				IdleConnTimeout:     90 * time.Second,
+				Proxy:                  proxyFor,
+				OnProxyConnectResponse: checkTunnel,
+				DialContext:            cfg.dial,
+				TLSClientConfig:        cfg.TLS,
+				TLSHandshakeTimeout:    cfg.DialTimeout,
+				MaxIdleConnsPerHost:    256,
+				IdleConnTimeout:        90 * time.Second,
 			},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}

@@ -29,6 +29,12 @@ func foreignError(s server, res *http.Response, what string) error {
 		if strings.HasPrefix(s.address, "unix://") {
 			e.Hint = "use https+" + s.address
 		}
+	case res.StatusCode == http.StatusRequestEntityTooLarge:
+		e.Message = "a proxy rejected the request with " + res.Status
+		e.Hint = "raise the proxy's limit on request bodies, such as client_max_body_size in nginx, or connect to a node directly"
+	case slices.Contains([]int{http.StatusUnauthorized, http.StatusForbidden, http.StatusProxyAuthRequired}, res.StatusCode):
+		e.Message = "a proxy or another server rejected the request with " + res.Status
+		e.Hint = "check the proxy's access rules, HTTP_PROXY and NO_PROXY, or use the address of a node's client port"
 	case !strings.HasSuffix(res.Status, what):
 		e.Message += fmt.Sprintf(", %.80s", what)
 	}

@@ -43,6 +43,10 @@ func unreachableRemedy(err *client.UnreachableError) string {
 		switch {
 		case errors.As(t.Err, &named) && named.Hint != "":
 			return named.Hint + " (see --http-addr)"
+		case named != nil && named.Code == "" && named.Status >= http.StatusInternalServerError:
+			return "check that the proxy can reach a running node, or bypass it with --http-addr or NO_PROXY"
+		case errors.As(t.Err, &alert) && alert.Op == "proxyconnect":
+			return "check the proxy in HTTPS_PROXY or HTTP_PROXY, or add the nodes to NO_PROXY"
 		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
 			return "pass the CA certificate with --ca-file; holdfast operator ca prints it on a host that has the cluster secret"
 		case errors.As(t.Err, new(x509.CertificateInvalidError)):
@@ -227,6 +231,12 @@ func Reword(text string, err error) error { return &rewordedError{text, err} }
 
 // ExitUncheckable is the exit status when a check could not be performed.
 const ExitUncheckable = 2
+
+// IsUnknownRoute reports whether a request that names no object has failed because the node is too old for it.
+func IsUnknownRoute(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && e.Status == http.StatusNotFound
+}
 
 // IsUnavailable reports whether err means that no node is available to serve the request.
 func IsUnavailable(err error) bool {
