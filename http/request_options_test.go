@@ -179,6 +179,7 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/sites":               blockingRead,
 	"GET /v1/sites/:name/applied": "index",
 	"GET /v1/agent/traffic":       "",
+	"GET /v1/conditions":          "",
 	"GET /v1/lag":                 "",
 	"GET /v1/replica/status":      "",
 	"PUT /v1/replica/pause":       "~Idempotency-Key",

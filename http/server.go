@@ -111,6 +111,8 @@ type Config struct {
 	// Meter records who uses this node. Usage reports on the whole cluster; by default, only Meter is reported.
 	Meter *share.Meter
 	Usage UsageSource
+	// Conditions lists the cluster's problems. By default, the list is empty and partial.
+	Conditions ConditionSource
 
 	// Audit, if set, receives one line of JSON for each request that is denied or that changes the
 	// cluster's configuration or ACLs. Each line is a single call of Write.
@@ -287,6 +289,7 @@ func New(cfg Config, n Node) *Server {
 	s.nodeName = sync.OnceValue(func() string { return n.Status().Name })
 	s.admission = newAdmission(cfg.MaxValue)
 	s.openConns.capacity = s.connectionCapacity
+	fill[ConditionSource](&s.cfg.Conditions, noConditions{})
 	fill[UsageSource](&s.cfg.Usage, ownUsage{s})
 	s.registerResources()
 	s.untilEnforced = &untilEnforced{n, s}

@@ -202,6 +202,7 @@ var routeTable = []route{
 	{"POST", remotecopy.Path, (*Server).postRemoteCopy, ruleData, options{}},
 
 	// Status.
+	{"GET", "/v1/conditions", (*Server).getConditions, ruleToken, options{edge: true}},
 	{"GET", "/v1/status/leader", (*Server).getLeader, ruleOpen, options{tolerated: paramsOfConsulStatus, edge: true}},
 	{"GET", "/v1/status/peers", (*Server).getPeers, ruleOpen, options{tolerated: paramsOfConsulStatus, edge: true}},
 	{"GET", "/v1/agent/self", (*Server).getSelf, ruleAgentRead, options{tolerated: paramsOfConsulStatus, edge: true}},

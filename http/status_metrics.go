@@ -3,7 +3,6 @@ package http
 import (
 	"cmp"
 	"context"
-	nethttp "net/http"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -23,7 +22,6 @@ type metrics struct {
 	inFlight  atomic.Int64
 	refused   atomic.Uint64
 	overQuota atomic.Uint64
-	handler   nethttp.Handler
 }
 
 // The metrics of the HTTP server itself.
@@ -56,6 +54,7 @@ type MetricInfo struct {
 func DescribeMetrics(others []Metric) []MetricInfo {
 	typeName := map[bool]string{false: "gauge", true: "counter"}
 	all := []MetricInfo{
+		conditionMetric,
 		{requestSeconds.Name, "histogram", requestSeconds.Help, requestLabels},
 		{requestsInFlight.Name, "gauge", requestsInFlight.Help, nil},
 		{refusedConnections.Name, "counter", refusedConnections.Help, nil},
@@ -91,7 +90,6 @@ func newMetrics(cfg *Config, n StatusSource, usage func() command.Usage) *metric
 			m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: o.Name, Help: o.Help}, o.Value))
 		}
 	}
-	m.handler = promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{})
 	return m
 }
 
@@ -120,7 +118,10 @@ func (m *metrics) route(method, path string) func(status int, took time.Duration
 
 func (s *Server) getMetrics(x *exchange) error {
 	x.extendWriteDeadline()
-	s.metrics.handler.ServeHTTP(x.w, x.r)
+	conditions := prometheus.NewRegistry()
+	conditions.MustRegister(conditionCollector{x})
+	// The conditions come last, because they reuse the survey behind the metrics of the edges.
+	promhttp.HandlerFor(prometheus.Gatherers{s.metrics.registry, conditions}, promhttp.HandlerOpts{}).ServeHTTP(x.w, x.r)
 	return nil
 }
 

@@ -74,6 +74,9 @@ type Config struct {
 	PingInterval time.Duration
 	DeadAfter    time.Duration
 
+	// Rejected, if set, is called when a peer is rejected because it has no suitable certificate.
+	Rejected func(name, site string, err error)
+
 	// Log is the transport's logger. If it is nil, messages are discarded.
 	Log hclog.Logger
 }

@@ -231,6 +231,9 @@ func (t *Transport) serve(c *conn) {
 	}
 	if err != nil {
 		t.log.Debug("rejected a connection", "from", c.RemoteAddr(), "peer", c.remote.Name, "error", err)
+		if t.cfg.Rejected != nil && (errors.Is(err, command.ErrTLSRequired) || errors.Is(err, command.ErrWrongCertificate)) {
+			t.cfg.Rejected(c.remote.Name, c.remote.Site, err)
+		}
 		return
 	}
 	switch c.purpose {

@@ -23,7 +23,7 @@ var (
 		Code: "learner_unreachable", Severity: command.SeverityWarning, Area: "members", Alert: "HoldfastLearnerUnreachable", For: 5 * time.Minute,
 		Summary:     "the learner has no contact with a leader",
 		Remedy:      "start the node, or repair its link to the voters; meanwhile, only stale reads work there",
-		ExplainedBy: []*Kind{NoQuorum},
+		ExplainedBy: []*Kind{NoQuorum, ForeignNode, ReadmissionNeeded, CertificateInvalid, NodeRefused},
 	})
 	SiteUnreachable = declare(Kind{
 		Code: "site_unreachable", Severity: command.SeverityWarning, Area: "links", Alert: "HoldfastEdgeSiteUnreachable", For: 10 * time.Minute,
@@ -35,7 +35,7 @@ var (
 		Code: "edge_unreachable", Severity: command.SeverityWarning, Area: "members", Alert: "HoldfastEdgeUnreachable", For: 30 * time.Minute,
 		Summary:     "the edge is down or cut off, although other edges of its site are connected",
 		Remedy:      "start the edge, or remove it with holdfast nodes remove",
-		ExplainedBy: []*Kind{NoQuorum, SiteUnreachable},
+		ExplainedBy: []*Kind{NoQuorum, SiteUnreachable, ForeignNode, ReadmissionNeeded},
 	})
 	EdgeCloned = declare(Kind{
 		Code: "edge_cloned", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastEdgeCloned", For: time.Minute,
@@ -51,20 +51,21 @@ var (
 		Code: "link_faulty", Severity: command.SeverityWarning, Area: "links", Alert: "HoldfastLinkFaulty", For: 5 * time.Minute,
 		Summary:     "a link to another running member loses messages",
 		Remedy:      "check the network and the firewalls between the two nodes",
-		ExplainedBy: []*Kind{NoQuorum, VoterUnreachable, LearnerUnreachable},
+		ExplainedBy: []*Kind{NoQuorum, VoterUnreachable, LearnerUnreachable, ReplicationPaused, DiskFailed},
 	})
 	ReplicationStalled = declare(Kind{
 		Code: "replication_stalled", Severity: command.SeverityCritical, Area: "lag", Alert: "HoldfastReplicationStalled", For: time.Minute,
 		Summary:     "the node responds, but its Raft log does not advance",
 		Remedy:      "read the logs of the leader and the node",
-		ExplainedBy: []*Kind{NoQuorum},
+		ExplainedBy: []*Kind{NoQuorum, LinkFaulty, DiskFailed, DiskFull},
 	})
 	NotJoined = declare(Kind{
 		Code: "not_joined", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastNodeNotReady", For: 5 * time.Minute,
-		Summary: "the node has not joined a cluster yet",
-		Remedy:  "start the voters, and check the node's --join, --bootstrap-expect and data volume",
+		Summary:     "the node has not joined a cluster yet",
+		Remedy:      "start the voters, and check the node's --join, --bootstrap-expect and data volume",
+		ExplainedBy: []*Kind{StartedWithoutData, CertificateInvalid, NodeRefused},
 	})
-	JoinRejected = declare(Kind{
+	JoinRejected = ofPeer(Kind{
 		Code: "join_rejected", Severity: command.SeverityWarning, Area: "members",
 		Summary: "a new node has tried to join, and was rejected",
 		Remedy:  "correct the node's flags or join token and start it again, or stop it",
@@ -75,9 +76,14 @@ var (
 		Remedy:  "finish the rolling upgrade",
 	})
 	CheckFailed = declare(Kind{
-		Code: "check_failed", Severity: command.SeverityWarning, Area: "members",
+		Code: "check_failed", Severity: command.SeverityWarning, Area: "members", Private: true,
 		Summary:     "a health check could not run, so problems may be missing from this list",
 		Remedy:      "try again; if the check keeps failing, read the leader's log",
 		ExplainedBy: []*Kind{NoQuorum},
 	})
 )
+
+// IsUnreachable reports whether c says that a node is down or cut off.
+func IsUnreachable(c command.Condition) bool {
+	return VoterUnreachable.Is(c) || LearnerUnreachable.Is(c) || EdgeUnreachable.Is(c)
+}

@@ -56,6 +56,9 @@ func (t *Tracker) Stamp(list []command.Condition, now time.Time) {
 	since := map[identity]time.Time{}
 	for i, c := range list {
 		list[i].Since = cmp.Or(c.Since, t.since[identify(c)], now.UTC().Truncate(time.Second))
+		if known := t.since[identify(c)]; list[i].Since.Sub(known).Abs() <= time.Second { // a start that is derived from an age wavers
+			list[i].Since = known
+		}
 		since[identify(c)] = list[i].Since
 	}
 	t.since = since

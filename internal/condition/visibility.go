@@ -2,14 +2,11 @@ package condition
 
 import "github.com/holdfast-db/holdfast/command"
 
-// Hidden replaces a subject that the reader may not see.
-const Hidden = "<hidden>"
-
 // Redact returns c without its cause. It also hides the subject, unless that is a node, a site or the cluster.
 func Redact(c command.Condition) command.Condition {
 	c.Cause = ""
 	if c.Subject != c.Node && c.Subject != c.Site && c.Subject != Cluster.Name {
-		c.Subject = Hidden
+		c.Subject = command.Hidden
 	}
 	return c
 }
