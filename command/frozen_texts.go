@@ -91,6 +91,18 @@ func (r EdgeReport) LacksRoomForPrefixes() bool {
 	return strings.Contains(r.Problem, NoRoomForPrefixes)
 }
 
+// MirrorReleased is part of the stored problem of a mirror whose target has been made writable.
+const MirrorReleased = "the mirror was released at its target, so it can no longer write there"
+
+// WasReleased reports whether the job has stopped for that reason.
+func (j *Job) WasReleased() bool { return strings.Contains(j.Problem, MirrorReleased) }
+
+// InsideDataDir is part of the problem of a journal whose files would be lost with a node's data.
+const InsideDataDir = "is inside the data directory of node"
+
+// IsMisplaced reports whether the journal has that problem. Its writer then has no other.
+func (j *Journal) IsMisplaced() bool { return strings.Contains(j.Problem, InsideDataDir) }
+
 // The parts of the reasons for which an operation fails that TxnError.Err recognizes. Reasons are
 // replicated state, and must never be reworded.
 const (

@@ -154,7 +154,7 @@ type Mirror struct {
 
 var (
 	// ErrReleased ends a mirror whose target has been made writable.
-	ErrReleased = command.ErrInvalidJob.With("the mirror was released at its target, so it can no longer write there")
+	ErrReleased = command.ErrInvalidJob.With(command.MirrorReleased)
 	// errSourceInconsistent restarts a resync in which two reads of the source disagreed.
 	errSourceInconsistent = errors.New("two reads of the source disagree")
 )

@@ -3,10 +3,9 @@ package datadir
 import (
 	"fmt"
 	"path/filepath"
-)
 
-// Inside is the text by which clients recognize the error of CheckOutside in a status report.
-const Inside = "is inside the data directory of node"
+	"github.com/holdfast-db/holdfast/command"
+)
 
 // CheckOutside returns an error if path, which need not exist, is in the data directory of a node.
 func CheckOutside(path string) error {
@@ -16,7 +15,7 @@ func CheckOutside(path string) error {
 			dir = resolved
 		}
 		if id, err := ReadIdentity(dir); err == nil {
-			return fmt.Errorf("%s %s %s, and would be lost with it", path, Inside, id.Name)
+			return fmt.Errorf("%s %s %s, and would be lost with it", path, command.InsideDataDir, id.Name)
 		}
 	}
 	return nil

@@ -75,9 +75,6 @@ func CheckPlacement(s Store) error {
 	return nil
 }
 
-// IsPlacementProblem reports whether a writer's problem comes from CheckPlacement. The writer then has no other.
-func IsPlacementProblem(problem string) bool { return strings.Contains(problem, datadir.Inside) }
-
 // Dir is a Store that keeps its files in the named directory.
 type Dir string
 

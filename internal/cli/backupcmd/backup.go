@@ -213,7 +213,7 @@ func setBackupChecked(ctx context.Context, cmd *cobra.Command, c *client.Client,
 
 // ignoringPlacement returns the status that b would have outside a data directory. Strict mode ignores nothing.
 func ignoringPlacement(b command.Backup) *command.Backup {
-	if cliutil.Strict() || b.Journal == nil || b.Journal.State != "failing" || !journal.IsPlacementProblem(b.Journal.Problem) {
+	if cliutil.Strict() || b.Journal == nil || b.Journal.State != "failing" || !b.Journal.IsMisplaced() {
 		return &b
 	}
 	j := *b.Journal

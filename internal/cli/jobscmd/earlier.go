@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // jobStore is the source or a target of a job.
@@ -210,7 +209,7 @@ func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command
 	if earlier.Ended && earlier.To[0].System == "" {
 		return nil // The target knows which keys are newer; see checkMirroredSource.
 	}
-	handedOver := earlier.State == command.JobDone || strings.Contains(earlier.Problem, remotecopy.ErrReleased.Error())
+	handedOver := earlier.State == command.JobDone || earlier.WasReleased()
 	if earlier.Kind == command.JobMirror && handedOver && destructiveAction(spec) != "" && spec.Mode != command.ModeMove {
 		hazard := fmt.Sprintf("mirror %s was switched over or released at %v, and this replaces any writes made there since", earlier.ID, earlier.To[0])
 		return cliutil.Guard(cmd, "force", hazard, "check the direction")
