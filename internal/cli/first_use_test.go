@@ -65,7 +65,7 @@ func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
 	if r := clitest.Run(t, "", "status"); !strings.Contains(r.Out, "joining") || strings.Contains(r.Out, "learner") {
 		t.Errorf("status: %+v", r)
 	}
-	if r := clitest.Run(t, "", "doctor"); r.Status != 1 || !strings.Contains(r.Out, " 1. critical  n1: the node is not a member of a cluster yet") {
+	if r := clitest.Run(t, "", "doctor"); r.Status != 1 || !strings.Contains(r.Out, "not_joined") {
 		t.Errorf("doctor: %+v", r)
 	}
 }

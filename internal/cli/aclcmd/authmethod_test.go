@@ -25,14 +25,14 @@ func TestAuthMethod_MistakesAreReported(t *testing.T) {
 	clitest.WantParts(t, run(fmt.Sprintf(config, issuer.URL), "acl auth-method create good -"), 0, "!warning")
 	clitest.WantParts(t, run("", "acl binding-rule create --method good --bind-type policy --bind-name global-management --allow-wider"), 0, "!warning")
 	run("", "quota set a/ --keys 1")
-	clitest.WantParts(t, run("", "doctor"), 0, "!auth method", "!quota")
+	clitest.WantParts(t, run("", "doctor"), 0, "!host_issuer_unreachable", "!binding_missing", "!quota_full")
 
 	clitest.WantParts(t, run(fmt.Sprintf(config, issuer.URL+"/typo"), "acl auth-method create wrong -"), 0, "warning: this host cannot fetch")
 	clitest.WantParts(t, run("", "acl binding-rule create --method good --bind-type role --bind-name typo"), 0, `warning: a binding rule of auth method good names the role "typo"`)
 	issuer.Down.Store(true)
 	run("", "kv put a/1 v")
 	r := run("", "doctor")
-	clitest.WantParts(t, r, r.Status, "signing keys of auth method good", `the role "typo"`, "under 1 quota")
+	clitest.WantParts(t, r, r.Status, "host_issuer_unreachable", "binding_missing", "quota_full")
 }
 
 // staticMethod creates the auth method k8s, whose logins have the root team/, from a key set. It returns a file with a JWT.

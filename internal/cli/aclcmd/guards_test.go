@@ -74,12 +74,12 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		run(plain+perSite, "acl policy put till -", 1, remedy)
 		run(plain+perSite, "acl policy put till - --allow-wider", 0)
 		run("", "acl auth-method update tills --description=unrelated", 0)
-		doctorSays(t, remedy, true)
+		doctorSays(t, "auth_method_unscoped", true)
 		login := "login --method=tills --bearer-token-file=" + jwt + " --token-sink-file=" + sink
 		run("", login, 0)
 		run("", "acl auth-method update tills --token-scope=site", 0, "until they expire")
-		doctorSays(t, remedy, false)
-		doctorSays(t, "still valid at every site", true)
+		doctorSays(t, "auth_method_unscoped", false)
+		doctorSays(t, "token_unscoped", true)
 		run("", "acl auth-method update tills --token-scope=cluster", 1, remedy)
 		run("", login, 0)
 		if secret, _ := os.ReadFile(sink); !strings.Contains(string(secret), "@") {
@@ -167,9 +167,9 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 	})
 	t.Run("management without a token", func(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")
-		doctorSays(t, "anonymous token", false)
+		doctorSays(t, "anonymous_management", false)
 		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").WantResult(t, 0, "warning:", "--allow-wider")
-		doctorSays(t, "anonymous token", true)
+		doctorSays(t, "anonymous_management", true)
 		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=").WantResult(t, 0)
 	})
 	t.Run("a backup in a data directory", func(t *testing.T) {
@@ -182,7 +182,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		}
 		t.Setenv(cliutil.StrictVariable, "")
 		clitest.Run(t, "", "backup", "set", "--to", filepath.Join(link, "copy")).WantResult(t, 0, "warning:", "inside the data directory")
-		doctorSays(t, "the backup is failing", true)
+		doctorSays(t, "journal_failing", true)
 		clitest.Run(t, "", "backup", "off", "--yes").WantResult(t, 0)
 	})
 	t.Run("minutes for months", func(t *testing.T) {
@@ -197,7 +197,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		if _, err := c.AckJournal(t.Context(), "old", command.JournalAck{Location: "/srv/journal"}); err != nil {
 			t.Fatal(err)
 		}
-		doctorSays(t, "older release", true)
+		doctorSays(t, "journal_writer_outdated", true)
 	})
 	t.Run("a removal without confirmation", func(t *testing.T) {
 		clitest.Run(t, "", "operator", "remove-peer", "--id", l.Config.Node).WantResult(t, 1, "--yes")

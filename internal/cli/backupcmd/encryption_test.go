@@ -24,12 +24,12 @@ func TestBackupSet_ReportsWrongKeyAndUnencryptedFiles(t *testing.T) {
 	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantOnStderr(t, 0, "unencrypted files", "backup", "set", "--identity-file", right)
 	clitest.WantOnStderr(t, 0, "unencrypted files", "backup", "status")
-	if r := clitest.Run(t, "", "doctor"); !strings.Contains(r.Out, "unencrypted files") {
+	if r := clitest.Run(t, "", "doctor"); !strings.Contains(r.Out, "backup_unencrypted") {
 		t.Errorf("doctor printed %s", r.Out)
 	}
 	clitest.WantOnStderr(t, 1, "no secret key", "backup", "set", "--recipient", other, "--wait=0")
 	clitest.WantOnStderr(t, 0, "delete them", "backup", "set", "--to", filepath.Join(dir, "sealed"))
-	if r := clitest.Run(t, "", "doctor"); strings.Contains(r.Out, "unencrypted files") {
+	if r := clitest.Run(t, "", "doctor"); strings.Contains(r.Out, "backup_unencrypted") {
 		t.Errorf("in a new location, doctor printed %s", r.Out)
 	}
 	clitest.WantOnStderr(t, 1, "no secret key", "journal", "--name=j", "--to", filepath.Join(dir, "j"), "--recipient", public, "--identity-file", wrong)
@@ -49,5 +49,5 @@ func TestBackupSet_ReportsADroppedEarlierKey(t *testing.T) {
 		r = clitest.Run(t, "", "backup", "set")
 	}
 	clitest.WantParts(t, r, 0, "earlier points in time")
-	clitest.WantParts(t, clitest.Run(t, "", "doctor"), 1, "earlier points in time")
+	clitest.WantParts(t, clitest.Run(t, "", "doctor"), 1, "backup_key_missing")
 }

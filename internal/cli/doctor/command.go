@@ -1,10 +1,12 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -48,10 +51,10 @@ func NewCommand() *cobra.Command {
 		Use:     "doctor",
 		Aliases: []string{"health"},
 		Short:   "Diagnose problems with the cluster and this host",
-		Long: `Check the clock, disk, limits, certificate, version and lag of every member, and
-the cluster's edges, jobs and backups. Each problem is listed with its remedy, the
-most urgent first. Nothing is changed. If --http-addr names an edge, only that
-edge and its site are checked.
+		Long: `List the cluster's problems, the most urgent first, each with its cause, remedy
+and code. Also check that this host can reach every member, and that their clocks
+agree with its own. If --http-addr names an edge, the members are not contacted.
+Nothing is changed.
 
 With --agent-config, also check this host, whether or not its node is running.
 With ACLs, the token needs agent read and operator read permission.
@@ -91,12 +94,7 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 		cfg, flags, err := agentcmd.ReadConfig(cmd.Context(), []string{"agent", "--config", f.agentConfig})
 		if e.host.BadSettings = err != nil; err == nil {
 			e.settings, local = flags, hostSettings(cfg)
-			if !cmd.Flags().Changed("http-addr") {
-				if f.Given().WantsTLS() && cfg.HTTPS != "" && !strings.HasPrefix(cfg.HTTPS, cliutil.UnixScheme) {
-					cfg.HTTP = "" // selects the HTTPS port
-				}
-				f.Addresses = []string{cfg.ClientAddress()}
-			}
+			e.host.address = f.useNode(cfg, !cmd.Flags().Changed("http-addr"))
 		}
 	}
 	given, err := f.Open()
@@ -121,10 +119,29 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	e.host.Examine(cmd.Context(), local, f.timeout)
 	e.cluster = Examine(cmd.Context(), given.Addresses(), dial, f.timeout)
 	if cmd.Name() != "doctor" { // a support bundle leaves the organization
-		e.cluster.Usage.redact()
+		e.cluster.redact()
 	}
 	e.findings = Diagnose(e.host, e.cluster)
 	return e, cmd.Context().Err()
+}
+
+// useNode returns the client address of the node on this host, and connects to it if connect is set. Unless the
+// user has named a CA, it then trusts the node's own, which holdfast init writes beside the configuration file.
+func (f *doctorFlags) useNode(cfg agentcmd.Config, connect bool) string {
+	if f.Given().WantsTLS() && cfg.HTTPS != "" && !strings.HasPrefix(cfg.HTTPS, cliutil.UnixScheme) {
+		cfg.HTTP = "" // selects the HTTPS port
+	}
+	address := cfg.ClientAddress()
+	if !connect {
+		return address
+	}
+	f.Addresses = []string{address}
+	env, _, _ := client.Environment() // Open reports the error
+	ca := cmp.Or(cfg.TLS.CAFile, filepath.Join(filepath.Dir(f.agentConfig), "ca.pem"))
+	if _, err := os.ReadFile(ca); err == nil && route.Encrypted(address) && cmp.Or(f.TLS.CAFile, f.TLS.CAPath, env.CAFile, env.CAPath) == "" {
+		f.TLS.CAFile = ca
+	}
+	return address
 }
 
 // plainPortError means that doctor did not contact a member, so it says nothing about the member's health.
@@ -164,14 +181,14 @@ func hostSettings(cfg agentcmd.Config) *Settings {
 }
 
 func (e examination) healthy() bool {
-	return len(e.findings) == 0 || e.findings[0].Severity == Note
+	return len(e.findings) == 0 || e.findings[0].Severity == note
 }
 
 // String returns the report as text.
 func (e examination) String() string {
-	var b strings.Builder
-	for i, f := range e.findings {
-		fmt.Fprintf(&b, "%2d. %-8s  %s: %s\n%14s%s\n", i+1, f.Severity, cliutil.Printable(f.Where), cliutil.Printable(f.Problem), "-> ", cliutil.Printable(f.Remedy))
+	var list []command.Condition
+	for _, f := range e.findings {
+		list = append(list, f.condition)
 	}
 	examined, result := 0, "start with finding 1"
 	for _, n := range e.cluster.Nodes {
@@ -182,6 +199,5 @@ func (e examination) String() string {
 	if e.healthy() {
 		result = "no problems found"
 	}
-	fmt.Fprintf(&b, "examined %d of %s: %s\n", examined, units.Plural(len(e.cluster.Nodes), "node"), result)
-	return b.String()
+	return display.Conditions(list) + fmt.Sprintf("examined %d of %s: %s\n", examined, units.Plural(len(e.cluster.Nodes), "node"), result)
 }

@@ -1,63 +1,67 @@
-// Package doctor implements "holdfast doctor" and "holdfast support-bundle". It inspects a host and
-// a cluster, and lists their problems in order of urgency. Collecting facts (Examine and
-// Host.Examine) is separate from evaluating them (Diagnose), so that each diagnosis can be tested
-// without causing the real problem.
+// Package doctor implements "holdfast doctor" and "holdfast support-bundle". It shows the cluster's
+// conditions, and adds the problems that no node can see: those of this host and of its connections
+// to the nodes. Collecting facts (Examine and Host.Examine) is separate from evaluating them (Diagnose).
 package doctor
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
-// Severity is the urgency of a finding.
-type Severity string
+const critical, warning, note = command.SeverityCritical, command.SeverityWarning, command.SeverityNote
 
-// The severities, most urgent first.
-const (
-	Critical Severity = "critical" // requests fail, or data is in danger
-	Warning  Severity = "warning"  // likely to become critical
-	Note     Severity = "note"     // may be intended, or could not be checked
-)
+var severities = []command.Severity{critical, warning, note}
 
-var severities = []Severity{Critical, Warning, Note}
-
-// Checks lists the categories of findings, with causes before their effects. For example, a failed
-// disk explains a lost quorum, which explains a lagging replica.
-var Checks = []string{"settings", "disks", "certificates", "ports", "links", "limits", "clocks", "members", "quorum", "copies", "lag", "locks", "access", "versions", "backups", "jobs"}
-
-// Finding is one problem, with its remedy.
+// Finding is the JSON form of a condition in doctor's output.
 type Finding struct {
-	Severity Severity
-	Check    string // one of Checks
-	Where    string // the names or addresses of nodes, "host" or "cluster"
-	Problem  string
+	Severity command.Severity
+	Check    string // one of condition.Areas
+	Where    string // the subject
+	Problem  string // the summary and the cause
 	Remedy   string
+	Code     string
+	Since    time.Time `json:",omitzero"`
+
+	condition command.Condition
 }
 
 // Diagnose returns the findings, most urgent first.
 func Diagnose(h Host, c Cluster) []Finding {
-	all := []Finding{}
-	h.diagnose(reporter{&all, "host"}, c)
-	c.diagnose(reporter{&all, "cluster"})
-	c.diagnoseHTTPSOutage(reporter{&all, "cluster"})
-	for _, n := range c.withoutEffects() {
-		n.diagnose(reporter{&all, cmp.Or(n.Name, n.Address)})
+	r, listed := report{}, c.conditions()
+	for _, found := range listed {
+		k := condition.KindOf(found)
+		if k.Private && c.redacted {
+			found.Subject, found.Cause = cmp.Or(found.Node, found.Site, omitted), ""
+		}
+		r.addCondition(k.Area, found)
 	}
-	slices.SortStableFunc(all, func(a, b Finding) int {
-		return cmp.Or(slices.Index(severities, a.Severity)-slices.Index(severities, b.Severity), slices.Index(Checks, a.Check)-slices.Index(Checks, b.Check))
+	h.diagnose(&r, c)
+	c.diagnoseConnections(&r, listed)
+	c.diagnoseIssuers(&r)
+	c.addNotes(&r)
+	slices.SortStableFunc(r, func(a, b Finding) int {
+		return cmp.Or(slices.Index(severities, a.Severity)-slices.Index(severities, b.Severity),
+			slices.Index(condition.Areas, a.Check)-slices.Index(condition.Areas, b.Check))
 	})
-	return all
+	return r
 }
 
-// reporter collects the findings about one node, the host or the cluster.
-type reporter struct {
-	all   *[]Finding
-	where string
+// report collects findings.
+type report []Finding
+
+// add adds a finding of one of doctor's own kinds, whose cause is the formatted text.
+func (r *report) add(k condition.Kind, subject, format string, args ...any) {
+	r.addCondition(k.Area, k.At(condition.Named(subject), format, args...))
 }
 
-func (r reporter) at(where string) reporter { return reporter{r.all, where} }
-
-func (r reporter) add(s Severity, check, remedy, format string, args ...any) {
-	*r.all = append(*r.all, Finding{s, check, r.where, fmt.Sprintf(format, args...), remedy})
+func (r *report) addCondition(area string, c command.Condition) {
+	problem := c.Summary
+	if c.Cause != "" {
+		problem += ": " + c.Cause
+	}
+	*r = append(*r, Finding{c.Severity, area, c.Subject, problem, c.Remedy, c.Code, c.Since, c})
 }

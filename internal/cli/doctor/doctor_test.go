@@ -1,100 +1,134 @@
 package doctor
 
 import (
-	"fmt"
+	"cmp"
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
-func healthy() Cluster {
-	c := Cluster{Sites: []command.Site{{Leader: true}}, Backups: Backups{Set: true, Checked: time.Now(), Restored: true}}
-	for _, name := range []string{"n1", "n2", "n3"} {
-		c.Sites[0].Servers = append(c.Sites[0].Servers, command.Server{Name: name, Voter: true, Version: "1"})
-		c.Nodes = append(c.Nodes, Node{
-			Name: name, ClusterID: "c", gauges: map[string]float64{"holdfast_disk_free_bytes": 1 << 40, "process_max_fds": 1e5},
-			Replica: command.ReplicaStatus{Status: "level", TLS: &command.TLSState{Expires: time.Now().AddDate(0, 0, 20)}},
-		})
-	}
-	return c
+// stubs holds each running node's responses by path.
+type stubs map[string]map[string]any
+
+type failure struct {
+	status int
+	code   string
 }
 
-func TestDiagnose(t *testing.T) {
+func (s stubs) RoundTrip(r *http.Request) (*http.Response, error) {
+	node := s[r.URL.Hostname()]
+	if node == nil {
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	}
+	w := httptest.NewRecorder()
+	w.Header().Set("X-Holdfast-Node", r.URL.Hostname())
+	switch body := cmp.Or[any](node[r.URL.Path], failure{http.StatusNotFound, "unknown_path"}).(type) {
+	case failure:
+		w.Header().Set("X-Holdfast-Error", body.code)
+		w.WriteHeader(body.status)
+	case string:
+		w.WriteString(body)
+	default:
+		_ = json.NewEncoder(w).Encode(body)
+	}
+	return w.Result(), nil
+}
+
+func healthy() stubs {
+	s, sites := stubs{}, []command.Site{{Name: "home", Home: true, Leader: true}}
+	for i, mode := range []string{"leader", "voter", "voter", "learner"} {
+		name := []string{"n1", "n2", "n3", "e1"}[i]
+		sites[0].Servers = append(sites[0].Servers, command.Server{Name: name, HTTP: name + ":8500", State: mode, Leader: i == 0, Voter: i < 3})
+		s[name] = map[string]any{
+			"/readyz": "ready\n", "/metrics": "holdfast_ready 1\n", "/v1/sites": sites, "/v1/conditions": command.Conditions{},
+			"/v1/agent/self":     `{"Config":{"NodeName":"` + name + `"},"Meta":{"holdfast-cluster":"c"}}`,
+			"/v1/replica/status": &command.ReplicaStatus{Running: true, Mode: mode, Status: "level", TLS: &command.TLSState{Name: name, Expires: time.Now().AddDate(1, 0, 0)}},
+		}
+	}
+	return s
+}
+
+func (s stubs) status(name string) *command.ReplicaStatus {
+	return s[name]["/v1/replica/status"].(*command.ReplicaStatus)
+}
+
+func (s stubs) lists(name string, list ...command.Condition) {
+	s[name]["/v1/conditions"] = command.Conditions{Conditions: list, Partial: name != "n1"}
+	if name != "n1" {
+		s.status(name).Status = "cut-off"
+	}
+}
+
+func (s stubs) examine(t *testing.T) Cluster {
+	return Examine(t.Context(), []string{"n1:8500", "http://n2:8500", "e1:8500"}, func(address string) (*client.Client, error) {
+		return client.New(client.Config{Addresses: []string{address}, HTTP: &http.Client{Transport: s}})
+	}, time.Minute)
+}
+
+func TestDiagnose_GivesOneFindingForEachCause(t *testing.T) {
 	var (
-		h  Host
-		c  Cluster
-		n2 *Node
+		h Host
+		s stubs
 	)
+	down, noQuorum := condition.VoterUnreachable.At(condition.Node("n2", "home"), ""), condition.NoQuorum.At(condition.Cluster, "")
+	cutOff := condition.LearnerUnreachable.At(condition.Node("e1", "home"), "")
 	for i, scene := range []struct {
 		harm func()
 		want string
 	}{
 		{func() {}, ""},
 		{func() { h = Host{Node: "n1", InUse: []string{":8500"}} }, ""},
-		{func() { h = Host{Node: "n4", InUse: []string{":8500"}} }, "critical ports host, warning disks host, warning limits host"},
-		{func() { h = Host{Unsynchronized: true, FileSystem: "NFS"} }, "warning disks host, note clocks host"},
-		{func() { c = Cluster{Nodes: []Node{{Name: "n1", Unexamined: "Permission denied", denied: true}}} }, "warning access n1"},
-		{func() { c = Cluster{} }, "critical members cluster"},
-		{func() { c.Sites[0].Servers[1].State = "unreachable" }, "critical members n2"},
-		{func() { c.Sites[0].Servers[1].Version = "2" }, "warning versions cluster"},
-		{func() { c.Sites[0].Servers[1].Voter = false }, "note quorum cluster"},
-		{func() { c.Backups = Backups{} }, "note backups cluster"},
-		{func() { c.Backups.Failed = true }, "critical backups cluster"},
-		{func() { c.Backups.Checked = time.Now().AddDate(0, 0, -2) }, "warning backups cluster"},
-		{func() { c.Backups.Journals = map[string]string{"a": "level", "b": "silent"} }, "warning backups cluster"},
-		{func() { n2.Replica.Refused = "by a newcomer" }, ""},
-		{func() { n2.Replica.Refused, n2.Replica.Status = "by all", "cut-off" }, "critical members n2, warning lag n2"},
-		{func() { c.Jobs.All = []Job{{State: command.JobFollowing}, {State: command.JobWaiting}} }, "warning jobs cluster"},
-		{func() { c.Jobs.All = []Job{{State: command.JobDone}, {State: command.JobFailed}} }, "warning jobs cluster"},
-		{func() { n2.Replica.TLS = nil }, "warning certificates n2"},
-		{func() { c.Sites[0].Servers[1].TLS = command.TLSUnused }, "warning certificates n2"},
-		{func() { n2.ClusterID = "d" }, "critical members n2"},
-		{func() { n2.ClockOffset = -time.Minute }, "warning clocks n2"},
-		{func() { n2.Replica.ClockProblem = "the host's clock is behind" }, "warning clocks n2"},
-		{func() { n2.Replica.TLS = &command.TLSState{Invalid: true, Problem: "not yet valid"} }, "critical certificates n2"},
-		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, 2) }, "warning certificates n2"},
-		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, -2) }, "critical certificates n2"},
-		{func() { c.Nodes[0].Replica.TLS.Lifetime, n2.Replica.TLS.Lifetime = "8760h0m0s", "720h0m0s" }, "warning certificates cluster"},
-		{func() { c.Nodes[0].Replica.TLS.Lifetime, n2.Replica.TLS.Lifetime = "720h0m0s", "720h0m0s" }, ""},
-		{func() { n2.Replica.Staleness = 60_000 }, "warning lag n2"},
-		{func() { n2.Replica.Diverged = 7 }, "critical copies n2"},
-		{func() { n2.Replica.TLS.Name = "holdfast://east/voter/n2" }, ""},
+		{func() { h = Host{Node: "till", Edge: true, FreeBytes: 500 << 20, OpenFiles: 1024} }, ""},
+		{func() { h = Host{Node: "n4", InUse: []string{":8500"}} }, "host_cannot_listen host, host_disk_unsuitable host, host_open_files_low host"},
 		{func() {
-			c.Sites[0].Policy = &command.SitePolicy{ReadOnly: true}
-			c.Nodes[0].Replica.TLS.Name, n2.Replica.TLS.Name = "holdfast://voter/learner/n1", "holdfast://east/voter/n2"
-		}, "warning access n2"},
+			h = Host{Node: "n4", address: "n1:8500", InUse: []string{":8500"}}
+			s = stubs{"n1": {"/readyz": "ready\n", "/v1/replica/status": failure{http.StatusForbidden, "forbidden"}}}
+		}, "node_not_checked http://n2:8500, node_not_checked e1:8500, check_denied n1:8500"},
+		{func() { s["n2"] = nil }, "node_not_checked n2"},
+		{func() { s["n2"] = nil; s.lists("n1", down) }, "voter_unreachable n2"},
+		{func() { s.lists("n2", noQuorum); s.lists("n1", down) }, "voter_unreachable n2"},
+		{func() { s["n1"], s["n3"] = nil, nil; s.lists("n2", noQuorum); s.lists("e1", cutOff) }, "no_quorum cluster"},
+		{func() { s = stubs{"e1": s["e1"]}; s.lists("e1", cutOff) }, "no_voter_responds cluster, learner_unreachable e1"},
+		{func() { clear(s) }, "no_voter_responds cluster"},
+		{func() { s["n2"] = map[string]any{"/readyz": failure{http.StatusServiceUnavailable, "not_ready"}} }, "node_not_serving n2"},
+		{func() { s["n2"]["/v1/agent/self"] = `{"Config":{"NodeName":"n2"},"Meta":{"holdfast-cluster":"d"}}` }, "clusters_differ n2"},
+		{func() { s["n2"]["/metrics"] = "# TYPE holdfast_time_seconds gauge\nholdfast_time_seconds 1e9\n" }, "host_clock_differs n2"},
 		{func() {
-			c.Nodes[0].Replica.Safeguards = map[string]bool{"client-ca": true, "allow-nodes": false}
-			n2.Replica.Safeguards = map[string]bool{"client-ca": false, "allow-nodes": false}
-		}, "warning access n2"},
-		{func() { n2.Replica.UnreachedRevision = 1e15 }, "critical locks n2"},
-		{func() { n2.Replica.LocksWithheld = true }, "warning locks n2"},
-		{func() { n2.Replica.LocksPaused = 9000 }, "warning locks n2"},
-		{func() { c.Sites[0].Servers[1].Problem = command.NoRoomForCopy }, "warning disks n2"},
-		{func() { n2.Replica.Problem = command.BackupOnDataDisk }, "warning backups n2"},
-		{func() { n2.Replica.Problem = "it cannot listen; " + command.BackupNotResumed }, "warning ports n2, warning backups n2"},
-		{func() {
-			n2.Replica.Disk, n2.Replica.Degraded = command.DiskFailed, "torn (this learner keeps its data until it has fetched a new copy from the cluster)"
-		}, "critical copies n2, warning links n2"},
-		{func() { n2.Replica.Unguarded = true }, "critical access n2"},
-		{func() { n2.gauges["process_open_fds"] = 7e4 }, "warning limits n2"},
-		{func() { n2.gauges["holdfast_store_file_bytes"] = 2 << 40 }, "warning disks n2"},
-		{func() {
-			c.Sites[0].Leader, c.Nodes[0].NotReady, n2.Replica.Disk = false, "no leader", command.DiskFailed
-		},
-			"critical disks n2, critical quorum cluster, critical copies n1"},
+			s["n1"]["/v1/conditions"], s["n2"]["/v1/conditions"], s.status("n2").Disk = nil, nil, command.DiskFull
+		}, "disk_full n2, partly_checked cluster, partly_checked n1, n2"},
 	} {
-		h, c = Host{}, healthy()
-		n2 = &c.Nodes[1]
+		h, s = Host{}, healthy()
 		scene.harm()
 		var found []string
-		for _, f := range Diagnose(h, c) {
-			found = append(found, fmt.Sprintf("%s %s %s", f.Severity, f.Check, f.Where))
+		for _, f := range Diagnose(h, s.examine(t)) {
+			found = append(found, f.Code+" "+f.Where)
 		}
 		if got := strings.Join(found, ", "); got != scene.want {
 			t.Errorf("scene %d: got %q, want %q", i, got, scene.want)
 		}
+	}
+}
+
+func TestRedact_RemovesKeyNames(t *testing.T) {
+	s := healthy()
+	s.lists("n1", condition.QuotaFull.At(condition.Named("private/"), "private/ is full"), command.Condition{Code: "newer", Subject: "private"})
+	s["n1"]["/v1/edges"] = `{"Edges":[{"Name":"till","Problem":"private"}]}`
+	own := s.status("n1")
+	own.WithheldKeys, own.Damaged, own.Edge = "private", []command.Corruption{{From: "private"}}, &command.EdgeState{Subset: command.Subset{"private"}}
+	c := s.examine(t)
+	c.redact()
+	facts, _ := json.Marshal(c)
+	text := examination{findings: Diagnose(Host{}, c)}.String() + string(facts) + namingSeries.ReplaceAllString("holdfast_condition{subject=\"private/\"} 1\n", "")
+	if strings.Contains(text, "private") || !strings.Contains(text, "quota_full") {
+		t.Error(text)
 	}
 }

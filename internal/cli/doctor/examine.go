@@ -1,8 +1,11 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -16,23 +19,24 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-// Cluster holds the information collected from the nodes. It contains no keys, values or secrets.
+// Cluster holds the information collected from the nodes.
 type Cluster struct {
-	Sites        []command.Site // the leader's view, if the leader responded
-	Nodes        []Node
-	Backups      Backups
-	Jobs         Jobs
-	Edges        Edges
-	Placeholders Placeholders `json:",omitzero"`
-	Logins       Logins       `json:",omitzero"`
-	Usage        Usage        `json:",omitzero"`
-	Quotas       Quotas       `json:",omitzero"`
-	Rollouts     Rollouts     `json:",omitzero"`
-	Access       Access       `json:",omitzero"`
-	Rotation     Rotation     `json:",omitzero"`
-	// Readmissions and Lockouts are examined only if the cluster uses TLS.
-	Readmissions Readmissions `json:",omitzero"`
-	Lockouts     Lockouts     `json:",omitzero"`
+	Sites []command.Site // the leader's view, if the leader responded
+	Nodes []Node
+	Edges Edges
+
+	issuers  []issuerCheck
+	noBackup bool // neither a backup nor a journal is configured
+	redacted bool // the findings must not name keys
+}
+
+// Edges describes the cluster's edges, as the members report them.
+type Edges struct {
+	// Unexamined is the reason why the edges could not be listed.
+	Unexamined string         `json:",omitempty"`
+	All        []command.Edge `json:",omitempty"`
+	// Silent lists the members that did not report the edges that they feed.
+	Silent []string `json:",omitempty"`
 }
 
 // Node holds the information collected from one node.
@@ -49,26 +53,18 @@ type Node struct {
 	// Metrics is the node's unparsed response to /metrics.
 	Metrics string `json:"-"`
 
-	denied    bool               // the node rejected the token
-	plainPort *plainPortError    // the node was not contacted
-	silent    bool               // the node did not respond at all
-	gauges    map[string]float64 // the gauges without labels
-	sites     []command.Site
-	site      string // the name of its own site
+	err    error // the error behind Unexamined
+	silent bool  // the node did not respond at all
+	older  bool  // the node is too old to serve list
+	list   command.Conditions
+	sites  []command.Site
+	site   string // the name of its own site
 }
+
+func (n Node) isEdge() bool { return n.Replica.Mode == string(command.RoleEdge) }
 
 // Dial returns a client for one address.
 type Dial func(address string) (*client.Client, error)
-
-// ask calls fetch with a client for the node at address, and then closes the client.
-func (dial Dial) ask(ctx context.Context, address string, fetch func(context.Context, *client.Client) error) error {
-	c, err := dial(address)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return fetch(ctx, c)
-}
 
 // nodesAtOnce limits the number of nodes that are queried concurrently.
 const nodesAtOnce = 64
@@ -83,15 +79,14 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		for i := range nodes {
 			g.Go(func() error {
 				if err := nodes[i].fetch(ctx, dial, timeout); err != nil {
-					nodes[i].Unexamined, nodes[i].denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
-					nodes[i].plainPort, _ = errors.AsType[*plainPortError](err)
+					nodes[i].Unexamined, nodes[i].err = describe(err), err
 				}
 				return nil
 			})
 		}
 		_ = g.Wait() // errors are stored in the nodes
 		for _, n := range nodes {
-			if n.sites != nil && !n.isEdge() && (c.Sites == nil || n.Replica.Mode == "leader") {
+			if len(n.sites) > 0 && !n.isEdge() && (c.Sites == nil || n.Replica.Mode == "leader") {
 				c.Sites = n.sites
 			}
 		}
@@ -103,61 +98,65 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	}
 	fetchAll(given)
 	for _, s := range c.servers() {
-		if !slices.ContainsFunc(given, func(n Node) bool { return n.Name == s.Name || n.Address == s.HTTP }) {
+		isAt := func(n Node) bool { return strings.TrimPrefix(n.Address, "http://") == s.HTTP }
+		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == s.Name }) {
+			continue
+		}
+		if i := slices.IndexFunc(c.Nodes, isAt); i >= 0 {
+			c.Nodes[i].Name = cmp.Or(c.Nodes[i].Name, s.Name)
+		} else {
 			others = append(others, Node{Address: s.HTTP, Name: s.Name})
 		}
 	}
 	fetchAll(others)
-	c.examineEdges(ctx, dial, timeout)
-	c.examineRotation(ctx, dial, timeout)
-	c.Backups.Unexamined = "no leader is known"
-	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return !n.isEdge() && hasLeader(n.sites) }); i >= 0 {
-		const requests = 15 // roughly the number that the fetches make
+	if i := c.bestInformed(); i >= 0 {
+		const requests = 7 // those of fetchSetup
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
-		c.Backups = Backups{}
-		if err := dial.ask(ctx, c.Nodes[i].Address, c.Backups.fetch); err != nil {
-			c.Backups.Unexamined, c.Backups.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
-		}
-		if err := dial.ask(ctx, c.Nodes[i].Address, c.Jobs.fetch); err != nil {
-			c.Jobs.Unexamined, c.Jobs.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
-		}
-		if c.Nodes[i].Replica.TLS != nil {
-			if err := dial.ask(ctx, c.Nodes[i].Address, c.Lockouts.fetch); err != nil {
-				c.Lockouts.Unexamined = cliutil.Plain(err.Error())
-			}
-			if err := dial.ask(ctx, c.Nodes[i].Address, c.Readmissions.fetch); err != nil {
-				c.Readmissions.Unexamined = cliutil.Plain(err.Error())
-			}
-		}
-		older := slices.ContainsFunc(c.servers(), func(s command.Server) bool { return s.Level < command.LevelFleets })
-		if err := c.Placeholders.fetch(ctx, dial, c.Nodes[i].Address, older, c.Edges.All); err != nil {
-			c.Placeholders.Unexamined, c.Placeholders.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
-		}
-		c.Access = fetchAccess(ctx, dial, c.Nodes[i].Address)
-		if err := dial.ask(ctx, c.Nodes[i].Address, c.Quotas.fetch); err != nil {
-			c.Quotas.Unexamined = cliutil.Plain(err.Error())
-		}
-		// Other checks report an older member, and a token without operator:read.
-		if err := dial.ask(ctx, c.Nodes[i].Address, c.Rollouts.fetch); err != nil && !older && !errors.Is(err, command.ErrForbidden) {
-			c.Rollouts.Unexamined = cliutil.Plain(err.Error())
-		}
-		if err := dial.ask(ctx, c.Nodes[i].Address, c.Usage.fetch); err != nil && !older && !errors.Is(err, command.ErrForbidden) {
-			c.Usage.Unexamined = cliutil.Plain(err.Error())
-		}
-		if err := dial.ask(ctx, c.Nodes[i].Address, c.Logins.fetch); err != nil {
-			c.Logins.Unexamined = cliutil.Plain(err.Error())
+		if err := c.fetchSetup(ctx, dial, c.Nodes[i]); err != nil && !cliutil.IsUnknownRoute(err) {
+			c.Edges.Unexamined = describe(err)
 		}
 	}
 	return c
 }
 
-// unexaminedRemedy returns the remedy for information that could not be fetched from the leader.
-func unexaminedRemedy(denied bool) string {
-	if denied {
-		return "use a --token that has operator read permission"
+// describe returns the text of an error from one node.
+func describe(err error) string {
+	if e, ok := errors.AsType[*client.UnreachableError](err); ok && len(e.Tries) == 1 {
+		err = e.Tries[0].Err
 	}
-	return "run doctor again when the cluster has a leader that responds"
+	return cliutil.Plain(err.Error())
+}
+
+// fetchSetup asks n for the edges, the backup and the auth methods. An edge is asked only about its own site.
+func (c *Cluster) fetchSetup(ctx context.Context, dial Dial, n Node) error {
+	conn, err := dial(n.Address)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	var filter client.EdgeFilter
+	if n.isEdge() {
+		filter.Site = n.site
+	} else if backup, err := conn.Backup(ctx); err == nil && backup.Settings == nil {
+		journals, err := conn.Journals(ctx)
+		c.noBackup = err == nil && len(journals) == 0
+	}
+	list, _, err := conn.Edges(ctx, filter)
+	c.Edges = Edges{All: list.Edges, Silent: list.Silent}
+	if !n.isEdge() {
+		c.issuers = checkIssuers(ctx, conn)
+	}
+	return err
+}
+
+func (c Cluster) voters() (names []string) {
+	for _, s := range c.servers() {
+		if s.Voter {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }
 
 func hasLeader(sites []command.Site) bool {
@@ -185,20 +184,14 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 	defer timer.Stop()
 	next := func() context.Context { timer.Reset(timeout); return ctx }
 	err = c.Ready(ctx)
-	if refusal, ok := errors.AsType[*client.Error](err); ok {
+	if refusal, ok := errors.AsType[*client.Error](err); ok && cliutil.ErrorCode(err) != cliutil.CodeUnreachable {
 		n.NotReady = refusal.Message
 	} else if err != nil {
-		n.silent = true
+		n.silent = !isTLSRejection(err)
 		return err
 	}
 	if n.Replica, _, err = c.ReplicaStatus(next()); err != nil {
 		return err
-	}
-	for i, d := range n.Replica.Damaged { // the other fields name keys
-		n.Replica.Damaged[i] = command.Corruption{Table: d.Table, Found: d.Found}
-	}
-	if edge := n.Replica.Edge; edge != nil {
-		edge.Subset, edge.Fetching = nil, nil // they name keys
 	}
 	if err := n.scrape(next(), c); err != nil {
 		return err
@@ -212,8 +205,20 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 		return errors.New(self.Config.NodeName + " responds at this node's address")
 	}
 	n.Name, n.ClusterID, n.site = self.Config.NodeName, self.Meta["holdfast-cluster"], self.Meta["holdfast-site"]
-	n.sites, _, err = c.Sites(next())
+	if n.sites, _, err = c.Sites(next()); err != nil {
+		return err
+	}
+	n.list, _, err = c.Conditions(next())
+	if n.older = cliutil.IsUnknownRoute(err); n.older {
+		return nil
+	}
 	return err
+}
+
+// isTLSRejection reports whether a server responded, but one side did not accept the other's certificate.
+func isTLSRejection(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error" || errors.As(err, new(*tls.CertificateVerificationError))
 }
 
 func (n *Node) scrape(ctx context.Context, c *client.Client) (err error) {
@@ -227,16 +232,10 @@ func (n *Node) scrape(ctx context.Context, c *client.Client) (err error) {
 	if err != nil {
 		return err
 	}
-	n.gauges = map[string]float64{}
-	for name, family := range families {
-		if m := family.Metric[0]; m.Gauge != nil && len(m.Label) == 0 {
-			n.gauges[name] = m.Gauge.GetValue()
-		}
-	}
-	if seconds, ok := n.gauges["holdfast_time_seconds"]; ok {
+	for _, m := range families["holdfast_time_seconds"].GetMetric() {
 		// The node read its clock between sent and received. Count only an offset outside that
 		// interval, so that a slow link is not mistaken for a wrong clock.
-		its := time.UnixMilli(int64(seconds * 1000))
+		its := time.UnixMilli(int64(m.GetGauge().GetValue() * 1000))
 		n.ClockOffset = max(its.Sub(received), 0) + min(its.Sub(sent), 0)
 	}
 	return nil

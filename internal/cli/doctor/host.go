@@ -15,9 +15,17 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// The least that a node should have at its start. An edge has no Raft log, and serves few clients.
+const (
+	minFreeBytes, minEdgeFreeBytes = 1 << 30, 64 << 20
+	minOpenFiles, minEdgeOpenFiles = 8192, 1024
+	minCertificateLife             = 7 * 24 * time.Hour
 )
 
 // Settings holds the relevant settings of the node on this host, which need not be running.
@@ -47,6 +55,8 @@ type Host struct {
 	// Exposed lists the files with secrets that all users can read.
 	Exposed, CredentialErrors []string
 	CertificateExpires        time.Time
+
+	address string // the client address of the node
 }
 
 // Examine inspects this host. If s is nil, it checks only the clock. It writes nothing.
@@ -126,46 +136,55 @@ func (h *Host) examinePorts(ctx context.Context, s *Settings, timeout time.Durat
 	h.CannotReach = slices.DeleteFunc(failures, func(f string) bool { return f == "" })
 }
 
-func (h Host) diagnose(r reporter, c Cluster) {
+func (h Host) diagnose(r *report, c Cluster) {
+	const host = "host"
 	if h.BadSettings {
-		r.add(Critical, "settings", "export the node's variables, such as those in holdfast.env, then run holdfast agent --validate --config FILE to see the reason",
-			"a node would not start with these settings and this shell's variables")
+		r.add(badSettings, host, "")
 	}
 	if h.Unsynchronized {
-		r.add(Note, "clocks", "run chrony or systemd-timesyncd", "the clock is not synchronised")
+		r.add(unsynchronized, host, "")
 	}
 	if h.FileSystem != "" {
-		r.add(Warning, "disks", "put data-dir on a local disk or a block volume", "the data directory is on %s", h.FileSystem)
+		r.add(badDisk, host, "it is on %s", h.FileSystem)
 	}
 	if h.DiskError != "" {
-		r.add(Warning, "disks", "check data-dir, or run doctor as the node's user", "%s", h.DiskError)
+		r.add(badDisk, host, "%s", h.DiskError)
 	}
-	for _, file := range h.Exposed {
-		r.add(Warning, "certificates", "chmod o-r "+file, "all users can read %s", file)
+	addEach := func(k condition.Kind, causes []string) {
+		for _, cause := range causes {
+			r.add(k, host, "%s", cause)
+		}
 	}
-	for _, failure := range h.CredentialErrors {
-		r.add(Critical, "certificates", "install the correct files, or run doctor as the node's user", "%s", failure)
-	}
-	for _, failure := range h.CannotListen {
-		r.add(Critical, "ports", "choose an address of this host", "%s", failure)
-	}
-	for _, failure := range h.CannotReach {
-		r.add(Warning, "ports", "start that node, open the firewall, or correct the join setting", "%s", failure)
-	}
-	if h.Node == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == h.Node && n.Unexamined == "" }) {
-		// Skip the remaining checks if there is no node on this host, or if the node is running. A
-		// running node occupies the ports itself, and its own report covers the other checks.
-		return
+	addEach(exposedSecret, h.Exposed)
+	addEach(badCredentials, h.CredentialErrors)
+	addEach(cannotListen, h.CannotListen)
+	addEach(cannotJoin, h.CannotReach)
+	if h.Node == "" || slices.ContainsFunc(c.Nodes, h.runs) {
+		return // A running node occupies the ports itself, and its own report covers the other checks.
 	}
 	for _, address := range h.InUse {
-		r.add(Critical, "ports", "if another program listens there, stop it or choose another port", "%s is in use, and %s has not responded", address, h.Node)
+		r.add(cannotListen, host, "%s is in use, and %s has not responded", address, h.Node)
 	}
-	minFree, minOpen := minimums(h.Edge)
+	var minFree, minOpen uint64 = minFreeBytes, minOpenFiles
+	if h.Edge {
+		minFree, minOpen = minEdgeFreeBytes, minEdgeOpenFiles
+	}
 	if h.DiskError == "" && h.FreeBytes < minFree {
-		r.add(Warning, "disks", moreSpace, "only %s are free", units.Bytes(h.FreeBytes))
+		r.add(badDisk, host, "only %s are free", units.Bytes(h.FreeBytes))
 	}
 	if h.OpenFiles < minOpen {
-		r.add(Warning, "limits", "raise ulimit -n", "a node started from this shell can open only %d files and connections", h.OpenFiles)
+		r.add(fewOpenFiles, host, "a node started from this shell can open only %d files and connections", h.OpenFiles)
 	}
-	diagnoseExpiry(r, h.CertificateExpires)
+	switch left := time.Until(h.CertificateExpires); {
+	case h.CertificateExpires.IsZero():
+	case left <= 0:
+		r.add(badCredentials, host, "the certificate expired on %s", h.CertificateExpires.Format(time.DateOnly))
+	case left < minCertificateLife:
+		r.add(expiringCertificate, host, "%.0f hours are left", left.Hours())
+	}
+}
+
+// runs reports whether n is this host's node, and has responded. A node that rejects doctor does not give its name.
+func (h Host) runs(n Node) bool {
+	return !n.silent && (n.Name == h.Node || n.Name == "" && n.Address == h.address)
 }

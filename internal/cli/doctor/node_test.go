@@ -30,7 +30,7 @@ func TestDoctor_ExplainsWhyANodeWouldNotStart(t *testing.T) {
 	file := settingsFile(t, "{node: n1, site: home, data-dir: '%[1]s/not/yet', http: 'unix://%[1]s/s', raft: '%s', tls: auto, tls-secret-file: '%[1]s/secret'}", t.TempDir(), taken.Addr())
 	r := clitest.Run(t, "", "doctor", "--agent-config", file)
 	lines := strings.Split(r.Out, "\n")
-	if r.Status != 1 || len(lines) < 3 || !strings.Contains(lines[0], "secret: no such file") || !strings.Contains(lines[2], taken.Addr().String()+" is in use") || strings.Contains(r.Out, "not/yet") {
+	if r.Status != 1 || len(lines) < 5 || !strings.Contains(lines[1], "secret: no such file") || !strings.Contains(lines[4], taken.Addr().String()+" is in use") || strings.Contains(r.Out, "not/yet") {
 		t.Errorf("%+v", r)
 	}
 	clitest.Run(t, "", "doctor", "--agent-config", file+".absent").WantError(t, ".absent")
@@ -41,6 +41,7 @@ func TestSupportBundle_ContainsNoSecretsOrValues(t *testing.T) {
 	l.Start()
 	defer l.Stop()
 	l.Request("PUT", "/v1/kv/private-key", "private-value")
+	clitest.Succeed(t, "quota", "set", "private-", "--keys=1", "--http-addr", l.Config.HTTP)
 	for settings, want := range map[string]string{
 		"tls: auto, join-token: private-token, otlp-endpoint: 'http://u:private@localhost'": `"join-token": "(hidden)"`,
 		"max-value: private-by-mistake": "would not start",

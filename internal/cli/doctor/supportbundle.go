@@ -16,7 +16,35 @@ import (
 )
 
 // namingSeries matches the metrics whose labels name key prefixes or clients.
-var namingSeries = regexp.MustCompile(`(?m)^holdfast_(quota|usage)_.*(prefix=|owner=|` + command.HourlyQuota + `).*\n`)
+var namingSeries = regexp.MustCompile(`(?m)^holdfast_(condition\{|(quota|usage)_.*(prefix=|owner=|` + command.HourlyQuota + `)).*\n`)
+
+// omitted replaces a text that may contain key names.
+const omitted = "(omitted)"
+
+// redact removes the names of keys from c, and from the findings that Diagnose derives from it.
+func (c *Cluster) redact() {
+	c.redacted = true
+	omit := func(text *string) {
+		if *text != "" {
+			*text = omitted
+		}
+	}
+	for i := range c.Nodes {
+		s := &c.Nodes[i].Replica
+		omit(&s.WithheldKeys)
+		omit(&s.UnprotectedKeys)
+		for j, d := range s.Damaged {
+			s.Damaged[j] = command.Corruption{Table: d.Table, Found: d.Found}
+		}
+		if s.Health = nil; s.Edge != nil {
+			s.Edge.Subset, s.Edge.Fetching = nil, nil
+			omit(&s.Problem)
+		}
+	}
+	for i := range c.Edges.All {
+		omit(&c.Edges.All[i].Problem)
+	}
+}
 
 // NewSupportBundleCommand returns the support-bundle command.
 func NewSupportBundleCommand() *cobra.Command {

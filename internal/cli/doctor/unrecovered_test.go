@@ -1,7 +1,6 @@
 package doctor_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -21,12 +20,10 @@ func TestDoctor_AdaptsItsRemedyForLostWritesToARestore(t *testing.T) {
 	check := func(status int, remedy string) {
 		t.Helper()
 		clitest.WantOnStderr(t, status, "timeline 1", "journal", "recover", dir, "--timeline=1", "--dry-run")
-		if out := clitest.Run(t, "", "doctor").Out; !strings.Contains(strings.Join(strings.Fields(out), " "), remedy) {
-			t.Errorf("no %q in %s", remedy, out)
-		}
+		clitest.WantParts(t, clitest.Run(t, "", "doctor"), 1, "writes_unrecovered", "--timeline 1", remedy)
 	}
-	check(0, "recover LOCATION --timeline 1, and")
+	check(0, "!--after-rev")
 	clitest.Succeed(t, "restore", "--from", dir, "--timeline=1", "--yes")
-	check(1, "if you have restored that timeline")
+	check(1, "--after-rev")
 	clitest.Succeed(t, "journal", "recover", dir, "--timeline=1", "--after-rev=8", "--dry-run")
 }

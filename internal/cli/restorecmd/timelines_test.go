@@ -141,7 +141,7 @@ func TestDoctor_NamesALostLockThatWasGrantedAgain(t *testing.T) {
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	acquire()
 	clitest.FollowWithJournal(t, "vault", dir)()
-	if out := clitest.Run(t, "", "doctor").Out; !strings.Contains(out, `two holders: "held"`) {
+	if out := clitest.Run(t, "", "doctor").Out; !strings.Contains(out, "locks_unprotected") || !strings.Contains(out, `"held"`) {
 		t.Error(out)
 	}
 }

@@ -1,6 +1,7 @@
 package sitescmd
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -34,7 +35,9 @@ With ACLs, the token needs agent read permission for the edge's name.`,
 		if err != nil {
 			return err
 		}
-		return cliutil.Report(cmd, conn.JSON, s, func(w io.Writer) error { return cliutil.Table(w, remoteStatusRows(s)) })
+		return cliutil.Report(cmd, conn.JSON, s, func(w io.Writer) error {
+			return cmp.Or(cliutil.Table(w, remoteStatusRows(s)), printConditions(w, ownConditions(s.Edge.Name, s.Edge.Site, s.Replica)))
+		})
 	})
 }
 
@@ -50,7 +53,6 @@ func remoteStatusRows(s command.EdgeStatus) [][]string {
 		replicaRows(s.Replica),
 		[][]string{{"Version", s.Edge.Version}},
 		tlsRows(s.Replica.TLS),
-		problemRows(s.Replica),
 	)
 	if s.Edge.Problem != "" {
 		rows = append(rows, []string{"Problem", s.Edge.Problem})

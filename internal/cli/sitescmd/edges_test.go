@@ -29,7 +29,7 @@ func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePoli
 	return clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		var body any
 		switch r.URL.Path {
-		case "/v1/edges":
+		case "/v1/edges", "/v1/conditions":
 			if edges == nil {
 				w.WriteHeader(http.StatusNotFound)
 				body = map[string]string{"error": "unknown_path", "message": "Invalid path"}

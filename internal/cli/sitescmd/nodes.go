@@ -56,7 +56,8 @@ reported no fault. The other states are:
   unknown      cannot be assessed by the responding node
 
 If the responding node is paused or knows no leader, no node is "in sync", and
-Partial is true in JSON. "holdfast doctor" examines each member in more depth.
+Partial is true in JSON. The cluster's problems follow the table, on standard
+error, and are Conditions in JSON.
 
 STALENESS is an upper bound on the age of a node's data, and UPSTREAM is the
 node that feeds it, or that last fed it. If more than 20 sites have edges, the
@@ -87,7 +88,7 @@ func (f *nodesFlags) run(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if err := f.validate(cmd); err != nil {
 		return err
 	}
-	list, err := f.survey(cmd, c)
+	list, err := f.survey(cmd, c, conn.JSON || f.behind == 0)
 	if err != nil {
 		return err
 	}
@@ -101,7 +102,7 @@ func (f *nodesFlags) run(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if conn.JSON || len(list.Nodes) == 0 {
 		return conn.Line(cmd, list, "found no nodes")
 	}
-	return list.print(cmd.OutOrStdout(), f.all, f.wide)
+	return cmp.Or(list.print(cmd.OutOrStdout(), f.all, f.wide), printConditions(cmd.ErrOrStderr(), list.Conditions))
 }
 
 func (f *nodesFlags) validate(cmd *cobra.Command) error {

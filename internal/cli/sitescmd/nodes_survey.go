@@ -24,6 +24,8 @@ type nodeList struct {
 	// Partial is set if nodes or their states may be missing, and Warnings says what could not be found out.
 	Partial  bool
 	Warnings []string `json:",omitempty"`
+	// Conditions lists the problems of the whole cluster, even if the nodes are filtered.
+	Conditions []command.Condition
 
 	paused bool // replication is paused at the responding node, so it contacts no other node
 }
@@ -53,19 +55,21 @@ func (n listedNode) isAt(selector string) bool {
 }
 
 // survey collects what the responding node knows about the nodes. Only the request for the members must succeed.
-func (f *nodesFlags) survey(cmd *cobra.Command, c *client.Client) (*nodeList, error) {
+func (f *nodesFlags) survey(cmd *cobra.Command, c *client.Client, withConditions bool) (*nodeList, error) {
 	sites, meta, err := c.Sites(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
+	own, ownMeta := ownStatus(cmd, c)
 	list := &nodeList{Nodes: []listedNode{}}
+	if withConditions {
+		list.Conditions = fetchConditions(cmd, c, own, ownMeta)
+	}
 	if len(sites) == 0 {
 		list.Partial = true
 		list.warn("this node is not a member of a cluster yet; holdfast status shows the reason")
 		return list, nil
 	}
-	own, ownMeta := ownStatus(cmd, c)
-	warnOfUnlistedNodes(cmd, own)
 	leader := list.findLeader(sites, own)
 	list.addMembers(sites, leader, own.FaultyLinks, f.wide)
 	if f.wants(command.RoleEdge) {
@@ -107,7 +111,7 @@ func (l *nodeList) findLeader(sites []command.Site, own command.ReplicaStatus) s
 		l.paused = true
 		l.warn("replication is paused at this node, so it does not know the state of the others; connect to another node, or run holdfast replica resume")
 	case leader == "":
-		l.warn("this node has no report from a leader, so the list shows only its own view; run holdfast doctor to find the cause")
+		l.warn("this node has no report from a leader, so the list shows only its own view")
 	default:
 		return leader
 	}

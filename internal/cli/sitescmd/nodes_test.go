@@ -30,6 +30,7 @@ func serveFleet(t *testing.T, shops int) map[string]any {
 	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		w.Header().Set("X-Holdfast-Node", "e1")
 		if responses[r.URL.Path] == nil {
+			w.Header().Set("X-Holdfast-Error", "forbidden")
 			http.Error(w, "Permission denied", http.StatusForbidden)
 			return true
 		}

@@ -74,8 +74,11 @@ func newReplicaStatus() *cobra.Command {
 		if !conn.JSON && s.Edge == nil {
 			sites, _, _ = c.Sites(cmd.Context()) // without them, a spare is shown as a learner
 		}
-		return conn.Table(cmd, s, slices.Concat(
-			[][]string{{"Running", fmt.Sprint(s.Running)}}, roleRows(s, memberNamed(sites, meta.Node).Role), replicaRows(s), problemRows(s)))
+		rows := slices.Concat([][]string{{"Running", fmt.Sprint(s.Running)}}, roleRows(s, memberNamed(sites, meta.Node).Role), replicaRows(s))
+		if err := conn.Table(cmd, s, rows); err != nil || conn.JSON {
+			return err
+		}
+		return printConditions(cmd.OutOrStdout(), ownConditions(meta.Node, meta.Site, s))
 	})
 }
 

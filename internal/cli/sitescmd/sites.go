@@ -40,9 +40,11 @@ To list the sites and their nodes, use "holdfast nodes".`,
 			explainNoLeader(cmd, conn, c, sites)
 		}
 		addPolicies(cmd, c, sites, meta)
-		status, _ := ownStatus(cmd, c)
-		warnOfUnlistedNodes(cmd, status)
-		return printSites(cmd, conn, sites)
+		if err := printSites(cmd, conn, sites); err != nil || conn.JSON {
+			return err
+		}
+		own, self := ownStatus(cmd, c)
+		return printConditions(cmd.ErrOrStderr(), fetchConditions(cmd, c, own, self))
 	})
 	return cliutil.Group(cmd, newSitesSet(), newSitesUnset(), newSitesPolicies(), newSitesLabel(), newSitesReports())
 }
@@ -54,20 +56,6 @@ func ownStatus(cmd *cobra.Command, c *client.Client) (command.ReplicaStatus, cli
 	defer cancel()
 	status, meta, _ := c.ReplicaStatus(ctx)
 	return status, meta
-}
-
-// warnOfUnlistedNodes names the dropped nodes and those of other clusters that contact the node, because the list may lack their sites.
-func warnOfUnlistedNodes(cmd *cobra.Command, status command.ReplicaStatus) {
-	var names []string
-	for _, n := range status.ForeignNodes {
-		names = append(names, n.String())
-	}
-	if len(names) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("%s: recently %s; %s", strings.Join(names, ", "), command.ForeignNodeProblem, command.ForeignNodeRemedy))
-	}
-	if dropped := status.DroppedNodes; len(dropped) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("%s: %s; %s", strings.Join(dropped, ", "), command.DroppedNodeProblem, command.DroppedNodeRemedy))
-	}
 }
 
 // explainNoLeader warns that the node knows no leader, or no members at all. For the table, it also

@@ -102,7 +102,7 @@ func TestCLI_FailsOverOnlyToTheSiteOfItsRoot(t *testing.T) {
 	clitest.WantParts(t, put(), 1, "--root-site")
 	clitest.WantParts(t, put("--root-site", "shop-1"), 1, `the keys of site "shop-1"`)
 	clitest.WantParts(t, put("--root-site", "home"), 0, "!denied")
-	clitest.WantParts(t, clitest.Run(t, "", "doctor"), 0, "!{site}")
+	clitest.WantParts(t, clitest.Run(t, "", "doctor"), 0, "!placeholder_")
 }
 
 func TestBench_UsesTheRootOfOneSite(t *testing.T) {

@@ -2,7 +2,6 @@ package sitescmd
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -38,6 +37,8 @@ type nodeReport struct {
 	// Stalled lists the members that respond to the leader but whose replication makes no progress.
 	Stalled []string `json:",omitempty"`
 	Replica command.ReplicaStatus
+	// Conditions lists the problems of the whole cluster.
+	Conditions []command.Condition
 
 	role    command.Role // empty unless the node is a member
 	joining bool         // the node knows no members yet
@@ -54,8 +55,8 @@ func NewStatusCommand() *cobra.Command {
 "Role" is what the node does now, followed by its configured role if that differs.
 "Staleness" is an upper bound on how out of date the node's replica may be, so
 even the leader shows a small value. "Last probe" is when the node last
-confirmed that its replica was current. "Faulty link" names a peer that the node
-cannot reach properly, either because of the network or because it is stopped.
+confirmed that its replica was current. The cluster's problems follow the table,
+as far as this node knows them.
 For a site's write policy, see "holdfast sites policies".
 
 At an edge, "Subset" lists the prefixes that it holds, "Path" the nodes from its
@@ -76,7 +77,7 @@ current state. A learner is ready if it has a complete replica.`,
 			}
 			return err
 		}
-		r, err := fetchNodeReport(cmd.Context(), c, *conn)
+		r, err := fetchNodeReport(cmd, c, *conn)
 		if err != nil {
 			return err
 		}
@@ -85,7 +86,8 @@ current state. A learner is ready if it has a complete replica.`,
 }
 
 // fetchNodeReport collects the report of the first node that responds.
-func fetchNodeReport(ctx context.Context, c *client.Client, conn cliutil.Conn) (nodeReport, error) {
+func fetchNodeReport(cmd *cobra.Command, c *client.Client, conn cliutil.Conn) (nodeReport, error) {
+	ctx := cmd.Context()
 	replica, meta, err := c.ReplicaStatus(ctx)
 	if errors.Is(err, command.ErrNotReady) {
 		// A node without a replica cannot authorize tokens, but its readiness endpoint needs none
@@ -118,6 +120,7 @@ func fetchNodeReport(ctx context.Context, c *client.Client, conn cliutil.Conn) (
 	r.Level, r.HeldBackBy = levelOf(sites)
 	r.Stalled, r.joining = stalledIn(sites), len(sites) == 0
 	r.role = memberNamed(sites, r.Node).Role
+	r.Conditions = fetchConditions(cmd, c, replica, client.Meta{Node: r.Node, Site: r.Site})
 	var named *client.Error
 	switch err := c.Ready(ctx); {
 	case err == nil:
@@ -172,13 +175,6 @@ func stalledIn(sites []command.Site) (names []string) {
 	return names
 }
 
-func (r nodeReport) stalledRows() [][]string {
-	if len(r.Stalled) == 0 {
-		return nil
-	}
-	return [][]string{{"Stalled", strings.Join(r.Stalled, ", ") + "; the leader is restarting replication, see its log"}}
-}
-
 func (r nodeReport) print(w io.Writer) error {
 	leader := "none known"
 	if r.Leader != "" {
@@ -191,27 +187,23 @@ func (r nodeReport) print(w io.Writer) error {
 	if !r.Ready {
 		ready = "no: " + r.NotReadyBecause
 	}
-	if !r.Ready && r.NotReadyBecause == r.Replica.Degraded {
-		r.Replica.Degraded = "" // do not print the reason twice
-	}
 	if r.joining && r.Replica.Running && r.Replica.Edge == nil {
 		// Until it is a member, even a voter reports that it is a learner, and that it is cut off.
 		r.Replica.Mode, r.Replica.Status = "none yet", "joining"
 	}
-	return cliutil.Table(w, slices.Concat(
+	err := cliutil.Table(w, slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},
 		roleRows(r.Replica, r.role),
 		[][]string{{"Ready", ready}, {"Leader", leader}, {"Datacenter", r.Datacenter}},
 		replicaRows(r.Replica),
 		[][]string{{"Version", r.versionLine()}},
 		tlsRows(r.Replica.TLS),
-		problemRows(r.Replica),
-		r.stalledRows(),
 	))
+	return cmp.Or(err, printConditions(w, r.Conditions))
 }
 
-// roleRows, replicaRows and problemRows return the table rows for a replica's role, its progress
-// and its problems. configured is the node's role in the list of members, or empty.
+// roleRows and replicaRows return the table rows for a replica's role and its progress.
+// configured is the node's role in the list of members, or empty.
 func roleRows(s command.ReplicaStatus, configured command.Role) [][]string {
 	role := s.Mode
 	if configured != "" && string(configured) != s.Mode {
@@ -261,7 +253,7 @@ func replicaRows(s command.ReplicaStatus) [][]string {
 }
 
 // tlsRows returns the table rows about a node's certificate.
-func tlsRows(s *command.TLSState) (rows [][]string) {
+func tlsRows(s *command.TLSState) [][]string {
 	if s == nil {
 		return nil
 	}
@@ -271,51 +263,5 @@ func tlsRows(s *command.TLSState) (rows [][]string) {
 	if s.Invalid {
 		return [][]string{{"Certificate", s.Name + ", not valid: " + s.Problem}}
 	}
-	rows = append(rows, []string{"Certificate", fmt.Sprintf("%s, expires in %d days", s.Name, int(time.Until(s.Expires).Hours()/24))})
-	if s.Problem != "" {
-		rows = append(rows, []string{"Not renewed", s.Problem})
-	}
-	for _, host := range s.Refused {
-		rows = append(rows, []string{"Rejected", "the node at " + host + " does not use TLS: start it with --tls"})
-	}
-	return rows
-}
-
-func problemRows(s command.ReplicaStatus) (rows [][]string) {
-	if s.Degraded != "" {
-		rows = append(rows, []string{"Degraded", s.Degraded})
-	}
-	if s.Problem != "" {
-		rows = append(rows, []string{"Problem", s.Problem})
-	}
-	if s.ClockProblem != "" {
-		rows = append(rows, []string{"Clock", s.ClockProblem})
-	}
-	for _, l := range s.FaultyLinks {
-		rows = append(rows, []string{"Faulty link", l.Problem})
-	}
-	if s.Unguarded {
-		rows = append(rows, []string{"Access", "unrestricted: the cluster has ACL tokens, but this node runs without --acl"})
-	}
-	if s.Refused != "" {
-		rows = append(rows, []string{"Rejected", s.Refused})
-	}
-	if at := s.Diverged; at > 0 {
-		rows = append(rows, []string{"Diverged", fmt.Sprintf("since revision %d", at)})
-	}
-	for _, d := range s.Damaged {
-		text := d.Problem // an edge gives no range and no time
-		if !d.Found.IsZero() {
-			where := d.Table
-			if d.From != "" {
-				where += " from " + d.From
-			}
-			if d.To != "" {
-				where += " to " + d.To
-			}
-			text = fmt.Sprintf("%s, found at %s: %s", where, d.Found.Local().Format(time.DateTime), d.Problem)
-		}
-		rows = append(rows, []string{"Corrupt", text})
-	}
-	return rows
+	return [][]string{{"Certificate", fmt.Sprintf("%s, expires in %d days", s.Name, int(time.Until(s.Expires).Hours()/24))}}
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -39,7 +38,7 @@ func TestLevelOf_NamesNodesAtLowestLevel(t *testing.T) {
 }
 
 func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
-	var notReady bool
+	notReady, conditions := false, `{"Conditions":[]}`
 	replica := `{"Running":true,"Mode":"learner","Status":"cut-off","FailedRequests":3,"SecondsSinceLastSuccess":8,"Applied":7,"AppliedIndex":70,"Lineage":"abc","Staleness":8200,"LastCatchUp":{"Kind":"log","Records":2,"Bytes":0,"Seconds":0.1},"Diverged":0,"Damaged":[]}`
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -47,6 +46,11 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 			_, _ = io.WriteString(w, `[{"Name":"home","Home":true,"Leader":true,"Servers":[{"ID":"n1-0","Name":"n1","Role":"voter","State":"leader","Disk":"slow","Address":"h:8300","HTTP":"h:8500","Applied":9,"Lineage":"00112233445566778899aabbccddeeff","LastContact":"0s","Version":"1.0.0"}]},
 				{"Name":"east","Servers":[{"ID":"e1-0","Name":"e1","Role":"learner","State":"catching-up","Address":"e:8300","HTTP":"e:8500","Applied":7,"LastContact":"3ms","Version":"1.0.0","Lag":{"Entries":1200,"Bytes":2048,"Seconds":1.5,"ETA":2}},
 				{"ID":"e2-0","Name":"e2","Role":"learner","State":"learner","Address":"f:8300","HTTP":"f:8500","Applied":7,"LastContact":"0s","Version":"1.0.0","Lag":{"Seconds":-1,"ETA":-1}}]}]`)
+		case "/v1/conditions":
+			if conditions == "" {
+				w.WriteHeader(http.StatusNotFound)
+			}
+			_, _ = io.WriteString(w, conditions)
 		case "/v1/edges":
 			_, _ = io.WriteString(w, `{"Edges":[]}`)
 		case "/v1/replica/status":
@@ -94,13 +98,13 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	if r := clitest.Run(t, "", "status"); !strings.Contains(r.Out, "no: node has no complete copy yet") {
 		t.Errorf("%+v", r)
 	}
-	found := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
-	bad, err := json.Marshal(command.ReplicaStatus{Status: "diverged", Diverged: 12, Damaged: []command.Corruption{{Table: "keys", From: "a", To: "b", Problem: "checksum", Found: found}, {Table: "file", Problem: "lost a page"}, {Table: "file", Problem: "torn", Found: found}}})
-	if err != nil {
-		t.Fatal(err)
+	conditions = `{"Conditions":[{"Code":"disk_slow","Subject":"n9","Summary":"SUMMARY","Cause":"CAUSE","Remedy":"REMEDY"}]}`
+	for _, line := range []string{"status", "status --json", "nodes", "nodes --json"} {
+		clitest.WantParts(t, clitest.Run(t, "", strings.Fields(line)...), 0, "disk_slow", "n9", "SUMMARY", "CAUSE", "REMEDY")
 	}
-	replica = string(bad)
-	if r := clitest.Run(t, "", "status"); !strings.HasSuffix(r.Out, "Diverged       since revision 12\nCorrupt        keys from a to b, found at 2026-01-02 03:04:05: checksum\nCorrupt        lost a page\nCorrupt        file, found at 2026-01-02 03:04:05: torn\n") {
-		t.Errorf("%+v", r)
+	if r := clitest.Run(t, "", "nodes"); strings.Contains(r.Out, "disk_slow") {
+		t.Errorf("the table that scripts parse has other lines: %s", r.Out)
 	}
+	conditions, replica = "", `{"Status":"damaged","Damaged":[{"Table":"keys"}]}`
+	clitest.WantParts(t, clitest.Run(t, "", "status"), 0, "replica_corrupt")
 }

@@ -20,7 +20,7 @@ func TestTop_NamesOwnersAndHourlyQuotas(t *testing.T) {
 	clitest.WantLine(t, "quota set a/ --bytes-per-hour 100B", 0, "PER HOUR")
 	clitest.SucceedLines(t, "kv put k "+strings.Repeat("v", 90)+team)
 	clitest.WantLine(t, "kv put k "+strings.Repeat("w", 90)+team, 1, "an hour old")
-	if r := clitest.Run(t, "", "doctor"); !strings.Contains(r.Out, "hourly-quota:a/ is 93% used") {
+	if r := clitest.Run(t, "", "doctor"); !strings.Contains(r.Out, "hourly_quota_nearly_full") {
 		t.Errorf("got %+v", r)
 	}
 	clitest.SucceedLines(t, "support-bundle bundle.zip")
