@@ -48,7 +48,8 @@ func newAdd() *cobra.Command {
 		Short: "Write the configuration of a new learner or edge",
 		Long: `Write DIR/NAME, the directory for a new learner or edge of a running cluster. It
 has a single-use join token, but neither the cluster secret nor an ACL token.
-The command connects with DIR/admin.env, unless you set another address.
+The command connects with DIR/admin.env, unless you set another address. It adds
+a learner's address to that file, for use when no voter can serve a request.
 
 An edge holds only the keys that its site's policy names. For a site without a
 policy, --prefix and --write-prefix create one. The command never changes an
@@ -129,6 +130,11 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	}
 	if err := createDir(dir, []file{{configFile, text}, {caFile, c.ca()}}); err != nil {
 		return err
+	}
+	if role == command.RoleLearner {
+		if err := addAdminAddress(f.out, "https://"+n.Client()); err != nil {
+			cliutil.Warner(cmd)(fmt.Sprintf("cannot add the learner's address to %s: %v", adminFile, err))
+		}
 	}
 	return cliutil.Report(cmd, f.conn.JSON, addReport{dir, token.Record(), policy}, func(w io.Writer) error {
 		fmt.Fprintf(w, "Wrote the configuration of the %s %s to %s.\n", role, n.Name, dir)

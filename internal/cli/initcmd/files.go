@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -83,6 +84,20 @@ export HOLDFAST_STRICT=1
 # Change this path if you move the directory.
 export HOLDFAST_CA_FILE=%s
 `, strings.Join(addresses, ","), token, cliutil.ShellQuote(filepath.Join(dir, caFile)))
+}
+
+// addAdminAddress appends an address to those in dir's adminFile, unless the operator keeps that file elsewhere.
+func addAdminAddress(dir, address string) error {
+	path, err := filepath.EvalSymlinks(filepath.Join(dir, adminFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	text, readErr := os.ReadFile(path)
+	listed := adminSetting(text, "http-addr")
+	if listed == "" || slices.Contains(strings.Split(listed, ","), address) {
+		return cmp.Or(err, readErr)
+	}
+	return atomicfile.Write(path, path+".tmp", []byte(strings.ReplaceAll(string(text), listed, listed+","+address)), 0o600)
 }
 
 // adminSetting returns the value that the text of adminFile exports for a flag, or "".

@@ -1,6 +1,7 @@
 package initcmd
 
 import (
+	"errors"
 	"io"
 	"io/fs"
 	"os"
@@ -133,5 +134,15 @@ func TestWithVoters_AddsOnlyMissingAddresses(t *testing.T) {
 		if got := withVoters(text, voters); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestAdminEnv_ListsALearnerOnceAfterTheVoters(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "cluster")
+	const learner = "https://10.1.0.1:8501"
+	err := errors.Join(addAdminAddress(dir, learner), runInit(dir, "--voter n1=10.0.0.1"), addAdminAddress(dir, learner), addAdminAddress(dir, learner))
+	text, _ := os.ReadFile(filepath.Join(dir, adminFile))
+	if got := adminSetting(text, "http-addr"); err != nil || got != "https://10.0.0.1:8501,"+learner {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
