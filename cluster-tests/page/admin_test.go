@@ -209,7 +209,7 @@ func rareStates(c cluster) {
 		return nil
 	})
 	p := c.readerAt(proxy.url).edits().opens("admin/tokens").sees("login: kubernetes", "2026-03-01 15:30:00 10.0.0.7")
-	p.opens("admin/backup").sees("Revisions 80 to 85 can no longer be restored")
+	p.opens("admin/backup")
 	p.finds(`[...document.querySelectorAll(".lane rect")].map((r) => [r.classList, ...["x", "width"].map((a) => Math.round(parseFloat(r.getAttribute(a))))]).join(" ") === "good,0,33 good,83,17 bad,33,17"`)
 	p.inspectsAll("losses").clicks("Week").finds(`document.querySelectorAll(".lane rect").length === 1`)
 	p.clicks("Acknowledge losses…").saves("Acknowledge")

@@ -108,6 +108,7 @@ func TestWebUI_Edges(t *testing.T) {
 	})
 	t.Run("a thousand sites", func(t *testing.T) { manyEdges(c.in(t)) })
 	t.Run("no list of edges", func(t *testing.T) { noListOfEdges(c.in(t)) })
+	t.Run("conditions", func(t *testing.T) { listedConditions(c.in(t)) })
 	t.Run("keys at an edge", func(t *testing.T) { keysAtEdge(c.in(t).at(fed), relay) })
 	t.Run("status at an edge", func(t *testing.T) { statusAtEdge(c.in(t).at(fed)) })
 	t.Run("restricted token", func(t *testing.T) {
@@ -121,22 +122,22 @@ func TestWebUI_Edges(t *testing.T) {
 	})
 	t.Run("cut off", func(t *testing.T) {
 		skipUnlessAll(t)
-		p := c.in(t).at(fed).reader().opens("sites/").sees("edges are in sync")
+		p := c.in(t).at(fed).reader().opens("sites/").sees("The cluster is healthy")
 		c.dev("cut", "shop-1")
-		p.sees(fed+" is cut off from the leader", "cannot reach a leader", "home home site").misses("It follows").inspects("")
+		p.sees(fed+" is cut off from the leader", "home home site").seesCondition("site_unreachable", "shop-1").misses("It follows").inspects("")
 		p.opensAtOnce("key/config/currency").sees("EUR")
-		c.in(t).reader().opens("sites/").sees("1 edge site is cut off or down: shop-1")
+		c.in(t).reader().opens("sites/").seesCondition("site_unreachable", "shop-1")
 		c.dev("heal", "shop-1")
 		p.misses("cut off").sees("It follows")
 		c.in(t).at(fed).run("replica", "pause")
-		p.opensAtOnce("sites/").sees(fed + " is paused")
+		p.opensAtOnce("sites/").seesCondition("replication_paused", fed)
 	})
 }
 
 func manyEdges(c cluster) {
 	node := c.behindProxy(thousandSites, nil)
 	p := c.readerAt(node.url).opens("sites/")
-	p.sees("2,000 edges at 1,000 sites", "1 edge site is cut off or down: shop-731", "1 edge reports a problem: s412b", "no space left", "1 to 25 of 2,000")
+	p.sees("2,000 edges at 1,000 sites", "no space left", "1 to 25 of 2,000")
 	p.finds(`document.querySelector("[aria-label=Edges] td").textContent === "shop-731"`).finds(`document.querySelectorAll("*").length < 1500`)
 	p.until(`void document.querySelector("[aria-label=Upstreams]").closest(".stack").scrollIntoView()`).inspects("edges")
 	p.clicks("Next edges").sees("26 to 50 of 2,000")
@@ -148,11 +149,11 @@ func manyEdges(c cluster) {
 	p.do(chromedp.Reload()).sees("s999b").types(edgeFilter, "shop-998").sees("No edge matches")
 }
 
-// A node without the route has no edges. Any other failure must not pass for health.
+// A node without the route has no edges. Any other failure is shown.
 func noListOfEdges(c cluster) {
 	c.readerAt(c.behindProxy(http.NotFound, nil).url).opens("sites/").sees("The cluster is healthy", "5 nodes at 3 sites")
 	failing := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
-	c.readerAt(c.behindProxy(failing, nil).url).opens("sites/").sees("The state of the edges is unknown")
+	c.readerAt(c.behindProxy(failing, nil).url).opens("sites/").sees("The list of edges is unavailable")
 }
 
 func keysAtEdge(c cluster, relay string) {
@@ -187,8 +188,8 @@ func statusAtEdge(c cluster) {
 		}
 		return nil
 	})
-	p := c.readerAt(node.url).opens("sites/").sees("this site's edges are in sync", "2 edges at 1 site").misses("its data is").inspects("").pulses(3)
-	for path, want := range map[string]int{"/v1/sites": 1, "/v1/edges": 1, "/v1/lag": 0, "/v1/jobs": 0} {
+	p := c.readerAt(node.url).opens("sites/").sees("The cluster is healthy", "2 edges at 1 site").misses("its data is").inspects("").pulses(3)
+	for path, want := range map[string]int{"/v1/sites": 1, "/v1/edges": 1, "/v1/lag": 0, "/v1/conditions": 1} {
 		if got := node.count(path); got != want {
 			c.t.Errorf("%s was requested %d times, want %d", path, got, want)
 		}

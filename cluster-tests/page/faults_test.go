@@ -38,7 +38,7 @@ func TestSave_SurvivesLeaderKill(t *testing.T) {
 	t.Cleanup(proxy.Close)
 	p := c.visitor(proxy.URL).edits().opens("edit/k").types("Value", "new").clicks("Review and save", "Save").sees("Edit value")
 	c.has("k", "new")
-	p.opens("sites/").sees(leader+" is unreachable", "If one more voter fails")
+	p.opens("sites/").seesCondition("voter_unreachable", leader).finds(`document.querySelectorAll("main .notice").length === 1`)
 }
 
 func TestWebUI_WorksAtCutOffSite(t *testing.T) {
@@ -47,7 +47,7 @@ func TestWebUI_WorksAtCutOffSite(t *testing.T) {
 	c.put("app/k", "older", "app/k?acquire="+c.session("holder"), "old")
 	c.at("e1").has("app/k", "old")
 	c.dev("cut", "east")
-	c.reader().opens("sites/").sees("Site east is cut off")
+	c.reader().opens("sites/").seesCondition("learner_unreachable", "e1")
 	p := c.at("e1").editor().sees("e1 is cut off from the leader: its data is up to")
 	for link, text := range map[string]string{
 		"keys/app/": "1 key", "history/app/k": "− older", "search/?q=old": "1 match", "changes/": "created app/k",
@@ -70,7 +70,7 @@ func TestClusterView_OperatorActions(t *testing.T) {
 	p := c.editor().opens("sites/").sees("The cluster is healthy", "at most")
 	next := c.member("voter")
 	p.clicks("Make leader "+next, "Transfer leadership").sees(next + " voter (leader) in sync")
-	p.clicks("Pause e1", "Pause").sees("e1 is paused").clicks("Resume e1", "Resume").sees("The cluster is healthy")
+	p.clicks("Pause e1", "Pause").seesCondition("replication_paused", "e1").clicks("Resume e1", "Resume").sees("The cluster is healthy")
 	p.clicks("Remove w1").sees("cannot rejoin").types("To confirm, type w1", "w1").clicks("Remove").sees("4 nodes at 2 sites")
 	for _, voter := range nodes[:3] {
 		c.dev("kill", voter)

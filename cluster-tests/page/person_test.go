@@ -92,6 +92,12 @@ func (p person) finds(condition string) person {
 	return p.until(fmt.Sprintf("!(%s) && %q", condition, "not so: "+condition))
 }
 
+// seesCondition waits for the banner of a condition.
+func (p person) seesCondition(code, subject string) person {
+	p.t.Helper()
+	return p.until(fmt.Sprintf(`!document.querySelector('[data-code=%q][data-subject=%q]')?.checkVisibility() && "no %[1]s of %[2]s in: " + document.body.innerText`, code, subject))
+}
+
 func (p person) step(verb string, args ...string) person {
 	p.t.Helper()
 	list, _ := json.Marshal(append([]string{}, args...))

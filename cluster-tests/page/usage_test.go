@@ -27,7 +27,7 @@ func TestUsageView_MarksScarceResourcesAndMissingMembers(t *testing.T) {
 			{"Name":"sessions","Unit":"bytes","Used":8192,"Capacity":10240,"Owners":[{` + login + `,"Used":8192}]}]}`
 	)
 	c := startCluster(t, "--acl")
-	p := c.readerWith("/v1/usage", report).opens("admin/usage").sees("No report from e1, w1", "1 resource is at or above 80 %")
+	p := c.readerWith("/v1/usage", report).opens("admin/usage").sees("No report from e1, w1")
 	p.sees("team-a/ <img> (0123456789ab) 1,200.3 3,000.0 2.0 0.0", "8.0 KiB of 10.0 KiB 80 %", "79 % token (0123456789ab) 700 no token 99")
 	p.finds(`document.querySelectorAll(".usage .badge.warn").length === 1`).finds(noMarkup).inspectsAll("scarce")
 	c.as("developer", writeAll).reader().opens("admin/usage").sees(`It needs operator = "read"`)

@@ -77,8 +77,8 @@ func TestEveryView(t *testing.T) {
 	p.sees("Served by n1").until(`void document.querySelector(".plots").scrollIntoView()`).inspects("charts")
 	p.until(`void document.querySelector("main").scrollTo(0, 0)`)
 	c.dev("cut", "west")
-	p.sees("Site west is cut off").finds(`document.querySelector(".chart.warn")`).inspects("cluster")
-	onCall.at("w1").reader().opensAtOnce("sites/").sees("cannot reach a leader", "its data is up to").clicks("Switch theme").inspects("cut-off")
+	p.seesCondition("learner_unreachable", "w1").finds(`document.querySelector(".chart.warn")`).inspects("cluster")
+	onCall.at("w1").reader().opensAtOnce("sites/").seesCondition("learner_unreachable", "w1").sees("its data is up to").clicks("Switch theme").inspects("cut-off")
 }
 
 // inspects checks the view in both themes and on a phone. It takes a picture unless view is empty.

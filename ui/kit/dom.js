@@ -54,6 +54,7 @@ function morph(parent, wanted) {
 }
 
 function morphElement(old, node) {
+  if (old.nodeName === "DETAILS") node.open = old.open;
   for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   for (const name of handlers) old[name] = node[name];

@@ -28,7 +28,7 @@ export const notice = (tone, what, ...next) => h(`div.notice.${tone}`, icon(tone
 /** mirrored renders a notice that the keys are a read-only mirror, if id is set. */
 export const mirrored = (id) => id && notice("info", "This is a read-only mirror.", `Edit these keys at the source of the mirror ${id}. Run holdfast copy mirrors to find the source.`);
 
-const sentence = (text) => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[^.]$/, "$&.")} `;
+export const sentence = (text) => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[^.]$/, "$&.")} `;
 
 export function failure({ code, message, outcome, hint }) {
   if (code !== "outside_subset") return notice("bad", sentence(message), sentence(outcome), sentence(hint));

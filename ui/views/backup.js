@@ -5,11 +5,11 @@ import { intro, obstacle } from "../kit/admin.js";
 import { get } from "../kit/api.js";
 import { fill, h, render, svg } from "../kit/dom.js";
 import { moment, number } from "../kit/format.js";
-import { badge, button, empty, notice } from "../kit/parts.js";
+import { badge, button, empty } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { mayWrite, state } from "../kit/state.js";
-import { ofBackup, ofJournals, sourceOf } from "./findings.js";
-import { coverage, settings } from "./jobs.js";
+import { showConditions } from "./conditions.js";
+import { coverage, settings, sourceOf } from "./jobs.js";
 
 const [second, minute, hour, day] = [1000, 60e3, 3600e3, 86400e3];
 const ranges = new Map([["", ["All", 0]], ["week", ["Week", 7 * day]], ["day", ["Day", day]], ["hour", ["Hour", hour]]]);
@@ -54,6 +54,7 @@ function timeAxis({ Coverage = [], Losses = [] }, length) {
 export default async function showBackup({ root, query, signal, live }) {
   const problem = await obstacle("the backup", "operator");
   if (problem) return fill(root, problem);
+  showConditions({ root, signal, live }, /(backup|coverage|journal)_|writes_unrecovered/);
   const [mayConfigure, mayAcknowledge] = await mayWrite(["acl"], ["operator"]);
   let range = ranges.has(query.range) ? query.range : "";
   fill(root, h("p.muted", "Loading from the leader…"));
@@ -66,13 +67,12 @@ export default async function showBackup({ root, query, signal, live }) {
   const refresh = live("pulse", async () => {
     if (state.cutOff) return render(root, empty("Unavailable", "This information comes from the leader, which this node cannot reach."));
     const status = await get("backup", {}, signal);
-    const { Settings, Journal, Losses, Coverage } = status;
+    const { Settings, Losses, Coverage } = status;
     render(root,
       intro("The backup records every change, so that the cluster or a prefix can be restored to any point in time.",
         mayAcknowledge && Losses && button("Acknowledge losses…", acknowledgeLosses),
         mayConfigure && button(Settings ? "Edit the backup…" : "Set up the backup…", () => editBackup(Settings), { kind: Settings ? "" : "primary" }),
         mayConfigure && Settings && button("Stop…", () => stopBackup(Settings), { kind: "danger" })),
-      h("div.stack", [...ofBackup(status), ...ofJournals(Journal ? [Journal] : [])].map((finding) => notice(...finding))),
       Settings ? settings(status) : empty("No backup is configured", "History is stored on the nodes themselves, so it does not survive the loss of the cluster."),
       (Coverage || Losses) && [
         h("div.heading", h("h2", "Restorable points in time"), h("div.actions", [...ranges].map(rangeButton))),

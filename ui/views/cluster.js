@@ -4,20 +4,21 @@ import { handOver, pauseCopy, promote, removeMember, resumeCopy } from "../actio
 import { get } from "../kit/api.js";
 import { fill, h, render, svg } from "../kit/dom.js";
 import { moment, number, plural, size, span } from "../kit/format.js";
-import { badge, button, heading, icon, notice, table } from "../kit/parts.js";
+import { badge, button, heading, icon, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { mayRead, mayWrite, silentAfter, state } from "../kit/state.js";
 import { charts } from "./charts.js";
+import { loadHealth, verdict } from "./conditions.js";
 import { edgeSection, siteLabels, surveyEdges } from "./edges.js";
-import { findings, isDown, spareVotes } from "./findings.js";
 
 const sampleSeconds = 10;
+const healthEvery = 5000; // milliseconds
 /** overWAN is the time between two refreshes at an edge, whose link may be slow or metered. */
 const overWAN = 60_000;
-/** perEdge is the time that each edge adds between two requests for the list of edges. */
+/** perEdge is the time that each edge adds between two requests for the list of edges, or for the conditions. */
 const perEdge = 15;
 /** viaRemoteMember is the least time between two such requests if they make the leader ask a member over the WAN. */
-const viaRemoteMember = 30_000;
+const viaRemoteMember = 60_000;
 
 /** roleOf returns a member's role in the words of "holdfast nodes". */
 function roleOf(s) {
@@ -40,7 +41,7 @@ function stateOf(s) {
 
 function toneOf(s) {
   if (s.State === "unknown") return "";
-  if (isDown(s) || s.State === "diverged") return "bad";
+  if (["unreachable", "failed", "stalled", "fenced", "diverged"].includes(s.State)) return "bad";
   return stateOf(s) === "in sync" ? "good" : "warn";
 }
 
@@ -63,7 +64,7 @@ function survey(sites, copy) {
     s.age = s.Lag.Seconds >= 0 ? s.Lag.Seconds * 1000 : NaN;
     if (!led) Object.assign(s, s === self ? { age: state.staleness } : { State: "unknown" });
   }
-  return { sites, servers, self, copy, led };
+  return { sites, servers, self, led };
 }
 
 /** lineTo returns the tone and label for the link between the home site and another site. */
@@ -140,17 +141,6 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
     ]));
 }
 
-function verdict(cluster) {
-  const found = findings(cluster);
-  if (found.length) return found.map((finding) => notice(...finding));
-  const unheard = cluster.servers.filter((s) => !isCurrent(s)).map((s) => s.Name);
-  if (unheard.length) return notice("info", `No recent status from ${unheard.join(", ")}.`, "This is normal for a few seconds after a node starts or the leader changes.");
-  if (!cluster.edges) return notice("info", "The members are in sync.", "Checking for edges…");
-  const spare = spareVotes(cluster.servers.filter((s) => s.Voter));
-  if (state.edge) return notice("good", "The members and this site's edges are in sync.", "To see all edges, open the web UI of a voter or a learner.");
-  return notice("good", "The cluster is healthy.", `All replicas are in sync. ${spare ? `Writes continue if ${plural(spare, "voter fails", "voters fail")}` : "Writes stop if a voter fails"}.`);
-}
-
 /** loadEdges returns {edges, edgesFailure, policies}. An edge asks only about its own site. */
 async function loadEdges(signal) {
   const optional = (error) => (error.status === 404 ? null : Promise.reject(error)); // The node is too old to have the route.
@@ -164,11 +154,10 @@ async function loadEdges(signal) {
 }
 
 export default async function showCluster({ root, query, signal, live }) {
-  const [maySeeCopy, maySeeJobs, [mayOperate, mayPause]] = await Promise.all([
-    mayRead("agent", state.node), mayRead("operator"), state.edge ? [] : mayWrite(["operator"], ["agent", state.node]),
+  const [maySeeCopy, [mayOperate, mayPause]] = await Promise.all([
+    mayRead("agent", state.node), state.edge ? [] : mayWrite(["operator"], ["agent", state.node]),
   ]);
   const known = { lag: { Times: [], Staleness: {} } };
-  const extra = (allowed, target) => (allowed ? get(target, {}, signal).catch(() => null) : null); // optional; only adds findings
   const [top, below] = [h("div.stack.spaced"), h("div.stack")];
   const drawEdges = edgeSection(below, query);
 
@@ -179,7 +168,7 @@ export default async function showCluster({ root, query, signal, live }) {
     render(top,
       heading("Cluster", [`${plural(known.servers.length, known.edges?.length || state.edge ? "member" : "node")} at ${plural(known.sites.length, "site")}, `, source],
         state.edge && button("Refresh", refreshAll)),
-      h("div.stack", verdict(known)),
+      h("div.stack", verdict(known.health)),
       map(known, mayOperate),
       charts(known, maySeeCopy),
       members(known, mayOperate, mayPause));
@@ -187,12 +176,12 @@ export default async function showCluster({ root, query, signal, live }) {
 
   /**
    * poll calls refresh after a status poll, unless the number of milliseconds that its last call returned has not passed
-   * yet. A change of the node's connection ends that wait.
+   * yet. A change of the node's connection, or of the result of watched, ends that wait.
    */
-  function poll(refresh) {
+  function poll(refresh, watched = () => "") {
     let [due, seen] = [0, ""];
     live("pulse", async () => {
-      const connection = `${state.cutOff} ${state.edge?.path}`;
+      const connection = `${state.cutOff} ${state.edge?.path} ${watched()}`;
       if (Date.now() < due && connection === seen) return;
       [due, seen] = [await refresh() + Date.now(), connection];
       draw();
@@ -200,20 +189,31 @@ export default async function showCluster({ root, query, signal, live }) {
   }
 
   async function refreshMembers() {
-    Object.assign(known, survey(...await Promise.all([get("sites", {}, signal), extra(maySeeCopy, "replica/status")])), { time: Date.now() });
+    const copy = state.edge && maySeeCopy ? get("replica/status", {}, signal).catch(() => null) : null;
+    Object.assign(known, survey(...await Promise.all([get("sites", {}, signal), copy])), { time: Date.now() });
     return 0;
   }
 
   async function refreshEdges() {
     Object.assign(known, await loadEdges(signal));
     drawEdges(known);
-    const remote = new Set(known.sites?.filter((site) => !site.Home).flatMap((site) => site.Servers.map((s) => s.Name)));
-    const least = known.edges.some((e) => remote.has(e.member)) ? viaRemoteMember : 0;
-    return known.edges.length ? Math.min(Math.max(known.edges.length * perEdge, least), 60_000) : sampleSeconds * 1000;
+    return known.edges.length ? surveyWait() : sampleSeconds * 1000;
+  }
+
+  /** surveyWait returns the time between two requests that make the leader collect the state of all edges. */
+  function surveyWait() {
+    const { edges = [], sites = [] } = known;
+    const remote = new Set(sites.filter((site) => !site.Home).flatMap((site) => site.Servers.map((s) => s.Name)));
+    return edges.some((e) => remote.has(e.member)) ? viaRemoteMember : Math.min(edges.length * perEdge, 60_000);
+  }
+
+  async function refreshHealth() {
+    known.health = await loadHealth(signal);
+    return known.health.error ? 0 : Math.max(surveyWait(), healthEvery);
   }
 
   async function refreshAll() {
-    await Promise.all([refreshMembers(), refreshEdges()]);
+    await Promise.all([refreshMembers(), refreshEdges(), refreshHealth()]);
     draw();
     return overWAN;
   }
@@ -227,10 +227,10 @@ export default async function showCluster({ root, query, signal, live }) {
   if (state.edge) return poll(refreshAll);
   poll(refreshMembers);
   // These requests are larger and may wait for other nodes, so they run less often and do not delay the map.
+  poll(refreshHealth, () => known.servers?.map((s) => toneOf(s) === "bad"));
   poll(refreshEdges);
   poll(async () => {
     known.lag = await get("lag", {}, signal);
-    for (const target of ["backup", "journals", "jobs"]) known[target] = await extra(maySeeJobs && !state.cutOff, target);
     return sampleSeconds * 1000;
   });
 }

@@ -3,17 +3,17 @@
 
 import { fill, h, render } from "../kit/dom.js";
 import { name, number, plural, span } from "../kit/format.js";
-import { badge, button, empty, input, table } from "../kit/parts.js";
+import { badge, button, empty, input, notice, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
+import { state } from "../kit/state.js";
 
 const page = 25; // edges
 const policiesShown = 10;
 const upstreamsShown = 20;
-const namesShown = 3;
 const staleAfter = 30; // seconds, as in the metric of stale edges
 const noMember = "(unknown)";
 
-/** The conditions of an edge and their tones, the most severe first. */
+/** The statuses of an edge and their tones, the most severe first. */
 const tones = { cloned: "bad", unreachable: "bad", faulty: "bad", unknown: "", paused: "warn", stale: "warn", "catching up": "warn", "in sync": "good" };
 const severity = Object.keys(tones);
 
@@ -24,7 +24,7 @@ function pathOf(edge, byName) {
   return path;
 }
 
-function conditionOf({ State, Staleness, Problem, Cloned }, unheard) {
+function statusOf({ State, Staleness, Problem, Cloned }, unheard) {
   if (Cloned) return "cloned";
   if (State === "unreachable") return unheard ? "unknown" : State;
   if (Problem) return "faulty";
@@ -34,7 +34,7 @@ function conditionOf({ State, Staleness, Problem, Cloned }, unheard) {
 }
 
 /**
- * surveyEdges turns a response of /v1/edges into a list of edges with their path, member and condition. The sites with
+ * surveyEdges turns a response of /v1/edges into a list of edges with their path, member and status. The sites with
  * the worst problems come first, and within a site each relay precedes the edges that it feeds.
  */
 export function surveyEdges({ Edges, Silent = [] }) {
@@ -43,9 +43,9 @@ export function surveyEdges({ Edges, Silent = [] }) {
   const edges = Edges.map((e) => {
     const path = pathOf(e, byName);
     const member = byName.has(path[0]) ? noMember : path[0];
-    const condition = conditionOf(e, member === noMember ? Silent.length > 0 : Silent.includes(member));
-    worst.set(e.Site, Math.min(worst.get(e.Site) ?? Infinity, severity.indexOf(condition)));
-    return { ...e, path, member, condition };
+    const status = statusOf(e, member === noMember ? Silent.length > 0 : Silent.includes(member));
+    worst.set(e.Site, Math.min(worst.get(e.Site) ?? Infinity, severity.indexOf(status)));
+    return { ...e, path, member, status };
   });
   const { compare } = new Intl.Collator("en", { numeric: true });
   return edges.sort((a, b) => worst.get(a.Site) - worst.get(b.Site) || compare(a.Site, b.Site) || compare(a.path.join(" "), b.path.join(" ")));
@@ -53,40 +53,19 @@ export function surveyEdges({ Edges, Silent = [] }) {
 
 const sitesOf = (edges) => [...new Set(edges.map((e) => e.Site))];
 
-const some = (names) => names.slice(0, namesShown).join(", ") + (names.length > namesShown ? ` and ${number(names.length - namesShown)} more` : "");
-
-/** ofEdges yields at most one finding for each kind of problem, however many edges have it. */
-export function* ofEdges(edges) {
-  const present = new Set(sitesOf(edges.filter((e) => e.condition !== "unreachable")));
-  const lost = sitesOf(edges).filter((site) => !present.has(site));
-  if (lost.length) yield ["bad", `${plural(lost.length, "edge site is", "edge sites are")} cut off or down: ${some(lost)}.`, "Repair the link or start the edges. They catch up automatically."];
-  for (const [condition, tone, one, many, advice] of [
-    ["cloned", "bad", "is cloned", "are cloned", "Two hosts run with one name, or with copies of one data directory. Start one of them again with an empty data directory and a name of its own."],
-    ["unreachable", "bad", "is unreachable", "are unreachable", "Start the edge or repair its network link. If it is permanently lost, run holdfast nodes remove."],
-    ["faulty", "bad", "reports a problem", "report a problem", "The list of edges shows the cause."],
-    ["unknown", "warn", "has an unknown state", "have an unknown state", "A member that may be feeding these sites did not respond."],
-    ["paused", "warn", "is paused", "are paused", "Run holdfast replica resume against the edge when the pause is no longer needed."],
-    ["stale", "warn", "has stale data", "have stale data", "Check the link to the site, and that the member that feeds it can reach the leader."],
-    ["catching up", "info", "is catching up", "are catching up", "If this continues, check the link to the site."],
-  ]) {
-    const names = edges.filter((e) => e.condition === condition && present.has(e.Site)).map((e) => e.Name);
-    if (names.length) yield [tone, `${plural(names.length, `edge ${one}`, `edges ${many}`)}: ${some(names)}.`, advice];
-  }
-}
-
 const ageOf = (seconds) => (seconds >= 0 ? span(seconds * 1000) : "unknown");
 
 /** upstreams summarizes the edges behind each of the members that feed the most. */
 function upstreams(edges, chosen, choose) {
-  const conditions = (fed) => severity.map((condition) => {
-    const n = fed.filter((e) => e.condition === condition).length;
-    return n > 0 && [badge(`${number(n)} ${condition}`, tones[condition]), " "];
+  const statuses = (fed) => severity.map((status) => {
+    const n = fed.filter((e) => e.status === status).length;
+    return n > 0 && [badge(`${number(n)} ${status}`, tones[status]), " "];
   });
   const groups = [...Map.groupBy(edges, (e) => e.member)].sort(([, a], [, b]) => b.length - a.length).slice(0, upstreamsShown);
   return table("Upstreams", [["Fed by", "tight"], ["Sites", "figure"], "Edges", ["Highest staleness", "figure.aside"]],
     groups.sort(([a], [b]) => a.localeCompare(b)).map(([member, fed]) => [
       button(member, () => choose(member === chosen ? "" : member), { "aria-pressed": String(member === chosen), "aria-label": `Show only the edges of ${member}` }),
-      number(sitesOf(fed).length), conditions(fed), ageOf(fed.reduce((most, e) => Math.max(most, e.Staleness), -1)),
+      number(sitesOf(fed).length), statuses(fed), ageOf(fed.reduce((most, e) => Math.max(most, e.Staleness), -1)),
     ]));
 }
 
@@ -99,7 +78,7 @@ const edgeTable = (edges) => table("Edges", ["Site", "Path to the edge", "State"
   edges.map((e) => [
     [e.Site, siteLabels(e)],
     h("div.path", e.path.slice(0, -1).map((node) => [h("span.muted", `${node} →`), " "]), h("strong", e.Name)),
-    [badge(e.condition, tones[e.condition]), e.Problem && h("div", h("small", e.Problem))],
+    [badge(e.status, tones[e.status]), e.Problem && h("div", h("small", e.Problem))],
     e.Applied ? number(e.Applied) : "unknown", ageOf(e.Staleness), e.Version,
   ]));
 
@@ -119,7 +98,7 @@ const matchesSite = (pattern, site) => new RegExp(`^${pattern.replaceAll(".", "\
 /** selects reports whether a selector, such as shop-*+region=north, matches the site of an edge. */
 const selects = (selector, edge) => selector.split("+").every((term) => (term.includes("=") ? labelsOf(edge).includes(term) : matchesSite(term, edge.Site)));
 
-/** edgeSection renders into root, and returns a function that updates it with {edges, policies}. */
+/** edgeSection renders into root, and returns a function that updates it with {edges, edgesFailure, policies}. */
 export function edgeSection(root, { filter = "", via = "" }) {
   const [top, list] = [h("div.stack"), h("div.stack")];
   const label = "Filter by site, label, edge or state";
@@ -144,15 +123,15 @@ export function edgeSection(root, { filter = "", via = "" }) {
   }
 
   function draw() {
-    const { edges = [], policies = [] } = known;
+    const { edges = [], edgesFailure, policies = [] } = known;
     const has = (...texts) => texts.some((text) => text.toLowerCase().includes(filter.trim().toLowerCase()));
     const member = edges.some((e) => e.member === via) && via; // A member without edges has no button to clear the choice.
-    const matching = edges.filter((e) => (!member || e.member === member) && has(e.Site, e.Name, e.condition, ...labelsOf(e)));
+    const matching = edges.filter((e) => (!member || e.member === member) && has(e.Site, e.Name, e.status, ...labelsOf(e)));
     const sites = sitesOf(matching);
     const applying = policies.filter((p) => has(p.Site) || (/[*=]/.test(p.Site) ? matching.some((e) => selects(p.Site, e)) : sites.includes(p.Site)));
     if (first >= matching.length) first = 0;
     bar.hidden = edges.length === 0 && policies.length <= policiesShown && !filter;
-    render(top, edges.length > 0 && [
+    render(top, edgesFailure && !state.cutOff && notice("warn", "The list of edges is unavailable.", edgesFailure.message), edges.length > 0 && [
       h("h2", "Edges ", h("small", `${plural(edges.length, "edge")} at ${plural(sitesOf(edges).length, "site")}`)),
       upstreams(edges, member, (chosen) => choose(filter, chosen)),
     ]);

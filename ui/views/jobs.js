@@ -5,15 +5,18 @@ import { loadStyles, recordTable } from "../kit/admin.js";
 import { get } from "../kit/api.js";
 import { fill, h, render } from "../kit/dom.js";
 import { moment, name, number, plural, size, span } from "../kit/format.js";
-import { badge, button, empty, facts, heading, notice, table } from "../kit/parts.js";
+import { badge, button, empty, facts, heading, table } from "../kit/parts.js";
 import { mayRead, mayWrite, state } from "../kit/state.js";
-import { ofBackup, ofJobs, ofJournals, sourceOf } from "./findings.js";
+import { showConditions } from "./conditions.js";
 
 const tones = { level: "good", done: "good", following: "good", running: "info", switching: "info", behind: "warn", waiting: "warn", silent: "bad", failing: "bad", failed: "bad" };
 
 const stateOf = ({ State }) => badge(State === "level" ? "in sync" : State, tones[State]);
 
 const startedBy = (what, command) => empty(what, "To set one up, see ", h("code", command), ".");
+
+/** sourceOf describes the source and the timeline of a restorable range of revisions. */
+export const sourceOf = ({ Source, Name, Timeline }) => [Source, Source === "journal" && Name, Timeline && `timeline ${Timeline}`].filter(Boolean).join(" ");
 
 /** coverage renders the restorable intervals as a table. */
 export function coverage(intervals = []) {
@@ -52,7 +55,7 @@ function jobs(all, writable) {
   ]));
 }
 
-const sections = [["Backups", "backup", backup, ofBackup], ["Journals", "journals", journals, ofJournals], ["Transfers and mirrors", "jobs", jobs, ofJobs]];
+const sections = [["Backups", "backup", backup], ["Journals", "journals", journals], ["Transfers and mirrors", "jobs", jobs]];
 
 export default async function showJobs({ root, signal, live }) {
   fill(root, heading("Jobs"));
@@ -60,22 +63,17 @@ export default async function showJobs({ root, signal, live }) {
   if (!await mayRead("operator")) return root.append(empty("Your token has no permission to view jobs", "It needs ", h("code", 'operator = "read"'), "."));
   const [[writable]] = await Promise.all([mayWrite(["operator"]), loadStyles()]);
   fill(root, heading("Jobs", "", writable && button("Start a job…", startJob, { kind: "primary", key: "n" })));
-  const top = root.appendChild(h("div.stack"));
-  const wrong = [];
-  sections.forEach(([title, target, show, findings], i) => {
+  showConditions({ root, signal, live }, /(backup|coverage|journal|job|mirror)_|writes_unrecovered/);
+  sections.forEach(([title, target, show]) => {
     const place = h("div", h("p.muted", "Loading from the leader…"));
     root.append(h("h2", title), place);
     live("pulse", async () => {
       try {
         if (state.cutOff) throw new Error("This information comes from the leader, which this node cannot reach.");
-        const answer = await get(target, {}, signal);
-        wrong[i] = [...findings(answer)];
-        render(place, show(answer, writable));
+        render(place, show(await get(target, {}, signal), writable));
       } catch (error) {
-        wrong[i] = [];
         render(place, empty("Unavailable", error.message));
       }
-      render(top, wrong.flat().map((finding) => notice(...finding)));
     });
   });
 }

@@ -7,6 +7,7 @@ import { name, number, plural, span } from "../kit/format.js";
 import { askToLogIn, badge, button, empty, heading, icon, notice, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { held, mayWrite, readable, sightOf, state } from "../kit/state.js";
+import { showConditions } from "./conditions.js";
 
 const page = 200; // sessions
 const waitersShown = 10;
@@ -26,6 +27,7 @@ function end(s) {
 }
 
 export default async function showLocks({ root, key: prefix, signal, live }) {
+  showConditions({ root, signal, live }, /^(locks_|journals_unheard|revision_unreached)/);
   const [ofKeys, ofSessions] = await Promise.all([sightOf("key_prefix", prefix), sightOf("session_prefix", "")]);
   const noLocks = ofKeys === "all" && !state.edge ? "No locks are held" : `No locks on the keys${state.edge ? " of this edge" : ""}${readable[ofKeys]}`;
   let limit = page;

@@ -7,6 +7,7 @@ import { name, number, parentOf, size } from "../kit/format.js";
 import { icon } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { mayRead, state } from "../kit/state.js";
+import { showConditions } from "./conditions.js";
 
 const eachSite = (limit, format) => (limit ? [format(limit), h("span.muted", " per site")] : h("span.muted", "no limit"));
 
@@ -30,6 +31,7 @@ function keysOf(prefix) {
 export default async function showQuotas(view) {
   if (state.edge) return fill(view.root, notAtEdge("quotas"));
   const seesAll = await mayRead("operator");
+  if (seesAll) showConditions(view, /quota_/);
   showRecords(view, {
     nouns: ["quota", "quotas"], target: "quotas", resource: "operator", create: editQuota, order: by("Prefix"),
     about: ["A write that would exceed a quota is rejected. Deletes always work.", !seesAll && " Only the quotas of keys that you may read are listed."],

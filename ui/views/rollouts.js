@@ -8,6 +8,7 @@ import { moment, name, number, plural, size } from "../kit/format.js";
 import { badge, button, empty, facts, heading, icon, input, notice } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { mayWrite, state } from "../kit/state.js";
+import { showConditions } from "./conditions.js";
 
 const page = 50; // sites
 
@@ -82,6 +83,7 @@ export default async function showRollouts({ root, key: id, signal, live }) {
   const title = (actions) => heading(id ? [h("a", { href: link("rollouts") }, "Rollouts"), icon("chevron"), name(id)] : "Rollouts", "", actions);
   const [blocked] = await Promise.all([obstacle("rollouts", "operator"), loadStyles()]);
   if (blocked) return fill(root, title(), blocked);
+  if (!id) showConditions({ root, signal, live }, /^rollout_/);
   const [writable] = await mayWrite(["operator"]);
   const top = h("div.stack.spaced", title(), h("p.muted", "Loading from the leader…"));
   const [sites, setSites] = siteList();

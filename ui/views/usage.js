@@ -3,8 +3,9 @@
 import { denied, intro, obstacle, recordTable, usage, warnAt } from "../kit/admin.js";
 import { get } from "../kit/api.js";
 import { fill, h, render } from "../kit/dom.js";
-import { name, number, plural, size } from "../kit/format.js";
+import { name, number, size } from "../kit/format.js";
 import { empty, notice } from "../kit/parts.js";
+import { showConditions } from "./conditions.js";
 
 const reloadEvery = 5000; // milliseconds, because each request reaches every member
 const rates = ["Requests", "Cost", "Delayed", "Rejected"];
@@ -33,7 +34,6 @@ function report({ Resources, Clients, Missing }) {
   return [
     intro("Usage is charged to an owner, which is a token or all logins of one subject."),
     Missing?.length > 0 && notice("warn", `No report from ${Missing.join(", ")}.`, "The figures do not include these members."),
-    scarce.length > 0 && notice("warn", `${plural(scarce.length, "resource is", "resources are")} at or above ${warnAt} %.`, "Requests of the largest owners may be delayed or rejected."),
     h("h2", "Clients"),
     Clients?.length
       ? recordTable("Clients", ["Owner", ...rates.map((rate) => [`${rate}/s`, "figure"])], Clients.map((c) => [h("bdi", ownerName(c)), ...rates.map((rate) => number(c[rate].toFixed(1)))]))
@@ -46,6 +46,7 @@ function report({ Resources, Clients, Missing }) {
 export default async function showUsage({ root, signal, live }) {
   const problem = await obstacle("usage", "operator");
   if (problem) return fill(root, problem);
+  showConditions({ root, signal, live }, /^(resource|history|hourly_quota)_/);
   fill(root, h("p.muted", "Loading…"));
   let notBefore = 0;
   live("pulse", async () => {

@@ -1,0 +1,21 @@
+package page
+
+import (
+	"fmt"
+	"strings"
+)
+
+func listedConditions(c cluster) {
+	const route = "/v1/conditions"
+	list := []string{`{"Code":"locks_paused","Severity":"critical","Subject":"cluster","Summary":"its summary","Cause":"<img>","Remedy":"its remedy","Since":"2026-03-01T10:00:00Z"}`}
+	for i := range 1000 {
+		list = append(list, fmt.Sprintf(`{"Code":"site_unreachable","Severity":"warning","Subject":"far-%d","Summary":"lost"}`, i))
+	}
+	p := c.readerWith(route, `{"Conditions":[`+strings.Join(list, ",")+`]}`).opens("sites/").seesCondition("site_unreachable", "far-0")
+	p.sees("its summary", "<img>", "Its remedy", "15:30:00", "997 more").misses("healthy", "far-9").finds(noMarkup)
+	p.until(`document.querySelector("main summary").click()`).pulses(2).seesCondition("site_unreachable", "far-9")
+	p.opens("locks/").seesCondition("locks_paused", "cluster").misses("far-0")
+
+	c.readerWith(route, `{"Conditions":[],"Partial":true}`).opens("sites/").sees("may be incomplete").misses("healthy")
+	c.readerWith(route, "not JSON").opens("sites/").sees("health is unknown").misses("healthy")
+}
