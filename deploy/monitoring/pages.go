@@ -15,7 +15,7 @@ This page lists the Prometheus alerts that ship with Holdfast. To install the ru
 
 Most alerts report a [condition](conditions.md), and have its summary and remedy as annotations. They fire once for each subject,
 however many nodes report it, and have the labels ~code~, ~subject~ and, if the subject has a location, ~site~.
-The other alerts watch trends and failed scrapes, which only Prometheus can see.
+The other alerts watch trends, clocks and failed scrapes, which only Prometheus can see.
 `
 
 const conditionsIntro = `<!-- Generated from internal/condition by ~make monitoring~. Do not edit. -->

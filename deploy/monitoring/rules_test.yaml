@@ -51,6 +51,7 @@ tests:
       - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="no_quorum", subject="cluster"}', values: 1x35}
       - {series: 'holdfast_condition{job="holdfast", instance="e1:1", code="learner_unreachable", subject="e1", site="east"}', values: 1x35}
       - {series: 'holdfast_http_request_seconds_count{job="holdfast", instance="e1:1", route="/v1/kv", code="503"}', values: 0+60x9}
+      - {series: 'holdfast_replica_status{job="holdfast", instance="e1:1", mode="learner"}', values: 1x9}
     promql_expr_test:
       - expr: count by (alertname, subject) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
         eval_time: 8m
@@ -112,6 +113,12 @@ tests:
       - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="learner_unreachable", subject="e1", site="east"}', values: 1x35}
       - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="quota_full", subject="a/"}', values: 1x35}
       - {series: 'holdfast_condition{job="holdfast", instance="n1:1", code="journal_failing", subject="vault"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="link_faulty", subject="n2", site="home"}', values: 1x35}
+      - {series: 'holdfast_link_faulty{job="holdfast", instance="n2:1", from="n1", to="n2"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="history_nearly_full", subject="history"}', values: 1x35}
+      - {series: 'holdfast_usage_largest_ratio{job="holdfast", instance="n2:1", resource="history", owner="a"}', values: 1x35}
+      - {series: 'holdfast_condition{job="holdfast", instance="n2:1", code="resource_nearly_full", subject="watches at n2"}', values: 1x35}
+      - {series: 'holdfast_usage_largest_ratio{job="holdfast", instance="n2:1", resource="watches", owner="b"}', values: 1x35}
     promql_expr_test:
       - expr: count by (alertname, instance, learner, prefix, journal, owner, resource, from, to) (ALERTS{alertname!="HoldfastMetricsAbsent", alertstate="firing"})
         eval_time: 11m
@@ -120,6 +127,9 @@ tests:
           - {labels: '{alertname="HoldfastLearnerUnreachable", learner="e1"}', value: 1}
           - {labels: '{alertname="HoldfastQuotaNearlyFull", prefix="a/"}', value: 1}
           - {labels: '{alertname="HoldfastJournalBehind", journal="vault"}', value: 1}
+          - {labels: '{alertname="HoldfastLinkFaulty", from="n1", to="n2"}', value: 1}
+          - {labels: '{alertname="HoldfastSharedResourceNearlyFull", instance="n2:1", resource="history", owner="a"}', value: 1}
+          - {labels: '{alertname="HoldfastSharedResourceNearlyFull", instance="n2:1", resource="watches", owner="b"}', value: 1}
   - name: other conditions raise a general alert, except for notes
     interval: 1m
     input_series:

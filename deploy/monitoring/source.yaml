@@ -21,7 +21,7 @@ records:
   # The same, with the label edge on the subjects that are neither scraped nor learners, if the cluster has edges.
   - record: job_subject:holdfast_condition:max
     expr: >-
-      label_replace(job_subject:holdfast_condition:group{site!=""} and on (job) holdfast_edges > 0
+      label_replace(job_subject:holdfast_condition:group and on (job) holdfast_edges > 0
       unless on (job, subject) instance:holdfast_node:info
       unless on (job, subject) label_replace(holdfast_learner_status, "subject", "$1", "learner", "(.*)"), "edge", "true", "", "")
       or on (job, code, subject) job_subject:holdfast_condition:group
@@ -49,7 +49,11 @@ alerts:
   - {name: HoldfastNoLeader, severity: critical}
   - {name: HoldfastVoterMissing, severity: critical}
   - {name: HoldfastNodeNotReady, severity: warning, node: true}
-  - {name: HoldfastLinkFaulty, severity: warning}
+  - name: HoldfastLinkFaulty
+    severity: warning
+    join: >-
+      topk by (job, subject) (1, group by (job, subject, from, to) (label_replace(holdfast_link_faulty, "subject", "$1", "to", "(.*)")
+      or label_replace(holdfast_link_faulty, "subject", "$1", "from", "(.*)")))
   - {name: HoldfastReplicationStalled, severity: warning, node: true}
   - {name: HoldfastCopyStale, severity: warning, node: true, edges: HoldfastEdgeStale}
   - {name: HoldfastLearnerUnreachable, severity: warning, subject: learner}
@@ -63,12 +67,16 @@ alerts:
   - {name: HoldfastDiskSlow, severity: warning, node: true}
   - {name: HoldfastDiskFull, severity: critical, node: true, edges: HoldfastEdgeProblem}
   - {name: HoldfastQuotaNearlyFull, severity: warning, subject: prefix}
-  - {name: HoldfastSharedResourceNearlyFull, severity: warning}
+  - name: HoldfastSharedResourceNearlyFull
+    severity: warning
+    join: >-
+      topk by (job, subject) (1, label_replace(holdfast_usage_largest_ratio > bool 0, "subject", "$1", "resource", "(?:hourly-quota:)?(.*)")
+      or label_join((holdfast_usage_largest_ratio > bool 0) * on (job, instance) group_left (subject) instance:holdfast_node:info,
+      "subject", " at ", "resource", "subject"))
   - {name: HoldfastFileDescriptorsLow, severity: warning, node: true}
   - {name: HoldfastCertificateExpiring, severity: critical, node: true, edges: HoldfastEdgeProblem}
   - {name: HoldfastCertificateNotRenewed, severity: warning, node: true, edges: HoldfastEdgeProblem}
   - {name: HoldfastNodeAwaitsReadmission, severity: critical}
-  - {name: HoldfastClockSkew, severity: warning, node: true}
   - {name: HoldfastVersionsDiffer, severity: info}
   - {name: HoldfastJournalBehind, severity: warning, subject: journal}
   - {name: HoldfastBackupCheckFailed, severity: critical}
@@ -78,7 +86,7 @@ alerts:
   - {name: HoldfastRolloutWaiting, severity: warning}
   - {name: HoldfastJobTroubled, severity: warning}
 
-  # Only trends and failed scrapes have expressions of their own. Each needs a case in rules_test.yaml, or a scenario in cluster-tests/monitoring.
+  # These alerts watch what only Prometheus can see. Each needs a case in rules_test.yaml, or a scenario in cluster-tests/monitoring.
   # absent() alone would miss one lost cluster among several, so the first part compares jobs with the last day.
   - name: HoldfastMetricsAbsent
     severity: critical
@@ -137,13 +145,27 @@ alerts:
     severity: warning
     expr: >-
       instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05
-      unless on (job) max_over_time(job_subject:holdfast_condition:max{code="no_quorum"}[10m])
+      unless on (job, instance) (holdfast_replica_status{mode=~"learner|edge"}
+      and on (job) max_over_time(job_subject:holdfast_condition:max{code="no_quorum"}[10m]))
     for: 5m
     summary: More than 5% of a node's API requests fail with a server error.
     cause: Usually the node cannot reach a leader, or the data has reached `--max-data-size`. Writes over the quota of a prefix do not count.
     remedy: >-
       Set `log-level` to `debug` in the node's configuration file, which needs no restart. Look up the logged errors
       in [Error codes](errors.md).
+  # The nodes take the voters' time as correct, so only a scrape reveals that a voter's clock is wrong.
+  - name: HoldfastClockSkew
+    node: true
+    severity: warning
+    expr: >-
+      abs(holdfast_time_seconds - timestamp(holdfast_time_seconds)) > 5
+      unless on (job, instance) (instance:holdfast_node:info and on (job, subject) job_subject:holdfast_condition:max{code="clock_wrong"})
+    for: 10m
+    summary: A node's clock differs from the Prometheus server's by more than 5 seconds.
+    cause: The clock of one of the two hosts is not synchronised.
+    remedy: >-
+      Run NTP on both hosts. Consistency does not depend on it, but the expiry of certificates and tokens and the
+      timestamps in the history do.
 
 # In a panel's expression, $here expands to the label matchers for the dashboard's variables. The legend
 # defaults to the instance.

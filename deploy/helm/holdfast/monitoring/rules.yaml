@@ -7,7 +7,7 @@ groups:
       - record: job_subject:holdfast_condition:group
         expr: topk by (job, code, subject) (1, group by (job, code, subject, site) (holdfast_condition unless (holdfast_condition{code="no_quorum"} and on (job) (holdfast_raft_leader == 1 unless on (job, instance) holdfast_condition{code="no_quorum"})))) or label_replace(label_replace( group by (job) (max by (job) (holdfast_raft_known_leader) == 0 and on (job) max_over_time(holdfast_raft_leader[1d]) == 1), "code", "no_quorum", "", ""), "subject", "cluster", "", "")
       - record: job_subject:holdfast_condition:max
-        expr: label_replace(job_subject:holdfast_condition:group{site!=""} and on (job) holdfast_edges > 0 unless on (job, subject) instance:holdfast_node:info unless on (job, subject) label_replace(holdfast_learner_status, "subject", "$1", "learner", "(.*)"), "edge", "true", "", "") or on (job, code, subject) job_subject:holdfast_condition:group
+        expr: label_replace(job_subject:holdfast_condition:group and on (job) holdfast_edges > 0 unless on (job, subject) instance:holdfast_node:info unless on (job, subject) label_replace(holdfast_learner_status, "subject", "$1", "learner", "(.*)"), "edge", "true", "", "") or on (job, code, subject) job_subject:holdfast_condition:group
       - record: job_route:holdfast_http_requests:rate5m
         expr: sum by (job, route) (rate(holdfast_http_request_seconds_count{route=~"/v1/.*"}[5m]))
       - record: instance:holdfast_http_errors_per_request:ratio_rate10m
@@ -64,8 +64,17 @@ groups:
           description: Usually the node cannot reach a leader, or the data has reached `--max-data-size`. Writes over the quota of a prefix do not count.
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastrequestsfail
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}More than 5% of a node''s API requests fail with a server error.'
-        expr: ((instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05 unless on (job) max_over_time(job_subject:holdfast_condition:max{code="no_quorum"}[10m])) * on (job, instance) group_left (subject, site) instance:holdfast_node:info) or on (job, instance) (instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05 unless on (job) max_over_time(job_subject:holdfast_condition:max{code="no_quorum"}[10m]))
+        expr: ((instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05 unless on (job, instance) (holdfast_replica_status{mode=~"learner|edge"} and on (job) max_over_time(job_subject:holdfast_condition:max{code="no_quorum"}[10m]))) * on (job, instance) group_left (subject, site) instance:holdfast_node:info) or on (job, instance) (instance:holdfast_http_errors_per_request:ratio_rate10m > 0.05 unless on (job, instance) (holdfast_replica_status{mode=~"learner|edge"} and on (job) max_over_time(job_subject:holdfast_condition:max{code="no_quorum"}[10m])))
         for: 5m
+        labels:
+          severity: warning
+      - alert: HoldfastClockSkew
+        annotations:
+          description: The clock of one of the two hosts is not synchronised.
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastclockskew
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}A node''s clock differs from the Prometheus server''s by more than 5 seconds.'
+        expr: ((abs(holdfast_time_seconds - timestamp(holdfast_time_seconds)) > 5 unless on (job, instance) (instance:holdfast_node:info and on (job, subject) job_subject:holdfast_condition:max{code="clock_wrong"})) * on (job, instance) group_left (subject, site) instance:holdfast_node:info) or on (job, instance) (abs(holdfast_time_seconds - timestamp(holdfast_time_seconds)) > 5 unless on (job, instance) (instance:holdfast_node:info and on (job, subject) job_subject:holdfast_condition:max{code="clock_wrong"}))
+        for: 10m
         labels:
           severity: warning
       - alert: HoldfastWarning
@@ -177,9 +186,9 @@ groups:
         expr: |-
           (instance:holdfast_node:info * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="disk_low"})
           or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="disk_low"}))
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"disk_full|disk_failed"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"disk_full|disk_failed"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"disk_full|disk_failed", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"disk_full|disk_failed|prefixes_too_large"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"disk_full|disk_failed|prefixes_too_large"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"disk_full|disk_failed|prefixes_too_large", subject="cluster"}
         for: 30m
         labels:
           code: disk_low
@@ -209,6 +218,16 @@ groups:
         for: 10m
         labels:
           code: identity_missing
+          severity: warning
+      - alert: HoldfastEdgeProblem
+        annotations:
+          description: free some space, enlarge the disk, or narrow the site's policy
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#prefixes_too_large
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the edge has no room for the prefixes that its site has gained'
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="prefixes_too_large"})
+        for: 10m
+        labels:
+          code: prefixes_too_large
           severity: warning
       - alert: HoldfastCritical
         annotations:
@@ -376,10 +395,11 @@ groups:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#link_faulty
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a link to another running member loses messages'
         expr: |-
-          max without (edge) (job_subject:holdfast_condition:max{code="link_faulty"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable", subject="cluster"}
+          (topk by (job, subject) (1, group by (job, subject, from, to) (label_replace(holdfast_link_faulty, "subject", "$1", "to", "(.*)") or label_replace(holdfast_link_faulty, "subject", "$1", "from", "(.*)"))) * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="link_faulty"})
+          or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="link_faulty"}))
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|replication_paused|disk_failed"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|replication_paused|disk_failed"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|replication_paused|disk_failed", subject="cluster"}
         for: 5m
         labels:
           code: link_faulty
@@ -391,9 +411,9 @@ groups:
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node cannot commit writes or read the current state'
         expr: |-
           max without (edge) (job_subject:holdfast_condition:max{code="node_degraded"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|replica_stale"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|replica_stale"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|replica_stale", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty|replica_stale"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty|replica_stale"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty|replica_stale", subject="cluster"}
         for: 5m
         labels:
           code: node_degraded
@@ -437,7 +457,9 @@ groups:
           description: limit the writer with holdfast quota set --bytes-per-hour, or raise --history-bytes
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#history_nearly_full
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}history is nearly full; at 100%, undo reaches back less far than --history-age'
-        expr: max without (edge) (job_subject:holdfast_condition:max{code="history_nearly_full"})
+        expr: |-
+          (topk by (job, subject) (1, label_replace(holdfast_usage_largest_ratio > bool 0, "subject", "$1", "resource", "(?:hourly-quota:)?(.*)") or label_join((holdfast_usage_largest_ratio > bool 0) * on (job, instance) group_left (subject) instance:holdfast_node:info, "subject", " at ", "resource", "subject")) * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="history_nearly_full"})
+          or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="history_nearly_full"}))
         for: 1m
         labels:
           code: history_nearly_full
@@ -447,7 +469,9 @@ groups:
           description: wait until earlier writes are an hour old, or have an operator raise the quota
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#hourly_quota_nearly_full
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the writes under the prefix are close to their hourly quota'
-        expr: max without (edge) (job_subject:holdfast_condition:max{code="hourly_quota_nearly_full"})
+        expr: |-
+          (topk by (job, subject) (1, label_replace(holdfast_usage_largest_ratio > bool 0, "subject", "$1", "resource", "(?:hourly-quota:)?(.*)") or label_join((holdfast_usage_largest_ratio > bool 0) * on (job, instance) group_left (subject) instance:holdfast_node:info, "subject", " at ", "resource", "subject")) * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="hourly_quota_nearly_full"})
+          or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="hourly_quota_nearly_full"}))
         for: 1m
         labels:
           code: hourly_quota_nearly_full
@@ -489,7 +513,9 @@ groups:
           description: see its users with holdfast top --all, and have the largest use less, or enlarge the resource
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#resource_nearly_full
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a resource that all clients share is running short'
-        expr: max without (edge) (job_subject:holdfast_condition:max{code="resource_nearly_full"})
+        expr: |-
+          (topk by (job, subject) (1, label_replace(holdfast_usage_largest_ratio > bool 0, "subject", "$1", "resource", "(?:hourly-quota:)?(.*)") or label_join((holdfast_usage_largest_ratio > bool 0) * on (job, instance) group_left (subject) instance:holdfast_node:info, "subject", " at ", "resource", "subject")) * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="resource_nearly_full"})
+          or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="resource_nearly_full"}))
         for: 1m
         labels:
           code: resource_nearly_full
@@ -547,9 +573,9 @@ groups:
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the edge is down or cut off, although other edges of its site are connected'
         expr: |-
           max without (edge) (job_subject:holdfast_condition:max{code="edge_unreachable"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable|foreign_node|readmission_needed"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable|foreign_node|readmission_needed"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable|foreign_node|readmission_needed", subject="cluster"}
         for: 30m
         labels:
           code: edge_unreachable
@@ -591,9 +617,9 @@ groups:
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the learner has no contact with a leader'
         expr: |-
           label_replace(max without (edge) (job_subject:holdfast_condition:max{code="learner_unreachable"}), "learner", "$1", "subject", "(.*)")
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|certificate_invalid|node_refused"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|certificate_invalid|node_refused"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|certificate_invalid|node_refused", subject="cluster"}
         for: 5m
         labels:
           code: learner_unreachable
@@ -620,6 +646,9 @@ groups:
         expr: |-
           (instance:holdfast_node:info * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="not_joined"})
           or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="not_joined"}))
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"started_without_data|certificate_invalid|node_refused"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"started_without_data|certificate_invalid|node_refused"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"started_without_data|certificate_invalid|node_refused", subject="cluster"}
         for: 5m
         labels:
           code: not_joined
@@ -688,9 +717,9 @@ groups:
         expr: |-
           (instance:holdfast_node:info * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="node_not_ready"})
           or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="node_not_ready"}))
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost", subject="cluster"}
         for: 5m
         labels:
           code: node_not_ready
@@ -814,9 +843,9 @@ groups:
         expr: |-
           (instance:holdfast_node:info * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="replica_stale", edge=""})
           or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="replica_stale", edge=""}))
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty", subject="cluster"}
         for: 2m
         labels:
           code: replica_stale
@@ -828,9 +857,9 @@ groups:
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node''s replica is stale'
         expr: |-
           max without (edge) (job_subject:holdfast_condition:max{code="replica_stale", edge="true"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty", subject="cluster"}
         for: 10m
         labels:
           code: replica_stale
@@ -865,9 +894,9 @@ groups:
         expr: |-
           (instance:holdfast_node:info * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="replication_stalled"})
           or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="replication_stalled"}))
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|link_faulty|disk_failed|disk_full"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|link_faulty|disk_failed|disk_full"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|link_faulty|disk_failed|disk_full", subject="cluster"}
         for: 1m
         labels:
           code: replication_stalled
@@ -964,6 +993,16 @@ groups:
           severity: warning
       - alert: HoldfastCritical
         annotations:
+          description: upgrade the node, or restart it with --acl
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#acls_ignored
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a node of an earlier version does not enforce the cluster''s ACLs'
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="acls_ignored"})
+        for: 1m
+        labels:
+          code: acls_ignored
+          severity: critical
+      - alert: HoldfastCritical
+        annotations:
           description: give it narrower policies and roles with holdfast acl token update anonymous, and then review holdfast acl token list
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#anonymous_management
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the anonymous token has acl = "write", so any client can create tokens and read every key'
@@ -982,12 +1021,26 @@ groups:
         labels:
           code: binding_missing
           severity: warning
+      - alert: HoldfastEdgeProblem
+        annotations:
+          description: upgrade the edge, or restart it with --acl
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#edge_ignores_acls
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}anyone can read the keys on this older edge, because it runs without --acl'
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="edge_ignores_acls"})
+        for: 10m
+        labels:
+          code: edge_ignores_acls
+          severity: warning
       - alert: HoldfastWarning
         annotations:
           description: restore the node's link, repair its disk, and resume it if it is paused
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#revocations_unsaved
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node has not stored some changes of tokens or policies'
-        expr: max without (edge) (job_subject:holdfast_condition:max{code="revocations_unsaved"})
+        expr: |-
+          max without (edge) (job_subject:holdfast_condition:max{code="revocations_unsaved"})
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"disk_failed|disk_full"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"disk_failed|disk_full"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"disk_failed|disk_full", subject="cluster"}
         for: 5m
         labels:
           code: revocations_unsaved
