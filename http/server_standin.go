@@ -11,12 +11,15 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
 // StandIn responds to clients on behalf of a node that cannot start yet, and gives them the reason.
 // Until the first reason is set, it accepts no connections, so clients wait for the node.
 type StandIn struct {
 	net.Listener // the node's listener
+	// Node and Site name the node in its condition. They must be set before SetStatus is called.
+	Node, Site string
 
 	mu     sync.Mutex
 	disk   command.Disk // guarded by mu
@@ -107,13 +110,22 @@ func (s *StandIn) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	s.mu.Lock()
 	disk, why := s.disk, s.why
 	s.mu.Unlock()
+	kind := condition.NotReady
+	if disk.State.Down() {
+		kind = condition.DiskFailed
+	}
+	c := kind.At(condition.Node(s.Node, s.Site), "%s", why)
 	switch r.URL.Path {
+	case "/v1/conditions":
+		w.Header()["Content-Type"] = kindJSON
+		_ = json.NewEncoder(w).Encode(command.Conditions{Conditions: []command.Condition{c}, Node: s.Node, Partial: true})
 	case "/v1/replica/status":
 		w.Header()["Content-Type"] = kindJSON
 		_ = json.NewEncoder(w).Encode(command.ReplicaStatus{
 			Status: cmp.Or(string(disk.State), "starting"), SecondsSinceLastSuccess: -1, Staleness: -1, Damaged: []command.Corruption{}, Disk: disk.State,
 		})
 	case "/metrics":
+		fmt.Fprintf(w, "holdfast_condition{code=%q,severity=%q,site=%q,subject=%q} 1\n", c.Code, c.Severity, c.Site, c.Subject)
 		fmt.Fprintf(w, "holdfast_ready 0\nholdfast_disk_stalled_seconds %g\n", disk.Stalled.Seconds())
 		for _, state := range []command.DiskState{command.DiskStalled, command.DiskFailed} {
 			fmt.Fprintf(w, "holdfast_disk_%s %g\n", state, oneIf(state == disk.State))

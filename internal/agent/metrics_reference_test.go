@@ -25,6 +25,9 @@ lineage. To compare lineages, run ~holdfast nodes --wide~ and look at nodes that
 // metricSections lists the sections of the page. A metric belongs to the first section that has a
 // prefix of its name.
 var metricSections = []struct{ title, prefixes, note string }{
+	{"Conditions", "condition", "A voter exports the [conditions](api.md#conditions) of the whole cluster. A learner or an edge exports only those that it knows itself,\n" +
+		"so a scrape causes no traffic between sites. After 20 series with one code, the subject ~(more)~ stands for the rest.\n" +
+		"The subjects of jobs, rollouts and most backup problems are hidden unless the token also has operator read."},
 	{"Node", "node_ ready degraded link_ start_time time_ clock_ revision", ""},
 	{"Raft and leadership", "raft_ leadership_ replication_ read_index_", ""},
 	{"Replica", "replica_ damaged_", "These metrics describe the replica of the node that is scraped."},

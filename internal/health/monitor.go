@@ -139,7 +139,7 @@ func (m *Monitor) evaluate(ctx context.Context, passive bool) command.Conditions
 	if err != nil && !slices.ContainsFunc(list, func(c command.Condition) bool {
 		return c.Severity != command.SeverityNote && !condition.LinkFaulty.Is(c)
 	}) {
-		list = append(list, uncheckable("leader", err))
+		list = append(list, condition.CheckFailed.At(self, "cannot get the leader's list: %v", err))
 	}
 	m.tracker.Stamp(list, time.Now())
 	result.Conditions = condition.Leading(slices.DeleteFunc(list, func(c command.Condition) bool {
