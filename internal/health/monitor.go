@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -120,13 +121,14 @@ func (m *Monitor) evaluate(ctx context.Context, passive bool) command.Conditions
 	case passive && own.Mode != "voter", own.Status == "cut-off" && own.Edge == nil:
 		list = OfCluster(f, self, own)
 	case leader.Leader && leader.Level < command.LevelLockRules:
-		if f.Sites, _, err = m.Node.Sites(ctx); err == nil {
-			f.Edges, err = m.surveyEdges(ctx, passive)
-		}
-		list = OfCluster(f, self, own)
+		list, err = m.fromOlderNodes(ctx, passive, self, own)
 	default:
 		var theirs command.Conditions
-		if theirs, err = m.Ask(ctx, passive); err != nil {
+		if theirs, err = m.Ask(ctx, passive); errors.Is(err, command.ErrNotOnEdge) { // an older member feeds this edge
+			list, err = m.fromOlderNodes(ctx, passive, self, own)
+			list = condition.ForSite(list, me.Site)
+			break
+		} else if err != nil {
 			f.Sites, _, _ = m.Node.LocalSites() // the wait may have revealed the cause; err covers a failure
 			list = OfCluster(f, self, m.Node.ReplicaStatus())
 			break
@@ -146,6 +148,15 @@ func (m *Monitor) evaluate(ctx context.Context, passive bool) command.Conditions
 		return condition.LinkFaulty.Is(c) && time.Since(c.Since).Abs() < linkGrace
 	}))
 	return result
+}
+
+// fromOlderNodes applies the rules to the facts of nodes that keep no list.
+func (m *Monitor) fromOlderNodes(ctx context.Context, passive bool, self condition.Subject, own command.ReplicaStatus) (_ []command.Condition, err error) {
+	var f Facts
+	if f.Sites, _, err = m.Node.Sites(ctx); err == nil {
+		f.Edges, err = m.surveyEdges(ctx, passive)
+	}
+	return OfCluster(f, self, own), err
 }
 
 // asLeader returns the conditions of all nodes and features.

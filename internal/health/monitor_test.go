@@ -17,11 +17,12 @@ type observedNode struct {
 	servers  []command.Server
 	edges    []command.Edge
 	checkErr error
+	askErr   error
 	calls    int // to other nodes
 }
 
 func observe(name string) (*observedNode, *Monitor) {
-	n := &observedNode{name: name, own: command.ReplicaStatus{Running: true, Mode: "learner"}}
+	n := &observedNode{name: name, askErr: command.ErrNoLeader, own: command.ReplicaStatus{Running: true, Mode: "learner"}}
 	for i, name := range []string{"n1", "n2", "n3", "far"} {
 		n.servers = append(n.servers, command.Server{Name: name, Leader: i == 0, Voter: i < 3, Level: command.Level})
 	}
@@ -30,7 +31,7 @@ func observe(name string) (*observedNode, *Monitor) {
 		Node: n,
 		Ask: func(context.Context, bool) (command.Conditions, error) {
 			n.calls++
-			return command.Conditions{}, command.ErrNoLeader
+			return command.Conditions{}, n.askErr
 		},
 		Checks: []Check{{"jobs", func(context.Context, Facts) ([]command.Condition, error) { return nil, n.checkErr }}},
 	}
@@ -88,6 +89,9 @@ func TestMonitor_ListsOneConditionForEachProblem(t *testing.T) {
 		{"n1", "check_failed jobs", func(n *observedNode) { n.checkErr = command.ErrCorrupt }},
 		{"n2", "check_failed n2", func(*observedNode) {}},
 		{"n2", "voter_unreachable n3", func(n *observedNode) { n.servers[0].Level, n.servers[2].State = 8, down }},
+		{"e1", "voter_unreachable n3", func(n *observedNode) {
+			n.own.Edge, n.askErr, n.servers[2].State = &command.EdgeState{}, command.ErrNotOnEdge, down
+		}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n, m := observe(c.at)
