@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -159,24 +160,22 @@ func (x *exchange) visibleLineage(lineage string) string {
 // hashes. Like the functions below, it modifies a copy, because the node may share its values
 // between requests.
 func (x *exchange) visibleSites(sites []command.Site) []command.Site {
-	if x.seesEverything() {
+	if sites = condition.SitesWithoutHealth(sites); x.seesEverything() {
 		return sites
 	}
-	sites = slices.Clone(sites)
 	for i := range sites {
-		servers := slices.Clone(sites[i].Servers)
+		servers := sites[i].Servers
 		for j := range servers {
 			if servers[j].Lineage != "" { // an empty one means that the node has not reported
 				servers[j].Lineage = hidden
 			}
 		}
-		sites[i].Servers = servers
 	}
 	return sites
 }
 
 func (x *exchange) visibleReplicaStatus(s command.ReplicaStatus) command.ReplicaStatus {
-	if x.seesEverything() {
+	if s.Health = nil; x.seesEverything() {
 		return s
 	}
 	if s.UnprotectedKeys != "" {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
 const edgesPath = "/v1/edges"
@@ -47,7 +48,7 @@ func (s *Server) getEdges(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	all.Edges = orNone(slices.DeleteFunc(slices.Clone(all.Edges), func(e command.Edge) bool { return behind > 0 && e.Applied >= behind }))
+	all.Edges = orNone(slices.DeleteFunc(condition.EdgesWithoutHealth(all).Edges, func(e command.Edge) bool { return behind > 0 && e.Applied >= behind }))
 	if !x.seesEverything() {
 		for i := range all.Edges {
 			redactProblem(&all.Edges[i].Problem)

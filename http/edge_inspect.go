@@ -37,7 +37,7 @@ func (s *Server) getEdgeStatus(x *exchange) error {
 		return err
 	}
 	status := result.Status
-	status.Replica.Damaged = orNone(status.Replica.Damaged)
+	status.Edge.Health, status.Replica.Damaged = nil, orNone(status.Replica.Damaged)
 	if status.Replica = x.visibleReplicaStatus(status.Replica); !x.seesEverything() {
 		redactProblem(&status.Edge.Problem)
 	}

@@ -161,6 +161,14 @@ func (n *Node) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 // settings for as long as the counter stays the same.
 func (n *Node) SettingsChanged() uint64 { return n.parts.State.SettingsChanged() }
 
+// Leading returns the time for which this node has been the leader, or 0 if it does not lead.
+func (n *Node) Leading() time.Duration {
+	if term := n.stack.Cluster.Tenure(); term != nil {
+		return n.Clock().Monotonic() - term.Since
+	}
+	return 0
+}
+
 // Clock returns the clock by which the node measures leases and staleness.
 func (n *Node) Clock() Clock { return n.env.Cfg.Clock }
 
@@ -185,3 +193,8 @@ func (n *Node) DroppedNodes() []string {
 
 // FencedNodes returns the value of command.ReplicaStatus.FencedNodes, if this node leads.
 func (n *Node) FencedNodes() (names []string) { return n.stack.Rollbacks.FencedNodes() }
+
+// ReportHealth keeps the leader informed of the result of own, until ctx is done.
+func (n *Node) ReportHealth(ctx context.Context, own func() command.NodeHealth) {
+	n.stack.HealthReports.Run(ctx, own)
+}

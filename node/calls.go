@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
@@ -89,6 +90,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return core.Serve(req, func(r core.Report) ([]byte, error) { return n.stack.Prober.AnswerProbe(ctx, from.ID, r) })
 	case core.MethodCompactProbe:
 		return n.stack.Prober.AnswerCompactProbe(ctx, from.ID, req)
+	case core.MethodReportHealth:
+		return nil, n.stack.HealthReports.Receive(from.ID, req)
 	case core.MethodHello:
 		return core.Serve(req, func(c membership.Candidate) ([]byte, error) { return json.Marshal(n.stack.Joiner.Hello(c)) })
 	case core.MethodPromise:
@@ -105,7 +108,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return json.Marshal(n.stack.Peers.AnswerPing(ctx, from, q))
 	case core.MethodSites:
 		sites, revision, err := n.stack.Reporter.LeaderSites()
-		return core.EncodeResult(status.SitesAnswer{Sites: sites, Revision: revision}, err)
+		return core.EncodeResult(status.SitesAnswer{Sites: condition.SitesWithoutHealth(sites), Revision: revision}, err)
 	case core.MethodFetch:
 		return nil, n.stack.Transfers.Fetch(ctx, from.ID, string(req) == replica.JournalsCanWaitFlag)
 	case core.MethodOfferLineage:
@@ -134,6 +137,10 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return json.Marshal(n.stack.Sessions.GatherWaiters(ctx))
 	case core.MethodHealth:
 		return core.EncodeResult(n.stack.Health.LeaderHealth())
+	case core.MethodConditions:
+		return core.AnswerWith(ctx, req, func(ctx context.Context, passive bool) ([]command.Condition, error) {
+			return n.answerConditions(ctx, from, passive)
+		})
 	case core.MethodHandover:
 		return n.stack.Handover.AnswerHandover(ctx, req)
 	case core.MethodRemove:
@@ -209,6 +216,6 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 			return n.stack.LocalLog.AnswerTail(t)
 		})
 	default:
-		return nil, fmt.Errorf("this version of holdfast does not support peer method %d", method)
+		return nil, fmt.Errorf("this version of holdfast %s %d", command.UnsupportedMethod, method)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -122,11 +120,4 @@ func (r *nodeRun) revocationsProblem() string {
 		return fmt.Sprintf("it cannot record revocations (%v), so after a restart it %s", *err, command.MayAcceptDeletedToken)
 	}
 	return ""
-}
-
-// memberProblem returns a member's command.ReplicaStatus.Problem.
-func (r *nodeRun) memberProblem() string {
-	dir := r.cfg.DataDir
-	problems := []string{r.revocationsProblem(), r.portProblem(), r.asideFiles.problem(dir, setAsideProblem), r.room.problem(dir, r.roomProblem), r.backupWatch.result()}
-	return strings.Join(slices.DeleteFunc(problems, func(s string) bool { return s == "" }), "; ")
 }

@@ -17,9 +17,7 @@ type apiNode struct {
 	replica      *readreplica.Replica
 	certificates *certificates    // nil without TLS
 	clock        *homeclock.Clock // nil on a voter or a spare
-	problem      func() string
-	explain      func(command.NodeStatus) command.NodeStatus
-	safeguards   func() map[string]bool
+	run          *nodeRun
 	rejected     interface {
 		ForeignNodes() []command.ForeignNode
 		Rival() (command.Rival, bool)
@@ -31,13 +29,13 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 }
 
 func (s apiNode) Status() command.NodeStatus {
-	return s.explain(s.certificates.explainStatus(s.Node.Status()))
+	return s.run.explainJoinOnly(s.certificates.explainStatus(s.Node.Status()))
 }
 
 func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
-	status.Refused, status.Safeguards = s.RefusedBecause(), s.safeguards()
-	status.ClockProblem, status.Problem = s.clock.Problem(), s.problem()
+	status.Refused, status.Safeguards = s.RefusedBecause(), s.run.safeguards()
+	status.ClockProblem, status.Problem = s.clock.Problem(), s.run.memberProblem()
 	status.DroppedNodes, status.FencedNodes = s.DroppedNodes(), s.FencedNodes()
 	if r, ok := s.rejected.Rival(); ok {
 		status.Rival = &r
@@ -49,6 +47,7 @@ func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 		tls := s.certificates.state()
 		status.TLS, status.Degraded = &tls, s.certificates.explain(status.Degraded)
 	}
+	status.Health = s.run.memberHealth(&status, s.Status())
 	return status
 }
 

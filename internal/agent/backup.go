@@ -5,25 +5,16 @@ import (
 	"net"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
-// backupWatchPeriod is how often a voter from holdfast init calls backupProblem.
-const backupWatchPeriod = time.Second
-
-// watchBackup keeps r.backupWatch current until the run ends. A single voter sends no reports, so the
-// first request for its status would otherwise get an outdated result.
-func (r *nodeRun) watchBackup() {
-	for r.cfg.ACL.Initial != nil && retry.Sleep(r.ctx, backupWatchPeriod) {
-		r.backupWatch.problem(r.cfg.DataDir, r.backupProblem)
+// initialBackupFaults returns the conditions of the backup that a voter from holdfast init expects.
+func (r *nodeRun) initialBackupFaults() []command.Condition {
+	if r.cfg.ACL.Initial == nil {
+		return nil
 	}
-}
-
-// backupProblem returns command.BackupNotResumed, command.BackupOnDataDisk or "".
-func (r *nodeRun) backupProblem(dataDir string) string {
 	var (
 		settings command.BackupSettings
 		dropped  bool
@@ -44,11 +35,11 @@ func (r *nodeRun) backupProblem(dataDir string) string {
 	switch {
 	case d == nil || err != nil: // an unreadable state is reported elsewhere
 	case dropped && r.cfg.ACL.Initial.Backup != nil:
-		return command.BackupNotResumed
-	case backsUpToOwnDisk(d.state.Members(), settings.To, dataDir):
-		return command.BackupOnDataDisk
+		return raise(condition.BackupNotResumed, condition.Cluster, command.BackupNotResumed)
+	case backsUpToOwnDisk(d.state.Members(), settings.To, r.cfg.DataDir):
+		return raise(condition.BackupOnDataDisk, condition.Cluster, command.BackupOnDataDisk)
 	}
-	return ""
+	return nil
 }
 
 // backsUpToOwnDisk reports whether a cluster's only member has the backup location on the file system

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/docs"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -170,15 +170,16 @@ func (r *edgeRun) newEdge() error {
 		Self:       command.EdgeRecord{ID: self.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, HTTP: self.HTTPAddr, Version: self.Version},
 		Datacenter: cfg.Datacenter, Join: cfg.Join, Known: r.known, Replica: r.replica,
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
-		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
+		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Faults: r.hostFaults, Health: r.hostHealth,
 		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings, SetAside: r.setLossAside,
 		KeepReplica: func() { keepReplica(r.log, r.replica.Path()) }, SetAsideFiles: r.serveSetAside,
 		RecentLog: r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
 		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, HomeClock: r.clock(), Clock: r.host.Clock, Log: r.log,
 	})
+	r.monitor = &health.Monitor{Node: apiEdge{r.edge, r}, Ask: r.askUpstream}
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Edges: r.edge, Edge: r.edge, Logins: r.edge, Reports: r.edge, HoldBack: r.edge.HoldBack,
+		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Edges: r.edge, Edge: r.edge, Conditions: r.monitor, Logins: r.edge, Reports: r.edge, HoldBack: r.edge.HoldBack,
 		Access: r.clientAccess(), ACL: r.acl(func() (command.View, error) { return r.replica.View() }), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI,
 		Metrics: slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, apiEdge{r.edge, r})
@@ -195,10 +196,13 @@ func (r *edgeRun) serve() {
 			return info.Cluster, info.Members
 		})
 	})
+	r.dirFaults.start(r.ctx, resourceWatchPeriod, r.edgeDirFaults)
+	r.resources.start(r.ctx, resourceWatchPeriod, r.scarceResources)
 	following, stopFollowing := context.WithCancel(context.Background())
 	followed, served := make(chan error, 1), make(chan error, 1)
 	r.background.Go(func() { followed <- r.edge.Run(following) })
 	defer stopFollowing()
+	r.background.Go(func() { r.monitor.Run(r.ctx) })
 	go func() { served <- r.api.Serve(r.clients.Release()) }()
 	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role, "http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
 	if r.host.Serving != nil {
@@ -246,56 +250,6 @@ func (r *edgeRun) saveSiblings(records []command.EdgeRecord) {
 	}
 }
 
-// problem implements edge.Config.Problem.
-func (r *edgeRun) problem() string {
-	fault, aside := r.hostProblem(), setAsideProblem(r.cfg.DataDir)
-	switch {
-	case aside != "" && fault != "": // an upstream shortens a long report
-		return "a file " + command.MayHaveLostChanges + ": run holdfast nodes collect; " + fault
-	case aside != "":
-		return aside + ", even under prefixes withdrawn since; run holdfast nodes collect"
-	case fault == "" && r.replica.LacksRoomForSync():
-		return command.NoRoomForCopy
-	}
-	return fault
-}
-
-// hostProblem returns the most serious fault of the edge's identity, certificate, ports or clock, or "".
-func (r *edgeRun) hostProblem() string {
-	if r.identityUnsaved && datadir.LacksIdentity(r.cfg.DataDir) {
-		return datadir.IdentityFile + " is missing or corrupt; the edge restores it from its replica when it next starts on a writable disk"
-	}
-	if _, err := os.Stat(filepath.Join(r.cfg.DataDir, datadir.IdentityFile)); errors.Is(err, fs.ErrNotExist) {
-		if _, err := datadir.ReadIdentity(r.cfg.DataDir); err == nil {
-			return datadir.IdentityFile + " is missing; the edge restores it from its spare copy when it next starts on a writable disk"
-		}
-		const text = "the data directory has been deleted or unmounted; the edge will lose its data and identity when it stops"
-		if !r.vanished.Swap(true) {
-			r.log.Error(text, "data-dir", r.cfg.DataDir)
-		}
-		return text
-	}
-	if r.certificates != nil {
-		if s := r.certificates.keeper.State(); s.Invalid {
-			return s.Problem
-		} else if s.Problem != "" && !r.certificates.present() {
-			return "it has no certificate: " + s.Problem
-		} else if s.Problem != "" {
-			return "its certificate cannot be renewed: " + s.Problem
-		}
-	}
-	if problem := r.portProblem(); problem != "" {
-		return problem
-	}
-	if problem := r.clock().Problem(); problem != "" {
-		return problem
-	}
-	if r.cfg.TLS.HasSecret() {
-		return secretAtEdgeWarning
-	}
-	return ""
-}
-
 // enforcePeerRules closes the edge's connections that --allow-nodes or the cluster's TLS setting no
 // longer allow. It returns when the run ends.
 func (r *edgeRun) enforcePeerRules(conns *peerConns) {
@@ -320,6 +274,7 @@ func (a apiEdge) Status() command.NodeStatus {
 
 func (a apiEdge) ReplicaStatus() command.ReplicaStatus {
 	status := a.Edge.ReplicaStatus()
+	status.Health.Conditions = slices.Concat(status.Health.Conditions, a.run.dirFaults.result(), a.run.settingFaults(), a.run.resources.result())
 	status.ClockProblem, status.Problem = a.run.clock().Problem(), a.run.portProblem()
 	if c := a.run.certificates; c != nil {
 		status.TLS, status.Degraded = new(c.state()), c.explain(status.Degraded)

@@ -57,9 +57,13 @@ func (r *nodeRun) formOnlyOnce() error {
 	return nil
 }
 
+func (r *nodeRun) startedWithoutData() bool {
+	return r.joinOnly != nil && r.state.Head().Cluster.ID == ""
+}
+
 // explainJoinOnly adds command.StartedWithoutData to the status of a voter that waits because of r.joinOnly.
 func (r *nodeRun) explainJoinOnly(s command.NodeStatus) command.NodeStatus {
-	if r.joinOnly != nil && s.NotReadyBecause != "" && r.state.Head().Cluster.ID == "" {
+	if s.NotReadyBecause != "" && r.startedWithoutData() {
 		s.NotReadyBecause = command.StartedWithoutData + "; " + s.NotReadyBecause
 	}
 	return s

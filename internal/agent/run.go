@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/backup"
+	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/share"
@@ -157,8 +158,9 @@ type nodeRun struct {
 	readOnly error
 	// joinOnly is the reason why the node ignores BootstrapExpect (see formed.go), or nil.
 	joinOnly error
-	// asideFiles finds the set-aside files of a member, room calls roomProblem, and backupWatch calls backupProblem.
-	asideFiles, room, backupWatch dirWatch
+	// dirFaults has the conditions of the data directory, and resources those of scarceResources.
+	dirFaults, resources hostWatch
+	front                apiNode // set on a member
 	// replacementTooLarge is set while a read-only run waits for disk space.
 	replacementTooLarge atomic.Bool
 
@@ -191,6 +193,8 @@ type nodeRun struct {
 	backups      *backup.Service
 	jobs         *jobs.Manager
 	edges        *edge.MemberServer
+	monitor      *health.Monitor
+	rejections   health.Rejections
 	api          *http.Server
 	background   sync.WaitGroup // background goroutines of this run
 }
@@ -231,6 +235,7 @@ func (r *nodeRun) listenForClients() error {
 		listeners = append(listeners, &tlsListener{l, conf, &r.recovery.clientCA})
 	}
 	r.clients = &standIn{StandIn: http.NewStandIn(merge(listeners)), waiting: r.host.Waiting}
+	r.clients.Node, r.clients.Site = r.cfg.Node, r.cfg.Site
 	r.closers = append(r.closers, func() { _ = r.clients.Close() })
 	r.startup = &startup{ctx: r.ctx, cfg: r.cfg, log: r.log, clients: r.clients}
 	if !r.startup.backOff(r.recovery) {
@@ -302,6 +307,7 @@ func (r *nodeRun) configureNode() error {
 		OnceBytes: cfg.OnceBytes, SessionBytes: cfg.SessionBytes, Meter: &share.Meter{},
 		OwnCA: cfg.TLS.Mode == TLSAuto, TrustedCAs: r.certificates.caFingerprints, RepeatDeletions: acl.RepeatDeletions, CheckSeed: r.checkVoterTLS,
 		MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.memberProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
+		Conditions: r.leaderConditions, Rejected: r.rejections.Note,
 		SetAside: func(ctx context.Context, after uint64) error {
 			// A voter must not wait for a leader, whose election may depend on its repair.
 			return r.startup.setAside(ctx, r.state, after, !cfg.Role.MayVote(), r.node.ReportWitness)
@@ -453,14 +459,16 @@ func (r *nodeRun) newNode() (err error) {
 	r.certifyFromState()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
-	front := apiNode{n, r.replica, r.certificates, r.clock(), r.memberProblem, r.explainJoinOnly, r.safeguards, r.transport}
+	front := apiNode{n, r.replica, r.certificates, r.clock(), r, r.transport}
+	r.front = front
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
-	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))
+	r.monitor = &health.Monitor{Node: front, Ask: n.AskConditions, Checks: r.healthChecks()}
+	r.edges = edge.NewMemberServer(feedingMember{front, r.monitor}, r.log.Named("edges"))
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Rollouts: n, Lockouts: n, Logins: n, Edges: front, Reports: n, HoldBack: front.replica.HoldBack, Quotas: r.state.Quotas, Dial: r.host.Dial,
-		Meter: r.nodeConfig.Meter, Usage: n, Strict: r.cfg.Strict,
+		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Rollouts: n, Lockouts: n, Logins: n, Edges: monitoredEdges{front, r.monitor}, Reports: n, HoldBack: front.replica.HoldBack, Quotas: r.state.Quotas, Dial: r.host.Dial,
+		Meter: r.nodeConfig.Meter, Usage: n, Conditions: r.monitor, Strict: r.cfg.Strict,
 		Access: r.clientAccess(), ACL: r.acl(r.state.View), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), rolloutMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, front)
 	return nil
@@ -504,7 +512,10 @@ func (r *nodeRun) serve(watch func() error) {
 	r.background.Go(r.enforceNodeRanges)
 	r.background.Go(r.watchACLBootstrap)
 	r.background.Go(r.recordFormation)
-	r.background.Go(r.watchBackup)
+	r.dirFaults.start(r.ctx, dirWatchPeriod, r.memberDirFaults)
+	r.resources.start(r.ctx, resourceWatchPeriod, r.scarceResources)
+	r.background.Go(func() { r.node.ReportHealth(r.ctx, r.memberReport) })
+	r.background.Go(func() { r.monitor.Run(r.ctx) })
 	r.background.Go(r.refreshOverrides)
 	r.background.Go(func() { r.jobs.Run(r.ctx) })
 	r.background.Go(func() { r.edges.Run(r.ctx) })
@@ -727,7 +738,7 @@ func (r *nodeRun) openTransport() (*transport.Transport, error) {
 	cfg := r.cfg
 	listen, dial := r.peerNetwork()
 	tr, err := transport.Listen(transport.Config{
-		Listen: cfg.Raft, Advertise: cfg.AdvertiseRaft, Listener: listen, Dial: dial, Node: r.info, Edges: r.serveEdge,
+		Listen: cfg.Raft, Advertise: cfg.AdvertiseRaft, Listener: listen, Dial: dial, Node: r.info, Edges: r.serveEdge, Rejected: r.rejections.Note,
 		CopyRate: cfg.CatchUpRate, WANRate: cfg.WANRate, Log: r.log.Named("transport"),
 	})
 	if err != nil {

@@ -36,7 +36,12 @@ var (
 		Code: "disk_low", Severity: command.SeverityWarning, Area: "disks", Alert: "HoldfastDiskFilling", For: 30 * time.Minute,
 		Summary:     "the node is running out of disk space",
 		Remedy:      "free some space, or enlarge the disk",
-		ExplainedBy: []*Kind{DiskFull, DiskFailed},
+		ExplainedBy: []*Kind{DiskFull, DiskFailed, PrefixesTooLarge},
+	})
+	PrefixesTooLarge = ofNode(Kind{
+		Code: "prefixes_too_large", Severity: command.SeverityWarning, Area: "disks", Alert: "HoldfastEdgeProblem", For: 10 * time.Minute, Private: true,
+		Summary: "the edge has no room for the prefixes that its site has gained",
+		Remedy:  "free some space, enlarge the disk, or narrow the site's policy",
 	})
 	DiskSlow = ofNode(Kind{
 		Code: "disk_slow", Severity: command.SeverityWarning, Area: "disks", Alert: "HoldfastDiskSlow", For: 5 * time.Minute,
@@ -139,8 +144,9 @@ var (
 	})
 	RevocationsUnsaved = ofNode(Kind{
 		Code: "revocations_unsaved", Severity: command.SeverityWarning, Area: "access",
-		Summary: "the node has not stored some changes of tokens or policies",
-		Remedy:  "restore the node's link, repair its disk, and resume it if it is paused",
+		Summary:     "the node has not stored some changes of tokens or policies",
+		Remedy:      "restore the node's link, repair its disk, and resume it if it is paused",
+		ExplainedBy: []*Kind{DiskFailed, DiskFull},
 	})
 	ACLsIgnored = declare(Kind{
 		Code: "acls_ignored", Severity: command.SeverityCritical, Area: "access",

@@ -19,7 +19,7 @@ var olderTexts = []struct {
 	{command.MayAcceptDeletedToken, RevocationsUnsaved},
 	{command.MayHaveLostChanges, ChangesSetAside},
 	{command.EdgeKeepsLostPrefixes, PrefixesLost},
-	{command.IgnoresACLs, ACLsIgnored},
+	{command.IgnoresACLs, EdgeIgnoresACLs},
 	{command.NoRoom, DiskLow},
 	{command.BackupNotResumed, BackupNotResumed},
 	{command.BackupOnDataDisk, BackupOnDataDisk},
@@ -43,3 +43,9 @@ func OfOlderNode(self Subject, problem, reason string) (list []command.Condition
 
 // OlderEdgeIgnoresACLs reports whether an edge's Problem says that it runs without --acl.
 func OlderEdgeIgnoresACLs(problem string) bool { return strings.Contains(problem, command.IgnoresACLs) }
+
+// DivergedReason is the reason that a diverged member gives for being degraded. Older leaders match it, so it must not change.
+const DivergedReason = "its replica has diverged from the leader's"
+
+// OlderMemberDiverged reports whether a member's reason for being degraded says that its replica has diverged.
+func OlderMemberDiverged(degraded string) bool { return degraded == DivergedReason }

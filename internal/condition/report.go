@@ -126,6 +126,35 @@ func Accept(h *command.NodeHealth, from Subject, isMember bool, now time.Time) *
 	return h
 }
 
+// Settings returns a report without its conditions, for a node that may no longer have them. h may be nil.
+func Settings(h *command.NodeHealth) *command.NodeHealth {
+	if h == nil {
+		return nil
+	}
+	return &command.NodeHealth{Safeguards: h.Safeguards, TLS: h.TLS}
+}
+
+// SitesWithoutHealth returns a copy of sites without the members' reports, which only the leader needs.
+func SitesWithoutHealth(sites []command.Site) []command.Site {
+	sites = slices.Clone(sites)
+	for i := range sites {
+		sites[i].Servers = slices.Clone(sites[i].Servers)
+		for j := range sites[i].Servers {
+			sites[i].Servers[j].Health = nil
+		}
+	}
+	return sites
+}
+
+// EdgesWithoutHealth is like [SitesWithoutHealth], for edges.
+func EdgesWithoutHealth(all command.Edges) command.Edges {
+	all.Edges = slices.Clone(all.Edges)
+	for i := range all.Edges {
+		all.Edges[i].Health = nil
+	}
+	return all
+}
+
 func firstReported[T any](list []T) []T { return list[:min(len(list), maxReported)] }
 
 func shortenAll(names []string) (short []string) {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/sitereport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -59,8 +60,10 @@ type Config struct {
 	KeepReplica func()
 	// SetAsideFiles serves an operator's request for the files of SetAside and KeepReplica.
 	SetAsideFiles func(command.SetAsideRequest) (command.SetAsideFiles, error)
-	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
-	Problem func() string
+	// Faults returns the conditions of the host that command.EdgeReport.Problem describes, and Health the rest
+	// of the host's part in the edge's report. Both may be nil.
+	Faults func() []command.Condition
+	Health func() command.NodeHealth
 	// ReplicaStatus returns the status that the edge's HTTP API serves, and RecentLog up to n of the last
 	// lines of its log. They answer the inquiries of operators at home.
 	ReplicaStatus func() command.ReplicaStatus
@@ -123,6 +126,8 @@ type Edge struct {
 	stop context.CancelFunc
 
 	heard heardLocks
+
+	conditions condition.Outbox
 }
 
 // New returns an Edge that serves reads from its replica. It connects to nothing until Run is called.

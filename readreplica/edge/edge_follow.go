@@ -545,9 +545,10 @@ func (e *Edge) isStalled() bool {
 // report returns the report for a request that is about to be sent. It must not be older than the last
 // response, because the upstream takes it as proof that the siblings were alive then.
 func (f *follower) report() report {
-	if f.paused {
-		return report{Problem: f.problem(), Paused: true}
+	r := f.ownReport()
+	if r.Paused = f.paused; !r.Paused {
+		f.fed = f.server.fed()
+		r.Fed, r.InOrder = f.fed, f.relay.hasOlderSibling()
 	}
-	f.fed = f.server.fed()
-	return report{Problem: f.problem(), Fed: f.fed, InOrder: f.relay.hasOlderSibling()}
+	return r
 }

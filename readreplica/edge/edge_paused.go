@@ -60,8 +60,15 @@ func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 		period = siblingWait
 	}
 	f := &follower{Edge: e, from: u, paused: true}
+	var sent *command.NodeHealth
 	for {
-		digest, err := u.link.Call(ctx, methodReport, bytesutil.MustJSON(f.report()), 0)
+		r := f.report()
+		if r.Health == sent {
+			r.Health = nil
+		} else {
+			sent = r.Health
+		}
+		digest, err := u.link.Call(ctx, methodReport, bytesutil.MustJSON(r), 0)
 		if err == nil && !bytes.Equal(digest, binary.BigEndian.AppendUint64(nil, e.cfg.Replica.State().Catalog.Digest())) {
 			err = f.refreshCatalog(ctx, 0)
 		}

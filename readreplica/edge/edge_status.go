@@ -97,53 +97,6 @@ const rolledBackReason = "this edge serves changes that the cluster lost in a ro
 // cannotRecordReason describes an edge whose disk does not even take revocations.
 const cannotRecordReason = "this edge cannot record revocations, so after a restart it may serve a withdrawn prefix and " + command.MayAcceptDeletedToken
 
-// needsSetAsideSpace reports whether the edge lacks disk space that its set-aside files would free. Until a
-// repair ends, such a file may be only a second name of the replica.
-func (e *Edge) needsSetAsideSpace() bool {
-	cramped := e.status.diskState() == command.DiskFull || e.roomForPrefixes.Problem() != nil
-	return cramped && e.cfg.Replica.Corruptions() == nil && e.cfg.Problem != nil && strings.Contains(e.cfg.Problem(), command.MayHaveLostChanges)
-}
-
-// problem returns the most serious fault of this edge itself, or "".
-func (e *Edge) problem() string {
-	text := e.status.writeProblem()
-	if err := e.cfg.Replica.Corruptions(); err != nil && text == "" {
-		text = err.Error()
-	} else if err != nil {
-		text = "the replica is corrupt; " + text
-	}
-	if text != "" && e.cfg.Replica.HasWithdrawnKeys() {
-		text = "withdrawn keys are not erased yet; " + text
-	}
-	if text != "" && e.keepsLostPrefixes.Load() {
-		text = command.EdgeKeepsLostPrefixes + "; " + text // the remedy would not fit as well
-	}
-	if text != "" && e.cfg.Replica.MayForgetRevocations() {
-		text = cannotRecordReason + "; " + text // an upstream shortens a long report
-	}
-	if e.keepsLostPrefixes.Load() {
-		text = cmp.Or(text, e.lostPrefixesReason())
-	}
-	if e.rolledBack.Load() {
-		text = cmp.Or(text, rolledBackReason)
-	}
-	if err := e.roomForPrefixes.Problem(); err != nil {
-		text = cmp.Or(text, err.Error())
-	}
-	if e.cfg.Replica.HasWithdrawnKeys() {
-		text = cmp.Or(text, noRoomToErase)
-	}
-	if text == "" && e.cfg.Problem != nil {
-		text = e.cfg.Problem()
-	} else if e.needsSetAsideSpace() {
-		text = "a set-aside file takes disk space, so run holdfast nodes collect --delete; " + text
-	}
-	if e.historyWaits.Load() {
-		text = cmp.Or(text, noRoomForHistory)
-	}
-	return text
-}
-
 // degraded returns the reasons why the edge cannot write, or cannot read all of the current state, or "".
 func (e *Edge) degraded() string {
 	var reasons []string
@@ -162,12 +115,12 @@ func (e *Edge) degraded() string {
 	if corruption := e.cfg.Replica.Corruptions(); corruption != nil {
 		reasons = append(reasons, corruption.Error())
 	} else if e.cfg.Replica.HasOmissions() || e.cfg.Replica.State().HasLostEntries() {
-		reasons = append(reasons, "the disk had no room for some changes of tokens or policies, so the requests that need them fail until this edge has a link")
+		reasons = append(reasons, omissionsReason)
 	}
 	if len(reasons) > 0 && e.cfg.Replica.MayForgetRevocations() {
 		reasons = append(reasons, cannotRecordReason)
 	} else if e.cfg.Replica.MayHaveLostRevocations() {
-		reasons = append(reasons, "replica.unstored was corrupt, so this edge may serve a withdrawn prefix and "+command.MayAcceptDeletedToken)
+		reasons = append(reasons, lostRevocationsReason)
 	}
 	return strings.Join(reasons, "; ")
 }
@@ -227,7 +180,7 @@ func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 	s := command.ReplicaStatus{
 		Running: !e.Paused(), Mode: string(command.RoleEdge), SecondsSinceLastSuccess: -1, Staleness: -1,
 		Applied: state.Head.Revision, AppliedIndex: state.Head.Revision, HistoryFrom: e.cfg.Replica.HistoryFrom(), Disk: e.diskState(), Degraded: e.degraded(),
-		Edge: &command.EdgeState{Subset: state.Served(), Path: r.Path},
+		Edge: &command.EdgeState{Subset: state.Served(), Path: r.Path}, Health: &command.NodeHealth{Conditions: e.localConditions()},
 	}
 	if state.Head.Lineage != (command.Lineage{}) {
 		s.Lineage = hex.EncodeToString(state.Head.Lineage[:])
@@ -299,7 +252,12 @@ func (e *Edge) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	if ok {
 		return sites, revision, nil
 	}
-	info := e.cluster()
+	return e.LocalSites()
+}
+
+// LocalSites is like Sites, but contacts no other node.
+func (e *Edge) LocalSites() (sites []command.Site, revision uint64, _ error) {
+	info, revision := e.cluster(), e.cfg.Replica.State().Head.MembersRevision
 	home := info.Cluster.HomeSite
 	slices.SortFunc(info.Members, func(a, b command.Member) int { // the home site comes first, as on a member
 		return cmp.Or(cmp.Compare(flags(a.Site != home), flags(b.Site != home)), cmp.Compare(a.Site, b.Site), cmp.Compare(a.Name, b.Name))

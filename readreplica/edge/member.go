@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/sitereport"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/valueschema"
@@ -221,17 +222,20 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 	switch q.Kind {
 	case querySites:
 		sites, _, err := m.member.Sites(ctx)
-		return toJSON(sites, err)
+		return toJSON(condition.SitesWithoutHealth(sites), err)
 	case queryReplicas:
 		return toJSON(m.member.Replicas(ctx))
 	case queryHealth:
 		return toJSON(m.member.Health(ctx))
+	case queryConditions:
+		return toJSON(m.conditions(ctx, site))
 	case queryLag:
 		return toJSON(m.member.LagHistory(ctx), nil)
 	case queryTime:
 		return toJSON(m.member.HomeTime(ctx))
 	case queryEdges:
-		return toJSON(m.member.Edges(ctx, q.Arg))
+		all, err := m.member.Edges(ctx, q.Arg)
+		return toJSON(condition.EdgesWithoutHealth(all), err)
 	case queryLogin:
 		l, err := fromJSON[command.Login]([]byte(q.Arg), nil)
 		if err != nil {

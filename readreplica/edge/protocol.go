@@ -145,6 +145,8 @@ type report struct {
 	Problem string    `json:",omitempty"`
 	Paused  bool      `json:",omitempty"`
 	Fed     []fedEdge `json:",omitempty"`
+	// Health is nil if the edge is older, or if it is paused and has already sent the same on this link.
+	Health *command.NodeHealth `json:",omitempty"`
 	// InOrder asks for no shortcuts, because the edge could not pass them on to an older sibling.
 	InOrder bool `json:",omitempty"`
 }
@@ -158,6 +160,8 @@ type fedEdge struct {
 	Applied uint64 `json:",omitempty"`
 	Problem string `json:",omitempty"`
 	Paused  bool   `json:",omitempty"`
+	// Health is nil if the edge, or a relay in between, is older.
+	Health *command.NodeHealth `json:",omitempty"`
 	// Cloned is set if the relay has seen two hosts with the edge's ID. The edge then counts as behind.
 	Cloned bool `json:",omitempty"`
 	// Host describes the edge's process, and Link is a random number that identifies its current link.
@@ -187,16 +191,17 @@ type query struct {
 
 // The kinds of queries, with their arguments and results.
 const (
-	querySites    = "sites"    // nothing -> []command.Site
-	queryReplicas = "replicas" // nothing -> []command.Replica
-	queryHealth   = "health"   // nothing -> command.Health
-	queryLag      = "lag"      // nothing -> command.LagHistory
-	queryTime     = "time"     // nothing -> the time on the leader's clock
-	queryEdges    = "edges"    // site pattern -> command.Edges
-	queryLogin    = "login"    // command.Login as JSON -> the leader's response
-	queryWitness  = "witness"  // command.Witness as JSON -> null
-	queryValidate = "validate" // validation as JSON -> whether a schema may apply
-	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
+	querySites      = "sites"      // nothing -> []command.Site
+	queryReplicas   = "replicas"   // nothing -> []command.Replica
+	queryHealth     = "health"     // nothing -> command.Health
+	queryLag        = "lag"        // nothing -> command.LagHistory
+	queryTime       = "time"       // nothing -> the time on the leader's clock
+	queryEdges      = "edges"      // site pattern -> command.Edges
+	queryLogin      = "login"      // command.Login as JSON -> the leader's response
+	queryWitness    = "witness"    // command.Witness as JSON -> null
+	queryConditions = "conditions" // nothing -> command.Conditions
+	queryValidate   = "validate"   // validation as JSON -> whether a schema may apply
+	querySession    = "session"    // session ID -> null, or command.ErrOutsideSubset
 
 	querySendReports = "report"  // sitereport.Message as JSON -> sitereport.Response
 	queryListReports = "reports" // prefix -> []command.SiteReport

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -144,7 +144,7 @@ func (ss *session) trackReport(r *report) error {
 	defer o.view.Close()
 	ss.track(ss, r, o.catalog)
 	ss.inOrder.Store(r.InOrder)
-	if strings.Contains(r.Problem, command.IgnoresACLs) {
+	if condition.OlderEdgeIgnoresACLs(r.Problem) {
 		ss.ignoresACLs.Store(true)
 	}
 	return ss.checkEnforces(o)

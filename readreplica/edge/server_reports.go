@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -76,7 +77,7 @@ func (s *Server) HasEdges() bool {
 // sighting returns the status of the edge that has the given links.
 func (s *Server) sighting(links []tracked) command.EdgeSighting {
 	t, now := currentOf(links), time.Now()
-	r := command.EdgeReport{ID: t.id, State: command.EdgeCatchingUp, Upstream: t.upstream, LastContact: seconds(t.silence()), Staleness: -1, Problem: t.problem, TLS: t.tls}
+	r := command.EdgeReport{ID: t.id, State: command.EdgeCatchingUp, Upstream: t.upstream, LastContact: seconds(t.silence()), Staleness: -1, Problem: t.problem, Health: t.health, TLS: t.tls}
 	r.Older = t.host.Process == "" // older edges neither send it nor pass it on
 	var level bool
 	r.Applied, level = s.source.applied(t.site, t.progress)
@@ -85,7 +86,7 @@ func (s *Server) sighting(links []tracked) command.EdgeSighting {
 	}
 	switch {
 	case !t.isOpen():
-		r.State = command.EdgeUnreachable
+		r.State, r.Health = command.EdgeUnreachable, condition.Settings(r.Health)
 	case t.paused:
 		r.State = command.EdgePaused
 	case level || r.Staleness >= 0 && r.Staleness < silentAfter.Seconds():
@@ -124,7 +125,7 @@ func (s *Server) fed() (edges []fedEdge) {
 		if !t.isOpen() {
 			continue
 		}
-		e := fedEdge{Name: t.name, ID: id, Upstream: t.upstream, Problem: t.problem, Paused: t.paused, Host: t.host, Link: t.link, TLS: t.tls}
+		e := fedEdge{Name: t.name, ID: id, Upstream: t.upstream, Problem: t.problem, Health: t.health, Paused: t.paused, Host: t.host, Link: t.link, TLS: t.tls}
 		if !t.alive.IsZero() {
 			e.AliveWithin = time.Since(t.alive).Truncate(aliveStep) + aliveStep
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -30,6 +31,7 @@ type tracked struct {
 	began, alive time.Time
 
 	upstream, problem string
+	health            *command.NodeHealth
 	paused, cloned    bool
 	progress          progress
 	// via is the session that reports on the link. It is nil once the link has gone, and contact is then
@@ -77,6 +79,9 @@ func (s *Server) track(ss *session, r *report, catalog *subset.Catalog) {
 	defer s.acked.Notify()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if r != nil && r.Health == nil && len(ss.reported) > 0 {
+		r.Health = ss.reported[0].Health
+	}
 	// A paused edge repeats its report, which must not cost a relay any WAN traffic.
 	if r != nil && !(r.Paused && len(ss.reported) == 1 && ss.reported[0].fedEdge == ss.own(r)) {
 		defer s.regrouped.Notify()
@@ -106,7 +111,7 @@ type reportedEdge struct {
 
 // own describes the session's edge as it would describe an edge that it feeds. The caller must hold Server.mu.
 func (ss *session) own(r *report) fedEdge {
-	return fedEdge{Name: ss.peer.Name, ID: ss.peer.ID, Upstream: ss.name, Problem: r.Problem, Paused: r.Paused, Host: ss.host, Link: ss.serial, TLS: ss.link.Encrypted()}
+	return fedEdge{Name: ss.peer.Name, ID: ss.peer.ID, Upstream: ss.name, Problem: r.Problem, Health: r.Health, Paused: r.Paused, Host: ss.host, Link: ss.serial, TLS: ss.link.Encrypted()}
 }
 
 // regroupLocked replaces the edges on which a session reports.
@@ -126,6 +131,8 @@ func (s *Server) regroupLocked(ss *session, r *report, catalog *subset.Catalog) 
 			t = s.addLinkLocked(e, ss.peer.Site)
 		}
 		t.via, t.upstream, t.problem, t.paused, t.cloned = ss, cut(e.Upstream), cut(e.Problem), e.Paused, e.Cloned
+		e.Health = condition.Compact(e.Health)
+		t.health = e.Health
 		ss.reported = append(ss.reported, reportedEdge{e, t})
 	}
 }

@@ -76,6 +76,8 @@ type Config struct {
 
 	// Changed, if set, is called after the credentials have changed.
 	Changed func()
+	// Rejected, if set, is called when a node with a join token is denied a certificate.
+	Rejected func(name, site string, err error)
 
 	Log hclog.Logger
 }
@@ -123,6 +125,7 @@ type Keeper struct {
 
 	mu      sync.Mutex
 	problem string // why renewal is failing, or empty; guarded by mu
+	unsaved bool   // see Unsaved; guarded by mu
 }
 
 // New returns a Keeper without credentials. Call Begin to obtain them.
@@ -225,7 +228,7 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	if problem != k.problem && problem != "" && k.Current() != nil {
 		k.cfg.Log.Warn(warning, "until", k.Current().Expires().UTC().Format(time.RFC3339), "error", problem)
 	}
-	k.problem = problem
+	k.problem, k.unsaved = problem, errors.Is(err, errNotSaved)
 	return err
 }
 
@@ -281,6 +284,13 @@ func (k *Keeper) Now() time.Time { return k.cfg.Clock.Now() }
 
 // Current returns the current credentials, or nil if there are none yet.
 func (k *Keeper) Current() *Credentials { return k.current.Load() }
+
+// Unsaved reports whether the current credentials would be lost at a restart.
+func (k *Keeper) Unsaved() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.unsaved
+}
 
 // State returns the status of the node's certificate.
 func (k *Keeper) State() command.TLSState {

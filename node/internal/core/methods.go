@@ -65,4 +65,6 @@ const (
 	MethodRestoring       uint8 = 132 // nothing -> whether the called node is running a restore
 	MethodReadRollouts    uint8 = 140 // rollout.Request -> []command.Rollout; leader only
 	MethodChangeRollout   uint8 = 141 // like MethodReadRollouts, for a request that must not be repeated
+	MethodConditions      uint8 = 150 // whether to avoid traffic between sites -> []command.Condition; leader only
+	MethodReportHealth    uint8 = 151 // HealthReport -> nothing; leader only
 )

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
 // Report is the status that a member sends to the leader with each freshness probe.
@@ -30,9 +31,11 @@ type Report struct {
 	// Degraded is the reason why the member cannot get writes committed or read the current state.
 	// It is empty if the member can do both.
 	Degraded string `json:"degraded,omitempty"`
+	// HasDiverged is set if the member knows that its replica has diverged.
+	HasDiverged bool `json:"diverged,omitempty"`
 	// NoEdges is set if no edge is connected to the member, and none has followed it since it started.
 	NoEdges bool `json:"no_edges,omitempty"`
-	// Problem has the same meaning as in command.Server.
+	// Problem has the same meaning as in command.Server. It is left out once the leader has a [HealthReport].
 	Problem string `json:"problem,omitempty"`
 	// FeedsJournal is set by a learner that must catch up in order, because a journal is written from it.
 	FeedsJournal bool `json:"feeds_journal,omitempty"`
@@ -40,9 +43,12 @@ type Report struct {
 	KeptTime command.Stamp `json:"kept_time,omitempty"`
 }
 
-// DivergedReason is the Report.Degraded of a member that serves no reads until it is repaired. The
-// leader recognizes it by its text, which therefore must not change.
-const DivergedReason = "its replica has diverged from the leader's"
+// HealthReport is the part of a member's status that it sends only on a change, and to a new leader.
+type HealthReport struct {
+	Health *command.NodeHealth `json:"health"`
+	// Problem has the same meaning as in command.Server.
+	Problem string `json:"problem,omitempty"`
+}
 
 // Comparison is the result of the leader's comparison of a member's state with its own.
 type Comparison uint8
@@ -64,6 +70,8 @@ type Reports struct {
 	byID map[string]Reported // guarded by mu
 	// Detached maps the ID of a detached learner to its latest report, which is only shown to operators.
 	Detached sync.Map
+	// Health maps a member's ID to its latest HealthReport. Clear keeps it, because it may arrive as a term begins, and is not repeated.
+	Health sync.Map
 }
 
 // Reported is a member's last report, together with what the leader has derived from it.
@@ -98,7 +106,9 @@ func (r *Reported) Confirms(revision, applied uint64) bool {
 
 // Diverged reports whether the member's state is known to differ from the leader's. The member may
 // know that although this leader no longer has the history to compare it.
-func (r *Reported) Diverged() bool { return r.Differs != 0 || r.Degraded == DivergedReason }
+func (r *Reported) Diverged() bool {
+	return r.Differs != 0 || r.HasDiverged || condition.OlderMemberDiverged(r.Degraded)
+}
 
 // Missing returns the number of entries that the leader had applied and that were not in the
 // member's log when it reported.
@@ -164,9 +174,11 @@ func (rs *Reports) All() map[string]Reported {
 // Prune forgets the reports of the members for which gone returns true.
 func (rs *Reports) Prune(gone func(id string) bool) {
 	PruneMap(&rs.mu, rs.byID, gone)
-	for id := range rs.Detached.Range {
-		if gone(id.(string)) {
-			rs.Detached.Delete(id)
+	for _, m := range []*sync.Map{&rs.Detached, &rs.Health} {
+		for id := range m.Range {
+			if gone(id.(string)) {
+				m.Delete(id)
+			}
 		}
 	}
 }

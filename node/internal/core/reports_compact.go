@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// compactNoRoom stands for command.NoRoomForCopy, which a healthy learner may send with every probe for months.
+// compactNoRoom stands for command.NoRoomForCopy, which a healthy learner may send to an older leader with every probe for months.
 const compactNoRoom = "disk"
 
 // EncodeCompact encodes a report for MethodCompactProbe, in about a fifth of the size of its JSON.
@@ -34,10 +34,13 @@ func (r *Report) EncodeCompact() []byte {
 		problem = compactNoRoom
 	}
 	b = bytesutil.AppendText(append(b, noEdges), problem)
-	if r.FeedsJournal {
-		return append(b, 1)
+	if b = append(b, 0); r.FeedsJournal {
+		b[len(b)-1] = 1
 	}
-	return append(b, 0)
+	if r.HasDiverged { // as the last field, it can be left out
+		b = append(b, 1)
+	}
+	return b
 }
 
 // DecodeCompactReport reverses [Report.EncodeCompact].
@@ -54,6 +57,7 @@ func DecodeCompactReport(b []byte) (r Report, err error) {
 		r.Problem = string(f.Bytes())
 	}
 	r.FeedsJournal = len(f.Left) > 0 && f.Byte() == 1
+	r.HasDiverged = len(f.Left) > 0 && f.Byte() == 1
 	if r.Problem == compactNoRoom {
 		r.Problem = command.NoRoomForCopy
 	}

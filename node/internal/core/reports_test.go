@@ -49,7 +49,7 @@ func TestCompactReport_CarriesEveryField(t *testing.T) {
 		if got, err := DecodeCompactReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("got %+v, %v; want %+v", got, err, want)
 		}
-		want.NoEdges, want.Problem, want.FeedsJournal = false, "", false
+		want.NoEdges, want.Problem, want.FeedsJournal, want.HasDiverged = false, "", false, false
 		b = want.EncodeCompact()
 		b = b[:len(b)-3] // as an older version sends it
 		if got, err := DecodeCompactReport(b); err != nil || !reflect.DeepEqual(got, want) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -80,6 +81,7 @@ func (es *EdgeSurvey) awaitsReadmission(id string) bool {
 }
 
 func edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
+	report.Health = condition.Accept(report.Health, condition.Node(r.Name, r.Site), false, time.Now())
 	return command.Edge{Name: r.Name, Site: r.Site, Address: r.Address, HTTP: r.HTTP, Version: r.Version, EdgeReport: report}
 }
 

@@ -10,10 +10,11 @@ import (
 // Layer holds the components of this package, and those of all layers below it.
 type Layer struct {
 	service.Layer
-	Events   EventLog     // logs changes of the leader, the quorum, sites and members
-	Prober   Prober       // sends and answers freshness probes
-	Tokens   TokenChecker // asks the leader about tokens
-	Reporter Reporter     // describes the node and the cluster to operators
+	Events        EventLog      // logs changes of the leader, the quorum, sites and members
+	Prober        Prober        // sends and answers freshness probes
+	Tokens        TokenChecker  // asks the leader about tokens
+	HealthReports HealthReports // carries the conditions of members to the leader
+	Reporter      Reporter      // describes the node and the cluster to operators
 }
 
 // Assemble builds the components and connects them.
@@ -25,11 +26,15 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.Prober = Prober{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.Disk, verifier: &l.Verifier,
-		reads: &l.Reads, availability: &l.Availability, rollbacks: &l.Rollbacks, fence: &l.Fence, keeper: &l.Timekeeper,
+		reads: &l.Reads, availability: &l.Availability, rollbacks: &l.Rollbacks, fence: &l.Fence, keeper: &l.Timekeeper, health: &l.HealthReports,
 	}
 	l.Tokens = TokenChecker{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, router: &l.Router, disk: &l.DiskStatus,
 		pauser: &l.Pauser, availability: &l.Availability, fence: &l.Fence, joiner: &l.Joiner,
+	}
+	l.HealthReports = HealthReports{
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, disk: &l.DiskStatus,
+		pauser: &l.Pauser, tokens: &l.Tokens,
 	}
 	l.Reporter = Reporter{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,

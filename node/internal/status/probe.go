@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
@@ -32,6 +32,7 @@ type Prober struct {
 		LocalIndex(ctx context.Context, lease bool) (request.ReadIndex, error)
 		RemoteIndex(parent context.Context, method uint8, req []byte) (p request.ReadIndex, rest []byte, err error)
 	}
+	health       *HealthReports
 	keeper       *service.Timekeeper
 	fence        *storage.Fence
 	rollbacks    *rollback.Detector
@@ -97,7 +98,7 @@ func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 	// Report only the problems that the leader cannot see. It knows when it commits nothing, and
 	// the arrival of the report proves that it is reachable.
 	if pb.Facts.Diverged() != 0 {
-		r.Degraded = core.DivergedReason
+		r.HasDiverged, r.Degraded = true, condition.DivergedReason
 	} else if p := pb.availability.CurrentProblem(); p.Kind == core.ProblemLink || p.Kind == core.ProblemBehind {
 		r.Degraded = p.Text
 	}
@@ -106,9 +107,8 @@ func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 	}
 	r.FeedsJournal = pb.state.FeedsJournal()
 	r.NoEdges = pb.Cfg.Edges == nil || !pb.Cfg.Edges.HasEdges()
-	r.Problem = ownProblem(pb.Env, pb.state)
-	if failure := pb.Failure(); failure != nil && disk.State == command.DiskFailed && pb.Cfg.Self.Role == command.RoleLearner {
-		r.Problem = strings.TrimSuffix(command.GetsNoUpdates+failure.Error()+"; "+r.Problem, "; ")
+	if !pb.health.delivered.Load() {
+		r.Problem = pb.health.problem()
 	}
 	if known {
 		r.StalenessMS = staleness.Milliseconds()

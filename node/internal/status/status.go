@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -96,7 +97,7 @@ func (re *Reporter) Status() command.NodeStatus {
 	if re.pauser.Paused() {
 		s.Degraded = "replication to this node is paused"
 	} else if re.Facts.Diverged() != 0 {
-		s.Degraded = core.DivergedReason
+		s.Degraded = condition.DivergedReason
 	}
 	switch failure := re.Failure(); {
 	case failure != nil && re.servesDespiteDisk(s):
@@ -186,6 +187,14 @@ func (re *Reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 			return a.Sites, a.Revision, nil
 		}
 	}
+	return re.LocalSites()
+}
+
+// LocalSites is like Sites, but contacts no other node.
+func (re *Reporter) LocalSites() ([]command.Site, uint64, error) {
+	if sites, revision, err := re.LeaderSites(); !errors.Is(err, command.ErrNotLeader) {
+		return sites, revision, err
+	}
 	return re.sites(func(_ command.Member, s *command.Server) { s.State = "unknown" })
 }
 
@@ -204,7 +213,8 @@ func (re *Reporter) LeaderSites() ([]command.Site, uint64, error) {
 		if state := v.state(); state != "level" {
 			s.State = state
 		}
-		s.Problem = v.report.Problem
+		own := re.healthOf(m, &v)
+		s.Health, s.Problem = own.Health, cmp.Or(v.report.Problem, own.Problem)
 		if problem, ok := re.cluster.PausedProblems.Load(m.ID); ok && v.link.Paused {
 			s.Problem = problem.(string)
 		}
@@ -328,6 +338,9 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 		}
 		if m.ID == re.ID {
 			s.Priority, s.TLS, s.Problem = re.Cfg.LeaderPriority, re.ownTLS(), ownProblem(re.Env, re.state)
+			if own, ok := re.reports.Health.Load(m.ID); ok {
+				s.Health = condition.Settings(own.(core.HealthReport).Health)
+			}
 			lineage := view.Lineage()
 			disk := re.disk.Disk()
 			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), re.availability.CurrentProblem().Text
@@ -347,7 +360,7 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 			case re.pauser.Paused():
 				s.State = "paused"
 			case re.Facts.Diverged() != 0:
-				s.State, s.Degraded = "diverged", core.DivergedReason
+				s.State, s.Degraded = "diverged", condition.DivergedReason
 			}
 		} else {
 			// A new leader has no reports yet, and other nodes never get any.
