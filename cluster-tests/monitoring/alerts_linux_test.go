@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
@@ -22,9 +24,11 @@ import (
 type alertScenario struct {
 	name  string
 	fires []string
-	// doctor is text that `holdfast doctor` must print. It is empty if doctor does not check for
-	// this problem.
-	doctor string
+	// leads is the code and the subject of the first condition. It is empty if only the alerts can see the problem.
+	leads string
+	// remedy ends the problem. If it is set, the condition must be the only one, and must clear afterwards.
+	remedy func(*monitoredCluster)
+	shop   bool // the cluster also has the edge s1
 	flags  []string
 	// The function once breaks the cluster, and the function again runs before each scrape. Either
 	// may be nil.
@@ -37,16 +41,19 @@ type monitoredCluster struct {
 	*harness.Cluster
 	n1, e1 *harness.Node
 	disk   *faultfs.FS
+	issue  func(life time.Duration, uri string, hosts ...string) map[string]string
 }
 
 func (w *monitoredCluster) write() { harness.Put(w.n1, "k", time.Now().String(), "") }
 
 var alertScenarios = []alertScenario{
-	{name: "a voter dies", fires: []string{"NodeDown", "VoterMissing", "LinkFaulty"}, doctor: "n3: the leader cannot reach",
-		once: func(w *monitoredCluster) { w.Kill(w.Node("n3")) }},
-	{name: "a majority dies", fires: []string{"NoLeader", "NodeNotReady", "RequestsFail"}, doctor: "no leader is known",
-		once: func(w *monitoredCluster) { w.Kill(w.Node("n2"), w.Node("n3")) }, again: (*monitoredCluster).write},
-	{name: "all nodes die", fires: []string{"MetricsAbsent"},
+	{name: "a voter dies", fires: []string{"VoterMissing"}, leads: "voter_unreachable n3",
+		remedy: func(w *monitoredCluster) { w.Start(w.Node("n3")) },
+		once:   func(w *monitoredCluster) { w.Kill(w.Node("n3")) }},
+	{name: "a majority dies", fires: []string{"NoLeader", "RequestsFail"}, leads: "no_quorum cluster",
+		remedy: func(w *monitoredCluster) { w.Start(w.Node("n2")); w.Start(w.Node("n3")) },
+		once:   func(w *monitoredCluster) { w.Kill(w.Node("n2"), w.Node("n3")) }, again: (*monitoredCluster).write},
+	{name: "all nodes die", fires: []string{"MetricsAbsent", "NodeDown"},
 		once: func(w *monitoredCluster) { w.Kill(w.Nodes...) }},
 	{name: "leaders keep dying", fires: []string{"FrequentElections"},
 		again: func(w *monitoredCluster) {
@@ -58,15 +65,16 @@ var alertScenarios = []alertScenario{
 				w.WaitInSync(time.Minute)
 			}
 		}},
-	{name: "a site is cut off", fires: []string{"CopyStale", "LearnerUnreachable", "LearnerLosingLog"}, doctor: "e1: the node is cut off",
-		flags: []string{"--log-retention-outage", "1m"},
+	{name: "a site is cut off", fires: []string{"LearnerUnreachable", "LearnerLosingLog"}, leads: "learner_unreachable e1",
+		remedy: func(w *monitoredCluster) { w.Heal() },
+		flags:  []string{"--log-retention-outage", "1m"},
 		once: func(w *monitoredCluster) {
 			w.CutOff("east")
 			for range 400 {
 				w.write()
 			}
 		}},
-	{name: "a record rots where nobody can mend it", fires: []string{"CopyWrong"}, doctor: "corrupt range",
+	{name: "a record rots where nobody can mend it", fires: []string{"CopyWrong"},
 		once: func(w *monitoredCluster) {
 			const rots = "to be found on disk"
 			w.Wait(time.Minute, "a write succeeds", func() bool { return harness.Put(w.n1, "rots", rots, "").OK })
@@ -78,13 +86,15 @@ var alertScenarios = []alertScenario{
 			w.e1.CorruptValue(w.T.(*testing.T), rots)
 		},
 		again: func(w *monitoredCluster) { harness.Read(w.e1, "rots", "stale") }},
-	{name: "a disk fails", fires: []string{"DiskDown"}, doctor: "e1: the disk has failed",
-		once: func(w *monitoredCluster) { harness.FailDisk(w.disk, faultfs.Fault{}) }, again: (*monitoredCluster).write},
-	{name: "a disk is slow", fires: []string{"DiskSlow"}, doctor: "e1: the disk is slow: an append to the Raft log takes",
+	{name: "a disk fails", fires: []string{"DiskDown"}, leads: "disk_failed e1",
+		remedy: func(w *monitoredCluster) { w.disk.Heal() },
+		once:   func(w *monitoredCluster) { harness.FailDisk(w.disk, faultfs.Fault{}) }, again: (*monitoredCluster).write},
+	{name: "a disk is slow", fires: []string{"DiskSlow"}, leads: "disk_slow e1",
 		once: func(w *monitoredCluster) { harness.FailDisk(w.disk, faultfs.Fault{Delay: 600 * time.Millisecond}) }, again: (*monitoredCluster).write},
-	{name: "a disk fills", fires: []string{"DiskFull", "DiskFilling"}, doctor: "e1: the disk is full",
-		once: func(w *monitoredCluster) { w.disk.SetFree(64 << 20) }},
-	{name: "a client leaves streams open", fires: []string{"FileDescriptorsLow"}, doctor: "e1: the limit on open files and connections is",
+	{name: "a disk fills", fires: []string{"DiskFull"}, leads: "disk_full e1",
+		remedy: func(w *monitoredCluster) { w.disk.SetFree(100 << 30) },
+		once:   func(w *monitoredCluster) { w.disk.SetFree(64 << 20) }},
+	{name: "a client leaves streams open", fires: []string{"FileDescriptorsLow"}, leads: "open_files_low e1",
 		once: func(w *monitoredCluster) {
 			w.Must(unix.Prlimit(w.e1.Proc.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 1000, Max: 1000}, nil))
 			for range 620 {
@@ -94,13 +104,27 @@ var alertScenarios = []alertScenario{
 				fmt.Fprintf(conn, "GET /v1/changes/?stream HTTP/1.1\r\nHost: %s\r\n\r\n", w.e1.HTTP)
 			}
 		}},
-	{name: "certificates are left to end", fires: []string{"CertificateExpiring", "CertificateNotRenewed"}, doctor: "the certificate expires in",
-		once: func(w *monitoredCluster) { w.issueCertificates(48 * time.Hour); w.WriteFile("tls/e1/tls.key", "") }},
-	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: the host's clock",
+	{name: "a certificate is left to expire", fires: []string{"CertificateExpiring"}, leads: "certificate_expiring e1",
+		remedy: func(w *monitoredCluster) { w.issueCertificates(90*24*time.Hour, w.e1) },
+		once:   func(w *monitoredCluster) { w.issueCertificates(48*time.Hour, w.e1) }},
+	{name: "a key file is emptied", fires: []string{"CertificateNotRenewed"}, leads: "certificate_not_renewed e1",
+		remedy: func(w *monitoredCluster) { w.issueCertificates(90*24*time.Hour, w.e1) },
+		once:   func(w *monitoredCluster) { w.WriteFile("tls/e1/tls.key", "") }},
+	{name: "a shop is offline", shop: true, fires: []string{"EdgeSiteUnreachable"}, leads: "site_unreachable shop",
+		remedy: func(w *monitoredCluster) { w.Start(w.Node("s1")) },
+		once:   func(w *monitoredCluster) { w.Kill(w.Node("s1")) }},
+	{name: "a quota is full", fires: []string{"QuotaNearlyFull"}, leads: "quota_full team/",
+		remedy: atNode("n1", "quota set team/ --keys 100"), once: atNode("n1", "kv put team/a 1", "quota set team/ --keys 1")},
+	{name: "locks are left paused", leads: "locks_paused cluster",
+		remedy: atNode("n1", "operator lock-pause end --yes"), once: atNode("n1", "operator lock-pause indefinite --yes")},
+	{name: "a learner is left paused", leads: "replication_paused e1",
+		remedy: atNode("e1", "replica resume"), once: atNode("e1", "replica pause")},
+	{name: "a clock jumps", fires: []string{"ClockSkew"}, leads: "clock_wrong e1",
 		once: func(w *monitoredCluster) { w.e1.Clock.Jump(time.Hour) }},
-	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind", "BackupNotChecked"}, doctor: "the backup is failing",
-		once: func(w *monitoredCluster) { w.setBackup("volume/backup") }},
-	{name: "the backup's key is lost", fires: []string{"BackupCheckFailed"}, doctor: "trial restore has failed",
+	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind"}, leads: "journal_failing backup",
+		remedy: func(w *monitoredCluster) { w.Must(os.MkdirAll(filepath.Join(w.Dir, "volume", "backup"), 0o700)) },
+		once:   func(w *monitoredCluster) { w.setBackup("volume/backup") }},
+	{name: "the backup's key is lost", fires: []string{"BackupCheckFailed"}, leads: "backup_check_failed backup",
 		once: func(w *monitoredCluster) {
 			said, _, err := w.Run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.Dir, "key"))
 			w.Must(err)
@@ -108,7 +132,7 @@ var alertScenarios = []alertScenario{
 			w.Must(err)
 			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.Dir, "other"))
 		}},
-	{name: "the backup's files are deleted", fires: []string{"CoverageLost"}, doctor: "lost backup coverage: ",
+	{name: "the backup's files are deleted", fires: []string{"CoverageLost"}, leads: "coverage_lost backup",
 		once: func(w *monitoredCluster) {
 			w.Expect(w.n1, true, "", "backup", "set", "--to", filepath.Join(w.Dir, "emptied"), "--wait", "1m")
 			w.Expect(w.n1, true, "", "kv", "put", "a", "1", "--journaled", "backup")
@@ -123,7 +147,7 @@ var alertScenarios = []alertScenario{
 			other.Kill(other.Nodes...)
 		},
 		again: (*monitoredCluster).write},
-	{name: "a bad release on one node", fires: []string{"VersionsDiffer", "ReplicationStalled"}, doctor: "versions differ",
+	{name: "a bad release on one node", fires: []string{"VersionsDiffer", "ReplicationStalled"},
 		once: func(w *monitoredCluster) {
 			w.e1.Bin = w.badRelease()
 			w.Stop(w.e1)
@@ -131,6 +155,15 @@ var alertScenarios = []alertScenario{
 			w.WaitInSync(time.Minute)
 		},
 		again: func(w *monitoredCluster) { harness.Put(w.n1, "large", strings.Repeat("x", 20_000), "") }},
+}
+
+// atNode returns a step that runs command lines at the named node.
+func atNode(name string, lines ...string) func(*monitoredCluster) {
+	return func(w *monitoredCluster) {
+		for _, line := range lines {
+			w.Expect(w.Node(name), true, "", strings.Fields(line)...)
+		}
+	}
 }
 
 func (w *monitoredCluster) setBackup(to string, flags ...string) {
@@ -152,41 +185,45 @@ func (w *monitoredCluster) badRelease() string {
 	return bin
 }
 
-func (w *monitoredCluster) issueCertificates(life time.Duration) {
-	issue := w.NewIssuer(life)
-	for _, n := range w.Nodes {
-		for name, content := range issue(fmt.Sprintf("holdfast://%s/%s/%s", n.Site, n.Role, n.Name)) {
+func (w *monitoredCluster) issueCertificates(life time.Duration, nodes ...*harness.Node) {
+	for _, n := range nodes {
+		for name, content := range w.issue(life, fmt.Sprintf("holdfast://%s/%s/%s", n.Site, n.Role, n.Name)) {
 			w.WriteFile(filepath.Join("tls", n.Name, name), content)
 		}
 	}
 }
 
-// startMonitored starts a monitoredCluster and waits until no alert fires.
-func startMonitored(t *testing.T, flags ...string) (*monitoredCluster, *recording) {
+// startMonitored starts a monitoredCluster and waits until it has no condition and no alert.
+func startMonitored(t *testing.T, s alertScenario) (*monitoredCluster, *recording) {
 	disks, onDisks := harness.WithDisks(t, "e1")
-	c := harness.NewCluster(t, harness.ThreeSites[:4], onDisks, harness.WithClocks, harness.WithFlags(flags...))
+	specs := harness.AndLearner(harness.Voters)
+	if s.shop {
+		specs = append(specs, harness.Spec{Name: "s1", Site: "shop", Role: command.RoleEdge})
+	}
+	c := harness.NewCluster(t, specs, onDisks, harness.WithClocks, harness.WithFlags(s.flags...))
 	c.SkipFinalCheck = true
-	w := &monitoredCluster{c, c.Node("n1"), c.Node("e1"), disks["e1"]}
+	w := &monitoredCluster{c, c.Node("n1"), c.Node("e1"), disks["e1"], c.NewCA(365 * 24 * time.Hour)}
 	t.Cleanup(w.disk.Heal)
 	w.disk.SetFree(100 << 30)
-	w.issueCertificates(90 * 24 * time.Hour)
+	w.issueCertificates(90*24*time.Hour, c.Nodes...)
 	for _, n := range c.Nodes {
 		dir := filepath.Join(c.Dir, "tls", n.Name)
 		n.Args = append(n.Args, "--tls", "files", "--tls-cert", dir+"/tls.crt", "--tls-key", dir+"/tls.key", "--tls-ca", dir+"/ca.crt")
 		c.Start(n)
 	}
 	c.WaitInSync(time.Minute)
+	w.awaitViews(w.write, "", true, textViews...)
 	r := &recording{c: c}
 	r.until(func() { w.write(); r.scrapes = nil }, "max_over_time(ALERTS[1d])")
 	return w, r
 }
 
-func TestAlerts(t *testing.T) {
+func TestProblems_ShowInEveryViewUntilTheirRemedy(t *testing.T) {
 	needPromtool(t)
 	for _, s := range alertScenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			w, r := startMonitored(t, s.flags...)
+			w, r := startMonitored(t, s)
 			do := func(step func(*monitoredCluster)) {
 				if step != nil {
 					step(w)
@@ -197,18 +234,24 @@ func TestAlerts(t *testing.T) {
 				silent = append(silent, fmt.Sprintf(`absent_over_time(ALERTS{alertname="Holdfast%s", alertstate="firing"}[1d])`, name))
 			}
 			do(s.once)
+			if code, subject, ok := strings.Cut(s.leads, " "); ok {
+				w.awaitViews(func() { do(s.again) }, s.leads, s.remedy != nil, allViews...)
+				silent = append(silent, fmt.Sprintf(`absent(ALERTS{code=%q, subject=%q, alertstate="firing"})`, code, subject))
+			}
+			if s.remedy != nil {
+				silent = append(silent, `count(ALERTS{code!="", severity!="info"}) > 1`)
+			}
 			r.until(func() { do(s.again) }, silent...)
-			var said string
-			defer func() { t.Log("doctor:\n" + said) }()
-			w.Wait(time.Minute, "doctor says "+s.doctor, func() bool {
-				said, _, _ = w.Run(time.Minute, w.n1, "doctor")
-				return strings.Contains(said, s.doctor)
-			})
+			if s.remedy != nil {
+				s.remedy(w)
+				w.awaitViews(w.write, "", true, allViews...)
+				r.until(w.write, `ALERTS{code!=""}`)
+			}
 		})
 	}
 	t.Run("each panel shows something", func(t *testing.T) {
 		t.Parallel()
-		w, r := startMonitored(t)
+		w, r := startMonitored(t, alertScenario{})
 		w.setBackup("backup")
 		w.Expect(w.n1, true, "", "quota", "set", "team/", "--bytes", "1MiB")
 		variables := strings.NewReplacer("$job", "holdfast", "$instance", ".*", "$__rate_interval", "5m")
@@ -241,6 +284,9 @@ func TestAlertRules_EachHasAScenario(t *testing.T) {
 	for _, alert := range alerts {
 		if strings.Contains(string(cases), `labels: '{alertname="Holdfast`+alert[1]+`"`) {
 			continue // promtool fires it from recorded series
+		}
+		if slices.ContainsFunc(condition.Kinds(), func(k *condition.Kind) bool { return k.Alert == "Holdfast"+alert[1] }) {
+			continue // all rules for conditions have the same form
 		}
 		if !slices.ContainsFunc(alertScenarios, func(s alertScenario) bool { return slices.Contains(s.fires, alert[1]) }) {
 			t.Errorf("no scenario fires %s", alert[1])

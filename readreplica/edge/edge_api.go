@@ -82,7 +82,11 @@ func (e *Edge) withUpstream(ctx context.Context, do func(*upstream) (again bool,
 			if _, coded := errors.AsType[*command.Error](last); coded {
 				return last
 			}
-			return command.ErrNoLeader.With("%s", e.status.whyCutOff()).Because(command.ReasonCutOff)
+			cutOff := command.ErrNoLeader.With("%s", e.status.whyCutOff())
+			if refusalIn(e.status.lastFailure()) == "" {
+				cutOff.Reason = command.ReasonCutOff
+			}
+			return cutOff
 		}
 		if !retry.SleepOr(ctx, retryPause, rerouted) {
 			return errors.Join(ctx.Err(), last)
