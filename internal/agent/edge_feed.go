@@ -4,12 +4,20 @@ import (
 	"context"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
 // feedingMember is a member as the server that feeds edges sees it.
-type feedingMember struct{ apiNode }
+type feedingMember struct {
+	apiNode
+	monitor *health.Monitor
+}
+
+func (m feedingMember) Conditions(ctx context.Context) command.Conditions {
+	return m.monitor.Conditions(ctx)
+}
 
 func (m feedingMember) Proof() (node.Instant, bool) { return m.replica.Proof() }
 

@@ -105,7 +105,7 @@ func (r *nodeRun) obtainCertificate() error {
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
 		Cluster: r.members, IsEdge: c.admission.isEdge, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
-		HasData: r.hasData(), Clock: r.clock(), Lifetime: cfg.Lifetime, CheckNode: c.admission.CheckNode, Readmissions: c.admission,
+		HasData: r.hasData(), Clock: r.clock(), Lifetime: cfg.Lifetime, CheckNode: c.admission.CheckNode, Readmissions: c.admission, Rejected: r.rejections.Note,
 		OwnCluster: c.admission.cluster, HasRemoved: c.admission.hasRemoved,
 	}
 	if cfg.Mode == TLSFiles {

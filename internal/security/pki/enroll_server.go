@@ -63,6 +63,9 @@ func (k *Keeper) Enroll(ctx context.Context, conn *tls.Conn, admission Admission
 	case err != nil:
 		response = &enrollResponse{Refusal: err.Error(), Elsewhere: errors.Is(err, errNoSecret) || errors.Is(err, ErrTryElsewhere)}
 		response.RemovedFrom = k.cfg.removedFrom(conn.ConnectionState(), err)
+		if k.cfg.Rejected != nil && ask.Token != "" && !response.Elsewhere {
+			k.cfg.Rejected(command.NameOfID(name.Node), name.Site, err)
+		}
 	default:
 		k.cfg.Log.Info("issued a node certificate", "for", name, "address", conn.RemoteAddr())
 	}

@@ -124,6 +124,10 @@ type Config struct {
 	SetAside func(ctx context.Context, after uint64) error
 	// Edges, if set, knows the edges that this node feeds.
 	Edges EdgeFeed
+	// Conditions, if set, returns the cluster's problems while this node leads. If passive is set, it must not contact other sites.
+	Conditions func(ctx context.Context, passive bool) []command.Condition
+	// Rejected, if set, is called when this leader rejects a new node's request to join.
+	Rejected func(name, site string, err error)
 	// Jobs, if set, serves the requests that are sent to this node with node.Node.AskJobs.
 	Jobs func(ctx context.Context, question []byte) ([]byte, error)
 	// Tracer, if set, records spans for the writes whose context has a sampled span.

@@ -84,6 +84,9 @@ func (ro *Roster) handleJoin(ctx context.Context, j join) (joined, error) {
 	}
 	former, err := ro.admit(ctx, j, cluster, members)
 	if err != nil {
+		if ro.Cfg.Rejected != nil && !j.HasData && !core.IsRetryable(err) {
+			ro.Cfg.Rejected(j.Member.Name, j.Member.Site, err)
+		}
 		return joined{}, err
 	}
 	answer := joined{ClusterID: cluster.ID, Epoch: cluster.Epoch}
