@@ -2,7 +2,7 @@ package share
 
 import (
 	"context"
-	"runtime"
+	"runtime/metrics"
 	"sync"
 	"time"
 
@@ -16,6 +16,8 @@ const (
 	tolerated  = 20 * time.Millisecond
 	perRequest = 12 * time.Millisecond
 	fading     = 8
+	// cpuWait is the average wait for a busy CPU, which is half of the Go scheduler's time slice.
+	cpuWait = 5 * time.Millisecond
 	// quiet is the time without a request of another team that ends a pause early.
 	quiet = 20 * time.Millisecond
 )
@@ -34,7 +36,6 @@ type Priority struct {
 	workers map[command.Owner]*worker
 	writing Pool[command.Owner] // small writes in progress
 	usual   time.Duration       // about the median time of a small write beside no large work
-	probing bool
 }
 
 // worker is a team that is doing large work.
@@ -94,7 +95,7 @@ func (p *Priority) EndSmall(team command.Owner, began time.Time) {
 	defer p.mu.Unlock()
 	p.writing.Add(team, -1)
 	switch took := time.Since(began); {
-	case p.observe(team, began, 2*p.usual):
+	case p.observe(team, began, func() time.Duration { return took - 2*p.usual }):
 	case p.usual == 0:
 		p.usual = took
 	case took > p.usual:
@@ -104,52 +105,49 @@ func (p *Priority) EndSmall(team command.Owner, began time.Time) {
 	}
 }
 
-// Arrive records a request for data. A request's wait for a CPU is over before the node sees it, so beside the
-// large work of another team, a goroutine measures that wait.
+// Arrive records a request for data.
 func (p *Priority) Arrive(team command.Owner, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for other, w := range p.workers {
-		if w.running == 0 && now.Sub(w.worked) > tolerated*fading && now.Sub(w.pausedAt) > LongPause {
-			delete(p.workers, other)
-		} else if other != team {
-			if w.othersAt = now; !p.probing && w.pausedAt.IsZero() {
-				p.probing = true
-				go p.probe(team, time.Now())
-			}
-		}
+	if len(p.workers) > 0 {
+		p.observe(team, now.Add(-cpuWait), cpuDelay)
 	}
 }
 
-func (p *Priority) probe(team command.Owner, began time.Time) {
-	runtime.Gosched()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.probing = false
-	p.observe(team, began, time.Millisecond)
+// cpuDelay returns cpuWait if no CPU is idle. A request's own wait cannot be timed, because it is over before the node sees it.
+func cpuDelay() time.Duration {
+	s := []metrics.Sample{{Name: "/sched/goroutines/running:goroutines"}, {Name: "/sched/goroutines/runnable:goroutines"}, {Name: "/sched/gomaxprocs:threads"}}
+	if metrics.Read(s); s[0].Value.Uint64()+s[1].Value.Uint64() < s[2].Value.Uint64() {
+		return 0
+	}
+	return cpuWait
 }
 
-// observe attributes the time by which an operation has exceeded the expected one to the other teams that
-// did large work meanwhile. It reports whether there was any large work. The caller must hold mu.
-func (p *Priority) observe(team command.Owner, began time.Time, expected time.Duration) (overlapped bool) {
+// observe attributes the delay of an operation to the other teams that have done large work since it began.
+// It reports whether there was any large work. The caller must hold mu.
+func (p *Priority) observe(team command.Owner, began time.Time, delay func() time.Duration) (overlapped bool) {
 	now := time.Now()
 	for other, w := range p.workers {
 		worked := w.running > 0 || w.worked.After(began)
-		if overlapped = overlapped || worked; other == team {
-			continue
-		}
-		w.othersAt = now
-		passed := now.Sub(w.causedAt)
-		delay := min(now.Sub(began)-expected, passed) // concurrent delays count once
-		if !worked || delay <= 0 || !w.pausedAt.IsZero() {
-			continue
-		}
-		w.caused, w.causedAt = max(w.caused-(passed-delay)/fading, 0)+min(delay, perRequest), now
-		if w.caused > tolerated {
-			w.caused, w.pausedAt = 0, now
+		if overlapped = overlapped || worked; !worked && now.Sub(w.worked) > tolerated*fading && now.Sub(w.pausedAt) > LongPause {
+			delete(p.workers, other)
+		} else if other != team {
+			if w.othersAt = now; worked && w.pausedAt.IsZero() {
+				w.blame(delay(), now)
+			}
 		}
 	}
 	return overlapped
+}
+
+func (w *worker) blame(delay time.Duration, now time.Time) {
+	passed := now.Sub(w.causedAt)
+	if delay = min(delay, passed); delay > 0 { // concurrent delays count once
+		w.caused, w.causedAt = max(w.caused-(passed-delay)/fading, 0)+min(delay, perRequest), now
+	}
+	if w.caused > tolerated {
+		w.caused, w.pausedAt = 0, now
+	}
 }
 
 // Wait blocks until the team's current pause of the given length ends, ctx is done, or a nonzero limit has passed.
