@@ -164,7 +164,7 @@ func TestQuota_LimitsTheBytesPerHour(t *testing.T) {
 	})
 }
 
-func TestSessionDestroy_ByAnotherTokenWaitsForTheHolder(t *testing.T) {
+func TestSessionDestroy_ByAnyTokenFreesAConsulLockAfterItsDelay(t *testing.T) {
 	withTeams(t, func(t *testing.T, s *side, a, _ *client.Client) {
 		acquire := func(key string) (id string, ok bool) {
 			id, _, err := a.CreateSession(s.ctx, client.Session{TTL: "1m", LockDelay: new(client.Duration(time.Second))})
@@ -179,7 +179,7 @@ func TestSessionDestroy_ByAnotherTokenWaitsForTheHolder(t *testing.T) {
 			_, err := destroyer.DestroySession(s.ctx, id)
 			s.must(err)
 			time.Sleep(2 * time.Second)
-			if _, ok := acquire(key); ok != (destroyer == a) {
+			if _, ok := acquire(key); !ok {
 				t.Errorf("%s: acquired is %v", key, ok)
 			}
 		}
