@@ -21,8 +21,9 @@ var cliImports = []rule{
 	},
 		"it writes the files from which agents start"},
 	{"internal/cli/doctor", []string{
-		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/security/login",
-		"internal/util/problem", "internal/util/units", "store/disk", "internal/httpwire/route", "internal/util/netdial",
+		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display", "internal/condition",
+		"internal/health", "internal/httpwire/route", "internal/security/login", "internal/util/netdial", "internal/util/problem",
+		"internal/util/units", "store/disk",
 	},
 		"it sees nodes from outside, as an operator does"},
 	{"internal/cli/display", []string{
@@ -63,8 +64,8 @@ var cliImports = []rule{
 	{"internal/cli/undohint", []string{"client", "internal/cli/cliutil", "internal/cli/kvexport"},
 		"it only prints a command line"},
 	{"internal/cli/sitescmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/guard",
-		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/units",
+		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/guard", "internal/condition",
+		"internal/health", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/units",
 		"store/datadir",
 	},
 		"it shows the parts of a cluster"},

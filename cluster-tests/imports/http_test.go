@@ -15,10 +15,11 @@ var httpImports = []rule{
 	{"http/internal/feed", []string{"command", "http/internal/jsonenc", "http/internal/kvjson", "internal/httpwire/compact", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake"},
 		"it reads and encodes changes once for all streams, and leaves connections and tokens to http"},
 	{"http", []string{
-		"internal/rollout",
-		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc", "http/internal/kvjson", "internal/backup/undo",
-		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/remotecopy",
-		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/sitereport", "internal/valueschema", "ui",
+		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc",
+		"http/internal/kvjson", "internal/backup/undo", "internal/condition", "internal/httpwire/compact",
+		"internal/httpwire/multiplex", "internal/keycopy", "internal/remotecopy", "internal/rollout", "internal/security/acl",
+		"internal/security/login", "internal/share", "internal/sitereport", "internal/util/bytesutil", "internal/util/retry",
+		"internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/valueschema", "ui",
 	},
 		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
 }

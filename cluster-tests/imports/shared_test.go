@@ -28,6 +28,17 @@ var sharedImports = []rule{
 		"it is the shared vocabulary, so every package would depend on its imports"},
 	{"internal/peerproto", []string{"command"},
 		"it defines the reports that transport produces and node acts on"},
+	{"internal/condition", []string{"command"},
+		"every layer raises conditions"},
+	{"internal/health", []string{
+		"command", "internal/condition", "internal/util/flight", "internal/util/retry", "internal/util/units",
+	},
+		"it turns facts into conditions, for a node and for the CLI"},
+	{"internal/health/features", []string{
+		"command", "internal/condition", "internal/health", "internal/httpwire/route", "internal/rollout", "internal/security/acl",
+		"internal/util/units",
+	},
+		"it receives the facts about each feature from the agent"},
 	{"internal/share", []string{"command", "internal/util/retry"},
 		"it divides resources among owners, whatever the resources are"},
 	{"internal/sitereport", []string{"command", "internal/util/retry", "internal/util/wake"},

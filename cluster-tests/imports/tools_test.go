@@ -62,7 +62,7 @@ var toolsImports = []rule{
 		"it is a standalone filter"},
 	{"examples/go-service", []string{"client"},
 		"it uses only what any program can import"},
-	{"deploy/monitoring", nil,
+	{"deploy/monitoring", []string{"command", "internal/condition"},
 		"it knows metrics only by name"},
 	{"deploy/tools/kubecheck", nil,
 		"it is a separate module, which keeps Kubernetes out of the main one"},
