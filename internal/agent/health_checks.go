@@ -57,7 +57,9 @@ func (r *nodeRun) healthChecks() []health.Check {
 		r.checkOfState("certificates", func(v command.View, f health.Facts) ([]command.Condition, error) {
 			lockouts, err := command.Lockouts(v)
 			expired, expiredErr := command.ReadReadmissions(v, time.Now())
-			return features.Trust{Facts: f, Lockouts: lockouts, Expired: expired.Waiting}.Conditions(), cmp.Or(err, expiredErr)
+			t := features.Trust{Facts: f, Lockouts: lockouts, Expired: expired.Waiting, Leading: r.node.Leading()}
+			edgesErr := v.Settings(command.SettingsOfEdges, "", func(command.Setting) bool { t.HasEdges = true; return false })
+			return t.Conditions(), cmp.Or(err, expiredErr, edgesErr)
 		}),
 	}
 }
@@ -78,5 +80,5 @@ func (r *nodeRun) checkUsage(ctx context.Context, _ health.Facts) ([]command.Con
 	if r.node.Leading() < usageCountTime {
 		err = nil
 	}
-	return features.Usage(u), err
+	return features.Usage(r.ownSubject(), u), err
 }

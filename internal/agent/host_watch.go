@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/health/features"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -49,12 +50,13 @@ func (w *hostWatch) result() []command.Condition {
 	return list
 }
 
-// scarceResources returns the conditions of the node's disk space and process limits.
+// scarceResources returns the conditions of the node's shared resources, disk space and process limits.
 func (r *nodeRun) scarceResources() (list []command.Condition) {
 	self, isEdge := r.ownSubject(), r.cfg.Role == command.RoleEdge
 	var needFree, needFiles uint64 = minEdgeFreeBytes, minEdgeOpenFiles
 	if !isEdge { // a state transfer needs room for a second copy
 		needFree, needFiles = uint64(max(minFreeBytes, disk.Allocated(filepath.Join(r.cfg.DataDir, datadir.StateFile)))), minOpenFiles
+		list = features.Usage(self, r.nodeConfig.Meter.Report(self.Name))
 	}
 	if free, err := disk.Free(r.cfg.DataDir); err == nil && free < needFree {
 		list = append(list, condition.DiskLow.At(self, "less than %s is free, which may be too little for a state transfer", units.Bytes(needFree)))

@@ -28,7 +28,7 @@ var (
 		Summary: "history is nearly full; at 100%, undo reaches back less far than --history-age",
 		Remedy:  "limit the writer with holdfast quota set --bytes-per-hour, or raise --history-bytes",
 	})
-	ResourceNearlyFull = declare(Kind{
+	ResourceNearlyFull = ofNode(Kind{
 		Code: "resource_nearly_full", Severity: command.SeverityWarning, Area: "limits", Alert: "HoldfastSharedResourceNearlyFull", For: time.Minute, Private: true,
 		Summary: "a resource that all clients share is running short",
 		Remedy:  "see its users with holdfast top --all, and have the largest use less, or enlarge the resource",

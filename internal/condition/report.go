@@ -93,7 +93,7 @@ func Compact(h *command.NodeHealth) *command.NodeHealth {
 	if t := h.TLS; t != nil {
 		out.TLS = &command.TLSState{
 			Lifetime: shorten(t.Lifetime, maxReportedName), DefaultLifetime: t.DefaultLifetime, IssuesForHTTPS: t.IssuesForHTTPS,
-			Authorities: shortenAll(t.Authorities), WithRetiredCA: shortenAll(t.WithRetiredCA),
+			Name: shorten(t.Name, maxReportedName), Authorities: shortenAll(t.Authorities), WithRetiredCA: shortenAll(t.WithRetiredCA),
 		}
 	}
 	return out

@@ -42,11 +42,6 @@ func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) (
 	if acl.AnonymousManages(v) {
 		l.add(condition.AnonymousManagement, condition.Cluster, "")
 	}
-	for _, e := range edges {
-		if e.Health == nil && condition.OlderEdgeIgnoresACLs(e.Problem) {
-			l.add(condition.EdgeIgnoresACLs, condition.Node(e.Name, e.Site), "")
-		}
-	}
 	var literal, selectors, missing []string
 	for _, p := range policies {
 		if p.MatchesSiteLiterally() {

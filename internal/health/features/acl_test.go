@@ -94,12 +94,3 @@ func TestACLs_FollowChangesWithoutRescanningTokens(t *testing.T) {
 	delete(v.settings, token)
 	v.expect(t, &a, "")
 }
-
-func TestACLs_FindEdgesThatIgnoreThem(t *testing.T) {
-	edge := command.Edge{Name: "e1", EdgeReport: command.EdgeReport{Problem: command.IgnoresACLs}}
-	got, err := new(ACLs).Conditions(&settingsView{}, []command.Edge{edge}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	expect(t, "older edge", got, "edge_ignores_acls:e1")
-}

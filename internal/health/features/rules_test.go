@@ -93,7 +93,7 @@ func TestRules_NameTheirSubject(t *testing.T) {
 		return Quotas([]command.Quota{q})
 	}
 	usage := func(name, node string, used int64) []command.Condition {
-		return Usage(command.Usage{Resources: []command.ResourceUsage{{Name: name, Node: node, Used: used, Capacity: 100}}})
+		return Usage(condition.Node(node, "hq"), command.Usage{Resources: []command.ResourceUsage{{Name: name, Node: node, Used: used, Capacity: 100}}})
 	}
 	policy := func(p ...command.SitePolicy) []command.Condition {
 		return SitePolicies(p, health.Facts{Sites: []command.Site{{Name: "hq", Home: true}}, Edges: command.Edges{Edges: []command.Edge{{Site: "hq"}, {Site: "shop"}}}})
@@ -123,7 +123,7 @@ func TestRules_NameTheirSubject(t *testing.T) {
 		{usage("history", "", 79), ""},
 		{usage("history", "", 80), "history_nearly_full:history"},
 		{usage(command.HourlyQuota+"a/", "", 90), "hourly_quota_nearly_full:a/"},
-		{usage("connections", "n1", 90), "resource_nearly_full:connections at n1"},
+		{usage("connections", "n1", 90), "resource_nearly_full:n1"},
 		{policy(), ""},
 		{policy(command.SitePolicy{Site: "shop", NoKeys: true}), ""},
 		{policy(command.SitePolicy{Site: "*", NoKeys: true}), "site_without_keys:shop"},
@@ -166,7 +166,9 @@ func TestTrust_ComparesNodes(t *testing.T) {
 		{"rotated", "rotation_ready:cluster", rotate},
 		{"old CA", "rotation_pending:cluster", func() { rotate(); e1.TLS.Authorities = []string{"old", "ca"} }},
 		{"unknown CA", "rotation_pending:cluster", func() { rotate(); f.Edges.Edges[0].Health = nil }},
-		{"unsaved certificate", "rotation_pending:cluster", func() { rotate(); e1.Conditions = []command.Condition{{Code: condition.CertificateNotRenewed.Code}} }},
+		{"edges not surveyed", "", func() { rotate(); f.HasEdges, f.Edges.Edges = true, nil }},
+		{"election during a rotation", "", func() { rotate(); f.Sites[0].Servers[1].Health = nil }},
+		{"silent during a rotation", "rotation_pending:cluster", func() { rotate(); f.Leading, f.Sites[0].Servers[1].Health = time.Minute, nil }},
 		{"retired CA", "ca_retired:e1", func() { n2.TLS.WithRetiredCA = []string{"e1"} }},
 		{"lockout", "", func() { f.Lockouts = []command.Lockout{{Site: "shop", ExposedCAs: []string{"old"}}} }},
 		{"exposed secret", "lockout_ineffective:shop", func() { f.Lockouts = []command.Lockout{{Site: "shop", ExposedCAs: []string{"ca"}}} }},

@@ -14,11 +14,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 )
 
+// reportTime is how long the nodes get to report to a new leader.
+const reportTime = 5 * time.Second
+
 // Trust holds the facts about the nodes' certificates and safeguards.
 type Trust struct {
 	health.Facts
 	Lockouts []command.Lockout
 	Expired  []command.ExpiredNode
+	// HasEdges is set if any edge is registered. Facts has none if they could not be surveyed.
+	HasEdges bool
+	// Leading is the time since the election.
+	Leading time.Duration
 }
 
 // peer is a member or an edge. Its TLSState is zero if it has reported none.
@@ -27,7 +34,6 @@ type peer struct {
 	command.TLSState
 	safeguards map[string]bool
 	reported   bool
-	unrenewed  bool // it cannot renew or save its certificate
 	plain      bool // it is known to connect without TLS
 	remote     bool // it serves HTTPS with a certificate from another node
 }
@@ -36,7 +42,6 @@ func newPeer(name, site string, h *command.NodeHealth) peer {
 	p := peer{node: condition.Node(name, site), reported: h != nil}
 	if h != nil {
 		p.TLSState, p.safeguards = *cmp.Or(h.TLS, &command.TLSState{}), h.Safeguards
-		p.unrenewed = slices.ContainsFunc(h.Conditions, condition.CertificateNotRenewed.Is)
 	}
 	return p
 }
@@ -92,7 +97,7 @@ func (t Trust) Conditions() []command.Condition {
 	for site, names := range expired {
 		l.addFor(names, condition.ReadmissionNeeded, condition.Site(site), "%s")
 	}
-	l.addRotation(members, all)
+	t.addRotation(&l, members, all)
 	l.addLifetimes(members, all)
 	return l
 }
@@ -114,16 +119,16 @@ func (l *list) addSafeguards(site []peer, policy *command.SitePolicy) {
 }
 
 // addRotation finds the nodes that the removal of an old cluster secret could cut off. A node without a
-// report is among them, and so is one that may not have saved its new certificate.
-func (l *list) addRotation(members, all []peer) {
+// report is among them.
+func (t Trust) addRotation(l *list, members, all []peer) {
 	i := slices.IndexFunc(members, func(p peer) bool { return p.Lifetime != "" && len(p.Authorities) > 1 })
-	if i < 0 {
+	if i < 0 || t.Leading < reportTime && slices.ContainsFunc(members, func(p peer) bool { return !p.reported }) {
 		return
 	}
 	pending := namesOf(all, func(p peer) bool {
-		return slices.Index(p.Authorities, members[i].Authorities[0]) != 0 || p.unrenewed
+		return slices.Index(p.Authorities, members[i].Authorities[0]) != 0
 	})
-	if l.addFor(pending, condition.RotationPending, condition.Cluster, "%s"); pending == nil {
+	if l.addFor(pending, condition.RotationPending, condition.Cluster, "%s"); pending == nil && (!t.HasEdges || len(t.Edges.Edges) > 0) {
 		l.add(condition.RotationReady, condition.Cluster, "")
 	}
 }

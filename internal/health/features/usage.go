@@ -41,20 +41,20 @@ func describeUse(q command.Quota) string {
 	return "the prefix holds " + strings.Join(used, " and ")
 }
 
-// Usage returns the conditions of the shared resources that are running short.
-func Usage(u command.Usage) []command.Condition {
+// Usage returns the conditions of the shared resources that are running short, as the node self counts them.
+func Usage(self condition.Subject, u command.Usage) []command.Condition {
 	var l list
 	for _, r := range u.Resources {
 		if r.Ratio() < command.ScarceAt {
 			continue
 		}
-		kind, subject := condition.ResourceNearlyFull, condition.Subject{Name: r.Name, Node: r.Node}
+		kind, subject := condition.ResourceNearlyFull, condition.Named(r.Name)
 		if prefix, ok := strings.CutPrefix(r.Name, command.HourlyQuota); ok {
 			kind, subject = condition.HourlyQuotaNearlyFull, ofPrefix(prefix)
 		} else if r.Name == command.ResourceHistory.String() {
 			kind = condition.HistoryNearlyFull
 		} else if r.Node != "" {
-			subject.Name += " at " + r.Node
+			subject = self
 		}
 		var user string
 		if len(r.Owners) > 0 {
