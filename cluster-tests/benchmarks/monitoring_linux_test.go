@@ -36,13 +36,14 @@ func monitor(c *harness.Cluster) {
 // keepUIOpen makes the requests of the web UI's cluster view at a voter, until the test ends.
 func keepUIOpen(c *harness.Cluster) {
 	n := c.Voters()[0]
-	poll(c, n, uiRefresh, "/v1/sites", "/v1/replica/status", "/v1/site-policies")
+	poll(c, n, uiRefresh, "/v1/sites", "/v1/site-policies")
 	if slices.ContainsFunc(c.Learners(), func(n *harness.Node) bool { return n.Role != command.RoleEdge }) {
-		poll(c, n, 15*uiRefresh, "/v1/edges") // a remote learner feeds edges
+		poll(c, n, 30*uiRefresh, "/v1/edges", "/v1/conditions") // a remote learner feeds edges
 	} else {
 		poll(c, n, uiRefresh, "/v1/edges")
+		poll(c, n, 3*uiRefresh, "/v1/conditions")
 	}
-	poll(c, n, 5*uiRefresh, "/v1/agent/traffic", "/v1/lag", "/v1/backup", "/v1/journals", "/v1/jobs")
+	poll(c, n, 5*uiRefresh, "/v1/agent/traffic", "/v1/lag")
 }
 
 // poll requests paths from a node in every period, on one connection and with compression.

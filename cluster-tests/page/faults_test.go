@@ -51,7 +51,7 @@ func TestWebUI_WorksAtCutOffSite(t *testing.T) {
 	p := c.at("e1").editor().sees("e1 is cut off from the leader: its data is up to")
 	for link, text := range map[string]string{
 		"keys/app/": "1 key", "history/app/k": "− older", "search/?q=old": "1 match", "changes/": "created app/k",
-		"locks/": "app/k holder", "sites/": "n1 unknown staleness unknown", "jobs/": "This information comes from the leader",
+		"locks/": "app/k holder", "sites/": "n1 voter unknown", "jobs/": "This information comes from the leader",
 	} {
 		p.opensAtOnce(link).sees(text)
 	}
