@@ -102,7 +102,7 @@ func TestExplain_UsesTheTermsOfTheCommandLine(t *testing.T) {
 		{&url.Error{Op: "Get", URL: "http://a:1/v1/kv/a", Err: context.DeadlineExceeded}, "timed out"},
 		{&client.Error{Code: "forbidden", Message: "Permission denied", Hint: rule}, "Permission denied; " + rule},
 		{
-			&client.Error{Code: "forbidden", Hint: rule, Message: "Permission denied: anonymous token lacks permission 'agent:read'. " +
+			&client.Error{Code: "forbidden", Reason: command.ReasonNoToken, Hint: rule, Message: "Permission denied: anonymous token lacks permission 'agent:read'. " +
 				"The anonymous token is used implicitly when a request does not specify a token."},
 			"Permission denied: anonymous token lacks permission 'agent:read'; no token was given: set HOLDFAST_TOKEN or --token; " +
 				"a cluster gets its first token once, from holdfast acl bootstrap, and all others from holdfast acl token create",
@@ -176,7 +176,7 @@ func TestKV_SuggestsStaleWithoutALeader(t *testing.T) {
 
 func TestRemedy_SaysThatTheSiteIsCutOff(t *testing.T) {
 	const cause = "nothing was written, because e1 has been cut off from the home site for 9s"
-	got := cliutil.Remedy(&client.Error{Code: command.ErrNoLeader.Code, Hint: cause + "; " + command.ErrNoLeader.Hint})
+	got := cliutil.Remedy(&client.Error{Code: command.ErrNoLeader.Code, Reason: command.ReasonCutOff, Hint: cause + "; " + command.ErrNoLeader.Hint})
 	if !strings.HasPrefix(got, cause+"; repair the site's link") || strings.Contains(got, "majority") {
 		t.Error(got)
 	}

@@ -14,7 +14,7 @@ var (
 		Remedy:  "start a majority of the voters, or repair the network between them; if the home site is lost for good, see holdfast operator promote-site --help",
 	})
 	VoterUnreachable = declare(Kind{
-		Code: "voter_unreachable", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastVoterMissing", For: 5 * time.Minute,
+		Code: "voter_unreachable", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastVoterMissing", For: 2 * time.Minute,
 		Summary:     "the voter is down or cut off",
 		Remedy:      "start the node or repair its network link; if its host or disk is lost for good, replace the node",
 		ExplainedBy: []*Kind{NoQuorum},
@@ -29,7 +29,7 @@ var (
 		Code: "site_unreachable", Severity: command.SeverityWarning, Area: "links", Alert: "HoldfastEdgeSiteUnreachable", For: 10 * time.Minute,
 		Summary:     "the site's edges have no contact with the cluster",
 		Remedy:      "repair the site's link, or start its edges; meanwhile, only stale reads work there",
-		ExplainedBy: []*Kind{NoQuorum},
+		ExplainedBy: []*Kind{NoQuorum, ForeignNode, ReadmissionNeeded},
 	})
 	EdgeUnreachable = declare(Kind{
 		Code: "edge_unreachable", Severity: command.SeverityWarning, Area: "members", Alert: "HoldfastEdgeUnreachable", For: 30 * time.Minute,

@@ -17,17 +17,23 @@ func identify(c command.Condition) identity { return identity{c.Code, c.Subject}
 var severities = []command.Severity{command.SeverityCritical, command.SeverityWarning, command.SeverityNote}
 
 // Leading returns the conditions that no other one explains, most urgent first. A cause explains a symptom
-// if its subject is the symptom's subject, node or site, or the whole cluster. Of several conditions with the
+// if its subject is the symptom's subject, node or site, or the whole cluster. The symptom of a whole site is also
+// explained by a cause at one of its nodes. Of several conditions with the
 // same code and subject, the first is kept.
 func Leading(all []command.Condition) []command.Condition {
 	present, list := map[identity]bool{}, []command.Condition{}
+	atSite := map[identity]bool{}
 	for _, c := range all {
+		atSite[identity{c.Code, c.Site}] = true
 		if !present[identify(c)] {
 			present[identify(c)], list = true, append(list, c)
 		}
 	}
 	list = slices.DeleteFunc(list, func(c command.Condition) bool {
 		for _, cause := range KindOf(c).ExplainedBy {
+			if c.Node == "" && c.Site != "" && atSite[identity{cause.Code, c.Site}] {
+				return true
+			}
 			for _, subject := range []string{c.Subject, c.Node, c.Site, Cluster.Name} {
 				if subject != "" && present[identity{cause.Code, subject}] {
 					return true

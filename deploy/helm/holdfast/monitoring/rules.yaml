@@ -435,9 +435,9 @@ groups:
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the site''s edges have no contact with the cluster'
         expr: |-
           max without (edge) (job_subject:holdfast_condition:max{code="site_unreachable"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed", subject="cluster"}
         for: 10m
         labels:
           code: site_unreachable
@@ -685,7 +685,7 @@ groups:
           unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum"}
           unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum"}, "site", "$1", "subject", "(.*)")
           unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum", subject="cluster"}
-        for: 5m
+        for: 2m
         labels:
           code: voter_unreachable
           severity: critical
