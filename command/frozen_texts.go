@@ -203,3 +203,6 @@ func (r *KeyResult) Is(reason Reason) bool {
 	detail, known := keyDetails[reason]
 	return r.Reason == reason || r.Reason == "" && known && strings.HasPrefix(r.Detail, detail)
 }
+
+// DivergedReason is the reason that a diverged member gives for being degraded. Older leaders match it, so it must not change.
+const DivergedReason = "its replica has diverged from the leader's"

@@ -22,7 +22,7 @@ var cliImports = []rule{
 		"it writes the files from which agents start"},
 	{"internal/cli/doctor", []string{
 		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display", "internal/condition",
-		"internal/health", "internal/httpwire/route", "internal/security/login", "internal/util/netdial", "internal/util/problem",
+		"internal/health", "internal/health/features", "internal/httpwire/route", "internal/security/login", "internal/util/netdial", "internal/util/problem",
 		"internal/util/units", "store/disk",
 	},
 		"it sees nodes from outside, as an operator does"},

@@ -115,6 +115,8 @@ var alertScenarios = []alertScenario{
 		once:   func(w *monitoredCluster) { w.Kill(w.Node("s1")) }},
 	{name: "a quota is full", fires: []string{"QuotaNearlyFull"}, leads: "quota_full team/",
 		remedy: atNode("n1", "quota set team/ --keys 100"), once: atNode("n1", "kv put team/a 1", "quota set team/ --keys 1")},
+	{name: "the store is full", flags: []string{"--max-data-size", "4096"}, fires: []string{"Critical"}, leads: "data_full cluster",
+		remedy: atNode("n1", "kv delete large"), once: atNode("n1", "kv put large "+strings.Repeat("x", 4096))},
 	{name: "locks are left paused", leads: "locks_paused cluster",
 		remedy: atNode("n1", "operator lock-pause end --yes"), once: atNode("n1", "operator lock-pause indefinite --yes")},
 	{name: "a learner is left paused", leads: "replication_paused e1",

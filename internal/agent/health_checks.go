@@ -33,7 +33,7 @@ func (r *nodeRun) healthChecks() []health.Check {
 		}},
 		{Name: "quotas", Run: func(context.Context, health.Facts) ([]command.Condition, error) {
 			all, err := r.state.Quotas()
-			return features.Quotas(all), err
+			return append(features.Quotas(all), features.DataSize(r.state.DataBytes(), r.cfg.MaxDataSize)...), err
 		}},
 		{Name: "shared resources", Run: r.checkUsage},
 		r.checkOfState("restrictions", func(v command.View, _ health.Facts) ([]command.Condition, error) {

@@ -46,6 +46,9 @@ func (r *nodeRun) memberHealth(s *command.ReplicaStatus, n command.NodeStatus) *
 	default:
 		list = append(list, condition.NotReady.At(self, "%s", n.NotReadyBecause))
 	}
+	if s.Status != "level" && r.node.WrongCluster() {
+		list = append(list, raise(condition.ForeignNode, self, s.Refused)...)
+	}
 	return &command.NodeHealth{Conditions: list, Safeguards: s.Safeguards, TLS: r.certificates.durable(s.TLS)}
 }
 

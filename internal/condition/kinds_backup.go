@@ -30,9 +30,8 @@ var (
 	})
 	BackupCheckFailed = declare(Kind{
 		Code: "backup_check_failed", Severity: command.SeverityCritical, Area: "backups", Alert: "HoldfastBackupCheckFailed", Private: true,
-		Summary:     "the backup's trial restore has failed",
-		Remedy:      "save a snapshot file now, and then repair the backup's files, or give its writer the missing disk space or key",
-		ExplainedBy: []*Kind{JournalFailing, RequiredJournalFailing},
+		Summary: "the backup's trial restore has failed",
+		Remedy:  "save a snapshot file now, and then repair the backup's files, or give its writer the missing disk space or key",
 	})
 	BackupNotChecked = declare(Kind{
 		Code: "backup_not_checked", Severity: command.SeverityWarning, Area: "backups", Alert: "HoldfastBackupNotChecked", For: time.Hour,

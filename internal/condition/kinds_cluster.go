@@ -22,14 +22,14 @@ var (
 	LearnerUnreachable = declare(Kind{
 		Code: "learner_unreachable", Severity: command.SeverityWarning, Area: "members", Alert: "HoldfastLearnerUnreachable", For: 5 * time.Minute,
 		Summary:     "the learner has no contact with a leader",
-		Remedy:      "start the node, or repair its link to the voters; meanwhile, only stale reads work there",
-		ExplainedBy: []*Kind{NoQuorum, ForeignNode, ReadmissionNeeded, CertificateInvalid, NodeRefused},
+		Remedy:      "check that the learner and the voters are running, and repair the link between them; meanwhile, only stale reads work there",
+		ExplainedBy: []*Kind{NoQuorum, SiteUnreachable, ForeignNode, ReadmissionNeeded, CertificateInvalid, NodeRefused},
 	})
 	SiteUnreachable = declare(Kind{
 		Code: "site_unreachable", Severity: command.SeverityWarning, Area: "links", Alert: "HoldfastEdgeSiteUnreachable", For: 10 * time.Minute,
 		Summary:     "the site's edges have no contact with the cluster",
 		Remedy:      "repair the site's link, or start its edges; meanwhile, only stale reads work there",
-		ExplainedBy: []*Kind{NoQuorum, ForeignNode, ReadmissionNeeded},
+		ExplainedBy: []*Kind{NoQuorum, ForeignNode, ReadmissionNeeded, NodeRefused},
 	})
 	EdgeUnreachable = declare(Kind{
 		Code: "edge_unreachable", Severity: command.SeverityWarning, Area: "members", Alert: "HoldfastEdgeUnreachable", For: 30 * time.Minute,
@@ -38,7 +38,7 @@ var (
 		ExplainedBy: []*Kind{NoQuorum, SiteUnreachable, ForeignNode, ReadmissionNeeded},
 	})
 	EdgeCloned = declare(Kind{
-		Code: "edge_cloned", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastEdgeCloned", For: time.Minute,
+		Code: "edge_cloned", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastEdgeCloned", For: time.Minute, Private: true,
 		Summary: "two hosts use the edge's identity, so no write can be confirmed at its site",
 		Remedy:  "start one of the hosts again with an empty data directory and a name of its own",
 	})

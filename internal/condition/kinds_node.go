@@ -161,8 +161,8 @@ var (
 	NodeRefused = ofNode(Kind{
 		Code: "node_refused", Severity: command.SeverityCritical, Area: "members",
 		Summary:     "another node rejects this node",
-		Remedy:      "correct the setting that the cause names; the logs of both nodes have details",
-		ExplainedBy: []*Kind{CertificateInvalid},
+		Remedy:      "read the logs of both nodes, because either may be at fault; meanwhile, keep this node's data",
+		ExplainedBy: []*Kind{CertificateInvalid, ForeignNode, FencedNode, DroppedNode},
 	})
 	StartedWithoutData = ofNode(Kind{
 		Code: "started_without_data", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastNodeNotReady", For: 5 * time.Minute,
@@ -180,8 +180,8 @@ var (
 // outages returns the known reasons why a node does not follow the leader, followed by more.
 func outages(more ...*Kind) []*Kind {
 	return append([]*Kind{
-		NoQuorum, VoterUnreachable, LearnerUnreachable, SiteUnreachable, EdgeUnreachable, NotJoined, ReplicationStalled, NotJoined, LinkFaulty, ReplicationStalled,
-		DiskFailed, DiskFull, DiskSlow, CertificateInvalid, NodeRefused, StartedWithoutData,
+		NoQuorum, VoterUnreachable, LearnerUnreachable, SiteUnreachable, EdgeUnreachable, NotJoined, LinkFaulty, ReplicationStalled,
+		DiskFailed, DiskFull, CertificateInvalid, NodeRefused, FencedNode, StartedWithoutData,
 		ReplicaDiverged, ReplicaCorrupt, ReplicaReplacing, ReplicationPaused, PrefixesLost,
 	}, more...)
 }
@@ -198,13 +198,13 @@ var (
 		Code: "replica_stale", Severity: command.SeverityWarning, Area: "lag", Alert: "HoldfastCopyStale", For: 2 * time.Minute,
 		Summary:     "the node's replica is stale",
 		Remedy:      "check the node's link, --wan-rate and --catchup-rate",
-		ExplainedBy: outages(NotReady, LinkFaulty),
+		ExplainedBy: outages(NotReady, DiskSlow),
 	})
 	Degraded = ofNode(Kind{
 		Code: "node_degraded", Severity: command.SeverityWarning, Area: "links",
 		Summary:     "the node cannot commit writes or read the current state",
 		Remedy:      "read the node's log; meanwhile, the node serves stale reads",
-		ExplainedBy: outages(NotReady, LinkFaulty, ReplicaStale),
+		ExplainedBy: outages(NotReady, DiskSlow, ReplicaStale),
 	})
 )
 

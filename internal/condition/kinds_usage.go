@@ -8,6 +8,11 @@ import (
 
 // The kinds that concern quotas and shared resources.
 var (
+	DataFull = declare(Kind{
+		Code: "data_full", Severity: command.SeverityCritical, Area: "limits",
+		Summary: "the data has reached --max-data-size, so writes that add data fail",
+		Remedy:  "delete keys, or raise --max-data-size on all voters",
+	})
 	QuotaFull = declare(Kind{
 		Code: "quota_full", Severity: command.SeverityWarning, Area: "limits", Alert: "HoldfastQuotaNearlyFull", For: 5 * time.Minute, Private: true,
 		Summary: "the quota is at least 95% used, so writes under the prefix fail or will soon fail",

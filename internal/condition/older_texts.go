@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Nodes below protocol version 9 report their problems only as sentences. No other file may interpret those.
+// Nodes below protocol version 9 report their problems only as sentences.
 
 // olderTexts lists the parts of those sentences that identify a kind.
 var olderTexts = []struct {
@@ -15,6 +15,7 @@ var olderTexts = []struct {
 }{
 	{command.AwaitsNewCopy, ReplicaReplacing},
 	{command.GetsNoUpdates, DiskFailed},
+	{command.EdgeCannotWrite, DiskFailed},
 	{command.StartedWithoutData, StartedWithoutData},
 	{command.MayAcceptDeletedToken, RevocationsUnsaved},
 	{command.MayHaveLostChanges, ChangesSetAside},
@@ -41,11 +42,5 @@ func OfOlderNode(self Subject, problem, reason string) (list []command.Condition
 	return list
 }
 
-// OlderEdgeIgnoresACLs reports whether an edge's Problem says that it runs without --acl.
-func OlderEdgeIgnoresACLs(problem string) bool { return strings.Contains(problem, command.IgnoresACLs) }
-
-// DivergedReason is the reason that a diverged member gives for being degraded. Older leaders match it, so it must not change.
-const DivergedReason = "its replica has diverged from the leader's"
-
 // OlderMemberDiverged reports whether a member's reason for being degraded says that its replica has diverged.
-func OlderMemberDiverged(degraded string) bool { return degraded == DivergedReason }
+func OlderMemberDiverged(degraded string) bool { return degraded == command.DivergedReason }

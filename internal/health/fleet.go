@@ -53,7 +53,7 @@ func ofEdgeSite(site string, edges []command.Edge, doubt string) (list []command
 	}
 	if !slices.ContainsFunc(edges, command.Edge.Connected) {
 		if silence < 0 {
-			doubt += "; no running member has heard from the site, so if the voters have moved, run one at a former peer address"
+			doubt += "; no running member has heard from the site"
 		}
 		c := condition.SiteUnreachable.At(condition.Site(site), "no member has a connection from its %s%s", units.Plural(len(edges), "edge"), doubt)
 		list = append(list, lasting(c, silence))

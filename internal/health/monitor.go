@@ -137,10 +137,7 @@ func (m *Monitor) evaluate(ctx context.Context, passive bool) command.Conditions
 		mine := slices.DeleteFunc(OfNode(self, own), condition.JoinRejected.Is)
 		list, result.Partial = slices.Concat(theirs.Conditions, mine, ofLinks(f, own, theirs.Conditions)), theirs.Partial
 	}
-	// Another problem of this node usually explains the error, and already keeps the list from looking healthy.
-	if err != nil && !slices.ContainsFunc(list, func(c command.Condition) bool {
-		return c.Severity != command.SeverityNote && !condition.LinkFaulty.Is(c)
-	}) {
+	if err != nil && !slices.ContainsFunc(list, func(c command.Condition) bool { return explainsIsolation(c, self) }) {
 		list = append(list, condition.CheckFailed.At(self, "cannot get the leader's list: %v", err))
 	}
 	m.tracker.Stamp(list, time.Now())
@@ -148,6 +145,12 @@ func (m *Monitor) evaluate(ctx context.Context, passive bool) command.Conditions
 		return condition.LinkFaulty.Is(c) && time.Since(c.Since).Abs() < linkGrace
 	}))
 	return result
+}
+
+// explainsIsolation reports whether c is a reason why the node self cannot ask the leader.
+func explainsIsolation(c command.Condition, self condition.Subject) bool {
+	isOutage := slices.Contains(condition.Degraded.ExplainedBy, condition.KindOf(c)) && !condition.LinkFaulty.Is(c)
+	return condition.NoQuorum.Is(c) || c.Site == self.Site && (isOutage || condition.Degraded.Is(c))
 }
 
 // fromOlderNodes applies the rules to the facts of nodes that keep no list.

@@ -85,6 +85,7 @@ func TestMonitor_ListsOneConditionForEachProblem(t *testing.T) {
 		{"n1", "foreign_node e1", func(n *observedNode) {
 			n.edges[0].State, n.edges[1].State, n.own.ForeignNodes = down, down, []command.ForeignNode{{Name: "e1", Site: "shop"}}
 		}},
+		{"n2", "fenced_node n2", func(n *observedNode) { n.own = command.ReplicaStatus{Status: "fenced", Refused: "older epoch"} }},
 		{"n1", "versions_differ cluster", func(n *observedNode) { n.servers[1].Version = "2" }},
 		{"n1", "replication_stalled n2", func(n *observedNode) { n.servers[1].Lag.Stalled = 9 }},
 		{"n1", "join_rejected new", func(n *observedNode) { n.reject("new") }},

@@ -50,6 +50,8 @@ func ofNodeReplica(self condition.Subject, s command.ReplicaStatus) (list []comm
 		list = append(list, condition.NodeRefused.At(self, "%s", s.Refused))
 	}
 	switch {
+	case s.Status == "fenced":
+		list = append(list, condition.FencedNode.At(self, "another site has become the home site"))
 	case s.Diverged > 0:
 		list = append(list, condition.ReplicaDiverged.At(self, "it differs at revision %d", s.Diverged))
 	case len(s.Damaged) > 0:

@@ -55,6 +55,9 @@ func (e *Edge) localConditions() []command.Condition {
 	} else if replica.Corruptions() == nil && (replica.HasOmissions() || replica.State().HasLostEntries()) {
 		list = append(list, condition.RevocationsUnsaved.At(e.subject(), omissionsReason))
 	}
+	if e.WrongCluster() {
+		list = append(list, condition.ForeignNode.At(e.subject(), "%s", refusalIn(e.status.lastFailure())))
+	}
 	if why := e.whyNotReady(); why != "" {
 		list = append(list, condition.NotReady.At(e.subject(), "%s", why))
 	}
@@ -73,6 +76,11 @@ func (e *Edge) ownReport() report {
 	}
 	faults := e.replicaFaults()
 	h.Conditions = condition.Merge(faults, host, h.Conditions)
+	for i, c := range h.Conditions {
+		if condition.DiskFull.Is(c) || condition.DiskFailed.Is(c) { // the error may name keys, and other sites get the list
+			h.Conditions[i].Cause = "the edge " + command.EdgeCannotWrite
+		}
+	}
 	// Until a repair ends, a set-aside file may be only a second name of the replica.
 	cramped := e.status.diskState() == command.DiskFull || e.roomForPrefixes.Problem() != nil
 	if cramped && e.cfg.Replica.Corruptions() == nil && slices.ContainsFunc(host, condition.ChangesSetAside.Is) {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -144,7 +143,7 @@ func (ss *session) trackReport(r *report) error {
 	defer o.view.Close()
 	ss.track(ss, r, o.catalog)
 	ss.inOrder.Store(r.InOrder)
-	if condition.OlderEdgeIgnoresACLs(r.Problem) {
+	if (command.EdgeReport{Problem: r.Problem}).IgnoresACLs() {
 		ss.ignoresACLs.Store(true)
 	}
 	return ss.checkEnforces(o)

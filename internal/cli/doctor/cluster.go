@@ -29,7 +29,7 @@ func (n Node) hasFullList() bool { return n.Unexamined == "" && !n.older && !n.l
 // conditions returns the leader's list, and the problems that other nodes have not been able to report to the
 // leader. Without a leader, it merges the lists of all nodes. For an older node, it applies the servers' rules itself.
 func (c Cluster) conditions() []command.Condition {
-	var all []command.Condition
+	all := slices.Clone(c.ofFeatures)
 	best := c.bestInformed()
 	for i, n := range c.Nodes {
 		list := n.list.Conditions
@@ -57,7 +57,7 @@ func (c Cluster) addNotes(r *report) {
 		return // the missing leader is a finding already
 	}
 	if !c.Nodes[best].hasFullList() {
-		r.add(partlyChecked, cluster, "the leader has not provided its list, so backups, jobs, rollouts, quotas and access were not checked")
+		r.add(partlyChecked, cluster, "the leader has not provided its list, so rollouts, shared resources, tokens and the trust between nodes were not checked")
 	}
 	var older []string
 	for _, n := range c.Nodes {

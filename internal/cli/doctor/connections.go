@@ -26,7 +26,7 @@ func (c Cluster) diagnoseConnections(r *report, listed []command.Condition) {
 			return l.Severity == note || l.Node != name && l.Subject != n.site
 		})
 		switch {
-		case n.silent && (votersDown && c.mayVote(n) || isListedAsDown(listed, name)):
+		case n.silent && (votersDown && c.mayVote(n) || c.isListedAsDown(listed, name)):
 		case errors.Is(n.err, command.ErrForbidden):
 			r.add(denied, name, "%s", n.Unexamined)
 		case n.Unexamined != "" && n.NotReady == "":
@@ -42,15 +42,19 @@ func (c Cluster) diagnoseConnections(r *report, listed []command.Condition) {
 		}
 		if first.ClusterID == "" {
 			first = n
-		} else if n.ClusterID != "" && n.ClusterID != first.ClusterID {
+		} else if n.ClusterID != "" && n.ClusterID != first.ClusterID && !slices.ContainsFunc(own, condition.ForeignNode.Is) {
 			r.add(otherCluster, name, "its cluster is not that of %s", first.Name)
 		}
 	}
 }
 
-func isListedAsDown(listed []command.Condition, name string) bool {
+// isListedAsDown reports whether a condition says that the named member, or its whole site, is unreachable.
+func (c Cluster) isListedAsDown(listed []command.Condition, name string) bool {
+	site := slices.IndexFunc(c.Sites, func(s command.Site) bool {
+		return slices.ContainsFunc(s.Servers, func(m command.Server) bool { return m.Name == name })
+	})
 	return slices.ContainsFunc(listed, func(l command.Condition) bool {
-		return l.Node == name && (condition.VoterUnreachable.Is(l) || condition.LearnerUnreachable.Is(l))
+		return l.Node == name && condition.IsUnreachable(l) || site >= 0 && l.Site == c.Sites[site].Name && condition.SiteUnreachable.Is(l)
 	})
 }
 
@@ -76,7 +80,10 @@ func (c Cluster) diagnoseSilentVoters(r *report) bool {
 		return false
 	}
 	k := noVoter
-	k.Remedy = cmp.Or(remedy, "start the voters, or check --http-addr and the network; "+k.Remedy)
+	if len(c.Sites) == 0 {
+		k.Summary = "no node responds at the given addresses"
+	}
+	k.Remedy = cmp.Or(remedy, "start these nodes, or check --http-addr and the network; "+k.Remedy)
 	r.add(k, condition.Cluster.Name, "%s", strings.Join(failures, "; "))
 	return true
 }

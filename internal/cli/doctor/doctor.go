@@ -34,8 +34,8 @@ func Diagnose(h Host, c Cluster) []Finding {
 	r, listed := report{}, c.conditions()
 	for _, found := range listed {
 		k := condition.KindOf(found)
-		if k.Private && c.redacted {
-			found.Subject, found.Cause = cmp.Or(found.Node, found.Site, omitted), ""
+		if c.redacted && (k.Private || k == condition.NotReady) { // an edge's reason may name its prefixes
+			found = condition.Redact(found)
 		}
 		r.addCondition(k.Area, found)
 	}

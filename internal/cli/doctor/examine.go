@@ -25,9 +25,10 @@ type Cluster struct {
 	Nodes []Node
 	Edges Edges
 
-	issuers  []issuerCheck
-	noBackup bool // neither a backup nor a journal is configured
-	redacted bool // the findings must not name keys
+	issuers    []issuerCheck
+	noBackup   bool                // neither a backup nor a journal is configured
+	ofFeatures []command.Condition // see checkFeatures
+	redacted   bool                // the findings must not name keys
 }
 
 // Edges describes the cluster's edges, as the members report them.
@@ -110,7 +111,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	}
 	fetchAll(others)
 	if i := c.bestInformed(); i >= 0 {
-		const requests = 7 // those of fetchSetup
+		const requests = 13 // those of fetchSetup
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
 		if err := c.fetchSetup(ctx, dial, c.Nodes[i]); err != nil && !cliutil.IsUnknownRoute(err) {
@@ -135,6 +136,9 @@ func (c *Cluster) fetchSetup(ctx context.Context, dial Dial, n Node) error {
 		return err
 	}
 	defer conn.Close()
+	if !n.hasFullList() && !n.isEdge() {
+		c.ofFeatures = checkFeatures(ctx, conn)
+	}
 	var filter client.EdgeFilter
 	if n.isEdge() {
 		filter.Site = n.site

@@ -42,7 +42,7 @@ var (
 	clockDiffers = kind("host_clock_differs", warning, "clocks", "the node's clock differs from this host's",
 		"run NTP on both hosts, because the expiry of certificates and tokens depends on the clock")
 	partlyChecked = kind("partly_checked", note, "members", "some checks were skipped",
-		"run doctor again when a leader responds and all nodes are upgraded; meanwhile, see holdfast backup status")
+		"run doctor again when a leader responds and all nodes are upgraded")
 )
 
 // The hints about a setup that may be intended.

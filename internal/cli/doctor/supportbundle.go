@@ -39,6 +39,8 @@ func (c *Cluster) redact() {
 		if s.Health = nil; s.Edge != nil {
 			s.Edge.Subset, s.Edge.Fetching = nil, nil
 			omit(&s.Problem)
+			omit(&s.Degraded)
+			omit(&c.Nodes[i].NotReady)
 		}
 	}
 	for i := range c.Edges.All {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -46,4 +47,11 @@ func printConditions(w io.Writer, list []command.Condition) error {
 	}
 	_, err := io.WriteString(w, "\n"+display.Conditions(list))
 	return err
+}
+
+// printOwnConditions prints the problems that concern one node, whose status is s.
+func printOwnConditions(cmd *cobra.Command, c *client.Client, s command.ReplicaStatus, node client.Meta) error {
+	return printConditions(cmd.OutOrStdout(), slices.DeleteFunc(fetchConditions(cmd, c, s, node), func(found command.Condition) bool {
+		return found.Node != node.Node && found.Subject != node.Site && !condition.NoQuorum.Is(found)
+	}))
 }

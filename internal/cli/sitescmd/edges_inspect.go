@@ -36,7 +36,7 @@ With ACLs, the token needs agent read permission for the edge's name.`,
 			return err
 		}
 		return cliutil.Report(cmd, conn.JSON, s, func(w io.Writer) error {
-			return cmp.Or(cliutil.Table(w, remoteStatusRows(s)), printConditions(w, ownConditions(s.Edge.Name, s.Edge.Site, s.Replica)))
+			return cmp.Or(cliutil.Table(w, remoteStatusRows(s)), printOwnConditions(cmd, c, s.Replica, client.Meta{Node: s.Edge.Name, Site: s.Edge.Site}))
 		})
 	})
 }

@@ -78,7 +78,7 @@ func newReplicaStatus() *cobra.Command {
 		if err := conn.Table(cmd, s, rows); err != nil || conn.JSON {
 			return err
 		}
-		return printConditions(cmd.OutOrStdout(), ownConditions(meta.Node, meta.Site, s))
+		return printOwnConditions(cmd, c, s, meta)
 	})
 }
 

@@ -46,7 +46,9 @@ func (b *Backups) Conditions() []command.Condition {
 		}
 		return l
 	}
-	if c.Problem != "" {
+	// A writer's error also fails the trial restore, and is the better cause. A mere lag explains nothing.
+	failing := slices.ContainsFunc(b.Journals, func(j command.Journal) bool { return j.Name == backup.Name && j.Problem != "" && b.trouble(j) != "" })
+	if c.Problem != "" && !failing {
 		l.add(condition.BackupCheckFailed, backup, "%s", c.Problem)
 	} else if age := b.Now.Sub(c.Time); age > maxCheckAge {
 		l.add(condition.BackupNotChecked, backup, "the backup has not been checked for %s", units.Span(age))

@@ -12,6 +12,15 @@ import (
 // fullAt is the fraction at which a quota counts as full. A limit in bytes rejects writes before it is reached exactly.
 const fullAt = 0.95
 
+// DataSize returns the condition of a store that has reached its limit. A limit of 0 means none.
+func DataSize(size, limit uint64) []command.Condition {
+	var l list
+	if limit > 0 && size >= limit {
+		l.add(condition.DataFull, condition.Cluster, "it holds %s of %s", units.Bytes(size), units.Bytes(limit))
+	}
+	return l
+}
+
 // Quotas returns the conditions of the quotas.
 func Quotas(all []command.Quota) []command.Condition {
 	var l list

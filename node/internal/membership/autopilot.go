@@ -14,7 +14,6 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
@@ -176,7 +175,7 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 	case st.Silent > core.ReportGrace+pilot.LastContactThreshold:
 		st.Reason = fmt.Sprintf("its last report was %v ago", (p.runner.Cfg.Clock.Monotonic() - r.At).Round(100*time.Millisecond))
 	case r.Diverged():
-		st.Reason, st.Degraded = condition.DivergedReason, true
+		st.Reason, st.Degraded = command.DivergedReason, true
 	case r.Degraded != "":
 		st.Reason, st.Degraded = r.Degraded, true
 	case faulty:

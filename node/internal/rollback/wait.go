@@ -96,6 +96,9 @@ type UnheardWatch struct {
 // UnheardJournals returns the journals without which the leader grants locks. A dead backup must not stop locks
 // after a power cut, so only the operator can tell whether that is safe. A later jump settles the question.
 func (rb *Detector) UnheardJournals(clock *core.ClusterTime, w *UnheardWatch) []string {
+	if !w.begun && rb.cluster.ServiceTime()-clock.Elapsed() >= request.WitnessWait {
+		return nil // an ordinary failover, in which no disk was rolled back
+	}
 	if w.begun && (len(w.names) == 0 || w.jump != rb.state.LastJump()) {
 		return nil
 	}

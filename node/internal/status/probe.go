@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
@@ -98,7 +97,7 @@ func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 	// Report only the problems that the leader cannot see. It knows when it commits nothing, and
 	// the arrival of the report proves that it is reachable.
 	if pb.Facts.Diverged() != 0 {
-		r.HasDiverged, r.Degraded = true, condition.DivergedReason
+		r.HasDiverged, r.Degraded = true, command.DivergedReason
 	} else if p := pb.availability.CurrentProblem(); p.Kind == core.ProblemLink || p.Kind == core.ProblemBehind {
 		r.Degraded = p.Text
 	}

@@ -97,7 +97,7 @@ func (re *Reporter) Status() command.NodeStatus {
 	if re.pauser.Paused() {
 		s.Degraded = "replication to this node is paused"
 	} else if re.Facts.Diverged() != 0 {
-		s.Degraded = condition.DivergedReason
+		s.Degraded = command.DivergedReason
 	}
 	switch failure := re.Failure(); {
 	case failure != nil && re.servesDespiteDisk(s):
@@ -360,7 +360,7 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 			case re.pauser.Paused():
 				s.State = "paused"
 			case re.Facts.Diverged() != 0:
-				s.State, s.Degraded = "diverged", condition.DivergedReason
+				s.State, s.Degraded = "diverged", command.DivergedReason
 			}
 		} else {
 			// A new leader has no reports yet, and other nodes never get any.

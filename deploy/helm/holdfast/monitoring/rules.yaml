@@ -411,9 +411,9 @@ groups:
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node cannot commit writes or read the current state'
         expr: |-
           max without (edge) (job_subject:holdfast_condition:max{code="node_degraded"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty|replica_stale"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty|replica_stale"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty|replica_stale", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow|replica_stale"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow|replica_stale"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow|replica_stale", subject="cluster"}
         for: 5m
         labels:
           code: node_degraded
@@ -435,9 +435,9 @@ groups:
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the site''s edges have no contact with the cluster'
         expr: |-
           max without (edge) (job_subject:holdfast_condition:max{code="site_unreachable"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|node_refused"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|node_refused"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|node_refused", subject="cluster"}
         for: 10m
         labels:
           code: site_unreachable
@@ -452,6 +452,16 @@ groups:
         labels:
           code: address_space_low
           severity: warning
+      - alert: HoldfastCritical
+        annotations:
+          description: delete keys, or raise --max-data-size on all voters
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#data_full
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the data has reached --max-data-size, so writes that add data fail'
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="data_full"})
+        for: 1m
+        labels:
+          code: data_full
+          severity: critical
       - alert: HoldfastSharedResourceNearlyFull
         annotations:
           description: limit the writer with holdfast quota set --bytes-per-hour, or raise --history-bytes
@@ -612,28 +622,28 @@ groups:
           severity: warning
       - alert: HoldfastLearnerUnreachable
         annotations:
-          description: start the node, or repair its link to the voters; meanwhile, only stale reads work there
+          description: check that the learner and the voters are running, and repair the link between them; meanwhile, only stale reads work there
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#learner_unreachable
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the learner has no contact with a leader'
         expr: |-
           label_replace(max without (edge) (job_subject:holdfast_condition:max{code="learner_unreachable"}), "learner", "$1", "subject", "(.*)")
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|certificate_invalid|node_refused"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|certificate_invalid|node_refused"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|foreign_node|readmission_needed|certificate_invalid|node_refused", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable|foreign_node|readmission_needed|certificate_invalid|node_refused"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable|foreign_node|readmission_needed|certificate_invalid|node_refused"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|site_unreachable|foreign_node|readmission_needed|certificate_invalid|node_refused", subject="cluster"}
         for: 5m
         labels:
           code: learner_unreachable
           severity: warning
       - alert: HoldfastCritical
         annotations:
-          description: correct the setting that the cause names; the logs of both nodes have details
+          description: read the logs of both nodes, because either may be at fault; meanwhile, keep this node's data
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#node_refused
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}another node rejects this node'
         expr: |-
           max without (edge) (job_subject:holdfast_condition:max{code="node_refused"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"certificate_invalid"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"certificate_invalid"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"certificate_invalid", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"certificate_invalid|foreign_node|fenced_node|dropped_node"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"certificate_invalid|foreign_node|fenced_node|dropped_node"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"certificate_invalid|foreign_node|fenced_node|dropped_node", subject="cluster"}
         for: 1m
         labels:
           code: node_refused
@@ -717,9 +727,9 @@ groups:
         expr: |-
           (instance:holdfast_node:info * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="node_not_ready"})
           or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="node_not_ready"}))
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost", subject="cluster"}
         for: 5m
         labels:
           code: node_not_ready
@@ -843,9 +853,9 @@ groups:
         expr: |-
           (instance:holdfast_node:info * on (job, subject) group_left (site) max without (edge) (job_subject:holdfast_condition:max{code="replica_stale", edge=""})
           or on (job, subject) max without (edge) (job_subject:holdfast_condition:max{code="replica_stale", edge=""}))
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow", subject="cluster"}
         for: 2m
         labels:
           code: replica_stale
@@ -857,9 +867,9 @@ groups:
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node''s replica is stale'
         expr: |-
           max without (edge) (job_subject:holdfast_condition:max{code="replica_stale", edge="true"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|replication_stalled|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|disk_slow|certificate_invalid|node_refused|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|link_faulty", subject="cluster"}
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum|voter_unreachable|learner_unreachable|site_unreachable|edge_unreachable|not_joined|link_faulty|replication_stalled|disk_failed|disk_full|certificate_invalid|node_refused|fenced_node|started_without_data|replica_diverged|replica_corrupt|replica_replacing|replication_paused|prefixes_lost|node_not_ready|disk_slow", subject="cluster"}
         for: 10m
         labels:
           code: replica_stale
@@ -1110,11 +1120,7 @@ groups:
           description: save a snapshot file now, and then repair the backup's files, or give its writer the missing disk space or key
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#backup_check_failed
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the backup''s trial restore has failed'
-        expr: |-
-          max without (edge) (job_subject:holdfast_condition:max{code="backup_check_failed"})
-          unless on (job, subject) job_subject:holdfast_condition:max{code=~"journal_failing|required_journal_failing"}
-          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"journal_failing|required_journal_failing"}, "site", "$1", "subject", "(.*)")
-          unless on (job) job_subject:holdfast_condition:max{code=~"journal_failing|required_journal_failing", subject="cluster"}
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="backup_check_failed"})
         for: 0s
         labels:
           code: backup_check_failed

@@ -1,0 +1,28 @@
+package doctor
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/health/features"
+)
+
+// checkFeatures applies the leader's rules to the routes of a cluster whose leader keeps no list. A check whose route
+// is missing or denied finds nothing, which the note partlyChecked covers.
+func checkFeatures(ctx context.Context, c *client.Client) []command.Condition {
+	jobs, _ := c.Jobs(ctx)
+	quotas, _, _ := c.Quotas(ctx)
+	status, _, _ := c.ACLStatus(ctx)
+	lost, _, _ := c.LostSecurity(ctx)
+	list := slices.Concat(features.Jobs(jobs), features.Quotas(quotas), features.Restrictions(status, lost))
+	backup, backupErr := c.Backup(ctx)
+	if journals, err := c.Journals(ctx); err == nil && backupErr == nil {
+		b := features.Backups{Backup: backup, Journals: journals, Now: time.Now(), Leading: math.MaxInt64}
+		list = append(list, b.Conditions()...)
+	}
+	return list
+}
