@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // A wrong address may lead to some other web server, which may even respond with status 200. Each
@@ -18,7 +20,7 @@ import (
 // last argument briefly describes the response.
 func foreignError(s server, res *http.Response, what string) error {
 	e := &Error{
-		Address: s.address, Status: res.StatusCode, foreign: true,
+		Address: s.address, Status: res.StatusCode, foreign: true, Reason: command.ReleasedReason("", what),
 		Message: "not a Holdfast node: it responded with " + res.Status,
 		Hint:    "use the address of a node's client port",
 	}

@@ -741,7 +741,7 @@ func TestGetKey_NamesTheClusterForFollowers(t *testing.T) {
 
 func TestErrors_DoNotDescribeAPauseOfLocksAsAnOverload(t *testing.T) {
 	const detail = "no locks are granted for another 9s"
-	if p, _ := explain(command.ErrBusy.With(detail)); p.text != detail || p.hint == command.ErrBusy.Hint {
+	if p, _ := explain(command.ErrBusy.With(detail).Because(command.ReasonLocksPaused)); p.text != detail || p.hint == command.ErrBusy.Hint {
 		t.Errorf("got %q with the hint %q", p.text, p.hint)
 	}
 }

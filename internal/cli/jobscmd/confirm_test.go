@@ -80,7 +80,7 @@ func TestShowPreview_LetsTheQuestionFollowAtAnOldNode(t *testing.T) {
 	cmd := NewSendCommand()
 	cmd.SetErr(&said)
 	err := new(jobFlags).runPreview(cmd, &command.JobSpec{}, true, func(*jobReport) error {
-		return command.ErrInvalidJob.With("only a send has a mode, a list of keys, or revisions")
+		return command.ErrInvalidJob.Because(command.ReasonModeWithoutSend)
 	})
 	if err != nil || !strings.Contains(said.String(), "too old to preview") {
 		t.Errorf("got %v and %q", err, said.String())
