@@ -35,7 +35,12 @@ func (c Cluster) diagnoseConnections(r *report, listed []command.Condition) {
 			r.add(k, name, "%s", n.Unexamined)
 		}
 		if n.NotReady != "" && (n.Unexamined != "" || len(own) == 0 && !noQuorum) {
-			r.add(notServing, name, "%s", n.NotReady)
+			// A node without data cannot check tokens, so only its /readyz responds.
+			k := notServing
+			if known := condition.OfOlderNode(condition.Named(name), "", n.NotReady); len(known) > 0 {
+				k = *condition.KindOf(known[0])
+			}
+			r.add(k, name, "%s", n.NotReady)
 		}
 		if n.ClockOffset.Abs() > maxClockOffset && !slices.ContainsFunc(own, condition.ClockWrong.Is) {
 			r.add(clockDiffers, name, "the difference is %v", n.ClockOffset.Round(time.Second))

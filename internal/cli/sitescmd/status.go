@@ -191,6 +191,10 @@ func (r nodeReport) print(w io.Writer) error {
 		// Until it is a member, even a voter reports that it is a learner, and that it is cut off.
 		r.Replica.Mode, r.Replica.Status = "none yet", "joining"
 	}
+	var degraded [][]string
+	if d := r.Replica.Degraded; d != "" && d != r.NotReadyBecause {
+		degraded = [][]string{{"Degraded", d}}
+	}
 	err := cliutil.Table(w, slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},
 		roleRows(r.Replica, r.role),
@@ -198,6 +202,7 @@ func (r nodeReport) print(w io.Writer) error {
 		replicaRows(r.Replica),
 		[][]string{{"Version", r.versionLine()}},
 		tlsRows(r.Replica.TLS),
+		degraded,
 	))
 	return cmp.Or(err, printConditions(w, r.Conditions))
 }
