@@ -63,8 +63,11 @@ var allFollowers = map[string]func(t *testing.T, c *followedCluster, addresses s
 		return runningFollower{func() int { return lastNumber(`version=(\d+)`, p.Printed()) }, p.Printed}
 	},
 	"lock": func(t *testing.T, c *followedCluster, addresses string) runningFollower {
-		p := clitest.StartProcess(t, "lock", "--http-addr", addresses, "--ttl", "1m", "app/version", "--", "sleep", "60")
+		p := clitest.StartProcess(t, "lock", "--http-addr", addresses, "--ttl", "1m", "app/version", "--", "sh", "-c", "echo running; exec sleep 60")
 		return runningFollower{func() int {
+			if !strings.Contains(p.Printed(), "running\n") {
+				return 0 // A read before the command starts is not the follower's.
+			}
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return c.lockSaw
