@@ -488,6 +488,10 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 // status. On failure, the result sent reports whether the server may have received the request. The
 // watchdog, if not nil, is reset whenever part of the request body is sent.
 func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
+	effects := effectsOf(ctx, &r)
+	if effects != nil {
+		effects.apply(&r)
+	}
 	u := s.base
 	u.Path = r.path
 	u.RawQuery = string(r.query)
@@ -555,6 +559,9 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		err = foreignError(s, res, "an HTML page")
 		_ = res.Body.Close()
 		return nil, true, err
+	}
+	if effects != nil && effects.dryRun {
+		return nil, true, readPlan(s, res)
 	}
 	return res, true, nil
 }

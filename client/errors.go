@@ -39,6 +39,8 @@ type Error struct {
 	// was rolled back to a backup, or promoted another home site. Revisions may now be lower than
 	// before.
 	Rebuilt bool
+	// Plan holds the effects of a change that was refused because of them. See [AllowEffects].
+	Plan *command.Plan
 
 	sentinel error
 	// retryAfter is the wait that a node asks for after a rate limit, or 0.
@@ -171,6 +173,7 @@ func readError(s server, res *http.Response) error {
 		Error, Message, Hint string
 		Local                bool
 		Reason               command.Reason
+		Plan                 *command.Plan
 	}
 	if json.Unmarshal(b, &wire) != nil || wire.Message == "" || strings.Trim(wire.Error, codeLetters) != "" {
 		wire.Error, wire.Hint, wire.Local = res.Header.Get("X-Holdfast-Error"), "", false
@@ -187,7 +190,7 @@ func readError(s server, res *http.Response) error {
 	meta := parseMeta(s, res.Header)
 	e := &Error{
 		Address: s.address, Status: res.StatusCode,
-		Code: wire.Error, Message: wire.Message, Hint: wire.Hint,
+		Code: wire.Error, Message: wire.Message, Hint: wire.Hint, Plan: wire.Plan,
 		Applied:  meta.Applied,
 		Oldest:   meta.Oldest,
 		Next:     number(res.Header.Get("X-Holdfast-Next")),

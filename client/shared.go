@@ -147,7 +147,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		return a, true, err
 	}
 	pool := c.shared.pool(&s, c.tokenFor(&r), c.expectedRootSite(&s))
-	if pool == nil || r.largeResponse || r.stream != nil || r.accept != "" {
+	if pool == nil || r.largeResponse || r.stream != nil || r.accept != "" || effectsOf(ctx, &r) != nil {
 		return plain()
 	}
 	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body, Room: buf}

@@ -36,6 +36,8 @@ type exchange struct {
 	q     query
 	base  string // the fixed prefix of the route's path
 
+	effects checking // that of the route
+
 	setter       headerSetter // w, if it implements headerSetter
 	headerValues []string     // unused memory for setHeader
 
@@ -162,7 +164,7 @@ func handler(respond responder) gin.HandlerFunc {
 }
 
 func (x *exchange) serve(rt *route) error {
-	x.store = x.s.unguarded
+	x.store, x.effects = x.s.unguarded, rt.effects
 	// Close the connection if the server is stopping. exchange.begin does the same, but the
 	// handlers of streams and metrics do not call it.
 	if x.s.stopping.Err() != nil {

@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	nethttp "net/http"
@@ -25,6 +26,8 @@ type problem struct {
 	// local marks a refusal that may concern only this node or its site, so that a client tries its
 	// next address.
 	local bool
+	// plan holds the effects for which a change was refused.
+	plan *command.Plan
 }
 
 func (p *problem) Error() string { return p.text }
@@ -272,6 +275,10 @@ func appendProblem(b []byte, p *problem, withStatus bool) []byte {
 	b = jsonenc.AppendString(b, p.hint)
 	if p.reason != "" {
 		b = jsonenc.AppendString(append(b, `,"reason":`...), string(p.reason))
+	}
+	if p.plan != nil {
+		plan, _ := json.Marshal(p.plan) // it has only strings, numbers and booleans
+		b = append(append(b, `,"plan":`...), plan...)
 	}
 	if p.local {
 		b = append(b, `,"local":true`...)

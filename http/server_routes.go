@@ -49,6 +49,8 @@ type options struct {
 	idempotent bool
 	// conditional says that the route implements If-Match and If-None-Match.
 	conditional bool
+	// effects is set if the handler calls review. The route then also has a dry run.
+	effects checking
 
 	// fast is set if fastconn may serve the route's requests.
 	fast bool
@@ -283,6 +285,11 @@ var routeTable = []route{
 // routes returns the rows of routeTable with their derived options.
 func routes() []route {
 	all := slices.Clone(routeTable)
+	for _, rt := range routeTable {
+		if rt.effects != neverChecked {
+			all = append(all, dryRunOf(rt))
+		}
+	}
 	for i := range all {
 		rt := &all[i]
 		if rt.unscoped {

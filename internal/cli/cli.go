@@ -77,7 +77,7 @@ func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 		parseNumbersAsDecimal(cmd)
 		recordRepeats(cmd)
 		root.SetArgs(append([]string{}, normalized...)) // cobra would replace nil with os.Args
-		cmd, err = root.ExecuteContextC(context.WithValue(ctx, agentcmd.ArgsKey{}, args))
+		cmd, err = root.ExecuteContextC(context.WithValue(ctx, cliutil.ArgsKey{}, args))
 	}
 	if err == nil {
 		return 0
@@ -89,6 +89,11 @@ func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	if wantsJSON(cmd, args) {
 		_ = json.NewEncoder(errs).Encode(cliutil.NewErrorReport(err))
 	} else {
+		if refusal, ok := errors.AsType[*cliutil.Refusal](err); ok {
+			for _, e := range refusal.Effects {
+				_, _ = fmt.Fprintln(errs, "effect:", cliutil.Printable(e.String()))
+			}
+		}
 		_, _ = fmt.Fprintln(errs, "holdfast:", withoutProgramName(cliutil.Explain(err)))
 	}
 	return cliutil.ExitStatus(err)

@@ -20,10 +20,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-// ArgsKey is the context key for the command-line arguments, a []string. WatchConfig parses them
-// again on each reload.
-type ArgsKey struct{}
-
 // configPeriod is how often the configuration file is checked for changes.
 const configPeriod = time.Second
 
@@ -37,7 +33,7 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 		signal.Notify(reload, syscall.SIGHUP)
 	}
 	defer signal.Stop(reload)
-	args, _ := ctx.Value(ArgsKey{}).([]string)
+	args, _ := ctx.Value(cliutil.ArgsKey{}).([]string)
 	// The zero value forces a first reload, because the file may have changed since startup.
 	var seen fileStamp
 	for {

@@ -49,7 +49,7 @@ func Guard(cmd *cobra.Command, flag, hazard, advice string) error {
 		}
 	case isSet("dry-run"):
 		Warner(cmd)(mistake.Error())
-	case isSet("yes") || isSet("watch") || isSet("renew") || !Interactive(cmd) || !IsTerminal(cmd.ErrOrStderr()):
+	case !Attended(cmd):
 		return WarnOrRefuse(cmd.ErrOrStderr(), mistake)
 	default:
 		if Warner(cmd)(mistake.Error()); Confirm(cmd, false, "continue anyway") != nil {
@@ -73,6 +73,11 @@ func WarnOrRefuse(w io.Writer, mistake error) error {
 func Interactive(cmd *cobra.Command) bool {
 	in, ok := cmd.InOrStdin().(*os.File)
 	return ok && term.IsTerminal(int(in.Fd()))
+}
+
+// Attended reports whether a person can see and answer a prompt. A service may have a terminal that no person watches.
+func Attended(cmd *cobra.Command) bool {
+	return !AllSet(cmd, "yes") && !AllSet(cmd, "watch") && !AllSet(cmd, "renew") && Interactive(cmd) && IsTerminal(cmd.ErrOrStderr())
 }
 
 // Confirm returns nil if the argument yes is true, or if the user confirms the action at a

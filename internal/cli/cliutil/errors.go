@@ -141,7 +141,8 @@ func Codes(status int) []string {
 type ErrorReport struct {
 	Error struct {
 		Code, Message string
-		Partial       bool `json:",omitempty"`
+		Partial       bool             `json:",omitempty"`
+		Effects       []command.Effect `json:",omitempty"`
 	}
 }
 
@@ -151,6 +152,9 @@ var ErrPartial = errors.New("the result is partial")
 // NewErrorReport returns the JSON form of err.
 func NewErrorReport(err error) (r ErrorReport) {
 	r.Error.Code, r.Error.Message, r.Error.Partial = ErrorCode(err), Explain(err), errors.Is(err, ErrPartial)
+	if refusal, ok := errors.AsType[*Refusal](err); ok {
+		r.Error.Effects = refusal.Effects
+	}
 	return r
 }
 

@@ -1,0 +1,98 @@
+package http
+
+import (
+	"errors"
+	nethttp "net/http"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// checking says when the effects of a route's requests are checked.
+type checking uint8
+
+const (
+	neverChecked checking = iota
+	// checkedOnRequest is for Consul's routes, whose clients cannot accept effects.
+	checkedOnRequest
+	alwaysChecked
+	// onlyChecked is for the dry run of a route.
+	onlyChecked
+)
+
+// dryRunOf returns the route under /v1/plan that responds with the effects of rt.
+func dryRunOf(rt route) route {
+	change := rt.handle
+	rt.path = "/v1/plan" + strings.TrimPrefix(rt.path, "/v1")
+	rt.effects, rt.fast, rt.routine, rt.action = onlyChecked, false, true, loggedElsewhere
+	rt.handle = func(s *Server, x *exchange) error {
+		err := change(s, x)
+		if done, ok := errors.AsType[*dryRunResult](err); ok {
+			return x.replyValue(done.plan)
+		}
+		return err
+	}
+	return rt
+}
+
+// dryRunResult is the error with which review ends a dry run before the handler changes anything.
+type dryRunResult struct{ plan command.Plan }
+
+func (*dryRunResult) Error() string { return "the request is a dry run" }
+
+// allowedEffects parses the allow parameter. A request that has it asks for all other effects to be refused.
+func (x *exchange) allowedEffects() (kinds command.EffectKinds, given bool, err error) {
+	if !strings.Contains(x.r.URL.RawQuery, "allow") {
+		return nil, false, nil
+	}
+	lists, given := x.r.URL.Query()["allow"]
+	if kinds, err = command.ParseEffectKinds(strings.Join(lists, ",")); err != nil {
+		return nil, false, badRequest("Invalid allow: " + err.Error())
+	}
+	return kinds, given, nil
+}
+
+// review returns nil if a change may proceed. It calls find for the effects, unless they are not wanted. The handler
+// of a checked route must call it after it has authorized the request, before it changes anything, and outside any view.
+// The last argument lists the kinds that the request accepts through a released option, such as force.
+func (x *exchange) review(find func(*command.Plan) error, accepted ...command.EffectKind) error {
+	allowed, asked, err := x.allowedEffects()
+	if err != nil || x.effects == checkedOnRequest && !asked {
+		return err
+	}
+	plan := command.Plan{Effects: []command.Effect{}}
+	if err := find(&plan); err != nil || len(plan.Effects) == 0 && x.effects != onlyChecked {
+		return err
+	}
+	if _, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		setting, err := command.ReadSafeguards(v)
+		plan.Enforced = setting.Enforced
+		return err
+	}); err != nil {
+		return err
+	}
+	if x.effects == onlyChecked {
+		return &dryRunResult{plan}
+	}
+	allowed = allowed.With(accepted...)
+	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool {
+		return !allowed.Has(e.Kind) && (asked || plan.Enforced || e.Required)
+	}) {
+		return refuseEffects(plan)
+	}
+	x.setHeader("X-Holdfast-Effects", plan.Kinds().String())
+	return nil
+}
+
+// refuseEffects returns the response to a change with effects that the request does not accept.
+func refuseEffects(plan command.Plan) *problem {
+	lines := make([]string, len(plan.Effects))
+	for i, e := range plan.Effects {
+		lines[i] = e.String()
+	}
+	return &problem{
+		status: nethttp.StatusConflict, code: codeUnconfirmed, plan: &plan, hintInText: true,
+		text: strings.Join(lines, "; "), hint: "if that is intended, repeat the request with allow=" + plan.Kinds().String(),
+	}
+}

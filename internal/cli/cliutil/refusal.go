@@ -1,0 +1,47 @@
+package cliutil
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Refusal is the error of a command whose effects were not accepted.
+type Refusal struct {
+	Effects []command.Effect
+	// Command is the command line that accepts them.
+	Command string
+}
+
+// Error returns the remedy. The effects are printed separately, each on its own line.
+func (r *Refusal) Error() string {
+	return "nothing was changed; to accept these effects, run: " + r.Command
+}
+
+// ArgsKey is the context key for the command-line arguments, a []string.
+type ArgsKey struct{}
+
+var (
+	secretFlag  = regexp.MustCompile(`^--?([a-z-]*-)?(token|secret|password|user)$`)
+	secretInURL = regexp.MustCompile(`(://)[^/]*(@)|([?&](?:token|password)=)[^&]*`)
+)
+
+// TypedWords returns the arguments of the command line, quoted for a shell. It replaces secrets with a placeholder.
+func TypedWords(cmd *cobra.Command) (words []string) {
+	args, _ := cmd.Context().Value(ArgsKey{}).([]string)
+	for i, word := range args {
+		if name, _, hasValue := strings.Cut(word, "="); hasValue && secretFlag.MatchString(name) {
+			word = name + "=SECRET"
+		} else if i > 0 && secretFlag.MatchString(args[i-1]) {
+			word = "SECRET"
+		}
+		if word = ShellQuote(secretInURL.ReplaceAllString(word, "${1}${3}SECRET${2}")); word == "" {
+			word = "''"
+		}
+		words = append(words, word)
+	}
+	return words
+}
