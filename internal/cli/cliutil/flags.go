@@ -251,3 +251,11 @@ func GivenFlags(cmd *cobra.Command, names ...string) (given []string) {
 	}
 	return given
 }
+
+// IgnoreFlags lets cmd accept released boolean flags that no longer have an effect.
+func IgnoreFlags(cmd *cobra.Command, names ...string) {
+	for _, name := range names {
+		cmd.Flags().Bool(name, false, "has no effect")
+		cmd.Flags().Lookup(name).Hidden = true
+	}
+}
