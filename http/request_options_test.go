@@ -158,6 +158,8 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/operator/join-tokens/*id":      "",
 	"GET /v1/acl/mode":                         boundedRead,
 	"PUT /v1/acl/mode":                         "",
+	"GET /v1/operator/safeguards":              boundedRead,
+	"PUT /v1/operator/safeguards":              "Idempotency-Key",
 	"GET /v1/operator/tls":                     boundedRead + "~index",
 	"PUT /v1/operator/tls":                     "Idempotency-Key",
 
@@ -307,11 +309,11 @@ func optionAsker(t *testing.T, rt route) func(option string) *httptest.ResponseR
 	s.n.snapshotFile = func(func(uint64) io.Writer) error { return nil }
 	target := strings.NewReplacer("*key", "a", "*prefix", "a", "*id", newUUID(), ":id", "j", "*name", "n1", ":name", "home").Replace(rt.path)
 	body := cmp.Or(map[string]string{
-		"/v1/txn":          `[{"KV": {"Verb": "set", "Key": "a"}}]`,
-		"/v1/copy":         `{"From": "a", "To": "b"}`,
-		"/v1/move":         `{"From": "a", "To": "b"}`,
-		"/v1/acl/mode":     `{"Mode": "deny"}`,
-		"/v1/operator/tls": `{"Nodes": "optional"}`,
+		"/v1/txn":                 `[{"KV": {"Verb": "set", "Key": "a"}}]`,
+		"/v1/copy":                `{"From": "a", "To": "b"}`,
+		"/v1/move":                `{"From": "a", "To": "b"}`,
+		"/v1/acl/mode":            `{"Mode": "deny"}`,
+		"/v1/operator/safeguards": `{"Enforced": false}`, "/v1/operator/tls": `{"Nodes": "optional"}`,
 
 		"/v1/quotas/*prefix":  `{"MaxKeys": 1}`,
 		"/v1/schemas/*prefix": `{"Format": "int"}`,

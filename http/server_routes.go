@@ -227,6 +227,8 @@ var routeTable = []route{
 	{"GET", "/v1/operator/autopilot/state", (*Server).getAutopilotState, ruleOperatorRead, options{tolerated: paramsOfConsulStatus}},
 	{"GET", "/v1/operator/tls", settingsHandler(readTLS), ruleOperatorRead, options{params: paramsOfConsistency, tolerated: set(paramIndex)}}, // an earlier release accepted it
 	{"PUT", "/v1/operator/tls", (*Server).putTLS, ruleOperatorWrite, options{idempotent: true, action: "changed whether TLS between nodes is required"}},
+	{"GET", "/v1/operator/safeguards", settingsHandler(getSafeguards), ruleOperatorRead, options{params: paramsOfConsistency, edge: true}},
+	{"PUT", "/v1/operator/safeguards", (*Server).putSafeguards, ruleOperatorWrite, options{idempotent: true, action: "changed whether safeguards are enforced"}},
 	{"GET", readmissionsPath, settingsHandler(listReadmissions), ruleOperatorRead, options{params: paramsOfConsistency}},
 	{"PUT", readmissionsPath, lockoutHandler(putReadmission), ruleOperatorWrite, options{action: "readmitted a node or site"}},
 	{"DELETE", "/v1/operator/readmissions/*name", lockoutHandler(deleteReadmission), ruleOperatorWrite, options{action: "cancelled a readmission"}},

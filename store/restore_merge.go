@@ -30,7 +30,7 @@ import (
 //   - The current ACL mode is kept. A cluster that has none takes the file's. See also restoredACLMode.
 //   - If the file has no tokens, the current tokens, policies and roles are kept. Otherwise the
 //     first client to ask would get a token with full rights.
-//   - Journals, the backup, jobs and mirrors are kept. See command.SettingsOfBackups and
+//   - Safeguards, journals, the backup, jobs and mirrors are kept. See command.SettingsOfBackups and
 //     SettingsOfMoves. Another cluster's file adds the prefixes that require journals.
 //   - Lockouts, join token records, site policies, site labels and edges are merged. See AddedSiteSettings.
 
@@ -45,7 +45,7 @@ const (
 // preservedSpaces are the prefixes of the settings that a restore never replaces.
 var preservedSpaces = []string{
 	SpaceSettings + command.SettingsOfBackups, SpaceSettings + command.SettingsOfCoverage, SpaceSettings + command.SettingsOfMoves,
-	spaceSites,
+	spaceSites, SpaceSettings + command.SettingSafeguards,
 }
 
 func isPreserved(key string) bool {

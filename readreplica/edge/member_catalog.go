@@ -81,7 +81,7 @@ func withName(set map[string]bool, name string) map[string]bool {
 // concernsEdges reports whether a change of a setting may change the catalog of any site.
 func concernsEdges(name string) bool {
 	return acl.IsDistributed(name) || strings.HasPrefix(name, command.SettingsOfSites) || name == command.SettingTLS ||
-		name == command.SettingLockPause || name == command.SettingMirrors
+		name == command.SettingLockPause || name == command.SettingMirrors || name == command.SettingSafeguards
 }
 
 // pauseForEdges reduces a command.SettingLockPause to the part that an edge reports as a witness, or to nil if
@@ -159,6 +159,8 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 			err = c.tokens.Put(*s)
 		case name == command.SettingTLS, strings.HasPrefix(name, command.SettingsOfLockouts):
 			c.placeSetting(acl.Everywhere, name, s) // an edge checks its upstreams against them, too
+		case name == command.SettingSafeguards:
+			c.placeSetting(acl.Everywhere, name, s)
 		case name == command.SettingLockPause:
 			c.placeSetting(acl.Everywhere, name, pauseForEdges(s))
 		case strings.HasPrefix(name, command.SettingsOfEdges), strings.HasPrefix(name, command.SettingsOfJoinTokens):

@@ -60,8 +60,10 @@ func printBackupNeeds(w io.Writer, b *command.BackupSettings) {
 // printVerification explains how to check a new cluster, and what to keep.
 func printVerification(w io.Writer, dir string) {
 	fmt.Fprintf(w, `
-About 15 seconds after the last voter has started, verify the cluster:
+About 15 seconds after the last voter has started, enforce safeguards and verify
+the cluster:
   . %s
+  holdfast operator safeguards enforce
   holdfast doctor
 
 Keep a private copy of admin.env and tls-secret outside the cluster. Each gives

@@ -27,7 +27,7 @@ func NewCommand() *cobra.Command {
 		Long: `Manage the cluster's members, leadership, autopilot, TLS and join tokens, and
 promote a site after a disaster.`,
 	}
-	return cliutil.Group(cmd, newTransferLeader(), newPromoteSite(), newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
+	return cliutil.Group(cmd, newTransferLeader(), newPromoteSite(), newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newSafeguards(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
 
 func newTransferLeader() *cobra.Command {

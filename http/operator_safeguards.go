@@ -1,0 +1,29 @@
+package http
+
+import (
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// getSafeguards serves GET /v1/operator/safeguards.
+func getSafeguards(v command.View) (command.Safeguards, error) { return command.ReadSafeguards(v) }
+
+// putSafeguards serves PUT /v1/operator/safeguards.
+func (s *Server) putSafeguards(x *exchange) error {
+	var wanted struct{ Enforced *bool }
+	if err := x.decodeSetting("Safeguards", decodeStrictly, &wanted); err != nil {
+		return err
+	}
+	if wanted.Enforced == nil {
+		return badRequest("Enforced must be true or false")
+	}
+	setting := command.Safeguards{Enforced: *wanted.Enforced}
+	if setting.Enforced {
+		if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+			return checkSupport(v, command.LevelLockRules, "enforcing safeguards")
+		}); err != nil {
+			return err
+		}
+	}
+	return x.proposeAndReply(&command.SettingPut{Name: command.SettingSafeguards, Value: bytesutil.MustJSON(setting)}, "")
+}
