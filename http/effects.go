@@ -1,7 +1,6 @@
 package http
 
 import (
-	"errors"
 	nethttp "net/http"
 	"slices"
 	"strings"
@@ -20,26 +19,6 @@ const (
 	// onlyChecked is for the dry run of a route.
 	onlyChecked
 )
-
-// dryRunOf returns the route under /v1/plan that responds with the effects of rt.
-func dryRunOf(rt route) route {
-	change := rt.handle
-	rt.path = "/v1/plan" + strings.TrimPrefix(rt.path, "/v1")
-	rt.effects, rt.fast, rt.routine, rt.action = onlyChecked, false, true, loggedElsewhere
-	rt.handle = func(s *Server, x *exchange) error {
-		err := change(s, x)
-		if done, ok := errors.AsType[*dryRunResult](err); ok {
-			return x.replyValue(done.plan)
-		}
-		return err
-	}
-	return rt
-}
-
-// dryRunResult is the error with which review ends a dry run before the handler changes anything.
-type dryRunResult struct{ plan command.Plan }
-
-func (*dryRunResult) Error() string { return "the request is a dry run" }
 
 // allowedEffects parses the allow parameter. A request that has it asks for all other effects to be refused.
 func (x *exchange) allowedEffects() (kinds command.EffectKinds, given bool, err error) {
@@ -80,6 +59,9 @@ func (x *exchange) review(find func(*command.Plan) error, accepted ...command.Ef
 		return !allowed.Has(e.Kind) && (asked || plan.Enforced || e.Required)
 	}) {
 		return refuseEffects(plan)
+	}
+	if unaccepted := slices.DeleteFunc(plan.Kinds(), allowed.Has); len(unaccepted) > 0 {
+		x.log().Warn("a change has effects that its request does not accept", "method", x.r.Method, "path", x.base, "effects", unaccepted.String())
 	}
 	x.setHeader("X-Holdfast-Effects", plan.Kinds().String())
 	return nil

@@ -309,12 +309,19 @@ func (s *Server) deleteKey(x *exchange) error {
 	case recurse && cas:
 		return badRequest("Conflicting flags: only one of recurse, cas, If-Match and If-None-Match may be given")
 	case recurse:
-		return x.proposeAndReply(&command.DeleteTree{Prefix: key}, "")
+		return x.reviewAndDelete(&command.DeleteTree{Prefix: key})
 	case key == "":
 		return errMissingKey
 	default:
-		return x.proposeAndReply(&command.Delete{Key: key, CAS: cas, Index: index}, "")
+		return x.reviewAndDelete(&command.Delete{Key: key, CAS: cas, Index: index})
 	}
+}
+
+func (x *exchange) reviewAndDelete(c command.Command) error {
+	if err := x.reviewWrite(c); err != nil {
+		return err
+	}
+	return x.proposeAndReply(c, "")
 }
 
 // deleteParams parses the condition of a delete.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/effect"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
@@ -45,7 +46,8 @@ const (
 func (s *Server) putBulk(x *exchange) error {
 	prefix := x.pathArg()
 	waits, err := x.parseWaits()
-	if err = cmp.Or(checkKey(prefix), err); err == nil {
+	_, asked, badAllow := x.allowedEffects()
+	if err = cmp.Or(checkKey(prefix), err, badAllow); err == nil {
 		err = x.waitFor(s.admission.uploads, 1, admissionTimeout, errNoUploadSlot)
 	}
 	if err != nil {
@@ -62,6 +64,8 @@ func (s *Server) putBulk(x *exchange) error {
 	release := context.AfterFunc(s.requests, cancel)
 	hasSchemas := x.uploadMeetsSchemas(prefix)
 	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: x.uploadWindow(x.root()+prefix, hasSchemas), groups: make(chan []uploaded), ended: make(chan struct{})}
+	up.dryRun = x.effects == onlyChecked
+	up.mustCheck = asked || up.dryRun
 	var unread error // the reader's error; valid once groups is closed
 	// whole reports whether the body was read to its end. It is valid once the channel below is
 	// closed.
@@ -88,7 +92,9 @@ func (s *Server) putBulk(x *exchange) error {
 			panic(nethttp.ErrAbortHandler)
 		}
 	}()
-	err = up.run(&unread)
+	if err = up.run(&unread); err == nil && up.dryRun {
+		return up.review()
+	}
 	up.finish(err)
 	if err != nil {
 		// Shorten the timeout for the rest of the body, which is only discarded.
@@ -124,6 +130,8 @@ type upload struct {
 	ctx    context.Context // for the writes
 	cancel context.CancelFunc
 	window int // the maximum length of inFlight
+	// mustCheck is set if the request asks for a check of its effects.
+	mustCheck, dryRun bool
 
 	// groups carries records from the reader to the writer, in order.
 	groups chan []uploaded
@@ -142,6 +150,7 @@ type upload struct {
 	notes        command.ImportNotes // of the committed chunks
 	rejected     bool                // a chunk has failed its checks, so no later one may be proposed
 	caughtUp     bool                // a consistent read has succeeded, so the replica has all writes that preceded the upload
+	effects      command.Plan        // of the chunks so far
 	lastProgress time.Time
 }
 
@@ -416,7 +425,7 @@ func (up *upload) propose() {
 	write := c.command()
 	c.err = up.checkReplaced(c) // This comes first, because it may let the replica catch up.
 	c.err = cmp.Or(up.checkSemaphores(write), c.err)
-	if up.rejected = c.err != nil; up.rejected || len(c.records) == 0 {
+	if up.rejected = c.err != nil; up.rejected || up.dryRun || len(c.records) == 0 {
 		close(c.decided)
 		return
 	}
@@ -449,14 +458,23 @@ func (up *upload) checkSemaphores(write command.Command) error {
 // forbids that, it rejects the chunk, and also does so if the read fails.
 func (up *upload) checkReplaced(c *chunk) error {
 	strict, opts := up.x.r.Header.Get(command.HeaderKeepTTLs) == "true", command.ReadOptions{Mode: command.ReadStale}
-	if strict && !up.caughtUp {
+	if (strict || up.mustCheck) && !up.caughtUp {
 		opts.Mode = command.ReadConsistent
 	}
 	var found command.ImportNotes
+	var effects command.Plan
 	_, err := up.x.store.Read(up.ctx, opts, func(v command.View) error {
-		found = command.ImportNotes{}
+		found, effects = command.ImportNotes{}, command.Plan{}
 		for _, r := range c.records {
-			switch old, err := v.Get(r.Key); {
+			old, err := v.Get(r.Key)
+			differs := err == nil && !old.Copied().Equal(command.Content{Value: r.Value, Flags: r.Flags, TTL: r.ttl})
+			if old.Key = r.Key; differs {
+				effect.Replace(&effects, &old, r.ttl)
+			}
+			if r.maybeEphemeral {
+				effect.Perpetuate(&effects, r.Key)
+			}
+			switch {
 			case isAbsentOrHidden(err):
 			case err != nil:
 				return err
@@ -467,22 +485,40 @@ func (up *upload) checkReplaced(c *chunk) error {
 			case old.Session == "":
 			case old.TTL == 0 && r.ttl != 0:
 				found.Add(command.ImportNotes{ExpiringLock: r.Key})
-			case !old.Copied().Equal(command.Content{Value: r.Value, Flags: r.Flags, TTL: r.ttl}):
+			case differs:
 				found.Add(command.ImportNotes{OverwrittenLock: r.Key})
 			}
 		}
 		return nil
 	})
 	found.Unchecked = err != nil && !isAbsentOrHidden(err)
-	if c.notes.Add(found); !strict {
+	if c.notes.Add(found); found.Unchecked && (strict || up.mustCheck) {
+		return err
+	}
+	up.caughtUp = true
+	if strict {
+		if err := keepTTLs(c.notes); err != nil {
+			return err
+		}
+	}
+	reviewed := len(up.effects.Effects)
+	if up.effects.Merge(effects); up.dryRun || len(up.effects.Effects) == reviewed {
 		return nil
 	}
+	return up.review()
+}
+
+// review reviews the effects of the chunks so far.
+func (up *upload) review() error {
+	return up.x.review(func(p *command.Plan) error { p.Merge(up.effects); return nil })
+}
+
+// keepTTLs returns the refusal that command.HeaderKeepTTLs asks for, if any.
+func keepTTLs(found command.ImportNotes) error {
 	var refusal *command.Error
 	switch {
-	case found.Unchecked:
-		return err
-	case c.notes.MaybeEphemeral != "":
-		refusal = command.ErrKeyExists.With("%q may end with its session, but an imported copy is permanent", c.notes.MaybeEphemeral)
+	case found.MaybeEphemeral != "":
+		refusal = command.ErrKeyExists.With("%q may end with its session, but an imported copy is permanent", found.MaybeEphemeral)
 	case found.LostTTLs > 0:
 		refusal = command.ErrKeyExists.With("%q has a TTL that its record lacks, so it would no longer expire", found.FirstLostTTL)
 	case found.ChangedTTL != "":
@@ -492,7 +528,6 @@ func (up *upload) checkReplaced(c *chunk) error {
 	case found.OverwrittenLock != "":
 		refusal = command.ErrKeyExists.With("a session holds %q, and the record would overwrite the holder's value", found.OverwrittenLock)
 	default:
-		up.caughtUp = true
 		return nil
 	}
 	refusal.Hint = "correct the record, or remove the header " + command.HeaderKeepTTLs
@@ -517,7 +552,7 @@ func (up *upload) acknowledge() error {
 	if c.result.Revision > up.newest.Revision {
 		up.newest = c.result
 	}
-	if now := time.Now(); now.Sub(up.lastProgress) >= progressEvery {
+	if now := time.Now(); now.Sub(up.lastProgress) >= progressEvery && !up.dryRun {
 		up.lastProgress = now
 		return up.sendLine(append(up.line(), '}', '\n'))
 	}
@@ -569,7 +604,7 @@ func (up *upload) sendLine(line []byte) error {
 // finish reports the outcome. If the upload failed before any record was committed, it sends an
 // ordinary error response. Otherwise any error is included in the last progress line.
 func (up *upload) finish(failure error) {
-	if failure != nil && up.done == 0 {
+	if failure != nil && (up.done == 0 || up.dryRun) {
 		up.x.closeConnAfter() // the body may not be read to its end
 		up.x.fail(failure)
 		_ = nethttp.NewResponseController(up.x.w).Flush()

@@ -78,6 +78,11 @@ func (x *exchange) copyKeys(move bool) error {
 				return err
 			}
 		}
+		if attempt == 1 && (req.Progress == "" || x.effects == onlyChecked) {
+			if err := x.reviewCopy(req.CopyRequest, move); err != nil {
+				return err
+			}
+		}
 		if failure, err = x.commitStep(&step, w); err != nil {
 			return err
 		} else if failure == "" {

@@ -46,7 +46,7 @@ func (s *Server) putTxn(x *exchange) error {
 		return err
 	case len(t.errors) > 0:
 		return t.appendErrors()
-	case t.writes:
+	case t.writes, x.effects == onlyChecked:
 		return t.write()
 	default:
 		return t.read()
@@ -144,7 +144,10 @@ func (t *txn) write() error {
 		return err
 	}
 	defer release()
-	c, err := x.idempotent(&command.Txn{Ops: t.ops})
+	var c command.Command = &command.Txn{Ops: t.ops}
+	if err = x.reviewWrite(c); err == nil {
+		c, err = x.idempotent(c)
+	}
 	// Drop this reference, so that the values can be garbage collected while the write waits for
 	// sites or journals.
 	t.ops = nil

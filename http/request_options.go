@@ -91,6 +91,9 @@ func unsupportedParam(rt *route, p param) error {
 	if p == paramDryRun && rt.params.has(paramAuthor) {
 		return unsupportedOption(rt, "parameter", paramNames[p]).advise("GET /v1/undo and POST /v1/restore show the plan and change nothing")
 	}
+	if p == paramDryRun && rt.hasDryRun() {
+		return unsupportedOption(rt, "parameter", paramNames[p]).advise("for a dry run, begin the path with " + planPath + " instead of /v1/")
+	}
 	return unsupportedOption(rt, "parameter", paramNames[p])
 }
 

@@ -82,6 +82,10 @@ func (rt *route) base() (path string, open bool) {
 	return path, open
 }
 
+func (rt *route) hasDryRun() bool {
+	return rt.effects == checkedOnRequest || rt.effects == alwaysChecked
+}
+
 // The sets of parameters that routeTable uses, in addition to those of reads and waits.
 var (
 	paramsOfGetKey  = paramsOfReads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter, paramSession, paramHeld)
@@ -99,14 +103,15 @@ var routeTable = []route{
 	// Keys.
 	{"GET", "/v1/kv/*key", (*Server).getKey, ruleData, options{params: paramsOfGetKey, conditional: true, edge: true, fast: true}},
 	{"PUT", "/v1/kv/*key", (*Server).putKey, ruleData, options{params: paramsOfPutKey, conditional: true, idempotent: true, edge: true, fast: true}},
-	{"DELETE", "/v1/kv/*key", (*Server).deleteKey, ruleData, options{params: paramsOfWaits | set(paramCAS, paramRecurse, paramStrict), conditional: true, idempotent: true, tolerated: set(paramFlags), edge: true, fast: true}},
-	{"PUT", "/v1/txn", (*Server).putTxn, ruleData, options{params: paramsOfConsistency | paramsOfWaits, idempotent: true, edge: true}}, // a transaction does not block
+	{"DELETE", "/v1/kv/*key", (*Server).deleteKey, ruleData, options{params: paramsOfWaits | set(paramCAS, paramRecurse, paramStrict), conditional: true, idempotent: true, tolerated: set(paramFlags), edge: true, fast: true, effects: checkedOnRequest}},
+	{"PUT", "/v1/txn", (*Server).putTxn, ruleData, options{params: paramsOfConsistency | paramsOfWaits, idempotent: true, edge: true, effects: checkedOnRequest}}, // a transaction does not block
 	{"POST", "/v1/journaled/*prefix", (*Server).postJournaled, ruleData, options{edge: true}},
-	{"PUT", "/v1/copy", (*Server).putCopy, ruleData, options{params: paramsOfWaits, edge: true}},
-	{"PUT", "/v1/move", (*Server).putMove, ruleData, options{params: paramsOfWaits, edge: true}},
+	{"PUT", "/v1/copy", (*Server).putCopy, ruleData, options{params: paramsOfWaits, edge: true, effects: alwaysChecked}},
+	{"PUT", "/v1/move", (*Server).putMove, ruleData, options{params: paramsOfWaits, edge: true, effects: alwaysChecked}},
+	{"POST", "/v1/plan/keys", asDryRun((*Server).planKeys), ruleData, options{edge: true, effects: onlyChecked}},
 	{"GET", "/v1/search/*prefix", (*Server).getSearch, ruleData, options{params: paramsOfReads | set(paramQ, paramIn, paramMatch, paramSeparator, paramRev, paramLimit, paramAfter, paramHeld), edge: true}},
 	{"GET", "/v1/bulk/*prefix", (*Server).getBulk, ruleData, options{params: paramsOfReads | set(paramRev, paramPartial, paramHeld), edge: true}},
-	{"PUT", "/v1/bulk/*prefix", (*Server).putBulk, ruleData, options{params: paramsOfWaits, edge: true}},
+	{"PUT", "/v1/bulk/*prefix", (*Server).putBulk, ruleData, options{params: paramsOfWaits, edge: true, effects: alwaysChecked}},
 	{"GET", "/v1/history/*key", (*Server).getHistory, ruleData, options{params: paramsOfReads | set(paramFrom, paramTo, paramLimit, paramIn, paramRecurse), edge: true}},
 	{"GET", "/v1/changes/*prefix", (*Server).getChanges, ruleData, options{params: paramsOfReads | set(paramFrom, paramTo, paramLimit, paramStream, paramInit, paramHeld), edge: true}},
 	{"GET", "/v1/report/*prefix", (*Server).getReports, ruleData, options{edge: true}},
@@ -288,7 +293,7 @@ var routeTable = []route{
 func routes() []route {
 	all := slices.Clone(routeTable)
 	for _, rt := range routeTable {
-		if rt.effects != neverChecked {
+		if rt.hasDryRun() {
 			all = append(all, dryRunOf(rt))
 		}
 	}

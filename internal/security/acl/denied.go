@@ -9,13 +9,13 @@ import (
 
 // DeniedReader is a policy, a role or a token that has a deny rule for keys.
 type DeniedReader struct {
-	Name, root     string
+	Name, Root     string
 	source, target *Authorizer
 }
 
 // Gains reports whether an explicit rule denies key to the reader, although it may read the key named copied.
 func (d DeniedReader) Gains(key, copied string) bool {
-	return !d.source.May(Read, Key, key) && strings.HasPrefix(copied, d.root) && d.target.May(Read, Key, copied)
+	return !d.source.May(Read, Key, key) && strings.HasPrefix(copied, d.Root) && d.target.May(Read, Key, copied)
 }
 
 // DeniedReaders returns a reader for each combination of policies that may deny a key under prefix.

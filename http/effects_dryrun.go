@@ -1,0 +1,64 @@
+package http
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
+)
+
+// planPath takes the place of /v1/ in the path of a dry run.
+const planPath = "/v1/plan/"
+
+// changePath returns the path of the change that a dry run stands for. It returns other paths unchanged.
+func changePath(path string) string {
+	if rest, ok := strings.CutPrefix(path, planPath); ok {
+		return "/v1/" + rest
+	}
+	return path
+}
+
+// dryRunOf returns the route under /v1/plan that responds with the effects of rt.
+func dryRunOf(rt route) route {
+	rt.path, rt.handle = planPath+strings.TrimPrefix(rt.path, "/v1/"), asDryRun(rt.handle)
+	rt.effects, rt.fast, rt.routine, rt.action = onlyChecked, false, true, ""
+	return rt
+}
+
+// asDryRun runs the handler of a change up to its review. The handler sees the change's path and a read-only store.
+func asDryRun(change handlerFunc) handlerFunc {
+	return func(s *Server, x *exchange) error {
+		asked, base := x.r, x.base
+		defer func() { x.r, x.base = asked, base }()
+		x.r, x.base, x.store = asked.Clone(asked.Context()), changePath(base), readOnlyStore{x.store}
+		x.r.URL.Path, x.r.URL.RawPath = changePath(asked.URL.Path), ""
+		err := change(s, x)
+		if done, ok := errors.AsType[*dryRunResult](err); ok {
+			x.effects, x.compact = neverChecked, false // lets the response pass
+			return x.replyValue(done.plan)
+		}
+		return err
+	}
+}
+
+// dryRunResult is the error with which review ends a dry run before the handler changes anything.
+type dryRunResult struct{ plan command.Plan }
+
+func (*dryRunResult) Error() string { return "the request is a dry run" }
+
+// errUnreviewed stops a handler that writes or reports success during a dry run.
+var errUnreviewed = errors.New("the handler of a dry run did not review the change")
+
+// readOnlyStore is the store of a dry run.
+type readOnlyStore struct{ guard.Store }
+
+// Propose implements guard.Store.
+func (readOnlyStore) Propose(context.Context, command.Command) (command.Result, error) {
+	return command.Result{}, errUnreviewed
+}
+
+// Restore implements guard.Store.
+func (readOnlyStore) Restore(context.Context, io.Reader) (uint64, error) { return 0, errUnreviewed }

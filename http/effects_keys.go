@@ -1,0 +1,124 @@
+package http
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/effect"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+// maxPlanBody is the size limit of a command.BulkChange.
+const maxPlanBody = 4 << 20
+
+// planKeys serves POST /v1/plan/keys.
+func (s *Server) planKeys(x *exchange) error {
+	body, err := x.readBody(maxPlanBody, "Request is too large", "send the keys in several requests")
+	if err != nil {
+		return err
+	}
+	var c command.BulkChange
+	if err := decodeStrictly(body, &c); err != nil {
+		return badRequest("Failed to parse body: " + err.Error())
+	}
+	if err := cmp.Or(checkKey(c.Prefix), checkKey(cmp.Or(c.Source, &command.BulkSource{}).Prefix), checkKey(cmp.Or(c.Source, &command.BulkSource{}).Root)); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(c.Keys, func(k command.BulkKey) bool { return !strings.HasPrefix(k.Key, c.Prefix) }); i >= 0 {
+		return badRequest(fmt.Sprintf("Invalid request: key %d does not begin with Prefix", i+1))
+	}
+	if who := x.identity(); who != nil && !who.MayUnder(acl.Read, who.Root+c.Prefix) {
+		if err := x.guard.Need(acl.Read, acl.Key, who.Root+c.Prefix); err != nil {
+			return err
+		}
+	}
+	return x.review(func(p *command.Plan) error { return x.bulkEffects(p, c) })
+}
+
+// bulkEffects adds the effects of a change to p. It must be called outside any view, like the functions below.
+func (x *exchange) bulkEffects(p *command.Plan, c command.BulkChange) error {
+	caller, err := x.caller()
+	var renaming *effect.Renaming
+	if from, to := caller.Prefixes(c); from != to && err == nil {
+		renaming, err = x.renaming(from, to, c.Source.Moved)
+	}
+	if err != nil {
+		return err
+	}
+	return x.findInView(p, func(v command.View) (command.Plan, error) { return caller.Bulk(v, c, renaming) })
+}
+
+// copyEffects adds the effects of copying or moving all present and future keys from one prefix of this cluster to
+// another. The prefixes in except are relative to from.
+func (x *exchange) copyEffects(p *command.Plan, from, to string, move bool, except ...string) error {
+	renaming, err := x.renaming(x.root()+from, x.root()+to, move)
+	if err == nil {
+		p.Merge(renaming.AllKeys(except))
+	}
+	return err
+}
+
+// reviewCopy reviews all remaining steps of a copy or a move.
+func (x *exchange) reviewCopy(req command.CopyRequest, move bool) error {
+	return x.review(func(p *command.Plan) error {
+		renaming, err := x.renaming(x.root()+req.From, x.root()+req.To, move)
+		if err != nil {
+			return err
+		}
+		return x.findInView(p, func(v command.View) (command.Plan, error) { return renaming.Copy(v, req) })
+	})
+}
+
+// reviewWrite reviews a delete or a transaction, if the request asks for that.
+func (x *exchange) reviewWrite(c command.Command) error {
+	return x.review(func(p *command.Plan) error {
+		caller := effect.Caller{Token: x.identity()}
+		return x.findInView(p, func(v command.View) (command.Plan, error) {
+			if tree, ok := c.(*command.DeleteTree); ok {
+				return effect.DeleteTree(v, tree.Prefix)
+			}
+			var ops []command.TxnOp
+			for op := range command.Ops(c) {
+				ops = append(ops, op)
+			}
+			return caller.Txn(v, ops)
+		})
+	})
+}
+
+// findInView adds the effects that find returns for the client's view.
+func (x *exchange) findInView(p *command.Plan, find func(command.View) (command.Plan, error)) error {
+	found, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, find)
+	p.Merge(found)
+	return err
+}
+
+func (x *exchange) caller() (c effect.Caller, err error) {
+	if c.Mode, c.Token = x.s.aclMode(), x.identity(); c.Token != nil {
+		if c.Anonymous, err = x.s.tokens.Resolve(x.r.Context(), "", nil); errors.Is(err, acl.ErrNotFound) {
+			err = nil
+		}
+	}
+	return c, err
+}
+
+// renaming returns the rules for two full prefixes.
+func (x *exchange) renaming(from, to string, move bool) (r *effect.Renaming, err error) {
+	r = &effect.Renaming{From: from, To: to, Move: move}
+	if x.s.isEdge() {
+		r.EdgeSite = x.s.status.Status().Site
+	} else if x.s.cfg.Jobs != nil {
+		if r.Mirrors, err = x.s.cfg.Jobs.List(x.r.Context()); err != nil {
+			return nil, err
+		}
+		r.Mirrors = slices.DeleteFunc(r.Mirrors, func(j command.Job) bool { return !j.MirrorsFromHere() })
+	}
+	if r.Caller, err = x.caller(); err == nil {
+		_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, r.ReadRules)
+	}
+	return r, err
+}

@@ -1,0 +1,235 @@
+package effect
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+// Renaming compares the rules for the keys under one prefix with those for their copies under another.
+// A name is the part of a key after either prefix.
+type Renaming struct {
+	Caller
+	// From and To are full prefixes.
+	From, To string
+	Move     bool
+	// Mirrors are the running mirrors that read from this cluster.
+	Mirrors []command.Job
+	// EdgeSite is the node's site if it is an edge, which knows only the rules for that site.
+	EdgeSite string
+
+	sites     map[string]command.Subset
+	denied    []acl.DeniedReader
+	journaled command.Subset
+	// boundaries holds the names at which a rule begins on either side, and lengths has their sorted lengths.
+	boundaries map[string]bool
+	lengths    []int
+}
+
+// ReadRules completes the renaming from a view of the whole state.
+func (r *Renaming) ReadRules(v command.View) error {
+	r.boundaries, r.lengths = map[string]bool{"": true}, nil
+	for _, j := range r.Mirrors {
+		r.addBoundaries(j.From.Prefix)
+		for _, except := range j.Except {
+			r.addBoundaries(j.From.Prefix + except)
+		}
+	}
+	required, _, err := command.ReadJournalRequirements(v)
+	var prefixes []string
+	for _, q := range required {
+		prefixes = append(prefixes, q.Prefix)
+	}
+	r.journaled = command.NewSubset(prefixes...)
+	r.addBoundaries(prefixes...)
+	return cmp.Or(err, r.readSites(v), r.readACLs(v))
+}
+
+func (r *Renaming) readSites(v command.View) error {
+	r.sites = map[string]command.Subset{}
+	policies, err := command.ReadSitePolicies(v)
+	if err != nil || len(policies) == 0 {
+		return err
+	}
+	edges := []command.EdgeRecord{{Site: r.EdgeSite}}
+	if r.EdgeSite == "" {
+		edges, err = command.ReadEdges(v)
+	}
+	labels, labelsErr := command.ReadSiteLabels(v)
+	for _, e := range edges {
+		r.sites[e.Site] = policies.Select(e.Site, labels[e.Site]).Subset(e.Site)
+		r.addBoundaries(r.sites[e.Site]...)
+	}
+	return cmp.Or(err, labelsErr)
+}
+
+func (r *Renaming) readACLs(v command.View) (err error) {
+	if r.Token == nil {
+		return nil
+	}
+	byDefault := acl.Deny
+	if r.Mode == command.ACLAllow {
+		byDefault = acl.Read
+	}
+	if r.EdgeSite == "" {
+		r.denied, err = acl.DeniedReaders(v, r.From, byDefault)
+	}
+	for _, d := range r.denied {
+		r.addBoundaries(d.Root)
+	}
+	examples, examplesErr := acl.ExampleKeys(v, r.From, r.To)
+	for _, key := range examples {
+		r.addBoundaries(strings.TrimSuffix(key, acl.ExampleKey))
+	}
+	return cmp.Or(err, examplesErr)
+}
+
+func (r *Renaming) addBoundaries(prefixes ...string) {
+	for _, prefix := range prefixes {
+		for _, side := range []string{r.From, r.To} {
+			if name, ok := strings.CutPrefix(prefix, side); ok {
+				r.boundaries[name] = true
+				if i, found := slices.BinarySearch(r.lengths, len(name)); !found {
+					r.lengths = slices.Insert(r.lengths, i, len(name))
+				}
+			}
+		}
+	}
+}
+
+// class identifies the names to which the same rules apply. The rules are evaluated once for each class, so that
+// the time per key does not grow with the number of sites and tokens.
+type class struct {
+	boundary string
+	exact    bool
+}
+
+func (r *Renaming) classOf(name string) class {
+	for _, n := range slices.Backward(r.lengths) {
+		if n <= len(name) && r.boundaries[name[:n]] {
+			return class{name[:n], n == len(name)}
+		}
+	}
+	return class{}
+}
+
+// finding is a kind of harm. Its summary has a %s if it has subjects, which are sites or readers.
+type finding struct {
+	kind    command.EffectKind
+	summary string
+}
+
+var (
+	published    = finding{command.EffectExpose, "protected keys get names that can be read without a token"}
+	undenied     = finding{command.EffectExpose, "keys that are denied to %s become readable under their new names"}
+	reachesSites = finding{command.EffectExpose, "the edges of %s receive keys that they do not hold now"}
+	leavesSites  = finding{command.EffectWithdraw, "the edges of %s lose keys"}
+	entersMirror = finding{command.EffectExpose, "a mirror sends keys that it leaves out now"}
+	leavesMirror = finding{command.EffectWithdraw, "a mirror deletes its copies of keys, because it does not cover their new names"}
+	unjournaled  = finding{command.EffectWeakenBackup, "keys leave a prefix whose writes wait for a backup or journal"}
+)
+
+// tally collects the effects of a renaming on some keys.
+type tally struct {
+	*Renaming
+	plan     *command.Plan
+	found    command.Plan // without the subjects
+	classes  map[class][]finding
+	subjects map[string]map[string]bool // by summary
+}
+
+func (r *Renaming) tally(p *command.Plan) *tally {
+	return &tally{Renaming: r, plan: p, classes: map[class][]finding{}, subjects: map[string]map[string]bool{}}
+}
+
+// add counts one renamed key.
+func (t *tally) add(name string) {
+	key, copied, c := t.From+name, t.To+name, t.classOf(name)
+	// Only a caller that could make the copy learns about the rules for others.
+	if !t.seesRules() && (!t.may(acl.Read, key) || !t.may(acl.Write, copied)) {
+		if !t.isPublic(key) && t.isPublic(copied) {
+			t.found.Add(command.Effect{Kind: published.kind, Summary: published.summary, Count: 1})
+		}
+		return
+	}
+	findings, known := t.classes[c]
+	if !known {
+		findings = t.compare(key, copied)
+		t.classes[c] = findings
+	}
+	for _, f := range findings {
+		t.found.Note(f.kind, f.summary, strings.TrimPrefix(key, t.root()))
+	}
+}
+
+func (c Caller) seesRules() bool {
+	return c.Token == nil || c.Token.Root == "" && c.Token.May(acl.Read, acl.ACL, "")
+}
+
+// compare returns the findings for one key, and records their subjects.
+func (t *tally) compare(key, copied string) (findings []finding) {
+	note := func(applies bool, f finding, subject string) {
+		if applies && !slices.Contains(findings, f) {
+			findings = append(findings, f)
+		}
+		if applies && subject != "" {
+			if t.subjects[f.summary] == nil {
+				t.subjects[f.summary] = map[string]bool{}
+			}
+			t.subjects[f.summary][subject] = true
+		}
+	}
+	note(!t.isPublic(key) && t.isPublic(copied), published, "")
+	if i := slices.IndexFunc(t.denied, func(d acl.DeniedReader) bool { return d.Gains(key, copied) }); i >= 0 {
+		reader := "another client"
+		if t.seesRules() {
+			reader = t.denied[i].Name
+		}
+		note(true, undenied, reader)
+	}
+	for site, held := range t.sites {
+		if t.Token != nil && t.Token.Accessor == acl.Anonymous {
+			site = "some sites"
+		}
+		before, after := held.Covers(key), held.Covers(copied)
+		note(after && !before, reachesSites, site)
+		note(t.Move && before && !after, leavesSites, site)
+	}
+	for i := range t.Mirrors {
+		j := &t.Mirrors[i]
+		note(j.LeavesOut(key) && j.Sends(copied), entersMirror, "")
+		note(t.Move && j.Sends(key) && !j.Sends(copied), leavesMirror, "")
+	}
+	note(t.Move && t.journaled.Covers(key) && !t.journaled.Covers(copied), unjournaled, "")
+	if t.EdgeSite != "" && (t.Token != nil || !t.staysInPrefix(key, copied)) {
+		t.plan.Unchecked = "an edge does not know the rules for other tokens and sites"
+	}
+	return findings
+}
+
+// staysInPrefix reports whether both keys are under the same prefix of the edge's site.
+func (r *Renaming) staysInPrefix(key, copied string) bool {
+	held, limited := r.sites[r.EdgeSite]
+	return !limited || slices.ContainsFunc(held, func(p string) bool { return strings.HasPrefix(key, p) && strings.HasPrefix(copied, p) })
+}
+
+// finish adds the effects to the plan.
+func (t *tally) finish() {
+	slices.SortStableFunc(t.found.Effects, func(a, b command.Effect) int { return cmp.Compare(a.Kind, b.Kind) })
+	for _, e := range t.found.Effects {
+		if all := slices.Sorted(maps.Keys(t.subjects[e.Summary])); len(all) > 0 {
+			shown := min(len(all), command.MaxEffectExamples)
+			list := strings.Join(all[:shown], ", ")
+			if shown < len(all) {
+				list += fmt.Sprintf(" and %d more", len(all)-shown)
+			}
+			e.Summary = fmt.Sprintf(e.Summary, list)
+		}
+		t.plan.Add(e)
+	}
+}
