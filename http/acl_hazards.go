@@ -18,8 +18,8 @@ func unconfirmed(warning string) error {
 	return &problem{status: nethttp.StatusConflict, code: codeUnconfirmed, text: warning, hint: hintUnconfirmed}
 }
 
-// changeGrants is changeACL for a change of a token, or of a record that gives it rights. Unless the request has the
-// force parameter, it checks the change for hazards. They are only logged without the strict parameter, because
+// changeGrants is changeACL for a change of a token, or of a record that gives it rights. If the request asks neither
+// for effects nor for force, the hazards are refused with the strict parameter, and otherwise logged, because
 // Consul's clients cannot confirm them.
 func (x *exchange) changeGrants(change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	force, forceErr := x.q.boolean(paramForce)
@@ -30,7 +30,10 @@ func (x *exchange) changeGrants(change func(v command.View) (*command.SettingsCh
 	var warning string
 	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
 		c, err := change(v)
-		if err != nil || force {
+		if err == nil && c != nil {
+			err = x.reviewIn(v, func(p *command.Plan) error { return x.s.tokens.Effects(v, c, p) }, kindsIf(force, command.EffectExpose)...)
+		}
+		if err != nil || force || x.asksForEffects() {
 			return c, err
 		}
 		if warning = strings.Join(x.s.tokens.Review(v, c), "; "); warning != "" && strict {
@@ -42,4 +45,12 @@ func (x *exchange) changeGrants(change func(v command.View) (*command.SettingsCh
 		x.log().Warn("a change of ACLs may grant more than intended", "because", warning)
 	}
 	return at, err
+}
+
+// kindsIf returns the kinds that a released option accepts, if it is set.
+func kindsIf(set bool, kinds ...command.EffectKind) command.EffectKinds {
+	if !set {
+		return nil
+	}
+	return kinds
 }

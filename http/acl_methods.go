@@ -207,7 +207,9 @@ func (s *Server) deleteAuthMethod(x *exchange) error {
 				done = true
 				return nil, nil
 			case err == nil:
-				err = x.checkCAS(m.Modify)
+				if err = x.checkCAS(m.Modify); err == nil {
+					err = x.reviewIn(v, func(p *command.Plan) error { return s.tokens.EffectsOfDeletedMethod(v, m.Name, p) })
+				}
 			case deleted && errors.Is(err, acl.ErrNotFound):
 				err = nil
 			}

@@ -161,7 +161,7 @@ func (s *Server) unknownModeError() error {
 func (x *exchange) guardRequest(rt *route) error {
 	mode := x.s.aclMode()
 	// Setting the mode needs a management token even while ACLs are off, so that it cannot lock out the operator.
-	setsMode := rt.path == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
+	setsMode := (rt.path == aclModePath || rt.path == "/v1/plan/acl/mode") && rt.method == nethttp.MethodPut && x.s.tokens != nil
 	if x.unenforced = mode == command.ACLOff && !setsMode; x.unenforced {
 		x.store = x.s.untilEnforced
 		if headerValue(x.r.Header, headerReason) != "" {
@@ -197,6 +197,7 @@ func (s *Server) putACLMode(x *exchange) error {
 		return badRequest(`Mode must be "off", "allow" or "deny"`)
 	}
 	self := s.status.Status().Name
+	edges, edgesErr := x.listEdges(allSites)
 	_, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
 		setting, at, err := command.ReadACLSetting(v)
 		members, membersErr := v.Members()
@@ -204,6 +205,7 @@ func (s *Server) putACLMode(x *exchange) error {
 			return nil, err
 		}
 		x.object = &auditObject{Name: string(wanted.Mode)}
+		relaxes := wanted.Mode.Compare(setting.Mode) < 0
 		setting.Mode, setting.ChosenAt = wanted.Mode, v.Revision()+1
 		setting = setting.WithFlags(members, self, s.cfg.ACL.flags())
 		if names := setting.StricterThan(wanted.Mode); len(names) > 0 {
@@ -213,7 +215,19 @@ func (s *Server) putACLMode(x *exchange) error {
 				hint: "first restart these nodes without --acl; the cluster keeps its mode in the meantime",
 			}
 		}
-		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, nil
+		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, x.reviewIn(v, func(p *command.Plan) error {
+			noteUnlistedNodes(p, edgesErr)
+			for _, e := range edges {
+				if wanted.Mode.Enforces() && e.IgnoresACLs() {
+					p.Note(command.EffectLockOut, "older edges without --acl get no more updates, and keep serving their keys to anyone", e.Site+"/"+e.Name)
+				}
+			}
+			mirrored, err := command.ReadMirroredScopes(v)
+			if relaxes && len(mirrored) > 0 {
+				p.Add(command.Effect{Kind: command.EffectExpose, Summary: "the keys that mirrors copy to this cluster need no token here, even if they do at their source"})
+			}
+			return err
+		})
 	})
 	return x.replyOrFail(true, err)
 }

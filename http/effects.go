@@ -36,6 +36,17 @@ func (x *exchange) allowedEffects() (kinds command.EffectKinds, given bool, err 
 // of a checked route must call it after it has authorized the request, before it changes anything, and outside any view.
 // The last argument lists the kinds that the request accepts through a released option, such as force.
 func (x *exchange) review(find func(*command.Plan) error, accepted ...command.EffectKind) error {
+	return x.reviewIn(nil, find, accepted...)
+}
+
+// asksForEffects reports whether the request is a dry run, or has the allow parameter. No released client sends either.
+func (x *exchange) asksForEffects() bool {
+	_, asked, _ := x.allowedEffects()
+	return asked || x.effects == onlyChecked
+}
+
+// reviewIn is review for a handler that has a consistent view open. If view is nil, it opens one when necessary.
+func (x *exchange) reviewIn(view command.View, find func(*command.Plan) error, accepted ...command.EffectKind) error {
 	allowed, asked, err := x.allowedEffects()
 	if err != nil || x.effects == checkedOnRequest && !asked {
 		return err
@@ -44,11 +55,17 @@ func (x *exchange) review(find func(*command.Plan) error, accepted ...command.Ef
 	if err := find(&plan); err != nil || len(plan.Effects) == 0 && x.effects != onlyChecked {
 		return err
 	}
-	if _, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	readSetting := func(v command.View) error {
 		setting, err := command.ReadSafeguards(v)
 		plan.Enforced = setting.Enforced
 		return err
-	}); err != nil {
+	}
+	if view != nil {
+		err = readSetting(view)
+	} else {
+		_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, readSetting)
+	}
+	if err != nil {
 		return err
 	}
 	if x.effects == onlyChecked {

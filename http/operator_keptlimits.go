@@ -41,12 +41,3 @@ func (r writeRules) liftedBy(next writeRules) (wider []command.WiderSite) {
 	}
 	return wider
 }
-
-// checkLabelsKeepLimits returns an error if the given labels would lift a kept write limit of a site.
-func checkLabelsKeepLimits(v command.View, site string, labels command.Labels) error {
-	rules, err := readWriteRules(v)
-	if lifted := rules.liftedBy(writeRules{rules.policies, command.SiteLabels{site: labels}, rules.kept}); err == nil && len(lifted) > 0 {
-		return errWider("Invalid labels", "AllowWider", lifted...)
-	}
-	return err
-}

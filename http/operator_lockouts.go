@@ -95,6 +95,9 @@ func putLockout(l Lockouts, x *exchange) (any, error) {
 	if err := checkSiteAndNode(r.Site, r.Node); err != nil {
 		return nil, err
 	}
+	if err := x.review(func(p *command.Plan) error { return x.lockoutEffects(p, r) }, kindsIf(r.Force, command.EffectLockOut)...); err != nil {
+		return nil, err
+	}
 	result, err := l.LockOut(x.r.Context(), r)
 	x.noteChange("lockout", nil, result.Lockout)
 	return result, err

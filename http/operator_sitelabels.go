@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,7 +34,14 @@ func (s *Server) putSiteLabels(x *exchange) error {
 		return err
 	}
 	for range maxSiteRulesAttempts {
-		plan, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) { return planLabels(v, site, &change) })
+		plan, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) {
+			meter := newGainMeter(v)
+			plan, err := planLabels(meter, site, &change)
+			if err != nil {
+				return plan, err
+			}
+			return plan, x.reviewLabels(meter, plan, change)
+		})
 		if err != nil {
 			return err
 		}
@@ -60,10 +68,13 @@ type labelPlan struct {
 	guard    command.SettingChange
 	// choice holds a command.KeyChoice if the site gets other keys.
 	choice []command.SettingChange
+	// refusal is the released error for the first effect that the fields of the change do not accept.
+	refusal error
 }
 
-// planLabels applies a change to the labels that a site has in v, and checks its effect on the site's policy.
-func planLabels(v command.View, site string, change *command.LabelChange) (plan labelPlan, err error) {
+// planLabels applies a change to the labels of a site, and measures its effects.
+func planLabels(meter *gainMeter, site string, change *command.LabelChange) (plan labelPlan, err error) {
+	v := meter.view
 	if err := checkSupport(v, command.LevelFleets, "site labels"); err != nil {
 		return plan, err
 	}
@@ -82,19 +93,20 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 	if plan.Labels, err = change.Apply(old); err != nil {
 		return plan, badRequest("Invalid labels: " + err.Error())
 	}
-	if !change.AllowTokenLoss {
-		if err := checkTokensStayValid(v, site, old, plan.Labels); err != nil {
-			return plan, err
-		}
+	if err := plan.measureTokenLoss(meter, old, change.AllowTokenLoss); err != nil {
+		return plan, err
 	}
 	policies, err := command.ReadSitePolicies(v)
 	if err != nil || site == v.Cluster().HomeSite {
 		return plan, err
 	}
-	if !change.AllowWider {
-		if err := checkLabelsKeepLimits(v, site, plan.Labels); err != nil {
-			return plan, err
-		}
+	rules, err := readWriteRules(v)
+	if err != nil {
+		return plan, err
+	}
+	lifted := rules.liftedBy(writeRules{rules.policies, command.SiteLabels{site: plan.Labels}, rules.kept})
+	if meter.noteWider(lifted...); len(lifted) > 0 && !change.AllowWider {
+		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", lifted...))
 	}
 	was := policies.Select(site, old)
 	if plan.Policy = policies.Select(site, plan.Labels); plan.Policy == was {
@@ -109,21 +121,25 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 			return plan, errSubsetOfMember("Invalid labels", plan.Policy, &m)
 		}
 	}
-	if err == nil && !change.AllowWider {
-		var wider *command.WiderSite
-		if wider, err = newGainMeter(v).measure(site, was, plan.Policy); wider != nil {
-			err = errWider("Invalid labels", "AllowWider", *wider)
-		}
+	wider, gainErr := meter.measure(site, was, plan.Policy)
+	if wider != nil && !change.AllowWider {
+		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", *wider))
 	}
-	if err == nil { // This check comes last, because the CLI asks the user about its result.
-		plan.WithdrawnKeys, err = keysWithdrawnByLabels(v, site, was, plan.Policy, change)
+	hasEdges, edgesErr := sitesWithEdges(v)
+	if err = cmp.Or(err, gainErr, edgesErr); err != nil || !hasEdges[site] {
+		return plan, err
+	}
+	loss, err := meter.measureLoss(site, was, plan.Policy)
+	if loss != nil {
+		plan.WithdrawnKeys, plan.refusal = loss.Keys, cmp.Or(plan.refusal, refuseLoss(loss, change))
 	}
 	return plan, err
 }
 
-// checkTokensStayValid returns an error if a site would reject tokens with the labels next that it accepts
-// with the labels old. It does not name them, because the client may lack the right to list tokens.
-func checkTokensStayValid(v command.View, site string, old, next command.Labels) error {
+// measureTokenLoss counts the tokens that the site accepts only with the labels old. It does not name them,
+// because the client may lack the right to list tokens.
+func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels, allowed bool) error {
+	site, next := plan.Site, plan.Labels
 	dropped := command.Labels{}
 	for key, value := range old {
 		if next[key] != value {
@@ -133,7 +149,7 @@ func checkTokensStayValid(v command.View, site string, old, next command.Labels)
 	if len(dropped) == 0 {
 		return nil
 	}
-	tokens, err := acl.Tokens(v)
+	tokens, err := acl.Tokens(meter.view)
 	lost, now := 0, time.Now()
 	for _, t := range tokens {
 		if (t.Expires.IsZero() || t.Expires.After(now)) && t.ValidAt(site, old) && !t.ValidAt(site, next) {
@@ -143,8 +159,12 @@ func checkTokensStayValid(v command.View, site string, old, next command.Labels)
 	if err != nil || lost == 0 {
 		return err
 	}
-	return badRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now", dropped, site, units.Plural(lost, "token"))).
-		advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow-token-loss (AllowTokenLoss in the API)")
+	meter.effects.Note(command.EffectLockOut, fmt.Sprintf("without %s, sites reject %s that they accept now", dropped, units.Plural(lost, "token")), site)
+	if !allowed {
+		plan.refusal = badRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now", dropped, site, units.Plural(lost, "token"))).
+			advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow-token-loss (AllowTokenLoss in the API)")
+	}
+	return nil
 }
 
 // parseSelector returns the site selector in a parameter. A + that was not escaped in the query

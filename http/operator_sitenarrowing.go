@@ -40,6 +40,9 @@ func (m *gainMeter) measureLoss(site string, was, is *command.SitePolicy) (*comm
 	} else if loss.Keys == 0 {
 		return nil, nil
 	}
+	if loss.Empty || !m.isFirstPolicy {
+		m.effects.Note(command.EffectWithdraw, summarizeLoss(site, was, is, old, next), site)
+	}
 	loss.Description = fmt.Sprintf("site %s would stop serving %s, because it would go from %s to %s", site, keys, describePolicy(was, site), describePolicy(is, site))
 	return loss, nil
 }
@@ -65,27 +68,18 @@ func (m *gainMeter) planLosses(sites command.SiteLabels, before, after command.S
 	return losses, nil
 }
 
-// keysWithdrawnByLabels counts the keys that the edges of a site lose from a change of labels. It rejects
-// a change that withdraws keys without permission.
-func keysWithdrawnByLabels(v command.View, site string, was, is *command.SitePolicy, change *command.LabelChange) (uint64, error) {
-	loss, err := newGainMeter(v).measureLoss(site, was, is)
-	if loss == nil {
-		return 0, err
-	}
-	hasEdges, err := sitesWithEdges(v)
-	if err != nil || !hasEdges[site] {
-		return 0, err
-	}
+// refuseLoss returns an error if a change of labels withdraws keys without permission.
+func refuseLoss(loss *command.NarrowerSite, change *command.LabelChange) error {
 	if loss.Empty && !change.AllowEmpty {
-		return 0, errEmptied("Invalid labels", "AllowEmpty", loss)
+		return errEmptied("Invalid labels", "AllowEmpty", loss)
 	}
 	if !change.AllowNarrower && !change.AllowEmpty {
-		return 0, &problem{
+		return &problem{
 			status: nethttp.StatusConflict, code: codeUnconfirmed, text: loss.Description, hintInText: true,
 			hint: "if that is intended, repeat the change with --allow-narrower (AllowNarrower in the API)",
 		}
 	}
-	return loss.Keys, nil
+	return nil
 }
 
 // errEmptied returns the error for a change that takes all keys from a site without permission. The

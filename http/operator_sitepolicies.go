@@ -65,26 +65,25 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 	if err != nil {
 		return err
 	}
+	dryRun = dryRun && x.effects != onlyChecked
 	var (
 		plan      command.SitePolicyPlan
 		described = "removed"
 	)
 	_, err = x.changeSettings(x.store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
+		meter := newGainMeter(v)
 		guard, err := siteRulesGuard(v)
 		if err == nil {
 			err = x.checkCAS(guard.Index)
 		}
 		if err == nil {
-			plan, err = planSitePolicy(v, name, change)
+			plan, err = planSitePolicy(meter, name, change)
 		}
 		if plan.Index = guard.Index; err != nil || dryRun {
 			return nil, err
 		}
-		if plan.NeedsForce && !force {
-			return nil, errWider("Invalid site policy", "force", plan.Wider...)
-		}
-		if loss := plan.Emptied(); loss != nil && !force {
-			return nil, errEmptied("Invalid site policy", "force", loss)
+		if err := x.reviewSitePolicy(meter, plan, force); err != nil {
+			return nil, err
 		}
 		put := command.SettingChange{Name: command.SettingsOfSitePolicies + name}
 		if plan.Policy != nil {
@@ -121,7 +120,8 @@ func recordGrants(v command.View, name string, p *command.SitePolicy) ([]command
 }
 
 // planSitePolicy checks a change of the named policy, or its removal if change is nil, and returns its effect.
-func planSitePolicy(v command.View, name string, change *command.SitePolicyChange) (plan command.SitePolicyPlan, err error) {
+func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyChange) (plan command.SitePolicyPlan, err error) {
+	v := meter.view
 	before, err := command.ReadSitePolicies(v)
 	if err != nil {
 		return plan, err
@@ -162,7 +162,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	// Scripts of earlier releases widen sites on purpose, so that needs no permission by default.
 	strict := before.Named("*").DeniesByDefault()
 	byLabel := func(p *command.SitePolicy) bool { return p != nil && command.SelectsByLabel(p.Site) }
-	meter := newGainMeter(v)
+	meter.isFirstPolicy = len(before) == 0
 	if change.ReleasesKeptSubsets() {
 		meter.releases = name
 	}
@@ -194,6 +194,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 		return plan, err
 	}
 	for _, lifted := range rules.liftedBy(rules.after(name, change, plan.Policy)) {
+		meter.noteWider(lifted)
 		plan.NeedsForce = plan.NeedsForce || !change.NamesWrites() && (!change.NamesKeys() || change.Replace)
 		if i := slices.IndexFunc(plan.Wider, func(w command.WiderSite) bool { return w.Site == lifted.Site }); i >= 0 {
 			plan.Wider[i].Description += "; " + lifted.Description
@@ -203,6 +204,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	}
 	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)
 	plan.Wider = append(plan.Wider, overlaps...)
+	meter.noteWider(overlaps...)
 	plan.NeedsForce = plan.NeedsForce || exposed || meter.undoesNarrowing || strict && len(plan.Wider) > 0
 	plan.Overridden = change.Overridden(before, sites)
 	plan.Narrower, err = meter.planLosses(sites, before, after)

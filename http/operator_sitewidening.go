@@ -32,6 +32,10 @@ type gainMeter struct {
 	releases string
 	// undoesNarrowing is set once measure has found a site that would thereby get keys back.
 	undoesNarrowing bool
+	// effects holds the gains and losses that have been measured.
+	effects command.Plan
+	// isFirstPolicy is set for the first policy of a cluster, whose stated purpose is to withdraw all other keys.
+	isFirstPolicy bool
 }
 
 type treeSize struct{ keys, bytes uint64 }
@@ -79,6 +83,7 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 	if gain == "" {
 		return nil, nil
 	}
+	m.effects.Note(command.EffectExpose, summarizeGain(site, was, is, old, next), site)
 	wider := &command.WiderSite{Site: site}
 	if !old.Includes(next) {
 		all, err := m.size(next)
@@ -159,6 +164,7 @@ func (m *gainMeter) measureLost(name string, sites command.SiteLabels, before, a
 		wider.Description = fmt.Sprintf("%s would allow site %s %s (%s) than a policy that a recovery has lost; give its prefixes again (%s)",
 			describePolicy(is, site), site, units.Plural(wider.Keys, "more key"), units.Bytes(wider.Bytes), had)
 		m.undoesNarrowing = true
+		m.noteWider(wider)
 		return []command.WiderSite{wider}, cmp.Or(err, allErr, oldErr)
 	}
 	return nil, nil

@@ -37,6 +37,9 @@ func (s *Server) putTLS(x *exchange) error {
 			return err
 		}
 	}
+	if err := x.review(func(p *command.Plan) error { return x.tlsEffects(p, setting) }); err != nil {
+		return err
+	}
 	return x.proposeAndReply(&command.SettingPut{Name: command.SettingTLS, Value: []byte(setting.Nodes)}, "")
 }
 

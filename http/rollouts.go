@@ -52,12 +52,34 @@ func startRollout(x *exchange, q rollout.Request) (any, error) {
 	if err := x.mayRollOut(q); err != nil {
 		return nil, err
 	}
+	if q.Changes() {
+		if err := x.reviewRollout(&q); err != nil {
+			return nil, err
+		}
+	}
 	r, err := x.askRollout(q)
 	if err == nil && q.Changes() {
 		x.object = &auditObject{ID: r.ID, Name: fmt.Sprintf("rollout from %s to %s", r.From, r.To)}
 		x.noteChange("rollout", nil, r.RolloutSpec)
 	}
 	return r, err
+}
+
+// reviewRollout reviews the start of a rollout. It sets Force if the request accepts the hazards that need it.
+func (x *exchange) reviewRollout(q *rollout.Request) error {
+	return x.review(func(p *command.Plan) error {
+		r, err := x.askRollout(rollout.Request{Action: rollout.Plan, Author: q.Author, Spec: q.Spec})
+		if r.Discards != "" {
+			p.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "values that no rollout has written are deleted or overwritten: " + r.Discards})
+		}
+		if x.asksForEffects() { // otherwise the leader refuses the hazards
+			for _, hazard := range r.Hazards {
+				p.Add(command.Effect{Kind: command.EffectMassDelete, Summary: hazard, Required: true})
+				q.Spec.Force = true
+			}
+		}
+		return err
+	}, kindsIf(q.Spec.Force, command.EffectOverwrite, command.EffectMassDelete)...)
 }
 
 // controlRollout applies an action to a rollout, or deletes it.

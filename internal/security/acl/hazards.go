@@ -369,10 +369,6 @@ func (w *review) checkPolicy(id string) {
 			w.warn("the deny rule key %q does not protect the keys under that prefix (write key_prefix %[1]q)", r.Name)
 		case r.Access != Deny && r.Prefix && !endsSegment:
 			w.warn("besides %q, the prefix %q also matches %q", r.Name+"/", r.Name, cmp.Or(siblingOf(w.before, r.Name), r.Name+"2/key"))
-		case r.Access != Write:
-			if key := missedKey(w.before, r, rules); key != "" {
-				w.warn("the rule %v matches no key, and does not protect the similar %q", &r, key)
-			}
 		}
 	}
 }
@@ -428,4 +424,10 @@ func (w *review) boundBy(b *BindingRule) grants {
 func AnonymousManages(v command.View) bool {
 	w := review{resolver: &Resolver{}, before: v}
 	return managesACLs(w.grantsOf(v, Hash(anonymousSecret)))
+}
+
+// firstKey returns the first key under prefix that follows after, or "" if there is none or it cannot be read.
+func firstKey(v command.View, prefix, after string) (found string) {
+	_ = v.ScanKeys(prefix, after, func(key string, _ uint64) bool { found = strings.Clone(key); return false })
+	return found
 }

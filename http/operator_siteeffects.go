@@ -1,0 +1,98 @@
+package http
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// The summaries in this file name no site, so that all sites with the same change share one effect.
+
+// prefixesBeyond lists the prefixes of a site's subset that limit does not cover, as the policy p spells them.
+func prefixesBeyond(site string, p *command.SitePolicy, subset, limit command.Subset) string {
+	spelled := map[string]string{"": "all other keys"}
+	if p != nil {
+		for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
+			if prefix != "" {
+				spelled[command.ExpandSite(prefix, site)] = prefix
+			}
+		}
+	}
+	var names []string
+	for _, prefix := range subset {
+		if !limit.Covers(prefix) {
+			names = append(names, cmp.Or(spelled[prefix], prefix))
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// summarizeGain describes the gain of a site whose policy changes from was to is, and its subset from old to next.
+func summarizeGain(site string, was, is *command.SitePolicy, old, next command.Subset) string {
+	if added := prefixesBeyond(site, is, next, old); added != "" {
+		return "the change adds " + added + " to the keys that sites hold"
+	}
+	if added := prefixesBeyond(site, is, is.Writable(site), was.Writable(site)); added != "" {
+		return "the change adds " + added + " to the keys that sites may change"
+	}
+	return "sites hold more history"
+}
+
+// summarizeLoss is like summarizeGain for a loss.
+func summarizeLoss(site string, was, is *command.SitePolicy, old, next command.Subset) string {
+	summary := "sites stop serving keys under " + prefixesBeyond(site, was, old, next)
+	if len(next) == 0 {
+		summary = "sites stop serving all keys"
+	} else if old.Covers("") {
+		summary = "sites stop serving the keys outside " + prefixesBeyond(site, is, next, nil)
+	}
+	if writable := prefixesBeyond(site, is, is.Writable(site), next); writable != "" {
+		summary += ", but keep the write prefixes " + writable
+	}
+	return summary
+}
+
+// noteWider records gains that only their own description explains.
+func (m *gainMeter) noteWider(wider ...command.WiderSite) {
+	for _, w := range wider {
+		m.effects.Add(command.Effect{Kind: command.EffectExpose, Summary: w.Description})
+	}
+}
+
+// finder returns the argument of review for the measured effects, of which the given kinds are required.
+func (m *gainMeter) finder(required command.EffectKinds) func(*command.Plan) error {
+	return func(p *command.Plan) error {
+		for _, e := range m.effects.Effects {
+			e.Required = required.Has(e.Kind)
+			p.Add(e)
+		}
+		return nil
+	}
+}
+
+// reviewSitePolicy reviews a change of a policy. A released client gets the refusals that it knows.
+func (x *exchange) reviewSitePolicy(m *gainMeter, plan command.SitePolicyPlan, force bool) error {
+	emptied := plan.Emptied()
+	switch {
+	case force || x.asksForEffects():
+	case plan.NeedsForce:
+		return errWider("Invalid site policy", "force", plan.Wider...)
+	case emptied != nil:
+		return errEmptied("Invalid site policy", "force", emptied)
+	}
+	required := kindsIf(plan.NeedsForce, command.EffectExpose).With(kindsIf(emptied != nil, command.EffectWithdraw)...)
+	return x.reviewIn(m.view, m.finder(required), kindsIf(force, required.With(command.EffectExpose)...)...)
+}
+
+// reviewLabels is like reviewSitePolicy for labels, all of whose effects are required.
+func (x *exchange) reviewLabels(m *gainMeter, plan labelPlan, change command.LabelChange) error {
+	if plan.refusal != nil && !x.asksForEffects() {
+		return plan.refusal
+	}
+	return x.reviewIn(m.view, m.finder(command.AllEffectKinds()), slices.Concat(
+		kindsIf(change.AllowWider, command.EffectExpose),
+		kindsIf(change.AllowNarrower || change.AllowEmpty, command.EffectWithdraw),
+		kindsIf(change.AllowTokenLoss, command.EffectLockOut))...)
+}
