@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -50,7 +50,7 @@ func (s *envSource) identity(ctx context.Context) (string, error) {
 	} else if meta.ClusterID() == "" {
 		return "", errors.New("the node does not name its cluster")
 	}
-	root, err := guard.TokenRoot(ctx, s.c)
+	root, err := origin.TokenRoot(ctx, s.c)
 	if token, loginErr := s.c.Secret(ctx); token == "" && loginErr == nil && errors.Is(err, command.ErrForbidden) {
 		root, err = "/", nil
 	}

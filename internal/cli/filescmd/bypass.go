@@ -61,7 +61,7 @@ func (f *follower) checkUnhooked() error {
 	}
 	f.reporter.Close()
 	f.reporter = nil
-	err := cliutil.Guard(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
+	err := needFlag(f.cmd, "force", f.target.path+" was installed with hooks, which this command bypasses",
 		"repeat its --check, --reload and --health, or remove "+state+" to stop using them")
 	f.bypasses = err == nil
 	return f.refuse(err)

@@ -15,15 +15,3 @@ func TestKVLoad_GuardsKeysThatAnEnvFileHasRenamed(t *testing.T) {
 	clitest.EditFile(t, "open.env", "open_b=1\n")
 	clitest.SucceedLines(t, "kv load open.env app/", "kv load a.env copy/ --allow-wider")
 }
-
-func TestKVLoad_GuardsAnEntryThatChangesItsType(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/x")
-	clitest.EditFile(t, "all.yaml", "db: {host: a, password: b}\nhosts: [a, b]\n")
-	clitest.SucceedLines(t, "kv load all.yaml app/")
-	for _, mistake := range []string{"db:\n  host:c\n", "db:\n  - host: c\n", "hosts:\n  1: c\n"} {
-		clitest.EditFile(t, "some.yaml", mistake)
-		clitest.WantLine(t, "kv load some.yaml app/", 1, "changes the type")
-	}
-	clitest.EditFile(t, "other.yaml", "db: {host: c}\nhosts: [c]\n")
-	clitest.SucceedLines(t, "kv load other.yaml app/", "kv load some.yaml app/ --force", "kv get app/db/password")
-}

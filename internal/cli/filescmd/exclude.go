@@ -13,10 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
 
 // quotedInPattern matches the escaped characters and the character classes of a pattern.
@@ -41,7 +38,7 @@ func checkExcludes(cmd *cobra.Command, patterns []string, dir, prefix string, re
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", hazard)
 			continue
 		}
-		if err := cliutil.Guard(cmd, "allow-unmatched", hazard, advice); err != nil {
+		if err := needFlag(cmd, "allow-unmatched", hazard, advice); err != nil {
 			return err
 		}
 	}
@@ -74,61 +71,4 @@ func excludesAny(pattern, dir, prefix string, records []command.Record) bool {
 		return nil
 	})
 	return found
-}
-
-// excludeAttribute holds the --exclude patterns of the last kv sync of a directory, one per line.
-const excludeAttribute = "user.holdfast.exclude"
-
-// checkEarlierExcludes requires --force to change a key whose file was excluded by the last sync or pull of a directory that contains it.
-func checkEarlierExcludes(cmd *cobra.Command, dir, prefix string, plan *keysync.Plan) error {
-	root, _ := filepath.Abs(dir)
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return nil // the source is a document
-	}
-	patterns := map[string][]string{} // by directory
-	for _, change := range plan.Changes {
-		file := filepath.Join(root, strings.TrimPrefix(change.Key, prefix))
-		for parent := filepath.Dir(file); parent != "/"; parent = filepath.Dir(parent) {
-			if patterns[parent] == nil {
-				patterns[parent] = append(strings.Split(origin.FileNote(parent, excludeAttribute), "\n"), origin.OfDirectory(parent).Filter.Exclude...)
-			}
-			for _, pattern := range patterns[parent] {
-				excludes := func(path string) bool {
-					name, inside := strings.CutPrefix(path, parent+"/")
-					return inside && pattern != "" && keydir.Filter{Hidden: true, Exclude: []string{pattern}}.Skips(name)
-				}
-				if excludes(file) && !excludes(root) { // naming an excluded directory is no mistake
-					hazard := fmt.Sprintf("this command %ss %q, which the last sync or pull of %s excluded", change.Action, change.Key, parent)
-					return cliutil.Guard(cmd, "force", hazard, "add --exclude "+cliutil.ShellQuote(pattern))
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// checkPulledExcludes requires --force if a pull writes a file that the last pull of its prefix to that directory excluded.
-func checkPulledExcludes(cmd *cobra.Command, w *keydir.Writer, records []command.Record) error {
-	last := origin.OfDirectory(w.Dir)
-	for _, pattern := range last.Filter.Exclude {
-		filter := keydir.Filter{Hidden: true, Exclude: []string{pattern}}
-		for _, r := range records {
-			name := strings.TrimPrefix(r.Key, w.Prefix)
-			if last.Prefix == w.Prefix && filter.Skips(name) && !w.Filter.Skips(name) {
-				return cliutil.Guard(cmd, "force", fmt.Sprintf("this command writes %q, which the last pull to %s excluded", r.Key, w.Dir), "add --exclude "+cliutil.ShellQuote(pattern))
-			}
-		}
-	}
-	return nil
-}
-
-// noteExcludes records the patterns of a sync. Unless it replaces them, it keeps the earlier ones, which a later --prune needs.
-func noteExcludes(source planSource, replaces bool) {
-	patterns := slices.Clone(source.filter.Exclude)
-	for pattern := range strings.SplitSeq(origin.FileNote(source.name, excludeAttribute), "\n") {
-		if !replaces && pattern != "" && !slices.Contains(patterns, pattern) {
-			patterns = append(patterns, pattern)
-		}
-	}
-	origin.SetFileNote(source.name, excludeAttribute, strings.Join(patterns, "\n"))
 }

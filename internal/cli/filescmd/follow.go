@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -43,10 +43,12 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 	f.reads.AddMode(cmd)
 	f.reads.AddRev(cmd)
 	f.hooks.AddFileFlags(cmd, target)
-	cmd.Flags().BoolVar(&f.all, "all", false, guard.AllHelp)
+	cmd.Flags().BoolVar(&f.all, "all", false, allHelp)
 	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read, or that a mirror has not copied")
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
-	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX, or most of them have disappeared")
+	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX")
+	cmd.Flags().Bool("force", false, "continue without the hooks that the "+target+" was installed with, and accept all effects on local files")
+	review.AddFlags(cmd, review.Released{"force": {command.EffectMassDelete, command.EffectOverwrite, command.EffectMismatch}})
 }
 
 // followTarget is the file or directory that a command writes keys to.
@@ -73,6 +75,8 @@ type followTarget struct {
 	changes func([]command.Record) []fileChange
 	// replaced returns the files that write would replace or delete.
 	replaced func([]command.Record) []replacedFile
+	// pruning, unless nil, adds the effect of the first write's deletions to a plan. It returns the action to confirm, or "".
+	pruning func([]command.Record, *command.Plan) string
 	// stopPruning makes write keep the files that have no key. It is nil if the target deletes none.
 	stopPruning func()
 	// typed is set if the target keeps the types that kv load has stored in flags.
@@ -115,7 +119,6 @@ type follower struct {
 	revision  uint64          // the revision at which the layers were read
 	writtenAt uint64          // the index of the last version that was stored
 	confirmed string          // the digest of the last version that needs no further confirmation
-	held      int             // the number of keys in the files, if it is known
 	noted     map[string]bool // see warnOfDroppedAttributes
 	// started is set once a version has passed the checks of access, and written once one has been stored.
 	started, written bool
@@ -166,9 +169,6 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		r.installer.resume(cmd.Context(), r.reporter)
 	}
 	r.readOrigin = origin.Reader(cmd, f.conn, f.client, target.path)
-	if last := replacedDocument(target.path); last.Prefix == r.prefix && !isEmptyFile(target.path) {
-		r.held = last.Keys
-	}
 	if err = r.read(cmd.Context()); err == errWritten || f.watch && cmd.Context().Err() != nil { // an interrupt is the normal way to stop
 		return nil
 	}
@@ -274,7 +274,7 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 	}
 	// Later listings are never older than the one that was written.
 	if !f.written && !f.reads.Consistent && !f.installer.hasRejected(v) {
-		if err := f.protectNewerFiles(v, listing.FreshAsOf, confirm); err != nil {
+		if err := f.protectNewerFiles(v, confirm); err != nil {
 			if !f.watch || ctx.Err() != nil {
 				return err
 			}
@@ -339,21 +339,21 @@ func (f *follower) update(v version) error {
 	}
 	f.installer.dropRolledBack(f.cmd.Context(), f.client, v)
 	if first && f.installer != nil && f.target.directory && !f.target.complete {
-		f.held = f.installer.inheritFiles(f.source(origin.Record{}))
+		f.installer.inheritFiles(f.source(origin.Record{}))
 	}
 	err := f.checkCounts(v)
 	if err == nil && !f.written {
-		if err = f.checkFirstWrite(v); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {
+		if err = f.reviewFirstWrite(v); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {
 			return f.listAgain(f.hold(v, err)) // The end of the copy may change no key.
 		}
 	}
-	outlasts := !errors.As(err, new(wrongPathError)) // A watch outlasts the error even at its start.
+	outlasts := !errors.As(err, new(pruneError)) // A watch outlasts the error even at its start.
 	if f.hold(v, err) == nil {
 		outlasts, err = f.write(v)
 	}
 	switch {
 	case err == nil:
-		f.written, f.writtenAt, f.held = true, v.meta.Index, len(v.records)
+		f.written, f.writtenAt = true, v.meta.Index
 		for _, l := range f.layers {
 			l.held = l.count()
 		}
@@ -378,7 +378,6 @@ func (f *follower) write(v version) (outlasts bool, err error) {
 			o.Prefix = f.prefix
 			origin.Write(f.cmd, cmp.Or(f.target.path, "-"), func() origin.Record { return f.source(o) })
 			warnOfDroppedAttributes(f.cmd, o, v.records, f.noted)
-			recordOutput(f.target.path, v.meta)
 		})
 	}
 	if f.installer != nil {

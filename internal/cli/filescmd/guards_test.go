@@ -130,7 +130,7 @@ func TestKVFiles_HoldEmptyInput(t *testing.T) {
 		load(text).WantError(t, "--allow-empty")
 	}
 	load("{hosts: []}", "--prune").WantError(t, "--allow-empty")
-	load("[a]").WantError(t, "--prune --force")
+	load("[a]").WantError(t, "--prune")
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "name"), []byte("\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -162,16 +162,6 @@ func (n *installer) knownFiles() keydir.Hashes {
 	return n.state.Known
 }
 
-// hasRun reports whether v is the installed version or the one before it. The installer may be nil.
-func (n *installer) hasRun(v version) bool {
-	if n == nil {
-		return false
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return v.digest == n.state.Current.Digest || v.digest == n.state.Previous
-}
-
 // dropRolledBack rules out the saved versions that were rolled back before v. The installer may be nil.
 func (n *installer) dropRolledBack(ctx context.Context, c *client.Client, v version) {
 	if n == nil {
@@ -193,9 +183,9 @@ func (n *installer) dropRolledBack(ctx context.Context, c *client.Client, v vers
 	}
 }
 
-// inheritFiles returns the number of files that an earlier command has left to this one. It gives them up if source may
+// inheritFiles keeps the files that an earlier command has left to this one, unless source may
 // lack their keys for another reason than a deletion.
-func (n *installer) inheritFiles(source origin.Record) int {
+func (n *installer) inheritFiles(source origin.Record) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	last := origin.At(n.target.path)
@@ -203,7 +193,6 @@ func (n *installer) inheritFiles(source origin.Record) int {
 		n.target.writer.SetKnown(nil)
 		n.state.Known = nil
 	}
-	return len(n.state.Known)
 }
 
 // resume completes the work of an earlier command, and starts to monitor the program. It uses no network.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
@@ -113,7 +112,7 @@ func (f *follower) checkEmptyLayer(i int, v version) error {
 	switch populated := f.target.populated(); {
 	case f.wasEmpty(i):
 	case l.held == 0 && !isStorable(f.target.path): // A stream may well replace a file.
-		return cliutil.Guard(f.cmd, "allow-empty", hazard, "check the prefix")
+		return needFlag(f.cmd, "allow-empty", hazard, "check the prefix")
 	case populated && len(f.target.changes(v.records)) > 0, !populated && l.held > 0:
 		return problem.New("check the prefix, or add --allow-empty", "nothing was written, because %s", hazard)
 	default:

@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 func TestExclusions_MustMatchSomething(t *testing.T) {
@@ -176,24 +175,4 @@ func TestOverwrite_GuardsTTLs(t *testing.T) {
 		}
 		clitest.WantNoWarning(t, "kv put a/k 3 --ttl 1h", line)
 	}
-}
-
-func TestKVLoad_GuardsATruncatedFile(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	const load = "kv load --prune --yes "
-	for name, whole := range map[string]string{"f.env": "c=33\nb=22\na=11\n", "f.yaml": "c: 33\nb: 22\na: 11\n"} {
-		t.Chdir(clitest.DirWith(t, map[string]string{name: strings.TrimSpace(whole)}))
-		clitest.WantNoWarning(t, load+name+" app")
-		text, _ := origin.CutComments([]byte(clitest.Succeed(t, "kv", "render", "app", "--format", name[2:]).Out))
-		lines, rendered := strings.SplitAfter(whole, "\n"), strings.SplitAfter(string(text), "\n")
-		t.Chdir(clitest.DirWith(t, map[string]string{
-			name: whole, "line" + name: lines[0] + strings.TrimSuffix(lines[1], "2\n"), "end" + name: rendered[0] + rendered[1], "edited" + name: rendered[0] + rendered[2],
-		}))
-		clitest.WantGuarded(t, load+"line"+name+" app", "truncated")
-		for _, accepted := range []string{"line" + name + " --force", "end" + name, "edited" + name} {
-			clitest.WantNoWarning(t, load+name+" app", load+accepted+" app")
-		}
-	}
-	t.Chdir(clitest.DirWith(t, map[string]string{"three.yaml": "l: [1, 22, 3]", "two.yaml": "l: [1, 2]", "one.yaml": "l:\n- 1"}))
-	clitest.WantNoWarning(t, "kv load three.yaml list", "kv load two.yaml list", "kv load one.yaml list")
 }

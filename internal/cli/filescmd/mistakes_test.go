@@ -5,7 +5,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
@@ -75,8 +74,8 @@ func TestKVPull_PartialDirectoryDoesNotPruneHiddenKeys(t *testing.T) {
 	clitest.WantLine(t, "kv pull --partial app/ d"+token, 0, "2 created")
 	clitest.WantLine(t, "kv render --partial app/ -o f.json"+token, 0, "")
 	clitest.NeedExtendedAttributes(t)
-	clitest.WantLine(t, "kv sync --prune --yes d app/", 1, "could not read all keys")
-	clitest.WantLine(t, "kv load --prune --yes f.json app/", 1, "could not read all keys")
+	clitest.WantLine(t, "kv sync --prune --yes d app/", 1, "mismatch")
+	clitest.WantLine(t, "kv load --prune --yes f.json app/", 1, "mismatch")
 	clitest.WantLine(t, "kv pull app/ d", 0, "1 created")
 	clitest.EditFile(t, "d/secret", "")
 	clitest.WantLine(t, "kv sync --prune --yes d app/", 0, "1 deleted")
@@ -93,25 +92,12 @@ func TestKVPull_DoesNotPruneTheFilesOfAnotherCluster(t *testing.T) {
 	clitest.WantLine(t, "kv pull --prune --yes --force app/ d", 0, "1 deleted")
 }
 
-func TestKVSync_HoldsAnEmptiedSubdirectory(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/web/a", "app/web/b", "app/db/x/a")
-	t.Chdir(clitest.DirWith(t, map[string]string{"web/a": "1", "web/b": "1", "db/.keep": ""}))
-	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.WantLine(t, "kv sync --prune --yes . app/", 1, "--allow-empty")
-	if err := os.RemoveAll("db"); err != nil {
-		t.Fatal(err)
-	}
-	clitest.WantLine(t, "kv sync --prune --yes . app/", 0, "1 deleted")
-}
-
 func TestKVSync_EmptiesItsOnlyFileButHoldsSeveral(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "one/a", "two/a", "two/b")
 	clitest.WantLine(t, "kv sync "+clitest.DirWith(t, map[string]string{"a": "", "b": ""})+" two/", 1, "only empty values")
 	line := "kv sync " + clitest.DirWith(t, map[string]string{"a": ""}) + " one/"
 	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.WantLine(t, line, 1, "--allow-empty")
-	t.Setenv(cliutil.StrictVariable, "")
-	clitest.WantLine(t, line, 0, "--allow-empty")
+	clitest.WantNoWarning(t, line)
 }
 
 func TestKVPull_PrunesTheSecretsThatAnEarlierReleaseWrote(t *testing.T) {
@@ -138,25 +124,6 @@ func TestKVPull_KeepsOnlyIrreplaceableFilesWithoutHistory(t *testing.T) {
 	for secret, status := range map[string]int{"-----BEGIN PRIVATE KEY-----": 0, "age-encryption.org/v1": 0, "AGE-SECRET-KEY-1": 1} {
 		clitest.WantLine(t, "kv pull --prune --consistent --token t app/ "+clitest.DirWith(t, map[string]string{"a": "1", "k": secret}), status, "looks like")
 	}
-}
-
-func TestPrune_WarnsOfAKeyThatIsNewerThanItsSource(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b")
-	t.Chdir(clitest.DirWith(t, map[string]string{"d/a": "1", "d/b": "1", "f.env": "a=1\nb=1\n"}))
-	t.Setenv(cliutil.StrictVariable, "1")
-	for verb, path := range map[string]string{"sync": "d", "load": "f.env"} {
-		for _, age := range []time.Duration{0, time.Hour} {
-			clitest.SucceedLines(t, "kv put app/sub/new 1")
-			if err := os.Chtimes(path, time.Time{}, time.Now().Add(-age)); err != nil {
-				t.Fatal(err)
-			}
-			if r := clitest.Succeed(t, "kv", verb, "--prune", "--yes", path, "app/"); strings.Contains(r.Err, "was last modified") != (age > 0) {
-				t.Errorf("%s at the age %v: %+v", path, age, r)
-			}
-		}
-	}
-	clitest.SucceedLines(t, "kv put app/a later")
-	clitest.WantLine(t, "kv load f.env app/", 0, `updates "app/a", which was written after`)
 }
 
 func TestKVLoad_GuardsStoringItsOwnToken(t *testing.T) {

@@ -4,11 +4,9 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -17,30 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// writtenAttribute holds the outputStamp of a file or directory after a write, and the revision that was written.
-const writtenAttribute = "user.holdfast.written"
-
-// outputStamp returns a text that changes if a file is modified, or the keys come from another cluster.
-func outputStamp(info os.FileInfo, meta client.Meta) string {
-	return fmt.Sprintf("%s %d ", meta.ClusterID(), info.ModTime().UnixNano())
-}
-
-// recordOutput notes that path has just been written from the listing that meta describes.
-func recordOutput(path string, meta client.Meta) {
-	if info, err := os.Stat(path); err == nil {
-		origin.SetFileNote(path, writtenAttribute, outputStamp(info, meta)+strconv.FormatUint(meta.Index, 10))
-	}
-}
-
-// isEarlierOutput reports whether path was written from a revision before that of meta, and not modified since.
-func isEarlierOutput(path string, info os.FileInfo, meta client.Meta) bool {
-	text, unmodified := strings.CutPrefix(origin.FileNote(path, writtenAttribute), outputStamp(info, meta))
-	revision, err := strconv.ParseUint(text, 10, 64)
-	return unmodified && err == nil && revision < meta.Index
-}
-
 // revisionAttribute returns the attribute of a directory that holds the revision of the last pull of prefix.
-// Several prefixes may share a directory, and its modification time also changes with unrelated files.
+// Several prefixes may share a directory.
 func revisionAttribute(prefix string, meta client.Meta) string {
 	return fmt.Sprintf("user.holdfast.revision.%08x", crc32.ChecksumIEEE([]byte(meta.ClusterID()+"/"+prefix)))
 }
@@ -64,22 +40,22 @@ func hasLaterPull(dir, prefix string, meta client.Meta) bool {
 	}
 }
 
-// fileTimeResolution is the coarsest resolution of modification times, that of FAT.
-const fileTimeResolution = 2 * time.Second
-
-// protectNewerFiles checks whether writing v would undo a change that was made to the files after v was last
-// known to be current, or that is recorded to come from a later revision. If so, it calls confirm to get a
-// listing that the leader has confirmed, or returns an error. With --stale it only warns.
-func (f *follower) protectNewerFiles(v version, freshAsOf time.Time, confirm func(context.Context) error) error {
+// protectNewerFiles checks whether writing v would change files that are recorded to come from a later revision.
+// If so, it calls confirm to get a listing that the leader has confirmed, or returns an error. With --stale it only warns.
+func (f *follower) protectNewerFiles(v version, confirm func(context.Context) error) error {
 	var newer []string
-	behind := max(v.meta.Index, v.meta.Applied) < origin.At(f.target.path).Revision
-	pulledLater := hasLaterPull(f.target.path, f.prefix, v.meta)
+	last := replacedDocument(f.target.path).Record
+	if f.target.directory {
+		last = origin.OfDirectory(f.target.path)
+	}
+	behind := max(v.meta.Index, v.meta.Applied) < max(last.Revision, last.Newest)
 	for _, c := range f.target.changes(v.records) {
-		switch info, err := os.Stat(c.path); {
+		name, _ := filepath.Rel(f.target.path, c.path)
+		folder, _ := filepath.Split(name)
+		switch pulledLater := f.target.directory && hasLaterPull(filepath.Dir(c.path), f.prefix+folder, v.meta); {
 		case c.missing && pulledLater: // a later revision may have deleted its key
 			newer = append(newer, c.path+" (missing)")
-		case err != nil || !info.Mode().IsRegular():
-		case behind || !info.ModTime().Add(fileTimeResolution).Before(freshAsOf) && !isEarlierOutput(c.path, info, v.meta):
+		case !c.missing && (behind || pulledLater):
 			newer = append(newer, c.path)
 		}
 	}
@@ -99,5 +75,5 @@ func (f *follower) protectNewerFiles(v version, freshAsOf time.Time, confirm fun
 }
 
 // newerFilesHelp is the part of the help that the commands that write keys to files share.
-const newerFilesHelp = `If the keys may be older than the existing files, and no leader can confirm them,
+const newerFilesHelp = `If the files record a later revision, and no leader can confirm the keys,
 nothing is written unless --stale is set.`

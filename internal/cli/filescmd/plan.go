@@ -3,10 +3,10 @@ package filescmd
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"unicode/utf8"
 
@@ -18,40 +18,22 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/cli/undohint"
-	"github.com/holdfast-db/holdfast/internal/configfiles/document"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
+	"github.com/holdfast-db/holdfast/internal/configfiles/upload"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// folderPrefix returns the prefix that an argument stands for. It adds a slash, so that "app" does not
-// also match "apple/". The whole store is "/", because "" usually comes from an unset shell variable.
-func folderPrefix(arg string) (string, error) {
-	switch arg {
-	case "":
-		return "", problem.New("name a prefix such as app/, or / for the whole store", "the prefix is empty")
-	case "/":
-		return "", nil
-	}
-	prefix := strings.TrimSuffix(arg, "/") + "/"
-	if err := keysync.CheckKey(prefix); err != nil {
-		return "", problem.New("check the order of the arguments, and name a prefix such as app/", "%q is not a valid prefix: %w", arg, err)
-	}
-	return prefix, nil
-}
-
 // planFlags are the flags of the commands that make a prefix equal to local files.
 type planFlags struct {
-	conn                          cliutil.Conn
-	waits                         consistency.WaitFlags
-	dryRun, diff, atomic, all     bool
-	prune, allowEmpty, yes, force bool
+	conn                      cliutil.Conn
+	waits                     consistency.WaitFlags
+	dryRun, diff, atomic, all bool
+	prune, allowEmpty, yes    bool
 
 	listedAt uint64 // the revision on which the plan is based
-	origins  []*planOrigin
 }
 
 func (f *planFlags) add(cmd *cobra.Command, source string) {
@@ -64,36 +46,14 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
-	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, changing the type of a map or list, or changing keys that pulled or rendered files never held or that were written after a dry run, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
-	fs.Bool("allow-wider", false, origin.ExposureHelp)
-	origin.AddAllowForeign(cmd)
-	fs.BoolVar(&f.all, "all", false, guard.AllHelp)
+	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
-}
-
-// planSource is the desired state of a prefix.
-type planSource struct {
-	name       string // of the file or directory
-	records    []command.Record
-	skipped    []string
-	filter     keydir.Filter
-	file       *os.File        // the document, if it is a regular file
-	partial    bool            // set if the document has origin.PartialComment
-	unfinished bool            // set if the document has lost its origin.EndComment
-	format     document.Format // empty for a directory
-	origins    []origin.Record // of the document
-	digest     string          // the origin.ContentDigest of the document
-	// emptyFolders holds the prefixes of the directories that exist, but have no files.
-	emptyFolders map[string]bool
-	// options returns the rules for the plan, given the keys that exist.
-	options func(stored []command.Record) keysync.Options
-	// ignores, unless nil, reports whether a stored key is outside the scope of the command.
-	ignores func(key string) bool
-	// replaces is true if a new value can delete the keys of an old one, as a shorter list does. The
-	// token must then be able to read all keys under the prefix.
-	replaces bool
-	// endsInside, unless nil, reports whether the source ends in the middle of the value old, which leaves next.
-	endsInside func(old, next []byte) bool
+	review.AddFlags(cmd, review.Released{
+		"force":         {command.EffectMassDelete, command.EffectOverwrite, command.EffectLifetime, command.EffectMismatch},
+		"allow-empty":   {command.EffectMassDelete},
+		"allow-wider":   {command.EffectExpose},
+		"allow-foreign": {command.EffectMismatch},
+	})
 }
 
 // planReport is the JSON output of kv sync and kv load.
@@ -126,17 +86,20 @@ func (f *planFlags) check(cmd *cobra.Command) ([]client.WriteOption, error) {
 	return f.waits.Options(cmd)
 }
 
-// run compares prefix with the source, shows the difference, and applies it.
-func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) error {
+// run compares the source with its prefix, shows the difference, and applies it. It adds to the effects that the caller has found.
+func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects command.Plan) error {
+	prefix := source.Prefix
 	opts, err := f.check(cmd)
 	if err != nil {
 		return err
 	}
-	if len(source.records) == 0 && !f.allowEmpty {
-		return problem.New("check the path, or add --allow-empty", "%s contains nothing to store%s", source.name, describeSkipped(source.skipped, "; skipped "))
+	if len(source.Records) == 0 && !f.allowEmpty {
+		return problem.New("check the path, or add --allow-empty", "%s contains nothing to store%s", source.Name, describeSkipped(source.Skipped, "; skipped "))
 	}
-	if err := guard.CheckEmptySegment(cmd, prefix, "allow-empty"); err != nil {
-		return err
+	if strings.Contains(strings.ReplaceAll(prefix, "://", ":"), "//") {
+		if err := needFlag(cmd, "allow-empty", fmt.Sprintf("%q has an empty segment", prefix), "check for an unset shell variable"); err != nil {
+			return err
+		}
 	}
 	if err := checkWholeStore(cmd, prefix); err != nil {
 		return err
@@ -154,28 +117,19 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 		return err
 	}
 	if f.dryRun || report.Transactions > 1 {
-		if err := f.checkSchemas(cmd, c, prefix, plan); err != nil {
+		if err := f.checkSchemas(cmd, plan); err != nil {
 			return err
 		}
 	}
 	if f.atomic && report.Transactions > 1 {
 		return problem.New("deploy fewer changes at a time, or remove --atomic", "nothing was changed, because %s", describeSteps(report))
 	}
+	ctx, err := f.confirm(cmd, source, plan, effects)
+	if err != nil {
+		return err
+	}
 	if !f.dryRun {
-		ask := f.prune && plan.Count(keysync.Delete) > 0 && cliutil.MustConfirm(cmd, f.yes)
-		if err := cliutil.Confirm(cmd, !ask, fmt.Sprintf("apply these changes, and delete %s", units.Plural(plan.Count(keysync.Delete), "key"))); err != nil {
-			return err
-		}
-		report.Index, err = f.apply(cmd, c, prefix, plan, opts)
-		for _, o := range f.origins {
-			if o.Revision != 0 {
-				o.advance(cmd.Context(), c, source, err == nil, f.prune && err == nil)
-			} else if err == nil {
-				o.noteTarget(cmd, f.conn, c, source)
-			}
-		}
-		noteExcludes(source, err == nil && (f.prune || f.force)) // a failed sync will be repeated
-		if err != nil {
+		if report.Index, err = f.apply(ctx, cmd, c, prefix, plan, opts); err != nil {
 			return err
 		}
 		if report.Transactions > 1 && f.waits.Sites != "" && f.waits.Sites != "all" {
@@ -189,7 +143,7 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 }
 
 // plan reads the prefix and compares it with the source.
-func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, source planSource) (*keysync.Plan, error) {
+func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, source upload.Source) (*upload.Plan, error) {
 	listed, meta, err := c.List(cmd.Context(), prefix, client.Consistent())
 	if err != nil {
 		return nil, err
@@ -198,108 +152,50 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err != nil {
 		return nil, err
 	}
-	if hidden && source.replaces {
+	if hidden && source.IsDocument() {
 		return nil, problem.New("set --token to a token that can, or load the values under a longer prefix", "%s needs to read all keys under %q, and the token cannot", cmd.CommandPath(), cmp.Or(prefix, "/"))
 	}
 	if err := checkVisible(cmd, prefix, hidden, f.prune); err != nil {
 		return nil, err
 	}
-	if err := checkExcludes(cmd, source.filter.Exclude, source.name, prefix, listed); err != nil {
+	if err := checkExcludes(cmd, source.Filter.Exclude, source.Name, prefix, listed); err != nil {
 		return nil, err
 	}
 	f.listedAt = max(meta.Index, meta.Applied)
-	var stored []command.Record
-	for _, r := range listed {
-		if source.ignores == nil || !source.ignores(r.Key) {
-			stored = append(stored, r)
-		}
-	}
-	plan, err := keysync.NewPlan(source.records, stored, source.options(stored))
+	return upload.NewPlan(cmd.Context(), c, source, meta.ClusterID(), listed, upload.Options{Prune: f.prune, AllowEmpty: f.allowEmpty})
+}
+
+// confirm adds the effects of the plan to the given ones, and reviews them all.
+func (f *planFlags) confirm(cmd *cobra.Command, source upload.Source, plan *upload.Plan, effects command.Plan) (context.Context, error) {
+	found, warnings, err := plan.Effects(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
-	if err := f.checkEmpty(cmd, prefix, source, stored, plan); err != nil {
-		return nil, err
-	}
-	// A wrong directory or prefix is the likely reason why the two have nothing in common.
-	unrelated := len(source.records) > 0 && len(plan.Unchanged)+plan.Count(keysync.Update) == 0
-	if deletes := plan.Count(keysync.Delete); f.prune && deletes > 0 && unrelated && !f.force {
-		const remedy, cause = "check the path and the prefix, or add --force", "none of the keys under %q is in %s, so --prune would delete all %d of them"
-		if !f.dryRun {
-			return nil, problem.New(remedy, cause, cmp.Or(prefix, "/"), source.name, deletes)
-		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+cause+"; "+remedy+"\n", cmp.Or(prefix, "/"), source.name, deletes)
-	}
-	if f.prune && !f.force {
-		kept := len(plan.Unchanged) + plan.Count(keysync.Update)
-		if err := checkPruneShare(cmd, plan.Count(keysync.Delete), kept, fmt.Sprintf("keys under %q", cmp.Or(prefix, "/"))); err != nil {
-			return nil, err
-		}
-	}
-	if err := checkTruncation(cmd, source, plan); err != nil {
-		return nil, err
-	}
-	if source.replaces && !f.prune { // --prune has its own confirmation
-		if err := checkRetyped(cmd, source.name, document.Retyped(source.records, stored, prefix), plan); err != nil {
-			return nil, err
-		}
-	}
-	f.origins = planOrigins(source, meta.ClusterID(), prefix, plan)
-	if deletes := plan.Count(keysync.Delete); source.partial && deletes > 0 && !f.origins[0].Partial {
-		hazard := fmt.Sprintf("a comment marks %s as partial, so this command deletes %s that it may never have covered", source.name, units.Plural(deletes, "key"))
-		if err := cliutil.Guard(cmd, "force", hazard, "fetch all current keys, and repeat your edits"); err != nil {
-			return nil, err
-		}
-	}
-	for _, o := range f.origins {
-		if err := o.check(cmd, c); err != nil {
-			return nil, err
-		}
-		if source.format == document.Env {
-			if err := o.checkVariableNames(cmd, c); err != nil {
-				return nil, err
-			}
-		}
-		if err := o.checkFiles(cmd, c, source); err != nil {
-			return nil, err
-		}
-		if (o.Revision == 0 || o.Inherited) && !f.force {
-			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Delete)
-			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Update)
-		}
-		if o.Revision == 0 && o.Cluster == "" {
-			if err := o.checkUsualTarget(cmd, c, source); err != nil {
-				return nil, err
-			}
-		}
-		if o.Revision == 0 && source.format == document.JSON && !f.force {
-			if err := checkOutdated(cmd, c, source, stored, o.changes); err != nil {
-				return nil, err
-			}
-		}
-	}
-	if err := checkEarlierExcludes(cmd, source.name, prefix, plan); err != nil {
-		return nil, err
-	}
-	if err := checkOwnToken(cmd, c, plan); err != nil {
-		return nil, err
-	}
-	if err := checkAttributes(cmd, plan); err != nil {
-		return nil, err
-	}
+	effects.Merge(found)
+	warnOfEffects(cmd, warnings)
 	for _, change := range plan.Changes {
 		// A document names each of its values, but a directory may have a stray file.
-		if kind := cliutil.StrayKind(change.Key, change.New.Value); kind != "" && kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.replaces {
-			hazard := fmt.Sprintf("the file for the key %q looks like %s", change.Key, kind)
-			if err := cliutil.Guard(cmd, "", hazard, "leave the file out with --exclude, or move it away"); err != nil {
-				return nil, err
-			}
+		if kind := cliutil.StrayKind(change.Key, change.New.Value); kind != "" && kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.IsDocument() {
+			effects.Note(command.EffectExpose, "a file that looks like "+kind+" is stored", change.Key)
 		}
 		if size := uint64(len(change.New.Value)); size > command.DefaultMaxValue && f.dryRun {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the value of %q has %d bytes, so the real run fails unless the nodes' --max-value is raised from its default of %d\n", change.Key, size, command.DefaultMaxValue)
 		}
 	}
-	return plan, f.checkPreview(cmd, source, meta.ClusterID(), prefix, plan)
+	var action string
+	if n := plan.Count(keysync.Delete); f.prune && n > 0 && cliutil.MustConfirm(cmd, f.yes) {
+		action = "apply these changes, and delete " + units.Plural(n, "key")
+	}
+	return review.Confirm(cmd, effects, action)
+}
+
+// warnOfEffects prints the effects that the flags do not accept.
+func warnOfEffects(cmd *cobra.Command, effects []command.Effect) {
+	for _, e := range effects {
+		if !review.Allowed(cmd).Has(e.Kind) {
+			cliutil.Warner(cmd)(e.String())
+		}
+	}
 }
 
 // hidesKeys reports whether ACLs may have hidden keys from the listing of prefix that returned meta.
@@ -309,7 +205,10 @@ func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix s
 	}
 	// A node does not tell a client without a token that it has filtered a response.
 	decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
-	return len(decisions) == 1 && !decisions[0].Allow, guard.FailedRead(cmd, "whether ACLs hide keys", err)
+	if err != nil && !guard.IsUnreadable(err) {
+		return false, cliutil.WarnOrRefuse(cmd.ErrOrStderr(), fmt.Errorf("cannot check whether ACLs hide keys: %w", err))
+	}
+	return len(decisions) == 1 && !decisions[0].Allow, nil
 }
 
 // checkVisible warns if keys under prefix are hidden. With prune that is an error, because the command
@@ -325,26 +224,19 @@ func checkVisible(cmd *cobra.Command, prefix string, hidden, prune bool) error {
 }
 
 // apply makes the changes, and returns the index of the last write.
-func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, plan *keysync.Plan, opts []client.WriteOption) (uint64, error) {
+func (f *planFlags) apply(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string, plan *upload.Plan, opts []client.WriteOption) (uint64, error) {
+	applied, meta, err := plan.Apply(ctx, opts...)
 	if len(plan.Changes) == 0 {
 		if !f.waits.Wanted() {
 			return 0, nil
 		}
-		// The command may be repeated because the sites or journals did not confirm the first time. A
-		// transaction that only reads waits for the state that it has read.
-		key := prefix
-		if len(plan.Unchanged) > 0 {
-			key = plan.Unchanged[0].Key
-		}
-		_, meta, err := c.Txn(cmd.Context(), []client.TxnOp{{Verb: command.VerbGetOrEmpty, Key: key}}, opts...)
+		meta, err := plan.Await(ctx, opts...)
 		if err != nil {
 			return 0, err
 		}
-		meta.Index = max(meta.Index, meta.Applied)
 		return 0, f.waits.CheckWrite(meta)
 	}
 	f.waits.Partial = true
-	applied, meta, err := plan.Apply(cmd.Context(), c, opts...)
 	if err == nil {
 		// A truncated source looks like a deliberate removal of its last keys.
 		if plan.Count(keysync.Delete) > 0 && !f.conn.JSON {
@@ -372,10 +264,10 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 	return 0, problem.New(cmp.Or(cliutil.Remedy(err), "correct the cause, and run the command again"), "%s: %w", progress, err)
 }
 
-func (f *planFlags) report(prefix string, source planSource, plan *keysync.Plan) planReport {
+func (f *planFlags) report(prefix string, source upload.Source, plan *upload.Plan) planReport {
 	r := planReport{
 		Prefix: prefix, DryRun: f.dryRun, Changes: make([]plannedChange, len(plan.Changes)), Unchanged: len(plan.Unchanged),
-		Extra: orEmpty(plan.Extra), Locked: orEmpty(plan.Locked), Skipped: orEmpty(source.skipped), Transactions: plan.Steps(),
+		Extra: orEmpty(plan.Extra), Locked: orEmpty(plan.Locked), Skipped: orEmpty(source.Skipped), Transactions: plan.Steps(),
 	}
 	for i, c := range plan.Changes {
 		r.Changes[i] = plannedChange{Action: c.Action, Key: c.Key}
@@ -432,7 +324,7 @@ func describeSteps(r planReport) string {
 	return fmt.Sprintf("the changes need %d transactions (each holds up to %d keys and %s of JSON)", r.Transactions, keysync.MaxTxnOps, units.Bytes(keysync.MaxTxnBytes))
 }
 
-func summarizePlan(r planReport, plan *keysync.Plan) string {
+func summarizePlan(r planReport, plan *upload.Plan) string {
 	created, updated, deleted := plan.Count(keysync.Create), plan.Count(keysync.Update), plan.Count(keysync.Delete)
 	switch {
 	case len(r.Changes) == 0:

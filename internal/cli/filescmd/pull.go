@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -42,8 +41,6 @@ type puller struct {
 	writer keydir.Writer
 	mode   string
 	yes    bool
-	force  bool
-	began  time.Time
 	last   *keydir.Result
 	keys   map[string]bool // the keys of the last write
 }
@@ -74,12 +71,12 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			p.writer.Warn, p.writer.Confirm = cliutil.Warner(cmd), cliutil.OwnerGuard(cmd)
 			p.writer.Protect = func(name string, next []byte) error {
 				p.warnIfPublic(cmd, name, next)
-				if file := p.path(name); origin.FileNote(file, origin.PulledAttribute) != origin.HeadDigest(file) {
+				if file := p.path(name); origin.KeyNoteAt(file).Digest != origin.ContentDigest(origin.RegularContents(file)) {
 					return cliutil.CheckStrayFile(cmd, file, next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name) })
 				}
 				return nil
 			}
-			p.writer.Pulled = func(name string) bool { return origin.FileNote(p.path(name), writtenAttribute) != "" }
+			p.writer.Pulled = func(name string) bool { return origin.KeyNoteAt(p.path(name)).Name != "" }
 			p.writer.Former = p.readFormer()
 			return p.run(cmd, []string{p.writer.Prefix}, followTarget{
 				path:      p.writer.Dir,
@@ -95,6 +92,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 				},
 				changes:     p.changes,
 				replaced:    func(records []command.Record) []replacedFile { return p.replaced(cmd.Context(), records) },
+				pruning:     func(records []command.Record, plan *command.Plan) string { return p.pruning(cmd, records, plan) },
 				stopPruning: func() { p.writer.Prune = false },
 			})
 		},
@@ -104,7 +102,6 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
 	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
-	cmd.Flags().BoolVar(&p.force, "force", false, "confirm replacing or deleting local edits, a symbolic link, a saved token or private key, or files from another cluster, site or prefix, and allow --prune to delete most or all of the existing files")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
 }
@@ -125,7 +122,7 @@ func (p *puller) configure(prefix, dir string) (err error) {
 	if w.Prefix, err = folderPrefix(prefix); err != nil {
 		return err
 	}
-	w.Dir, p.began = dir, time.Now()
+	w.Dir = dir
 	return checkDirectory(dir, w.Filter)
 }
 
@@ -144,18 +141,11 @@ func (p *puller) prepare(cmd *cobra.Command, records []command.Record) error {
 		if err := checkExcludes(cmd, p.writer.Filter.Exclude, p.writer.Dir, p.writer.Prefix, records); err != nil {
 			return err
 		}
-		if err := checkPulledExcludes(cmd, &p.writer, records); err != nil {
-			return err
+		if !p.writer.Prune {
+			p.reportLeftovers(cmd, records)
 		}
 	}
-	if p.last == nil && p.writer.Prune {
-		if err := p.confirmPrune(cmd, records); err != nil {
-			return err
-		}
-	} else if p.last == nil {
-		p.reportLeftovers(cmd, records)
-	}
-	return cmp.Or(p.checkLateEdits(cmd, records), p.checkNewKeys(cmd, records))
+	return p.checkNewKeys(cmd, records)
 }
 
 // write updates the directory, and reports what has changed since the last call.
@@ -173,9 +163,6 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		recordPull(p.writer.Dir, p.writer.Prefix, meta)
 		if p.installer == nil {
 			p.noteFormer(former)
-		}
-		for _, name := range slices.Concat(r.Created, r.Updated) {
-			recordOutput(p.path(name), meta)
 		}
 	}
 	last := p.last
@@ -198,7 +185,7 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 	return problem.New("correct the causes above, or skip those names with --exclude", "%s could not be updated", units.Plural(len(r.Failed), "file"))
 }
 
-// noteFiles sets origin.PulledAttribute on each protected file that holds its key's value, so that a later pull may replace
+// noteFiles leaves an origin.KeyNote on each file that holds its key's value, so that a later pull may replace
 // or delete that file. It returns the origin of the directory, which lists the keys that could not be written.
 func (p *puller) noteFiles(records []command.Record) origin.Record {
 	o := p.source(origin.Record{Directory: true, Filter: p.writer.Filter})
@@ -207,9 +194,6 @@ func (p *puller) noteFiles(records []command.Record) origin.Record {
 		case strings.HasSuffix(r.Key, "/") && len(r.Value) == 0: // a directory
 		case !p.writer.Holds(name, r.Value):
 			o.Omit(name)
-		case cliutil.IsProtected(r.Value):
-			origin.SetFileNote(p.path(name), origin.PulledAttribute, origin.HeadDigest(p.path(name)))
-			fallthrough
 		default:
 			o.NoteKey(p.writer.Dir, r)
 		}

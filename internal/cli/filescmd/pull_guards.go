@@ -1,7 +1,6 @@
 package filescmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -26,7 +25,7 @@ import (
 const versionsSearched = 100
 
 // wasPulled reports whether the named file holds an earlier value of its key. That identifies the files of
-// releases that did not set origin.PulledAttribute. The result known is false if history is too short to tell.
+// releases that left no origin.KeyNote. The result known is false if history is too short to tell.
 func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool) {
 	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
@@ -52,20 +51,12 @@ func (p *puller) replaced(ctx context.Context, records []command.Record) (files 
 	if err != nil {
 		return nil // The write fails in the same way.
 	}
-	stored := storedValues{client: p.client, prefix: p.writer.Prefix, current: records}
 	for i, name := range slices.Concat(r.Deleted, r.Updated) {
 		if file := p.path(name); !isLink(file) && origin.KeyNoteAt(file).Name == "" && cliutil.StrayKind(file, origin.RegularContents(file)) != "" {
 			continue // Writer.Protect has a stricter check.
 		}
 		inHistory := func() bool { pulled, _ := p.wasPulled(ctx, name); return pulled }
-		file := replacedIn(p.writer.Dir, name, i < len(r.Deleted), inHistory)
-		file.unstored = func() (bool, bool) {
-			if kept := len(r.Updated) + r.Unchanged; p.prunesAll(r) || file.deleted && 0 < kept && kept < len(r.Deleted) {
-				return false, false // confirmPrune objects to these deletions.
-			}
-			return stored.lack(ctx, file.path, command.Record{Key: p.writer.Prefix + name, Value: origin.RegularContents(file.path)})
-		}
-		files = append(files, file)
+		files = append(files, replacedIn(p.writer.Dir, name, i < len(r.Deleted), inHistory))
 	}
 	return files
 }
@@ -129,54 +120,30 @@ func (p *puller) isPopulated() (found bool) {
 	return found
 }
 
-// prunesAll reports whether r keeps none of the existing files, and no flag allows that.
-func (p *puller) prunesAll(r *keydir.Result) bool {
-	return len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty)
-}
-
-// confirmPrune guards against a mistyped directory, prefix or address before any file is deleted.
-func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) error {
+// pruning implements followTarget.pruning.
+func (p *puller) pruning(cmd *cobra.Command, records []command.Record, plan *command.Plan) (action string) {
+	if !p.writer.Prune || p.last != nil {
+		return ""
+	}
 	r, err := p.trial(records)
 	if err != nil || len(r.Deleted) == 0 {
-		return err
+		return "" // The write reports the error.
 	}
-	if p.prunesAll(r) {
-		err := problem.New("check the path and the prefix, or add --force", "none of the files in %s has a key under %q, so --prune would delete all %d of them", p.writer.Dir, cmp.Or(p.writer.Prefix, "/"), len(r.Deleted))
-		if !p.writer.DryRun {
-			return err
-		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
+	deleted, kept := len(r.Deleted), len(r.Updated)+r.Unchanged
+	if deleted > kept && (kept+len(r.Created) > 0 || !p.allowEmpty) {
+		summary := fmt.Sprintf("--prune deletes %d of the %d files in %s", deleted, deleted+kept, p.writer.Dir)
+		plan.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: deleted, Examples: r.Deleted, Required: kept == 0})
 	}
-	if !p.force {
-		if err := checkPruneShare(cmd, len(r.Deleted), len(r.Updated)+r.Unchanged, "files in "+p.writer.Dir); err != nil {
-			return err
-		}
+	if !cliutil.MustConfirm(cmd, p.yes) {
+		return ""
 	}
-	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, cliutil.NamesShown)))
-	return cliutil.Confirm(cmd, p.writer.DryRun || !cliutil.MustConfirm(cmd, p.yes), question)
-}
-
-// checkLateEdits stops the first write if it destroys a file that was changed while a prompt waited, after the other checks.
-func (p *puller) checkLateEdits(cmd *cobra.Command, records []command.Record) error {
-	if p.last != nil || p.writer.DryRun || !cliutil.Interactive(cmd) {
-		return nil
-	}
-	r, err := p.trial(records)
-	if err != nil {
-		return err
-	}
-	for _, name := range slices.Concat(r.Updated, r.Deleted) {
-		if info, err := os.Lstat(p.path(name)); err == nil && info.ModTime().After(p.began) && time.Since(info.ModTime()) >= 0 {
-			return problem.New("run the command again", "nothing was changed, because %s was written after this command had started", p.path(name))
-		}
-	}
-	return nil
+	return fmt.Sprintf("delete %s from %s (%s)", units.Plural(deleted, "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, cliutil.NamesShown)))
 }
 
 // checkNewKeys warns if a key that is new to a watch replaces a local file, which the deletion of that key would not
 // bring back. With hooks, the version fails instead.
 func (p *puller) checkNewKeys(cmd *cobra.Command, records []command.Record) error {
-	if p.last == nil || p.force {
+	if p.last == nil || review.Allowed(cmd).Has(command.EffectOverwrite) {
 		return nil
 	}
 	known := p.installer.knownFiles()
@@ -189,7 +156,7 @@ func (p *puller) checkNewKeys(cmd *cobra.Command, records []command.Record) erro
 		switch contents := origin.RegularContents(file); {
 		case len(contents) == 0, slices.Equal(contents, r.Value), origin.KeyNoteAt(file).Digest == origin.ContentDigest(contents):
 		case p.hooks.Any():
-			return problem.New("move the file away, or add --force", "nothing was changed, because %s is a local file that a new key would replace", cliutil.Printable(file))
+			return problem.New("move the file away, or add --allow overwrite", "nothing was changed, because %s is a local file that a new key would replace", cliutil.Printable(file))
 		default:
 			cliutil.Warner(cmd)(cliutil.Printable(file) + " is a local file, which a new key replaces")
 		}

@@ -79,7 +79,6 @@ one. Maps are merged, and lists are replaced.
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
 	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
-	cmd.Flags().Bool("force", false, "confirm replacing a file that has local edits, or comes from another cluster, site or prefix")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
 }
@@ -176,17 +175,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 			if !differs(records) {
 				return nil
 			}
-			file, stored := replacedDocument(output), storedValues{client: f.client, prefix: prefix, current: records, format: format}
-			file.unstored = func() (bool, bool) {
-				if cliutil.CheckReplaceable(output) != nil || cliutil.IsSnapshot(cliutil.FileHead(output)) {
-					return false, false // The write has its own check.
-				}
-				if len(prefixes) > 1 {
-					return true, false // Merged keys have no history to compare the file with.
-				}
-				return stored.lackDocument(cmd.Context(), output)
-			}
-			return []replacedFile{file}
+			return []replacedFile{replacedDocument(output)}
 		},
 	}
 }
@@ -194,7 +183,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 // renderedOrigin describes a rendered file. A .env file omits the keys whose variables have other names,
 // because loading it does not bring those keys back.
 func renderedOrigin(format document.Format, records []command.Record, prefix string) origin.Record {
-	o := origin.Record{Keys: len(records)}
+	var o origin.Record
 	for _, r := range records {
 		if name := r.Key[len(prefix):]; format == document.Env && document.VariableName(name) != name {
 			o.Omit(name)

@@ -2,15 +2,17 @@ package filescmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
-
-	"github.com/spf13/cobra"
+	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 )
 
 func isLink(path string) bool {
@@ -27,14 +29,12 @@ type replacedFile struct {
 	deleted      bool
 	// edited reports whether the file has contents that were never stored.
 	edited func() bool
-	// unstored takes the place of edited if the file has no recorded origin. See storedValues.lack.
-	unstored func() (unstored, certain bool)
 }
 
 // replacedDocument describes the earlier output of kv render at path.
 func replacedDocument(path string) replacedFile {
 	text := origin.RegularContents(path)
-	origins := origin.OfDocument(origin.At(path).OrInherited(path), text)
+	origins := origin.OfDocument(path, text)
 	o := origins[len(origins)-1]
 	return replacedFile{Record: o, path: path, edited: func() bool { return o.Digest != "" && o.Digest != origin.ContentDigest(text) }}
 }
@@ -64,77 +64,97 @@ func replacedIn(dir, name string, deleted bool, inHistory func() bool) replacedF
 // hazard explains why the keys of next should not take the file's place, or returns "". The result otherOwner is set
 // if the file belongs to another token root, or to another site whose files would be pruned.
 func (f replacedFile) hazard(next origin.Record, prunes bool) (hazard string, otherOwner bool) {
-	name, from, to := f.Subject(f.path), f.Prefix+f.was, next.Prefix+f.becomes
-	switch rerooted := f.RerootedAt(name, next.Root, from, to); {
+	from, to := f.Prefix+f.was, next.Prefix+f.becomes
+	otherRoot := f.Root != "" && next.Root != "" && f.Root != next.Root
+	switch rerooted := otherRoot && strings.TrimLeft(f.Root+from, "/") != strings.TrimLeft(next.Root+to, "/"); {
 	case f.Cluster == "" && f.Revision == 0:
 	case f.Site != "" && next.Site != "" && f.Site != next.Site:
-		return fmt.Sprintf("%s was pulled at site %s, but this is site %s", name, f.Site, next.Site), prunes || rerooted != ""
-	case rerooted != "":
-		return rerooted, prunes || from == to
-	case f.ForeignTo(name, next.Cluster) != "":
-		return fmt.Sprintf("%s was pulled from cluster %s, but this is cluster %s", name, f.Cluster, next.Cluster), false
-	case from != to && (f.Root == next.Root || f.Root == "" || next.Root == ""):
-		return fmt.Sprintf("%s was pulled from %q, but this command reads %q", name, cmp.Or(f.Prefix, "/"), cmp.Or(next.Prefix, "/")), false
+		return fmt.Sprintf("was pulled at site %s, but this is site %s", f.Site, next.Site), prunes || rerooted
+	case rerooted:
+		return fmt.Sprintf("comes from a token with the root prefix %q, but this command works under %q", f.Root, next.Root), prunes || from == to
+	case f.Cluster != "" && next.Cluster != "" && command.ShortID(f.Cluster) != command.ShortID(next.Cluster):
+		return fmt.Sprintf("was pulled from cluster %s, but this is cluster %s", f.Cluster, next.Cluster), false
+	case from != to && !otherRoot:
+		return fmt.Sprintf("was pulled from %q, but this command reads %q", cmp.Or(f.Prefix, "/"), cmp.Or(next.Prefix, "/")), false
 	}
 	return "", false
 }
 
-// wrongPathError ends a watch at its start, because its path has files that no command has written.
-type wrongPathError struct{ error }
+// pruneError ends a watch at its start, because its deletions were not confirmed.
+type pruneError struct{ error }
 
-func (e wrongPathError) Unwrap() error { return e.error }
+func (e pruneError) Unwrap() error { return e.error }
 
-// checkReplaced requires --force if the first write of kv pull or kv render destroys local edits, or files of another
-// origin. A watch may start unattended, so it only warns, unless the files have another owner or the path has no origin. In strict
-// mode it then stops pruning, if that would delete files of another origin.
-func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, records []command.Record) error {
-	if cliutil.AllSet(cmd, "force") {
-		return nil
-	}
-	const store = "store them or move the file away"
-	const neverStored = " has local edits or other contents that are not stored under the prefix, which this command discards"
-	var first, advice, doubt string
-	for _, file := range target.replaced(records) {
-		hazard, otherOwner := file.hazard(f.source(origin.Record{}), target.complete)
-		var unstored, certain bool
-		unnoted := file.Revision == 0 || file.deleted && origin.KeyNoteAt(file.path).Digest == ""
-		if hazard == "" && unnoted && cliutil.ReplacesContents(file.path) && (file.becomes == "" || !isLink(file.path)) {
-			unstored, certain = file.unstored()
-			certain = unstored && (certain || origin.FileNote(target.path, origin.SourceAttribute) != "")
+// reviewFirstWrite confirms the effects on the files that the command finds at its start.
+func (f *follower) reviewFirstWrite(v version) error {
+	if i := slices.IndexFunc(f.layers, (*layer).isCopying); i >= 0 {
+		cause := fmt.Sprintf("a mirror has not copied all keys under %q", f.layers[i].prefix)
+		if err := needFlag(f.cmd, "partial", cause, "wait until it is in sync, read from the mirror's owner"); err != nil {
+			return err
 		}
-		switch {
-		case hazard != "" && (otherOwner || !f.watch):
-			return cliutil.Guard(cmd, "force", hazard+", so the file would be replaced or deleted", "check the address, the token, the prefix and the path")
-		case hazard != "" && file.deleted && cliutil.Strict():
-			target.stopPruning()
-			first = hazard + ", so --prune is ignored unless --force is set"
-		case certain && f.watch && cliutil.Strict() && file.Revision == 0 && file.Cluster == "":
-			return wrongPathError{cliutil.Guard(cmd, "force", file.path+neverStored, store)}
-		case first != "":
+	}
+	plan := f.replacementEffects(v)
+	onlyPrunes := len(plan.Effects) == 0
+	var action string
+	if f.target.pruning != nil {
+		action = f.target.pruning(v.records, &plan)
+	}
+	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool { return !review.Allowed(f.cmd).Has(e.Kind) }) {
+		ctx, cancel := context.WithTimeout(f.cmd.Context(), cliutil.AdviceTimeout)
+		defer cancel()
+		empty, _ := f.client.PlanKeys(ctx, command.BulkChange{Prefix: f.layers[0].prefix}) // A site that is cut off must get its files.
+		plan.Enforced = empty.Enforced
+	}
+	_, err := review.Confirm(f.cmd, plan, action)
+	if err != nil && onlyPrunes {
+		return pruneError{err}
+	}
+	return err
+}
+
+// replacementEffects finds the local edits and the files of another origin that v destroys. A watch may start
+// unattended, so it only warns, unless the files have another owner. In strict mode it then stops pruning, if that
+// would delete files of another origin.
+func (f *follower) replacementEffects(v version) (plan command.Plan) {
+	if cliutil.AllSet(f.cmd, "force") {
+		return plan
+	}
+	var lesser command.Plan
+	for _, file := range f.target.replaced(v.records) {
+		next := f.source(origin.Record{})
+		switch hazard, otherOwner := file.hazard(next, f.target.complete); {
+		case otherOwner:
+			plan.Note(command.EffectMismatch, "the existing output "+hazard, file.path)
+		case hazard != "" && f.watch && file.deleted && cliutil.Strict() && !review.Allowed(f.cmd).Has(command.EffectMismatch):
+			f.target.stopPruning()
+			lesser.Note(command.EffectMismatch, "--prune is ignored, because the existing output "+hazard, file.path)
+		case f.mirrorOmits(file, next.Cluster):
+			plan.Note(command.EffectMismatch, "files lose values that the source, a mirror, may never have received", file.path)
 		case hazard != "":
-			first = hazard + ", so the file is replaced or deleted"
+			lesser.Note(command.EffectMismatch, "the existing output "+hazard, file.path)
 		case file.becomes != "" && !file.deleted && isLink(file.path): // kv render follows a link.
-			first, advice = file.path+" is a symbolic link, which this command replaces with a file", "remove the link, skip it with --exclude"
+			lesser.Note(command.EffectOverwrite, "symbolic links are replaced with files", file.path)
 		case file.Revision != 0 && file.edited():
-			first, advice = file.path+" has local edits, which this command discards", store
-		case certain:
-			first, advice = file.path+neverStored, store
-		case unstored:
-			doubt = cmp.Or(doubt, file.path+" has no recorded origin and may have local edits, which this command discards")
+			lesser.Note(command.EffectOverwrite, "local edits are discarded", file.path)
 		}
 	}
-	// A doubt must not stop a script that updates its own earlier output.
-	if first == "" && doubt != "" {
-		if !cliutil.Interactive(cmd) || !cliutil.IsTerminal(cmd.ErrOrStderr()) || cliutil.AllSet(cmd, "yes") {
-			cliutil.Warner(cmd)(doubt)
-			return nil
+	if f.watch {
+		warnOfEffects(f.cmd, lesser.Effects)
+	} else {
+		plan.Merge(lesser)
+	}
+	return plan
+}
+
+// mirrorOmits reports whether a file that the given cluster has not supplied loses values because of a mirror's gaps.
+func (f *follower) mirrorOmits(file replacedFile, cluster string) bool {
+	return slices.ContainsFunc(f.layers, func(l *layer) bool {
+		switch {
+		case l.gaps == nil:
+			return false
+		case file.deleted:
+			return l.gaps.Contains(file.becomes) && origin.KeyNoteAt(file.path).Cluster != cluster
 		}
-		first, advice = doubt, store
-	}
-	if first != "" && !f.watch {
-		return cliutil.Guard(cmd, "force", first, advice)
-	} else if first != "" {
-		cliutil.Warner(cmd)(first)
-	}
-	return nil
+		return file.becomes == "" && file.Cluster != "" && file.Cluster != cluster && !file.Partial && !cliutil.AllSet(f.cmd, "partial")
+	})
 }

@@ -3,7 +3,6 @@
 package filescmd
 
 import (
-	"maps"
 	"path"
 	"strings"
 
@@ -12,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
+	"github.com/holdfast-db/holdfast/internal/configfiles/upload"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -43,43 +42,16 @@ the command prints a warning. After an interruption, run it again.`,
 			if err := checkDirectory(args[0], filter); err != nil {
 				return err
 			}
-			dir, err := keydir.Read(args[0], prefix, filter)
+			source, err := upload.Directory(args[0], prefix, filter)
 			if err != nil {
 				return err
 			}
-			return flags.run(cmd, prefix, planSource{
-				name: args[0], records: dir.Records, skipped: dir.Skipped, filter: filter, emptyFolders: emptyFolders(dir),
-				ignores: func(key string) bool { return dir.Folders[key] || filter.Skips(strings.TrimPrefix(key, prefix)) },
-				options: func([]command.Record) keysync.Options {
-					return keysync.Options{KeepFlags: true, Delete: func(string) bool { return flags.prune }}
-				},
-			})
+			return flags.run(cmd, source, command.Plan{})
 		},
 	}
 	flags.add(cmd, "directory")
 	addFilterFlags(cmd, &filter)
 	return cmd
-}
-
-// emptyFolders returns the prefixes of the directories that have no file at any depth.
-func emptyFolders(dir *keydir.Contents) map[string]bool {
-	empty := maps.Clone(dir.Folders)
-	for _, r := range dir.Records {
-		for _, folder := range foldersAbove(r.Key) {
-			delete(empty, folder)
-		}
-	}
-	return empty
-}
-
-// foldersAbove returns the prefixes of key that end in a slash.
-func foldersAbove(key string) (folders []string) {
-	for i, c := range key {
-		if c == '/' {
-			folders = append(folders, key[:i+1])
-		}
-	}
-	return folders
 }
 
 func addFilterFlags(cmd *cobra.Command, f *keydir.Filter) {

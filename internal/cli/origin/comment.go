@@ -87,12 +87,16 @@ func CutComments(text []byte) (rest []byte, origins []Record) {
 	return rest, origins
 }
 
-// OfDocument returns at least one origin for a document with the recorded attribute. Comments take
+// OfDocument returns at least one origin for the document at path, which is "" for a pipe. Comments take
 // precedence, because the attribute may describe earlier contents of the file.
-func OfDocument(recorded Record, text []byte) []Record {
+func OfDocument(path string, text []byte) []Record {
+	recorded := At(path)
 	_, origins := CutComments(text)
 	if len(origins) == 0 {
 		return []Record{recorded}
+	}
+	if recorded.Revision == 0 {
+		recorded = entryOf(path)
 	}
 	for i, o := range origins {
 		if o.isSameOutput(recorded) {

@@ -23,7 +23,7 @@ func TestOrigin_CopiedDocumentKeepsLaterWrites(t *testing.T) {
 		clitest.SucceedLines(t, "kv render app/ -o "+file)
 		for _, stale := range []string{"stale" + file, file} {
 			clitest.EditFile(t, stale, string(text))
-			clitest.WantLine(t, "kv load "+stale+" app/", 1, "never held")
+			clitest.WantLine(t, "kv load "+stale+" app/", 1, "overwrite")
 		}
 	}
 }
@@ -32,7 +32,7 @@ func TestKVLoad_GuardsRenderedYAMLThatEndsBetweenLines(t *testing.T) {
 	clitest.StartStrictWithACLs(t, "app/a", "app/b", "app/c")
 	text, _, _ := strings.Cut(clitest.SucceedLines(t, "kv render app/"), "c: ")
 	clitest.EditFile(t, "f.yaml", text)
-	clitest.WantGuarded(t, "kv load --prune --yes f.yaml app/", "truncated")
+	clitest.WantGuarded(t, "kv load --prune --yes f.yaml app/", "mismatch")
 }
 
 func TestOrigin_SurvivesACopyOfADirectory(t *testing.T) {
@@ -42,23 +42,12 @@ func TestOrigin_SurvivesACopyOfADirectory(t *testing.T) {
 	if err := os.CopyFS("to", os.DirFS("from")); err != nil {
 		t.Fatal(err)
 	}
-	clitest.WantLine(t, "kv sync --prune --yes to/part app/", 1, "could not read all keys")
+	clitest.WantLine(t, "kv sync --prune --yes to/part app/", 1, "mismatch")
 	for _, edit := range []string{"1", "2"} {
-		clitest.WantLine(t, "kv sync --prune --yes to/whole app/", 1, "never held")
+		clitest.WantLine(t, "kv sync --prune --yes to/whole app/", 1, "overwrite")
 		clitest.EditFile(t, "to/whole/a", edit)
 		clitest.WantLine(t, "kv sync --hidden to/whole app/", 0, "0 created, 1 updated")
 	}
-}
-
-func TestKVLoad_WarnsOfAnOutdatedCopyWithoutOrigin(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/a", "app/b", "app/c")
-	text := clitest.SucceedLines(t, "kv render app/ --format json")
-	for _, key := range []string{"app/a", "app/new"} {
-		clitest.SucceedLines(t, "kv put "+key+" later")
-		clitest.Run(t, text, "kv", "load", "--format=json", "--prune", "--yes", "-", "app/").WantResult(t, 0, "may be an outdated copy")
-	}
-	clitest.EditFile(t, "edited.json", `{"a":"edited","c":"app/c","d":"added"}`)
-	clitest.WantNoWarning(t, "kv load --prune --yes edited.json app/")
 }
 
 func TestOrigin_GuardsNewKeysUnderAnotherRoot(t *testing.T) {
@@ -70,7 +59,7 @@ func TestOrigin_GuardsNewKeysUnderAnotherRoot(t *testing.T) {
 	clitest.EditFile(t, "f", clitest.SucceedLines(t, "kv export db/"+a))
 	clitest.EditFile(t, "f.yaml", clitest.SucceedLines(t, "kv render db/"+a))
 	for _, line := range []string{"kv import f", "kv load f.yaml db/", "send db/ --file f --to here"} {
-		clitest.WantLine(t, line+b, 1, "--allow-wider")
+		clitest.WantLine(t, line+b, 1, "expose")
 		clitest.WantNoWarning(t, line+a)
 	}
 	clitest.WantNoWarning(t, "kv import f --prefix a/", "kv import f --allow-wider"+b)

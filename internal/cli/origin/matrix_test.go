@@ -29,9 +29,9 @@ var originMatrix = []struct{ state, steps, cells string }{
 	{"key deleted, fetched again", "fetch @; kv delete @/a; fetch @", "- - - force force - -"},
 	{"rolled back", "fetch @; edit bad; store; kv put @/a 1", "- - - force force force force"},
 	{"rolled back and corrected", "fetch @; edit bad; store; kv put @/a 1; edit good", "force force force - - - -"},
-	{"other prefix", "kv cp --recurse @/ @x/; kv put @x/a 2; fetch @x", "force force force force force force force"},
+	{"other prefix", "kv cp --recurse @/ @x/; kv put @x/a 2; fetch @x", "force force force - - - -"},
 	{"other prefix, stored before", "kv cp --recurse @/ @x/; fetch @x; store; kv put @x/a 2; fetch @x", "force force force - - - -"},
-	{"left by other prefix", "kv put @x/only 1; kv pull @x d; fetch @", "- force - force force - -"},
+	{"left by other prefix", "kv put @x/only 1; kv pull @x d; fetch @", "- force - - - - -"},
 	{"shared with other prefix", "fetch @; kv put @x/only 1; kv pull @x d; kv put @/a 2", "- force - force force force force"},
 	{"nested other prefix", "fetch @; kv put @x/a 1; kv pull @x d/x", "- force - - - - -"},
 	{"nested same prefix", "fetch @; kv pull @/sub d/sub; kv put @/sub/a 2", "- - - force force force force"},
@@ -82,7 +82,7 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 				line := strings.ReplaceAll(command, "@", prefix)
 				if flag != "-" {
 					clitest.SucceedLines(t, strings.Replace(line+" --dry-run", "-o f.yaml --dry-run", "", 1))
-					clitest.WantLine(t, line, 1, "--"+flag)
+					clitest.WantLine(t, line, 1, "--allow ")
 					line += " --" + flag
 				}
 				clitest.SucceedLines(t, line)
@@ -116,7 +116,7 @@ func TestOrigin_ProtectsSecretsInPipesAndPublicFiles(t *testing.T) {
 	clitest.StartStrictWithACLs(t, "app/A")
 	for _, format := range []string{"--format=yaml", "--format=env"} {
 		text := clitest.SucceedLines(t, "kv render app/ "+format)
-		clitest.Run(t, text, "kv", "load", format, "-", "app/", open).WantResult(t, 1, "--allow-wider")
+		clitest.Run(t, text, "kv", "load", format, "-", "app/", open).WantResult(t, 1, "expose")
 		clitest.Run(t, text, "kv", "load", format, "-", "app/").WantResult(t, 0, "no changes")
 	}
 	clitest.RedirectLine(t, "kv list app/", "A")

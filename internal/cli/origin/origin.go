@@ -44,12 +44,6 @@ type Record struct {
 	Directory bool          `json:",omitzero"`
 	Filter    keydir.Filter `json:",omitzero"`
 	Omitted   []uint32      `json:",omitzero"`
-	// Pruned lists the other places that have been made equal to the source, and so may be pruned again.
-	Pruned []string `json:",omitzero"`
-	// Stored lists the other places that the source has been written to, and so may be updated again.
-	Stored []string `json:",omitzero"`
-	// Keys is the number of keys in a rendered file.
-	Keys int `json:",omitzero"`
 	// EmptyLayers holds the positions of the prefixes that gave no keys to a file that was rendered from several.
 	EmptyLayers []int `json:",omitzero"`
 	// Digest is the ContentDigest of an export, or of a rendered file when it was last written or loaded.

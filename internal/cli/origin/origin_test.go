@@ -1,7 +1,6 @@
 package origin_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -22,19 +21,18 @@ func TestOrigin_LimitsARepairToTheExportedPrefix(t *testing.T) {
 func TestOrigin_KeepsKeysThatTheFilesNeverHeld(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "p/a p/b p/c p/e u/a u/db u/db/host s/a s/b s/c")
 	clitest.SucceedLines(t, "kv pull --exclude e p/ excluded", "kv pull p/ d", "kv render p/ -o f.yaml", "kv pull s/ s")
-	clitest.WantLine(t, "kv sync --prune --yes excluded p/", 1, `"p/e"`)
-	clitest.WantLine(t, "kv sync --prune --yes s p/", 1, `"p/e"`)
+	clitest.WantLine(t, "kv sync --prune --yes excluded p/", 1, "p/e")
 	clitest.WantLine(t, "kv pull u/ u", 1, "could not be updated")
-	clitest.WantLine(t, "kv sync --prune --yes u u/", 1, `"u/db"`)
+	clitest.WantLine(t, "kv sync --prune --yes u u/", 1, "u/db")
 	clitest.WantLine(t, "kv pull --prune --yes s/ d", 1, `was pulled from "p/"`)
 
 	clitest.EditFile(t, "d/b", "edited")
 	clitest.WantNoWarning(t, "kv put p/new 1", "kv sync d p/")
-	clitest.WantLine(t, "kv sync --prune --yes d p/", 1, `"p/new"`)
-	clitest.WantLine(t, "kv load f.yaml p/", 1, `"p/b"`)
+	clitest.WantLine(t, "kv sync --prune --yes d p/", 1, "p/new")
+	clitest.WantLine(t, "kv load f.yaml p/", 1, "p/b")
 	for _, change := range []string{"kv put p/a hotfix", "kv delete p/a"} {
 		clitest.SucceedLines(t, change)
-		clitest.WantLine(t, "kv sync d p/", 1, `"p/a"`)
+		clitest.WantLine(t, "kv sync d p/", 1, "p/a")
 		clitest.WantNoWarning(t, "kv sync d p/ --force")
 	}
 }
@@ -42,7 +40,7 @@ func TestOrigin_KeepsKeysThatTheFilesNeverHeld(t *testing.T) {
 func TestOrigin_AllowsRepeatedEditsAndSyncs(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "p/a p/b p/e p/sub/a p/sub/b")
 	clitest.SucceedLines(t, "kv pull --exclude e p/ top/p")
-	for _, args := range []string{"--exclude e top/p p/", "top/p/sub p/sub/", "--exclude e --all top /", "top/p other/", "--exclude e top/p p/"} {
+	for _, args := range []string{"--exclude e top/p p/", "top/p/sub p/sub/", "--exclude e --all top /", "top/p other/ --allow mismatch", "--exclude e top/p p/"} {
 		for _, text := range []string{"1", "2", "", "3"} {
 			clitest.EditFile(t, "top/p/sub/new", text)
 			clitest.WantNoWarning(t, "kv sync --prune --yes "+args)
@@ -52,24 +50,6 @@ func TestOrigin_AllowsRepeatedEditsAndSyncs(t *testing.T) {
 	for _, text := range []string{"a: 2\nb: 2\n", "a: 3\nb: 3\nnew: 1\n", "a: 4\nb: 4\n"} {
 		clitest.EditFile(t, "f.yaml", text)
 		clitest.WantNoWarning(t, "kv load --prune --yes f.yaml p/sub/")
-	}
-}
-
-func TestKVFiles_WatchHoldsUntilMostKeysAreBack(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "w/a w/b w/c")
-	for file, line := range map[string]string{"d/c": "kv pull --watch --prune w/ d", "f.yaml": "kv render --watch w/ -o f.yaml"} {
-		holds := func(text string) func() bool {
-			return func() bool { return strings.Contains(string(cliutil.FileHead(file)), text) }
-		}
-		clitest.SucceedLines(t, "kv put w/c first")
-		p := clitest.StartProcess(t, strings.Fields(line)...)
-		clitest.Eventually(t, "the file is written", holds("first"))
-		clitest.SucceedLines(t, "kv delete --recurse --yes w/", "kv put w/a 1")
-		if p.Await("from 3 to 1"); !holds("first")() {
-			t.Error(line, "has dropped the value")
-		}
-		clitest.SucceedLines(t, "kv put w/b 1", "kv put w/c second")
-		clitest.Eventually(t, "the file is updated", holds("second"))
 	}
 }
 

@@ -55,3 +55,11 @@ func RegularContents(path string) (contents []byte) {
 
 // MaxDocument is the size of the largest file that kv load reads.
 const MaxDocument = 32 << 20
+
+// OfValue returns the origin of a file that becomes a single value. For a pulled file, Prefix is its whole key.
+func OfValue(path string, contents []byte) Record {
+	if n := KeyNoteAt(path); n.Name != "" {
+		return Record{Cluster: n.Cluster, Mode: n.Mode, Prefix: n.Prefix + n.Name}
+	}
+	return OfDocument(path, contents)[0]
+}

@@ -3,16 +3,16 @@ package origin
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"math"
+	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -20,7 +20,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
@@ -31,13 +30,6 @@ import (
 const (
 	// Attribute holds the origin of an export, a rendered file or a pulled directory, as JSON.
 	Attribute = "user.holdfast.origin"
-	// EntryAttribute, followed by a file's name, holds a second copy of its origin on its directory. Most editors
-	// save by renaming a new file, which has no attributes.
-	EntryAttribute = "user.holdfast.entry."
-	// PulledAttribute holds the HeadDigest of a protected file that kv pull has written, and so may delete.
-	PulledAttribute = "user.holdfast.pulled"
-	// SourceAttribute holds the targets to which kv load or kv sync has stored a file or directory without an origin.
-	SourceAttribute = "user.holdfast.source"
 )
 
 const maxNote = 16 << 10
@@ -92,21 +84,18 @@ func RestoreFileNotes(path string, notes map[string]string) {
 	}
 }
 
-// HeadDigest returns a digest of the start of a file.
-func HeadDigest(path string) string { return fmt.Sprintf("%x", sha256.Sum256(cliutil.FileHead(path))) }
-
 // At returns the origin of the file or directory at path, which is zero if none is recorded.
 func At(path string) (o Record) {
 	_ = json.Unmarshal([]byte(FileNote(path, Attribute)), &o)
 	return o
 }
 
-// Of is like At for an open file, which may be nil. It falls back to the record on the file's directory.
+// Of is like At for an open file, which may be nil.
 func Of(f *os.File) (o Record) {
 	var text [maxNote]byte
 	n, _ := unix.Fgetxattr(int(f.Fd()), Attribute, text[:])
 	_ = json.Unmarshal(text[:max(n, 0)], &o)
-	return o.OrInherited(PathOf(f))
+	return o
 }
 
 // PathOf returns a path that leads to f, which may be a redirected standard stream, or "" if there is none.
@@ -121,61 +110,6 @@ func PathOf(f *os.File) string {
 		}
 	}
 	return ""
-}
-
-// DirectoryEntry returns the directory and the EntryAttribute of path, if that leads to a regular file.
-func DirectoryEntry(path string) (dir, attribute string, ok bool) {
-	path, _ = filepath.EvalSymlinks(path)
-	info, err := os.Stat(path)
-	return filepath.Dir(path), EntryAttribute + filepath.Base(path), err == nil && info.Mode().IsRegular()
-}
-
-// OrInherited returns o or, if that is unknown, the origin that was last recorded for a file at path.
-func (o Record) OrInherited(path string) Record {
-	if dir, attribute, ok := DirectoryEntry(path); ok && o.Revision == 0 {
-		o.Inherited = json.Unmarshal([]byte(FileNote(dir, attribute)), &o) == nil
-	}
-	return o
-}
-
-// writeEntry records the origin of the file at path on its directory.
-func (o Record) writeEntry(path string) {
-	if dir, attribute, ok := DirectoryEntry(path); ok {
-		SetEntry(dir, attribute, string(o.encode()))
-	}
-}
-
-// SetEntry sets an attribute of a directory, after removing other entries to make room.
-func SetEntry(dir, attribute, text string) {
-	trimEntries(dir, attribute, len(attribute)+len(text)+len(FileNote(dir, Attribute)))
-	SetFileNote(dir, attribute, text)
-}
-
-// maxDirectoryNotes leaves room for access lists in the 4 KiB that ext4 has for all attributes of a directory.
-const maxDirectoryNotes = 3 << 10
-
-// trimEntries removes the entryAttributes of missing files from dir, and then those of the oldest files until the
-// reserved number of bytes is free. It ignores the attribute keep.
-func trimEntries(dir, keep string, reserved int) {
-	var list [maxNote]byte
-	n, _ := unix.Listxattr(dir, list[:])
-	var entries []string
-	modified := map[string]int64{}
-	for attribute := range strings.SplitSeq(string(list[:max(n, 0)]), "\x00") {
-		if name, ok := strings.CutPrefix(attribute, EntryAttribute); ok && attribute != keep {
-			if info, err := os.Stat(filepath.Join(dir, name)); err != nil {
-				_ = unix.Removexattr(dir, attribute)
-			} else {
-				entries, modified[attribute] = append(entries, attribute), info.ModTime().UnixNano()
-			}
-		}
-	}
-	slices.SortFunc(entries, func(a, b string) int { return cmp.Compare(modified[b], modified[a]) })
-	for _, attribute := range entries {
-		if reserved += len(attribute) + len(FileNote(dir, attribute)); reserved > maxDirectoryNotes {
-			_ = unix.Removexattr(dir, attribute)
-		}
-	}
 }
 
 func (o Record) encode() []byte {
@@ -223,12 +157,12 @@ func Reader(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path string
 	last, asked := At(path), "" // A watch asks each cluster for its mode only once.
 	return func(o Record) Record {
 		if o.Cluster == last.Cluster && o.Prefix == last.Prefix {
-			o.Mode, o.Pruned, o.Stored = last.Mode, last.Pruned, last.Stored
+			o.Mode = last.Mode
 		}
 		if o.Cluster != asked {
 			o.Mode = SourceMode(cmd, conn, c, o.Mode)
 			if last.Root = ""; o.Mode.Enforces() {
-				last.Root, _ = guard.TokenRoot(cmd.Context(), c)
+				last.Root, _ = TokenRoot(cmd.Context(), c)
 			}
 		}
 		o.Site, o.Root = c.RootSite(), last.Root
@@ -348,4 +282,18 @@ func (o Record) WriteFile(cmd *cobra.Command, dir string, idle bool) uint64 {
 		return last.Newest
 	}
 	return next.Newest
+}
+
+// lookupTimeout limits a request for a part of an origin.
+const lookupTimeout = 5 * time.Second
+
+// TokenRoot returns Record.Root for c's token. A node that is cut off can report it too.
+func TokenRoot(ctx context.Context, c *client.Client) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	token, _, err := c.Token(ctx, "self", client.Stale())
+	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusUnauthorized) { // That status means that ACLs are off.
+		return "", err
+	}
+	return cmp.Or(strings.ReplaceAll(token.Root, command.SitePlaceholder, c.RootSite()), "/"), nil
 }

@@ -13,23 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-func TestOrigin_GuardsFilesThatBeganLocally(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "web/f")
-	t.Chdir(clitest.DirWith(t, map[string]string{"src/f": "1", "own/f": "mine", "v.yaml": "x: 1\n", "own.yaml": "hand: written\n", "noted.yaml": "# why\nx: 1\n"}))
-	clitest.SucceedLines(t, "kv sync src src/", "kv load v.yaml v/", "kv render v/ -o c.yaml")
-	clitest.SaveByRename(t, "src/f", "unsaved")
-	clitest.SaveByRename(t, "v.yaml", "x: 1\nz: unsaved\n")
-	clitest.EditFile(t, "c.yaml", "x: 2\n")
-	for _, line := range []string{"kv pull src/ src", "kv pull web/ own", "kv render v/ -o v.yaml", "kv render v/ -o own.yaml", "kv render v/ -o noted.yaml", "kv export v/ -o c.yaml"} {
-		t.Run(line, func(t *testing.T) {
-			clitest.WantLine(t, line, 1, "--force")
-			t.Setenv(cliutil.StrictVariable, "")
-			clitest.WantLine(t, line, 0, "warning")
-			clitest.WantNoWarning(t, line)
-		})
-	}
-}
-
 // A copy has no attributes, like the output of an earlier release, or any file on some file systems.
 func TestOrigin_UpdatesOutputWithoutAttributes(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "app/a app/db/gone app/same")
@@ -71,17 +54,4 @@ func TestOrigin_UpdatesOutputWithoutAttributes(t *testing.T) {
 	t.Setenv(cliutil.StrictVariable, "")
 	clitest.StartProcess(t, "kv", "pull", "app/", "d", "--watch").Await("warning")
 	clitest.Eventually(t, "the watch writes", func() bool { return !clitest.FileEquals("d/a", []byte("unsaved")) })
-}
-
-func TestWatch_RefusesAPathThatItNeverWrote(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "web/a web/b")
-	t.Chdir(clitest.DirWith(t, map[string]string{"own/a": "mine", "extra/notes": "mine", "own.yaml": "hand: written\n"}))
-	clitest.SucceedLines(t, "kv put web/a 1", "kv pull web/ d")
-	clitest.EditFile(t, "d/new", "mine")
-	clitest.WantLine(t, "kv pull --prune --yes web/ d", 1, "--force")
-	clitest.WantLine(t, "kv pull --prune --yes --force web/ d", 0, "1 deleted")
-	clitest.EditFile(t, "extra/a", "1")
-	for _, line := range []string{"kv pull web/ own", "kv pull --prune --yes web/ extra", "kv render web/ -o own.yaml"} {
-		clitest.WantLine(t, line+" --watch", 1, "not stored under the prefix")
-	}
 }

@@ -29,7 +29,7 @@ func Protected(path string, contents []byte) (found []File) {
 	if path != "" {
 		path, _ = filepath.Abs(path)
 		path, _ = filepath.EvalSymlinks(path)
-		recorded = At(path).OrInherited(path)
+		recorded = At(path)
 	}
 	var exported []string
 	if recorded.Listing || bytes.Contains(contents, []byte(`"key"`)) && bytes.Contains(contents, []byte(`"flags"`)) {
@@ -43,7 +43,7 @@ func Protected(path string, contents []byte) (found []File) {
 	if exported != nil {
 		recorded = recorded.WithRecords(bytes.NewReader(contents), len(exported))
 	}
-	for _, o := range OfDocument(recorded, contents) {
+	for _, o := range OfDocument(path, contents) {
 		if !o.Mode.Enforces() {
 			continue
 		}

@@ -2,7 +2,6 @@ package document
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -29,20 +28,6 @@ func Emptied(loaded, stored []command.Record, prefix string) (keys []string) {
 		}
 	}
 	return keys
-}
-
-// Retyped returns the prefixes of the stored maps and lists that have values, and that the document replaces
-// with a value of another type.
-func Retyped(loaded, stored []command.Record, prefix string) (prefixes []string) {
-	before := shapesOf(stored, prefix)
-	had, has := pathsWithValues(stored, prefix), pathsWithValues(loaded, prefix)
-	for path, after := range shapesOf(loaded, prefix) {
-		if had[path] && has[path] && before[path].isContainer() && before[path] != after {
-			prefixes = append(prefixes, prefix+path)
-		}
-	}
-	slices.Sort(prefixes)
-	return prefixes
 }
 
 // pathsWithValues returns the paths, as from pathsTo, at or below which a key has a value.
