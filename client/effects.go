@@ -50,19 +50,23 @@ func DryRun(ctx context.Context, change func(context.Context) error) (command.Pl
 	switch e, ok := errors.AsType[*Error](err); {
 	case ok && e.Code == codeDryRun:
 		return *e.Plan, nil
-	case ok && e.Code == "unknown_path":
+	case ok && (e.Code == "unknown_path" || e.Code == "method_not_allowed"):
 		return command.Plan{Unchecked: "the node at " + e.Address + " is too old for a dry run of this change"}, nil
 	}
 	return command.Plan{}, err
 }
 
-// planBatchKeys is the number of keys in one request of PlanKeys.
-const planBatchKeys = 2000
+// planBatchBytes limits the keys in one request of PlanKeys, each of which counts planKeyBytes more than its length.
+// A node accepts this much even if every character is escaped.
+const planBatchBytes, planKeyBytes = 512 << 10, 16
 
 // PlanKeys returns the effects of a change that the caller is about to write as transactions or as an import.
 func (c *Client) PlanKeys(ctx context.Context, change command.BulkChange) (plan command.Plan, err error) {
 	for rest := change.Keys; ; change.Pruned = 0 {
-		n := min(len(rest), planBatchKeys)
+		n := 0
+		for size := 0; n < len(rest) && size < planBatchBytes; n++ {
+			size += len(rest[n].Key) + planKeyBytes
+		}
 		change.Keys, rest = rest[:n], rest[n:]
 		part, err := DryRun(ctx, func(ctx context.Context) error {
 			_, _, err := callJSON[command.Plan](ctx, c, request{method: http.MethodPost, path: "/v1/keys", contentType: "application/json"}, change)

@@ -109,7 +109,7 @@ func (x *exchange) pathOfSuccess() string {
 // existing token.
 func (x *exchange) loggablePath() string {
 	const tokens = "/v1/acl/token/"
-	named, ok := strings.CutPrefix(x.r.URL.Path, tokens)
+	named, ok := strings.CutPrefix(changePath(x.r.URL.Path), tokens)
 	if !ok || named == "" || named == "self" {
 		return x.r.URL.Path
 	}
@@ -117,7 +117,7 @@ func (x *exchange) loggablePath() string {
 		_, err := acl.TokenByAccessor(v, strings.TrimSuffix(strings.ToLower(named), "/clone"))
 		return err
 	}) != nil {
-		return tokens + "hidden"
+		return strings.TrimSuffix(x.r.URL.Path, named) + "hidden"
 	}
 	return x.r.URL.Path
 }

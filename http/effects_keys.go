@@ -25,7 +25,8 @@ func (s *Server) planKeys(x *exchange) error {
 	if err := decodeStrictly(body, &c); err != nil {
 		return badRequest("Failed to parse body: " + err.Error())
 	}
-	if err := cmp.Or(checkKey(c.Prefix), checkKey(cmp.Or(c.Source, &command.BulkSource{}).Prefix), checkKey(cmp.Or(c.Source, &command.BulkSource{}).Root)); err != nil {
+	source := cmp.Or(c.Source, &command.BulkSource{})
+	if err := cmp.Or(checkKey(c.Prefix), checkKey(source.Prefix), checkKey(source.Root)); err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(c.Keys, func(k command.BulkKey) bool { return !strings.HasPrefix(k.Key, c.Prefix) }); i >= 0 {
@@ -44,55 +45,79 @@ func (x *exchange) bulkEffects(p *command.Plan, c command.BulkChange) error {
 	caller, err := x.caller()
 	var renaming *effect.Renaming
 	if from, to := caller.Prefixes(c); from != to && err == nil {
-		renaming, err = x.renaming(from, to, c.Source.Moved)
+		renaming, err = x.renaming(command.ReadConsistent, from, to, c.Source.Moved)
 	}
 	if err != nil {
 		return err
 	}
-	return x.findInView(p, func(v command.View) (command.Plan, error) { return caller.Bulk(v, c, renaming) })
+	return x.findInView(p, command.ReadConsistent, func(v command.View) (command.Plan, error) { return caller.Bulk(v, c, renaming) })
 }
 
 // copyEffects adds the effects of copying or moving all present and future keys from one prefix of this cluster to
 // another. The prefixes in except are relative to from.
 func (x *exchange) copyEffects(p *command.Plan, from, to string, move bool, except ...string) error {
-	renaming, err := x.renaming(x.root()+from, x.root()+to, move)
+	renaming, err := x.renaming(command.ReadConsistent, x.root()+from, x.root()+to, move)
 	if err == nil {
 		p.Merge(renaming.AllKeys(except))
 	}
 	return err
 }
 
-// reviewCopy reviews all remaining steps of a copy or a move.
-func (x *exchange) reviewCopy(req command.CopyRequest, move bool) error {
+// reviewCopy reviews all remaining steps of a copy or a move. The next step has the given operations, and was planned
+// with a consistent read.
+func (x *exchange) reviewCopy(req command.CopyRequest, move bool, step []command.TxnOp) error {
 	return x.review(func(p *command.Plan) error {
-		renaming, err := x.renaming(x.root()+req.From, x.root()+req.To, move)
-		if err != nil {
+		renaming, err := x.renaming(command.ReadStale, x.root()+req.From, x.root()+req.To, move)
+		if err = cmp.Or(x.mayPropose(&command.Txn{Ops: step}), err); err != nil {
 			return err
 		}
-		return x.findInView(p, func(v command.View) (command.Plan, error) { return renaming.Copy(v, req) })
+		return x.findInView(p, command.ReadStale, func(v command.View) (command.Plan, error) { return renaming.Copy(v, req) })
 	})
 }
 
 // reviewWrite reviews a delete or a transaction, if the request asks for that.
 func (x *exchange) reviewWrite(c command.Command) error {
 	return x.review(func(p *command.Plan) error {
+		if err := x.mayPropose(c); err != nil || x.isRepeated(c) {
+			return err
+		}
 		caller := effect.Caller{Token: x.identity()}
-		return x.findInView(p, func(v command.View) (command.Plan, error) {
+		return x.findInView(p, command.ReadConsistent, func(v command.View) (command.Plan, error) {
 			if tree, ok := c.(*command.DeleteTree); ok {
 				return effect.DeleteTree(v, tree.Prefix)
 			}
-			var ops []command.TxnOp
-			for op := range command.Ops(c) {
-				ops = append(ops, op)
-			}
-			return caller.Txn(v, ops)
+			return caller.Txn(v, slices.Collect(command.Ops(c)))
 		})
 	})
 }
 
+// mayPropose returns the error with which the guard would reject c.
+func (x *exchange) mayPropose(c command.Command) error {
+	if x.guard == nil {
+		return nil
+	}
+	if root := x.root(); root != "" {
+		c = command.WithRoot(c, root)
+	}
+	return x.guard.MayPropose(x.r.Context(), c)
+}
+
+// isRepeated reports whether the request's Idempotency-Key has a stored result, so that c changes nothing.
+// It leaves errors to the write.
+func (x *exchange) isRepeated(c command.Command) (stored bool) {
+	c, _ = x.idempotent(c)
+	if once, ok := c.(*command.Once); ok {
+		_, _ = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+			stored, err = v.Remembers(once.Key)
+			return err
+		})
+	}
+	return stored
+}
+
 // findInView adds the effects that find returns for the client's view.
-func (x *exchange) findInView(p *command.Plan, find func(command.View) (command.Plan, error)) error {
-	found, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, find)
+func (x *exchange) findInView(p *command.Plan, mode command.ReadMode, find func(command.View) (command.Plan, error)) error {
+	found, _, err := readFrom(x, command.ReadOptions{Mode: mode}, find)
 	p.Merge(found)
 	return err
 }
@@ -107,7 +132,7 @@ func (x *exchange) caller() (c effect.Caller, err error) {
 }
 
 // renaming returns the rules for two full prefixes.
-func (x *exchange) renaming(from, to string, move bool) (r *effect.Renaming, err error) {
+func (x *exchange) renaming(mode command.ReadMode, from, to string, move bool) (r *effect.Renaming, err error) {
 	r = &effect.Renaming{From: from, To: to, Move: move}
 	if x.s.isEdge() {
 		r.EdgeSite = x.s.status.Status().Site
@@ -118,7 +143,7 @@ func (x *exchange) renaming(from, to string, move bool) (r *effect.Renaming, err
 		r.Mirrors = slices.DeleteFunc(r.Mirrors, func(j command.Job) bool { return !j.MirrorsFromHere() })
 	}
 	if r.Caller, err = x.caller(); err == nil {
-		_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, r.ReadRules)
+		_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: mode}, r.ReadRules)
 	}
 	return r, err
 }

@@ -78,8 +78,8 @@ func (x *exchange) copyKeys(move bool) error {
 				return err
 			}
 		}
-		if attempt == 1 && (req.Progress == "" || x.effects == onlyChecked) {
-			if err := x.reviewCopy(req.CopyRequest, move); err != nil {
+		if attempt == 1 && (req.After == "" || x.effects == onlyChecked) {
+			if err := x.reviewCopy(req.CopyRequest, move, step.Ops); err != nil {
 				return err
 			}
 		}

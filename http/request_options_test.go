@@ -34,6 +34,7 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/kv/*key": waitingWrite + "cas ~flags If-Match If-None-Match Idempotency-Key",
 	"PUT /v1/txn":        waitingWrite + "Idempotency-Key",
 	"PUT /v1/copy":       waitingWrite,
+	"POST /v1/plan/keys": "",
 	"PUT /v1/move":       waitingWrite,
 
 	"GET /v1/search/*prefix":  blockingRead + "rev limit ~after",
@@ -239,7 +240,7 @@ func TestParams_EachHasOneRuleForOtherRoutes(t *testing.T) {
 func TestRoutes_ImplementOrRejectEveryOption(t *testing.T) {
 	long.Skip(t)
 	served := map[string]bool{}
-	for _, rt := range routes() {
+	for _, rt := range slices.DeleteFunc(routes(), isDerived) {
 		name := rt.method + " " + rt.path
 		served[name] = true
 		declared, ok := promisesOfRoutes[name]

@@ -43,6 +43,9 @@ var (
 // handler. It returns nil even if the write fails, because the client is then gone and cannot
 // receive an error.
 func (x *exchange) reply(status int, kind []string) error {
+	if x.effects == onlyChecked && status < nethttp.StatusBadRequest {
+		return errUnreviewed
+	}
 	x.setHeader("Content-Type", kind[0])
 	size := x.gathered + int64(len(x.out))
 	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
@@ -99,6 +102,9 @@ func (x *exchange) replyStatus(status int, v any) error {
 
 // replyEmpty sends a status and headers only.
 func (x *exchange) replyEmpty(status int) error {
+	if x.effects == onlyChecked && status < nethttp.StatusBadRequest {
+		return errUnreviewed
+	}
 	x.begin(status)
 	x.w.WriteHeaderNow()
 	return nil

@@ -45,11 +45,11 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		area = "agent"
 	}
 	enough, less := "write", "read"
-	if method == "GET" && area != "snapshot" || area == "journaled" || area == "validate" || area == "report" {
+	if method == "GET" && area != "snapshot" || area == "journaled" || area == "plan" || area == "validate" || area == "report" {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "lock-queue", "locks", "txn", "journaled", "report", "copy", "copies", "move", "transfer", "bulk", "history", "validate", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "lock-queue", "locks", "txn", "journaled", "report", "copy", "copies", "move", "transfer", "bulk", "history", "validate", "plan", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
 		`operator = "?" `:                     {"operator", "rollouts", "jobs", "ended-jobs", "mirrors", "site-policies", "site-labels", "quotas", "schemas", "schema-check", "usage", "edges"},

@@ -107,12 +107,14 @@ func (r *Renaming) addBoundaries(prefixes ...string) {
 type class struct {
 	boundary string
 	exact    bool
+	// entitled is set if the caller may read the rules or make the copy. Others learn only what any token can look up.
+	entitled bool
 }
 
 func (r *Renaming) classOf(name string) class {
 	for _, n := range slices.Backward(r.lengths) {
 		if n <= len(name) && r.boundaries[name[:n]] {
-			return class{name[:n], n == len(name)}
+			return class{boundary: name[:n], exact: n == len(name)}
 		}
 	}
 	return class{}
@@ -150,20 +152,18 @@ func (r *Renaming) tally(p *command.Plan) *tally {
 // add counts one renamed key.
 func (t *tally) add(name string) {
 	key, copied, c := t.From+name, t.To+name, t.classOf(name)
-	// Only a caller that could make the copy learns about the rules for others.
-	if !t.seesRules() && (!t.may(acl.Read, key) || !t.may(acl.Write, copied)) {
-		if !t.isPublic(key) && t.isPublic(copied) {
-			t.found.Add(command.Effect{Kind: published.kind, Summary: published.summary, Count: 1})
-		}
-		return
-	}
+	c.entitled = t.seesRules() || t.may(acl.Read, key) && t.may(acl.Write, copied)
 	findings, known := t.classes[c]
 	if !known {
-		findings = t.compare(key, copied)
+		findings = t.compare(key, copied, c.entitled)
 		t.classes[c] = findings
 	}
 	for _, f := range findings {
-		t.found.Note(f.kind, f.summary, strings.TrimPrefix(key, t.root()))
+		e := command.Effect{Kind: f.kind, Summary: f.summary, Count: 1}
+		if t.may(acl.Read, key) {
+			e.Examples = []string{key[len(t.root()):]}
+		}
+		t.found.Add(e)
 	}
 }
 
@@ -172,7 +172,7 @@ func (c Caller) seesRules() bool {
 }
 
 // compare returns the findings for one key, and records their subjects.
-func (t *tally) compare(key, copied string) (findings []finding) {
+func (t *tally) compare(key, copied string, entitled bool) (findings []finding) {
 	note := func(applies bool, f finding, subject string) {
 		if applies && !slices.Contains(findings, f) {
 			findings = append(findings, f)
@@ -190,15 +190,20 @@ func (t *tally) compare(key, copied string) (findings []finding) {
 		if t.seesRules() {
 			reader = t.denied[i].Name
 		}
-		note(true, undenied, reader)
+		note(entitled, undenied, reader)
 	}
 	for site, held := range t.sites {
 		if t.Token != nil && t.Token.Accessor == acl.Anonymous {
-			site = "some sites"
+			if site = "some sites"; !entitled {
+				break
+			}
 		}
 		before, after := held.Covers(key), held.Covers(copied)
 		note(after && !before, reachesSites, site)
 		note(t.Move && before && !after, leavesSites, site)
+	}
+	if !entitled {
+		return findings
 	}
 	for i := range t.Mirrors {
 		j := &t.Mirrors[i]
