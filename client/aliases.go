@@ -58,3 +58,34 @@ const (
 	SiteFailed  = command.SiteFailed  // the program cannot use the keys, which halts a rollout
 	SiteSilent  = command.SiteSilent  // the program is stopping
 )
+
+// Plan lists the effects of a change. See [DryRun].
+type Plan = command.Plan
+
+// Effect is a harmful consequence of a change that the request itself does not state.
+type Effect = command.Effect
+
+// EffectKind classifies an [Effect]. See [AllowEffects].
+type EffectKind = command.EffectKind
+
+// The kinds of effects.
+const (
+	EffectMassDelete   = command.EffectMassDelete   // deletes most keys of a prefix, or keys beside it
+	EffectOverwrite    = command.EffectOverwrite    // replaces or deletes newer data
+	EffectExpose       = command.EffectExpose       // gives more clients or sites access to keys
+	EffectWithdraw     = command.EffectWithdraw     // takes keys from sites or mirrors
+	EffectBreakLock    = command.EffectBreakLock    // overwrites or deletes a held lock
+	EffectLifetime     = command.EffectLifetime     // makes expiring keys permanent, or the reverse
+	EffectWeakenBackup = command.EffectWeakenBackup // makes the backup or a journal protect less
+	EffectLockOut      = command.EffectLockOut      // takes access from administrators, tokens or nodes
+	EffectMismatch     = command.EffectMismatch     // replaces data from a foreign or incomplete source
+)
+
+// BulkChange describes a change of many keys. See [Client.PlanKeys].
+type BulkChange = command.BulkChange
+
+// BulkKey is a key that a [BulkChange] writes or deletes.
+type BulkKey = command.BulkKey
+
+// BulkSource is the origin of the values of a [BulkChange].
+type BulkSource = command.BulkSource

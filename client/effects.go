@@ -50,7 +50,9 @@ func DryRun(ctx context.Context, change func(context.Context) error) (command.Pl
 	switch e, ok := errors.AsType[*Error](err); {
 	case ok && e.Code == codeDryRun:
 		return *e.Plan, nil
-	case ok && (e.Code == "unknown_path" || e.Code == "method_not_allowed"):
+	case ok && e.Code == "method_not_allowed":
+		return command.Plan{Unchecked: "this change has no dry run"}, nil
+	case ok && e.Code == "unknown_path":
 		return command.Plan{Unchecked: "the node at " + e.Address + " is too old for a dry run of this change"}, nil
 	}
 	return command.Plan{}, err

@@ -134,16 +134,22 @@ func (x *exchange) caller() (c effect.Caller, err error) {
 // renaming returns the rules for two full prefixes.
 func (x *exchange) renaming(mode command.ReadMode, from, to string, move bool) (r *effect.Renaming, err error) {
 	r = &effect.Renaming{From: from, To: to, Move: move}
+	hasJobs := false // Listing them takes a round trip to the leader.
+	if _, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
+		return v.Settings(command.SettingsOfJobs, "", func(command.Setting) bool { hasJobs = true; return false })
+	}); err != nil {
+		return nil, err
+	}
 	if x.s.isEdge() {
 		r.EdgeSite = x.s.status.Status().Site
-	} else if x.s.cfg.Jobs != nil {
+	} else if hasJobs && x.s.cfg.Jobs != nil {
 		if r.Mirrors, err = x.s.cfg.Jobs.List(x.r.Context()); err != nil {
 			return nil, err
 		}
 		r.Mirrors = slices.DeleteFunc(r.Mirrors, func(j command.Job) bool { return !j.MirrorsFromHere() })
 	}
 	if r.Caller, err = x.caller(); err == nil {
-		_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: mode}, r.ReadRules)
+		_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, r.ReadRules)
 	}
 	return r, err
 }
