@@ -34,7 +34,7 @@ func TestKVFiles_EnforcedEffectsNeedAllow(t *testing.T) {
 		{"kv pull @ d; kv put @/a 2", "kv sync d @", "overwrite"},
 		{"kv pull @ d; kv delete @/b", "kv sync d @", "overwrite"},
 		{"kv render @ -o f.json; kv put @/a 2", "kv load f.json @", "overwrite"},
-		{"kv pull @ d; kv put @x/a 2", "kv sync d @x", "mismatch"},
+		{"kv pull @ d; kv put @x/a 2; kv put @x/c 2", "kv sync --prune d @x", "mismatch"},
 		{"kv pull @ d; kv put @x/a 2", "kv pull @x d", "mismatch"},
 		{"kv put @/c 1", "kv sync --prune d @", "mass-delete"},
 		{"kv put --ttl 1h @x/a 1", "kv sync d @x", "lifetime"},

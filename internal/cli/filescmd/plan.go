@@ -162,7 +162,7 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		return nil, err
 	}
 	f.listedAt = max(meta.Index, meta.Applied)
-	return upload.NewPlan(cmd.Context(), c, source, meta.ClusterID(), listed, upload.Options{Prune: f.prune, AllowEmpty: f.allowEmpty})
+	return upload.NewPlan(cmd.Context(), c, source, meta.ClusterID(), listed, upload.Options{Prune: f.prune, AllowEmpty: f.allowEmpty, AllowOtherRoot: cliutil.AllSet(cmd, "force")})
 }
 
 // confirm adds the effects of the plan to the given ones, and reviews them all.

@@ -42,6 +42,9 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 		if !found.Enforced && change.Source != nil && o.Cluster == o.cluster && o.Prefix+o.folder != o.target && !change.Source.Partial {
 			warnings = append(warnings, take(&found, command.EffectMismatch)...)
 		}
+		if p.otherRoot && o.root != "" && o.root != o.Root {
+			warnings = append(warnings, take(&found, command.EffectExpose)...)
+		}
 		all.Merge(found)
 		if err := p.addRenamedValues(ctx, o, &all); err != nil {
 			return all, nil, err
@@ -73,6 +76,7 @@ func (p *Plan) ask(ctx context.Context, change command.BulkChange) (command.Plan
 }
 
 // sourceOf returns the origin of o for the server, or nil. It adds to all the effects that only the full record shows.
+// The revision is left out if the only later writes are rollbacks, which the server would take for newer data.
 func (p *Plan) sourceOf(ctx context.Context, o *part, all *command.Plan) *command.BulkSource {
 	if o.Cluster == "" && o.Revision == 0 {
 		if p.source.partial {
@@ -88,13 +92,17 @@ func (p *Plan) sourceOf(ctx context.Context, o *part, all *command.Plan) *comman
 			source.Partial = source.Partial || p.prune && c.Action == keysync.Delete && o.Omits(name)
 		case c.Action == keysync.Create:
 			note := origin.KeyNoteAt(filepath.Join(o.path, name))
-			if last, _ := past(o.Revision, c.Key); (note.Prefix == o.Prefix && note.Name == name || !o.Omits(name) && last.Key != "") && !o.corrects(c, past) {
-				all.Note(command.EffectOverwrite, "keys return that were deleted after the files were written", c.Key)
+			switch last, _ := past(o.Revision, c.Key); {
+			case o.corrects(c, past):
+			case last.Key != "" && !o.Omits(name):
+				source.Revision = o.Revision
+			case note.Prefix == o.Prefix && note.Name == name:
+				all.Note(command.EffectOverwrite, "files that are left from an earlier pull bring deleted keys back", c.Key)
 			}
 		case o.Omits(name):
 			all.Note(command.EffectOverwrite, "values that the files never held are replaced or deleted", c.Key)
 		case c.Old.ModifyRevision > o.Revision && !o.corrects(c, past):
-			source.Revision = o.Revision // The server would otherwise take a rollback for newer data.
+			source.Revision = o.Revision
 		}
 	}
 	return source

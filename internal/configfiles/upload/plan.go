@@ -21,21 +21,23 @@ type Options struct {
 	Prune bool
 	// AllowEmpty lets a source without values, or an empty entry of a document, erase keys.
 	AllowEmpty bool
+	// AllowOtherRoot makes the exposure of files from another root prefix a warning.
+	AllowOtherRoot bool
 }
 
 // Plan holds the changes that store a Source.
 type Plan struct {
 	*keysync.Plan
-	client *client.Client
-	source Source
-	prune  bool
-	stored []command.Record
-	parts  []*part // the first one covers the whole prefix
+	client           *client.Client
+	source           Source
+	prune, otherRoot bool
+	stored           []command.Record
+	parts            []*part // the first one covers the whole prefix
 }
 
 // NewPlan compares a source with the keys that c has listed under its prefix, in the cluster with the given ID.
 func NewPlan(ctx context.Context, c *client.Client, source Source, cluster string, listed []command.Record, o Options) (_ *Plan, err error) {
-	p := &Plan{client: c, source: source, prune: o.Prune, stored: slices.DeleteFunc(slices.Clone(listed), source.ignores)}
+	p := &Plan{client: c, source: source, prune: o.Prune, otherRoot: o.AllowOtherRoot, stored: slices.DeleteFunc(slices.Clone(listed), source.ignores)}
 	rules := keysync.Options{KeepFlags: !source.IsDocument(), Delete: func(string) bool { return o.Prune }}
 	if source.IsDocument() {
 		rules.Conflicts = document.Superseded(source.Records, p.stored, source.Prefix)
