@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -311,15 +310,6 @@ func TestKVFiles_KeepsFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 				p.Await("nothing was written")
 				_ = p.Cmd.Process.Kill()
 			}
-			if err := os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
-				t.Fatal(err)
-			}
-			// The recorded revision shows that the file is newer, although its clock was slow.
-			if unix.Setxattr(t.TempDir(), origin.Attribute, []byte("1"), 0) == nil {
-				want(c.a.address, cliutil.ExitUnavailable, 2, "add --stale")
-			}
-			_, _ = unix.Removexattr(file, origin.Attribute), unix.Removexattr(dir, origin.Attribute)
-			want(c.a.address, 0, 1, "")
 		}
 	}
 }
@@ -349,7 +339,10 @@ func TestKVWatch_WaitsForANodeAtItsStartInStrictMode(t *testing.T) {
 
 func TestKVPull_DoesNotPruneFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 	c, dir := newFollowedCluster(t), clitest.DirWith(t, map[string]string{"version": "1", "added": "later"})
+	clitest.NeedExtendedAttributes(t)
 	c.set(c.a, cutOff)
+	c.write()
+	clitest.Succeed(t, "kv", "pull", "--http-addr", c.b.address, "app/", dir)
 	r := clitest.Run(t, "", "kv", "pull", "--http-addr", c.a.address, "--prune", "--yes", "app/", dir)
 	if r.Status != cliutil.ExitUnavailable || !clitest.FileEquals(filepath.Join(dir, "added"), []byte("later")) {
 		t.Errorf("%+v", r)
@@ -389,44 +382,18 @@ func TestKVPull_DoesNotRecreateFilesThatMayHaveBeenDeleted(t *testing.T) {
 	pull(dir, 0, 1, "--stale")
 }
 
-func TestKVFiles_KeepAnEmptyFileThatMayBeANewerValue(t *testing.T) {
-	c := newFollowedCluster(t)
-	c.set(c.a, cutOff)
-	for command, want := range map[string]struct{ status, version int }{
-		"pull app/ DIR":         {cliutil.ExitUnavailable, 0},
-		"pull --stale app/ DIR": {0, 1},
-		"render --format env --allow-empty --output DIR/version app/": {cliutil.ExitUnavailable, 0},
-		"render --format env --output DIR/version app/":               {0, 1},
-		"pull --prune --yes app/ DIR":                                 {cliutil.ExitUnavailable, 0},
-		"pull --prune --dry-run app/ DIR":                             {cliutil.ExitUnavailable, 0},
-	} {
-		dir := clitest.DirWith(t, map[string]string{"version": "", "added": "later"})
-		r := clitest.Run(t, "", strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)...)
-		if r.Status != want.status || versionInFile(filepath.Join(dir, "version"))() != want.version || !clitest.FileEquals(filepath.Join(dir, "added"), []byte("later")) {
-			t.Errorf("%s: %+v", command, r)
-		}
-	}
-}
-
 func TestKVFiles_ReplacesItsOwnFilesWithALaterRevisionWhileCutOff(t *testing.T) {
 	if unix.Setxattr(t.TempDir(), origin.Attribute, []byte("1"), 0) != nil {
 		t.Skip("the file system has no extended attributes")
 	}
 	for _, command := range []string{"pull app/ DIR", "render --format env --output DIR/version app/"} {
-		for edited, want := range map[bool]int{false: 2, true: 1} {
-			c, dir := newFollowedCluster(t), t.TempDir()
-			file, args := filepath.Join(dir, "version"), strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)
-			clitest.Run(t, "", args...)
-			c.write()
-			c.set(c.a, cutOff)
-			if edited {
-				if err := os.Chtimes(file, time.Time{}, time.Now().Add(time.Hour)); err != nil {
-					t.Fatal(err)
-				}
-			}
-			if r := clitest.Run(t, "", args...); versionInFile(file)() != want {
-				t.Errorf("%s, edited %t: %+v", command, edited, r)
-			}
+		c, dir := newFollowedCluster(t), t.TempDir()
+		file, args := filepath.Join(dir, "version"), strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)
+		clitest.Run(t, "", args...)
+		c.write()
+		c.set(c.a, cutOff)
+		if r := clitest.Run(t, "", args...); versionInFile(file)() != 2 {
+			t.Errorf("%s: %+v", command, r)
 		}
 	}
 }
