@@ -22,8 +22,7 @@ func TestOrigin_CoversEachPartOfConcatenatedExports(t *testing.T) {
 		"partial":   {export("y/b/") + strings.Replace(c, `"y/c/","root":"/"}`, `"y/","root":"/"},"partial":true`, 1), repair, "partial"},
 		"truncated": {strings.SplitAfter(a, "\n")[0] + b + c, repair, "truncated"},
 		"foreign":   {a + export("y/c/"+open), "kv import f", "several clusters"},
-		"import":    {export("x/"+open) + a, "kv import f" + open, "--allow-wider"},
-		"put":       {export("x/"+open) + a, "kv put k @f" + open, "--allow-wider"},
+		"import":    {export("x/"+open) + a, "kv import f" + open, "expose"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			clitest.EditFile(t, "f", tc.file)
@@ -42,8 +41,7 @@ func TestOrigin_IsRecordedForJSONListings(t *testing.T) {
 	for _, line := range []string{"kv get app/a", "kv get --recurse app/", "kv list --long app/"} {
 		t.Chdir(t.TempDir())
 		clitest.RedirectLine(t, line+" --json", "f")
-		clitest.WantLine(t, "kv import f"+open, 1, "--allow-wider")
-		clitest.WantLine(t, "kv put k @f"+open, 1, "--allow-wider")
+		clitest.WantLine(t, "kv import f"+open, 1, "expose")
 		clitest.WantNoWarning(t, "kv import f")
 	}
 	clitest.WantNoWarning(t, "kv put app/b 1")

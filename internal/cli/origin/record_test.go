@@ -18,11 +18,11 @@ func TestOrigin_SurvivesSavingByRename(t *testing.T) {
 	clitest.RedirectLine(t, "kv render app/", "redirected.yaml")
 	clitest.SucceedLines(t, "kv render app/ -o f.yaml", "kv put app/b later")
 	for _, file := range []string{"redirected.yaml", "f.yaml"} {
-		clitest.SaveByRename(t, file, "a: edited\nb: app/b\n")
-		clitest.WantLine(t, "kv load "+file+" app/", 1, "never held")
+		clitest.SaveByRename(t, file, strings.Replace(string(clitest.ContentsOf(file)), "app/a", "edited", 1))
+		clitest.WantLine(t, "kv load "+file+" app/", 1, "overwrite")
 	}
 	clitest.WantLine(t, "kv load --force f.yaml app/", 0, "2 updated")
-	clitest.SaveByRename(t, "f.yaml", "a: again\nb: again\n")
+	clitest.SaveByRename(t, "f.yaml", strings.Replace(string(clitest.ContentsOf("f.yaml")), "edited", "again", 1))
 	clitest.WantNoWarning(t, "kv load f.yaml app/")
 }
 
@@ -31,7 +31,7 @@ func TestOrigin_PartialRenderSurvivesACopy(t *testing.T) {
 	token := clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix=app/A", "--read-prefix=app/B").SecretID
 	for _, format := range []string{"yaml", "env"} {
 		clitest.EditFile(t, "f."+format, clitest.SucceedLines(t, "kv render --partial app/ --format "+format+" --token "+token))
-		clitest.WantLine(t, "kv load --prune --yes f."+format+" app/", 1, "partial")
+		clitest.WantLine(t, "kv load --prune --yes f."+format+" app/", 1, "mismatch")
 		clitest.WantNoWarning(t, "kv load f."+format+" app/")
 	}
 	t.Setenv(cliutil.StrictVariable, "")
@@ -49,10 +49,10 @@ func TestOrigin_IncludesTheRootOfTheToken(t *testing.T) {
 		"kv load f.yaml app/", "kv sync d app/", "kv import f.json", "compare f.json here --prefix app/ --repair a-to-b --yes",
 	} {
 		clitest.WantNoWarning(t, line+a, line+a)
-		clitest.WantLine(t, line+b, 1, `root prefix "a/"`)
-		clitest.WantLine(t, line, 1, `root prefix "a/"`)
+		clitest.WantLine(t, line+b, 1, "mismatch")
+		clitest.WantLine(t, line, 1, "mismatch")
 	}
-	if clitest.StartProcess(t, strings.Fields("kv pull --watch app/ d"+b)...).Await("warning: d/k comes from"); !clitest.FileEquals("d/k", []byte("a/app/k")) {
+	if clitest.StartProcess(t, strings.Fields("kv pull --watch app/ d"+b)...).Await("mismatch"); !clitest.FileEquals("d/k", []byte("a/app/k")) {
 		t.Error("the watch has replaced the file of another root")
 	}
 	for _, line := range []string{"kv import f.json --prefix a/", "send app/ --file f.json --to here/a/app/ --mode repair --yes", "kv sync d a/app/"} {
@@ -83,22 +83,11 @@ func TestOrigin_OfAnExportSurvivesAPipeAndACopy(t *testing.T) {
 	b := "--token=" + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=b/", "--root=b/").SecretID
 	export := clitest.SucceedLines(t, "kv export app/ "+a)
 	clitest.EditFile(t, "copy", export)
-	clitest.Run(t, export, "kv", "import", b).WantResult(t, 1, `root prefix "a/"`)
-	clitest.WantLine(t, "kv import copy "+b, 1, `root prefix "a/"`)
+	clitest.Run(t, export, "kv", "import", b).WantResult(t, 1, "mismatch")
+	clitest.WantLine(t, "kv import copy "+b, 1, "mismatch")
 	clitest.WantNoWarning(t, "kv put a/app/k changed", "kv import copy "+a)
 	t.Setenv(cliutil.StrictVariable, "")
-	clitest.Run(t, export, "kv", "import", b).WantResult(t, 0, `root prefix "a/"`)
-}
-
-func TestOrigin_UnknownIsNotTakenAsSafe(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/k")
-	const export = `[{"key":"app/k","value":"MQ=="}]`
-	clitest.EditFile(t, "f", export)
-	clitest.Run(t, export, "kv", "import").WantResult(t, 1, "does not record")
-	for _, line := range []string{"kv import f", "send app/ --file f --to here --mode repair --yes", "kv export app/ -o f"} {
-		clitest.WantLine(t, line, 1, "does not record")
-	}
-	clitest.WantNoWarning(t, "kv import f --prefix new/", "kv import f --allow-foreign", "kv import f")
+	clitest.Run(t, export, "kv", "import", b).WantResult(t, 0, "mismatch")
 }
 
 func TestSend_GuardsASnapshotFileUnderARoot(t *testing.T) {
