@@ -14,8 +14,9 @@ import (
 // A job reads and writes this cluster with the permissions of that caller's token.
 type Jobs interface {
 	List(ctx context.Context) ([]command.Job, error)
-	Ended(ctx context.Context) ([]command.Job, error)
-	Remember(ctx context.Context, spec command.JobSpec) (command.Job, error)
+	// Effects and SwitchEffects add the effects of Create and Switch to a plan.
+	Effects(ctx context.Context, p *command.Plan, by command.Author, spec command.JobSpec, planKeys remotecopy.KeyPlanner) error
+	SwitchEffects(ctx context.Context, p *command.Plan, id string) error
 	Get(ctx context.Context, id string) (command.Job, error)
 	// Results returns a command.JobResults encoded as JSON.
 	Results(ctx context.Context, by command.Author, id, after string) (json.RawMessage, error)
@@ -56,16 +57,10 @@ func jobHandler(respond func(*jobRequest) (any, error)) handlerFunc {
 }
 
 func (r *jobRequest) list() (any, error) {
-	withEnded := r.x.q.has(paramIn)
-	if withEnded && r.x.q.get(paramIn) != "history" {
+	if r.x.q.has(paramIn) && r.x.q.get(paramIn) != "history" {
 		return nil, badRequest("Invalid in: it must be history").advise("omit it to list only the current jobs")
 	}
 	jobs, err := r.jobs.List(r.ctx)
-	if err == nil && withEnded {
-		var ended []command.Job
-		ended, err = r.jobs.Ended(r.ctx)
-		jobs = append(jobs, ended...)
-	}
 	for i := range jobs {
 		jobs[i] = r.x.visibleJob(jobs[i])
 	}
@@ -86,6 +81,9 @@ func (r *jobRequest) switchOver() (any, error) {
 	}
 	force, err := r.x.q.boolean(paramForce)
 	if err != nil {
+		return nil, err
+	}
+	if err := r.reviewSwitch(force); err != nil {
 		return nil, err
 	}
 	return r.changeState(func(ctx context.Context, id string) (command.Job, error) {
@@ -145,6 +143,15 @@ func (r *jobRequest) end() (any, error) {
 	if err := r.checkReadable(releases); err != nil {
 		return nil, err
 	}
+	if err := r.x.review(func(p *command.Plan) error {
+		job, err := r.jobs.Get(r.ctx, r.id)
+		if releases(&job) {
+			p.Add(remotecopy.ReleaseEffects(job.SourceGuarantees)...)
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
 	r.x.noteChange("job", auditedJob(r.jobForAudit()), nil)
 	return true, r.jobs.End(r.ctx, r.by, r.id, abandon, strict)
 }
@@ -170,19 +177,12 @@ func (r *jobRequest) create() (any, error) {
 	if spec.Keys != nil && len(spec.Keys) == 0 {
 		return nil, badRequest("Invalid job: its list of keys is empty").advise("omit the list to send all keys")
 	}
+	if err := r.reviewCreate(spec); err != nil {
+		return nil, err
+	}
 	job, err := r.jobs.Create(r.ctx, r.by, spec)
 	r.x.object = &auditObject{ID: job.ID, Name: fmt.Sprintf("%s from %v to %v", job.Kind, job.From, job.To)}
 	r.x.noteChange("job", nil, auditedJob(job))
-	return job, err
-}
-
-func (r *jobRequest) remember() (any, error) {
-	var spec command.JobSpec
-	if err := r.decode(&spec); err != nil {
-		return nil, err
-	}
-	job, err := r.jobs.Remember(r.ctx, spec)
-	r.x.noteChange("ended job", nil, auditedJob(job))
 	return job, err
 }
 

@@ -42,6 +42,12 @@ func (s *Server) deleteMirror(x *exchange) error {
 		if !x.mayReadScope(all[i].Scope) {
 			return remotecopy.Forbidden("the token may not read all keys of mirror %s", all[i].ID)
 		}
+		if err := x.review(func(p *command.Plan) error {
+			p.Add(remotecopy.ReleaseEffects(all[i].Status().SourceGuarantees)...)
+			return nil
+		}); err != nil {
+			return err
+		}
 		_, err = x.serveRemoteCopy(&remotecopy.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
 		x.noteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {

@@ -195,17 +195,17 @@ var routeTable = []route{
 	// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
 	// connect to any address that it names.
 	{"GET", jobsPath, jobHandler((*jobRequest).list), ruleOperatorRead, options{params: paramsOfConsistency | set(paramIn), readBarrier: true}},
-	{"POST", jobsPath, jobHandler((*jobRequest).create), ruleOperatorWrite, options{action: loggedElsewhere}},
+	{"POST", jobsPath, jobHandler((*jobRequest).create), ruleOperatorWrite, options{effects: alwaysChecked, action: loggedElsewhere}},
 	{"GET", "/v1/copies/*prefix", (*Server).getCopies, ruleData, options{params: paramsOfConsistency, readBarrier: true}},
 	{"POST", "/v1/ended-jobs", jobHandler((*jobRequest).remember), ruleOperatorWrite, options{action: "recorded a send that a client has run"}},
 	{"GET", "/v1/jobs/:id", jobHandler((*jobRequest).get), ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true}},
-	{"DELETE", "/v1/jobs/:id", jobHandler((*jobRequest).end), ruleOperatorWrite, options{params: set(paramForce, paramStrict), action: loggedElsewhere}},
+	{"DELETE", "/v1/jobs/:id", jobHandler((*jobRequest).end), ruleOperatorWrite, options{effects: alwaysChecked, params: set(paramForce, paramStrict), action: loggedElsewhere}},
 	{"GET", "/v1/jobs/:id/results", jobHandler((*jobRequest).results), ruleOperatorRead, options{params: paramsOfConsistency | set(paramAfter), readBarrier: true}},
 	{"PUT", "/v1/jobs/:id/pause", jobHandler((*jobRequest).pause), ruleOperatorWrite, options{action: "paused a job"}},
 	{"PUT", "/v1/jobs/:id/resume", jobHandler((*jobRequest).resume), ruleOperatorWrite, options{action: loggedElsewhere}},
-	{"PUT", "/v1/jobs/:id/switch", jobHandler((*jobRequest).switchOver), ruleOperatorWrite, options{params: set(paramForce, paramStrict), action: "started switching a mirror over to its target"}},
+	{"PUT", "/v1/jobs/:id/switch", jobHandler((*jobRequest).switchOver), ruleOperatorWrite, options{effects: alwaysChecked, params: set(paramForce, paramStrict), action: "started switching a mirror over to its target"}},
 	{"GET", "/v1/mirrors", (*Server).getMirrors, ruleOperatorRead, options{params: paramsOfConsistency}},
-	{"DELETE", "/v1/mirrors/*id", (*Server).deleteMirror, ruleOperatorWrite, options{params: set(paramStrict), action: "detached a mirror; its keys are now writable"}},
+	{"DELETE", "/v1/mirrors/*id", (*Server).deleteMirror, ruleOperatorWrite, options{effects: alwaysChecked, params: set(paramStrict), action: "detached a mirror; its keys are now writable"}},
 	{"POST", remotecopy.Path, (*Server).postRemoteCopy, ruleData, options{}},
 
 	// Status.

@@ -3,7 +3,6 @@ package remotecopy
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -89,12 +88,12 @@ func (c *mirrorCoverage) isLaterThanMirrors(to *Info, it *Item) bool {
 	return found && it.Revision > last
 }
 
-// wasMirroredFromElsewhere reports whether the target's last mirror of a key came from another cluster than this one.
-// A rebuilt cluster has a new ID, and has forgotten its jobs.
-func (c *mirrorCoverage) wasMirroredFromElsewhere(to *Info, key string) bool {
+// wasMirroredFromElsewhere reports whether the target's item is left from a mirror of another cluster than this one.
+// A rebuilt cluster has a new ID.
+func (c *mirrorCoverage) wasMirroredFromElsewhere(to *Info, it *Item) bool {
 	for _, m := range slices.Backward(to.Released) {
-		if m.Contains(to.Scope.Prefix + key) {
-			return m.OwnerCluster != "" && c.Cluster != "" && c.Cluster != to.Cluster && m.OwnerCluster != c.Cluster
+		if m.Contains(to.Scope.Prefix + it.Key) {
+			return it.Revision <= m.Until && m.OwnerCluster != "" && c.Cluster != "" && c.Cluster != to.Cluster && m.OwnerCluster != c.Cluster
 		}
 	}
 	return false
@@ -111,15 +110,10 @@ func (c *mirrorCoverage) doubts(to *Info) func(pair) command.Reason {
 			return command.ReasonWouldRevertOwner
 		case p.from == nil && p.to.Moved:
 			return command.ReasonWouldDeleteMoved
-		case p.to != nil && c.wasMirroredFromElsewhere(to, p.key()):
+		case p.to != nil && c.wasMirroredFromElsewhere(to, p.to):
 			return command.ReasonWouldDropForeignCopy
-		case p.to != nil && c.isLaterThanMirrors(to, p.to):
+		case p.to != nil && !p.to.Copied && c.isLaterThanMirrors(to, p.to):
 			return command.ReasonWouldDropUndelivered
-		case p.to == nil || !p.to.Copied || c.Began == 0 || c.Cluster == to.Cluster:
-		case p.from != nil && p.from.Written != 0 && p.from.Written < p.to.Written, c.Outages.LostAfter(math.MaxUint64, p.to.Written) > 0:
-			return command.ReasonWouldRevertCopy
-		case p.to.Written < c.Began:
-			return command.ReasonWouldDropEarlierCopy
 		}
 		return ""
 	}

@@ -56,16 +56,24 @@ func (m *Mirror) checkFencing(ctx context.Context) error {
 		return err
 	}
 	to, err := m.to.Info(ctx)
-	last := max(from.Revision, from.Index)
-	if err != nil || !to.TTLs || to.Revision >= last { // only a target with TTLs can advance its revisions
+	note := fencingLoss(&from, &to)
+	if err != nil || note == "" {
 		return err
 	}
-	note := "fencing tokens go back at the target: " + command.FencingRemedy(last)
 	if m.Strict {
 		return command.ErrInvalidJob.With("%s, and switch again; otherwise switch with --yes", note)
 	}
 	m.addLoss(note)
 	return nil
+}
+
+// fencingLoss returns a warning if the target's revisions are lower than the source's, and otherwise "".
+func fencingLoss(from, to *Info) string {
+	last := max(from.Revision, from.Index)
+	if !to.TTLs || to.Revision >= last { // only a target with TTLs can advance its revisions
+		return ""
+	}
+	return "fencing tokens go back at the target: " + command.FencingRemedy(last)
 }
 
 // describePause says how the target protects the source's locks after a switchover.

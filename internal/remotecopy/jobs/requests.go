@@ -150,7 +150,7 @@ func (m *Manager) prepareNew(ctx context.Context, r *record) error {
 	count := len(all)
 	done := slices.DeleteFunc(all, func(o *record) bool { return o.outcome.State != command.JobDone })
 	for ; len(done) > keptDone; done, count = done[1:], count-1 {
-		if err := m.remove(ctx, done[0]); err != nil && err != errChanged {
+		if err := m.change(ctx, done[0].removal()...); err != nil && err != errChanged {
 			return err
 		}
 	}
@@ -298,7 +298,7 @@ func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon
 			return command.ErrRemote.With("cannot release the target (--force removes the job anyway, but leaves the target's keys read-only): %v", err)
 		}
 	}
-	if err := m.remove(ctx, r); err != nil {
+	if err := m.change(ctx, r.removal()...); err != nil {
 		return err
 	}
 	m.logJob("job removed", r, append(remotecopy.AuthorFields(by), "force", abandon)...)
