@@ -26,7 +26,11 @@ func (r *jobRequest) reviewCostly(find func(*command.Plan) error, accepted ...co
 func (r *jobRequest) reviewCreate(spec command.JobSpec) error {
 	return r.reviewCostly(func(p *command.Plan) error {
 		return r.jobs.Effects(r.ctx, p, r.by, spec, func(_ context.Context, c command.BulkChange) (part command.Plan, err error) {
-			err = r.x.bulkEffects(&part, c)
+			if spec.Kind == command.JobMirror {
+				err = r.x.copyEffects(&part, c.Source.Prefix, c.Prefix, false, spec.Except...)
+			} else {
+				err = r.x.bulkEffects(&part, c)
+			}
 			return part, err
 		})
 	})

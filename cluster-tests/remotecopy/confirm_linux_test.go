@@ -129,8 +129,8 @@ func TestPrompts_DoNotConfirmChangesThatWereMadeWhileTheyWaited(t *testing.T) {
 	if text, _ := os.ReadFile(dir + "/1"); string(text) != "edit" {
 		t.Errorf("the pull has replaced the edit: %s", out)
 	}
-	confirmAfter(c, "send a/ --to here/b/ --mode repair", func() { c.ExpectStatus(0, "kv put b/late 1") }, func() { c.ExpectStatus(0, "kv put b/later 1") })
-	c.ExpectStatus(0, "kv get b/later")
+	confirmAfter(c, "send a/ --to here/b/ --mode repair", func() { c.ExpectStatus(0, "kv put b/late 1") })
+	c.ExpectStatus(0, "kv get b/late")
 	c.ExpectStatus(0, "kv put a/1 2")
 	confirmAfter(c, "send a/ --to here/b/ --mode repair", func() { c.ExpectStatus(0, "kv delete a/1") })
 	c.ExpectStatus(0, "kv get b/1")

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// KeyPlanner returns the effects of a change of keys in the local cluster.
+// KeyPlanner returns the effects of a change of keys in the local cluster. The change of a mirror
+// lists no keys, and stands for all present and future ones.
 type KeyPlanner func(context.Context, command.BulkChange) (command.Plan, error)
 
 // PreviewOf returns the comparison that lists the changes of a send, or of a mirror's first copy.
@@ -134,11 +134,10 @@ func (e *targetEffects) ofNames(ctx context.Context, from *Snapshot, planKeys Ke
 		e.plan.Merge(part)
 		return ctx.Err()
 	}
-	err := e.task.eachSelected(ctx, from, examine)
-	if err == nil && spec.Kind == command.JobMirror && !e.plan.Kinds().Has(command.EffectExpose) {
-		err = examine([]Item{{Key: acl.ExampleKey}}) // A mirror also copies future keys.
+	if spec.Kind == command.JobMirror {
+		return examine(nil)
 	}
-	return err
+	return e.task.eachSelected(ctx, from, examine)
 }
 
 // needsPreview reports whether ofPreview could find an effect.

@@ -3,30 +3,9 @@ package jobscmd
 import (
 	"testing"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
-
-func TestJobExposure_JudgesAnOlderClusterByItsCredentials(t *testing.T) {
-	open := command.Endpoint{Addresses: []string{"old:8500"}}
-	closed := open
-	closed.Credentials.Token = "secret"
-	for i, tt := range []struct {
-		from, to command.Endpoint
-		modes    []command.ACLMode
-		exposes  bool
-	}{
-		{closed, open, []command.ACLMode{command.ACLDeny, ""}, true},
-		{closed, closed, []command.ACLMode{command.ACLDeny, ""}, false},
-		{closed, open, []command.ACLMode{"", command.ACLOff}, true},
-		{open, open, []command.ACLMode{"", command.ACLOff}, false},
-	} {
-		if hazard := jobExposure(&command.JobSpec{Kind: command.JobSend, From: tt.from, To: []command.Endpoint{tt.to}}, tt.modes); (hazard != "") != tt.exposes {
-			t.Errorf("case %d: the hazard is %q", i, hazard)
-		}
-	}
-}
 
 func TestJobs_ExposeKeysWithoutConfirmationOnlyUnderReleasedNames(t *testing.T) {
 	open := clitest.NewNode(t)
@@ -38,9 +17,9 @@ func TestJobs_ExposeKeysWithoutConfirmationOnlyUnderReleasedNames(t *testing.T) 
 		"copy send a/ --to ", "copy send a/ --yes --detach --to ", "copy mirror a/ --to ",
 		"copy compare --prefix a/ --repair a-to-b --yes here ",
 	} {
-		clitest.WantLine(t, line+target, 1, "--allow-wider")
+		clitest.WantLine(t, line+target, 1, "--allow expose")
 	}
-	clitest.WantLine(t, "copy send a/ --dry-run --to "+target, 0, "--allow-wider")
+	clitest.WantLine(t, "copy send a/ --dry-run --to "+target, 0, "expose:")
 	clitest.Run(t, "", "kv", "get", "a/k", "--http-addr", target).WantResult(t, 1)
 	clitest.SucceedLines(t, "copy send a/ --allow-wider --to "+target, "kv get a/k --http-addr "+target)
 	clitest.WantLine(t, "send b/ --to "+target, 0, "stricter ACLs")

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -91,9 +90,7 @@ outside strict mode.
 				return err
 			}
 			d.From, d.To, d.notes = from.store, []remotecopy.Store{to.store}, nil
-			f.compared = &from.endpoint
 			d.source, d.Spec.To = from.endpoint, []command.Endpoint{to.endpoint}
-			d.Spec.From.System, d.Spec.From.Credentials = from.endpoint.System, from.endpoint.Credentials
 			if a.endpoint.System != "" || b.endpoint.System != "" {
 				d.report.notice("note: TTLs are not compared, because the keys of Consul and etcd have none")
 			}
@@ -120,7 +117,7 @@ outside strict mode.
 	b.flags.add(cmd, "b")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to compare, for each side whose address has no prefix")
 	cmd.Flags().StringVar(&repair, "repair", "", "repair direction: a-to-b makes B match A, including deletions; b-to-a is the reverse")
-	cmd.Flags().BoolVar(&f.spec.AllowPermanent, guard.AllowPermanent, false, guard.AllowPermanentHelp)
+	cmd.Flags().BoolVar(&f.spec.AllowPermanent, allowPermanent, false, allowPermanentHelp)
 	cmd.Flags().BoolVar(&stale, "stale", false, "compare the nodes' local replicas, which works without a leader")
 	return cmd
 }

@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -16,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -39,80 +37,63 @@ func destructiveAction(s *command.JobSpec) string {
 	return ""
 }
 
-// deletesFromWholeStore reports whether a job deletes keys at a store for which it has no prefix.
-func deletesFromWholeStore(s *command.JobSpec) bool {
-	whole := func(e command.Endpoint) bool { return e.Prefix == "" }
-	return s.Mode == command.ModeMove && whole(s.From) || s.Prunes() && slices.ContainsFunc(s.To, whole)
+// releasedJobFlags lists the flags with which earlier releases confirmed the effects of a job.
+var releasedJobFlags = review.Released{
+	"force":          {command.EffectMassDelete, command.EffectOverwrite, command.EffectBreakLock, command.EffectLifetime, command.EffectMismatch},
+	"all":            {command.EffectMassDelete},
+	"allow-empty":    {command.EffectMismatch},
+	"allow-foreign":  {command.EffectMismatch},
+	"allow-wider":    {command.EffectExpose, command.EffectMismatch},
+	"allow-narrower": {command.EffectWithdraw, command.EffectWeakenBackup},
 }
 
-// previewOf returns the comparison that lists the changes of a send, or of a mirror's first copy.
-func previewOf(s *command.JobSpec) command.JobSpec {
-	mode, reason := cmp.Or(s.Mode, command.ModeKeep), ""
-	if s.Kind == command.JobMirror {
-		mode, reason = command.ModeRepair, remotecopy.PreviewOfMirror
+// confirm returns the context in which the job may run, or nil if it should not. For --dry-run, and before
+// it asks about a destructive job, it calls preview to list the changes.
+func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan command.Plan, preview func(*jobReport) error) (context.Context, error) {
+	if err := checkEmptyPrefix(cmd, spec); err != nil {
+		return nil, err
 	}
-	return command.JobSpec{
-		Kind: command.JobCompare, Mode: mode, From: s.From, To: s.To, Except: s.Except, Reason: reason,
-		Keys: s.Keys, FirstRevision: s.FirstRevision, LastRevision: s.LastRevision, Rate: s.Rate, AllowPermanent: s.AllowPermanent,
-	}
-}
-
-// confirm reports whether the job may run. For --dry-run, and before a destructive job at a
-// terminal, it first calls preview to list the changes. For other jobs that overwrite keys, it only checks them.
-func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
-	suspect := slices.IndexFunc(spec.To, func(e command.Endpoint) bool { return guard.HasEmptySegment(e.Prefix) })
-	if suspect >= 0 && spec.Kind != command.JobCompare {
-		if err := guard.CheckEmptySegment(cmd, spec.To[suspect].Prefix, "allow-empty"); err != nil {
-			return false, err
-		}
-		spec.AllowEmpty = spec.AllowEmpty && spec.DeletesAbsent() // Otherwise the flag only confirmed the target.
-	}
-	if spec.AllowEmpty && !spec.DeletesAbsent() {
-		return false, rejectGiven(cmd, "unless a whole prefix is repaired or replaced", "allow-empty")
-	}
-	if spec.Kind != command.JobCompare && len(spec.Keys) == 0 {
-		// An unset variable leaves no trace if it is unquoted or ends an address.
-		if err := guard.CheckEmptyPrefix(cmd, cliutil.Strict() && deletesFromWholeStore(spec)); err != nil {
-			return false, err
+	spec.AllowEmpty = spec.AllowEmpty && spec.DeletesAbsent()
+	if hasEarlierName(cmd) { // Under these names, releases only warned of exposed keys.
+		for i, e := range plan.Effects {
+			plan.Effects[i].Required = e.Required && e.Kind != command.EffectExpose
 		}
 	}
-	overwrites := spec.Overwrites()
-	if f.force && !overwrites && !f.file.Partial {
-		return false, rejectGiven(cmd, "unless keys are overwritten, repaired or replaced", "force")
+	var action string
+	if cliutil.MustConfirm(cmd, f.yes) {
+		action = destructiveAction(spec)
 	}
-	action := destructiveAction(spec)
-	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
 	shown := destroyedKeys{}
-	// A warning alone is not worth the wait for a script that has asked not to wait.
-	if lists || f.unconfirmed.any() || f.gaps.NeedPreview(cmd) || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
-		var found command.JobCounts
+	if f.dryRun || action != "" {
 		began := time.Now()
-		if err := f.runPreview(cmd, spec, lists, func(r *jobReport) error {
-			if observe := r.observe; lists && cliutil.Interactive(cmd) {
-				r.observe = func(k command.KeyResult) { observe(k); shown.add(k) }
+		found, err := f.listChanges(cmd, spec, func(r *jobReport) error {
+			if !f.dryRun {
+				r.observe = func(k command.KeyResult) { shown.add(k) }
 			}
-			err := preview(r)
-			found = r.counts
-			return err
-		}); err != nil || f.dryRun {
-			return false, err
+			return preview(r)
+		})
+		if err != nil {
+			return nil, err
 		}
 		// If all keys are equal, there is nothing to confirm. The job does not run, because it could destroy a later write.
 		allEqual := found.Equal > 0 && found.Unsettled()+found.Skipped == 0
-		if allEqual && lists && overwrites && spec.Kind == command.JobSend && spec.ID == "" && !f.detach {
+		if allEqual && !f.dryRun && spec.Overwrites() && spec.Kind == command.JobSend && spec.ID == "" && !f.detach {
 			done := command.JobProgress{State: command.JobDone, Counts: found, Seconds: time.Since(began).Seconds()}
-			return false, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done})
+			return nil, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done})
 		}
 	}
-	if err = cliutil.Confirm(cmd, !lists, action); err != nil || !lists || !overwrites {
-		return err == nil, err
+	ctx, err := review.Confirm(cmd, plan, action)
+	if err != nil || f.dryRun {
+		return nil, err
 	}
-	late, err := f.lateChanges(cmd, spec, shown, preview)
-	if err != nil || len(late) == 0 {
-		return err == nil, err
+	if action != "" && spec.Overwrites() {
+		if late, err := f.lateChanges(cmd, spec, shown, preview); err != nil {
+			return nil, err
+		} else if len(late) > 0 {
+			return nil, problem.New("run the command again", "nothing was changed, because the preview is out of date for %s", cliutil.Some(late, cliutil.NamesShown))
+		}
 	}
-	cliutil.Warner(cmd)("the plan has changed since the preview, for " + cliutil.Some(late, cliutil.NamesShown))
-	return f.confirm(cmd, spec, preview)
+	return ctx, nil
 }
 
 // destroyedKeys is the set of the targets' key versions that a preview replaces or deletes, each with the kind of change.
@@ -135,7 +116,7 @@ func (d destroyedKeys) add(k command.KeyResult) bool {
 // lateChanges repeats the preview after a prompt, which may have waited for long. It returns the keys that the job
 // would now destroy in another way than was shown.
 func (f *jobFlags) lateChanges(cmd *cobra.Command, spec *command.JobSpec, shown destroyedKeys, preview func(*jobReport) error) (late []string, err error) {
-	comparison := previewOf(spec)
+	comparison := remotecopy.PreviewOf(spec)
 	r := newJobReport(cmd, &f.conn, &comparison, false)
 	r.out, r.heading, r.observe = bufio.NewWriter(io.Discard), "preview", func(k command.KeyResult) {
 		if shown.add(k) {
@@ -148,67 +129,28 @@ func (f *jobFlags) lateChanges(cmd *cobra.Command, spec *command.JobSpec, shown 
 	return late, nil
 }
 
-// runPreview checks the changes of a job, and prints them if lists is set.
-func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists bool, preview func(*jobReport) error) error {
-	comparison, tally := previewOf(spec), make(pruneTally, len(spec.To))
+// hasEarlierName reports whether cmd was called by a superseded name, such as "send" for "copy send".
+func hasEarlierName(cmd *cobra.Command) bool {
+	return cmd.CommandPath() != cmd.Root().Name()+" "+cliutil.CurrentName(cmd)
+}
+
+// listChanges prints the changes that a job would make, and returns their totals.
+func (f *jobFlags) listChanges(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (command.JobCounts, error) {
+	comparison := remotecopy.PreviewOf(spec)
 	r := newJobReport(cmd, &f.conn, &comparison, false)
-	var lost guard.LostAttributes
-	r.observe = func(k command.KeyResult) {
-		tally.add(k)
-		if k.From == nil && k.To != nil {
-			f.gaps.AddDelete(spec.To[k.Target].Prefix, k.Key)
-		}
-		lost.AddPreviewed(spec, k)
-	}
-	if r.heading = "preview"; !lists {
-		r.out = bufio.NewWriter(io.Discard)
-	} else if !f.dryRun { // standard output is for the results of the job itself
+	if r.heading = "preview"; !f.dryRun { // standard output is for the results of the job itself
 		r.out, r.json = bufio.NewWriter(cmd.ErrOrStderr()), false
 	}
-	err := preview(r)
-	if !lists && mayTakeOver(spec, err) {
-		comparison.Mode = "" // A plain comparison finds the same keys, and accepts a mirrored target.
-		err = preview(r)
-	}
-	switch {
+	switch err := preview(r); {
 	case err == nil, err == cliutil.ErrNo:
-		if err := f.gaps.Check(cmd); err != nil {
-			return err
-		}
-		if err := f.file.guard(cmd, spec, tally); err != nil {
-			return err
-		}
-		if f.checksSessions(cmd, spec) {
-			if err := r.sessions.guard(cmd); err != nil {
-				return err
-			}
-		}
-		if err := f.guardMostDeleted(cmd, spec, tally, r.counts.Equal, preview); err != nil {
-			return err
-		}
-		if err := f.checkMirroredSource(cmd, spec, tally, r.counts.Equal); err != nil {
-			return err
-		}
-		if err := f.checkFirstAfterRecovery(cmd, spec, tally, r.counts.Equal); err != nil {
-			return err
-		}
-		return lost.Check(cmd, "force", "leave them out with --except")
-	case !lists && destructiveAction(spec) != "" && spec.Mode != command.ModeMove && predatesPreviews(err, &comparison):
-		return cliutil.Guard(cmd, "force", "the node is too old to check which keys the job overwrites or deletes", "list the differences with holdfast copy compare")
 	case !predatesPreviews(err, &comparison):
-		return err
+		return r.counts, err
 	case f.dryRun:
-		return problem.New("upgrade the cluster, or list the differences with holdfast copy compare", "--dry-run needs a newer node: this one is too old to preview a job")
+		return r.counts, problem.New("upgrade the cluster, or list the differences with holdfast copy compare", "--dry-run needs a newer node: this one is too old to preview a job")
 	default:
 		r.notice("the node is too old to preview the changes; holdfast copy compare lists the differences")
 	}
-	return nil
-}
-
-// mayTakeOver reports whether a job may be valid although its preview has failed with err, because
-// it takes over the target of an earlier mirror with its ID.
-func mayTakeOver(spec *command.JobSpec, err error) bool {
-	return spec.Kind == command.JobMirror && spec.ID != "" && errors.Is(err, command.ErrMirrored)
+	return r.counts, nil
 }
 
 // predatesPreviews reports whether err comes from a node that does not support previews. Such a

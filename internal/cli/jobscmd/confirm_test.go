@@ -16,12 +16,8 @@ import (
 func newJobStub(t *testing.T, differences []command.KeyResult) *clitest.StubNode {
 	started, listed := 0, false
 	return clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if strings.Contains(r.URL.Path, "/acl/") {
-			http.Error(w, "ACL support disabled", http.StatusUnauthorized)
-			return true
-		}
-		if strings.HasPrefix(r.URL.Path, "/v1/journaled/") {
-			return json.NewEncoder(w).Encode(true) == nil
+		if r.URL.Path == "/v1/plan/jobs" {
+			return json.NewEncoder(w).Encode(command.Plan{}) == nil
 		}
 		switch r.Method {
 		case http.MethodDelete:
@@ -66,7 +62,10 @@ func TestImportOnce_FailsIfTheFinalComparisonBreaksTheModesPromise(t *testing.T)
 
 func TestDryRun_SaysThatTheNodeIsTooOld(t *testing.T) {
 	for _, message := range []string{"only a send has a mode, a list of keys, or revisions", "a job has one target, a send up to 16"} {
-		clitest.NewStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+		clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+			if r.URL.Path == "/v1/plan/jobs" {
+				return json.NewEncoder(w).Encode(command.Plan{}) == nil
+			}
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusBadRequest)
 			return json.NewEncoder(w).Encode(map[string]string{"Error": command.ErrInvalidJob.Code, "Message": message}) == nil
@@ -79,7 +78,7 @@ func TestShowPreview_LetsTheQuestionFollowAtAnOldNode(t *testing.T) {
 	var said strings.Builder
 	cmd := NewSendCommand()
 	cmd.SetErr(&said)
-	err := new(jobFlags).runPreview(cmd, &command.JobSpec{}, true, func(*jobReport) error {
+	_, err := new(jobFlags).listChanges(cmd, &command.JobSpec{}, func(*jobReport) error {
 		return command.ErrInvalidJob.Because(command.ReasonModeWithoutSend)
 	})
 	if err != nil || !strings.Contains(said.String(), "too old to preview") {

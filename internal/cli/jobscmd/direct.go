@@ -5,10 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -41,12 +39,9 @@ type directTask struct {
 	network remotecopy.Network
 	stale   bool
 	notes   []string
-	export  kvexport.Extent // set if the task reads an export file
-	// mirrored is as in snapfile.Info, if the task reads a snapshot file.
-	mirrored command.MirroredScopes
-	// source is the endpoint that the task copies from. If that is a file, fileKeys is set.
-	source   command.Endpoint
-	fileKeys guard.KeyLister
+	// source is the endpoint that the task copies from. If that is a file, file is set.
+	source command.Endpoint
+	file   *remotecopy.File
 	// probes has a function for each store, which reports whether an excluded prefix may match keys there.
 	probes  []func(except string) bool
 	began   time.Time
@@ -106,47 +101,61 @@ func (d *directTask) openScope(e command.Endpoint, scope command.Scope, under st
 
 // run performs the task, after asking for confirmation if it needs any.
 func (d *directTask) run(ctx context.Context) error {
-	from, to, err := d.Check(ctx) // no retries yet, so a wrong address fails at once
-	if err != nil {
-		return err
-	}
-	if err := d.checkOrigin(from, to); err != nil {
-		return err
-	}
-	clusters := remotecopy.Identify(from, to...).Clusters()
-	if err := d.checkDenyRules(clusters); err != nil {
+	if _, _, err := d.Check(ctx); err != nil { // no retries yet, so a wrong address fails at once
 		return err
 	}
 	d.UseRetry(d.retryRemote)
-	d.flags.gaps = d.fileGaps(to)
-	if d.Spec.Kind == command.JobSend {
-		if err := guard.CheckMirroredSessions(d.report.cmd, d.mirrored, command.Scope{Prefix: d.source.Prefix, Except: d.Spec.Except}); err != nil {
-			return err
-		}
-	}
 	unmatched := slices.Clone(d.Spec.Except)
 	for _, matches := range d.probes {
 		unmatched = slices.DeleteFunc(unmatched, matches)
 	}
-	if err := guardUnmatched(d.report.cmd, &d.Spec, unmatched); err != nil {
+	if err := checkUnmatched(d.report.cmd, &d.Spec, unmatched); err != nil {
 		return err
 	}
-	if err := checkJobSlashes(d.report.cmd, nil, &d.Spec); err != nil {
+	plan, err := d.effects(ctx)
+	if err != nil {
 		return err
 	}
-	if err := d.checkEarlierJobs(clusters); err != nil {
-		return err
-	}
-	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {
+	confirmed, err := d.flags.confirm(d.report.cmd, &d.Spec, plan, func(r *jobReport) error {
 		r.sides = d.report.sides
 		preview := remotecopy.Task{Spec: *r.spec, From: d.From, To: d.To, Counter: &remotecopy.Counter{Each: func(k command.KeyResult) { _ = r.result(k) }}}
 		return d.perform(ctx, &preview, r)
 	})
-	if !proceed {
+	if confirmed == nil {
 		return err
 	}
-	defer d.remember(ctx)
 	return d.perform(ctx, &d.Task, d.report)
+}
+
+// effects returns the plan of the task.
+func (d *directTask) effects(ctx context.Context) (plan command.Plan, err error) {
+	if d.Spec.Kind == command.JobCompare {
+		return plan, nil
+	}
+	open := sync.OnceValues(d.flags.conn.Open)
+	planKeys := func(ctx context.Context, change command.BulkChange) (command.Plan, error) {
+		c, err := open()
+		if err != nil {
+			return command.Plan{}, err
+		}
+		return c.PlanKeys(ctx, change)
+	}
+	task := d.Task
+	task.Spec.From = d.source
+	if err := task.Effects(ctx, &plan, planKeys, d.file); err != nil || len(plan.Effects) == 0 {
+		return plan, err
+	}
+	stores := slices.Clone(d.Spec.To)
+	if d.file == nil {
+		stores = append(stores, d.source)
+	}
+	if i := slices.IndexFunc(stores, command.Endpoint.Local); i >= 0 { // The plan of an empty change says whether the cluster enforces safeguards.
+		empty, err := planKeys(ctx, command.BulkChange{Prefix: stores[i].Prefix})
+		if plan.Merge(empty); err != nil {
+			plan.Unchecked = err.Error()
+		}
+	}
+	return plan, nil
 }
 
 // perform runs a task, and prints its summary.
@@ -219,20 +228,25 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 		return found
 	})
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
-	d.fileKeys = keyfile.Lister(f, names)
 	var partial *keyfile.PartialError
-	extent := kvexport.Extent{Path: path, Prefix: prefix}
-	spool, err := remotecopy.NewSpool("", func(add func(remotecopy.Item) error) (err error) {
+	spool, err := remotecopy.NewSpool("", func(add func(remotecopy.Item) error) error {
+		var first, last string
 		about, err := keyfile.ReadKeys(f, names, func(it remotecopy.Item) error {
-			extent.Add(it.Key)
-			d.flags.unknownSessions = d.flags.unknownSessions || it.MaybeEphemeral
+			key := prefix + it.Key
+			first, last = min(cmp.Or(first, key), key), max(last, key)
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
-		d.notes, d.flags.file.Record, d.mirrored = about.LeftBehind, about.Record, about.Mirrored
-		if extent.Truncated = errors.Is(err, kvexport.ErrTruncated); extent.Truncated {
-			d.flags.file.Record = origin.OfExport(f)
-			d.flags.file.Partial = true
-			return nil
+		stated, truncated := about.Record, errors.Is(err, kvexport.ErrTruncated)
+		if truncated {
+			stated, err = origin.OfExport(f), nil
+		}
+		d.notes, d.file = about.LeftBehind, &remotecopy.File{
+			Cluster: stated.Cluster, ACLMode: stated.Mode, Root: stated.Root, Partial: stated.Partial, Truncated: truncated, Mirrored: about.Mirrored,
+		}
+		if len(stated.Parts) > 1 {
+			d.file.Prefixes = stated.Parts
+		} else if strings.HasPrefix(first, stated.Prefix) && strings.HasPrefix(last, stated.Prefix) { // otherwise the file was edited
+			d.file.Prefixes = []string{stated.Prefix}
 		}
 		if partial, _ = errors.AsType[*keyfile.PartialError](err); partial != nil {
 			return nil
@@ -243,33 +257,21 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 		return nil, problem.New("specify a Holdfast, Consul or etcd snapshot file, or the output of holdfast kv export", "cannot read file %s: %w", path, err)
 	}
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
-	if !spool.NoFlags && !keyfile.IsGzip(f) {
-		text, _ := cliutil.DecodeText(io.NewSectionReader(f, 0, math.MaxInt64))
-		isArray, _ := kvexport.BeginsArray(text)
-		extent.Unterminated = !isArray
-		d.export = extent
-	}
-	return spool, d.checkPartialFile(cmd, &extent, partial)
+	return spool, d.checkPartialFile(cmd, path, partial)
 }
 
-// checkPartialFile reports a file that is known to lack keys. fileGaps checks the deletes that follow from that.
-func (d *directTask) checkPartialFile(cmd *cobra.Command, e *kvexport.Extent, partial *keyfile.PartialError) error {
-	warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent()
-	if covered := e.Recorded(d.flags.file.Record.Prefix); covered != "" && e.Prefix != "" && !repairs {
-		partial = &keyfile.PartialError{Prefix: e.Prefix + covered}
-	}
-	switch {
-	case e.Truncated && d.Spec.Kind != command.JobCompare:
-		return cliutil.Guard(cmd, "force", e.Path+": "+kvexport.ErrTruncated.Error(), "use the complete export")
-	case e.Truncated:
-		warn(e.Path + ": " + kvexport.ErrTruncated.Error())
-	case d.flags.file.Partial && !repairs:
-		warn(e.Path + " is a partial export, and says nothing about the keys that it lacks")
+// checkPartialFile reports a file that is known to lack keys, unless the task's effects do.
+func (d *directTask) checkPartialFile(cmd *cobra.Command, path string, partial *keyfile.PartialError) error {
+	switch warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent(); {
+	case d.file.Truncated && d.Spec.Kind == command.JobCompare:
+		warn(path + ": " + kvexport.ErrTruncated.Error())
+	case d.file.Partial && !repairs:
+		warn(path + " is a partial export, and says nothing about the keys that it lacks")
 	case partial == nil:
 	case repairs:
-		return problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.Prefix), "%s %w, so a repair would delete all others", e.Path, partial)
+		return problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.Prefix), "%s %w, so a repair would delete all others", path, partial)
 	default:
-		warn(fmt.Sprintf("%s %v, and says nothing about the others", e.Path, partial))
+		warn(fmt.Sprintf("%s %v, and says nothing about the others", path, partial))
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package jobscmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 )
 
 // NewJobsCommand returns the command "holdfast copy jobs".
@@ -117,15 +118,29 @@ func showJob(j *namedJob) error {
 func newJobsSwitch() *cobra.Command {
 	var yes bool
 	cmd := jobCommand("switch", "Finish a mirror once in sync, and make its target writable", func(j *namedJob) error { return switchJob(j, yes) })
-	cmd.Flags().BoolVar(&yes, "yes", false, "switch even if keys lose their lock or TTL, or are deleted with their session; needed on a terminal and in strict mode")
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	review.AddFlags(cmd, review.Released{"yes": {command.EffectBreakLock, command.EffectLifetime}})
 	return cmd
 }
 
-func switchJob(j *namedJob, yes bool) (err error) {
+func switchJob(j *namedJob, yes bool) error {
+	plan, err := client.DryRun(j.cmd.Context(), func(ctx context.Context) error {
+		_, err := j.c.SwitchJob(ctx, j.ID)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	ctx, err := review.Confirm(j.cmd, plan, "")
+	if err != nil {
+		return err
+	}
+	// A strict switchover also fails for a lock that is taken while it waits, unless such effects are accepted.
 	if cliutil.Strict() || cliutil.MustConfirm(j.cmd, yes) {
-		_, err = j.c.SwitchJobStrictly(j.cmd.Context(), j.ID, yes)
+		accepted := yes || len(review.Allowed(j.cmd)) > 0 || len(plan.Effects) > 0 && cliutil.Attended(j.cmd)
+		_, err = j.c.SwitchJobStrictly(ctx, j.ID, accepted)
 	} else {
-		_, err = j.c.SwitchJob(j.cmd.Context(), j.ID)
+		_, err = j.c.SwitchJob(ctx, j.ID)
 	}
 	if err != nil {
 		return err
@@ -148,9 +163,6 @@ func newJobsResume() *cobra.Command {
 		if err := side.rejectUnused(j.cmd, append([]command.Endpoint{j.From}, j.To...)...); err != nil {
 			return err
 		}
-		if err := j.checkRerun(); err != nil {
-			return err
-		}
 		renewed := make([]command.JobRenewal, max(1, len(side.token), len(side.tokenFile), len(side.certificate), len(side.key), len(side.ca), len(side.serverName)))
 		for i := range renewed {
 			var e command.Endpoint
@@ -171,22 +183,8 @@ give it new credentials or CA certificates for the other store.`
 	cmd.PreRunE = dropEmptyJobFlags
 	side.add(cmd, "remote")
 	cmd.Flags().StringVar(&ownerCA, "owner-ca-file", "", "`file` with the owner's new CA certificates, for a mirror that forwards writes")
-	cmd.Flags().Bool("force", false, "confirm a new run of a job that overwrites or deletes keys")
+	cliutil.IgnoreFlags(cmd, "force")
 	return cmd
-}
-
-// checkRerun requires --force to restart a destructive send. Its stores may have changed since it was
-// previewed, and a new preview would need its credentials.
-func (j *namedJob) checkRerun() error {
-	action, state := destructiveAction(&j.JobSpec), "has stopped"
-	if action == "" || j.Kind != command.JobSend || !j.State.Over() && j.State != command.JobPaused {
-		return nil
-	}
-	if j.State == command.JobDone {
-		state = "has finished"
-	}
-	hazard := fmt.Sprintf("job %s %s, and a new run will %s, including those written since", j.ID, state, action)
-	return cliutil.Guard(j.cmd, "force", hazard, "end the job and repeat the original command, which checks the changes first")
 }
 
 func newJobsEnd() *cobra.Command {
@@ -195,20 +193,17 @@ func newJobsEnd() *cobra.Command {
 		active := j.Kind == command.JobMirror && j.State != command.JobDone
 		if active && !force {
 			unfinished := j.State != command.JobFollowing && (j.Lag == nil || j.Lag.Revision == 0) // A paused job reports no lag.
-			if err := guardRelease(j.cmd, j.To[0].Prefix, j.SourceGuarantees, unfinished || j.Problem != ""); err != nil {
-				return err
-			}
+			warnOfRelease(j.cmd, j.To[0].Prefix, j.SourceGuarantees, unfinished || j.Problem != "")
 		}
+		var action string
 		if active && cliutil.MustConfirm(j.cmd, yes) {
 			effect := "make %v writable in its current state"
 			if force {
 				effect = "leave %v read-only"
 			}
-			if err := cliutil.Confirm(j.cmd, false, cliutil.Printable(fmt.Sprintf("end mirror %s and "+effect, j.ID, j.To[0]))); err != nil {
-				return err
-			}
+			action = cliutil.Printable(fmt.Sprintf("end mirror %s and "+effect, j.ID, j.To[0]))
 		}
-		if err := j.end(active && !force, force); err != nil {
+		if err := review.Run(j.cmd, action, func(ctx context.Context) error { return j.end(ctx, active && !force, force) }); err != nil {
 			return err
 		}
 		return j.conn.Line(j.cmd, struct{ OK bool }{true}, "deleted job %s", j.ID)
@@ -216,18 +211,18 @@ func newJobsEnd() *cobra.Command {
 	cmd.Long = `Stop and delete a job. The target of a mirror becomes writable in its current
 state, even if it is behind. To wait until it is in sync, use "holdfast copy jobs
 switch" instead.`
-	cmd.Flags().Bool(guard.AllowPermanent, false, guard.AllowPermanentHelp)
+	review.AddFlags(cmd, review.Released{allowPermanent: {command.EffectLifetime}})
 	cmd.Flags().BoolVar(&force, "force", false, "end a mirror without contacting its target, which stays read-only")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return cmd
 }
 
 // end deletes the job. releases is true if that makes the target of a mirror writable.
-func (j *namedJob) end(releases, force bool) (err error) {
+func (j *namedJob) end(ctx context.Context, releases, force bool) (err error) {
 	if releases && cliutil.Strict() {
-		err = j.c.EndJobStrictly(j.cmd.Context(), j.ID)
+		err = j.c.EndJobStrictly(ctx, j.ID)
 	} else {
-		err = j.c.EndJob(j.cmd.Context(), j.ID, force)
+		err = j.c.EndJob(ctx, j.ID, force)
 	}
 	if err == nil && releases && j.To[0].System == "" {
 		noteReleasedLocks(j.cmd, j.LockPause, cmp.Or(j.Lag, &command.MirrorLag{}).Revision)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -190,7 +189,7 @@ func newMigrateTo(use string, parse func(args []string) (to []string, prefix str
 // a mirror, jobs switch does the second comparison.
 func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	if !f.once {
-		if err := rejectGiven(cmd, "without --once", guard.AllowPermanent); err != nil {
+		if err := rejectGiven(cmd, "without --once", allowPermanent); err != nil {
 			return err
 		}
 		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {

@@ -2,6 +2,7 @@ package jobscmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -143,17 +144,23 @@ fails and writes nothing more.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().Bool(guard.AllowPermanent, false, guard.AllowPermanentHelp)
+	review.AddFlags(cmd, review.Released{allowPermanent: {command.EffectLifetime}})
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		m, err := confirmRelease(cmd, c, args[0], cliutil.MustConfirm(cmd, yes))
-		if err != nil {
-			return err
+		var m command.MirrorStatus
+		mirrors, _ := c.Mirrors(cmd.Context()) // The release reports any error.
+		if i := slices.IndexFunc(mirrors, func(m command.MirrorStatus) bool { return m.ID == args[0] }); i >= 0 {
+			m = mirrors[i]
+			warnOfRelease(cmd, m.Prefix, m.SourceGuarantees, m.Revision == 0 || m.Incomplete)
+		}
+		var action string
+		if cliutil.MustConfirm(cmd, yes) {
+			action = cliutil.Printable(fmt.Sprintf("stop the mirror from %v permanently and make %q writable in its current state", m.Owner, m.Prefix))
 		}
 		release := c.ReleaseMirror
 		if cliutil.Strict() {
 			release = c.ReleaseMirrorStrictly
 		}
-		if err := release(cmd.Context(), args[0]); err != nil {
+		if err := review.Run(cmd, action, func(ctx context.Context) error { return release(ctx, args[0]) }); err != nil {
 			return err
 		}
 		noteReleasedLocks(cmd, m.LockPause, m.Revision)
@@ -161,19 +168,14 @@ fails and writes nothing more.`,
 	})
 }
 
-// guardRelease objects to the guarantees that a mirror's target loses if it becomes writable without a switchover.
-func guardRelease(cmd *cobra.Command, prefix string, source command.SourceGuarantees, unfinished bool) error {
+// warnOfRelease names the guarantees that a mirror's target loses if it becomes writable without a switchover.
+func warnOfRelease(cmd *cobra.Command, prefix string, source command.SourceGuarantees, unfinished bool) {
 	if unfinished {
 		cliutil.Warner(cmd)(fmt.Sprintf("the mirror is not known to be in sync, so keys under %q may be missing at the target; holdfast copy jobs switch waits for all keys", prefix))
 	}
 	if source.Journaled {
 		cliutil.Warner(cmd)(fmt.Sprintf("writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there", prefix))
 	}
-	if !source.Ephemeral {
-		return nil
-	}
-	hazard := fmt.Sprintf("the mirror has copied keys that may end with their session or lease, and any that remain under %q become permanent", prefix)
-	return cliutil.Guard(cmd, guard.AllowPermanent, hazard, "use holdfast copy jobs switch if the source still runs")
 }
 
 // noteReleasedLocks describes the pause that follows the release of a mirror. Its length is 0 if none is known.
@@ -184,24 +186,10 @@ func noteReleasedLocks(cmd *cobra.Command, pause time.Duration, revision uint64)
 	}
 	switch w := cmd.ErrOrStderr(); {
 	case pause > 0 && cliutil.Strict():
-		fmt.Fprintln(w, "note: for the mirror's keys at the target,", guard.LocksStayPaused)
+		fmt.Fprintln(w, "note: for the mirror's keys at the target, locks stay paused until you run holdfast operator lock-pause end there; first stop all holders at the source")
 	case pause > 0:
 		fmt.Fprintf(w, "note: locks on the mirror's keys are paused for %v; by then, stop any holder that can still reach the source\n", pause)
 	case cliutil.Strict():
 		fmt.Fprintln(w, "note: the mirror has reported no locks; stop any holders at the source, and run holdfast doctor at the target to see whether locks are paused")
 	}
-}
-
-// confirmRelease calls guardRelease, and asks for confirmation if ask is set. It returns the mirror's status, if that is known.
-func confirmRelease(cmd *cobra.Command, c *client.Client, id string, ask bool) (m command.MirrorStatus, err error) {
-	mirrors, err := c.Mirrors(cmd.Context())
-	if i := slices.IndexFunc(mirrors, func(m command.MirrorStatus) bool { return m.ID == id }); i >= 0 {
-		m = mirrors[i]
-	} else if ask || cliutil.Strict() {
-		return m, cmp.Or[error](err, command.ErrJobNotFound.With("%q", id))
-	}
-	if err := guardRelease(cmd, m.Prefix, m.SourceGuarantees, m.ID != "" && (m.Revision == 0 || m.Incomplete)); err != nil {
-		return m, err
-	}
-	return m, cliutil.Confirm(cmd, !ask, cliutil.Printable(fmt.Sprintf("stop the mirror from %v permanently and make %q writable in its current state", m.Owner, m.Prefix)))
 }

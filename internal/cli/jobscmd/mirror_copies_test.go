@@ -33,7 +33,7 @@ func TestRepair_ChecksWhatAMirrorCovers(t *testing.T) {
 	} {
 		clitest.Succeed(t, strings.Fields(line)...)
 	}
-	for _, prefix := range []string{"n/", "k/", "p/", "c/"} {
+	for _, prefix := range []string{"n/", "k/", "p/"} {
 		clitest.WantLine(t, "compare http://"+b+" here --repair a-to-b --yes --prefix "+prefix, 1, "mirror")
 	}
 	send := "send --yes --http-addr " + b + " --to http://" + strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")

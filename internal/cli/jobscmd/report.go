@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -163,7 +162,7 @@ func (r *jobReport) summary(job command.Job) error {
 		r.sessions.warn(r.cmd, r.spec.Kind)
 	}
 	if job.State == command.JobDone && job.Counts == (command.JobCounts{WireBytes: job.Counts.WireBytes}) && r.spec.FirstRevision == 0 && (r.heading == "" || cliutil.AllSet(r.cmd, "dry-run")) {
-		guard.WarnOfEmptySource(r.cmd, r.spec.From.Prefix)
+		warnOfEmptySource(r.cmd, r.spec.From.Prefix)
 	}
 	switch {
 	case err != nil:
@@ -182,10 +181,8 @@ func (r *jobReport) summary(job command.Job) error {
 // also stops when the callback returns true.
 func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) bool) error {
 	var problem, run string
-	var missed bool
 	f := client.Follow{
 		Missed: func(why error) {
-			missed = true
 			r.notice("not all keys are listed: %v", why)
 		},
 		Until: func(job command.Job) bool {
@@ -208,9 +205,6 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 	job, err := c.FollowJob(r.cmd.Context(), id, f)
 	if r.cmd.Context().Err() != nil && !r.temporary {
 		r.notice("the job is still running: watch it with holdfast copy jobs follow %[1]s, or stop it with holdfast copy jobs end %[1]s", id)
-	}
-	if err == nil && missed && r.observe != nil && job.State == command.JobDone {
-		err = cliutil.Guard(r.cmd, "force", "the preview is incomplete, so the changes cannot be checked for mistakes", "run the command again, for a narrower prefix if there are millions of changes")
 	}
 	if err != nil {
 		return cmp.Or(r.out.Flush(), err)

@@ -3,6 +3,7 @@ package jobscmd
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -10,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -26,15 +27,6 @@ type jobFlags struct {
 	rate          cliutil.ByteSize
 	detach, quiet bool
 	yes, dryRun   bool
-	force         bool
-	file          fileSource
-	gaps          guard.SourceGaps
-	followsMirror bool // the last job between the same stores, in either direction, was a mirror or is unknown
-	unconfirmed   unconfirmedChanges
-	// unknownSessions is set if the source is a file with keys that may end with their session.
-	unknownSessions bool
-	// compared is the source of holdfast copy compare, whose spec has no source address.
-	compared *command.Endpoint
 }
 
 func (f *jobFlags) add(cmd *cobra.Command) {
@@ -50,20 +42,18 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	cmd.PreRunE = dropEmptyJobFlags
 	cmd.Flags().BoolVar(&f.yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, without changing them")
-	cmd.Flags().Bool("all", false, guard.AllKeysHelp)
-	origin.AddFlags(cmd)
-	cmd.Flags().BoolVar(&f.spec.AllowEmpty, "allow-empty", false, "allow deleting all of the target's keys under a prefix that is empty at the source, or a target such as env//")
+	cmd.Flags().Bool("all", false, "confirm an empty prefix, which selects all keys")
+	cmd.Flags().BoolVar(&f.spec.AllowEmpty, "allow-empty", false, "allow deleting all of the target's keys under a prefix that is empty at the source")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "key `prefix` to exclude (repeatable)")
 	cmd.Flags().Bool("allow-unmatched", false, "accept an --except prefix that matches no key")
-	cmd.Flags().BoolVar(&f.force, "force", false, "confirm overwriting TTLs or locked keys, deleting most of the target's keys, or deleting those that a partial or truncated export may lack")
 	cmd.Flags().Var(&f.rate, "rate", "bandwidth limit in bytes per second, such as 10MiB (0 means no limit)")
 	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "list only the keys that need attention")
+	review.AddFlags(cmd, releasedJobFlags)
 }
 
 func (f *jobFlags) addMode(cmd *cobra.Command) {
 	cmd.Flags().StringVar((*string)(&f.spec.Mode), "mode", "", "copy mode: keep (the default), overwrite, repair or move")
-	cmd.Flags().Bool("allow-narrower", false, guard.MovedAwayHelp)
-	cmd.Flags().BoolVar(&f.spec.AllowPermanent, guard.AllowPermanent, false, guard.AllowPermanentHelp)
+	cmd.Flags().BoolVar(&f.spec.AllowPermanent, allowPermanent, false, allowPermanentHelp)
 }
 
 func (f *jobFlags) addReplace(cmd *cobra.Command) {
@@ -92,40 +82,26 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if err := checkJobSlashes(cmd, c, &f.spec); err != nil {
-		return err
-	}
 	if err := checkExcepts(cmd, c, &f.spec); err != nil {
 		return err
 	}
-	if f.spec.From.Local() {
-		guard.WarnOfUnfinishedSource(cmd, c, f.spec.From.Prefix)
-	}
-	settled, clusters, err := checkJobExposure(cmd, c, &f.spec)
+	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
+		_, err := c.StartJob(ctx, f.spec)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	if err := checkJobDenyRules(cmd, c, f.localized(f.spec, clusters), guard.CopiedKeys(c, f.spec.From.Prefix, true), true); err != nil {
+	ctx, err := f.confirm(cmd, &f.spec, plan, func(r *jobReport) error { return runComparison(c, r) })
+	if ctx == nil {
 		return err
 	}
-	if err := f.checkEarlierJobs(cmd, c, command.Job{JobSpec: f.spec, Clusters: clusters}); err != nil {
-		return err
-	}
-	if proceed, err := f.confirm(cmd, &f.spec, func(r *jobReport) error { return runComparison(c, r) }); !proceed {
-		return err
-	}
-	job, err := c.StartJob(cmd.Context(), f.spec)
+	job, err := c.StartJob(ctx, f.spec)
 	if err != nil {
 		return err
 	}
 	if job.Unvalidated {
 		cliutil.Warner(cmd)("the target has a schema, but the mirror's keys are not validated; set the schema at the source")
-	}
-	if !settled {
-		_ = guard.CheckUnjournaled(cmd, job.Unjournaled...) // the job has started, so this only warns
-		if hazard := jobExposure(&f.spec, modesOfJob(cmd, c, &f.spec, job.ACLModes)); hazard != "" && !cliutil.AllSet(cmd, "allow-wider") {
-			cliutil.Warner(cmd)(hazard + "; " + exposureAdvice)
-		}
 	}
 	if f.detach {
 		if job.Kind == command.JobSend && job.From.System != "" && !job.AllowPermanent {
@@ -137,7 +113,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
 	if job.Kind == command.JobMirror && (err == nil || err == cliutil.ErrNo) {
 		if r.counts == (command.JobCounts{WireBytes: r.counts.WireBytes}) {
-			guard.WarnOfEmptySource(cmd, job.From.Prefix)
+			warnOfEmptySource(cmd, job.From.Prefix)
 		}
 		r.notice("job %[1]s keeps replicating changes; to finish it with both sides equal, run holdfast copy jobs switch %[1]s", job.ID)
 	}
