@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	nethttp "net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,7 +34,9 @@ type Backups interface {
 	ForgetCoverage(ctx context.Context, name string) error
 
 	FindInHistory(revision uint64, at time.Time) (command.Found, error)
-	PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past
+	SnapshotEffects(ctx context.Context, snapshotFile io.Reader, mode command.ACLMode) (command.Plan, error)
+	Spool(upload io.Reader) (file *io.SectionReader, release func(), err error)
+	PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, prefix string, mode command.ACLMode, review func(effects command.Plan, ancestor bool) error, plan *command.UndoPlan) undo.Past
 }
 
 // journalPosition parses the after parameter.
@@ -148,11 +152,36 @@ func (s *Server) removeJournal(x *exchange, name, setting string) error {
 	if err := x.checkNotRequired(name); err != nil {
 		return err
 	}
+	if err := x.review(func(p *command.Plan) error { return x.removalEffects(p, name) }); err != nil {
+		return err
+	}
 	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
 		return err
 	}
 	x.logAction("removing a journal; its files are kept", "journal", name)
 	return x.putSetting(setting, nil, revision)
+}
+
+// removalEffects finds the effects of stopping the backup, or of forgetting a journal that is still written.
+func (x *exchange) removalEffects(p *command.Plan, name string) error {
+	if name == command.BackupJournal {
+		_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+			value, _, err := v.Setting(command.SettingBackup)
+			if len(value) > 0 {
+				p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: "later changes are not backed up"})
+			}
+			return err
+		})
+		return err
+	}
+	journals, err := x.s.cfg.Backups.Journals(x.r.Context())
+	if err != nil {
+		p.Unchecked = err.Error()
+	}
+	if slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == "level" }) {
+		p.Note(command.EffectWeakenBackup, "the cluster stops tracking a journal that is in sync", name)
+	}
+	return nil
 }
 
 // putSetting writes a setting and responds with true. revision is the result of checkSettingCAS.
@@ -196,7 +225,12 @@ func (s *Server) putBackup(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	if err := s.cfg.Backups.CheckSettings(x.r.Context(), &settings); err != nil {
+	var accepted command.EffectKinds
+	if settings.Override {
+		accepted = accepted.With(command.EffectWeakenBackup)
+	}
+	overridden, err := x.checkBackupSettings(&settings)
+	if err != nil {
 		return badRequest("invalid backup settings: " + err.Error()).advise("see holdfast backup set --help for the settings")
 	}
 	warnings, err := s.cfg.Backups.ReviewSettings(x.r.Context(), &settings)
@@ -208,12 +242,33 @@ func (s *Server) putBackup(x *exchange) error {
 	case warning != "":
 		x.log().Warn("the backup settings may be a mistake", "because", warning)
 	}
+	if err := x.review(func(p *command.Plan) error {
+		p.Add(overridden...)
+		for _, text := range warnings {
+			p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: text})
+		}
+		return nil
+	}, accepted...); err != nil {
+		return err
+	}
 	if err := s.cfg.Backups.PrepareMove(x.r.Context(), settings.To); err != nil {
 		return err
 	}
 	value, _ := json.Marshal(settings)
 	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
 	return x.putSetting(command.SettingBackup, value, revision)
+}
+
+// checkBackupSettings validates the settings. For a request that knows of effects, a conflict that Override would
+// resolve is a required effect instead of an error.
+func (x *exchange) checkBackupSettings(settings *command.BackupSettings) ([]command.Effect, error) {
+	conflict := x.s.cfg.Backups.CheckSettings(x.r.Context(), settings)
+	if _, asked, _ := x.allowedEffects(); conflict == nil || !asked && x.effects != onlyChecked {
+		return nil, conflict
+	}
+	settings.Override = true
+	reason := cmp.Or(errors.Unwrap(conflict), conflict) // without its remedy
+	return []command.Effect{{Kind: command.EffectWeakenBackup, Summary: reason.Error(), Required: true}}, x.s.cfg.Backups.CheckSettings(x.r.Context(), settings)
 }
 
 func (s *Server) deleteBackup(x *exchange) error {

@@ -43,6 +43,20 @@ func (s *Server) deleteJournalRequirement(x *exchange) error {
 
 // changeJournalRequirement sets the requirement of a prefix, or removes it if r is nil.
 func (x *exchange) changeJournalRequirement(prefix string, r *command.JournalRequirement) error {
+	if err := x.review(func(p *command.Plan) error {
+		_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+			all, _, err := command.ReadJournalRequirements(v)
+			for _, old := range all {
+				if old.Prefix == prefix && (r == nil || !impliesJournals(r.Journaled, old.Journaled)) {
+					p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: fmt.Sprintf("writes under %q no longer wait for %s", prefix, old.Journaled)})
+				}
+			}
+			return err
+		})
+		return err
+	}); err != nil {
+		return err
+	}
 	_, err := x.changeSettings(x.store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		all, revision, err := command.ReadJournalRequirements(v)
 		i, exists := slices.BinarySearchFunc(all, prefix, func(r command.JournalRequirement, prefix string) int { return strings.Compare(r.Prefix, prefix) })
@@ -68,6 +82,14 @@ func (x *exchange) changeJournalRequirement(prefix string, r *command.JournalReq
 	}
 	x.logAction("changed the journals that a prefix requires", "prefix", prefix, "now", cmp.Or(r, &command.JournalRequirement{Journaled: "none"}).Journaled)
 	return x.replyValue(true)
+}
+
+// impliesJournals reports whether every write that satisfies the list of journals next also satisfies old.
+func impliesJournals(next, old string) bool {
+	names, need := command.ParseJournaled(next)
+	oldNames, oldNeed := command.ParseJournaled(old)
+	added := slices.DeleteFunc(names, func(name string) bool { return slices.Contains(oldNames, name) })
+	return need-len(added) >= oldNeed
 }
 
 // checkNotRequired rejects the removal of a journal for which writes wait.

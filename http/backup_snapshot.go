@@ -61,7 +61,7 @@ func (w streamWriter) Write(b []byte) (int, error) {
 func (s *Server) putSnapshot(x *exchange) error {
 	body := &snapshotBody{x: x}
 	before := s.status.Status().Revision
-	revision, err := x.store.Restore(x.r.Context(), body)
+	revision, err := x.restoreReviewed(body)
 	if err == nil {
 		x.noteChange("revision of the whole store", before, revision)
 		x.logAction("restore completed", "revision", revision)
@@ -70,6 +70,42 @@ func (s *Server) putSnapshot(x *exchange) error {
 	}
 	body.discardRest()
 	return err
+}
+
+// restoreReviewed restores a snapshot file. If the request asks for a check, the file is kept on disk meanwhile.
+func (x *exchange) restoreReviewed(file io.Reader) (revision uint64, err error) {
+	release := func() {}
+	defer func() { release() }()
+	if err := x.review(func(p *command.Plan) error {
+		backups, checked := x.s.cfg.Backups, file
+		if backups == nil {
+			p.Unchecked = "this node cannot read snapshot files"
+			return nil
+		}
+		if x.effects != onlyChecked {
+			spooled, done, err := backups.Spool(file)
+			if err != nil {
+				return err
+			}
+			file, checked, release = spooled, io.NewSectionReader(spooled, 0, spooled.Size()), done
+		}
+		found, err := backups.SnapshotEffects(x.r.Context(), checked, x.s.aclMode())
+		p.Merge(x.visibleEffects(found))
+		return err
+	}); err != nil {
+		return 0, err
+	}
+	return x.store.Restore(x.r.Context(), file)
+}
+
+// visibleEffects removes the examples from the effects of a restore, unless the token may read everything.
+func (x *exchange) visibleEffects(p command.Plan) command.Plan {
+	if !x.seesEverything() {
+		for i := range p.Effects {
+			p.Effects[i].Examples = nil
+		}
+	}
+	return p
 }
 
 // snapshotBody reads a large request body. The client may pause for up to BodyTimeout between

@@ -345,7 +345,11 @@ func (s *Server) restorePrefix(x *exchange) error {
 	case u.selects():
 		err = u.fromUpload(x.r.Context(), body)
 	default:
-		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.r.Context(), body, u.req.Prefix, u.req.Apply, &u.plan)
+		var review func(command.Plan, bool) error
+		if u.req.Apply {
+			review = u.review
+		}
+		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.r.Context(), body, u.req.Prefix, s.aclMode(), review, &u.plan)
 		err = u.run(x.r.Context())
 	}
 	body.discardRest()
@@ -418,6 +422,21 @@ func (u *undoRun) guardCompactedPlan() error {
 	return nil
 }
 
+// review checks the effects of an uploaded file and, if the earlier state is an ancestor of the current one, those that history shows.
+func (u *undoRun) review(ofFile command.Plan, ancestor bool) error {
+	return u.x.review(func(p *command.Plan) error {
+		if p.Merge(u.x.visibleEffects(ofFile)); !ancestor {
+			return nil
+		}
+		r := u.req
+		r.To = u.plan.To.Revision
+		if err := undo.Effects(u.x.r.Context(), u.x.store, r, u.oldest, u.plan.MaybeEphemeral, p); err != nil {
+			p.Unchecked = err.Error() // The undo may not need this history.
+		}
+		return nil
+	})
+}
+
 func (u *undoRun) run(ctx context.Context) (err error) {
 	if err := u.guardCompactedPlan(); err != nil {
 		return err
@@ -430,6 +449,11 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 			return command.ScopesReleasedSince(v, u.plan.To.Revision)
 		})
 		u.plan.MaybeEphemeral = released.Within(command.Scope{Prefix: u.x.root() + u.req.Prefix}).Ephemeral
+		if u.req.Apply {
+			if err := u.review(command.Plan{}, true); err != nil {
+				return err
+			}
+		}
 	}
 	schemas, err := u.x.readSchemas(command.ReadStale) // the replica has reached the plan's index
 	if err != nil {

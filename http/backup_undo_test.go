@@ -13,7 +13,7 @@ import (
 // emptySnapshots treats every snapshot file as empty.
 type emptySnapshots struct{ Backups }
 
-func (emptySnapshots) PastOfSnapshot(context.Context, io.Reader, string, bool, *command.UndoPlan) undo.Past {
+func (emptySnapshots) PastOfSnapshot(context.Context, io.Reader, string, command.ACLMode, func(command.Plan, bool) error, *command.UndoPlan) undo.Past {
 	return func(func(command.Change) error) error { return nil }
 }
 

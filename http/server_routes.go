@@ -163,23 +163,23 @@ var routeTable = []route{
 	// Backups. Reading a journal requires acl:write because, like a snapshot file, it contains all
 	// data, including the tokens.
 	{"GET", "/v1/snapshot", (*Server).getSnapshot, ruleACLWrite, options{params: paramsOfConsistency, tolerated: set(paramIndex)}},
-	{"PUT", "/v1/snapshot", (*Server).putSnapshot, ruleACLWrite, options{action: loggedElsewhere}},
+	{"PUT", "/v1/snapshot", (*Server).putSnapshot, ruleACLWrite, options{effects: checkedOnRequest, action: loggedElsewhere}},
 	{"GET", "/v1/journal/changes", (*Server).getJournalChanges, ruleACLWrite, options{params: set(paramAfter), routine: true, needsBackups: true}},
 	{"GET", "/v1/journal/base", (*Server).getJournalBase, ruleACLWrite, options{params: set(paramRev, paramAfter), needsBackups: true}},
 	{"GET", "/v1/journals", (*Server).getJournals, ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true, needsBackups: true}},
 	{"PUT", "/v1/journal/state/*name", (*Server).ackJournal, ruleACLWrite, options{routine: true, needsBackups: true}},
-	{"DELETE", "/v1/journal/state/*name", (*Server).forgetJournal, ruleOperatorWrite, options{needsBackups: true, action: loggedElsewhere}},
+	{"DELETE", "/v1/journal/state/*name", (*Server).forgetJournal, ruleOperatorWrite, options{effects: alwaysChecked, needsBackups: true, action: loggedElsewhere}},
 	{"GET", "/v1/backup", (*Server).getBackup, ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true, needsBackups: true}},
-	{"PUT", "/v1/backup", (*Server).putBackup, ruleACLWrite, options{params: set(paramStrict, paramCAS), idempotent: true, needsBackups: true, action: loggedElsewhere}},
-	{"DELETE", "/v1/backup", (*Server).deleteBackup, ruleACLWrite, options{params: set(paramCAS), idempotent: true, needsBackups: true, action: loggedElsewhere}},
-	{"PUT", "/v1/backup/required/*prefix", (*Server).putJournalRequirement, ruleACLWrite, options{params: set(paramCAS), needsBackups: true, action: loggedElsewhere}},
-	{"DELETE", "/v1/backup/required/*prefix", (*Server).deleteJournalRequirement, ruleACLWrite, options{needsBackups: true, action: loggedElsewhere}},
+	{"PUT", "/v1/backup", (*Server).putBackup, ruleACLWrite, options{effects: alwaysChecked, params: set(paramStrict, paramCAS), idempotent: true, needsBackups: true, action: loggedElsewhere}},
+	{"DELETE", "/v1/backup", (*Server).deleteBackup, ruleACLWrite, options{effects: alwaysChecked, params: set(paramCAS), idempotent: true, needsBackups: true, action: loggedElsewhere}},
+	{"PUT", "/v1/backup/required/*prefix", (*Server).putJournalRequirement, ruleACLWrite, options{effects: alwaysChecked, params: set(paramCAS), needsBackups: true, action: loggedElsewhere}},
+	{"DELETE", "/v1/backup/required/*prefix", (*Server).deleteJournalRequirement, ruleACLWrite, options{effects: alwaysChecked, needsBackups: true, action: loggedElsewhere}},
 	{"DELETE", "/v1/backup/losses/*name", (*Server).acknowledgeLosses, ruleOperatorWrite, options{needsBackups: true, action: loggedElsewhere}},
 	{"GET", "/v1/revision", (*Server).getRevision, ruleToken, options{params: paramsOfConsistency | set(paramAt, paramIn), needsBackups: true}},
 	{"GET", "/v1/undo/*prefix", (*Server).undo, ruleData, options{params: paramsOfUndo | paramsOfConsistency, needsBackups: true}},
-	{"PUT", "/v1/undo/*prefix", (*Server).undo, ruleData, options{params: paramsOfUndo, tolerated: paramsOfConsistency, needsBackups: true}},
+	{"PUT", "/v1/undo/*prefix", (*Server).undo, ruleData, options{effects: alwaysChecked, params: paramsOfUndo, tolerated: paramsOfConsistency, needsBackups: true}},
 	{"POST", "/v1/restore/*prefix", (*Server).restorePrefix, ruleACLWrite, options{params: paramsOfRestore, needsBackups: true, action: loggedElsewhere}}, // only a preview, which is not logged
-	{"PUT", "/v1/restore/*prefix", (*Server).restorePrefix, ruleACLWrite, options{params: paramsOfRestore, needsBackups: true, action: loggedElsewhere}},
+	{"PUT", "/v1/restore/*prefix", (*Server).restorePrefix, ruleACLWrite, options{effects: alwaysChecked, params: paramsOfRestore, needsBackups: true, action: loggedElsewhere}},
 
 	// Rollouts. The handlers also check the access to the source and to all possible targets.
 	{"GET", "/v1/rollouts", rolloutHandler(rollout.List, listRollouts), ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true}},

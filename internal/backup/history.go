@@ -1,17 +1,16 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/backup/undo"
-	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -152,18 +151,19 @@ func wrapReadError(err error) error {
 // function completes plan before it emits the first change. If apply is set, it also pauses the locks of the
 // holders in a file from another cluster or a lost timeline by then. It fails
 // if the cluster has keys under prefix that the file does not cover.
-func (s *Service) PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past {
-	var ancestor bool
+//
+// review is nil for a preview. Otherwise it must accept the effects before anything changes. mode is the cluster's ACL mode.
+func (s *Service) PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, prefix string, mode command.ACLMode, review func(effects command.Plan, ancestor bool) error, plan *command.UndoPlan) undo.Past {
+	ancestor, apply := false, review != nil
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
 		locks, emit := journal.NewLocks(), snapfile.MarkEphemeral(snapfile.Under(&prefix, fn))
-		restored := accessSettings{}
+		source := &Source{Settings: SettingValues{}, prefix: prefix}
+		observe := source.observer()
 		info, err := snapfile.Replay(snapshotFile, func(c *command.Change) error {
-			if name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings); ok && prefix == "" && !apply {
-				restored.add(name, c.Record.Value)
-			}
 			locks.Observe(c)
-			return emit(c)
+			return cmp.Or(observe(c), emit(c))
 		})
+		source.Info = info
 		plan.To.Moment = command.PointInTime{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
 		if err != nil {
 			return err
@@ -173,13 +173,18 @@ func (s *Service) PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, pr
 			return err
 		}
 		own := v.Cluster().ID
-		if info.Cluster == own {
-			plan.Regained = restored.regainedAt(v, s.now())
+		if info.Cluster == own && prefix == "" && !apply {
+			current, _ := settingsOf(v) // a setting that cannot be read counts as deleted
+			regained := source.regained(current, s.now())
+			plan.Regained = regained[:min(len(regained), maxRegained)]
 		}
 		v.Close()
 		plan.Lost = s.state.HasLost(&info)
 		ancestor = !plan.Lost && info.Cluster == own
-		if err := s.state.CheckPrefixRestore(&info, prefix); err != nil || ancestor {
+		if err = s.state.CheckPrefixRestore(&info, prefix); err == nil && apply {
+			err = review(s.prefixEffects(ctx, source, mode), ancestor)
+		}
+		if err != nil || ancestor {
 			return err
 		}
 		return s.pauseFor(ctx, &sourceHolders{locks.InFile(&info, prefix), prefix, info.PauseCause(prefix), plan.Lost}, apply, plan)

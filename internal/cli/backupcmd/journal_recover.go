@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
@@ -333,13 +334,13 @@ func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*LostKey) (settings []string, err error) {
 	others := map[string]bool{}
 	var (
-		kept, latest           SettingValues
+		kept, latest           backup.SettingValues
 		locks                  *journal.Locks
 		keptLongest            time.Duration
 		keptRequired, required []command.JournalRequirement
 	)
 	err = r.Tolerate(func() error {
-		kept, latest = SettingValues{}, SettingValues{}
+		kept, latest = backup.SettingValues{}, backup.SettingValues{}
 		locks, keptRequired, required = journal.NewLocks(), nil, nil
 		collect := snapfile.MarkEphemeral(func(c *command.Change) error {
 			latest.Apply(c)

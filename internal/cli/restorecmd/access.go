@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -29,7 +29,7 @@ const (
 // checkRevokedAccess requires --allow-wider if a full restore of a running cluster brings back access that was
 // revoked. The cluster that the data came from knows of the revocations. For any other, only a journal does.
 func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
-	restored, requiredTLS := backupcmd.SettingValues{}, false
+	restored, requiredTLS := backup.SettingValues{}, false
 	_, err := snapfile.Replay(bufio.NewReaderSize(io.NewSectionReader(a.file, 0, a.file.Size()), 64<<10), func(c *command.Change) error {
 		if restored.Apply(c); c.Record.Key == store.SpaceSettings+command.SettingTLS {
 			requiredTLS = string(c.Record.Value) == command.TLSRequired
@@ -49,7 +49,7 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 	if !hasACLs && f.superseded == nil {
 		return nil
 	}
-	var current backupcmd.SettingValues
+	var current backup.SettingValues
 	foreign, _, err := origin.ForeignSource(cmd.Context(), c, a.Cluster, "")
 	if err == nil && hasACLs {
 		current, err = currentSettings(cmd.Context(), c)
@@ -119,7 +119,7 @@ func (f *undoFlags) checkLaterRestrictions(cmd *cobra.Command) error {
 }
 
 // currentSettings reads a snapshot, because the ACL records cannot be listed while ACLs are off.
-func currentSettings(ctx context.Context, c *client.Client) (backupcmd.SettingValues, error) {
+func currentSettings(ctx context.Context, c *client.Client) (backup.SettingValues, error) {
 	snapshot, _, err := c.Snapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -129,9 +129,9 @@ func currentSettings(ctx context.Context, c *client.Client) (backupcmd.SettingVa
 }
 
 // settingsAt returns the restorable settings and the required journals at p.
-func settingsAt(ctx context.Context, r *journal.Reader, p journal.Point) (s backupcmd.SettingValues, err error) {
+func settingsAt(ctx context.Context, r *journal.Reader, p journal.Point) (s backup.SettingValues, err error) {
 	err = r.Tolerate(func() error {
-		s = backupcmd.SettingValues{}
+		s = backup.SettingValues{}
 		_, err := r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
 			if s.Apply(c); c.Record.Key == store.SpaceSettings+command.SettingRequiredJournals {
 				s[command.SettingRequiredJournals] = string(c.Record.Value)

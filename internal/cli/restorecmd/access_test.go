@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
@@ -93,7 +92,7 @@ func TestRestore_AcceptsASitePolicyThatTheClusterKeeps(t *testing.T) {
 
 func TestRestrictionsSince_CoversLabelsLockoutsAndJoinTokens(t *testing.T) {
 	const policy = `{"Site":"kind=shop","ReadOnly":true}`
-	earlier, later := backupcmd.SettingValues{"sites/policy/p": policy}, backupcmd.SettingValues{
+	earlier, later := backup.SettingValues{"sites/policy/p": policy}, backup.SettingValues{
 		"sites/policy/p": policy, "sites/labels/east": `{"kind":"shop"}`,
 		"sites/lockout/west": `{"Site":"west"}`, "sites/join/j": `{"ID":"j","Revoked":true}`,
 	}

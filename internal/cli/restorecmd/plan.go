@@ -16,7 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
+	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -313,8 +313,8 @@ func describeSiteSetting(name string) settingChange {
 }
 
 // readSettings returns the restorable settings in a snapshot file, without the records of when tokens were used.
-func readSettings(snapshotFile io.Reader) (backupcmd.SettingValues, error) {
-	settings := backupcmd.SettingValues{}
+func readSettings(snapshotFile io.Reader) (backup.SettingValues, error) {
+	settings := backup.SettingValues{}
 	_, err := snapfile.Replay(bufio.NewReaderSize(snapshotFile, 64<<10), func(c *command.Change) error {
 		settings.Apply(c)
 		return nil

@@ -120,7 +120,7 @@ func checkRestoredRequirements(cmd *cobra.Command, c *client.Client, a snapshotF
 
 // guardLaterRequirements requires --allow-wider for each requirement that a rebuild loses, because it was set
 // after the restored point in time.
-func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest backupcmd.SettingValues) error {
+func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest backup.SettingValues) error {
 	var before, after []command.JournalRequirement // a missing setting requires nothing
 	_ = json.Unmarshal([]byte(restored[command.SettingRequiredJournals]), &before)
 	_ = json.Unmarshal([]byte(latest[command.SettingRequiredJournals]), &after)
@@ -138,7 +138,7 @@ func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest 
 }
 
 // checkJournalTokens requires --allow-token-loss if a restore deletes or restricts the token of a journal's writer.
-func checkJournalTokens(cmd *cobra.Command, c *client.Client, restored backupcmd.SettingValues) error {
+func checkJournalTokens(cmd *cobra.Command, c *client.Client, restored backup.SettingValues) error {
 	if !restored.HasAny(command.SettingsOfSecrets) { // the cluster keeps its own
 		return nil
 	}

@@ -1,4 +1,4 @@
-package backupcmd
+package backup
 
 import (
 	"encoding/json"

@@ -1,0 +1,92 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const onlyCopy = "keys that were moved here from outside the prefix lose their only copy"
+
+// Effects adds the effects of undoing the changes that r selects to p, as far as history shows them. maybeEphemeral
+// is as in command.UndoPlan, and oldest is the oldest revision in history.
+func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphemeral bool, p *command.Plan) error {
+	var (
+		revisions []uint64
+		recreates = r.To < oldest
+		sent      = map[string]*command.Plan{} // by the reason of the job that moved the keys
+		covered   = map[string]bool{}          // the jobs whose source is under the prefix too
+	)
+	err := HistoryLog(ctx, c, r.Prefix, max(r.To, oldest), min(cmp.Or(r.Last, r.Index), r.Index), ChangesOnly)(func(ch *command.Change) error {
+		author := command.DecodeAuthor(ch.Author)
+		if r.Author != "" && !author.Matches(r.Author) {
+			return nil
+		}
+		recreates = recreates || ch.Deleted
+		switch byJob := author != nil && strings.HasSuffix(author.Reason, command.MoveReasonSuffix); {
+		case byJob && ch.Deleted:
+			covered[author.Reason] = true
+		case byJob:
+			sent[author.Reason] = cmp.Or(sent[author.Reason], new(command.Plan))
+			_, err := c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+				if isCurrent(v, ch) {
+					sent[author.Reason].Note(command.EffectOverwrite, onlyCopy, ch.Record.Key)
+				}
+				return nil
+			})
+			return err
+		case !ch.Deleted && r.Prefix != "" && (len(revisions) == 0 || revisions[len(revisions)-1] != ch.At.Revision):
+			revisions = append(revisions, ch.At.Revision)
+		}
+		return nil
+	})
+	if maybeEphemeral && (recreates || err != nil) {
+		p.Add(command.Effect{Kind: command.EffectLifetime, Summary: "keys that may have ended with a session at the source of their former mirror come back as permanent keys"})
+	}
+	for _, reason := range slices.Sorted(maps.Keys(sent)) {
+		if !covered[reason] {
+			p.Merge(*sent[reason])
+		}
+	}
+	for i := 0; i < len(revisions) && err == nil; i++ {
+		_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { return noteMoved(v, r.Prefix, revisions[i], p) })
+	}
+	return err
+}
+
+func isCurrent(v command.View, ch *command.Change) bool {
+	now, err := v.Get(ch.Record.Key)
+	return err == nil && now.ModifyRevision == ch.At.Revision
+}
+
+// noteMoved notes the keys under prefix that got their value from a key outside it, which the same revision deleted
+// and which is still missing.
+func noteMoved(v command.View, prefix string, revision uint64, p *command.Plan) error {
+	gone := map[[sha256.Size]byte]bool{}
+	err := v.ChangesAfter("", command.EndOf(revision-1), revision, func(ch command.Change) bool {
+		if !ch.Deleted || strings.HasPrefix(ch.Record.Key, prefix) {
+			return true
+		}
+		if _, err := v.Get(ch.Record.Key); errors.Is(err, command.ErrKeyNotFound) {
+			if was, err := v.ChangeAt(ch.Prev); err == nil {
+				gone[sha256.Sum256(was.Record.Value)] = true
+			}
+		}
+		return true
+	})
+	if err != nil || len(gone) == 0 {
+		return err
+	}
+	return v.ChangesAfter(prefix, command.EndOf(revision-1), revision, func(ch command.Change) bool {
+		if !ch.Deleted && gone[sha256.Sum256(ch.Record.Value)] && isCurrent(v, &ch) {
+			p.Note(command.EffectOverwrite, onlyCopy, strings.Clone(ch.Record.Key))
+		}
+		return true
+	})
+}
