@@ -148,7 +148,7 @@ func wrapReadError(err error) error {
 }
 
 // PastOfSnapshot returns the records under prefix in a snapshot file, sorted by key. The returned
-// function completes plan before it emits the first change. If apply is set, it also pauses the locks of the
+// function completes plan before it emits the first change. Except in a preview, it also pauses the locks of the
 // holders in a file from another cluster or a lost timeline by then. It fails
 // if the cluster has keys under prefix that the file does not cover.
 //

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // maxRegained limits the list of revocations that a restore reverts.
@@ -189,13 +190,13 @@ func (r *restoration) access(mode command.ACLMode, now time.Time) error {
 		r.add(command.EffectExpose, "the source had ACLs, but this cluster stays in the ACL mode %s, so the restored keys need no token", mode)
 	}
 	if !r.foreign || current.SharesToken(r.Settings) {
-		r.plan.Add(RevocationEffects(r.regained(current, now))...)
+		r.plan.Add(revocationEffects(r.regained(current, now))...)
 	}
 	return nil
 }
 
-// RevocationEffects returns one effect for each revocation that a restore reverts, because the user must repeat them all.
-func RevocationEffects(revocations []string) (effects []command.Effect) {
+// revocationEffects returns one effect for each revocation that a restore reverts, because the user must repeat them all.
+func revocationEffects(revocations []string) (effects []command.Effect) {
 	for _, text := range revocations {
 		effects = append(effects, command.Effect{Kind: command.EffectExpose, Summary: text + " after the restored point in time, and the restore reverts that"})
 	}
@@ -220,4 +221,25 @@ func (s *Source) regained(current SettingValues, now time.Time) []string {
 	restored := maps.Clone(s.Settings)
 	restored[command.SettingACLMode] = current[command.SettingACLMode] // a restore keeps it
 	return acl.Regained(restored, current, now)
+}
+
+// ReplacedFileEffects returns the effects of replacing the snapshot file at path. selected is set if the user
+// has chosen the point in time of next.
+func ReplacedFileEffects(path string, previous, next snapfile.Info, selected bool) (p command.Plan) {
+	add := func(kind command.EffectKind, format string, args ...any) {
+		p.Add(command.Effect{Kind: kind, Summary: "the previous " + path + fmt.Sprintf(format, args...)})
+	}
+	if command.ShortID(previous.Cluster) != command.ShortID(next.Cluster) {
+		if previous.Keys > 0 {
+			add(command.EffectMismatch, " is a snapshot of cluster %s, but the new one is of cluster %s", previous.Cluster, next.Cluster)
+		}
+		return p
+	}
+	if previous.Revision > next.Revision && !selected {
+		add(command.EffectOverwrite, " is newer (index %d) than the data that replaces it (index %d)", previous.Revision, next.Revision)
+	}
+	if previous.Keys > 2*next.Keys {
+		add(command.EffectMassDelete, " has %d keys, but its replacement has only %d", previous.Keys, next.Keys)
+	}
+	return p
 }

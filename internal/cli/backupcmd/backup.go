@@ -5,8 +5,8 @@ package backupcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -99,7 +100,8 @@ settings that you specify are changed. After a failed check, run the command
 without flags to check again.
 
 A location belongs to one writer of one cluster. Taking over a journal's
-location, shortening --keep or turning off encryption requires --override.
+location, shortening --keep or turning off encryption requires
+--allow weaken-backup.
 
 Exit status: 0 if the backup is up to date, 1 if the settings were rejected or
 the backup has a problem, 2 if no node responds. With --wait 0, status 0 only
@@ -116,25 +118,12 @@ means that the settings are stored.`,
 		if s.To == "" {
 			return problem.New("specify "+LocationHelp, "--to is missing")
 		}
-		if cmd.Flags().Changed("recipient") && len(s.Recipients) == 0 {
-			if err := cliutil.Guard(cmd, "override", "--recipient is empty, so the backup is not encrypted", "check for an unset shell variable"); err != nil {
-				return err
-			}
-		}
-		if given.IdentityFile != "" && len(s.Recipients) == 0 && !cmd.Flags().Changed("recipient") {
-			if err := cliutil.Guard(cmd, "override", "the backup is not encrypted, because --identity-file only decrypts", addRecipient); err != nil {
-				return err
-			}
-		}
 		keep, _ := units.ParseSpan(given.Keep) // the node rejects invalid durations
 		baseEvery, _ := units.ParseSpan(s.BaseEvery)
 		if err := checkRetention(cmd, keep, cmp.Or(baseEvery, journal.DefaultBaseEvery)); err != nil {
 			return err
 		}
-		if given.Override && b.Coverage == nil { // only older releases omit Coverage
-			return problem.New("upgrade all nodes first", "the node's version does not support --override")
-		}
-		if err := storeBackup(cmd, c, b, &given, yes); err != nil {
+		if err := storeBackup(cmd, c, s, b.ModifyIndex, yes); err != nil {
 			return err
 		}
 		before := b
@@ -170,45 +159,33 @@ means that the settings are stored.`,
 	flags.StringVar(&given.CheckAt, "check-at", "", "time of the nightly trial restore, in UTC (default 03:00)")
 	flags.StringSliceVar(&given.Recipients, "recipient", nil, "public age keys to encrypt the backup for")
 	flags.StringVar(&given.IdentityFile, "identity-file", "", "path on the nodes of the secret age key, used for trial restores and undo")
-	flags.BoolVar(&given.Override, "override", false, "allow taking over a journal's location, shortening retention or turning off encryption")
+	review.AddFlags(cmd, review.Released{"override": {command.EffectWeakenBackup}})
 	cliutil.AddAllowClearing(cmd)
-	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt for --override")
+	flags.BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	flags.DurationVar(&wait, "wait", 20*time.Second, "how long to wait for the first trial restore")
 	return cmd
 }
 
-// storeBackup applies the given settings to those of b.
-func storeBackup(cmd *cobra.Command, c *client.Client, b command.Backup, given *command.BackupSettings, yes bool) error {
-	// The first attempt has no override, so that the operator sees what would be overridden.
-	err := cliutil.IfUnchanged(cmd.Context(), b.ModifyIndex, func(ctx context.Context) error {
-		return setBackupChecked(ctx, cmd, c, mergeBackupSettings(cmd, b.Settings, given))
-	})
-	switch {
-	case !given.Override:
-		return err
-	case err == nil:
-		b, err = c.Backup(cmd.Context())
-	case cliutil.ErrorCode(err) == "bad_request":
-		fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(err.Error()))
-		err = cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override this check")
-	}
+// storeBackup confirms the effects of the settings, and stores them if the current ones are still at index.
+func storeBackup(cmd *cobra.Command, c *client.Client, s *command.BackupSettings, index uint64, yes bool) error {
+	set := func(ctx context.Context) error { return c.SetBackup(ctx, s) }
+	plan, err := client.DryRun(cmd.Context(), set)
 	if err != nil {
 		return err
 	}
-	s := mergeBackupSettings(cmd, b.Settings, given)
-	s.Override = true
-	return cliutil.IfUnchanged(cmd.Context(), b.ModifyIndex, func(ctx context.Context) error { return c.SetBackup(ctx, s) })
-}
-
-// setBackupChecked stores the settings. A likely mistake that the node finds needs a confirmation.
-func setBackupChecked(ctx context.Context, cmd *cobra.Command, c *client.Client, s *command.BackupSettings) error {
-	err := c.SetBackupStrictly(ctx, s)
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "unconfirmed" {
-		if err = cliutil.Guard(cmd, "override", e.Message, "correct the settings"); err == nil {
-			return c.SetBackup(ctx, s)
-		}
+	if fs := cmd.Flags(); len(s.Recipients) == 0 && (fs.Changed("recipient") || fs.Changed("identity-file") && s.IdentityFile != "") {
+		plan.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: "the backup is not encrypted, because it has no --recipient"})
 	}
-	return err
+	var action string
+	if i := slices.IndexFunc(plan.Effects, func(e command.Effect) bool { return e.Required }); i >= 0 && cliutil.AllSet(cmd, "override") && cliutil.MustConfirm(cmd, yes) {
+		action = cliutil.Printable("continue although " + plan.Effects[i].Summary)
+	}
+	ctx, err := review.Confirm(cmd, plan, action)
+	if err != nil {
+		return err
+	}
+	s.Override = review.Allowed(cmd).Has(command.EffectWeakenBackup) // The writer may find a conflict that the node could not see.
+	return cliutil.IfUnchanged(ctx, index, set)
 }
 
 // ignoringPlacement returns the status that b would have outside a data directory. Strict mode ignores nothing.
@@ -244,20 +221,22 @@ func newBackupOff() *cobra.Command {
 	}
 	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
-		before, err := c.Backup(ctx) // without a prompt, a failed read does not stop the command
+		before, unread := c.Backup(ctx) // without a prompt, a failed read does not stop the command
+		var action string
 		if cliutil.MustConfirm(cmd, yes) {
-			if err == nil && before.Settings != nil {
-				err = cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the backup to %s, so that later changes are not backed up", before.Settings.To)))
-			}
-			if err != nil {
-				return err
+			if unread != nil {
+				return unread
+			} else if before.Settings != nil {
+				action = cliutil.Printable("stop the backup to " + before.Settings.To)
 			}
 		}
-		if stop := func(ctx context.Context) error { return c.SetBackup(ctx, nil) }; err == nil {
-			err = cliutil.IfUnchanged(ctx, before.ModifyIndex, stop)
-		} else {
-			err = stop(ctx)
-		}
+		stop := func(ctx context.Context) error { return c.SetBackup(ctx, nil) }
+		err := review.Run(cmd, action, func(ctx context.Context) error {
+			if unread != nil {
+				return stop(ctx)
+			}
+			return cliutil.IfUnchanged(ctx, before.ModifyIndex, stop)
+		})
 		if err != nil {
 			return err
 		}
@@ -272,6 +251,7 @@ func newBackupOff() *cobra.Command {
 		return printBackup(cmd, conn, &b)
 	})
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	review.AddFlags(cmd, nil)
 	return cmd
 }
 

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -333,8 +333,9 @@ func newJournalForget() *cobra.Command {
 		Example: `  holdfast backup journal forget offsite`,
 		Args:    cliutil.Args(1, 1),
 	}
+	review.AddFlags(cmd, nil)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		if err := c.ForgetJournal(cmd.Context(), args[0]); err != nil {
+		if err := review.Run(cmd, "", func(ctx context.Context) error { return c.ForgetJournal(ctx, args[0]) }); err != nil {
 			return err
 		}
 		return conn.Line(cmd, struct{ Forgotten string }{args[0]}, "removed journal %s from the list; its files are kept", args[0])

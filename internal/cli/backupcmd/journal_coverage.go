@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -79,7 +79,7 @@ func (c *joinedCoverage) add(line journalChange) {
 	}
 }
 
-// header describes a journal of the lines. It requires --partial if they lack keys under its prefix.
+// header describes a journal of the lines. It needs a confirmation if they lack keys under its prefix.
 func (c *joinedCoverage) header(cmd *cobra.Command) (_ snapfile.Info, err error) {
 	var prefix string
 	if c.claimed != "" {
@@ -87,7 +87,7 @@ func (c *joinedCoverage) header(cmd *cobra.Command) (_ snapfile.Info, err error)
 	}
 	if c.marked || prefix != c.claimed {
 		hazard := fmt.Sprintf("the changes cover only some of the keys under %q, so a restore from the new journal would delete the others", cmp.Or(prefix, "/"))
-		err = cliutil.Guard(cmd, "partial", hazard, "list them without --since, and with one --prefix that includes all of them")
+		_, err = review.Confirm(cmd, command.Plan{Effects: []command.Effect{{Kind: command.EffectMismatch, Summary: hazard}}}, "")
 	}
 	return snapfile.Info{Prefix: prefix, ACLMode: c.mode, Mirrored: c.mirrored}, err
 }

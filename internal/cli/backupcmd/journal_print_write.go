@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -229,7 +230,7 @@ restore it, but not continue it.`,
 		},
 	}
 	files.addRecipients(cmd)
-	cmd.Flags().Bool("partial", false, "accept changes that cover only some keys, although a restore deletes the others")
+	review.AddFlags(cmd, review.Released{"partial": {command.EffectMismatch}})
 	return cmd
 }
 

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -54,6 +54,7 @@ type recovery struct {
 	// elsewhere is as in snapfile.SourceLocks for the last lost timeline, which this source has up to the revision end.
 	elsewhere map[string][]string
 	end       uint64
+	effects   command.Plan
 }
 
 func newJournalRecover() *cobra.Command {
@@ -82,8 +83,8 @@ was rejected, 2 if the recovery was interrupted.`,
 		Example: "  holdfast backup journal recover /srv/journal --dry-run",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if f.files.Location = args[0]; args[0] != "" {
-				if err := guard.CheckEmptyPrefix(cmd, false); err != nil {
+			if f.files.Location = args[0]; cmd.Flags().Changed("prefix") {
+				if err := CheckPrefix(cmd, f.prefix, nil); err != nil {
 					return err
 				}
 			}
@@ -97,9 +98,8 @@ was rejected, 2 if the recovery was interrupted.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.prefix, "prefix", "", "key prefix to recover (default: all keys)")
 	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
-	flags.Bool("allow-foreign", false, "accept a set-aside file of another cluster, from which this one was rebuilt")
-	flags.BoolVar(&f.permanent, guard.AllowPermanent, false, "recover the keys of a set-aside file that may end with their session, as permanent keys")
-	flags.Bool("all", false, guard.AllKeysHelp)
+	flags.Bool("all", false, AllHelp)
+	review.AddFlags(cmd, review.Released{"allow-foreign": {command.EffectMismatch}, "allow-permanent": {command.EffectLifetime}, "": {command.EffectOverwrite}})
 	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes without applying them")
 	flags.BoolVar(&f.force, "force", false, "also overwrite keys that were changed at the new home site")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
@@ -108,6 +108,7 @@ was rejected, 2 if the recovery was interrupted.`,
 
 func (f *recovery) run(cmd *cobra.Command) error {
 	ctx := cmd.Context()
+	f.permanent = review.Allowed(cmd).Has(command.EffectLifetime)
 	f.conn.Reason = cmp.Or(f.conn.Reason, "journal recover")
 	c, err := f.conn.Open()
 	if err != nil {
@@ -138,12 +139,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if err := ValidateLost(ctx, c, keys...); err != nil {
 		return err
 	}
-	if err := guardUnverified(cmd, keys); err != nil {
-		return err
-	}
-	if err := f.keepLaterRecoveries(cmd, c, keys); err != nil {
-		return err
-	}
+	f.keepLaterRecoveries(cmd, c, keys)
 	f.conn.Reason = markRecovered(f.conn.Reason, f.end, keys)
 	c.Close()
 	if c, err = f.conn.Open(); err != nil {
@@ -162,13 +158,17 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if !f.required.compare(cmd, c) {
 		f.whole = nil
 	}
-	if !f.dryRun && (writes+len(f.required) > 0 || f.locks.needPause()) {
-		if err := guard.CheckMissingSlash(cmd, c, f.prefix, "all", slices.Sorted(maps.Keys(lost))...); err != nil {
+	var action string
+	if writes+len(f.required) > 0 || f.locks.needPause() {
+		action = f.describe(writes)
+		if err := CheckPrefix(cmd, cmp.Or(f.prefix, "/"), slices.Sorted(maps.Keys(lost))); err != nil {
 			return err
 		}
-		if err := cliutil.Confirm(cmd, f.yes, f.describe(writes)); err != nil {
-			return err
-		}
+	}
+	if err := f.confirm(cmd, c, keys, action); err != nil {
+		return err
+	}
+	if !f.dryRun && action != "" {
 		if err := f.locks.ExtendPause(cmd, c); err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		remedy = InvalidRemedy + "; --force overwrites only the other keys"
 	}
 	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.Conflict == conflictMaybeEphemeral }) {
-		remedy = "if a key that was locked must outlast its session, recover it with --prefix and --" + guard.AllowPermanent + "; --force overwrites only the other keys"
+		remedy = "if a key that was locked must outlast its session, recover it with --prefix and --allow lifetime; --force overwrites only the other keys"
 	}
 	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.Conflict == conflictSemaphore }) {
 		remedy = "a semaphore's clients write its list of holders again, so it needs no action; --force overwrites only the other keys"
@@ -227,15 +227,16 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	return problem.New(remedy, "kept %s", units.Plural(conflicts, "conflict"))
 }
 
-// guardUnverified objects to the recovery of a key whose later writes the node may not know.
-func guardUnverified(cmd *cobra.Command, keys []*LostKey) error {
+// confirm shows the effects of the recovery, and asks once.
+func (f *recovery) confirm(cmd *cobra.Command, c *client.Client, keys []*LostKey, action string) error {
 	for _, k := range keys {
 		if k.unverified && k.Conflict == "" && k.Action != "none" {
-			return cliutil.Guard(cmd, "", fmt.Sprintf("the node cannot show whether lost keys such as %q have been deleted or renewed since", k.Key),
-				"run the command at a voter or a learner, after all members have been upgraded")
+			f.effects.Note(command.EffectOverwrite, "lost keys may have been deleted or renewed since, which only an upgraded voter or learner can show", k.Key)
 		}
 	}
-	return nil
+	f.effects.Enforced = len(f.effects.Effects) > 0 && IsEnforced(cmd.Context(), c)
+	_, err := review.Confirm(cmd, f.effects, action)
+	return err
 }
 
 // describe returns the action that the user must confirm.

@@ -15,8 +15,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -69,14 +67,10 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 		}
 	}
 	// Conflicts are found by revision, which means nothing in an unrelated cluster.
-	if allowed, _ := cmd.Flags().GetBool("allow-foreign"); !allowed {
-		hazard, _, err := origin.ForeignSource(cmd.Context(), target, cluster, f.prefix)
-		if hazard != "" {
-			return nil, problem.New(origin.ForeignAdvice+", or add --allow-foreign if this cluster was rebuilt from that one", "%s", hazard)
-		}
-		if err := guard.FailedRead(cmd, "whether the file is from this cluster", err, "allow-foreign"); err != nil {
-			return nil, err
-		}
+	if foreign, err := DescribeForeign(cmd.Context(), target, cluster, f.prefix); foreign != "" {
+		f.effects.Add(command.Effect{Kind: command.EffectMismatch, Summary: foreign, Required: true})
+	} else if err != nil {
+		f.effects.Unchecked = err.Error()
 	}
 	for _, k := range lost {
 		k.fork = cmp.Or(f.after, fork)

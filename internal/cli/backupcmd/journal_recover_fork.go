@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -46,8 +45,8 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	// This fails with an error other than ErrCompacted if the journal belongs to another cluster.
 	if _, err := c.JournalChanges(ctx, newest.Moment); err != nil && !errors.Is(err, command.ErrCompacted) {
 		// The command fails either way, so this read only improves the message.
-		if hazard, _, _ := origin.ForeignSource(ctx, c, newest.Cluster, f.prefix); hazard != "" {
-			return nil, problem.New(origin.ForeignAdvice, "%w", cliutil.Reword(hazard, err))
+		if hazard, _ := DescribeForeign(ctx, c, newest.Cluster, f.prefix); hazard != "" {
+			return nil, problem.New("check the address and the location", "%w", cliutil.Reword(hazard, err))
 		}
 		return nil, err
 	}

@@ -73,9 +73,9 @@ func (k *LostKey) isRecoveredBy(ch client.Change) bool {
 }
 
 // keepLaterRecoveries marks the keys as conflicts that a recovery from a later source may have left unwritten.
-func (f *recovery) keepLaterRecoveries(cmd *cobra.Command, c *client.Client, keys []*LostKey) error {
+func (f *recovery) keepLaterRecoveries(cmd *cobra.Command, c *client.Client, keys []*LostKey) {
 	if writes, conflicts := CountLost(keys); f.force || writes+conflicts == 0 {
-		return nil
+		return
 	}
 	prefixes, err := f.recoveredLater(cmd.Context(), c, keys[0].fork)
 	for prefix := range prefixes {
@@ -85,7 +85,9 @@ func (f *recovery) keepLaterRecoveries(cmd *cobra.Command, c *client.Client, key
 			}
 		}
 	}
-	return guard.FailedRead(cmd, "whether a source with later writes has been recovered", err, "force")
+	if err != nil && !guard.IsUnreadable(err) {
+		f.effects.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "cannot check whether a source with later writes has been recovered: " + err.Error()})
+	}
 }
 
 // recoveredLater returns the prefixes under which a source that ends after this one has been recovered.

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -33,6 +33,7 @@ status" lists the prefixes.`,
 	wait := fs.Duration("wait", command.DefaultJournalWait, "maximum time that a write waits for the journals, up to 10s")
 	remove := fs.Bool("remove", false, "let writes under the prefix respond without waiting")
 	all := fs.Bool("all", false, "allow an empty prefix, which covers all keys")
+	review.AddFlags(cmd, nil)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		ctx, prefix := cmd.Context(), args[0]
 		switch {
@@ -41,13 +42,10 @@ status" lists the prefixes.`,
 		case *remove && (fs.Changed("journaled") || fs.Changed("wait")):
 			return problem.New("remove them", "--journaled and --wait do not apply with --remove")
 		case *remove:
-			if err := c.RemoveJournalRequirement(ctx, prefix); err != nil {
+			if err := review.Run(cmd, "", func(ctx context.Context) error { return c.RemoveJournalRequirement(ctx, prefix) }); err != nil {
 				return err
 			}
 			return conn.Line(cmd, command.JournalRequirement{Prefix: prefix}, "removed the requirement of %q", prefix)
-		}
-		if err := guard.CheckSinglePrefix(cmd, prefix); err != nil {
-			return err
 		}
 		b, err := c.Backup(ctx)
 		if err != nil {
@@ -67,11 +65,13 @@ status" lists the prefixes.`,
 		if err := checkWriterVersions(cmd, c, r); err != nil {
 			return err
 		}
-		if err := cliutil.IfUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) }); err != nil {
+		if err := review.Run(cmd, "", func(ctx context.Context) error {
+			return cliutil.IfUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) })
+		}); err != nil {
 			return err
 		}
 		if keys, _, err := c.Count(ctx, prefix); err == nil && keys == 0 {
-			cliutil.Warner(cmd)(fmt.Sprintf("%q has no keys yet; check its spelling", prefix))
+			fmt.Fprintf(cmd.ErrOrStderr(), "note: %q has no keys yet\n", prefix)
 		}
 		return conn.Line(cmd, r, "writes under %q wait up to %s for %s", prefix, r.Wait, r.Journaled)
 	})
@@ -80,14 +80,14 @@ status" lists the prefixes.`,
 // checkWriterVersions objects to requiring a journal whose writer cannot read all that the cluster may send it.
 func checkWriterVersions(cmd *cobra.Command, c *client.Client, r command.JournalRequirement) error {
 	names, _ := command.ParseJournaled(r.Journaled) // the node rejects an invalid list
-	journals, err := c.Journals(cmd.Context())
+	journals, _ := c.Journals(cmd.Context())        // the token may not list them
 	for _, j := range journals {
 		if j.Outdated && slices.Contains(names, j.Name) {
 			hazard := fmt.Sprintf("the writer of journal %s runs an older release, and fails at its next base snapshot, as do the writes that require it", j.Name)
-			return cliutil.Guard(cmd, "", hazard, "upgrade the writer first")
+			return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("upgrade the writer first", "%s", hazard))
 		}
 	}
-	return guard.FailedRead(cmd, "the versions of the journals' writers", err)
+	return nil
 }
 
 // requirementRows returns the table of the prefixes that require journals.

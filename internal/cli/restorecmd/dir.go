@@ -35,7 +35,7 @@ func (f *undoFlags) addTarget(cmd *cobra.Command) {
 }
 
 // flagsOfDirRestore lists the flags that apply to a restore with --data-dir.
-var flagsOfDirRestore = []string{"from", "at", "rev", "timeline", "identity-file", "json", "data-dir", "node", "site", "datacenter", "allow-wider"}
+var flagsOfDirRestore = []string{"from", "at", "rev", "timeline", "identity-file", "json", "data-dir", "node", "site", "datacenter", "allow", "allow-wider"}
 
 // checkApplicable rejects the flags that do not apply to the chosen kind of restore. It must run
 // before prepareFlags, which makes environment variables look like flags.
@@ -81,7 +81,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	restored, err := f.writeDir(cmd)
 	for _, m := range restored.Mirrored {
 		if err == nil && m.Copy.Ephemeral {
-			cliutil.Warner(cmd)(guard.DescribeMirroredSessions(m))
+			cliutil.Warner(cmd)(fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent", m.Prefix))
 		}
 	}
 	switch {
@@ -105,19 +105,26 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, err error) {
 	progress, to := cliutil.NewProgress(cmd.ErrOrStderr()), f.target
 	to.Progress = func(keys, bytes uint64) { progress.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
+	confirm := func(err error) error {
+		if progress.Clear(); err == nil {
+			_, err = f.confirm(cmd, command.Plan{}, "")
+		}
+		return err
+	}
 	if !f.files.IsSnapshotFile() {
 		err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
-			if err := f.checkLaterRestrictions(cmd); err != nil {
+			if err := f.findLaterRestrictions(cmd); err != nil {
 				return err
 			}
 			if p.Span.Composed() {
 				base, err := r.Replay(cmd.Context(), p, 1, nil, func(*command.Change) error { return nil })
-				if err := cmp.Or(err, guardMissingTokens(cmd, &base)); err != nil {
+				if err != nil {
 					return err
 				}
+				f.findMissingTokens(&base)
 			}
 			defer progress.Clear()
-			to.Check = func(info snapfile.Info) error { progress.Clear(); return f.guardOtherJournals(cmd, info) }
+			to.Check = func(info snapfile.Info) error { return confirm(f.findOtherJournals(cmd, info)) }
 			restored, err = r.RestoreDir(cmd.Context(), p, to)
 			return err
 		})
@@ -127,8 +134,8 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 		defer progress.Clear()
 		var journals fileJournals
 		to.Check = func(info snapfile.Info) error {
-			progress.Clear()
-			return f.guardRequiredJournals(cmd, info, journals)
+			f.findMissingTokens(&info)
+			return confirm(f.findRequiredJournals(cmd, info, journals))
 		}
 		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
 			info, err := snapfile.Replay(plain, func(c *command.Change) error { journals.observe(c); return fn(c) })
@@ -139,20 +146,18 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
 					"%s holds only the keys that begin with %q", f.files.Location, info.Prefix)
 			}
-			return info, cmp.Or(err, guardMissingTokens(cmd, &info))
+			return info, err
 		}})
 		return err
 	})
 	return restored, err
 }
 
-// guardMissingTokens requires --allow-wider for a complete source whose ACL mode is only in its header.
-func guardMissingTokens(cmd *cobra.Command, info *snapfile.Info) error {
-	if !info.ACLMode.Enforces() || !info.Covers("") {
-		return nil
+// findMissingTokens records an effect for a complete source whose ACL mode is only in its header.
+func (f *undoFlags) findMissingTokens(info *snapfile.Info) {
+	if info.ACLMode.Enforces() && info.Covers("") {
+		f.addEffect(command.EffectExpose, "the keys are from a cluster with ACLs, but the source has no tokens, so the new cluster is open unless its voters start with --acl")
 	}
-	return cliutil.Guard(cmd, "allow-wider", "the keys are from a cluster with ACLs, but the source has no tokens, so the new cluster is open unless its voters start with --acl",
-		"restore into a running cluster that enforces ACLs")
 }
 
 func (f *undoFlags) printNextSteps(w io.Writer, r store.RestoredDir) error {

@@ -26,12 +26,12 @@ type keptKeys struct {
 }
 
 // findKeptKeys must precede the restore, which may invalidate the client's token.
-func findKeptKeys(cmd *cobra.Command, c *client.Client, snapshotFile *io.SectionReader) (kept keptKeys, err error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), guard.QuickPlanTime*time.Duration(1+snapshotFile.Size()/guard.QuickPlanBytes))
+func findKeptKeys(cmd *cobra.Command, c *client.Client, snapshotFile *io.SectionReader) (kept keptKeys) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), quickPlanTime*time.Duration(1+snapshotFile.Size()/quickPlanBytes))
 	defer cancel()
-	if snapshotFile.Size() > guard.QuickPlanBytes {
+	if snapshotFile.Size() > quickPlanBytes {
 		if sessions, _, err := c.Sessions(ctx); err == nil && len(sessions) == 0 {
-			return kept, nil
+			return kept
 		}
 	}
 	plan, sum, err := c.Undo(ctx, "", client.UndoOptions{
@@ -46,7 +46,10 @@ func findKeptKeys(cmd *cobra.Command, c *client.Client, snapshotFile *io.Section
 	if kept.count, kept.lost = uint64(len(kept.names)), plan.Lost; kept.count == cliutil.StepsShown {
 		kept.count = max(kept.count, sum.Conflicts)
 	}
-	return kept, guard.FailedRead(cmd, "which locked keys the restore keeps", err, "all")
+	if err != nil && !guard.IsUnreadable(err) {
+		cliutil.Warner(cmd)("cannot list the locked keys that the restore keeps: " + err.Error())
+	}
+	return kept
 }
 
 // report warns of the keys after the restore, or fails in strict mode. restore is the restoreCommand of the source.

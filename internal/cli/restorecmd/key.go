@@ -4,13 +4,13 @@ import (
 	"bufio"
 	"bytes"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -45,11 +45,20 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 		}
 	}
 	writes, _ := backupcmd.CountLost(keys)
+	// The node examines all keys that begin with the name, but the others stay.
+	effects := f.undoEffects(ctx, c, key, client.UndoOptions{Archive: f.source.file, Force: true})
+	effects.Effects = slices.DeleteFunc(effects.Effects, func(e command.Effect) bool {
+		return e.Kind == command.EffectOverwrite || e.Kind == command.EffectMassDelete && f.source.Keys > 0
+	})
+	var action string
+	if writes > 0 {
+		action = "change 1 key"
+	}
+	if _, err := f.confirm(cmd, effects, action); err != nil {
+		return err
+	}
 	if !f.dryRun {
-		if err := cliutil.Confirm(cmd, f.yes || writes == 0, "change 1 key"); err != nil {
-			return err
-		}
-		if err := guardForeignLocks(cmd, c, f.source, key, plan); err != nil {
+		if err := pauseForeignLocks(cmd, c, f.source, key, plan); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,9 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -48,9 +44,9 @@ func (j *fileJournals) observe(c *command.Change) {
 	}
 }
 
-// guardRequiredJournals is guardOtherJournals for a snapshot file, which no write waits for. The file's own cluster
+// findRequiredJournals is findOtherJournals for a snapshot file, which no write waits for. The file's own cluster
 // is exempt, because it can still use its journals afterwards. --rev accepts the file, and must be its revision.
-func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info snapfile.Info, journals fileJournals) error {
+func (f *undoFlags) findRequiredJournals(cmd *cobra.Command, info snapfile.Info, journals fileJournals) error {
 	if f.when.given() && f.when.revision != info.Revision {
 		return problem.New("specify the location of a backup or journal, or omit the point in time",
 			"%s is a snapshot file, which holds a single point in time, revision %d", f.files.Location, info.Revision)
@@ -70,95 +66,23 @@ func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info snapfile.Info
 	if cmd.Flags().Lookup("rev") == nil {
 		accept = f.restoreCommand(cmd, info.Revision)
 	}
-	return f.guardRebuild(cmd, info, hazard, "restore from that backup or journal if holdfast backup journal verify shows a later revision, or accept this file with "+accept)
+	return f.rebuildOmitsWrites(cmd, info, hazard, "restore from that backup or journal if holdfast backup journal verify shows a later revision, or accept this file with "+accept)
 }
 
-// guardRebuild guards a hazard that arises only if the source is restored into another cluster or a data directory.
-// It only warns if the command writes a snapshot file.
-func (f *undoFlags) guardRebuild(cmd *cobra.Command, info snapfile.Info, hazard, advice string) error {
-	if f.output != "" {
-		cliutil.Warner(cmd)(hazard)
-		return nil
-	}
-	if f.target.Dir == "" {
+// rebuildOmitsWrites is like omitsWrites, unless the source is restored into its own cluster.
+func (f *undoFlags) rebuildOmitsWrites(cmd *cobra.Command, info snapfile.Info, which, advice string) error {
+	if f.target.Dir == "" && f.output == "" {
 		c, err := f.conn.Open()
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		if foreign, _, err := origin.ForeignSource(cmd.Context(), c, info.Cluster, info.Prefix); foreign == "" && err == nil {
+		if isOwn(cmd, c, info) {
 			return nil
 		}
 	}
-	return cliutil.Guard(cmd, "", hazard, advice)
-}
-
-const unjournaledRestoreHelp = "confirm restoring a prefix that requires journals only in the cluster that it comes from"
-
-// checkRestoredRequirements requires --allow-narrower if a prefix of another cluster is restored, and its writes would
-// no longer wait for journals. A full restore brings the requirements along.
-func checkRestoredRequirements(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
-	if a.Covers("") || len(a.Locks.Required) == 0 {
-		return nil
-	}
-	var lost string
-	err := guard.Read(cmd, "which prefixes require journals", func(ctx context.Context) error {
-		foreign, _, err := origin.ForeignSource(ctx, c, a.Cluster, a.Prefix)
-		for i := 0; foreign != "" && i < len(a.Locks.Required) && err == nil; i++ {
-			var kept bool
-			if kept, err = guard.AlwaysRequiresJournals(ctx, c, a.Locks.Required[i]); !kept && err == nil {
-				lost = a.Locks.Required[i]
-			}
-		}
-		return err
-	}, "allow-narrower")
-	if err != nil || lost == "" {
-		return err
-	}
-	return guard.CheckUnjournaled(cmd, lost)
-}
-
-// guardLaterRequirements requires --allow-wider for each requirement that a rebuild loses, because it was set
-// after the restored point in time.
-func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest backup.SettingValues) error {
-	var before, after []command.JournalRequirement // a missing setting requires nothing
-	_ = json.Unmarshal([]byte(restored[command.SettingRequiredJournals]), &before)
-	_ = json.Unmarshal([]byte(latest[command.SettingRequiredJournals]), &after)
-	for _, r := range after {
-		if slices.ContainsFunc(before, func(o command.JournalRequirement) bool { return o.Prefix == r.Prefix && o.Journaled == r.Journaled }) {
-			continue
-		}
-		hazard := fmt.Sprintf("a requirement was set after the restored point in time, so a rebuilt cluster lacks it until you run holdfast backup require %s --journaled %s",
-			cliutil.QuotePrefix(r.Prefix), r.Journaled)
-		if err := f.guardAccess(cmd, hazard, "restore a later time"); err != nil {
-			return err
-		}
-	}
+	f.omitsWrites(which, advice)
 	return nil
-}
-
-// checkJournalTokens requires --allow-token-loss if a restore deletes or restricts the token of a journal's writer.
-func checkJournalTokens(cmd *cobra.Command, c *client.Client, restored backup.SettingValues) error {
-	if !restored.HasAny(command.SettingsOfSecrets) { // the cluster keeps its own
-		return nil
-	}
-	var journals []command.Journal
-	err := guard.Read(cmd, "the tokens of the journals", func(ctx context.Context) (err error) {
-		journals, err = c.Journals(ctx)
-		return err
-	}, "allow-token-loss")
-	for _, j := range journals {
-		if j.Location == "" && j.Name != command.BackupJournal {
-			hazard := fmt.Sprintf("journal %s has not reported to this leader, so the restore may delete its writer's token", j.Name)
-			if err := cliutil.Guard(cmd, "allow-token-loss", hazard, "start or remove that journal"); err != nil {
-				return err
-			}
-		} else if j.Token != "" && !acl.MayWriteACLs(restored, j.Token) {
-			hazard := fmt.Sprintf("the restore deletes or restricts the token of journal %s, which then stops, and writes that require it fail", j.Name)
-			return cliutil.Guard(cmd, "allow-token-loss", hazard, "give its writer a token that had those rights at the restored point in time")
-		}
-	}
-	return err
 }
 
 // describeUnmet explains a requirement whose journals do not exist.

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -81,39 +82,15 @@ with empty data directories.`,
 				return err
 			}
 			return f.withSnapshotFile(cmd, folder, func(a snapshotFile) error {
-				if f.output == "" {
-					if err := checkSource(cmd, c, a, prefix); err != nil {
-						return err
-					}
-				} else if err := checkSavedSiblings(cmd, a, prefix); err != nil {
-					return err
-				} else if err := checkReplacedSnapshot(cmd, a, f.output); err != nil {
-					return err
-				} else if folder == nil {
-					if err := f.checkLaterRestrictions(cmd); err != nil {
-						return err
-					}
+				if f.output != "" {
+					return f.save(cmd, a, prefix)
 				}
-				switch {
-				case f.output != "" && folder != nil && a.Keys == 0:
-					return problem.New("check the prefix with holdfast backup journal print", "no key begins with %q at revision %d", prefix, a.Revision)
-				case f.output != "" && f.dryRun:
-					return f.conn.Line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
-				case f.output != "" && a.Prefix != "":
-					if err := f.save(cmd, a, f.output); err != nil {
-						return err
-					}
-					fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n", cliutil.QuotePrefix(a.Prefix))
-					return nil
-				case f.output != "":
-					return f.save(cmd, a, f.output)
+				switch err := checkSource(cmd, c, a, prefix); {
+				case err != nil:
+					return err
+				case key != "":
+					return f.restoreKey(cmd, c, key)
 				case folder != nil:
-					if err := f.checkPrefixSource(cmd, c, a, prefix); err != nil {
-						return err
-					}
-					if key != "" {
-						return f.restoreKey(cmd, c, key)
-					}
 					return f.undo(cmd, c, prefix, client.UndoOptions{Archive: a.file, Force: true})
 				}
 				return f.replaceAll(cmd, c, a)
@@ -122,48 +99,50 @@ with empty data directories.`,
 	}
 	f.add(cmd, "at")
 	f.files.AddTimeline(cmd)
-	cmd.Flags().Bool("allow-narrower", false, unjournaledRestoreHelp)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
 	cmd.Flags().StringVar(&key, "key", "", "single key to restore, without the other keys that begin with its name")
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
 	f.addTarget(cmd)
-	addFullRestoreFlags(cmd)
-	cmd.Flag("all").Usage += " or cannot be undone, or a prefix such as app that matches both app/ and apple/"
 	adviseOnFlag(cmd, "to", "use --at for a point in time, or --output to write a snapshot file")
 	return cmd
 }
 
-// checkReplacedSnapshot objects if a is not another version of the snapshot file at path, because a is
-// empty, covers fewer keys, or comes from another cluster.
-func checkReplacedSnapshot(cmd *cobra.Command, a snapshotFile, path string) error {
-	if !keyfile.HasKeys(path) {
-		return nil
+// save writes a to --output. That changes no cluster, so the effects of the source are only warnings.
+func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, prefix string) error {
+	if prefix == "" {
+		if err := f.findLaterRestrictions(cmd); err != nil {
+			return err
+		}
+	} else if a.Keys == 0 {
+		return problem.New("check the prefix with holdfast backup journal print", "no key begins with %q at revision %d", prefix, a.Revision)
 	}
-	if key, found := keyfile.FindKeyInFile(path, func(key string) bool { return a.Keys == 0 || !strings.HasPrefix(key, a.Prefix) }); found {
-		return cliutil.Guard(cmd, "", fmt.Sprintf("the previous %s has keys that the new file does not cover, such as %q", path, key), "name another file, or delete this one first")
+	for _, e := range f.effects.Effects {
+		cliutil.Warner(cmd)(e.Summary)
 	}
-	return checkPreviousSnapshot(cmd, path, a.Info)
-}
-
-func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, path string) error {
-	messages, err := cliutil.WriteOutput(cmd, path, func(w io.Writer) error { _, err := io.Copy(w, a.file); return err })
+	plan := replacedFileEffects(cmd, f.output, a.Info, f.when.given() || f.files.Timeline > 0)
+	if a.Prefix != "" && keyfile.HasKeys(f.output) {
+		if key, found := keyfile.FindKeyInFile(f.output, func(key string) bool { return !strings.HasPrefix(key, a.Prefix) }); found {
+			plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: fmt.Sprintf("the previous %s has keys outside the prefix, such as %q", f.output, key)})
+		}
+	}
+	if _, err := review.Confirm(cmd, plan, ""); err != nil {
+		return err
+	}
+	if f.dryRun {
+		return f.conn.Line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
+	}
+	messages, err := cliutil.WriteOutput(cmd, f.output, func(w io.Writer) error { _, err := io.Copy(w, a.file); return err })
 	if err != nil {
 		return err
 	}
-	return f.conn.LineTo(messages, a, "saved %s at index %d to %s (%s)", units.Plural(a.Keys, "key"), a.Revision, path, units.Bytes(uint64(a.file.Size())))
+	if a.Prefix != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n", cliutil.QuotePrefix(a.Prefix))
+	}
+	return f.conn.LineTo(messages, a, "saved %s at index %d to %s (%s)", units.Plural(a.Keys, "key"), a.Revision, f.output, units.Bytes(uint64(a.file.Size())))
 }
 
 func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
-	if err := f.checkRevokedAccess(cmd, c, a); err != nil {
-		return err
-	}
-	if f.dryRun || !f.yes {
-		if err := f.confirmRestore(cmd, c, a.file, a.Keys); err != nil || f.dryRun {
-			return err
-		}
-	} else if err := checkUnconfirmedRestore(cmd, c, a.file, a.Keys); err != nil {
-		return err
-	} else if err := checkReversible(cmd, c, a); err != nil {
+	if err := f.confirmRestore(cmd, c, a, !f.yes); err != nil || f.dryRun {
 		return err
 	}
 	meta, err := f.restoreAll(cmd, c, a.file, &a.Info)
@@ -181,19 +160,8 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
-	if err := checkACLMode(cmd, c, snapshot); err != nil {
-		return client.Meta{}, err
-	}
-	kept, err := findKeptKeys(cmd, c, snapshot)
-	if err != nil {
-		return client.Meta{}, err
-	}
-	if kept.lost {
-		if err := checkRevivedMirrors(cmd, c, info.Mirrored); err != nil {
-			return client.Meta{}, err
-		}
-	}
-	timeout := guard.QuickPlanTime
+	kept := findKeptKeys(cmd, c, snapshot)
+	timeout := quickPlanTime
 	if cliutil.Strict() { // a slow response must not decide whether locks stay paused
 		timeout = max(timeout, 30*time.Second)
 	}
@@ -202,11 +170,6 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	if now, err := backupcmd.BaseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", guard.UnknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
-		if err == nil && now.Cluster != command.ShortID(info.Cluster) {
-			if err := guardDoubleHolders(cmd, c, snapshotFile{Info: *info, file: snapshot}); err != nil {
-				return client.Meta{}, err
-			}
-		}
 		if f.unjournaled { // those journals may know of later locks
 			if err := (&backupcmd.LostLocks{Cause: info.PauseCause(""), Pause: command.UnknownLocksPause}).ExtendPause(cmd, c); err != nil {
 				return client.Meta{}, err
@@ -236,6 +199,8 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	}
 	if _, _, err := c.Token(ctx, "self"); invalid == nil && errors.Is(err, command.ErrForbidden) {
 		note("the token that you used did not exist at the restored point in time, and no longer works; use one that did")
+	} else if guard.HasNoACLs(invalid) && (err == nil || errors.Is(err, command.ErrForbidden)) {
+		note("the restore has turned ACLs on, so clients now need the tokens of the source")
 	}
 	if kept.lost {
 		note("the source is a lost timeline, so locks may be paused for its holders; holdfast doctor shows for how long")

@@ -18,10 +18,10 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -49,7 +49,7 @@ type snapshotReport struct {
 }
 
 func newSnapshotSave() *cobra.Command {
-	var stale, force bool
+	var stale bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Save a snapshot of the cluster to a file",
@@ -63,7 +63,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
-	cmd.Flags().BoolVar(&force, "force", false, "confirm replacing a snapshot file of another cluster, a newer one, or one with over twice as many keys")
+	review.AddFlags(cmd, review.Released{"force": {command.EffectMassDelete, command.EffectMismatch, command.EffectOverwrite}})
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
@@ -83,25 +83,22 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 				return err
 			}
 			defer func() { _ = snapshotFile.Close() }()
-			guard.WarnOfPartialMirror(cmd, *conn, c, "", meta)
 			p.r = io.TeeReader(snapshotFile, w)
 			r.Info, r.Meta, err = snapfile.Check(p, "")
 			r.Size = p.bytes
 			if err != nil {
 				return err
 			}
-			if p.clear(); stale && !meta.KnownLeader {
-				warnOfNewerSurvivor(cmd, c, meta.Site, r.Revision)
-			}
-			if r.Keys == 0 {
-				if err := confirmEmptySnapshot(cmd, r.File); err != nil || !cliutil.Strict() {
-					return err
+			p.clear()
+			for _, m := range r.Mirrored {
+				if m.Copy.Unfinished {
+					cliutil.Warner(cmd)(fmt.Sprintf("the mirror at %q has not finished its first copy, so the file may lack keys", m.Prefix))
 				}
 			}
-			if replaced == "" || force {
-				return nil
+			if stale && !meta.KnownLeader {
+				warnOfNewerSurvivor(cmd, c, meta.Site, r.Revision)
 			}
-			return checkPreviousSnapshot(cmd, r.File, r.Info)
+			return confirmReplacement(cmd, c, r.File, r.Info)
 		})
 		p.clear()
 		if errors.Is(err, command.ErrSnapshotFile) {
@@ -125,27 +122,6 @@ func warnOfNewerSurvivor(cmd *cobra.Command, c *client.Client, site string, revi
 	} else if plan.Revision > revision {
 		cliutil.Warner(cmd)(fmt.Sprintf("this file ends at revision %d, but %s has revision %d; save a snapshot there before you rebuild", revision, plan.Source, plan.Revision))
 	}
-}
-
-// checkPreviousSnapshot asks for a confirmation if path is a valid snapshot file with the keys of
-// another cluster, with newer data, or with many more keys.
-func checkPreviousSnapshot(cmd *cobra.Command, path string, next snapfile.Info) error {
-	previous, f, err := openSnapshotFile(cmd, path)
-	if err != nil {
-		return nil
-	}
-	_ = f.Close()
-	if command.ShortID(previous.Cluster) == command.ShortID(next.Cluster) {
-		if err := guard.CheckOlderData(cmd, path, previous.Revision, next.Revision); err != nil {
-			return err
-		}
-		return guard.CheckFewerKeys(cmd, path, previous.Keys, next.Keys)
-	}
-	if previous.Keys == 0 {
-		return nil
-	}
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s is a snapshot of cluster %s, but this is cluster %s", path, previous.Cluster, next.Cluster),
-		"check the address and the file name")
 }
 
 // progressReader shows the number of bytes read from r, if w is a terminal. Unlike
@@ -228,20 +204,13 @@ restored except for locked keys that differ from it.`,
 			if _, err := snapfile.Replay(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error { journals.observe(c); return nil }); err != nil {
 				return err
 			}
-			if err := flags.guardRequiredJournals(cmd, r.Info, journals); err != nil {
+			if err := flags.findRequiredJournals(cmd, r.Info, journals); err != nil {
 				return err
 			}
 			if err := checkSource(cmd, c, source, ""); err != nil {
 				return err
 			}
-			if err := flags.checkRevokedAccess(cmd, c, source); err != nil {
-				return err
-			}
-			if flags.dryRun || cliutil.MustConfirm(cmd, flags.yes) {
-				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys); err != nil || flags.dryRun {
-					return err
-				}
-			} else if err := checkUnconfirmedRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys); err != nil {
+			if err := flags.confirmRestore(cmd, c, source, cliutil.MustConfirm(cmd, flags.yes)); err != nil || flags.dryRun {
 				return err
 			}
 			began := time.Now()
@@ -261,8 +230,7 @@ restored except for locked keys that differ from it.`,
 	conn.Add(cmd)
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
-	addFullRestoreFlags(cmd)
-	origin.AddAllowForeign(cmd)
+	addAllow(cmd)
 	adviseOnFlag(cmd, "prefix", "this command replaces all keys; to restore one prefix, use holdfast restore --from FILE --prefix PREFIX")
 	return cmd
 }
@@ -419,13 +387,17 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 	return r, f, nil
 }
 
-// confirmEmptySnapshot stops even a script from replacing keys with none. A scheduled save would
-// otherwise destroy the last snapshot file while a lost cluster is being rebuilt.
-func confirmEmptySnapshot(cmd *cobra.Command, path string) error {
-	if !keyfile.HasKeys(path) {
-		return nil
+// confirmReplacement confirms the effects of saving next at path. Even a script needs --yes to replace keys with
+// none, because a scheduled save would otherwise destroy the last snapshot file while a lost cluster is being rebuilt.
+func confirmReplacement(cmd *cobra.Command, c *client.Client, path string, next snapfile.Info) error {
+	plan, action := replacedFileEffects(cmd, path, next, false), ""
+	if next.Keys == 0 && keyfile.HasKeys(path) {
+		action = "replace " + path + ", which has keys, with a file without keys"
+		plan.Effects = slices.DeleteFunc(plan.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete })
 	}
-	yes, _ := cmd.Flags().GetBool("yes")
-	cliutil.Warner(cmd)(fmt.Sprintf("there are no keys to save, but the previous %s has keys", path))
-	return cliutil.Confirm(cmd, yes, "replace it with a file without keys")
+	if len(plan.Effects) > 0 {
+		plan.Enforced = backupcmd.IsEnforced(cmd.Context(), c)
+	}
+	_, err := review.Confirm(cmd, plan, action)
+	return err
 }

@@ -18,9 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
@@ -32,6 +30,10 @@ import (
 type snapshotFile struct {
 	snapfile.Info
 	file *io.SectionReader
+}
+
+func (a snapshotFile) fromStart() *io.SectionReader {
+	return io.NewSectionReader(a.file, 0, a.file.Size())
 }
 
 // withSnapshotFile calls use with a snapshot file of the point in time that the flags select. If
@@ -52,28 +54,12 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 }
 
 // checkSource rejects a restore of prefix that would delete keys which the snapshot file does not
-// cover. The node checks this too, unless it runs an older release. It then checks a file of another cluster.
+// cover. The node checks this too, unless it runs an older release.
 func checkSource(cmd *cobra.Command, c *client.Client, info snapshotFile, prefix string) error {
-	err := info.CheckRestore(prefix, func(prefix string) (uint64, error) {
+	return info.CheckRestore(prefix, func(prefix string) (uint64, error) {
 		keys, _, err := c.Count(cmd.Context(), prefix, client.Consistent())
 		return uint64(keys), err
 	})
-	if err == nil && info.Keys > 0 { // The file of a prefix has no settings, so it cannot raise the cluster's ACL mode.
-		err = origin.Record{Mode: info.ACLMode}.CheckExposure(cmd, c)
-	}
-	if err != nil {
-		return err
-	}
-	if err := checkSourceCluster(cmd, c, info.Cluster, prefix); err != nil {
-		return err
-	}
-	if err := checkRestoredSessions(cmd, c, info.Mirrored, command.Scope{Prefix: prefix}); err != nil {
-		return err
-	}
-	if err := checkRestoredRequirements(cmd, c, info); err != nil {
-		return err
-	}
-	return checkRestoredMirror(cmd, c, info, prefix)
 }
 
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent
@@ -92,7 +78,7 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 		if info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, disk.Scratch{}); err != nil {
 			return err
 		}
-		return f.guardOtherJournals(cmd, info)
+		return f.findOtherJournals(cmd, info)
 	})
 	return info, err
 }
@@ -120,7 +106,7 @@ func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
 	if cmd.Flags().Changed("http-addr") {
 		text += " --http-addr " + cliutil.ShellQuote(strings.Join(f.conn.Addresses, ","))
 	}
-	for _, name := range []string{"identity-file", "ca-file", "allow-foreign"} {
+	for _, name := range []string{"identity-file", "ca-file", "allow", "allow-foreign"} {
 		if flag := cmd.Flag(name); flag != nil && flag.Changed {
 			text += " --" + name + "=" + cliutil.ShellQuote(flag.Value.String())
 		}
@@ -128,21 +114,13 @@ func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
 	return text
 }
 
-// guardOtherJournals objects to a restore of the newest point if writes could be acknowledged without this journal.
-// It only warns about --output, which loses nothing.
-func (f *undoFlags) guardOtherJournals(cmd *cobra.Command, info snapfile.Info) error {
-	if err := f.guardUnrecovered(cmd, info); err != nil {
-		return err
+// findOtherJournals records an effect if the newest point is restored, and writes could be acknowledged without this journal.
+func (f *undoFlags) findOtherJournals(cmd *cobra.Command, info snapfile.Info) error {
+	if len(info.Locks.Elsewhere) > 0 && !f.when.given() {
+		f.omitsWrites(backupcmd.DescribeElsewhere(info.Locks.Elsewhere, info.Revision),
+			fmt.Sprintf("compare their last revisions with holdfast backup journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
 	}
-	if len(info.Locks.Elsewhere) == 0 || f.when.given() {
-		return nil
-	}
-	hazard := backupcmd.DescribeElsewhere(info.Locks.Elsewhere, info.Revision)
-	if f.output != "" {
-		cliutil.Warner(cmd)(hazard)
-		return nil
-	}
-	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("compare their last revisions with holdfast backup journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
+	return f.findUnrecovered(cmd, info)
 }
 
 // withJournal calls use with the journal and its selected point in time, and tells the user which
@@ -165,23 +143,18 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	}
 	printPointInTime(cmd, p.Found, source)
 	if !f.when.given() {
+		accept := fmt.Sprint(", or accept the loss with --rev ", p.Revision)
 		if d := r.DepartureFrom(p.Span); r.EndUnknown() {
-			if err := cliutil.Guard(cmd, "", backupcmd.EndUnknown, fmt.Sprintf("use a complete copy, or accept this one with --rev %d", p.Revision)); err != nil {
-				return err
-			}
-		} else if d == nil || f.output != "" {
+			f.omitsWrites(backupcmd.EndUnknown, "use a complete copy"+accept)
+		} else if d != nil {
+			f.omitsWrites(d.String(), "restore from a later source"+accept)
+		} else {
 			backupcmd.WarnIfEndUnknown(cmd, r)
-		} else if err := cliutil.Guard(cmd, "", d.String(), fmt.Sprintf("restore from a later source, or accept the loss with --rev %d", p.Revision)); err != nil {
-			return err
 		}
-		if err := guardLostContinuation(cmd, r.Coverage(), p); err != nil {
-			return err
-		}
+		f.findLostContinuation(r.Coverage(), p)
 		if last := r.LastKnownAfter(p); last > p.Revision {
-			if err := cliutil.Guard(cmd, "", fmt.Sprintf("revisions %d to %d are not restored, because their files are quarantined or missing", p.Revision+1, last),
-				fmt.Sprintf("use another copy, or holdfast backup journal recover if a surviving cluster has the damaged revisions, or accept the loss with --rev %d", p.Revision)); err != nil {
-				return err
-			}
+			f.omitsWrites(fmt.Sprintf("revisions %d to %d are not restored, because their files are quarantined or missing", p.Revision+1, last),
+				"use another copy, or holdfast backup journal recover if a surviving cluster has the damaged revisions"+accept)
 		}
 	}
 	if !f.when.given() && r.Timeline == 0 && len(r.Spans) > 1 {
@@ -297,7 +270,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 		if err != nil {
 			return err
 		}
-		return f.guardRequiredJournals(cmd, info, journals)
+		return f.findRequiredJournals(cmd, info, journals)
 	})
 	return info, err
 }
@@ -346,25 +319,23 @@ func withScratchFile(write func(io.Writer) error, use func(*io.SectionReader) er
 	return use(file.Reader())
 }
 
-// This file has the checks for a restore that omits acknowledged writes which are in another timeline.
-
-// guardLostContinuation objects if p is the end of a timeline, but not the end of the writes that were lost with it.
-func guardLostContinuation(cmd *cobra.Command, c command.Coverage, p journal.Point) error {
+// findLostContinuation records an effect if p is the end of a timeline, but not the end of the writes that were lost with it.
+func (f *undoFlags) findLostContinuation(c command.Coverage, p journal.Point) {
 	selected := slices.IndexFunc(c, func(i command.Interval) bool { return i.Last == p.Moment })
 	last := selected
 	for backupcmd.Continues(c, last+1) {
 		last++
 	}
 	if last == selected || last+1 == len(c) || c[last+1].Follows > p.Revision {
-		return nil
+		return
 	}
-	return cliutil.Guard(cmd, "", fmt.Sprintf("the lost writes continue after timeline %d, up to revision %d of timeline %d", c[selected].Timeline, c[last].Last.Revision, c[last].Timeline),
+	f.omitsWrites(fmt.Sprintf("the lost writes continue after timeline %d, up to revision %d of timeline %d", c[selected].Timeline, c[last].Last.Revision, c[last].Timeline),
 		fmt.Sprintf("restore their end with --timeline %d, or accept this point with --rev %d", c[last].Timeline, p.Revision))
 }
 
-// guardUnrecovered objects to a rebuild from the newest point if its cluster had lost writes that were neither recovered
+// findUnrecovered records an effect of a rebuild from the newest point if its cluster had lost writes that were neither recovered
 // nor dismissed. That cluster itself is exempt, because it keeps its record of them.
-func (f *undoFlags) guardUnrecovered(cmd *cobra.Command, info snapfile.Info) error {
+func (f *undoFlags) findUnrecovered(cmd *cobra.Command, info snapfile.Info) error {
 	lost := info.Locks.Unrecovered
 	if len(lost) == 0 || f.when.given() {
 		return nil
@@ -374,23 +345,5 @@ func (f *undoFlags) guardUnrecovered(cmd *cobra.Command, info snapfile.Info) err
 		names = append(names, fmt.Sprintf("%s up to revision %d", l.Label(), l.Last.Revision))
 	}
 	hazard := "the restored data lacks writes that were lost in a rollback or a site promotion and not recovered; they are in " + cliutil.Some(names, cliutil.NamesShown)
-	return f.guardRebuild(cmd, info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast backup journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow-foreign --key KEY", info.Revision, lost[0].Timeline))
-}
-
-// checkSavedSiblings is like guard.CheckMissingSlash, for the keys of a snapshot file of the prefix.
-func checkSavedSiblings(cmd *cobra.Command, a snapshotFile, prefix string) error {
-	if !guard.LacksSlash(prefix) {
-		return nil
-	}
-	var sibling string
-	_, err := snapfile.Read(io.NewSectionReader(a.file, 0, a.file.Size()), func(r command.Record) error {
-		if sibling == "" && r.Key != prefix && !strings.HasPrefix(r.Key, prefix+"/") {
-			sibling = strings.Clone(r.Key)
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return guard.CheckSibling(cmd, prefix, sibling, "all")
+	return f.rebuildOmitsWrites(cmd, info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast backup journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow mismatch --key KEY", info.Revision, lost[0].Timeline))
 }

@@ -21,8 +21,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -43,6 +41,7 @@ type undoFlags struct {
 	source      snapshotFile        // set by withSnapshotFile and withHolders
 	unjournaled bool                // source is a snapshot file of a cluster that required journals
 	lostChanges bool                // changes are selected from a lost timeline
+	effects     command.Plan        // those that follow from the source alone
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
@@ -50,10 +49,9 @@ func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
 	f.conn.AddReason(cmd)
 	f.files.AddIdentity(cmd)
 	f.when.add(cmd, timeFlag)
-	origin.AddAllowForeign(cmd)
 	cmd.Flags().StringVar(&f.files.Location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
-	cmd.Flags().Bool("allow-empty", false, "confirm deleting the keys under a prefix that is empty in --from")
-	cmd.Flags().Bool("partial", false, "confirm undoing a move only at its target, which can delete the only copy of its keys")
+	cmd.Flags().Bool("all", false, backupcmd.AllHelp)
+	addAllow(cmd)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 }
@@ -110,9 +108,6 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 				if err := checkSource(cmd, c, a, args[0]); err != nil {
 					return err
 				}
-				if err := f.checkPrefixSource(cmd, c, a, args[0]); err != nil {
-					return err
-				}
 				o.Archive, o.Time, o.Revision = a.file, time.Time{}, 0
 				return f.undo(cmd, c, args[0], o)
 			})
@@ -120,7 +115,6 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	}
 	f.add(cmd, "to")
 	f.files.AddTimeline(cmd)
-	cmd.Flags().Bool("allow-narrower", false, unjournaledRestoreHelp)
 	f.waits.Add(cmd)
 	fs := cmd.Flags()
 	fs.Uint64Var(&o.Change, "change", 0, "single revision to undo, as holdfast kv history shows it")
@@ -129,9 +123,6 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	fs.String("since", "", "undo the changes made after this time, "+display.TimeHelp)
 	fs.String("until", "", "undo the changes made up to this time (default: now)")
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
-	fs.Bool("all", false, guard.AllKeysHelp)
-	fs.Bool(guard.AllowPermanent, false, mirroredPermanentHelp)
-	fs.Bool("allow-wider", false, unprotectedRestoreHelp)
 	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
 	fs.Uint64Var(&o.Index, "resume", 0, "index from the error message of an interrupted undo, to resume it")
 	return cmd
@@ -152,8 +143,6 @@ type undoPreview struct {
 	partial bool
 	// firstKeys holds the keys of the first cliutil.StepsShown steps.
 	firstKeys []string
-	// replaced describes the listed steps that delete or overwrite a key.
-	replaced replacedWrites
 	// lastConflict is the key of the last conflict that was listed.
 	lastConflict string
 	// meanwhile holds the keys that were listed as changed since the plan.
@@ -178,37 +167,33 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 	}
-	if resumed && (sum.Created > 0 || preview.partial) && (o.Force || plan.Selection == nil && o.Change == 0) {
-		if err := guardCompactedPlan(cmd, c, prefix, plan.Index); err != nil {
-			return err
-		}
-	}
-	if !resumed {
-		if err := checkUndoneMoves(cmd, c, prefix, o, preview); err != nil {
+	if resumed && plan.Warning != "" && (sum.Created > 0 || preview.partial) {
+		if err := backupcmd.Doubt(cmd, problem.New("check the keys with --dry-run, and run the command without --resume", "%s", plan.Warning)); err != nil {
 			return err
 		}
 	}
 	// Without changes, a resumed undo may still have to wait for the journals, and a restore to pause locks.
-	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0 || plan.PausesLocks)
-	if carriedOut {
-		if err := guard.CheckEmptyPrefix(cmd, false); err != nil {
+	needed := sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0 || plan.PausesLocks
+	carriedOut := needed && !f.dryRun
+	var (
+		effects command.Plan
+		action  string
+	)
+	if needed {
+		if err := backupcmd.CheckPrefix(cmd, prefix, preview.firstKeys); err != nil {
 			return err
 		}
-		if err := guard.CheckMissingSlash(cmd, c, prefix, "all", preview.firstKeys...); err != nil {
-			return err
-		}
-		if plan.MaybeEphemeral && (sum.Created > 0 || preview.partial) {
-			const hazard = "some of the keys may have ended with a session at the source of their former mirror, and would come back as permanent keys"
-			if err := cliutil.Guard(cmd, guard.AllowPermanent, hazard, "check the keys with --dry-run"); err != nil {
-				return err
-			}
-		}
-		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
-			return err
-		}
-		if err := guardForeignLocks(cmd, c, f.source, prefix, plan); err != nil {
-			return err
-		}
+		effects = f.undoEffects(cmd.Context(), c, prefix, pinned(o, plan))
+	}
+	if sum.Changes() > 0 {
+		action = "change " + units.Plural(sum.Changes(), "key")
+	}
+	ctx, err := f.confirm(cmd, effects, action)
+	if err == nil && carriedOut {
+		err = pauseForeignLocks(cmd, c, f.source, prefix, plan)
+	}
+	if err != nil {
+		return err
 	}
 	if plan.Lost || f.lostChanges { // a lost lock need not have changed its key's value
 		if err := pauseLostLocks(cmd, c, f.source, prefix, f.dryRun); err != nil {
@@ -216,7 +201,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		}
 	}
 	if carriedOut {
-		if sum, err = f.applyPlan(cmd, c, prefix, pinned(o, plan), preview); err != nil {
+		if sum, err = f.applyPlan(ctx, cmd, c, prefix, pinned(o, plan), preview); err != nil {
 			return err
 		}
 		if preview.partial {
@@ -241,16 +226,6 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		err = problem.New(howToResolve(o, sum), "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
-}
-
-// guardCompactedPlan objects to resuming a plan whose revision has left history. A key that was deleted after
-// the plan then looks like one that the undo has yet to recreate.
-func guardCompactedPlan(cmd *cobra.Command, c *client.Client, prefix string, index uint64) error {
-	if _, _, err := c.Count(cmd.Context(), prefix, client.Stale(), client.AtRevision(index, 0)); !errors.Is(err, command.ErrCompacted) {
-		return nil // The undo itself reports a node that has failed.
-	}
-	return cliutil.Guard(cmd, "", fmt.Sprintf("revision %d is no longer in history, so keys that were deleted after the plan may be recreated", index),
-		"check the keys with --dry-run, and run the command without --resume")
 }
 
 // describeOutcome returns the last line of an undo that has finished.
@@ -320,7 +295,7 @@ func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
 func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (preview undoPreview, err error) {
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
-	preview.meanwhile, preview.replaced = map[string]bool{}, replacedWrites{}
+	preview.meanwhile = map[string]bool{}
 	err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		if !f.dryRun && !f.conn.JSON {
 			o.MaxSteps, o.Progress = cliutil.StepsShown, func(p command.UndoProgress) {
@@ -337,7 +312,6 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			if len(preview.firstKeys) < cliutil.StepsShown {
 				preview.firstKeys = append(preview.firstKeys, s.Key)
 			}
-			preview.replaced.add(s)
 			if shown[s.Conflict != ""]++; s.Conflict != "" {
 				preview.lastConflict = s.Key
 			}
@@ -375,7 +349,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 }
 
 // applyPlan executes an undo. It makes up to five attempts if the node stops or the leader is lost.
-func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, preview undoPreview) (sum command.UndoSummary, err error) {
+func (f *undoFlags) applyPlan(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, preview undoPreview) (sum command.UndoSummary, err error) {
 	plan, planned := preview.plan, preview.sum
 	p := cliutil.NewProgress(cmd.ErrOrStderr())
 	defer p.Clear()
@@ -401,7 +375,7 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 	for range 5 {
 		far = cliutil.ProgressState{Total: int64(planned.Changes() + planned.Conflicts + planned.Skipped)}
 		earlier := sum
-		_, sum, err = c.Undo(cmd.Context(), prefix, o)
+		_, sum, err = c.Undo(ctx, prefix, o)
 		sum = withEarlierAttempts(sum, earlier)
 		started = started || far.Done > 0 || errors.Is(err, command.ErrOutcomeUnknown)
 		if !command.ClassLeaderless.Has(err) && !errors.Is(err, command.ErrOutcomeUnknown) {

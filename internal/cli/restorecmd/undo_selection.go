@@ -12,14 +12,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -66,10 +65,8 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 	if o.Since, err = display.PastTime(cmd, "since"); err != nil {
 		return err
 	}
-	if o.Until, err = display.PastTime(cmd, "until"); err != nil {
-		return err
-	}
-	return cmp.Or(checkImpliedDate(cmd, "since", o.Since), checkImpliedDate(cmd, "until", o.Until))
+	o.Until, err = display.PastTime(cmd, "until")
+	return err
 }
 
 // printSelection prints which changes a plan has selected.
@@ -112,7 +109,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), last, display.ZonedTime(start.Span.Last.Time))
 			backupcmd.WarnIfEndUnknown(cmd, r)
 		}
-		return writeSelectable(cmd, c, r, prefix, start, last, w)
+		return f.writeSelectable(cmd, c, r, prefix, start, last, w)
 	}, func(file *io.SectionReader) error {
 		upload.Changes = file
 		return f.withHolders(cmd, c, r, prefix, start.Span, func() error { return f.undo(cmd, c, prefix, upload) })
@@ -140,39 +137,40 @@ func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal
 			plan, _, unread = c.Undo(ctx, prefix, client.UndoOptions{Archive: file, DryRun: true})
 			f.source, f.lostChanges = snapshotFile{info, file}, plan.Lost
 		}
-		if err := guard.FailedRead(cmd, "which locks are held in --from", unread, "allow-foreign"); err != nil {
-			return err
+		if unread != nil && !guard.IsUnreadable(unread) {
+			f.addEffect(command.EffectMismatch, "the locks that are held in --from cannot be read, so they are not paused: "+unread.Error())
 		}
 		return use()
 	})
 }
 
 // writeSelectable writes the journal's changes under a prefix up to the end of the selected range.
-func writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, start journal.Point, end uint64, to io.Writer) error {
+func (f *undoFlags) writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, start journal.Point, end uint64, to io.Writer) error {
 	ctx := cmd.Context()
 	// The selected changes never happened in another cluster, even one that has no keys.
-	hazard, _, err := origin.ForeignSource(ctx, c, start.Span.Last.Cluster, prefix)
-	if hazard != "" {
-		err = cliutil.Guard(cmd, "allow-foreign", hazard, origin.ForeignAdvice)
-	} else {
-		err = guard.FailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
-	}
-	if err != nil {
-		return err
+	if foreign, err := backupcmd.DescribeForeign(ctx, c, start.Span.Last.Cluster, prefix); err != nil {
+		f.effects.Unchecked = err.Error()
+	} else if foreign != "" {
+		f.addEffect(command.EffectMismatch, foreign)
 	}
 	return cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
 		write := snapfile.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
-		var source origin.Record
+		var saved command.ACLMode
 		base, err := r.ReplayMarked(ctx, start, end, nil, func(c *command.Change) error {
-			snapfile.NoteACLMode(&c.Record, &source.Mode)
+			snapfile.NoteACLMode(&c.Record, &saved)
 			return write(c)
 		})
 		if err != nil {
 			return err
 		}
-		source.Mode = source.Mode.AtLeast(base.ACLMode)
-		return source.CheckExposure(cmd, c)
+		if saved = saved.AtLeast(base.ACLMode); saved.Enforces() {
+			current, _, err := c.ACLMode(ctx)
+			if f.effects.Add(backup.ModeEffects(saved, current)...); err != nil && !guard.IsUnreadable(err) {
+				f.effects.Unchecked = err.Error()
+			}
+		}
+		return nil
 	})
 }
 
@@ -237,22 +235,9 @@ func (f *pointInTimeFlags) parse(cmd *cobra.Command) (err error) {
 	case f.time.After(time.Now()):
 		err = problem.New("check the date, or add a time zone", "%s is in the future", display.ZonedTime(f.time))
 	case byTime:
-		err = cmp.Or(display.PrintParsedTime(cmd, f.text, f.time), checkImpliedDate(cmd, f.flag, f.time))
+		err = display.PrintParsedTime(cmd, f.text, f.time)
 	}
 	return err
-}
-
-// checkImpliedDate objects if a flag has a time of day without a date, whose last occurrence t is further away
-// than its next one. A time from a clock that is ahead, as in a zone further east, would revert most of a day.
-func checkImpliedDate(cmd *cobra.Command, flag string, t time.Time) error {
-	if t.IsZero() || time.Since(t) <= 12*time.Hour {
-		return nil
-	}
-	text, _ := cmd.Flags().GetString(flag)
-	if _, err := units.ParseTime(t.Format(time.DateOnly)+" "+text, time.Now()); err != nil {
-		return nil // The text has a date already, or is relative.
-	}
-	return cliutil.Guard(cmd, "", fmt.Sprintf("--%s %s was %s ago", flag, text, units.Span(time.Since(t))), "check the time zone, or add the date if you mean that time")
 }
 
 func (f *pointInTimeFlags) given() bool { return f.text != "" || f.revision > 0 }
