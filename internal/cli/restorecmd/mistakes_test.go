@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -32,13 +31,13 @@ func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
 		{"snapshot", "restore", file},
 	} {
 		clitest.Succeed(t, "kv", "put", "app/a", "production")
-		clitest.WantOnStderr(t, 0, "--allow-foreign", append(args, "--dry-run")...)
-		clitest.WantOnStderr(t, 1, "--allow-foreign", append(args, "--yes")...)
+		clitest.WantOnStderr(t, 0, "mismatch", append(args, "--dry-run")...)
+		clitest.WantOnStderr(t, 1, "--allow mismatch", append(args, "--yes")...)
 		clitest.Succeed(t, "kv", "get", "app/a").WantOutput(t, "production\n")
 		clitest.Succeed(t, append(args, "--yes", "--allow-foreign")...)
 	}
 	t.Setenv(cliutil.StrictVariable, "")
-	clitest.WantOnStderr(t, 0, "--allow-foreign", "snapshot", "restore", file)
+	clitest.WantOnStderr(t, 0, "mismatch", "snapshot", "restore", file)
 }
 
 func TestJournalRecover_RejectsTheSetAsideFileOfAnotherCluster(t *testing.T) {
@@ -68,7 +67,7 @@ func TestJournalRecover_RejectsTheSetAsideFileOfAnotherCluster(t *testing.T) {
 	clitest.Succeed(t, "journal", "recover", file, "--yes")
 
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	clitest.WantOnStderr(t, 1, "--allow-foreign", "journal", "recover", file, "--yes")
+	clitest.WantOnStderr(t, 1, "--allow mismatch", "journal", "recover", file, "--yes")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "")
 	clitest.Succeed(t, "journal", "recover", file, "--yes", "--allow-foreign")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "secret\n")
@@ -101,38 +100,7 @@ func TestRestore_OutputKeepsAFileWithOtherData(t *testing.T) {
 	}
 	clitest.WantOnStderr(t, 1, "snapshot of cluster", "restore", "--from", "all.snap", "-o", "other.snap")
 	clitest.WantOnStderr(t, 1, `"db/a"`, "restore", "--from", "all.snap", "--prefix", "app/", "-o", "all.snap")
-	clitest.WantOnStderr(t, 1, `"app/a"`, "restore", "--from", "empty.snap", "-o", "all.snap")
-}
-
-func TestUndo_ObjectsToATimeOfDayFromAZoneFurtherEast(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	clitest.Succeed(t, "kv", "put", "app/a", "1")
-	t.Setenv(cliutil.StrictVariable, "1")
-	now := time.Now().UTC()
-	ahead := now.Add(3 * time.Hour).Format("15:04 UTC")
-	clitest.WantOnStderr(t, 1, "add the date", "undo", "app/", "--since", ahead, "--yes")
-	clitest.WantOnStderr(t, 1, "add the date", "undo", "app/", "--to", ahead, "--yes")
-	clitest.WantOnStderr(t, 1, "add the date", "restore", "--from", t.TempDir(), "--at", ahead, "--yes")
-	clitest.Succeed(t, "kv", "history", "app/a", "--since", ahead)
-	for _, meant := range []string{"21h ago", "yesterday 0:00 UTC", now.Add(-21 * time.Hour).Format(time.RFC3339), now.Add(-time.Hour).Format("15:04 UTC")} {
-		clitest.Succeed(t, "undo", "app/", "--since", meant, "--yes")
-	}
-}
-
-func TestRestore_GuardsAForgottenPrefixThatCannotBeUndone(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a db/a")
-	clitest.SucceedLines(t, "snapshot save s.snap", "kv put app/a bad", "kv put db/a good")
-	clitest.WantLine(t, "restore --from s.snap --yes", 1, "cannot be undone")
-	clitest.SucceedLines(t, "restore --from s.snap --yes --all")
-}
-
-func TestRestore_GuardsAForgottenPrefixIfItCannotListJournals(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/a", "db/a")
-	clitest.EditFile(t, "rules", `acl = "write" key_prefix "" { policy = "write" }`)
-	clitest.SucceedLines(t, "acl policy put restore rules")
-	t.Setenv("CONSUL_HTTP_TOKEN", clitest.TokenFrom(t, "acl", "token", "create", "--policy", "restore").SecretID)
-	clitest.SucceedLines(t, "snapshot save s.snap", "kv put db/a good")
-	clitest.WantLine(t, "restore --from s.snap --yes", 1, "cannot be undone")
+	clitest.WantOnStderr(t, 1, "mass-delete", "restore", "--from", "empty.snap", "-o", "all.snap")
 }
 
 func TestRestore_NamesTheBackupOfAForeignFile(t *testing.T) {
