@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
@@ -123,7 +121,9 @@ func TestJournalRecover_ObjectsAtANodeThatCannotReportDeletesAndRenewals(t *test
 		if err := k.Compare(t.Context(), c, false); err != nil {
 			t.Fatal(err)
 		}
-		if err := guardUnverified(&cobra.Command{}, []*LostKey{k}); (err == nil) != reports {
+		cmd := newJournalRecover()
+		cmd.SetContext(t.Context())
+		if err := new(recovery).confirm(cmd, c, []*LostKey{k}, ""); (err == nil) != reports {
 			t.Errorf("the node reports such writes: %t; the guard returns %v", reports, err)
 		}
 	}

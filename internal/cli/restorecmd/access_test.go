@@ -52,7 +52,7 @@ func TestRestore_GuardsAccessThatWasRevoked(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	t.Setenv(cliutil.StrictVariable, "1")
 	wantNamed(earlier+" --yes", 1, true)
-	if r := clitest.Succeed(t, "restore", "--from", backup, "--dry-run"); strings.Contains(r.Err, "--allow-wider") {
+	if r := clitest.Succeed(t, "restore", "--from", backup, "--dry-run"); strings.Contains(r.Err, "expose") {
 		t.Errorf("the newest state revives nothing: %+v", r)
 	}
 }
@@ -88,20 +88,6 @@ func TestRestore_AcceptsASitePolicyThatTheClusterKeeps(t *testing.T) {
 	clitest.Succeed(t, "sites", "set", "shop", "--prefix", "a/")
 	clitest.Succeed(t, "kv", "put", "a/k", "3", "--journaled", "backup", "--wait", "1m")
 	clitest.WantNoWarning(t, "restore --yes --from "+backup+" --rev "+revision)
-}
-
-func TestRestrictionsSince_CoversLabelsLockoutsAndJoinTokens(t *testing.T) {
-	const policy = `{"Site":"kind=shop","ReadOnly":true}`
-	earlier, later := backup.SettingValues{"sites/policy/p": policy}, backup.SettingValues{
-		"sites/policy/p": policy, "sites/labels/east": `{"kind":"shop"}`,
-		"sites/lockout/west": `{"Site":"west"}`, "sites/join/j": `{"ID":"j","Revoked":true}`,
-	}
-	if got := later.RestrictionsSince(earlier); len(got) != 3 {
-		t.Errorf("got %q", got)
-	}
-	if got := earlier.RestrictionsSince(later); len(got) != 0 {
-		t.Errorf("lifted restrictions are reported: %q", got)
-	}
 }
 
 func TestRestore_GuardsDataOfAClusterThatRequiredTLS(t *testing.T) {

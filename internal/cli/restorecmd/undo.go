@@ -180,7 +180,12 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		action  string
 	)
 	if needed {
-		if err := backupcmd.CheckPrefix(cmd, prefix, preview.firstKeys); err != nil {
+		selected := preview.firstKeys
+		if len(selected) == cliutil.StepsShown && !strings.HasSuffix(prefix, "/") {
+			names, _, _ := c.Keys(cmd.Context(), prefix, "/", client.Limit(3)) // the key, its folder and one more
+			selected = append(selected, names...)
+		}
+		if err := backupcmd.CheckPrefix(cmd, prefix, selected); err != nil {
 			return err
 		}
 		effects = f.undoEffects(cmd.Context(), c, prefix, pinned(o, plan))
