@@ -54,6 +54,8 @@ func addCompletions(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		var complete cobra.CompletionFunc
 		switch {
+		case f.Value.Type() == "kinds":
+			complete = completeKinds
 		case f.Name == "site":
 			complete = lister(listSites).complete
 		case f.Name == "id" && cmd.Name() == "transfer-leader":
@@ -143,4 +145,15 @@ func listMembers(wanted func(command.Server) bool) lister {
 		}
 		return names, err
 	}
+}
+
+// completeKinds completes the last item in a list of kinds of effects.
+func completeKinds(_ *cobra.Command, _ []string, typed string) (words []string, _ cobra.ShellCompDirective) {
+	earlier := typed[:strings.LastIndex(typed, ",")+1]
+	for _, kind := range command.AllEffectKinds() {
+		if word := earlier + string(kind); strings.HasPrefix(word, typed) {
+			words = append(words, word)
+		}
+	}
+	return words, cobra.ShellCompDirectiveNoFileComp
 }

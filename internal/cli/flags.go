@@ -108,7 +108,9 @@ func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 		case flagsThatNeedValues.has(cmd, f.Name):
 			err = mistake
 		case flagsThatClearSettings.has(cmd, f.Name):
-			err = cliutil.Guard(cmd, "allow-empty", "--"+f.Name+" is empty, which clears the setting", "check for an unset shell variable")
+			if !cliutil.AllSet(cmd, "allow-empty") && !cliutil.AllSet(cmd, "dry-run") {
+				err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --allow-empty", "--%s is empty, which clears the setting", f.Name))
+			}
 		default:
 			err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
 		}

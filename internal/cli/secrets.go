@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -9,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // longRunning lists the commands that may run for hours without --watch or --renew. It omits the agent,
@@ -34,7 +34,8 @@ func checkTokenFiles(cmd *cobra.Command) (err error) {
 		}
 		for _, path := range cliutil.FlagValues(f) {
 			if kind := cliutil.SecretKind(cliutil.FileHead(path)); kind != "" && err == nil {
-				err = cliutil.Guard(cmd, "", fmt.Sprintf("--%s %s looks like %s", f.Name, path, kind), "name the file with the token, or unset "+cliutil.StrictVariable+" if this is one")
+				remedy := "name the file with the token, or unset " + cliutil.StrictVariable + " if this is one"
+				err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New(remedy, "--%s %s looks like %s", f.Name, path, kind))
 			}
 		}
 	})

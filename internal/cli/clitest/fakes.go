@@ -63,6 +63,10 @@ func (n *FakeNode) under(prefix string) []display.Entry {
 
 // ServeHTTP implements http.Handler.
 func (n *FakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if strings.HasPrefix(r.URL.Path, "/v1/plan/") {
+		_ = json.NewEncoder(w).Encode(command.Plan{})
+		return
+	}
 	if r.URL.Path == "/v1/txn" {
 		http.NotFound(w, r)
 		return

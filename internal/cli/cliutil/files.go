@@ -20,11 +20,10 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
@@ -44,9 +43,6 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	}
 	const remedy = "restrict it with chmod o-r"
 	if err := checkPrivate(path, remedy); err != nil && Strict() {
-		return cmd.OutOrStdout(), err
-	}
-	if err := checkUnrelated(cmd, path); err != nil {
 		return cmd.OutOrStdout(), err
 	}
 	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, !Strict(), write)
@@ -118,7 +114,7 @@ func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, keepPubl
 	}
 	there, err := os.Stat(path)
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
-		return stdout, replaceFile(path, o, write, func(hazard string) error { return Guard(cmd, "force", hazard, overwriteRemedy) })
+		return stdout, replaceFile(path, o, write, func(hazard string) error { return keepFile(cmd, hazard, overwriteRemedy) })
 	}
 	if out, ok := termsafe.Unwrap(stdout).(*os.File); ok {
 		if fi, err := out.Stat(); err == nil && os.SameFile(fi, there) {
@@ -155,7 +151,9 @@ const ownershipRemedy = "run the command as root, or as the file's owner and a m
 
 // OwnerGuard returns the atomicfile.Options.Confirm of a command.
 func OwnerGuard(cmd *cobra.Command) func(hazard string) error {
-	return func(hazard string) error { return Guard(cmd, "", hazard, ownershipRemedy) }
+	return func(hazard string) error {
+		return WarnOrRefuse(cmd.ErrOrStderr(), problem.New(ownershipRemedy, "%s", hazard))
+	}
 }
 
 // ReplaceFile replaces the file at path as atomicfile.Replace does, and syncs its directory. If path is a
@@ -224,23 +222,6 @@ func followLinks(path string) (string, error) {
 	return "", errors.New("too many symbolic links")
 }
 
-// DecodeText returns a reader that converts r to UTF-8. It handles a byte-order mark, and UTF-16,
-// which PowerShell writes. skipped is the length of a UTF-8 byte-order mark that was dropped.
-func DecodeText(r io.Reader) (text *bufio.Reader, skipped int64) {
-	in := bufio.NewReaderSize(r, 64<<10)
-	head, _ := in.Peek(3)
-	switch {
-	case bytes.HasPrefix(head, []byte("\xff\xfe")), len(head) > 1 && head[0] != 0 && head[1] == 0:
-		return utf16Text(in, unicode.LittleEndian), 0
-	case bytes.HasPrefix(head, []byte("\xfe\xff")), len(head) > 1 && head[0] == 0 && head[1] != 0:
-		return utf16Text(in, unicode.BigEndian), 0
-	case bytes.Equal(head, []byte("\xef\xbb\xbf")):
-		n, _ := in.Discard(len(head))
-		return in, int64(n)
-	}
-	return in, 0
-}
-
 // WholeText is DecodeText for the contents of a file. It rejects all other encodings, because the
 // JSON decoder would silently replace the invalid characters and so change the names of keys.
 func WholeText(file []byte) ([]byte, error) {
@@ -271,10 +252,6 @@ func DecodeOnly(d *json.Decoder, into any) error {
 		return fmt.Errorf("unexpected data after the JSON value that ends at byte %d", end)
 	}
 	return nil
-}
-
-func utf16Text(r io.Reader, order unicode.Endianness) *bufio.Reader {
-	return bufio.NewReaderSize(transform.NewReader(r, unicode.UTF16(order, unicode.UseBOM).NewDecoder()), 64<<10)
 }
 
 // Source is the input of a command, either a file or standard input.
@@ -447,3 +424,6 @@ func CreateSecretFile(path, text string) error {
 	}
 	return nil
 }
+
+// DecodeText calls sniff.DecodeText.
+func DecodeText(r io.Reader) (*bufio.Reader, int64) { return sniff.DecodeText(r) }

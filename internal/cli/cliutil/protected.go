@@ -1,15 +1,14 @@
 package cliutil
 
 import (
-	"archive/tar"
 	"bytes"
-	"compress/gzip"
 	"path/filepath"
 	"regexp"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
 // signatureSize is the number of bytes at the start of a file that identify its kind.
@@ -29,7 +28,7 @@ type protectedFile struct {
 	token bool
 	// irreplaceable is true if the file is still needed after a newer one of its kind exists.
 	irreplaceable bool
-	// scratch is true if scripts may reuse such a file for another output, so Guard decides whether it is replaced.
+	// scratch is true if scripts may reuse such a file for another output, so keepFile decides whether it is replaced.
 	scratch bool
 	// storable is true if such a file is safe in a key, or has an origin that tells where it is.
 	storable bool
@@ -59,7 +58,7 @@ var protectedFiles = []protectedFile{
 	{name: "a node's database or an etcd snapshot", matches: isBolt, irreplaceable: true},
 	{name: "a snapshot file", scratch: true, matches: IsSnapshot, accepts: isGzip, irreplaceable: true},
 	{name: "a compressed file", scratch: true, matches: isGzip, accepts: isGzip, common: true},
-	{name: "an encrypted file", storable: true, scratch: true, matches: IsEncrypted},
+	{name: "an encrypted file", storable: true, scratch: true, matches: sniff.IsEncrypted},
 	{name: "a set-aside file", matches: regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, irreplaceable: true},
 	{name: journalFile.name, matches: regexp.MustCompile(`^\{\s*"Format": \d+,\s*"Cluster": ".*",\s*"Writer":`).Match, irreplaceable: true},
 	{name: "a key export", storable: true, scratch: true, matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
@@ -113,19 +112,6 @@ func RevealingKind(path string, contents []byte) string {
 	return StrayKind(path, contents)
 }
 
-// IsSnapshot reports whether head is the start of a snapshot file of Holdfast or Consul.
-func IsSnapshot(head []byte) bool {
-	z, err := gzip.NewReader(bytes.NewReader(head))
-	if err != nil {
-		return false
-	}
-	h, err := tar.NewReader(z).Next()
-	return err == nil && h.Name == "meta.json"
-}
-
-// IsEncrypted reports whether head is the start of a file that is encrypted with age.
-func IsEncrypted(head []byte) bool { return bytes.HasPrefix(head, []byte("age-encryption.org/")) }
-
 func isGzip(head []byte) bool { return bytes.HasPrefix(head, []byte("\x1f\x8b")) }
 
 func isBolt(head []byte) bool { return len(head) >= 20 && string(head[16:20]) == "\xed\xda\x0c\xed" }
@@ -153,19 +139,16 @@ func ReplacesContents(path string) bool {
 	return exists && info.Size() > 0
 }
 
-// otherOutput matches the outputs that are not protectedFiles: a support bundle, and an empty or indented export.
-var otherOutput = regexp.MustCompile(`^(PK\x03\x04|\[?\s*(\{\s*"key":|\]?\s*$))`)
-
-// checkUnrelated guards a file that WriteOutput cannot have written, such as a document. checkOverwrite
-// guards the kinds of files that are recognized.
-func checkUnrelated(cmd *cobra.Command, path string) error {
-	if ReplacesContents(path) && FileHead(path) == nil {
-		return Guard(cmd, "force", "the previous "+path+" cannot be read, so it may hold other data", "name another file or move this one away")
+// keepFile refuses to destroy a protected file. For the sake of released scripts, it accepts --force, and only warns outside strict mode.
+func keepFile(cmd *cobra.Command, hazard, remedy string) error {
+	switch mistake := problem.New(remedy, "%s", hazard); {
+	case AllSet(cmd, "force"):
+	case !AllSet(cmd, "dry-run") && (Strict() || Attended(cmd)):
+		return mistake
+	default:
+		Warner(cmd)(mistake.Error())
 	}
-	if !ReplacesContents(path) || recognizeFile(path) != nil || otherOutput.Match(FileHead(path)) {
-		return nil
-	}
-	return Guard(cmd, "force", path+" is not an earlier output of this command, which discards its contents", "name another file or move this one away")
+	return nil
 }
 
 // CheckReplaceable returns an error if no flag can allow ordinary data to replace the file at path.
@@ -187,7 +170,7 @@ func CheckStrayFile(cmd *cobra.Command, path string, next []byte, wasPulled func
 	}
 	hazard := path + " looks like " + kind.name
 	if kind.token || kind.mayBeValue(path) || !known && !kind.irreplaceable {
-		return Guard(cmd, "force", hazard, "keep such a file outside the directory, skip it with --exclude")
+		return keepFile(cmd, hazard, "keep such a file outside the directory, or skip it with --exclude")
 	}
 	return problem.New("keep such a file outside the directory, or skip it with --exclude", "%s", hazard)
 }
@@ -199,3 +182,6 @@ func (s *signature) Write(b []byte) (int, error) {
 	*s = append(*s, b[:min(len(b), signatureSize-len(*s))]...)
 	return len(b), nil
 }
+
+// IsSnapshot calls sniff.IsSnapshot.
+func IsSnapshot(head []byte) bool { return sniff.IsSnapshot(head) }

@@ -95,7 +95,8 @@ func ProtectValues(cmd *cobra.Command) {
 	conn := Conn{flags: cmd.Flags()}
 	conn.Token, _ = cmd.Flags().GetString("token")
 	conn.AuthMethod, _ = cmd.Flags().GetString("auth-method")
-	if Strict() && conn.Authenticates() {
+	out, _ := termsafe.Unwrap(cmd.OutOrStdout()).(*os.File)
+	if info, err := out.Stat(); err == nil && info.Size() == 0 && Strict() && conn.Authenticates() { // A log would get a warning at every read.
 		protectOutput(cmd, true)
 	}
 }

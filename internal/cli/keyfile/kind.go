@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
 // Kind is a kind of file that a user may give to the wrong command.
@@ -42,15 +43,15 @@ func KindOf(head []byte) Kind {
 		return etcdKind
 	case foreign.IsConsulSnapshot(bytes.NewReader(head)):
 		return consulKind
-	case cliutil.IsEncrypted(head):
+	case sniff.IsEncrypted(head):
 		return Encrypted
-	case cliutil.IsSnapshot(head):
+	case sniff.IsSnapshot(head):
 		return Snapshot
 	}
 	if _, err := gzip.NewReader(bytes.NewReader(head)); err == nil {
 		return Gzip
 	}
-	if text, _ := cliutil.DecodeText(bytes.NewReader(head)); exportStart.MatchReader(text) {
+	if text, _ := sniff.DecodeText(bytes.NewReader(head)); exportStart.MatchReader(text) {
 		return Export
 	}
 	return Kind{}

@@ -11,17 +11,16 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
-// Lister returns a guard.KeyLister for the keys of f. It leaves reporting a malformed file to the copy itself.
-func Lister(f *os.File, names foreign.Names) guard.KeyLister {
+// Lister returns a function that lists the keys of f. It leaves reporting a malformed file to the copy itself.
+func Lister(f *os.File, names foreign.Names) func(context.Context) ([]string, error) {
 	return func(context.Context) (keys []string, _ error) {
 		_, _ = ReadKeys(f, names, func(it remotecopy.Item) error { keys = append(keys, names.Prefix+it.Key); return nil })
 		return keys, nil
@@ -39,7 +38,7 @@ func (e *PartialError) Error() string {
 // isBlank reports whether r contains only a byte-order mark and white space, as when a shell
 // redirects a command that prints nothing.
 func isBlank(r io.Reader) bool {
-	text, _ := cliutil.DecodeText(r)
+	text, _ := sniff.DecodeText(r)
 	_, err := kvexport.BeginsArray(text)
 	return errors.Is(err, io.EOF)
 }

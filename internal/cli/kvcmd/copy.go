@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -38,7 +39,7 @@ detect changes that were made during the first. Leave out --overwrite if you
 can, so that keys which now differ are reported instead of replaced.
 
 If TO is inside FROM, as a/old/ is inside a/, the keys that TO already has are
-part of the source. The command warns about them, and asks at a terminal.`
+part of the source.`
 
 // maxKeysNamed is the number of keys that an error gives as examples.
 const maxKeysNamed = 3
@@ -71,10 +72,9 @@ type copier struct {
 	// empties is set if the source should have no keys afterwards.
 	empties bool
 
-	conn      cliutil.Conn
-	waits     consistency.WaitFlags
-	options   client.CopyOptions
-	permanent bool
+	conn    cliutil.Conn
+	waits   consistency.WaitFlags
+	options client.CopyOptions
 }
 
 // copyReport is the JSON output of kv cp and kv mv.
@@ -93,21 +93,20 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.options.Overwrite, "overwrite", false, "replace target keys that have different contents")
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	cmd.Flags().Bool("all", false, "confirm a FROM such as app that matches both app/ and apple/")
-	cmd.Flags().Bool("allow-empty", false, "accept a TO that has an empty segment, or is / with --recurse")
-	cmd.Flags().Bool("force", false, "confirm that --overwrite changes the TTL of a key")
-	cmd.Flags().Bool("allow-wider", false, origin.ExposureHelp)
+	cmd.Flags().Bool("dry-run", false, dryRunHelp)
+	review.AddFlags(cmd, review.Released{
+		"all": {command.EffectMassDelete}, "allow-empty": nil, "force": {command.EffectLifetime}, "allow-wider": {command.EffectExpose},
+	})
 	if f.empties {
-		cmd.Flags().Bool("allow-narrower", false, guard.MovedAwayHelp)
+		review.AddFlags(cmd, review.Released{"allow-narrower": {command.EffectWithdraw, command.EffectWeakenBackup}})
 	} else {
-		cmd.Flags().BoolVar(&f.permanent, guard.AllowPermanent, false, "allow permanent copies of keys that may end with a session of another site, or of a mirror's source")
+		review.AddFlags(cmd, review.Released{"allow-permanent": {command.EffectLifetime}})
 	}
 	return cmd
 }
 
 func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	o := f.options
-	o.Strict = cliutil.MustConfirm(cmd, f.permanent)
 	if o.WaitFor, err = f.waits.Options(cmd); err != nil {
 		return err
 	}
@@ -118,40 +117,31 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return problem.New("name a target, or use / for the top level", "TO is empty")
 	case o.Recurse && to == "/":
 		to = ""
-		if err := cliutil.Guard(cmd, "allow-empty", "TO is /, so the keys go to the top level", "check for an unset shell variable"); err != nil {
-			return err
-		}
 	case !o.Recurse && strings.HasSuffix(from, "/"):
 		return problem.New("add --recurse", "%s is a prefix", from)
 	case !o.Recurse && strings.HasSuffix(to, "/"):
 		to = strings.TrimPrefix(to+path.Base(from), "/")
 	}
-	if err := guard.CheckEmptySegment(cmd, to, "allow-empty"); err != nil {
-		return err
-	}
 	c, err := f.conn.Open()
 	if err != nil {
 		return err
 	}
-	if o.Recurse {
-		if err := guard.CheckMissingSlash(cmd, c, from, "all"); err != nil {
-			return err
-		}
-		if err := f.checkNested(cmd, c, from, to); err != nil {
-			return err
-		}
+	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
+		_, _, err := f.run(c, ctx, from, to, o)
+		return err
+	})
+	if err != nil {
+		return f.explain(err, client.CopyResult{})
 	}
-	if o.Overwrite {
-		if err := checkCopiedTTLs(cmd, c, from, to, o.Recurse); err != nil {
-			return err
-		}
-	}
-	if err := guard.CheckDenyRules(cmd, c, from, to, guard.CopiedKeys(c, from, o.Recurse), true); err != nil {
+	ctx, err := review.Confirm(cmd, plan, "")
+	if err != nil {
 		return err
 	}
-	if err := (guard.Renaming{From: from, To: to, List: guard.CopiedKeys(c, from, o.Recurse), Moves: f.empties}).CheckReplication(cmd, c); err != nil {
-		return err
+	if isDryRun(cmd) {
+		return reportDryRun(cmd, f.conn, plan)
 	}
+	permanent := review.Allowed(cmd).With(plan.Kinds()...).Has(command.EffectLifetime)
+	o.Strict = cliutil.MustConfirm(cmd, permanent)
 	if o.Recurse {
 		guard.WarnOfUnfinishedSource(cmd, c, from)
 	}
@@ -159,13 +149,13 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	o.Progress = func(r client.CopyResult) {
 		progress.Show(cliutil.ProgressState{Records: r.Keys, Bytes: r.Bytes, Done: int64(r.Keys), Total: int64(r.Total)})
 	}
-	res, meta, err := f.run(c, cmd.Context(), from, to, o)
+	res, meta, err := f.run(c, ctx, from, to, o)
 	if progress.Clear(); errors.Is(err, client.ErrSourceChanged) {
 		return f.explainChange(cmd.Context(), c, from, res)
 	} else if err != nil {
 		return f.explain(err, res)
 	}
-	if res.MaybeEphemeral != "" && !f.permanent {
+	if res.MaybeEphemeral != "" && !permanent {
 		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this node does not know, but their copies are permanent", res.MaybeEphemeral))
 	}
 	if res.Ephemeral > 0 {
@@ -189,20 +179,6 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		what += fmt.Sprintf(", replacing %s,", units.Plural(res.Replaced, "key"))
 	}
 	return f.conn.Line(cmd, copyReport{display.WriteReport{OK: true, Index: meta.Index}, res}, "%s at index %d", what, meta.Index)
-}
-
-// checkNested warns if the target is inside the source and already has keys, which is usually because
-// the command has run before.
-func (f *copier) checkNested(cmd *cobra.Command, c *client.Client, from, to string) error {
-	rest, nested := strings.CutPrefix(to, from)
-	if !nested || rest == "" {
-		return nil
-	}
-	keys, _, err := c.Keys(cmd.Context(), to, "", client.Consistent(), client.Limit(1))
-	if err != nil || len(keys) == 0 {
-		return err
-	}
-	return cliutil.Guard(cmd, "yes", fmt.Sprintf("%q already has keys, perhaps from an earlier run; they are part of the source, and will be %s to %q", to, f.done, to+rest), "check FROM and TO")
 }
 
 // explainChange returns the error for a source that has changed between the steps.
@@ -247,4 +223,14 @@ func (f *copier) explain(err error, res client.CopyResult) error {
 		return problem.New("run the same command again to resume", "%w", err)
 	}
 	return err
+}
+
+// warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.
+func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool, consequence string) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
+	defer cancel()
+	held, _, _ := c.LockedKeys(ctx, key, client.Stale())
+	if held = slices.DeleteFunc(held, func(k string) bool { return !recurse && k != key }); len(held) > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("a session holds %s; %s", cliutil.Some(held, cliutil.NamesShown), consequence))
+	}
 }

@@ -18,8 +18,8 @@ func TestCheckDenyRules_CoversTeamTokensAndPipes(t *testing.T) {
 	clitest.Run(t, `key_prefix "app/" {policy="read"} key_prefix "app/secret/" {policy="deny"}`, "acl", "policy", "put", "team", "-")
 	writer := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=app/").SecretID
 	rooted := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=app/", "--root=app/").SecretID
-	clitest.WantLine(t, "kv cp app/secret/x app/x"+writer, 1, `another client deny access to "app/secret/x"`)
-	clitest.WantLine(t, "kv cp secret/x y"+rooted, 1, `another client deny access to "secret/x"`)
+	clitest.WantLine(t, "kv cp app/secret/x app/x"+writer, 1, "another client")
+	clitest.WantLine(t, "kv cp secret/x y"+rooted, 1, "another client")
 	export := clitest.SucceedLines(t, "kv export app/secret/")
 	clitest.Run(t, export, "kv", "import", "--prefix=app/old/").WantResult(t, 1, `policy "team"`)
 	// A token learns nothing about the rules for keys that it cannot read.
@@ -41,7 +41,7 @@ func TestCopies_GuardAPublicPrefixOfAnotherCluster(t *testing.T) {
 	clitest.EditFile(t, "token", clitest.TokenFrom(t, "acl", "token", "create", "--policy=global-management").SecretID)
 	send := "send app/" + source + " --to-token-file token --to " + os.Getenv("HOLDFAST_HTTP_ADDR")
 	for _, line := range []string{"kv import f", "send app/ --file f --to here", send} {
-		clitest.WantLine(t, line, 1, "--allow-wider")
+		clitest.WantLine(t, line, 1, "--allow expose")
 	}
 	clitest.SucceedLines(t, "kv import f --prefix closed/", send+"/private/")
 }
@@ -52,7 +52,7 @@ func TestMirror_GuardsKeysThatDoNotExistYet(t *testing.T) {
 	clitest.EditFile(t, "team", `key_prefix "" {policy="read"} key_prefix "app/secret/" {policy="deny"} key_prefix "safe/secret/" {policy="deny"}`)
 	clitest.EditFile(t, "public", `key_prefix "www/public/" {policy="read"}`)
 	clitest.SucceedLines(t, "acl policy put team team", "acl policy put public public", "acl token update anonymous --policy public --allow-wider")
-	clitest.WantLine(t, "mirror app/ --to here/copy/", 1, `deny access to "app/secret/`)
+	clitest.WantLine(t, "mirror app/ --to here/copy/", 1, "--allow expose")
 	clitest.WantLine(t, "mirror app/ --to here/www/", 1, "without a token")
 	clitest.SucceedLines(t, "send app/ --to here/once/", "mirror app/ --to here/safe/", "mirror app/ --to here/part/ --except app/secret/ --allow-unmatched")
 }

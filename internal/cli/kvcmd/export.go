@@ -3,14 +3,11 @@ package kvcmd
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,11 +15,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
-	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -43,14 +40,8 @@ The default format is a JSON array, as written by "consul kv export". --format
 ndjson writes one JSON object per line. "holdfast kv import" reads both.
 
 The --output file is created or replaced only when the export is complete. A
-device or named pipe is written directly. Replacing a file causes a warning, or
-needs --force in strict mode, in each of these cases:
-
-  - The file is an export of another cluster.
-  - The file has keys outside PREFIX.
-  - The file has more than twice as many keys as the new export.
-  - The file is newer than the keys at the node, and --rev is not set.
-  - The file is complete, and the new export is partial.
+device or named pipe is written directly. If the previous file has data that
+the new export lacks, the command shows that as an effect.
 
 The export fails if the token cannot read all of the keys. With --partial, it
 contains only the keys that the token can read, and is marked as partial.`,
@@ -73,20 +64,10 @@ contains only the keys that the token can read, and is marked as partial.`,
 				return problem.New("remove --json, or specify a file with --output", "the --json summary and the export cannot both go to standard output")
 			}
 			prefix := strings.Join(args, "")
-			if err := guard.CheckEmptyPrefix(cmd, false); err != nil {
+			if err := checkEmptyPrefix(cmd, args); err != nil {
 				return err
 			}
 			if err := cliutil.CheckReplaceable(output); err != nil {
-				return err
-			}
-			previous := output
-			if cliutil.ReplacesContents(output) && cliutil.IsSnapshot(cliutil.FileHead(output)) {
-				previous = "" // It is not an earlier export, and WriteOutput guards it.
-			}
-			if err := checkReplacedExport(cmd, previous, prefix); err != nil {
-				return err
-			}
-			if err := guard.CheckMissingSlash(cmd, c, prefix, "all"); err != nil {
 				return err
 			}
 			incomplete, err := omitsKeys(cmd, c, reads, prefix)
@@ -103,11 +84,10 @@ contains only the keys that the token can read, and is marked as partial.`,
 			var (
 				seen cliutil.ProgressState
 				meta client.Meta
-				sum  = sha256.New()
 			)
 			write := func(w io.Writer) error {
 				unwritten := mark
-				failed := writePairs(io.MultiWriter(w, sum), format == "ndjson", func(each func(kvexport.Record) error) error {
+				return kvexport.Write(w, format == "ndjson", cliutil.Strict(), func(each func(kvexport.Record) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
 						if err := each(kvexport.Record{Pair: pair, Partial: incomplete, Mode: mode, Origin: unwritten}); err != nil {
 							return err
@@ -121,18 +101,16 @@ contains only the keys that the token can read, and is marked as partial.`,
 					if id := meta.ClusterID(); err == nil && mark != nil && id != "" && id != mark.Cluster {
 						err = problem.New("list the nodes of only one cluster in --http-addr", "nodes of both cluster %s and cluster %s have responded", command.ShortID(mark.Cluster), command.ShortID(id))
 					}
-					if err == nil {
-						err = checkExportOrigin(cmd, c, previous, origin.Record{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete})
-					}
-					if err != nil {
+					if err != nil || !cliutil.ReplacesContents(output) {
 						return err
 					}
-					return checkExportSize(cmd, previous, seen.Records)
+					p.Clear()
+					next := command.BulkSource{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete}
+					if !cmd.Flags().Changed("rev") {
+						next.Revision = max(meta.Index, meta.Applied)
+					}
+					return reviewReplacedExport(cmd, c, output, next, int(seen.Records))
 				})
-				if failed != nil {
-					return failed
-				}
-				return checkNewerExport(cmd, output, string(sum.Sum(nil)), meta)
 			}
 			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
 			p.Clear()
@@ -147,10 +125,10 @@ contains only the keys that the token can read, and is marked as partial.`,
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
 			origin.Recorder(cmd, conn, c, cmp.Or(output, "-"))(origin.Record{
-				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete, Digest: origin.DigestOfSum(sum.Sum(nil)),
+				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete,
 			})
-			if seen.Records == 0 {
-				guard.WarnOfEmptySource(cmd, prefix)
+			if seen.Records == 0 && prefix != "" {
+				cliutil.Warner(cmd)(fmt.Sprintf("found no key that begins with %q; check the prefix", prefix))
 			}
 			if !toFile {
 				return nil
@@ -167,62 +145,11 @@ contains only the keys that the token can read, and is marked as partial.`,
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
-	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
-	cmd.Flags().Bool("force", false, "replace the --output file even if it may hold keys that the new export lacks")
-	cmd.Flags().Bool("all", false, "confirm an empty PREFIX, or one such as app that matches both app/ and apple/")
-	return cmd
-}
-
-// writePairs writes the pairs that records produces, as a JSON array or, if lines is set, as one
-// object per line. The array is closed only if records succeeds.
-func writePairs(w io.Writer, lines bool, records func(each func(kvexport.Record) error) error) error {
-	before, between, after := "[\n\t", ",\n\t", "\n]\n"
-	if lines {
-		before, between, after = "", "\n", "\n"
-	}
-	n := 0
-	write := func(p kvexport.Record) error {
-		b, err := json.Marshal(p)
-		if err != nil {
-			return err
-		}
-		lead := between
-		if n == 0 {
-			lead = before
-		}
-		n++
-		if _, err := io.WriteString(w, lead); err != nil {
-			return err
-		}
-		_, err = w.Write(b)
-		return err
-	}
-	var held *kvexport.Record // A record is written once it is known whether another follows.
-	marks := lines && cliutil.Strict()
-	err := records(func(p kvexport.Record) (err error) {
-		if !marks {
-			return write(p)
-		}
-		if held != nil {
-			held.More = true
-			err = write(*held)
-		}
-		held = &p
-		return err
+	cmd.Flags().Bool("all", false, allKeysHelp)
+	review.AddFlags(cmd, review.Released{
+		"yes": {command.EffectMassDelete}, "force": {command.EffectMassDelete, command.EffectMismatch, command.EffectOverwrite},
 	})
-	if err == nil && held != nil {
-		err = write(*held)
-	}
-	switch {
-	case err != nil:
-		return err
-	case n == 0 && lines:
-		return nil
-	case n == 0:
-		after = "[]\n"
-	}
-	_, err = io.WriteString(w, after)
-	return err
+	return cmd
 }
 
 // markOf returns kvexport.Record.Origin, which is nil if any part of it cannot be read.
@@ -271,73 +198,26 @@ func omitsKeys(cmd *cobra.Command, c *client.Client, reads consistency.ReadFlags
 	return false, err
 }
 
-// checkReplacedExport requires --force to replace a file that has keys outside the exported prefix.
-func checkReplacedExport(cmd *cobra.Command, path, prefix string) error {
-	if prefix = strings.TrimLeft(prefix, "/"); prefix == "" {
-		return nil
-	}
-	if key, found := keyfile.FindKeyInFile(path, func(key string) bool { return !strings.HasPrefix(key, prefix) }); found {
-		return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s has keys outside %q, such as %q", path, prefix, key), "check the prefix and the file name")
-	}
-	return nil
-}
-
-// checkExportSize is called before an export with the given number of keys is saved to path. It objects
-// if that drops most or all keys of the previous file, which may be their last copy.
-func checkExportSize(cmd *cobra.Command, path string, keys uint64) error {
-	var before uint64
-	keyfile.FindKeyInFile(path, func(string) bool { before++; return false })
-	if keys > 0 || before == 0 {
-		return guard.CheckFewerKeys(cmd, path, before, keys)
-	}
-	return cliutil.Guard(cmd, "yes", fmt.Sprintf("there are no keys to save, but the previous %s has keys", path), "check the address and the prefix")
-}
-
-// checkExportOrigin requires --force to replace an export of another cluster or root, or a complete export with a partial one.
-func checkExportOrigin(cmd *cobra.Command, c *client.Client, path string, next origin.Record) error {
-	if !keyfile.HasKeys(path) {
-		return nil
-	}
+// reviewReplacedExport confirms the effects of replacing the file at path with an export of the given number of keys.
+func reviewReplacedExport(cmd *cobra.Command, c *client.Client, path string, next command.BulkSource, keys int) error {
 	f, err := os.Open(path)
 	if err != nil {
+		_, err = review.Confirm(cmd, command.Plan{Unchecked: err.Error()}, "")
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	var hazard string
-	switch previous := origin.OfExport(f); {
-	case next.Partial && !previous.Partial:
-		hazard = fmt.Sprintf("this export omits some keys, but the previous %s is not marked as partial", path)
-	case previous.Cluster == next.Cluster:
-		return previous.CheckReplacedRoot(cmd, c, path, next.Prefix)
-	case previous.Cluster == "":
-		hazard = fmt.Sprintf("the previous %s does not record its origin, so it may be an export of another cluster", path)
-	case next.Cluster == "":
-		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, and this node is too old to name its cluster", path, previous.Cluster)
-	default:
-		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, but this is cluster %s", path, previous.Cluster, next.Cluster)
+	// A site that is cut off must be able to export, so these requests may fail.
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
+	defer cancel()
+	previous := origin.OfExport(f).Source()
+	if previous.Root != "" {
+		next.Root, _ = guard.TokenRoot(ctx, c)
 	}
-	return cliutil.Guard(cmd, "force", hazard, "check the address, the token and the file name")
-}
-
-// checkNewerExport requires --force if an export, which has the given cliutil.SumOfFile, replaces a different one that may be newer.
-func checkNewerExport(cmd *cobra.Command, path, sum string, meta client.Meta) error {
-	info, err := os.Stat(path)
-	if err != nil || !keyfile.HasKeys(path) || cmd.Flags().Changed("rev") {
-		return nil
+	plan := kvexport.PlanReplacement(f, *previous, next, keys)
+	if len(plan.Effects) > 0 {
+		setting, _ := c.PlanKeys(ctx, command.BulkChange{Prefix: next.Prefix})
+		plan.Enforced = setting.Enforced
 	}
-	if old, _ := cliutil.SumOfFile(path); old == sum {
-		return nil
-	}
-	if previous := origin.At(path); previous.Revision != 0 && previous.Cluster == meta.ClusterID() {
-		return guard.CheckOlderData(cmd, path, previous.Revision, max(meta.Index, meta.Applied))
-	}
-	// A copied file records no revision, so only its time can tell.
-	fresh := meta.FreshAsOf
-	if meta.StalenessKnown {
-		fresh = time.Now().Add(-meta.Staleness)
-	}
-	if meta.Node == "" || meta.StalenessKnown && meta.Staleness <= client.StalenessLimit || info.ModTime().Before(fresh) {
-		return nil
-	}
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s may be newer than the keys at node %s (%s)", path, meta.Node, display.Age(meta)), guard.OlderDataAdvice)
+	_, err = review.Confirm(cmd, plan, "")
+	return err
 }

@@ -1,12 +1,10 @@
 package kvcmd
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,10 +16,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/cli/undohint"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -62,9 +59,8 @@ until --timeout passes without progress. A retry leaves out a record if history
 shows that it was written, and that another client has changed its key since.
 Running the command again is a new import, which writes all records.
 
-If a record would change the TTL of its key, or change a locked key, the
-import stops in a terminal and in strict mode, and otherwise warns. A record that
-is marked as ephemeral is left out, because its key ends with a session.
+A record that is marked as ephemeral is left out, because its key ends with a
+session.
 
 --prefix is added in front of each full key. To replace a prefix instead, use
 "holdfast copy send OLD/ --file FILE --to here/NEW/".`,
@@ -82,14 +78,8 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if err != nil {
 				return err
 			}
-			if err := guard.CheckEmptySegment(cmd, prefix, "allow-empty"); err != nil {
-				return err
-			}
-			if guard.LacksSlash(prefix) {
-				hazard := fmt.Sprintf("--prefix %q does not end with a slash, so a key such as app/a becomes %q", prefix, prefix+"app/a")
-				if err := cliutil.Guard(cmd, "force", hazard, "end it with a slash"); err != nil {
-					return err
-				}
+			if prefix != "" && !strings.HasSuffix(prefix, "/") {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: --prefix does not end with a slash, so a key such as app/a becomes %q\n", prefix+"app/a")
 			}
 			path := cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-")
 			in, err := cliutil.OpenSource(cmd, path)
@@ -102,20 +92,21 @@ is marked as ephemeral is left out, because its key ends with a session.
 				return err
 			}
 			check := importCheck{cmd: cmd, c: c, prefix: prefix}
-			if err := check.start(in); err != nil {
+			plan, err := check.plan(in)
+			if err != nil {
 				return err
 			}
-			if err := check.checkSchemas(in); err != nil {
+			ctx, err := review.Confirm(cmd, plan, "")
+			if err != nil {
 				return err
 			}
-			buffered := bufio.NewReader(in)
-			if start, _ := buffered.Peek(len(asideStart)); string(start) == asideStart {
-				const hazard = "importing a set-aside file overwrites newer values, and brings back keys that should end with their session"
-				if err := cliutil.Guard(cmd, "force", hazard, "use holdfast backup journal recover FILE"); err != nil {
-					return err
-				}
+			if isDryRun(cmd) {
+				return reportDryRun(cmd, conn, plan)
 			}
-			recorded := &keyfile.HeadRecorder{Reader: buffered}
+			// Without a plan, the node checks TTLs and locks while it writes.
+			allowed := review.Allowed(cmd)
+			reviewed := !check.streams && plan.Unchecked == "" || allowed.Has(command.EffectLifetime) && allowed.Has(command.EffectBreakLock)
+			recorded := &keyfile.HeadRecorder{Reader: in}
 			counted := &countingReader{r: recorded}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			var last client.ImportResult
@@ -123,16 +114,14 @@ is marked as ephemeral is left out, because its key ends with a session.
 				return cliutil.ProgressState{Records: last.Records, Bytes: last.Bytes, Done: counted.n.Load(), Total: in.Size, Waiting: waiting}
 			}
 			p.Show(state(""))
-			force, _ := cmd.Flags().GetBool("force")
-			unsure := maybeEphemeralCheck{refuse: cliutil.MustConfirm(cmd, force)}
 			warned := false
 			var undo undohint.Hint
 			if !conn.JSON && !check.skipped {
 				undo.Start(cmd.Context(), c, prefix)
 			}
-			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(undo.Watch(prefix, kvexport.ParsePairs(counted)))), client.ImportOptions{
+			done, err := c.Import(ctx, check.watch(undo.Watch(prefix, kvexport.ParsePairs(counted))), client.ImportOptions{
 				Prefix:     prefix,
-				KeepTTLs:   cliutil.MustConfirm(cmd, force),
+				KeepTTLs:   cliutil.MustConfirm(cmd, reviewed),
 				BatchBytes: int(batch),
 				WaitFor:    opts,
 				Patience:   timeout,
@@ -148,25 +137,17 @@ is marked as ephemeral is left out, because its key ends with a session.
 			})
 			p.Clear()
 			if check.skipped && done.Records > 0 {
-				cliutil.Warner(cmd)("could not check which keys the import replaces, because no node responded at its start")
+				cliutil.Warner(cmd)("could not check the effects of the import, because no node responded at its start")
 			}
-			printImportNotes(cmd, done.ImportNotes, force)
-			if key := unsure.first.Load(); key != nil && !force {
-				cliutil.Warner(cmd)(maybeEphemeralError(*key).Error())
-			}
+			printImportNotes(cmd, done.ImportNotes, reviewed && !check.skipped)
 			if _, malformed := errors.AsType[*kvexport.FormatError](err); malformed {
 				return keyfile.WrongFile(stoppedImport(err, done), path, recorded.Head, keyfile.Export)
 			}
-			if errors.Is(err, kvexport.ErrTruncated) {
-				mistake := problem.New("import the complete export, or confirm with --force", "imported %s, but %w", units.Plural(done.Records-done.Ephemeral, "record"), kvexport.ErrTruncated)
-				if !force && cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake) != nil {
-					return mistake
-				}
-			} else if err != nil {
+			if err != nil && !errors.Is(err, kvexport.ErrTruncated) { // which is an effect
 				return stoppedImport(err, done)
 			}
 			undo.Print(cmd, c, undo.Extent.Shared, done.Index)
-			if check.Partial {
+			if check.change.Source.Partial {
 				fmt.Fprintln(cmd.ErrOrStderr(), "note: the export is marked as partial, so its source has keys that were not imported")
 			}
 			if err := waits.Check(done.Awaited, done.Index); err != nil && done.Records > 0 {
@@ -191,10 +172,14 @@ is marked as ephemeral is left out, because its key ends with a session.
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)
-	origin.AddFlags(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
-	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
-	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, a --prefix without a final slash, or importing a set-aside file, a truncated export, an outdated export with edits, or keys that may end with a session")
+	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records")
+	cmd.Flags().Bool("dry-run", false, dryRunHelp)
+	review.AddFlags(cmd, review.Released{
+		"force":         {command.EffectLifetime, command.EffectBreakLock, command.EffectMismatch},
+		"allow-wider":   {command.EffectExpose},
+		"allow-foreign": {command.EffectMismatch},
+	})
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
@@ -244,7 +229,7 @@ func stoppedImport(err error, done client.ImportResult) error {
 
 func remedyOf(err error) string {
 	if errors.Is(err, command.ErrKeyExists) {
-		return "correct or remove its record, or add --force, and import the file again"
+		return "correct or remove its record, or add --allow break-lock,lifetime, and import the file again"
 	}
 	if remedy := cliutil.Remedy(err); remedy != "" {
 		return remedy + ", and import the file again"
@@ -266,33 +251,3 @@ func (c *countingReader) Read(b []byte) (int, error) {
 	c.n.Add(int64(n))
 	return n, err
 }
-
-// maybeEphemeralCheck finds the records of an import that have client.Pair.MaybeEphemeral set.
-type maybeEphemeralCheck struct {
-	refuse bool                   // the import stops before such a record
-	first  atomic.Pointer[string] // the first such key that was passed on
-}
-
-func (c *maybeEphemeralCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[client.Pair, error] {
-	return func(yield func(client.Pair, error) bool) {
-		for p, err := range pairs {
-			switch {
-			case err != nil || !p.MaybeEphemeral:
-			case c.refuse:
-				err = maybeEphemeralError(p.Key)
-			default:
-				c.first.CompareAndSwap(nil, new(p.Key))
-			}
-			if !yield(p, err) {
-				return
-			}
-		}
-	}
-}
-
-func maybeEphemeralError(key string) error {
-	return problem.New("run holdfast kv export at a voter or learner of the cluster that owns the key, or confirm with --force", "%q may end with its session, but an imported copy is permanent", key)
-}
-
-// asideStart is how every line of a set-aside file begins.
-const asideStart = `{"revision":`

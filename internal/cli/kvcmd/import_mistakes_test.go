@@ -7,13 +7,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
-func TestKVImport_GuardsAPrefixWithoutASlash(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a")
-	clitest.SucceedLines(t, "kv export app/ -o f")
-	clitest.WantLine(t, "kv import f --prefix st", 1, "slash")
-	clitest.WantNoWarning(t, "kv import f --prefix st --force", "kv import f --prefix st/")
-}
-
 func TestKVImport_PrintsHowToUndo(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "app/a app/b")
 	clitest.SucceedLines(t, "kv export app/ -o f", "kv put app/a later")

@@ -3,12 +3,10 @@
 package kvcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/filescmd"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -272,8 +271,8 @@ or "-" to read it from standard input. When the command succeeds, the write is
 on disk at a majority of the voters.
 
 With --ttl, the cluster deletes the key after that time, unless it is written
-again or renewed with "holdfast kv renew". If the key would lose its TTL or its
-flags, the command warns, and asks in a terminal.`,
+again or renewed with "holdfast kv renew". A put replaces the TTL and the flags
+that the key had.`,
 		Example: `  holdfast kv put app/colour green
   holdfast kv put app/config @config.json
 
@@ -288,19 +287,12 @@ flags, the command warns, and asks in a terminal.`,
 			if err != nil {
 				return err
 			}
-			value, origins, err := valueOf(cmd, args[1])
+			value, err := valueOf(cmd, args[1])
 			if err != nil {
 				return err
 			}
 			c, err := conn.Open()
 			if err != nil {
-				return err
-			}
-			content := command.Content{Value: value, Flags: flags, TTL: time.Duration(ttl)}
-			if err := cmp.Or(guard.CheckEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas)); err != nil {
-				return err
-			}
-			if err := origin.CheckValue(cmd, c, args[0], origins); err != nil {
 				return err
 			}
 			if command.HasSitePlaceholder(args[0]) {
@@ -327,134 +319,10 @@ flags, the command warns, and asks in a terminal.`,
 	conn.AddReason(cmd)
 	waits.Add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
-	cmd.Flags().Bool("allow-empty", false, "accept an empty value although it erases the stored one, or an empty segment in KEY")
-	cmd.Flags().Bool("allow-wider", false, origin.ExposureHelp)
-	cmd.Flags().Bool("force", false, "confirm removing the TTL or the flags that the key has, or giving a TTL to a permanent key")
+	review.AddFlags(cmd, review.Released{"allow-wider": {command.EffectExpose}, "allow-empty": nil, "force": nil})
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
 	return cmd
-}
-
-func newKVDelete() *cobra.Command {
-	var (
-		conn         cliutil.Conn
-		waits        consistency.WaitFlags
-		recurse, all bool
-		yes          bool
-		cas          uint64
-	)
-	cmd := &cobra.Command{
-		Use:   "delete KEY",
-		Short: "Delete a key, or all keys with a prefix",
-		Long: `Delete a key. Deleting a key that does not exist is not an error.
-
-With --recurse, atomically delete all keys that start with KEY. In a terminal,
-the command first shows the number of keys and asks for confirmation. An empty
-KEY ("") matches every key, and also requires --all.`,
-		Example: `  holdfast kv delete app/colour
-  holdfast kv delete --recurse app/`,
-		Args: cliutil.Args(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			conditional := cmd.Flags().Changed("cas")
-			if recurse && conditional {
-				return problem.New("remove one of them", "--cas applies to one key, and cannot be used with --recurse")
-			}
-			if all && !recurse {
-				return problem.New("add --recurse, or remove --all", "--all only applies to --recurse")
-			}
-			if yes && !recurse {
-				return problem.New("remove it", "--yes only applies to --recurse")
-			}
-			opts, err := waits.Options(cmd)
-			if err != nil {
-				return err
-			}
-			if recurse && strings.Trim(args[0], "/") == "" && !all {
-				return problem.New("add --all if you intend to delete every key", "the prefix %q matches every key in the store", args[0])
-			}
-			c, err := conn.Open()
-			if err != nil {
-				return err
-			}
-			if recurse {
-				if err := guard.CheckMissingSlash(cmd, c, args[0], "all"); err != nil {
-					return err
-				}
-				held, err := heldKeys(cmd, c, args[0])
-				if err != nil {
-					return err
-				}
-				if err := guardHeldKeys(cmd, "", held...); err != nil {
-					return err
-				}
-				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
-				question := fmt.Sprintf("delete all keys under %q", args[0])
-				if uncounted == nil {
-					question += fmt.Sprintf(" (currently %s)", units.Plural(keys, "key"))
-				}
-				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes) || uncounted == nil && keys == 0, question); err != nil {
-					return err
-				}
-				meta, err := c.DeleteTree(cmd.Context(), args[0], opts...)
-				if err == nil {
-					err = waits.CheckWrite(meta)
-				}
-				if err != nil {
-					return err
-				}
-				if uncounted == nil && keys == 0 {
-					return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index, Absent: true}, "there were no keys under %q", args[0])
-				}
-				return reportWrite(cmd, conn, fmt.Sprintf("deleted all keys under %q", args[0]), meta)
-			}
-			if conditional {
-				opts = append(opts, client.CAS(cas))
-			}
-			old, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
-			if err := guard.FailedRead(cmd, fmt.Sprintf("whether a session holds %q", args[0]), absent, "force"); err != nil {
-				return err
-			}
-			if absent == nil && old.Session != "" && (!conditional || cas == old.ModifyRevision) {
-				if err := guardHeldKeys(cmd, old.Session, old.Key); err != nil {
-					return err
-				}
-			}
-			ok, meta, err := c.Delete(cmd.Context(), args[0], opts...)
-			if err == nil && ok {
-				err = waits.CheckWrite(meta)
-			}
-			if err != nil {
-				return err
-			}
-			if !ok {
-				return reportMismatch(cmd, conn, c, args[0], cas, meta)
-			}
-			if errors.Is(absent, command.ErrKeyNotFound) {
-				return reportAbsent(cmd, conn, c, args[0], meta)
-			}
-			return reportWrite(cmd, conn, fmt.Sprintf("deleted %s", args[0]), meta)
-		},
-	}
-	conn.Add(cmd)
-	conn.AddReason(cmd)
-	waits.Add(cmd)
-	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
-	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, which can interrupt the holder or free its lock")
-	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key, or with a KEY such as app that matches both app/ and apple/")
-	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set")
-	return cmd
-}
-
-// reportAbsent reports that there was no key to delete. If keys exist under key + "/", it suggests
-// --recurse.
-func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key string, meta client.Meta) error {
-	report := display.WriteReport{OK: true, Index: meta.Index, Absent: true}
-	folder := strings.TrimSuffix(key, "/") + "/"
-	if keys, _, err := c.Count(cmd.Context(), folder); err == nil && keys > 0 {
-		return conn.Line(cmd, report, "there was no key %s; to delete the keys under it, run holdfast kv delete --recurse %s", key, cliutil.ShellQuote(folder))
-	}
-	return conn.Line(cmd, report, "there was no key %s", key)
 }
 
 // reportWrite prints the result of a successful write.
@@ -486,21 +354,35 @@ func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a
-// file for @FILE, or standard input for "-". It also returns the origin.Protected of such input,
-// and requires --allow-wider if it has a cliutil.RevealingKind.
-func valueOf(cmd *cobra.Command, arg string) ([]byte, []origin.File, error) {
+// file for @FILE, or standard input for "-". Such input has an effect if it is a secret of the cluster.
+func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	path, isFile := strings.CutPrefix(arg, "@")
 	if !isFile && arg != "-" {
-		return []byte(arg), nil, nil
-	}
-	located := path
-	if path == "-" {
-		in, _ := cmd.InOrStdin().(*os.File)
-		located = origin.PathOf(in)
+		return []byte(arg), nil
 	}
 	value, err := cliutil.ReadInput(cmd, path)
 	if kind := cliutil.RevealingKind(path, value); kind != "" && err == nil {
-		err = cliutil.Guard(cmd, "allow-wider", "the value looks like "+kind+", which every reader of the key would get", "check the input")
+		exposed := command.Effect{Kind: command.EffectExpose, Summary: "the value looks like " + kind + ", which every reader of the key would get"}
+		_, err = review.Confirm(cmd, command.Plan{Effects: []command.Effect{exposed}}, "")
 	}
-	return value, origin.Protected(located, value), err
+	return value, err
+}
+
+const dryRunHelp = "show the effects without changing anything"
+
+func isDryRun(cmd *cobra.Command) bool { return cliutil.AllSet(cmd, "dry-run") }
+
+// reportDryRun prints the result of --dry-run, which is the plan with --json.
+func reportDryRun(cmd *cobra.Command, conn cliutil.Conn, plan command.Plan) error {
+	return conn.Line(cmd, plan, "dry run: found %s, and changed nothing", units.Plural(len(plan.Effects), "effect"))
+}
+
+const allKeysHelp = "allow an empty PREFIX, which selects all keys"
+
+// checkEmptyPrefix requires --all for a prefix that is given, but empty.
+func checkEmptyPrefix(cmd *cobra.Command, args []string) error {
+	if !slices.Contains(args, "") || cliutil.AllSet(cmd, "all") {
+		return nil
+	}
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
 }

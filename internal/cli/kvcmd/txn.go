@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -15,8 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -70,10 +72,11 @@ but --journaled or --await was not satisfied.`,
 			if err != nil {
 				return err
 			}
-			if err := checkTxn(cmd, c, ops); err != nil {
+			ctx, err := reviewTxn(cmd, c, ops)
+			if err != nil {
 				return err
 			}
-			res, meta, err := c.Txn(cmd.Context(), ops, opts...)
+			res, meta, err := c.Txn(ctx, ops, opts...)
 			if err == nil && res.OK {
 				err = waits.CheckWrite(meta)
 			}
@@ -87,9 +90,9 @@ but --journaled or --await was not satisfied.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)
-	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, giving a TTL to a permanent key, or removing the TTL or the flags of a key")
-	cmd.Flags().Bool("allow-empty", false, "accept a set or cas with an empty or missing Value although it erases the stored one")
-	cmd.Flags().Bool("all", false, "confirm a delete-tree with an empty Key, which deletes every key, or with a Key such as app that matches both app/ and apple/")
+	review.AddFlags(cmd, review.Released{
+		"force": {command.EffectBreakLock, command.EffectLifetime}, "all": {command.EffectMassDelete}, "allow-empty": nil,
+	})
 	return cmd
 }
 
@@ -173,120 +176,36 @@ func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res cl
 	return err
 }
 
-// checkTxn applies the guards of kv put and kv delete to the operations of a transaction.
-func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
+// reviewTxn validates a transaction, and confirms its effects if it writes.
+func reviewTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) (context.Context, error) {
 	for i, op := range ops {
-		err := checkIgnoredCondition(cmd, i, op)
-		if err == nil && op.Verb == command.VerbDeleteTree {
-			err = checkTreeDelete(cmd, c, i, op.Key)
-		}
-		if err != nil {
-			return err
+		if mistake := checkIgnoredCondition(i, op); mistake != nil && cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake) != nil {
+			return nil, mistake
 		}
 	}
-	var (
-		lost guard.LostAttributes
-		held []string
-	)
-	flags := []string{"force"}
-	if slices.ContainsFunc(ops, func(op client.TxnOp) bool {
-		return (op.Verb == command.VerbSet || op.Verb == command.VerbCAS) && len(op.Value) == 0
-	}) {
-		flags = append(flags, "allow-empty")
+	if !slices.ContainsFunc(ops, func(op client.TxnOp) bool { return op.Verb.Writes() }) {
+		return cmd.Context(), nil
 	}
-	stored := map[string]command.Record{}
-	read := func(ctx context.Context) error { return readWrittenKeys(ctx, c, ops, stored) }
-	if err := guard.Read(cmd, "the keys that the transaction changes", read, flags...); err != nil {
+	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
+		_, _, err := c.Txn(ctx, ops)
 		return err
-	}
-	for _, op := range ops {
-		switch old := stored[op.Key]; {
-		case op.Verb == command.VerbDeleteTree:
-			inTree, err := heldKeys(cmd, c, op.Key)
-			if err != nil {
-				return err
-			}
-			held = append(held, inTree...)
-		case op.Verb.Deletes() && old.Session != "":
-			held = append(held, op.Key)
-		case op.Verb == command.VerbSet, op.Verb == command.VerbCAS && op.Index >= old.ModifyRevision:
-			if err := checkErasure(cmd, old, op.Value); err != nil {
-				return err
-			}
-			lost.Add(&old, command.Content{Flags: op.Flags, TTL: op.TTL})
-		case op.Verb.Writes() && op.Verb != command.VerbCAS:
-			lost.AddTTL(&old, op.TTL)
-		}
-	}
-	// A transaction that names the session of a key comes from its holder.
-	held = slices.DeleteFunc(held, func(key string) bool {
-		holder := stored[key].Session // empty if the key was not read
-		return slices.ContainsFunc(ops, func(op client.TxnOp) bool {
-			return op.Key == key && checksSession(op.Verb) && (holder == "" || holder == op.Session)
-		})
 	})
-	if err := guardHeldKeys(cmd, "", held...); err != nil {
-		return err
+	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusConflict) { // The transaction itself lists its failed operations.
+		return nil, err
 	}
-	return lost.Check(cmd, "force", "repeat their current TTL and Flags in the operations")
+	return review.Confirm(cmd, plan, "")
 }
 
-func checksSession(v command.Verb) bool {
-	return v == command.VerbCheckSession || v == command.VerbLock || v == command.VerbUnlock
-}
-
-// checkIgnoredCondition objects to an operation that only looks conditional. A node accepts it, because
+// checkIgnoredCondition rejects an operation that only looks conditional. A node accepts it, because
 // Consul does, and Consul's clients rely on that.
-func checkIgnoredCondition(cmd *cobra.Command, i int, op client.TxnOp) error {
-	checksIndex := slices.Contains([]command.Verb{command.VerbCAS, command.VerbDeleteCAS, command.VerbCheckIndex, command.VerbCheckTree}, op.Verb)
+func checkIgnoredCondition(i int, op client.TxnOp) error {
+	is := func(verbs ...command.Verb) bool { return slices.Contains(verbs, op.Verb) }
 	switch {
-	case op.Verb == command.VerbIncr, op.Verb == command.VerbRenew: // A node rejects these itself.
-	case op.Index != 0 && !checksIndex:
-		return cliutil.Guard(cmd, "", fmt.Sprintf("operation %d (%v) ignores its Index", i, op.Verb), "use cas, delete-cas, check-index or check-tree, or remove the field")
-	case op.Session != "" && !checksSession(op.Verb):
-		return cliutil.Guard(cmd, "", fmt.Sprintf("operation %d (%v) ignores its Session", i, op.Verb), "use lock, unlock or check-session, or remove the field")
-	}
-	return nil
-}
-
-// checkTreeDelete requires --all if a delete-tree selects every key, or other keys through a missing slash.
-func checkTreeDelete(cmd *cobra.Command, c *client.Client, i int, prefix string) error {
-	if prefix == "" {
-		return cliutil.Guard(cmd, "all", fmt.Sprintf("operation %d is a delete-tree with an empty Key, which deletes every key", i), "set its Key to a prefix")
-	}
-	return guard.CheckMissingSlash(cmd, c, prefix, "all")
-}
-
-// readWrittenKeys adds the records of the single keys that ops write to stored, except for the unreadable ones.
-func readWrittenKeys(ctx context.Context, c *client.Client, ops []client.TxnOp, stored map[string]command.Record) error {
-	var reads []client.TxnOp
-	for _, op := range ops {
-		if op.Verb.Writes() && !op.Verb.IsTree() {
-			reads = append(reads, client.TxnOp{Verb: command.VerbGetOrEmpty, Key: op.Key})
-		}
-	}
-	if len(reads) == 0 {
-		return nil
-	}
-	// A remote site serves a transaction that only reads from its replica, so a consistent read makes it catch up first.
-	if _, _, err := c.Get(ctx, reads[0].Key, client.Consistent()); err != nil && !guard.IsUnreadable(err) {
-		return err
-	}
-	res, _, err := c.Txn(ctx, reads)
-	if err != nil && !guard.IsUnreadable(err) {
-		return err
-	}
-	for i, op := range reads {
-		if err == nil && len(res.Records) == len(reads) {
-			stored[op.Key] = res.Records[i]
-			continue
-		}
-		// One unreadable key, or the total size of the values, fails the whole transaction.
-		record, _, err := c.Get(ctx, op.Key, client.Consistent())
-		if err != nil && !guard.IsUnreadable(err) {
-			return err
-		}
-		stored[op.Key] = record
+	case is(command.VerbIncr, command.VerbRenew): // A node rejects these itself.
+	case op.Index != 0 && !is(command.VerbCAS, command.VerbDeleteCAS, command.VerbCheckIndex, command.VerbCheckTree):
+		return problem.New("use cas, delete-cas, check-index or check-tree, or remove the field", "operation %d (%v) ignores its Index", i, op.Verb)
+	case op.Session != "" && !is(command.VerbCheckSession, command.VerbLock, command.VerbUnlock):
+		return problem.New("use lock, unlock or check-session, or remove the field", "operation %d (%v) ignores its Session", i, op.Verb)
 	}
 	return nil
 }

@@ -76,9 +76,6 @@ unknown.`,
 			if err != nil {
 				return err
 			}
-			if err := checkAddedTTL(cmd, c, args[0], ttl); err != nil {
-				return err
-			}
 			sum, meta, err := c.Increment(cmd.Context(), args[0], by, opts...)
 			if err != nil {
 				return err
@@ -93,7 +90,7 @@ unknown.`,
 	cmd.Flags().Int64Var(&by, "by", 1, "number to add, which may be negative")
 	cmd.Flags().Int64Var(&least, "min", 0, "lowest result that is allowed (default: no bound)")
 	cmd.Flags().Int64Var(&most, "max", 0, "highest result that is allowed (default: no bound)")
-	cmd.Flags().Bool("force", false, "confirm giving a TTL to a permanent key")
+	cliutil.IgnoreFlags(cmd, "force")
 	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires; applies only if it has no TTL yet")
 	cmd.Flags().StringVar(&once, "idempotency-key", "", "`name` of this increment; repeating it prints the same result without counting again")
 	return cmd
@@ -131,15 +128,12 @@ its current TTL, watchers see it as a change.`,
 			if err != nil {
 				return err
 			}
-			if err := checkAddedTTL(cmd, c, args[0], ttl); err != nil {
-				return err
-			}
 			rec, meta, err := c.Renew(cmd.Context(), args[0], append(opts, client.TTL(time.Duration(ttl)))...)
 			switch {
 			case errors.Is(err, command.ErrKeyNotFound):
 				return problem.New("write it again with holdfast kv put --ttl", "%w", cliutil.Reword(fmt.Sprintf("key %q has expired or does not exist", args[0]), err))
 			case errors.Is(err, command.ErrNoTTL):
-				return problem.New("add --ttl and --force to make it expire", "%w", cliutil.Reword(fmt.Sprintf("key %q has no TTL", args[0]), err))
+				return problem.New("add --ttl to make it expire", "%w", cliutil.Reword(fmt.Sprintf("key %q has no TTL", args[0]), err))
 			case err == nil:
 				err = waits.CheckWrite(meta)
 			}
@@ -153,7 +147,7 @@ its current TTL, watchers see it as a change.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)
-	cmd.Flags().Bool("force", false, "confirm giving a TTL to a permanent key")
+	cliutil.IgnoreFlags(cmd, "force")
 	cmd.Flags().Var(&ttl, "ttl", "new TTL of the key, such as 60s or 7d (default: its current TTL)")
 	return cmd
 }

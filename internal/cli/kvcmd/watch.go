@@ -90,10 +90,8 @@ more of them. It prints no delete for a key that the token may not read.`,
 					return err
 				}
 			}
-			if all, _ := cmd.Flags().GetBool("all"); !all && len(args) > 0 {
-				if err := checkWatchedPrefix(cmd, c, prefix, stderr); err != nil {
-					return err
-				}
+			if err := checkEmptyPrefix(cmd, args); err != nil {
+				return err
 			}
 			if !reads.Stale {
 				if err := consistency.CatchUpUnderLock(cmd.Context(), c, prefix, stderr); err != nil {
@@ -123,7 +121,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 	conn.Add(cmd)
 	reads.AddMode(cmd)
 	reads.AddHeld(cmd)
-	cmd.Flags().Bool("all", false, guard.AllKeysHelp)
+	cmd.Flags().Bool("all", false, allKeysHelp)
 	cmd.Flags().Uint64Var(&start.From, "from", 0, "revision to start from (default: only new changes)")
 	cmd.Flags().BoolVar(&start.Init, "init", false, "print all current keys first, followed by a \"sync\" line")
 	cmd.Flags().StringVar(&start.After, "after", "", "ID of the last line received, to resume after it")
@@ -145,26 +143,6 @@ func awaitFirstNode(ctx context.Context, c *client.Client, prefix string, opts [
 		}
 		waiting.Warn(err)
 	}
-}
-
-// checkWatchedPrefix objects to a prefix that would print the values of other keys. It never asks,
-// because a watch may run as a service.
-func checkWatchedPrefix(cmd *cobra.Command, c *client.Client, prefix string, stderr io.Writer) error {
-	if prefix == "" {
-		return cliutil.WarnOrRefuse(stderr, problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
-	}
-	if !guard.LacksSlash(prefix) {
-		return nil
-	}
-	// A node that hangs must not delay the start.
-	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
-	defer cancel()
-	names, _, _ := c.Keys(ctx, prefix, "/", client.Stale(), client.Limit(1000))
-	sibling := slices.IndexFunc(names, func(name string) bool { return name != prefix && name != prefix+"/" })
-	if sibling >= 0 {
-		return cliutil.WarnOrRefuse(stderr, problem.New("end it with a slash, or confirm with --all", "besides %q, the prefix %q also matches %q", prefix+"/", prefix, names[sibling]))
-	}
-	return nil
 }
 
 // keyWatch holds the state of kv watch.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
 // Record is a record of an export file.
@@ -55,7 +55,7 @@ var ErrTruncated = errors.New("the export is truncated: its last record says tha
 // memory at a time, and stops at the first error.
 func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 	return func(yield func(client.Pair, error) bool) {
-		in, skipped := cliutil.DecodeText(r)
+		in, skipped := sniff.DecodeText(r)
 		d := json.NewDecoder(in)
 		fail := func(err error) {
 			at := &FormatError{offset: skipped + d.InputOffset()}

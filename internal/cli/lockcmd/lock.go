@@ -104,7 +104,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 				return err
 			}
 			defer trapSignals(cmd)()
-			if err := guard.CheckExpiringLock(cmd, c, args[0], func(r command.Record) bool { return r.TTL != 0 }); err != nil {
+			if err := checkPermanent(cmd, c, args[0]); err != nil {
 				return cliutil.WithStatus(1, err)
 			}
 			host, _ := os.Hostname()
@@ -334,4 +334,15 @@ func lockEnvironment(c *client.Client, address string) (env []string) {
 		env = append(env, name+"="+strings.Join(slices.Concat(all[i:], all[:i]), ","))
 	}
 	return env
+}
+
+// checkPermanent objects to locking a key that has a TTL. It leaves reporting a failed request to the lock.
+func checkPermanent(cmd *cobra.Command, c *client.Client, key string) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
+	defer cancel()
+	if r, _, _ := c.Get(ctx, key, client.Consistent()); r.TTL == 0 {
+		return nil
+	}
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use separate keys for the lock and for the value that expires",
+		"%s would have both a lock and a TTL, and its expiry would interrupt the lock's holder", key))
 }

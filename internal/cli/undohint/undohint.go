@@ -67,10 +67,7 @@ func (u *Hint) Print(cmd *cobra.Command, c *client.Client, prefix string, last u
 	if u.Before == 0 || last <= u.Before {
 		return
 	}
-	undo := "holdfast undo " + cliutil.QuotePrefix(prefix)
-	if addresses, _ := cmd.Flags().GetStringSlice("http-addr"); cmd.Flags().Changed("http-addr") {
-		undo += " --http-addr " + cliutil.ShellQuote(strings.Join(addresses, ","))
-	}
+	undo := undoCommand(cmd, prefix)
 	inRange := fmt.Sprintf("%s --first-rev %d --last-rev %d", undo, u.Before+1, last)
 	switch own, mixed, err := u.ownRevisions(cmd.Context(), c, prefix, last); {
 	case err != nil:
@@ -101,4 +98,17 @@ func (u *Hint) ownRevisions(ctx context.Context, c *client.Client, prefix string
 		}
 	}
 	return own, mixed, err
+}
+
+// PrintChange prints the hint for a command that has written one revision.
+func PrintChange(cmd *cobra.Command, prefix string, revision uint64) {
+	fmt.Fprintf(cmd.ErrOrStderr(), "note: to undo this change, run %s --change %d\n", undoCommand(cmd, prefix), revision)
+}
+
+func undoCommand(cmd *cobra.Command, prefix string) string {
+	undo := "holdfast undo " + cliutil.QuotePrefix(prefix)
+	if addresses, _ := cmd.Flags().GetStringSlice("http-addr"); cmd.Flags().Changed("http-addr") {
+		undo += " --http-addr " + cliutil.ShellQuote(strings.Join(addresses, ","))
+	}
+	return undo
 }

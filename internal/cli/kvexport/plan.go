@@ -1,0 +1,118 @@
+package kvexport
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// PlanReplacement returns the effects of replacing the export in file with one that has the given number of keys.
+func PlanReplacement(file io.Reader, previous, next command.BulkSource, keys int) (plan command.Plan) {
+	before := 0
+	for p, err := range ParsePairs(file) {
+		if err != nil {
+			break
+		}
+		if before++; !strings.HasPrefix(p.Key, next.Prefix) {
+			plan.Note(command.EffectMismatch, fmt.Sprintf("the previous file has keys outside %q", next.Prefix), p.Key)
+		}
+	}
+	if before == 0 {
+		return plan
+	}
+	add := func(kind command.EffectKind, format string, args ...any) {
+		plan.Add(command.Effect{Kind: kind, Summary: "the previous file " + fmt.Sprintf(format, args...)})
+	}
+	switch {
+	case previous.Cluster == "" || next.Cluster == "":
+	case previous.Cluster != next.Cluster:
+		add(command.EffectMismatch, "is an export of cluster %s, but this is cluster %s", previous.Cluster, next.Cluster)
+	case previous.Root != "" && next.Root != "" && previous.Root != next.Root &&
+		strings.TrimLeft(previous.Root+previous.Prefix, "/") != strings.TrimLeft(next.Root+next.Prefix, "/"):
+		add(command.EffectMismatch, "comes from the root prefix %q, but this token has %q", previous.Root, next.Root)
+	case next.Revision != 0 && next.Revision < previous.Revision:
+		add(command.EffectOverwrite, "is newer (index %d) than its replacement (index %d)", previous.Revision, next.Revision)
+	}
+	if next.Partial && !previous.Partial {
+		add(command.EffectMismatch, "is complete, but this export is partial")
+	}
+	if before > 2*keys {
+		add(command.EffectMassDelete, "loses most of its keys: it has %d, and its replacement has %d", before, keys)
+	}
+	return plan
+}
+
+// asideStart is how every line of a set-aside file begins.
+const asideStart = `{"revision":`
+
+// MaybeEphemeral is the summary of the effect of importing a record with client.Pair.MaybeEphemeral.
+const MaybeEphemeral = "a key may end with its session, but an imported copy is permanent"
+
+// PlanImport returns the effects of importing file, for a change that has no keys yet. It leaves reporting a
+// malformed record to the import. If a request fails, the plan has the effects that were found before.
+func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change command.BulkChange) (plan command.Plan, _ error) {
+	in := bufio.NewReader(file)
+	if start, _ := in.Peek(len(asideStart)); string(start) == asideStart {
+		plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: "a set-aside file may overwrite newer values, unless holdfast backup journal recover applies it"})
+	}
+	var extent Extent
+	changed := map[string]fingerprint{}
+	for p, err := range ParsePairs(in) {
+		if errors.Is(err, ErrTruncated) {
+			plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: err.Error()})
+		}
+		if err != nil || p.Ephemeral {
+			continue
+		}
+		if p.MaybeEphemeral {
+			plan.Note(command.EffectLifetime, MaybeEphemeral, p.Key)
+		}
+		key := strings.TrimLeft(change.Prefix+p.Key, "/")
+		extent.Add(key)
+		changed[key] = fingerprintOf(p)
+	}
+	ask := func() (command.Plan, error) {
+		change.Keys = nil
+		for _, key := range slices.Sorted(maps.Keys(changed)) {
+			change.Keys = append(change.Keys, command.BulkKey{Key: key, TTL: changed[key].ttl})
+		}
+		return c.PlanKeys(ctx, change)
+	}
+	found, err := ask()
+	if err == nil && len(found.Effects) > 0 {
+		// Only now is it worth downloading the target. A key that cannot be read counts as changed.
+		_, _ = c.Export(ctx, extent.Shared, func(p client.Pair) error {
+			if changed[p.Key] == fingerprintOf(p) {
+				delete(changed, p.Key)
+			}
+			return nil
+		}, client.Consistent(), client.Partial(), client.Held())
+		if len(changed) < len(change.Keys) {
+			found, err = ask()
+		}
+	}
+	plan.Merge(found)
+	return plan, err
+}
+
+// fingerprint identifies the contents of a key.
+type fingerprint struct {
+	value [sha256.Size]byte
+	flags uint64
+	ttl   time.Duration
+}
+
+func fingerprintOf(p client.Pair) fingerprint {
+	ttl, _ := time.ParseDuration(p.TTL)
+	return fingerprint{sha256.Sum256(p.Value), p.Flags, ttl}
+}
