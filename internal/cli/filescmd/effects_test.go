@@ -14,7 +14,7 @@ func TestKVFiles_EverydayUseHasNoEffects(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "app/a app/b app/c")
 	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
 	clitest.WantNoWarning(t, "kv pull app/ d")
-	for _, text := range []string{"2", "", "3", "2"} {
+	for _, text := range []string{"2", "\n", "3", "2"} {
 		clitest.SaveByRename(t, "d/a", text)
 		checkout := clitest.DirWith(t, map[string]string{"a": text, "b": "1"})
 		clitest.WantNoWarning(t, "kv sync --prune --yes d app/", "kv sync --prune --yes "+checkout+" staging/", "kv sync --prune --yes "+checkout+" production/")

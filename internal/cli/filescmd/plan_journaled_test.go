@@ -14,6 +14,10 @@ import (
 
 func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/plan/keys" {
+			_, _ = w.Write([]byte("{}"))
+			return
+		}
 		w.Header().Set("X-Consul-Index", "1")
 		w.Header().Set("Content-Type", "application/json")
 		if r.URL.Path != "/v1/txn" && r.URL.Path != "/v1/bulk/" {
