@@ -161,7 +161,7 @@ func (s *Server) unknownModeError() error {
 func (x *exchange) guardRequest(rt *route) error {
 	mode := x.s.aclMode()
 	// Setting the mode needs a management token even while ACLs are off, so that it cannot lock out the operator.
-	setsMode := (rt.path == aclModePath || rt.path == "/v1/plan/acl/mode") && rt.method == nethttp.MethodPut && x.s.tokens != nil
+	setsMode := changePath(rt.path) == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
 	if x.unenforced = mode == command.ACLOff && !setsMode; x.unenforced {
 		x.store = x.s.untilEnforced
 		if headerValue(x.r.Header, headerReason) != "" {

@@ -63,7 +63,11 @@ func (x *exchange) reviewIn(view command.View, find func(*command.Plan) error, a
 	if view != nil {
 		err = readSetting(view)
 	} else {
-		_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, readSetting)
+		o := command.ReadOptions{Mode: command.ReadStale} // A node that is behind can still write.
+		if x.effects == onlyChecked {
+			o.Mode = command.ReadConsistent
+		}
+		_, err = x.s.unguarded.Read(x.r.Context(), o, readSetting)
 	}
 	if err != nil {
 		return err

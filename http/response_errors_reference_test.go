@@ -142,7 +142,7 @@ var ownErrorDocs = []errorDoc{
 	{codeUnknownSite, "404", "No such site, or no such site policy", "list the sites with holdfast nodes"},
 	{codeMethodNotAllowed, "405", "method not allowed", "use one of the methods in the hint"},
 	{codeStalled, "408", "Request body stalled (no progress for 30 seconds)", "retry the request"},
-	{codeUnconfirmed, "409", "The change has effects that the request does not accept", hintUnconfirmed},
+	{codeUnconfirmed, "409", "The change has effects that the request does not accept", "correct the change, or repeat it with their kinds in the allow parameter"},
 	{codeChanged, "409", "The object was modified after the given index", "read it again and retry the change"},
 	{codeTooLarge, "413", "names what is too large", "stay within the [limits](limits.md)"},
 	{codeTooManyConns, "429, 503", "too many connections from one address (429) or in total (503)", "reuse connections, or try another node"},
