@@ -421,6 +421,7 @@ func bulkError(s server, raw json.RawMessage) error {
 	var wire struct {
 		Error, Code, Message, Hint string
 		Status                     int
+		Plan                       *command.Plan
 	}
 	if json.Unmarshal(each[0], &wire) != nil && json.Unmarshal(each[0], &wire.Message) != nil {
 		wire.Message = string(each[0])
@@ -428,7 +429,7 @@ func bulkError(s server, raw json.RawMessage) error {
 	code := cmp.Or(wire.Error, wire.Code)
 	return &Error{
 		Address: s.address, Status: wire.Status,
-		Code: code, Message: cmp.Or(wire.Message, code), Hint: wire.Hint, sentinel: sentinelOf(code),
+		Code: code, Message: cmp.Or(wire.Message, code), Hint: wire.Hint, Plan: wire.Plan, sentinel: sentinelOf(code),
 	}
 }
 

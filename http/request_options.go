@@ -92,7 +92,9 @@ func unsupportedParam(rt *route, p param) error {
 		return unsupportedOption(rt, "parameter", paramNames[p]).advise("GET /v1/undo and POST /v1/restore show the plan and change nothing")
 	}
 	if p == paramDryRun && rt.hasDryRun() {
-		return unsupportedOption(rt, "parameter", paramNames[p]).advise("for a dry run, begin the path with " + planPath + " instead of /v1/")
+		refusal := unsupportedOption(rt, "parameter", paramNames[p])
+		refusal.hint, refusal.hintInText = "for a dry run, begin the path with "+planPath+" instead of /v1/", true
+		return refusal
 	}
 	return unsupportedOption(rt, "parameter", paramNames[p])
 }
