@@ -74,3 +74,12 @@ func warnOfEmptySource(cmd *cobra.Command, prefix string) {
 		cliutil.Warner(cmd)(fmt.Sprintf("found no key that begins with %q; check the prefix", prefix))
 	}
 }
+
+// warnOfUnfinishedSource warns if a prefix of this cluster belongs to a mirror that lacks keys.
+func warnOfUnfinishedSource(cmd *cobra.Command, c *client.Client, prefix string) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
+	defer cancel()
+	if _, meta, _ := c.Count(ctx, prefix, client.Stale()); meta.UnfinishedMirror {
+		cliutil.Warner(cmd)(fmt.Sprintf("the copy may be partial, because a mirror has not copied all keys under %q; see holdfast copy mirrors", prefix))
+	}
+}

@@ -160,7 +160,7 @@ func TestKVImport_GuardsTheLockedKeysOfAListing(t *testing.T) {
 	clitest.EditFile(t, "held.json", `[{"Key": "m/held", "Value": "MQ==", "Session": "s"}]`)
 	clitest.EditFile(t, "free.json", `[{"Key": "m/free", "Value": "MQ==", "Session": ""}]`)
 	clitest.WantLine(t, "kv import held.json", 1, "may end with its session")
-	clitest.WantLine(t, "send m/ --file held.json --to here", 1, "--allow-permanent")
+	clitest.WantLine(t, "send m/ --file held.json --to here", 1, "--allow lifetime")
 	clitest.SucceedLines(t, "kv import free.json")
 }
 

@@ -85,6 +85,9 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err := checkExcepts(cmd, c, &f.spec); err != nil {
 		return err
 	}
+	if f.spec.From.Local() {
+		warnOfUnfinishedSource(cmd, c, f.spec.From.Prefix)
+	}
 	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
 		_, err := c.StartJob(ctx, f.spec)
 		return err
