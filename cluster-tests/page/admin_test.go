@@ -30,7 +30,7 @@ func TestAdmin_EverydayTasks(t *testing.T) {
 	c := startCluster(t, "--acl").at("e1")
 	t.Run("onboard a team", func(t *testing.T) { onboardTeam(c.in(t)) })
 	t.Run("edit a token", func(t *testing.T) { editToken(c.in(t)) })
-	t.Run("likely mistakes", func(t *testing.T) { confirmMistakes(c.in(t)) })
+	t.Run("effects", func(t *testing.T) { acceptEffects(c.in(t)) })
 	t.Run("site policies", func(t *testing.T) { editSitePolicies(c.in(t)) })
 	t.Run("quotas", func(t *testing.T) { editQuotas(c.in(t)) })
 	t.Run("rare states", func(t *testing.T) { rareStates(c.in(t)) })
@@ -86,7 +86,7 @@ func editToken(c cluster) {
 	if got := c.ask("GET", path, ""); strings.Contains(got, "west") {
 		c.t.Errorf("the token was saved despite the conflict: %s", got)
 	}
-	p.saves("Save")
+	p.clicks("Save").seesEffect("lock-out").saves("Save")
 	for _, want := range append(strings.Split(hidden, ","), `"two\nlines"`, `"10.0.0.0/8"`, `"Sites":["west"]`) {
 		c.answers(path+"?", want)
 	}
@@ -104,7 +104,7 @@ func (p person) overtakenBy(method, path, body string) person {
 	p.t.Helper()
 	return p.until(fmt.Sprintf(`((send) => {
 		window.fetch = async (url, options) => {
-			if (options.method) {
+			if (options.method && !url.includes("/plan/")) {
 				window.fetch = send;
 				await send("/v1/" + %q, { method: %q, body: %q, headers: options.headers });
 			}
@@ -143,20 +143,18 @@ func TestAdmin_FormsKeepConcurrentChanges(t *testing.T) {
 		keep := func(days int) string { return fmt.Sprintf(`{"To":%q,"Keep":"%dd","BaseEvery":"12h"}`, to, days) }
 		p := c.in(t).editor().opens("admin/backup").clicks("Set up the backup…").types("Location", to).saves("Create")
 		p.clicks("Edit the backup…").types("Retention", "40d").overtakenBy("PUT", "backup", keep(30)).clicks("Save").sees(overtaken)
-		p.until(`document.querySelector("dialog [type=checkbox]").click()`).saves("Save").sees("Retention 40d", "12h")
+		p.saves("Save").sees("Retention 40d", "12h")
 		p.clicks("Stop…").types("To confirm, type stop", "stop").overtakenBy("PUT", "backup", keep(50)).clicks("Stop the backup").sees(rejected).saves("Cancel")
 		p.sees("Retention 50d").clicks("Stop…").types("To confirm, type stop", "stop").saves("Stop the backup")
 		p.clicks("Set up the backup…").types("Location", to).types("Retention", "50d").saves("Create")
 	})
 }
 
-func confirmMistakes(c cluster) {
+func acceptEffects(c cluster) {
 	p := c.editor().opens("admin/policies").clicks("New policy…").types("Name", "limit").types("Rules", `key "a/" { policy = "deny" }`)
-	p.clicks("Create").sees("does not protect", "Nothing was written").saves("Create")
+	p.clicks("Create").seesEffect("expose").saves("Create")
 	c.ask("PUT", "acl/token", `{"Policies":[{"Name":"limit"},{"Name":"global-management"}]}`)
-	p.clicks("Delete limit").clicks("Delete").sees("gains read access").saves("Delete")
-	p.opens("admin/quotas").clicks("New quota…").types("Maximum number of keys", "1").clicks("Create").sees("limits the whole store").saves("Cancel")
-	p.opens("admin/site-policies").clicks("New site policy…").types("Site or pattern", "wset").clicks("Create").sees("no site is named wset").saves("Cancel")
+	p.clicks("Delete limit").seesEffect("expose").saves("Delete")
 	c.put("private/a", "1")
 	p.opens("keys/private/").clicks("Copy…").sees("ACL rules and site policies").saves("Cancel")
 }
@@ -165,16 +163,16 @@ func editSitePolicies(c cluster) {
 	skipUnlessAll(c.t)
 	p := c.editor().opens("admin/site-policies").sees("No site is restricted").clicks("New site policy…").types("Site or pattern", "shop-*")
 	p.chooses("The site may change", "prefixes").types("Prefixes that it may change", "shops/{site}/\n"+hostileName)
-	p.clicks("Create").sees("does not end with a slash").saves("Create")
+	p.saves("Create")
 	p.sees("shop-* all shops/{site}/").finds(noMarkup)
 	p.clicks("New site policy…").types("Site or pattern", "shop-*").clicks("Create").sees("already exists").saves("Cancel")
 	p.clicks("Edit shop-*").types("Prefixes that its edges hold", "config/")
 	c.ask("PUT", "site-policies/shop-*", `{"ReadOnly":true}`)
 	p.clicks("Save").sees(overtaken).saves("Save").sees("shop-* config/ none")
 	c.at("n1").ask("PUT", "site-labels/shop-1", `{"Set":{"ring":"canary"}}`)
-	p.clicks("New site policy…").types("Site or pattern", "shop-2").clicks("Create").sees("no site is named shop-2").saves("Create").sees("shop-2 config/ none")
+	p.clicks("New site policy…").types("Site or pattern", "shop-2").saves("Create").sees("shop-2 config/ none")
 	p.clicks("Delete shop-2").saves("Delete")
-	p.clicks("Delete shop-*").clicks("Delete").sees("site shop-1 would hold more keys").saves("Delete").sees("No site is restricted")
+	p.clicks("Delete shop-*").seesEffect("expose").saves("Delete").sees("No site is restricted")
 }
 
 func editQuotas(c cluster) {
@@ -246,9 +244,9 @@ func TestAdmin_BackupSnapshotsAndJobsWithoutACLs(t *testing.T) {
 
 	p.opens("admin/backup").clicks("Set up the backup…").types("Location", filepath.Join(c.dir, "backup")).saves("Create")
 	p.sees("backup in sync").finds(`document.querySelectorAll(".lane:has(rect)").length === 2`)
-	p.clicks("Edit the backup…").types("Retention", "7d").clicks("Save").sees("would be deleted")
-	p.until(`document.querySelector("dialog [type=checkbox]").click()`).saves("Save").sees("Retention 7d")
-	p.clicks("Edit the backup…").types("Retention", "2d").clicks("Save").sees("would be deleted").saves("Cancel")
+	p.clicks("Edit the backup…").types("Retention", "7d").clicks("Save").seesEffect("weaken-backup")
+	p.saves("Save").sees("Retention 7d")
+	p.clicks("Edit the backup…").types("Retention", "2d").clicks("Save").seesEffect("weaken-backup").saves("Cancel")
 	p.clicks("Stop…").types("To confirm, type stop", "stop").saves("Stop the backup").sees("No backup is configured")
 
 	p.opens("jobs/").clicks("Start a job…").types("Name", "repair").types("Source prefix", "app/").types("Target prefix", "copy").chooses("Mode", "repair")
@@ -269,7 +267,7 @@ func TestAdmin_BackupSnapshotsAndJobsWithoutACLs(t *testing.T) {
 	c.put("app/a", "changed", "app/new", "4")
 	p.clicks("Restore a snapshot…").uploads("cut.snap", snapshot[:len(snapshot)/2]).clicks("Show the changes").finds(`document.querySelector("dialog .notice.bad")`)
 	p.uploads("whole.snap", snapshot).clicks("Show the changes").sees("app/a roll back", "app/new delete").inspectsAll("restore")
-	p.types("To confirm, type replace everything", "yes").misses("from another cluster").clicks("Restore").finds(`document.querySelector("dialog :invalid")`)
+	p.types("To confirm, type replace everything", "yes").misses("mismatch:").clicks("Restore").finds(`document.querySelector("dialog :invalid")`)
 	c.has("app/a", "changed")
 	p.types("To confirm, type replace everything", "replace everything").saves("Restore").sees("Restored whole.snap")
 	c.has("app/a", "1", "app/new", missing)
@@ -285,7 +283,7 @@ func TestAdmin_WarnsOfAJobToAStoreWithWeakerACLs(t *testing.T) {
 		"--http", target, "--raft", fmt.Sprintf("127.0.0.1:%d", *port+19))
 	eventually(t, func() error { return open.command("kv", "put", "--http-addr", target, "ready", "1").Run() })
 	p := c.editor().opens("jobs/").clicks("Start a job…").types("Source prefix", "app/").chooses("Target store", "holdfast").types("Target addresses", "http://"+target)
-	p.clicks("Start").sees("stricter ACLs").types("To confirm, type start", "start").saves("Start the job").sees("send done")
+	p.clicks("Start").seesEffect("expose").saves("Start").sees("send done")
 }
 
 func TestAdmin_AtEdgeAndCutOffSite(t *testing.T) {

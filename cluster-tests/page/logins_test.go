@@ -86,7 +86,7 @@ func TestAuthMethods_OnboardAndRemoveATeam(t *testing.T) {
 	for _, want := range []string{"Production", `"AllowNoExpiry":true`, `["holdfast","other"]`} {
 		c.answers(method+"?", want)
 	}
-	p.clicks("Edit k8s").types("Issuer", "staging").clicks("Save").sees("BoundIssuer is removed or replaced").saves("Cancel")
+	p.clicks("Edit k8s").types("Issuer", "staging").clicks("Save").seesEffect("expose").saves("Cancel")
 
 	p.opens("admin/tokens").clicks("Show 2 tokens of " + hostileName).sees("token created via login").finds(noMarkup).inspectsAll("logins")
 

@@ -53,7 +53,7 @@ func exportComesBack(c cluster) {
 	export := p.downloads("Export", "round.json")
 	c.put(key, "spoilt")
 	p.clicks("Import…").uploads("round.json", "\uFEFF"+export).sees("The first key becomes round/ +").clicks("Import")
-	p.sees("overwrites 1 key", "does not record its origin").clicks("Import").sees("View before the import")
+	p.sees("View before the import")
 	c.answers("kv/round/?count", `"Keys":1,`)
 	c.answers("kv/"+key+"?", `"Flags":18446744073709551615,"Value":"AP8NCg=="`)
 }
@@ -62,11 +62,12 @@ func lifetimes(c cluster) {
 	c.put("life/ttl?ttl=1h", "old", "life/sub/lock?acquire="+c.session("life"), "")
 	p := c.editor().opens("keys/life/")
 	p.clicks("Import…").uploads("life.json", `{"key":"life/ttl","value":"bmV3"}{"key":"life/e","ephemeral":true}`).sees("The first key becomes life/ttl")
-	p.clicks("Import").sees("overwrites 1 key").clicks("Import").sees("would no longer expire")
+	p.clicks("Import").seesEffect("lifetime")
 	c.has("life/ttl", "old")
-	p.clicks("Allow adding and removing TTLs", "Import").sees("Imported 1 key", "Left out 1 key")
+	p.clicks("Import").sees("Imported 1 key", "Left out 1 key")
 	c.has("life/ttl", "new")
-	p.clicks("Delete…").sees("A session holds life/sub/lock", "To confirm, type")
+	p.clicks("Delete…").seesEffect("break-lock").sees("life/sub/lock").saves("Delete 2 keys")
+	c.has("life/sub/lock", missing)
 }
 
 func copyExposes(c cluster) {
@@ -74,7 +75,7 @@ func copyExposes(c cluster) {
 	c.ask("PUT", "acl/policy", fmt.Sprintf(`{"Name": "shown", "Rules": %q}`, `key_prefix "shown/" {policy="read"} key_prefix "shown/secret/" {policy="deny"}`))
 	c.answers("acl/policies?", `"shown"`)
 	p := c.editor().opens("key/shown/secret/k").clicks("Copy…").types("New name (full path)", "shown/k")
-	p.clicks("Copy").sees("deny access to shown/secret/k, but allow reading shown/k")
+	p.clicks("Copy").seesEffect("expose")
 	c.has("shown/k", missing)
 	p.clicks("Copy").sees("Copied 1 key")
 }

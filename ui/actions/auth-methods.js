@@ -9,7 +9,7 @@ import { moment, name, plural } from "../kit/format.js";
 import { publicKeys } from "../kit/jwks.js";
 import { facts, notice, toast } from "../kit/parts.js";
 import { state } from "../kit/state.js";
-import { checkedSender, deleteRecord, editRecord, objector, send } from "./records.js";
+import { deleteRecord, editRecord, send } from "./records.js";
 
 const noun = "auth method";
 const nested = "Config.";
@@ -48,13 +48,6 @@ function keysField(record, property, label, options) {
   return { node, read: () => ({ [property]: publicKeys(control.value) }) };
 }
 
-/** replacedTrust returns the setting, if any, whose change would apply the binding rules to other workloads. */
-function replacedTrust(was, is) {
-  const exceeds = (a, b) => a.BoundAudiences?.some((audience) => !b.BoundAudiences?.includes(audience));
-  if (exceeds(was, is) && exceeds(is, was)) return "BoundAudiences";
-  return ["BoundIssuer", "OIDCDiscoveryURL", "JWKSURL"].find((setting) => was[setting] && was[setting] !== is[setting]);
-}
-
 /** editMethod edits an auth method, or creates one if none is given. */
 export async function editMethod(listed) {
   const [m, isNew] = [listed ? await load(listed) : { Type: "jwt" }, !listed];
@@ -75,7 +68,6 @@ export async function editMethod(listed) {
     discoveryCA: areaField(m, "Config.OIDCDiscoveryCACert", "CA certificate of the discovery URL"),
     jwksCA: areaField(m, "Config.JWKSCACert", "CA certificate of the JWKS URL"),
   };
-  const [change, object] = [checkedSender(), objector()];
   await editRecord({
     noun, title: isNew ? `New ${noun}` : `Edit the ${noun} ${m.Name}`, record: m, isNew, wide: true, load: isNew ? null : load,
     fields: Object.values(f),
@@ -86,9 +78,7 @@ export async function editMethod(listed) {
     ],
     async save(record, signal) {
       const json = nest(record);
-      const replaced = replacedTrust(nest(m).Config, json.Config);
-      if (replaced) object(`${replaced} is removed or replaced, so other workloads may get the access that the binding rules give`, json);
-      await change("PUT", `acl/auth-method/${m.Name ?? ""}`, { json, query: { cas: json.ModifyIndex }, signal });
+      await send("PUT", `acl/auth-method/${m.Name ?? ""}`, { json, query: { cas: json.ModifyIndex }, signal });
       toast(`Saved the ${noun} ${json.Name}`);
     },
   });

@@ -1,12 +1,12 @@
 // Configuring and stopping the continuous backup.
 
 import { consistent } from "../kit/admin.js";
-import { get, indexOf } from "../kit/api.js";
+import { get } from "../kit/api.js";
 import { dialog, typed } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
-import { flagField, folded, linesField, sideBySide, textField } from "../kit/fields.js";
+import { folded, linesField, sideBySide, textField } from "../kit/fields.js";
 import { notice, toast } from "../kit/parts.js";
-import { checkedSender, deleteRecord, editRecord, objector, send } from "./records.js";
+import { deleteRecord, editRecord, send } from "./records.js";
 
 const noun = "backup configuration";
 
@@ -24,28 +24,12 @@ export function editBackup(current) {
   const at = textField(settings, "CheckAt", "Daily trial restore (UTC)", { required: true });
   const recipients = linesField(settings, "Recipients", "Public keys", { hint: "The files are encrypted for these age keys. Enter one per line." });
   const identity = textField(settings, "IdentityFile", "Identity file", { hint: "A file on the hosts of the nodes that holds one of the secret keys." });
-  const override = flagField("Override", "Override: allow a shorter retention, the end of encryption, or taking over a location from another writer");
-  const object = objector();
-  const sendChecked = checkedSender();
-  let shown;
   return editRecord({
     noun, title: isNew ? "Set up the backup" : "Edit the backup", record: settings, isNew, load, wide: true,
     fields: [to, keep, every, at, recipients, identity],
-    content: [to.node, sideBySide(keep, every, at), folded("Encryption", settings.Recipients, recipients, identity), override.node],
+    content: [to.node, sideBySide(keep, every, at), folded("Encryption", settings.Recipients, recipients, identity)],
     async save({ ModifyIndex, ...json }, signal) {
-      if (json.Keep !== settings.Keep && /^\d\d?m$/.test(json.Keep)) object(`the retention ${json.Keep} is in minutes, not months`);
-      let cas = isNew ? 0 : ModifyIndex;
-      const put = (Override) => (Override ? send : sendChecked)("PUT", "backup", { json: { ...json, Override }, query: { cas }, signal });
-      const { Override } = override.read();
-      // The first attempt has no override, so that the user sees what would be overridden.
-      const written = await put(false).catch((error) => {
-        if (Override && error.message === shown) return;
-        shown = error.message;
-        throw Override && error.code === "bad_request" ? Object.assign(error, { hint: "Correct the settings, or save again to override this check." }) : error;
-      });
-      // An index above that of the first attempt belongs to someone else's change.
-      if (Override && written) cas = Math.min(indexOf(written), (await load(json, signal))?.ModifyIndex ?? Infinity);
-      if (Override) await put(true);
+      await send("PUT", "backup", { json: { ...json, Override: false }, query: { cas: isNew ? 0 : ModifyIndex }, signal });
       toast("Saved the backup's settings");
     },
   });

@@ -6,7 +6,7 @@ import { h } from "../kit/dom.js";
 import { areaField, choiceField, sideBySide, textField } from "../kit/fields.js";
 import { name } from "../kit/format.js";
 import { facts, notice, toast } from "../kit/parts.js";
-import { checkedSender, deleteRecord, editRecord } from "./records.js";
+import { deleteRecord, editRecord, send } from "./records.js";
 
 const noun = "binding rule";
 const types = { policy: "policy", role: "role", root: "root prefix" };
@@ -29,7 +29,6 @@ export async function editRule(given) {
   const type = choiceField(rule, "BindType", "Grants", types);
   const target = textField(rule, "BindName", "Name or prefix", { required: true, hint: "It may contain claims, as in ${value.namespace}." });
   const selector = areaField(rule, "Selector", "Selector", { hint: 'For example, value.namespace == "team-a". An empty selector matches every login.' });
-  const send = checkedSender();
   await editRecord({
     noun, title: isNew ? `New ${noun}` : `Edit the ${noun}`, record: rule, isNew, wide: true, load: isNew ? null : load,
     fields: [method, description, type, target, selector],

@@ -3,10 +3,9 @@
 import { checkName, request } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
+import { dryRunAll, review } from "../kit/effects.js";
 import { lastPart, leftOut, number, plural } from "../kit/format.js";
 import { field, input, toast } from "../kit/parts.js";
-import { exposes, keysUnder, overwrites, review } from "./effects.js";
-import { objector } from "./records.js";
 
 const asFolder = (text) => text.replace(/[^/]$/, "$&/");
 
@@ -35,36 +34,27 @@ function targetOf(entry, to, several) {
   return target;
 }
 
-function checksOf({ Key, Folder }, target, overwrite, signal) {
-  const list = async () => (Folder ? keysUnder(Key, signal) : [Key]);
-  return [exposes(Key, target, list, signal), overwrite && list().then((keys) => overwrites(keys.map((key) => target + key.slice(Key.length)), signal))];
-}
-
 /** copy asks for a destination and copies or moves the entries there. It returns the new name of the first entry. */
 export function copy(entries, { move = false, folder = "" } = {}) {
   const several = entries.length > 1;
   const [route, verb, did] = move ? ["move", "Move", "Moved"] : ["copy", "Copy", "Copied"];
   let finished = 0; // the entries that are done, which another attempt must not repeat
   let done = 0;
-  const object = objector();
 
   async function run({ to, overwrite, reason, signal, say }) {
     const targets = entries.map((entry) => targetOf(entry, to, several));
     const inside = several && entries.find((entry) => entry.Folder && asFolder(to).startsWith(entry.Key));
     if (inside) throw new Error(`Choose a folder outside of ${inside.Key}`);
     if (!move) [finished, done] = [0, 0]; // The sources still exist, and the destination may have changed.
-    await review(object, entries.flatMap((entry, i) => (i < finished ? [] : checksOf(entry, targets[i], overwrite, signal))), to);
+    const requests = entries.map(({ Key, Folder = false }, i) => ({ From: Key, To: targets[i], Recurse: Folder, InSteps: Folder, Overwrite: Boolean(overwrite) }));
     let ephemeral = 0;
-    let permanent = "";
     try {
+      const allow = review(signal, await dryRunAll("PUT", route, requests.slice(finished), signal));
       for (; finished < entries.length; finished++) {
-        const { Key, Folder = false } = entries[finished];
-        const what = { From: Key, To: targets[finished], Recurse: Folder, InSteps: Folder, Overwrite: Boolean(overwrite) };
         let total = done;
-        for await (const step of steps(route, what, { reason, signal })) {
+        for await (const step of steps(route, requests[finished], { query: { allow }, reason, signal })) {
           total += step.Total ?? 0;
           ephemeral += step.Ephemeral ?? 0;
-          if (step.MaybeEphemeral) permanent = `. ${step.MaybeEphemeral} may end with its session, but its copy is permanent`;
           done += step.Keys - (step.Ephemeral ?? 0);
           say(`${did} ${number(done)} of ${plural(Math.max(done, total), "key")}…`);
         }
@@ -74,7 +64,7 @@ export function copy(entries, { move = false, folder = "" } = {}) {
       const advice = error.code === "source_changed" ? "" : " before the error. Try again for the remaining keys";
       throw Object.assign(error, done && { outcome: `${did} ${plural(done, "key")}${advice}.` });
     }
-    toast(`${did} ${plural(done, "key")}${leftOut(ephemeral)}${permanent}`);
+    toast(`${did} ${plural(done, "key")}${leftOut(ephemeral)}`);
     return targets[0];
   }
 

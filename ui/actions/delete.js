@@ -1,8 +1,9 @@
 // Deleting keys and folders. A delete is a single revision, so it can be undone in one step.
 
-import { count, get, path, transact } from "../kit/api.js";
+import { count, transact } from "../kit/api.js";
 import { dialog, reasonField, typed } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
+import { foresee, review } from "../kit/effects.js";
 import { name, plural, size } from "../kit/format.js";
 import { button, icon, notice, toast } from "../kit/parts.js";
 import { state } from "../kit/state.js";
@@ -12,13 +13,6 @@ const manyKeys = 1000; // at this count, the user must type a confirmation
 
 const measure = (entries, query, signal) => Promise.all(entries.map((e) => (e.Folder ? count(e.Key, query, signal) : { Keys: 1, Bytes: e.Bytes })));
 
-/** heldKeys returns the keys in an entry that a session holds. */
-async function heldKeys({ Key, Folder, Locked }) {
-  if (!Folder) return Locked ? [Key] : [];
-  const found = await get(path("locks", Key)).catch(() => null); // Not every node can list locks.
-  return found?.Locks.filter((lock) => !lock.Retained).map((lock) => lock.Key) ?? [];
-}
-
 /**
  * remove deletes entries of a listing after confirmation, and reports whether it did. If a folder has gained keys
  * since the user saw the count, remove asks again with the new amounts in grown. It does so only once, because a busy
@@ -26,21 +20,20 @@ async function heldKeys({ Key, Folder, Locked }) {
  */
 export async function remove(entries, grown) {
   const amounts = grown ?? await measure(entries);
-  const held = (await Promise.all(entries.map(heldKeys))).flat();
+  const operations = entries.map(({ Key, Folder, ModifyIndex }) => (Folder ? { Verb: "delete-tree", Key } : { Verb: "delete-cas", Key, Index: ModifyIndex }));
   const total = (what, all = amounts) => all.reduce((sum, amount) => sum + amount[what], 0);
   const keys = plural(total("Keys"), "key");
   const undoable = !state.edge || entries.every((e) => !e.Folder); // An edge does not serve /v1/undo.
   const { now, revision } = await dialog({
     title: `Delete ${keys} (${size(total("Bytes"))})?`,
     writes: true,
+    plan: await foresee("PUT", "txn", { json: operations.map((KV) => ({ KV })) }),
     content: [
       grown && notice("warn", "Nothing was deleted: keys were added while this dialog was open.", "If you continue, any further new keys are deleted too."),
       h("ul.card.scrolls.entries", entries.map((e, i) =>
         h("li", icon(e.Folder ? "folder" : "key"), name(e.Key), h("span.muted.far", e.Folder ? plural(amounts[i].Keys, "key") : size(e.Bytes))))),
-      held.length > 0 && notice("warn", `A session holds ${held[0]}${held.length > 1 ? ` and ${plural(held.length - 1, "other key")}` : ""}.`,
-        "Deleting a key can interrupt its holder, or free the lock while the holder is still running. Undo does not restore the lock."),
       h("p.muted", `You can undo this${undoable ? "" : " at a voter or a learner,"} for as long as the history is kept.`),
-      (total("Keys") >= manyKeys || held.length > 0) && typed("delete"),
+      total("Keys") >= manyKeys && typed("delete"),
       reasonField(),
     ],
     choices: [{
@@ -50,8 +43,7 @@ export async function remove(entries, grown) {
         const now = await measure(entries, { stale: false, consistent: true }, signal);
         if (total("Keys", now) === 0) throw new Error("Nothing is left to delete.");
         if (!grown && now.some((amount, i) => amount.Keys > amounts[i].Keys)) return { now };
-        const operations = entries.map(({ Key, Folder, ModifyIndex }) => (Folder ? { Verb: "delete-tree", Key } : { Verb: "delete-cas", Key, Index: ModifyIndex }));
-        const done = await transact(operations, { reason, signal });
+        const done = await transact(operations, { query: { allow: review(signal) }, reason, signal });
         if (done.errors.length) throw new Error(`Nothing was deleted: ${entries[done.errors[0].OpIndex].Key} has changed since you selected it. Review the key and try again.`);
         return { now, revision: done.revision };
       },

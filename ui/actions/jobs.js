@@ -4,6 +4,7 @@ import { rowButton } from "../kit/admin.js";
 import { get, request } from "../kit/api.js";
 import { dialog, typed } from "../kit/dialog.js";
 import { fill, h, pause } from "../kit/dom.js";
+import { dryRun, foresee, review } from "../kit/effects.js";
 import { areaField, choiceField, flagField, folded, linesField, readAll, sideBySide, sizeField, textField, wordsField } from "../kit/fields.js";
 import { moment, name, number, plural, size } from "../kit/format.js";
 import { facts, notice, table, toast } from "../kit/parts.js";
@@ -71,24 +72,19 @@ function endpointField(side) {
   return { node: h("div.stack", store.node, prefix.node, remote), prefix: prefix.control, read };
 }
 
-/**
- * preview runs the comparison that lists what a job would change, and removes that comparison again. It returns null as
- * soon as it knows that the job needs no confirmation.
- */
+/** preview runs the comparison that lists what a job would change, and removes that comparison again. */
 async function preview(spec, signal, say) {
   const { Kind, Mode, From, To, Except, Rate } = spec;
   // The request is not aborted, because the comparison could then not be removed.
   let job = await (await send("POST", "jobs", { json: { Kind: "compare", Mode: Kind === "mirror" ? "repair" : Mode || "keep", From, To, Except, Rate } })).json();
-  const warnings = doubts(spec, job);
   try {
-    if (!destruction(spec) && warnings.length === 0) return null;
     while (job.State !== "done") {
       if (job.State === "failed" || job.State === "waiting") throw new Error(`The preview failed: ${job.Problem}`);
       say(`Compared ${plural(job.Counts.Equal + job.Counts.Different, "key")}…`);
       await pause(300, signal);
       job = await get(targetOf(job), {}, signal);
     }
-    return { ...job.Counts, warnings, list: await results(job, signal) };
+    return { ...job.Counts, list: await results(job, signal) };
   } finally {
     await request(targetOf(job), { method: "DELETE" }).catch(() => {}); // The comparison then stays in the list of jobs.
   }
@@ -101,32 +97,10 @@ async function create(spec, signal) {
 
 const isFolder = ({ Prefix }) => Prefix === "" || Prefix.endsWith("/");
 
-/** exposes reports whether a job's target has weaker ACLs than its source. For Consul and etcd, credentials stand in for the mode. */
-function exposes({ From, To: [to] }, [source, target]) {
-  const rank = (mode) => ["off", "allow", "deny"].indexOf(mode);
-  if (From.System && From.Credentials.Token) source = "allow";
-  if (to.System && !Object.values(to.Credentials).some(Boolean)) target = "allow";
-  return rank(target) >= 0 && rank(source) > rank(target);
-}
-
-/** doubts returns warnings about the likely mistakes in a job, given what the node reports when its preview starts. */
-const doubts = (spec, { Unmatched = [], ACLModes = [] } = {}) => [
-  exposes(spec, ACLModes) && notice("bad", "The source has stricter ACLs than the target.", "The copied keys need no token there."),
-  spec.To[0].Prefix.includes("//") && notice("warn", "The target prefix has an empty segment."),
-  spec.Kind === "send" && spec.From.System === "consul" && notice("warn", "Keys that end with their session may get permanent copies.", "To leave them out, the source token needs session:read."),
-  ...Unmatched.map((except) => notice("warn", `No key starts with ${spec.From.Prefix}${except}, so it leaves nothing out.`, "Check its spelling, and omit the source prefix.")),
-  ...[...new Set([spec.From, ...spec.To].filter((end) => !isFolder(end)).map((end) => end.Prefix))].map((prefix) =>
-    notice("warn", `The prefix ${prefix} does not end with a slash.`, `It also matches keys such as ${prefix}2/key.`)),
-  spec.From.Prefix === "" && notice("warn", "The source prefix is empty.", "The job covers every key of the source."),
-].filter(Boolean);
-
-/** confirmStart shows the preview of a destructive or doubtful job, and resolves to true if the user has started the job. */
-const confirmStart = (spec, { Different, Equal, list, warnings }) => dialog({
-  title: destruction(spec) ? `Start a job that ${destruction(spec)}?` : "Start this job?", writes: true, wide: true, cancel: "Back",
+/** confirmStart shows the preview of a destructive job, and resolves to true if the user has started the job. */
+const confirmStart = (spec, plan, { Different, Equal, list }) => dialog({
+  title: `Start a job that ${destruction(spec)}?`, plan, writes: true, wide: true, cancel: "Back",
   content: [
-    warnings,
-    destruction(spec)?.startsWith("overwrites") && notice("warn", "Locked keys are overwritten too, and keys can gain or lose a TTL.",
-      Different > Equal && "Most keys differ, so check that the source is complete and both prefixes are right."),
     facts({ ...route(spec), "Keys to change": number(Different), "Equal keys": number(Equal) }),
     list,
     Different > resultsShown && h("p.muted", "Only the first changes are shown."),
@@ -166,13 +140,12 @@ export function startJob() {
   async function run({ signal, say }) {
     const spec = { ...readAll([id, kind, ...ofKind[kind.control.value], ...more]), From: from.read(), To: [to.read()] };
     if (isFolder(spec.From) && !isFolder(spec.To[0])) spec.To[0].Prefix += "/"; // Otherwise it would run into the rest of each key.
-    const plain = !destruction(spec) && !spec.Except?.length && doubts(spec).length === 0;
-    const local = !spec.From.Addresses && !spec.To[0].Addresses;
-    if ((plain && local) || spec.Kind === "compare") return create(spec, signal);
-    // A target that is a mirror has no preview. It already has the keys, or rejects the job.
-    const found = await preview(spec, signal, say).catch((error) => (plain && error.code === "mirrored" ? null : Promise.reject(error)));
-    if (!found) return create(spec, signal);
-    if (!await confirmStart(spec, found)) throw new Error("The job was not started");
+    const plan = await dryRun("POST", "jobs", { json: spec, signal });
+    if (!destruction(spec)) {
+      review(signal, plan);
+      return create(spec, signal);
+    }
+    if (!await confirmStart(spec, plan, await preview(spec, signal, say))) throw new Error("The job was not started");
   }
 
   return dialog({
@@ -183,12 +156,13 @@ export function startJob() {
 }
 
 /** change asks for confirmation and sends a request about a job. options returns further options of the request. */
-function change(job, { title, label, kind, method = "PUT", operation, content, options, done }) {
+async function change(job, { title, label, kind, method = "PUT", operation, content, options, hasEffects, done }) {
   async function run({ signal }) {
     await send(method, targetOf(job, operation), { ...options?.(), signal });
     toast(done);
   }
-  return dialog({ title: title ?? `${label} the job ${job.ID}?`, writes: true, content: [facts(route(job)), content], choices: [{ label, kind, run }] });
+  const plan = hasEffects ? await foresee(method, targetOf(job, operation)) : null;
+  return dialog({ plan, title: title ?? `${label} the job ${job.ID}?`, writes: true, content: [facts(route(job)), content], choices: [{ label, kind, run }] });
 }
 
 const pauseJob = (job) => change(job, {
@@ -209,25 +183,19 @@ function resumeJob(job) {
 }
 
 function switchJob(job) {
-  const lossy = flagField("lossy", "Switch even if keys lose their lock, lease or TTL");
   return change(job, {
-    title: `Switch over the mirror ${job.ID}?`, label: "Switch over", operation: "switch", done: `${job.ID} stops as soon as both sides are equal`,
-    options: () => ({ query: { strict: !lossy.read().lossy } }),
-    content: [h("p", "Stop the writes to the source first. As soon as both sides are equal, the mirror finishes and its target becomes writable."), lossy.node],
+    title: `Switch over the mirror ${job.ID}?`, label: "Switch over", operation: "switch", hasEffects: true, done: `${job.ID} stops as soon as both sides are equal`,
+    content: h("p", "Stop the writes to the source first. As soon as both sides are equal, the mirror finishes and its target becomes writable."),
   });
 }
 
 function endJob(job) {
   const owns = job.Kind === "mirror" && job.State !== "done";
-  const losses = [
-    job.Ephemeral && notice("warn", "Copies of keys that end with their session or lease become permanent."),
-    job.Journaled && notice("warn", "Writes wait for a backup or journal at the source.", "At the target, they wait only after you have run holdfast backup require there."),
-  ];
   const force = flagField("force", "Do not contact the target, and leave its keys read-only");
   return change(job, {
-    label: "End", kind: "danger", method: "DELETE", done: `Ended ${job.ID}`, options: () => ({ query: force.read() }),
+    label: "End", kind: "danger", method: "DELETE", hasEffects: true, done: `Ended ${job.ID}`, options: () => ({ query: force.read() }),
     content: owns
-      ? [notice("warn", "The target becomes writable in its current state, even if it is behind.", "To wait until both sides are equal, switch over instead."), losses, force.node, typed(job.ID)]
+      ? [notice("warn", "The target becomes writable in its current state, even if it is behind.", "To wait until both sides are equal, switch over instead."), force.node, typed(job.ID)]
       : h("p", "The job stops and is removed from the list. Keys that it has already written are kept."),
   });
 }

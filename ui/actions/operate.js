@@ -3,13 +3,14 @@
 import { request } from "../kit/api.js";
 import { dialog, typed } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
+import { review } from "../kit/effects.js";
 import { moment, number } from "../kit/format.js";
 import { notice, table, toast } from "../kit/parts.js";
 import { pulse } from "../kit/state.js";
 
 function order({ label, kind, method, target, query, done, ...question }) {
   async function run({ signal }) {
-    await request(target, { method, query, signal });
+    await request(target, { method, query: { ...query, allow: review(signal) }, signal });
     toast(done);
     pulse();
   }

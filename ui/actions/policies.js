@@ -8,7 +8,7 @@ import { areaField, linksField, sideBySide, textField } from "../kit/fields.js";
 import { plural } from "../kit/format.js";
 import { notice, toast } from "../kit/parts.js";
 import { state } from "../kit/state.js";
-import { checkedSender, deleteRecord, editRecord } from "./records.js";
+import { deleteRecord, editRecord, send } from "./records.js";
 
 const example = 'key_prefix "team-a/" { policy = "write" }\nsession_prefix "" { policy = "write" }';
 
@@ -23,7 +23,6 @@ async function edit(noun, record, grants, warning) {
   const isNew = !record.ID;
   const name = textField(record, "Name", "Name", { required: true, autofocus: isNew, maxlength: 256, pattern: "[A-Za-z0-9_\\-]+", hint: "Letters, digits, dashes and underscores." });
   const description = textField(record, "Description", "Description");
-  const send = checkedSender();
   const saved = await editRecord({
     noun, title: isNew ? `New ${noun}` : `Edit the ${noun} ${record.Name}`, record, isNew, wide: true,
     fields: [name, description, grants],

@@ -6,7 +6,7 @@ import { h } from "../kit/dom.js";
 import { limitField, sideBySide, sizeField, textField } from "../kit/fields.js";
 import { name, plural, size } from "../kit/format.js";
 import { toast } from "../kit/parts.js";
-import { deleteRecord, editRecord, objector, prefixHazard, send } from "./records.js";
+import { deleteRecord, editRecord, send } from "./records.js";
 
 const noun = "quota";
 
@@ -25,7 +25,6 @@ export function editQuota(existing, like) {
   const keys = limitField(quota, "MaxKeys", "Maximum number of keys");
   const bytes = sizeField(quota, "MaxBytes", "Maximum size", { hint: "For example, 100 MiB." });
   const hourly = sizeField(quota, "MaxBytesPerHour", "Maximum writes per hour", { hint: "The total size of the keys and values written within an hour, such as 1 GiB." });
-  const object = objector();
   return editRecord({
     noun, title: isNew ? "New quota" : "Edit the quota", record: quota, isNew, load,
     fields: [prefix, keys, bytes, hourly],
@@ -34,8 +33,6 @@ export function editQuota(existing, like) {
       h("p.muted", !isNew && !quota.PerSite && `The prefix now has ${plural(quota.Keys, "key")} and ${size(quota.Bytes)}. `, "A limit below the usage deletes nothing, but writes that add to the usage are rejected."),
     ],
     async save({ Prefix, MaxKeys, MaxBytes, MaxBytesPerHour, ModifyIndex }, signal) {
-      const hazard = Prefix ? prefixHazard(Prefix) : "the prefix is empty, so the quota limits the whole store";
-      if (isNew && hazard) object(hazard, Prefix);
       await change("PUT", Prefix, isNew ? 0 : ModifyIndex, { json: { MaxKeys, MaxBytes, MaxBytesPerHour }, signal });
       toast("Saved the quota");
     },

@@ -3,6 +3,7 @@
 import { request, uncertain } from "../kit/api.js";
 import { dialog } from "../kit/dialog.js";
 import { fill, h } from "../kit/dom.js";
+import { foresee, review } from "../kit/effects.js";
 import { readAll } from "../kit/fields.js";
 import { table, toast } from "../kit/parts.js";
 import { emit } from "../kit/state.js";
@@ -20,47 +21,17 @@ const conflict = (message, hint) => unwritten(Object.assign(new Error(message), 
 
 /**
  * send makes an administrative change and returns the response. It never retries, because these requests have no
- * idempotency key. json is a request body to encode.
+ * idempotency key. json is a request body to encode, and signal is that of the dialog which shows the effects.
  */
-export async function send(method, target, { json, ...options } = {}) {
+export async function send(method, target, { json, query, ...options } = {}) {
   try {
-    const reply = await request(target, { method, body: JSON.stringify(json), ...options });
+    const reply = await request(target, { method, body: JSON.stringify(json), query: { ...query, allow: review(options.signal) }, ...options });
     emit("administered");
     return reply;
   } catch (error) {
     const unknown = error.code ? uncertain.includes(error.code) : !error.status || error.status >= 500;
     throw unknown ? Object.assign(error, { outcome: "The change may have been applied. Check before you try again." }) : unwritten(error);
   }
-}
-
-/**
- * objector returns a function that throws an error about a likely mistake, unless its last call was about the same
- * change. The user thus confirms a change by repeating it.
- */
-export function objector() {
-  let shown;
-  return (hazard, change) => {
-    const objection = JSON.stringify([hazard, change]);
-    if (objection === shown) return;
-    shown = objection;
-    throw conflict(`This may be a mistake: ${hazard}`, "Correct the change, or repeat it if it is intended.");
-  };
-}
-
-/** checkedSender returns a function like send, with which the user has to confirm a change that the node takes for a mistake. */
-export function checkedSender() {
-  const object = objector();
-  return (method, target, options) => send(method, target, { ...options, query: { ...options.query, strict: true } }).catch((error) => {
-    if (error.code !== "unconfirmed") throw error;
-    object(error.message, options.json);
-    return send(method, target, options);
-  });
-}
-
-/** prefixHazard says why a prefix probably selects other keys than intended. It returns null for an ordinary prefix. */
-export function prefixHazard(prefix) {
-  if (prefix.includes("/,")) return `${prefix} is one prefix that contains a comma`;
-  return prefix && !prefix.endsWith("/") ? `${prefix} does not end with a slash, so it also covers keys such as ${prefix}2/key` : null;
 }
 
 /** latestOf calls load, and returns null if the record does not exist. */
@@ -123,8 +94,7 @@ export function editRecord({ noun, record, isNew, fields, content, load, save, .
 }
 
 /** deleteRecord asks for confirmation and deletes a record, unless it has changed since the user saw it. remove(signal, check) replaces the request. */
-export function deleteRecord({ noun, record, target, load, remove, label = "Delete", done = `Deleted the ${noun}`, ...options }) {
-  const change = target?.startsWith("acl/") ? checkedSender() : send;
+export async function deleteRecord({ noun, record, target, load, remove, label = "Delete", done = `Deleted the ${noun}`, ...options }) {
   async function check(signal) {
     const latest = await latestOf(load, record, signal);
     if (!latest) throw conflict(`This ${noun} no longer exists`);
@@ -137,8 +107,8 @@ export function deleteRecord({ noun, record, target, load, remove, label = "Dele
   }
   async function run({ signal }) {
     const cas = await check(signal);
-    await (remove ? remove(signal, () => check(signal)) : change("DELETE", target, { query: { cas }, signal }));
+    await (remove ? remove(signal, () => check(signal)) : send("DELETE", target, { query: { cas }, signal }));
     toast(done);
   }
-  return dialog({ writes: true, ...options, choices: [{ label, kind: "danger", run }] });
+  return dialog({ writes: true, plan: target && await foresee("DELETE", target), ...options, choices: [{ label, kind: "danger", run }] });
 }

@@ -2,25 +2,16 @@
 
 import { consistent } from "../kit/admin.js";
 import { get, path, request } from "../kit/api.js";
-import { fill, h } from "../kit/dom.js";
+import { h } from "../kit/dom.js";
 import { linesField, textField } from "../kit/fields.js";
+import { plural } from "../kit/format.js";
 import { field, notice, select, toast } from "../kit/parts.js";
-import { deleteRecord, editRecord, objector, prefixHazard, send } from "./records.js";
+import { deleteRecord, editRecord, send } from "./records.js";
 
 const noun = "site policy";
 const modes = { none: "Nothing (read-only)", prefixes: "Only certain prefixes", held: "The prefixes that its edges hold", all: "Everything (exempt from patterns)" };
 
 const load = async ({ Site }, signal) => (await get("site-policies", consistent, signal)).find((policy) => policy.Site === Site);
-
-const prefixesOf = ({ Prefixes = [], WritePrefixes = [] }) => [...Prefixes, ...WritePrefixes];
-
-/** isUnknownSite reports whether name is not a pattern or a label, and no site has it. */
-async function isUnknownSite(name, signal) {
-  if (/[*=]/.test(name)) return false;
-  const list = (target, query) => get(target, query, signal).catch(() => null); // The user can still confirm the name.
-  const [sites, labels, edges] = await Promise.all([list("sites"), list("site-labels"), list("edges", { site: name })]);
-  return !sites?.some((site) => site.Name === name) && !labels?.[name] && !edges?.Edges.length;
-}
 
 function modeOf({ ReadOnly, WritePrefixes, Unrestricted }) {
   if (ReadOnly) return "none";
@@ -42,42 +33,18 @@ function writesField(policy) {
   };
 }
 
-/** siteNotice lists the sites of a preview that have the highest value of a property. It returns null if there are none. */
-function siteNotice(title, sites, property) {
-  const most = sites.toSorted((a, b) => b[property] - a[property]).slice(0, 5);
-  return sites.length > 0 ? notice("warn", `${title}: ${sites.length}`, h("ul", most.map(({ Description }) => h("li", Description)))) : null;
-}
-
-/**
- * sender returns a function that changes or deletes a policy. If the change widens, narrows or misses a site, the first call writes nothing
- * and shows the preview in the given element. A second call with the same outcome makes the change.
- */
-function sender(preview) {
-  let shown;
-  return async (method, name, json, signal, check) => {
-    const target = path("site-policies", name);
-    const { Policy, Wider = [], Narrower = [], Overridden = {}, Index } = await (await request(target, { method, body: JSON.stringify(json), query: { dry_run: true }, signal })).json();
-    await check(); // Index covers only the changes after the preview.
-    const affected = [...Wider, ...Narrower];
-    const missed = Object.entries(Overridden).map(([site, policy]) => ({ Description: `${site} follows the policy ${policy}`, Keys: 0 }));
-    const outcome = JSON.stringify([Policy, Index, affected.map(({ Site }) => Site)]);
-    if (affected.length + missed.length > 0 && outcome !== shown) {
-      shown = outcome;
-      fill(preview, siteNotice("Sites that would stop serving keys", Narrower, "Keys"), siteNotice("Sites that would hold or could change more", Wider, "Bytes"),
-        siteNotice("Sites that the change does not reach", missed, "Keys"));
-      const effect = Wider.length > 0 ? "widens sites" : "withdraws keys from sites";
-      throw Object.assign(new Error(`This change ${affected.length > 0 ? effect : "does not reach all sites"}`), { hint: "Review them above, then repeat the change or cancel.", outcome: "Nothing was written." });
-    }
-    await send(method, target, { json, query: { force: affected.length > 0, cas: String(Index) }, signal });
-  };
+/** change writes or deletes a policy, with a check-and-set on the index of all policies. It returns the sites that it does not reach. */
+async function change(method, name, json, signal, check) {
+  const target = path("site-policies", name);
+  const { Overridden = {}, Index } = await (await request(target, { method, body: JSON.stringify(json), query: { dry_run: true }, signal })).json();
+  await check(); // Index covers only the changes after the preview.
+  await send(method, target, { json, query: { cas: String(Index) }, signal });
+  return Object.keys(Overridden);
 }
 
 /** editSitePolicy edits a site policy, or creates one if none is given. */
 export function editSitePolicy(policy = { ReadOnly: true }) {
   const isNew = !policy.Site;
-  const preview = h("div");
-  const change = sender(preview);
-  const object = objector();
   const fields = [
     textField(policy, "Site", "Site or pattern", { required: true, autofocus: isNew, disabled: !isNew, hint: "In a pattern such as shop-*, the * matches any text. A label such as region=north selects the sites that have it." }),
     writesField(policy),
@@ -86,24 +53,19 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
   ];
   return editRecord({
     noun, title: isNew ? "New site policy" : `Edit the site policy ${policy.Site}`, record: policy, isNew, load, fields,
-    content: [fields.map((f) => f.node), preview],
     async save(json, signal, check) {
-      const hazards = prefixesOf(json).filter((prefix) => !prefixesOf(policy).includes(prefix)).map(prefixHazard).filter(Boolean);
-      if (isNew && await isUnknownSite(json.Site, signal)) hazards.push(`no site is named ${json.Site}`);
-      if (hazards.length > 0) object(hazards.join("; "), json);
       if (json.Prefixes?.length > 0 && String(json.Prefixes) !== String(policy.Prefixes) || json.Unrestricted) delete json.NoKeys;
-      await change("PUT", json.Site, json, signal, check);
-      toast(`Saved the site policy ${json.Site}`);
+      const missed = await change("PUT", json.Site, json, signal, check);
+      const done = `Saved the site policy ${json.Site}`;
+      toast(missed.length > 0 ? notice("warn", `${done}.`, `Another policy takes precedence at ${plural(missed.length, "site")}, such as ${missed[0]}.`) : done);
     },
   });
 }
 
 export function deleteSitePolicy(policy) {
-  const preview = h("div");
-  const change = sender(preview);
   return deleteRecord({
-    noun, title: `Delete the site policy ${policy.Site}?`, record: policy, load,
+    noun, title: `Delete the site policy ${policy.Site}?`, record: policy, target: path("site-policies", policy.Site), load,
     remove: (signal, check) => change("DELETE", policy.Site, undefined, signal, check),
-    content: [notice("warn", "Its sites fall back to the next policy that matches them.", "If there is none, they may change every key, and their edges fetch all keys."), preview],
+    content: notice("warn", "Its sites fall back to the next policy that matches them.", "If there is none, they may change every key, and their edges fetch all keys."),
   });
 }

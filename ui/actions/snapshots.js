@@ -1,8 +1,9 @@
 // Saving a snapshot file, and restoring the cluster from one.
 
-import { Refusal, count, get, indexOf, read, records, request } from "../kit/api.js";
+import { Refusal, indexOf, records, request } from "../kit/api.js";
 import { dialog, typed } from "../kit/dialog.js";
 import { download, h } from "../kit/dom.js";
+import { foresee } from "../kit/effects.js";
 import { name, number, plural, size } from "../kit/format.js";
 import { badge, facts, field, notice, table, toast } from "../kit/parts.js";
 import { state } from "../kit/state.js";
@@ -52,12 +53,9 @@ export function saveSnapshot() {
 async function compare({ file, signal, say }) {
   say("Verifying the file…");
   const steps = [];
-  let source, regained;
   for await (const line of records(await request("restore/", { method: "POST", query: { force: true, max_steps: stepsShown }, body: file, signal }))) {
     if (line.Errors?.length) throw new Refusal(line.Errors[0].status, line.Errors[0]);
-    source ??= line.Plan?.To.Cluster;
-    regained ??= line.Plan?.Regained;
-    if (line.Summary) return { file, steps, source, regained, ...line.Summary };
+    if (line.Summary) return { file, steps, plan: await foresee("PUT", "snapshot", { body: file, signal }), ...line.Summary };
     if (line.Key && steps.length < stepsShown) steps.push(line);
     if (line.Progress) say(`Found ${plural(line.Progress.Keys, "difference")}…`);
   }
@@ -65,7 +63,7 @@ async function compare({ file, signal, say }) {
 }
 
 export async function restoreSnapshot() {
-  const plan = await dialog({
+  const compared = await dialog({
     title: "Restore a snapshot",
     writes: true,
     content: [
@@ -74,12 +72,8 @@ export async function restoreSnapshot() {
     ],
     choices: [{ label: "Show the changes", run: compare }],
   });
-  if (!plan) return;
-  const { file, steps, source, regained, Created, Reverted, Deleted } = plan;
-  // A cluster that cannot be read must still be restorable.
-  const [current, acls, listing] = await Promise.all([count(""), get("acl/mode"), read("kv/", { keys: true, limit: 1 })].map((reply) => reply.catch(() => null)));
-  const isOurs = source && listing?.headers.get("X-Holdfast-Cluster")?.startsWith(source);
-  const deletesMost = current && 2 * Deleted > current.Keys;
+  if (!compared) return;
+  const { file, steps, plan, Created, Reverted, Deleted } = compared;
   async function run({ signal }) {
     const reply = await send("PUT", "snapshot", { body: file, signal });
     toast(notice("good", `Restored ${file.name}.`, `The cluster is now at revision ${number(indexOf(reply))}.`));
@@ -88,17 +82,14 @@ export async function restoreSnapshot() {
     title: `Replace the contents of the cluster with ${file.name}?`,
     writes: true,
     wide: true,
+    plan,
     content: [
-      !isOurs && notice("bad", source && listing ? `The file is from another cluster, ${source}.` : "The file may be from another cluster."),
       facts({ "Keys restored": number(Created), "Keys rolled back": number(Reverted), "Keys deleted": number(Deleted) }),
       steps.length > 0 && h("div.preview", table("Changes", ["Key", ["Change", "tight"]], steps.map((step) => [name(step.Key), badge(...effects[step.Action])]))),
       Created + Reverted + Deleted > steps.length && h("p.muted", `The first ${steps.length} changes are shown.`),
       notice("bad", "All history is discarded, and so are writes made since this comparison.", "The restore can be undone only from a backup, a journal or another snapshot."),
       notice("warn", "Tokens, policies, roles and settings are replaced too, so revoked access can come back.", state.guarded && "If your token is not in the file, you will need one that is. ",
         "To list those changes, run ", h("code", "holdfast snapshot restore --dry-run"), "."),
-      regained && notice("bad", "This brings back revoked access, so repeat these changes afterwards.", regained.join("; ")),
-      deletesMost && notice("bad", "This deletes most of the cluster's keys.", "Check that the file is of this cluster, and not of only one prefix."),
-      ["off", "allow"].includes(acls?.Mode) && notice("warn", `This cluster's ACL mode is ${acls.Mode}.`, "Keys that needed a token when the file was saved may need none afterwards."),
       typed("replace everything"),
     ],
     choices: [{ label: "Restore", kind: "danger", run }],

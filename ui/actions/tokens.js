@@ -9,7 +9,7 @@ import { folded, limitField, linesField, linksField, sideBySide, textField, word
 import { moment } from "../kit/format.js";
 import { button, facts, field, input, notice, select, toast } from "../kit/parts.js";
 import { state } from "../kit/state.js";
-import { checkedSender, deleteRecord, editRecord } from "./records.js";
+import { deleteRecord, editRecord, send } from "./records.js";
 
 const never = "0001-01-01T00:00:00Z"; // Go's zero time removes the expiry, whereas an omitted time keeps it.
 const lifetimes = { "1h": "In 1 hour", "24h": "In 1 day", "168h": "In 7 days", "720h": "In 30 days", "2160h": "In 90 days", "8760h": "In 1 year" };
@@ -68,7 +68,6 @@ export async function editToken(token = {}) {
   const addresses = wordsField(token, "Addresses", "Client addresses", { placeholder: "any address", hint: "IP addresses or CIDR ranges, separated by commas." });
   const certificates = linesField(token, "Certificates", "Client certificate names", { hint: "A client with one of these certificates needs no secret. Enter one name per line." });
 
-  const send = checkedSender();
   const saved = await editRecord({
     noun: "token", title: isNew ? "New token" : "Edit the token", record: token, isNew, wide: true,
     fields: [description, policies, roles, expiry, root, sites, rate, addresses, certificates],

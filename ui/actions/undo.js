@@ -3,6 +3,7 @@
 import { Refusal, fromBase64, get, getKey, path, records, request, write } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
 import { h, pause } from "../kit/dom.js";
+import { foresee, review } from "../kit/effects.js";
 import { author, name, number, plural } from "../kit/format.js";
 import { badge, button, empty, failure, field, input, notice, table, toast } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
@@ -41,7 +42,7 @@ async function undo(prefix, options, progress) {
 async function carryOut(prefix, options, progress) {
   for (let tried = 1; ; tried++) {
     try {
-      const done = await undo(prefix, { ...options, method: "PUT" }, progress);
+      const done = await undo(prefix, { ...options, method: "PUT", query: { ...options.query, allow: review(options.signal) } }, progress);
       return tried > 1 ? { ...done, keys: done.keys + done.alreadyDone } : done;
     } catch (error) {
       if (tried === tries || ![500, 503].includes(error.status)) throw error;
@@ -74,6 +75,16 @@ function report({ keys, left }) {
   toast(left ? notice("warn", `${done}.`, `Skipped keys that are locked or were changed by others: ${plural(left, "key")}.`) : done);
 }
 
+/** undeleteFolder restores a deleted folder. It asks first only if that has effects. */
+function undeleteFolder(prefix, revision, reason, progress) {
+  const run = ({ signal, say }) => carryOut(prefix, { query: { change: revision, index: revision }, reason, signal }, say);
+  return run({ say: progress }).catch(async (error) => {
+    if (!error.plan) throw error;
+    const done = await dialog({ title: `Restore ${prefix || "all keys"}?`, writes: true, plan: error.plan, choices: [{ label: "Restore", run }] });
+    return done ?? Promise.reject(new Error("The undo was canceled"));
+  });
+}
+
 /** undoDelete restores the entries that a revision deleted, except for keys that have been written since. */
 export async function undoDelete(entries, revision) {
   const reason = `undo of revision ${revision}`;
@@ -83,7 +94,7 @@ export async function undoDelete(entries, revision) {
   for (const [i, { Key, Folder }] of entries.entries()) {
     try {
       const { keys, left } = Folder
-        ? await carryOut(Key, { query: { change: revision, index: revision }, reason }, (text) => progress.replaceChildren(text))
+        ? await undeleteFolder(Key, revision, reason, (text) => progress.replaceChildren(text))
         : await undeleteKey(Key, revision, reason);
       total.keys += keys;
       total.left += left;
@@ -138,6 +149,7 @@ export async function goBack(prefix, rev, writable, viewEnds) {
     title: `Changes to ${prefix || "all keys"} since revision ${number(rev)}`,
     wide: true,
     writes: offered,
+    plan: offered ? await foresee("PUT", path("undo", prefix), { query }) : null,
     content: plan.keys === 0 ? empty("No differences") : [
       h("p", `Keys since that revision: ${number(plan.create)} deleted, ${number(plan.revert)} changed, ${number(plan.delete)} created.`, plan.keys > stepsShown && ` The first ${stepsShown} are shown.`),
       stepTable(plan.steps),

@@ -5,9 +5,9 @@ import { pause } from "./dom.js";
 
 /** Refusal is the error for a failed request. Its status is 0 if there was no response. */
 export class Refusal extends Error {
-  constructor(status, { error, reason, message, hint, oldest }) {
+  constructor(status, { error, reason, message, hint, oldest, plan }) {
     super(message || `The node responded with status ${status}.`);
-    Object.assign(this, { status, code: error, reason, hint, oldest });
+    Object.assign(this, { status, code: error, reason, hint, oldest, plan });
   }
 }
 

@@ -92,7 +92,7 @@ export async function keepPulsing() {
   }
 }
 
-export const anonymous = "00000000-0000-0000-0000-000000000002";
+const anonymous = "00000000-0000-0000-0000-000000000002";
 
 /** identify determines whether the node has ACLs enabled, and loads the record of this tab's token. */
 export function identify() {
