@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -56,7 +55,7 @@ func (f *envFlags) add(cmd *cobra.Command) {
 	fs.BoolVar(&f.keepCase, "keep-case", false, "do not convert the names of variables to upper case")
 	fs.StringSliceVar(&f.allowed, "allow", nil, "`names` of protected variables, such as PATH, that keys may set")
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "run the command even if a prefix has no keys, or loses most of them")
-	fs.BoolVar(&f.all, "all", false, guard.AllHelp)
+	fs.BoolVar(&f.all, "all", false, "confirm that the prefix / is meant to select every key")
 	fs.BoolVar(&f.clean, "clean-env", false, "do not pass the environment of this process to the command")
 	fs.BoolVar(&f.passToken, "pass-token", false, "pass the ACL token to the command, in HOLDFAST_TOKEN")
 }

@@ -168,7 +168,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		defer r.installer.close()
 		r.installer.resume(cmd.Context(), r.reporter)
 	}
-	r.readOrigin = origin.Reader(cmd, f.conn, f.client, target.path)
+	r.readOrigin = origin.Reader(cmd.Context(), f.client, f.conn.Authenticates(), target.path)
 	if err = r.read(cmd.Context()); err == errWritten || f.watch && cmd.Context().Err() != nil { // an interrupt is the normal way to stop
 		return nil
 	}
@@ -376,7 +376,7 @@ func (f *follower) write(v version) (outlasts bool, err error) {
 	write := func() error {
 		return f.target.write(v.records, v.meta, func(o origin.Record) {
 			o.Prefix = f.prefix
-			origin.Write(f.cmd, cmp.Or(f.target.path, "-"), func() origin.Record { return f.source(o) })
+			origin.Write(cliutil.DataOutput(f.cmd), cmp.Or(f.target.path, "-"), func() origin.Record { return f.source(o) })
 			warnOfDroppedAttributes(f.cmd, o, v.records, f.noted)
 		})
 	}

@@ -158,7 +158,7 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 	if !p.writer.DryRun {
 		o := p.noteFiles(records)
 		o.Newest = origin.NewestRevision(records)
-		o.Newest = o.WriteFile(cmd, p.writer.Dir, p.last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0)
+		o.Newest = o.WriteFile(p.writer.Dir, cliutil.Strict(), p.last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0, p.writer.Warn)
 		wrote(o)
 		recordPull(p.writer.Dir, p.writer.Prefix, meta)
 		if p.installer == nil {

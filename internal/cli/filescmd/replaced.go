@@ -155,6 +155,6 @@ func (f *follower) mirrorOmits(file replacedFile, cluster string) bool {
 		case file.deleted:
 			return l.gaps.Contains(file.becomes) && origin.KeyNoteAt(file.path).Cluster != cluster
 		}
-		return file.becomes == "" && file.Cluster != "" && file.Cluster != cluster && !file.Partial && !cliutil.AllSet(f.cmd, "partial")
+		return file.becomes == "" && len(origin.RegularContents(file.path)) > 0 && file.Cluster != cluster && !file.Partial && !cliutil.AllSet(f.cmd, "partial")
 	})
 }

@@ -124,7 +124,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
-			origin.Recorder(cmd, conn, c, cmp.Or(output, "-"))(origin.Record{
+			recordOrigin(cmd, conn, c, cmp.Or(output, "-"), origin.Record{
 				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete,
 			})
 			if seen.Records == 0 && prefix != "" {
@@ -175,7 +175,7 @@ func exportedMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) comma
 	if !cliutil.Strict() {
 		return ""
 	}
-	mode := origin.SourceMode(cmd, conn, c, "")
+	mode := origin.SourceMode(cmd.Context(), c, conn.Authenticates(), "")
 	if !mode.Enforces() {
 		return ""
 	}

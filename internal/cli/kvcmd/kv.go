@@ -20,7 +20,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/filescmd"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -98,7 +97,7 @@ too short.`,
 			case err != nil:
 				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(fmt.Sprintf("key %q does not exist", args[0]), err))
 			case conn.JSON:
-				return origin.WriteListing(cmd, conn, c, args[0], meta, display.EntryOf(rec))
+				return writeListing(cmd, conn, c, args[0], meta, display.EntryOf(rec))
 			case raw:
 				_, err = w.Write(rec.Value)
 				return err
@@ -251,7 +250,7 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 	}
 	if conn.JSON {
-		return origin.WriteListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))
+		return writeListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))
 	}
 	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error { return print(w, records) })
 }

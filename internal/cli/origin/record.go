@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,15 +15,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
 // Commands note in extended attributes where a file or directory came from, because its contents belong to
@@ -133,36 +133,29 @@ func (o Record) WriteTo(f *os.File) {
 	o.writeEntry(PathOf(f))
 }
 
-// Recorder returns a function that completes an origin with Reader, and records it with Write.
-func Recorder(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path string) func(Record) {
-	return func(o Record) {
-		Write(cmd, path, func() Record { return Reader(cmd, conn, c, path)(o) })
-	}
-}
-
 // Write records an origin at path. If path is "-", it uses the file to which standard output is redirected, if there is one.
-func Write(cmd *cobra.Command, path string, read func() Record) {
+func Write(stdout io.Writer, path string, read func() Record) {
 	if path != "-" {
 		read().WriteAt(path)
 		return
 	}
-	out, _ := cliutil.DataOutput(cmd).(*os.File)
+	out, _ := stdout.(*os.File)
 	if info, err := out.Stat(); err == nil && info.Mode().IsRegular() {
 		read().WriteTo(out)
 	}
 }
 
 // Reader returns a function that adds the ACL mode and the root of c to the next origin of path.
-func Reader(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path string) func(Record) Record {
+func Reader(ctx context.Context, c *client.Client, hasToken bool, path string) func(Record) Record {
 	last, asked := At(path), "" // A watch asks each cluster for its mode only once.
 	return func(o Record) Record {
 		if o.Cluster == last.Cluster && o.Prefix == last.Prefix {
 			o.Mode = last.Mode
 		}
 		if o.Cluster != asked {
-			o.Mode = SourceMode(cmd, conn, c, o.Mode)
+			o.Mode = SourceMode(ctx, c, hasToken, o.Mode)
 			if last.Root = ""; o.Mode.Enforces() {
-				last.Root, _ = TokenRoot(cmd.Context(), c)
+				last.Root, _ = TokenRoot(ctx, c)
 			}
 		}
 		o.Site, o.Root = c.RootSite(), last.Root
@@ -173,13 +166,13 @@ func Reader(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path string
 
 // SourceMode returns the ACL mode of c's cluster. If that cannot be read, it falls back to known, and assumes
 // the strictest mode if the command has a token. It never fails, because a site that is cut off must be able to export.
-func SourceMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, known command.ACLMode) command.ACLMode {
-	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
+func SourceMode(ctx context.Context, c *client.Client, hasToken bool, known command.ACLMode) command.ACLMode {
+	ctx, cancel := context.WithTimeout(ctx, modeTimeout)
 	defer cancel()
 	switch mode, _, err := c.ACLMode(ctx); {
 	case err == nil && mode.Valid():
 		return mode
-	case errors.Is(err, command.ErrForbidden), conn.Authenticates():
+	case errors.Is(err, command.ErrForbidden), hasToken:
 		return command.ACLDeny
 	default:
 		return known
@@ -193,7 +186,7 @@ func OfExport(f *os.File) Record {
 
 // WithRecords adds the parts of an origin that the records of an export carry. It reads at most limit records.
 func (o Record) WithRecords(export io.Reader, limit int) Record {
-	text, _ := cliutil.DecodeText(export)
+	text, _ := sniff.DecodeText(export)
 	records := json.NewDecoder(text)
 	if isArray, _ := kvexport.BeginsArray(text); isArray {
 		_, _ = records.Token()
@@ -213,9 +206,9 @@ func (o Record) WithRecords(export io.Reader, limit int) Record {
 			continue
 		}
 		if i == 0 { // An attribute may describe earlier contents of the file.
-			o.Cluster, o.Prefix, o.Root, o.Inherited, o.Listing = m.Cluster, m.Prefix, m.Root, false, false
+			o.Cluster, o.Prefix, o.Root, o.Listing = m.Cluster, m.Prefix, m.Root, false
 		} else if m.Cluster != o.Cluster || m.Root != o.Root {
-			o.Cluster, o.Root, o.Mixed = "", "", true
+			o.Cluster, o.Root = "", ""
 		}
 		o.Parts = append(o.Parts, m.Prefix)
 		for !strings.HasPrefix(m.Prefix, o.Prefix) {
@@ -223,21 +216,6 @@ func (o Record) WithRecords(export io.Reader, limit int) Record {
 		}
 	}
 	return o
-}
-
-// WriteListing prints entries as JSON. Because kv import accepts that, it records their origin if they were read with a token.
-func WriteListing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta, entries any) error {
-	if conn.Authenticates() {
-		defer Write(cmd, "-", func() Record {
-			if meta.ClusterID() == "" { // The response for a single key does not name its cluster.
-				ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
-				defer cancel()
-				_, meta, _ = c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
-			}
-			return Reader(cmd, conn, c, "-")(Record{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Listing: true})
-		})
-	}
-	return cliutil.WriteJSON(cmd.OutOrStdout(), entries)
 }
 
 // In strict mode, a pulled directory has its origin in keydir.OriginFile too, which survives a copy.
@@ -257,11 +235,11 @@ func OfDirectory(dir string) Record {
 	return o
 }
 
-// WriteFile updates the origin file of dir, or creates it in strict mode, and returns the Newest that it
+// WriteFile updates the origin file of dir, or creates it if create is set, and returns the Newest that it
 // has. If idle is set, that number stays, so that a program that watches the directory does not reload.
-func (o Record) WriteFile(cmd *cobra.Command, dir string, idle bool) uint64 {
+func (o Record) WriteFile(dir string, create, idle bool, warn func(string)) uint64 {
 	last, next := readOriginFile(dir), o.portable()
-	if last.Newest == 0 && !cliutil.Strict() {
+	if last.Newest == 0 && !create {
 		return 0
 	}
 	if idle && last.Newest != 0 && last.Cluster == o.Cluster {
@@ -269,7 +247,7 @@ func (o Record) WriteFile(cmd *cobra.Command, dir string, idle bool) uint64 {
 	}
 	next.Directory, next.Filter, next.Partial = true, o.Filter, o.Partial
 	path, text := filepath.Join(dir, keydir.OriginFile), append(next.encode(), '\n')
-	if cliutil.FileHolds(path, text) {
+	if bytes.Equal(RegularContents(path), text) {
 		return next.Newest
 	}
 	// The file has no values, and every user who can copy the others must be able to copy it.
@@ -278,18 +256,21 @@ func (o Record) WriteFile(cmd *cobra.Command, dir string, idle bool) uint64 {
 		return err
 	})
 	if err != nil {
-		cliutil.Warner(cmd)(fmt.Sprintf("cannot write %s, so kv sync cannot check a copy of the directory: %v", path, err))
+		warn(fmt.Sprintf("cannot write %s, so kv sync cannot check a copy of the directory: %v", path, err))
 		return last.Newest
 	}
 	return next.Newest
 }
 
-// lookupTimeout limits a request for a part of an origin.
-const lookupTimeout = 5 * time.Second
+// The time limits of the requests for the parts of an origin.
+const (
+	modeTimeout = 2 * time.Second
+	rootTimeout = 5 * time.Second
+)
 
 // TokenRoot returns Record.Root for c's token. A node that is cut off can report it too.
 func TokenRoot(ctx context.Context, c *client.Client) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rootTimeout)
 	defer cancel()
 	token, _, err := c.Token(ctx, "self", client.Stale())
 	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusUnauthorized) { // That status means that ACLs are off.
