@@ -159,7 +159,7 @@ func TestKVImport_GuardsTheLockedKeysOfAListing(t *testing.T) {
 	clitest.StartStrictWithACLs(t)
 	clitest.EditFile(t, "held.json", `[{"Key": "m/held", "Value": "MQ==", "Session": "s"}]`)
 	clitest.EditFile(t, "free.json", `[{"Key": "m/free", "Value": "MQ==", "Session": ""}]`)
-	clitest.WantLine(t, "kv import held.json", 1, "may end with its session")
+	clitest.WantLine(t, "kv import held.json", 1, "lifetime:")
 	clitest.WantLine(t, "send m/ --file held.json --to here", 1, "--allow lifetime")
 	clitest.SucceedLines(t, "kv import free.json")
 }
@@ -176,7 +176,7 @@ func TestUndo_GuardsTheSessionKeysOfAFormerMirror(t *testing.T) {
 	clitest.SucceedLines(t, "jobs switch m")
 	released := revision()
 	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.WantLine(t, fmt.Sprint("undo m/ --yes --rev ", mirrored), 1, "--allow-permanent")
+	clitest.WantLine(t, fmt.Sprint("undo m/ --yes --rev ", mirrored), 1, "--allow lifetime")
 	clitest.WantLine(t, fmt.Sprint("kv export m/ --rev ", mirrored), 0, "maybe_ephemeral")
 	clitest.WantNoWarning(t, "kv delete m/plain", fmt.Sprint("undo m/ --yes --rev ", released))
 }
