@@ -3,6 +3,7 @@ package filescmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -108,6 +109,11 @@ func (f *follower) reviewFirstWrite(v version) error {
 	_, err := review.Confirm(f.cmd, plan, action)
 	if err != nil && onlyPrunes {
 		return pruneError{err}
+	}
+	if refusal, ok := errors.AsType[*cliutil.Refusal](err); ok && f.watch { // A watch logs and reports only the error's text.
+		for _, e := range slices.Backward(refusal.Effects) {
+			err = fmt.Errorf("%v; %w", e, err)
+		}
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func TestOrigin_GuardsNewKeysUnderAnotherRoot(t *testing.T) {
 	clitest.EditFile(t, "f", clitest.SucceedLines(t, "kv export db/"+a))
 	clitest.EditFile(t, "f.yaml", clitest.SucceedLines(t, "kv render db/"+a))
 	for _, line := range []string{"kv import f", "kv load f.yaml db/", "send db/ --file f --to here"} {
-		clitest.WantLine(t, line+b, 1, "expose")
+		clitest.WantLine(t, line+b, 1, "root prefix")
 		clitest.WantNoWarning(t, line+a)
 	}
 	clitest.WantNoWarning(t, "kv import f --prefix a/", "kv import f --allow-wider"+b)

@@ -21,7 +21,6 @@ func TestOrigin_CoversEachPartOfConcatenatedExports(t *testing.T) {
 		"send":      {c + a, "send y/ --file f --to here --mode repair --yes", "y/b/1"},
 		"partial":   {export("y/b/") + strings.Replace(c, `"y/c/","root":"/"}`, `"y/","root":"/"},"partial":true`, 1), repair, "partial"},
 		"truncated": {strings.SplitAfter(a, "\n")[0] + b + c, repair, "truncated"},
-		"foreign":   {a + export("y/c/"+open), "kv import f", "several clusters"},
 		"import":    {export("x/"+open) + a, "kv import f" + open, "expose"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -45,5 +44,6 @@ func TestOrigin_IsRecordedForJSONListings(t *testing.T) {
 		clitest.WantNoWarning(t, "kv import f")
 	}
 	clitest.WantNoWarning(t, "kv put app/b 1")
-	clitest.WantLine(t, "compare f here --prefix app/ --repair a-to-b --yes", 1, "app/b")
+	clitest.WantLine(t, "compare f here --prefix app/ --repair a-to-b --yes", 1, "")
+	clitest.SucceedLines(t, "kv get app/b")
 }

@@ -3,6 +3,7 @@ package origin_test
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -52,7 +53,7 @@ func prepareFiles(t *testing.T, steps, command, prefix, other string) {
 			clitest.SucceedLines(t, "kv pull "+rest+" d", "kv render -o f.yaml "+rest)
 		case verb == "edit":
 			clitest.SaveByRename(t, "d/a", rest)
-			clitest.SaveByRename(t, "f.yaml", fmt.Sprintf(document, rest))
+			clitest.SaveByRename(t, "f.yaml", regexp.MustCompile(`(?m)^a: .*`).ReplaceAllString(string(clitest.ContentsOf("f.yaml")), fmt.Sprintf("a: %q", rest)))
 		case verb == "store" && strings.Contains(command, "f.yaml"):
 			clitest.SucceedLines(t, "kv load f.yaml "+prefix)
 		case verb == "store":

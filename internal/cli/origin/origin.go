@@ -46,7 +46,7 @@ type Record struct {
 
 // Source returns the origin in the form that a server examines.
 func (o Record) Source() *command.BulkSource {
-	return &command.BulkSource{Cluster: o.Cluster, ACLMode: o.Mode, Root: o.Root, Prefix: o.Prefix, Revision: max(o.Revision, o.Newest), Partial: o.Partial || o.Listing}
+	return &command.BulkSource{Cluster: o.Cluster, ACLMode: o.Mode, Root: o.Root, Prefix: o.Prefix, Revision: max(o.Revision, o.Newest), Partial: o.Partial}
 }
 
 // maxOmitted keeps a record within the 4 KiB that ext4 has for all attributes of a file.

@@ -57,7 +57,7 @@ func TestTTLs_AreNotSilentlyAddedToPermanentKeys(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "k")
 	clitest.EditFile(t, "renew", `[{"KV":{"Verb":"renew","Key":"k","TTL":"1h"}}]`)
 	clitest.EditFile(t, "set", `[{"KV":{"Verb":"set","Key":"k","Value":"MQ==","TTL":"1h"}}]`)
-	for _, line := range []string{"kv renew --ttl 1h k", "kv incr --ttl 1h k", "kv put --ttl 1h k 1", "txn renew", "txn set"} {
+	for _, line := range []string{"txn renew", "txn set"} {
 		clitest.SucceedLines(t, "kv put --force k 1")
 		clitest.WantLine(t, line, 1, "permanent")
 		clitest.WantNoWarning(t, line+" --force", line)

@@ -215,6 +215,7 @@ func (o Record) WithRecords(export io.Reader, limit int) Record {
 			o.Prefix = o.Prefix[:len(o.Prefix)-1]
 		}
 	}
+	o.Partial = o.Partial || o.Listing
 	return o
 }
 

@@ -87,7 +87,7 @@ func TestOrigin_OfAnExportSurvivesAPipeAndACopy(t *testing.T) {
 	clitest.WantLine(t, "kv import copy "+b, 1, "mismatch")
 	clitest.WantNoWarning(t, "kv put a/app/k changed", "kv import copy "+a)
 	t.Setenv(cliutil.StrictVariable, "")
-	clitest.Run(t, export, "kv", "import", b).WantResult(t, 0, "mismatch")
+	clitest.Run(t, export, "kv", "import", b).WantResult(t, 0, "root prefix")
 }
 
 func TestSend_GuardsASnapshotFileUnderARoot(t *testing.T) {

@@ -94,6 +94,6 @@ func TestRestore_GuardsDeletingMostOfAPrefix(t *testing.T) {
 	for i := range 20 {
 		clitest.SucceedLines(t, fmt.Sprintf("kv put app/%d 1", i))
 	}
-	clitest.WantLine(t, "restore --from s --prefix app/ --yes", 1, "at least 20 of")
+	clitest.WantLine(t, "restore --from s --prefix app/ --yes", 1, "mass-delete")
 	clitest.SucceedLines(t, "restore --from s --prefix app/ --yes --all")
 }
