@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -237,7 +238,7 @@ restore it, but not continue it.`,
 // readChanges parses the JSON lines that printChange writes, and adds each to covered.
 func readChanges(in io.Reader, covered *joinedCoverage) iter.Seq2[command.Change, error] {
 	return func(yield func(command.Change, error) bool) {
-		text, _ := cliutil.DecodeText(in)
+		text, _ := sniff.DecodeText(in)
 		lines := json.NewDecoder(text)
 		for n, at := 1, time.Unix(0, 0); ; n++ {
 			line, err := nextChange(lines)

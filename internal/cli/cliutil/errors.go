@@ -22,6 +22,9 @@ import (
 
 // Explain formats err as one line, with its cause and, if one is known, its remedy.
 func Explain(err error) string {
+	if refusal, ok := errors.AsType[*Refusal](err); ok { // Its command line must stay as it was typed.
+		return Printable(refusal.Error())
+	}
 	line := err.Error()
 	if _, ok := errors.AsType[*problem.Problem](err); !ok { // a Problem's text already includes its remedy
 		if ErrorCode(err) == CodeInterrupted {

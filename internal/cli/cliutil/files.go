@@ -1,7 +1,6 @@
 package cliutil
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -225,7 +224,7 @@ func followLinks(path string) (string, error) {
 // WholeText is DecodeText for the contents of a file. It rejects all other encodings, because the
 // JSON decoder would silently replace the invalid characters and so change the names of keys.
 func WholeText(file []byte) ([]byte, error) {
-	in, _ := DecodeText(bytes.NewReader(file))
+	in, _ := sniff.DecodeText(bytes.NewReader(file))
 	text, err := io.ReadAll(in)
 	number := 0
 	for line := range bytes.Lines(text) {
@@ -424,6 +423,3 @@ func CreateSecretFile(path, text string) error {
 	}
 	return nil
 }
-
-// DecodeText calls sniff.DecodeText.
-func DecodeText(r io.Reader) (*bufio.Reader, int64) { return sniff.DecodeText(r) }

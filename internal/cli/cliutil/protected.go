@@ -56,7 +56,7 @@ var protectedFiles = []protectedFile{
 	},
 	{name: "a private key", matches: regexp.MustCompile(`^\s*-----BEGIN [A-Z ]*PRIVATE KEY-----`).Match, common: true},
 	{name: "a node's database or an etcd snapshot", matches: isBolt, irreplaceable: true},
-	{name: "a snapshot file", scratch: true, matches: IsSnapshot, accepts: isGzip, irreplaceable: true},
+	{name: "a snapshot file", scratch: true, matches: sniff.IsSnapshot, accepts: isGzip, irreplaceable: true},
 	{name: "a compressed file", scratch: true, matches: isGzip, accepts: isGzip, common: true},
 	{name: "an encrypted file", storable: true, scratch: true, matches: sniff.IsEncrypted},
 	{name: "a set-aside file", matches: regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, irreplaceable: true},
@@ -182,6 +182,3 @@ func (s *signature) Write(b []byte) (int, error) {
 	*s = append(*s, b[:min(len(b), signatureSize-len(*s))]...)
 	return len(b), nil
 }
-
-// IsSnapshot calls sniff.IsSnapshot.
-func IsSnapshot(head []byte) bool { return sniff.IsSnapshot(head) }

@@ -236,8 +236,9 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 			first, last = min(cmp.Or(first, key), key), max(last, key)
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
-		stated, truncated := about.Record, errors.Is(err, kvexport.ErrTruncated)
-		if truncated {
+		stated := origin.Record{Cluster: about.Source.Cluster, Mode: about.Source.ACLMode, Root: about.Source.Root}
+		truncated := errors.Is(err, kvexport.ErrTruncated)
+		if truncated || about.IsExport {
 			stated, err = origin.OfExport(f), nil
 		}
 		d.notes, d.file = about.LeftBehind, &remotecopy.File{

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
 // jobFlags are the flags of every command that starts a job.
@@ -195,7 +196,7 @@ func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
 		return nil, err
 	}
 	defer func() { _ = in.Close() }()
-	text, _ := cliutil.DecodeText(in)
+	text, _ := sniff.DecodeText(in)
 	var keys []string
 	lines := bufio.NewScanner(text)
 	for lines.Scan() {

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
@@ -68,8 +67,21 @@ func WrongFile(err error, path string, head []byte, expected ...Kind) error {
 	if path == "-" {
 		path = "standard input"
 	}
-	return problem.New(kind.remedy, "%w", cliutil.Reword(fmt.Sprintf("%s is %s, which this command does not read", path, kind.is), err))
+	return problem.New(kind.remedy, "%w", &wrongKindError{path, kind, err})
 }
+
+// wrongKindError replaces the text of the error from reading a file of another kind.
+type wrongKindError struct {
+	path  string
+	kind  Kind
+	cause error
+}
+
+func (e *wrongKindError) Error() string {
+	return fmt.Sprintf("%s is %s, which this command does not read", e.path, e.kind.is)
+}
+
+func (e *wrongKindError) Unwrap() error { return e.cause }
 
 // NotASnapshot is WrongFile for commands that read a snapshot file. A corrupt snapshot file can
 // look like any gzip file, so that kind is expected too.

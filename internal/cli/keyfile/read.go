@@ -1,7 +1,6 @@
 package keyfile
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,20 +11,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
-
-// Lister returns a function that lists the keys of f. It leaves reporting a malformed file to the copy itself.
-func Lister(f *os.File, names foreign.Names) func(context.Context) ([]string, error) {
-	return func(context.Context) (keys []string, _ error) {
-		_, _ = ReadKeys(f, names, func(it remotecopy.Item) error { keys = append(keys, names.Prefix+it.Key); return nil })
-		return keys, nil
-	}
-}
 
 // PartialError means that all keys of a snapshot file have been read, but that the file does not
 // cover the whole prefix that was requested.
@@ -52,7 +42,9 @@ func IsGzip(f io.ReaderAt) bool {
 
 // Info describes a file whose keys have been read.
 type Info struct {
-	origin.Record
+	// Source is the origin that a snapshot file states.
+	Source   command.BulkSource
+	IsExport bool
 	// LeftBehind has notes about other contents of the file, which are not transferred.
 	LeftBehind []string
 	Mirrored   command.MirroredScopes
@@ -85,7 +77,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(remotecopy.Item) error) 
 		if err == nil && !info.Covers(names.Prefix) {
 			err = &PartialError{info.Prefix}
 		}
-		return Info{Record: origin.Record{Cluster: info.Cluster, Mode: info.ACLMode, Root: "/"}, Mirrored: info.Mirrored}, err
+		return Info{Source: command.BulkSource{Cluster: info.Cluster, ACLMode: info.ACLMode, Root: "/"}, Mirrored: info.Mirrored}, err
 	}
 	names.MayBeOurs = true
 	add = names.Adding(add)
@@ -104,7 +96,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(remotecopy.Item) error) 
 			return about, err
 		}
 	}
-	return Info{Record: origin.OfExport(f)}, nil
+	return Info{IsExport: true}, nil
 }
 
 // HasKeys reports whether path is a readable export or snapshot file with at least one key.

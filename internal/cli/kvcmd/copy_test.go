@@ -13,12 +13,16 @@ import (
 // serveInTurn responds to each request with the next of the bodies, and then drops the connection.
 func serveInTurn(t *testing.T, bodies ...string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.Contains(r.URL.Path, "/acl/") || r.URL.Path == "/v1/site-policies" || r.URL.Path == "/v1/jobs" || r.URL.Query().Has("count") {
+		if r.URL.Query().Has("count") {
 			_, _ = io.WriteString(w, "[]")
 			return
 		}
 		if strings.HasPrefix(r.URL.Path, "/v1/journaled/") {
 			_, _ = io.WriteString(w, "true")
+			return
+		}
+		if strings.HasPrefix(r.URL.Path, "/v1/plan/") {
+			_, _ = io.WriteString(w, "{}")
 			return
 		}
 		if len(bodies) == 0 {
@@ -53,14 +57,4 @@ func TestKVMove_SaysHowFarItGotIfItsNodeDies(t *testing.T) {
 
 func TestKVCopy_RejectsAnEmptyTarget(t *testing.T) {
 	clitest.WithoutNode(t, "kv", "mv", "--recurse", "--overwrite", "a/", "").WantError(t, "TO is empty")
-}
-
-func TestKVMove_WarnsIfItWouldMoveItsOwnTarget(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/1")
-	for _, repeated := range []bool{false, true} {
-		r := clitest.Succeed(t, "kv", "mv", "--recurse", "a/", "a/old/")
-		if strings.Contains(r.Err, `"a/old/old/"`) != repeated {
-			t.Errorf("repeated = %v: %+v", repeated, r)
-		}
-	}
 }

@@ -64,7 +64,7 @@ func TestKV_PutGetDelete(t *testing.T) {
 	clitest.Run(t, "", "kv", "delete", "", "--recurse").WantError(t, "matches every key in the store", "add --all")
 	clitest.Run(t, "", "kv", "delete", "nothing").WantOutput(t, "there was no key nothing\n")
 	clitest.Run(t, "", "kv", "delete", "a").WantOutput(t, "there was no key a; to delete the keys under it, run holdfast kv delete --recurse a/\n")
-	clitest.Run(t, "", "kv", "delete", "", "--recurse", "--all").WantOutput(t, "deleted all keys under \"\" at index 9\n")
+	clitest.Run(t, "", "kv", "delete", "", "--recurse", "--all").WantResult(t, 0, "deleted all keys under \"\" at index 9\n")
 	clitest.Run(t, "", "kv", "list").WantOutput(t, "")
 }
 
@@ -297,7 +297,10 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 func TestSettings_IgnoreRequestFlagsInEnvironment(t *testing.T) {
 	var asked string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked = r.URL.RequestURI()
+		if asked = r.URL.RequestURI(); r.Method == http.MethodGet {
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
 		_, _ = w.Write([]byte("true"))
 	}))
 	defer s.Close()

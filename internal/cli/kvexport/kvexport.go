@@ -201,36 +201,20 @@ func BeginsArray(in *bufio.Reader) (bool, error) {
 	}
 }
 
-// Extent estimates the prefix that a key export covers, because its origin may be lost, or the file edited.
+// Extent finds the prefix that some keys share.
 type Extent struct {
-	Path   string
-	Prefix string // the prefix that was read from the file
-	// Shared is the longest run of whole segments with which all keys continue after prefix.
+	// Shared is the longest run of whole segments with which all keys begin.
 	Shared  string
-	HasKeys bool
-	// first and Last are the least and the greatest key. Unterminated is set for NDJSON, which has no mark at its end.
-	first, Last  string
-	Unterminated bool
-	// Truncated is set if the last record says that more follow.
-	Truncated bool
+	hasKeys bool
 }
 
 // Add widens the extent to include key.
 func (e *Extent) Add(key string) {
 	parent := func(s string) string { return s[:strings.LastIndexByte(s, '/')+1] }
-	if e.Last = max(e.Last, key); !e.HasKeys {
-		e.first, e.Shared, e.HasKeys = key, parent(key), true
+	if !e.hasKeys {
+		e.Shared, e.hasKeys = parent(key), true
 	}
-	e.first = min(e.first, key)
 	for !strings.HasPrefix(key, e.Shared) {
 		e.Shared = parent(strings.TrimSuffix(e.Shared, "/"))
 	}
-}
-
-// Recorded returns the text by which the exported prefix is longer than e.Prefix, if that fits the keys.
-func (e *Extent) Recorded(exported string) string {
-	if covered, ok := strings.CutPrefix(exported, e.Prefix); ok && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.Last, covered) {
-		return covered
-	}
-	return ""
 }

@@ -107,6 +107,9 @@ func PrintChange(cmd *cobra.Command, prefix string, revision uint64) {
 
 func undoCommand(cmd *cobra.Command, prefix string) string {
 	undo := "holdfast undo " + cliutil.QuotePrefix(prefix)
+	if prefix == "" {
+		undo += " --all"
+	}
 	if addresses, _ := cmd.Flags().GetStringSlice("http-addr"); cmd.Flags().Changed("http-addr") {
 		undo += " --http-addr " + cliutil.ShellQuote(strings.Join(addresses, ","))
 	}
