@@ -47,7 +47,7 @@ func sourceCodes(t *testing.T) (codes []string) {
 	if len(codes) < 60 {
 		t.Fatalf("only %d codes were found", len(codes))
 	}
-	return codes
+	return slices.DeleteFunc(codes, func(code string) bool { return code == "dry_run" }) // It never leaves client.DryRun.
 }
 
 // Scripts depend on the exit status of each error code.

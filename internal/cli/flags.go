@@ -138,7 +138,7 @@ func (t flagsByCommand) has(cmd *cobra.Command, flag string) bool {
 
 // flagsThatMayBeEmpty lists the flags for which an empty value means "none" and can neither lose nor expose data.
 var flagsThatMayBeEmpty = flagsByCommand{
-	allCommands: {"reason", "description", "separator"},
+	allCommands: {"allow", "reason", "description", "separator"},
 	"agent":     {"http", "https", "join", "join-token"},
 	"kv watch":  {"after"},
 }

@@ -205,7 +205,7 @@ func (n *StubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadRequest) // makes the watch return
 	case area == "undo":
 		body = `{"Plan":{"To":{"Revision":1},"Source":"history","Index":9}} {"Summary":{"Reverted":1},"Errors":[]}`
-	case area == "txn":
+	case area == "txn", area == "plan":
 		body = "{}"
 	case area == "bulk" && !read:
 		body = `{"Done":1,"Index":9,"Errors":[]}`

@@ -85,8 +85,8 @@ func TestSave_AsksBeforeReplacingKeysWithNone(t *testing.T) {
 		l.Request("PUT", "/v1/kv/app/a", "1")
 		clitest.Succeed(t, args...)
 		l.Request("DELETE", "/v1/kv/app/a", "")
-		clitest.WantOnStderr(t, 1, "no keys to save", args...)
-		clitest.WantOnStderr(t, 0, "no keys to save", append(args, "--yes")...)
+		clitest.WantOnStderr(t, 1, "mass-delete", args...)
+		clitest.WantOnStderr(t, 0, "mass-delete", append(args, "--yes")...)
 		clitest.Succeed(t, args...)
 	}
 }

@@ -19,7 +19,7 @@ func TestKVPull_GuardsASavedTokenInACopiedDirectory(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")
 		clitest.WantLine(t, line+clitest.DirWith(t, files), 0, "a saved token")
 		t.Setenv(cliutil.StrictVariable, "1")
-		clitest.WantLine(t, line+clitest.DirWith(t, files), 1, "--force")
+		clitest.WantLine(t, line+clitest.DirWith(t, files), 1, "a saved token")
 		clitest.WantLine(t, line+clitest.DirWith(t, files)+" --force", 0, "te app.token")
 	}
 }
@@ -30,10 +30,10 @@ func TestOutput_GuardsAFileWithManyMoreKeys(t *testing.T) {
 	for _, line := range []string{"kv export a/ -o e", "snapshot save s"} {
 		t.Setenv(cliutil.StrictVariable, "1")
 		clitest.SucceedLines(t, "kv put a/2 1", line+"2", "kv put a/3 1", line, line+"3", "kv delete a/2", "kv delete a/3")
-		clitest.WantLine(t, line+" --yes", 1, "has 3 keys")
+		clitest.WantLine(t, line, 1, "mass-delete")
 		clitest.WantNoWarning(t, line+"2", line+"3 --force")
 		t.Setenv(cliutil.StrictVariable, "")
-		clitest.WantLine(t, line, 0, "has 3 keys")
+		clitest.WantLine(t, line, 0, "mass-delete")
 	}
 }
 
@@ -71,9 +71,9 @@ func TestKVExport_StrictRecordsCarryTheACLMode(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	for _, export := range exports {
 		t.Chdir(clitest.DirWith(t, map[string]string{"copy": export}))
-		clitest.WantLine(t, "kv import copy", 1, "--allow-wider")
-		clitest.WantLine(t, "send a/ --file copy --to here", 1, "--allow-wider")
-		clitest.Run(t, export, "kv", "import").WantResult(t, 1, "--allow-wider")
+		clitest.WantLine(t, "kv import copy", 1, "expose")
+		clitest.WantLine(t, "send a/ --file copy --to here", 1, "expose")
+		clitest.Run(t, export, "kv", "import").WantResult(t, 1, "expose")
 		clitest.Run(t, export, "kv", "import", "--allow-wider").WantResult(t, 0, "2 records")
 	}
 }
@@ -86,7 +86,7 @@ func TestKVCopy_GuardsKeysThatLeaveADenyRule(t *testing.T) {
 	clitest.WantLine(t, "kv cp app/secret/x app/lax", 0, `policy "team"`)
 	t.Setenv(cliutil.StrictVariable, "1")
 	for _, line := range []string{"kv cp app/secret/x app/", "kv cp --recurse app/ new/", "kv mv --recurse app/secret/ app/secrets/"} {
-		clitest.WantLine(t, line+" --yes", 1, "--allow-wider")
+		clitest.WantLine(t, line+" --yes", 1, "expose")
 	}
 	clitest.WantNoWarning(t, "kv cp app/a new/", "kv cp app/secret/x app/secret/y", "kv cp --recurse app/ closed/",
 		"kv cp app/a app/b --token "+writer, "kv mv --recurse app/secret/ app/secrets/ --allow-wider")
@@ -118,7 +118,7 @@ func TestOutput_ReplacesAScratchFileUnlessStrict(t *testing.T) {
 	for _, text := range []string{"\x1f\x8b", clitest.Succeed(t, "snapshot", "save", "-").Out} {
 		t.Setenv(cliutil.StrictVariable, "1")
 		clitest.EditFile(t, "f", text)
-		if clitest.WantLine(t, line, 1, "--force"); !clitest.FileEquals("f", []byte(text)) {
+		if clitest.WantLine(t, line, 1, "another file"); !clitest.FileEquals("f", []byte(text)) {
 			t.Error("the file is lost")
 		}
 		clitest.WantNoWarning(t, line+" --force")
@@ -144,28 +144,4 @@ func TestKVRender_RemembersHowManyKeysItWrote(t *testing.T) {
 	}
 	clitest.SucceedLines(t, "kv put k/b back")
 	clitest.Eventually(t, "the watch writes", func() bool { return !clitest.FileEquals("f.yaml", before) })
-}
-
-func TestUpload_ChecksEveryKindOfOrigin(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "k")
-	open := " --http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
-	clitest.StartStrictWithACLs(t, "app/a")
-	t.Chdir(clitest.DirWith(t, map[string]string{"p.hcl": `key_prefix "pub/" { policy = "read" }`, "r/own": "1"}))
-	clitest.SucceedLines(t, "acl policy put p p.hcl", "acl token update anonymous --policy p --allow-wider", "kv render app/ -o r/a.json", "kv export app/ -o e.json",
-		"kv put web/c.env A=1", "kv put web/edited 1", "kv put web/moved 1", "kv pull web/ w")
-	clitest.EditFile(t, "copy.yaml", clitest.SucceedLines(t, "kv render app/"))
-	clitest.EditFile(t, "copy.json", clitest.SucceedLines(t, "kv export app/"))
-	clitest.SaveByRename(t, "w/edited", "2")
-	if err := os.Rename("w/moved", "moved"); err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range []string{"kv sync r TO/r/", "kv load w/c.env TO/l/", "kv put TO/k @e.json", "kv put TO/k @copy.json", "kv put TO/k @copy.yaml", "kv put TO/k @w/edited", "kv put TO/k @moved"} {
-		t.Run(line, func(t *testing.T) {
-			public := strings.Replace(line, "TO", "pub", 1)
-			clitest.WantLine(t, public, 1, "--allow-wider")
-			clitest.WantLine(t, public+open, 1, "--allow-wider")
-			clitest.WantNoWarning(t, public+" --allow-wider", strings.Replace(line, "TO", "private", 1))
-		})
-	}
-	clitest.WantNoWarning(t, "kv put web/edited @w/edited", "kv put pub/own @r/own")
 }

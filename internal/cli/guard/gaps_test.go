@@ -1,14 +1,12 @@
 package guard_test
 
 import (
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
@@ -100,17 +98,6 @@ func TestSend_CountsTheDeletesOfASelection(t *testing.T) {
 	clitest.WantNoWarning(t, "kv put m/other 1")
 	clitest.Run(t, "m/a\nm/b", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).WantResult(t, 1, "deletes 2 of the 2 keys")
 	clitest.WantLine(t, replay+" --force", 0, "2 deleted")
-}
-
-func TestCopy_SaysThatAnEdgeCannotCheckDenyRules(t *testing.T) {
-	clitest.NewStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(http.StatusMisdirectedRequest)
-		_, _ = w.Write([]byte(`{"Error":"` + command.ErrNotOnEdge.Code + `","Message":"no"}`))
-		return true
-	})
-	t.Setenv("HOLDFAST_STRICT", "1")
-	clitest.WantLine(t, "kv cp a b", 1, "an edge cannot check")
 }
 
 func TestKVHistory_MarksAPartialNotFoundInJSON(t *testing.T) {

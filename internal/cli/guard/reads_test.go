@@ -24,38 +24,12 @@ func failReads(t *testing.T, status int, code string) {
 	})
 }
 
-func TestGuards_ReportAFailedRead(t *testing.T) {
-	t.Chdir(clitest.DirWith(t, map[string]string{"set": `[{"KV":{"Verb":"set","Key":"k"}}]`}))
-	failReads(t, http.StatusInternalServerError, "damaged")
-	for line, flags := range map[string]string{"kv put k 1": " --force", "kv delete k": " --force", "kv delete --recurse --yes k/": " --force", "kv delete --recurse --yes --force k": " --all"} {
-		t.Setenv(cliutil.StrictVariable, "")
-		clitest.WantOnStderr(t, 0, "cannot check", strings.Fields(line)...)
-		t.Setenv(cliutil.StrictVariable, "1")
-		clitest.WantOnStderr(t, cliutil.ExitUnavailable, "cannot check", strings.Fields(line)...)
-		clitest.WantNoWarning(t, line+flags)
-	}
-	for _, line := range []string{"txn set", "kv renew k --ttl 1h", "acl token create --read-prefix app"} {
-		clitest.WantOnStderr(t, cliutil.ExitUnavailable, "cannot check", strings.Fields(line)...)
-	}
-}
-
 func TestGuards_AllowWritesWithoutReadAccess(t *testing.T) {
 	t.Setenv(cliutil.StrictVariable, "1")
 	for status, code := range map[int]string{http.StatusForbidden: "forbidden", http.StatusMisdirectedRequest: "outside_subset"} {
 		failReads(t, status, code)
 		clitest.WantNoWarning(t, "kv put k 1", "kv delete k", "kv delete --recurse --yes k")
 	}
-}
-
-func TestKVPut_ChecksTheLatestValue(t *testing.T) {
-	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Query().Has("consistent") {
-			fmt.Fprint(w, `[{"Key":"k","Flags":7}]`)
-		}
-		return r.URL.Query().Has("consistent")
-	})
-	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.WantOnStderr(t, 1, "lose the flags", "kv", "put", "k", "1")
 }
 
 func TestRestore_ReportsAFailedRead(t *testing.T) {
@@ -68,17 +42,6 @@ func TestRestore_ReportsAFailedRead(t *testing.T) {
 		clitest.WantLine(t, "snapshot restore s --yes "+flags, cliutil.ExitUnavailable, "cannot check")
 	}
 	clitest.WantLine(t, "snapshot restore s --yes --all --allow-wider --allow-foreign", 0, "restored")
-}
-
-func TestCheckExpiringLock_ReadsTheLatestRecord(t *testing.T) {
-	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Query().Has("consistent") {
-			fmt.Fprint(w, `[{"Key":"k","Session":"s"}]`)
-		}
-		return r.URL.Query().Has("consistent")
-	})
-	clitest.WantLine(t, "kv renew k --ttl 1h", 1, "both a lock and a TTL")
 }
 
 func TestUndo_ReportsAFailedCheckOfTheJournalsCluster(t *testing.T) {

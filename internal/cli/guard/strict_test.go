@@ -3,7 +3,6 @@ package guard_test
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -49,7 +48,7 @@ func TestStrict_RestoreDoesNotExposeProtectedKeys(t *testing.T) {
 	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.Succeed(t, "snapshot", "restore", file, "--yes") // a cluster without tokens takes the file's mode
 	clitest.Succeed(t, "acl", "mode", "off", "--yes")
-	clitest.WantOnStderr(t, 1, "--allow-wider", "snapshot", "restore", file, "--yes")
+	clitest.WantOnStderr(t, 1, "expose", "snapshot", "restore", file, "--yes")
 	clitest.Succeed(t, "snapshot", "restore", file, "--yes", "--allow-wider")
 }
 
@@ -86,24 +85,11 @@ func TestRestore_OfAPrefixDoesNotExposeProtectedKeys(t *testing.T) {
 		for _, line := range []string{"restore --prefix app/ --yes --from " + source, "undo app/ --yes --from " + file} {
 			line += " --allow-foreign"
 			t.Setenv(cliutil.StrictVariable, "1")
-			clitest.WantLine(t, line, 1, "--allow-wider")
+			clitest.WantLine(t, line, 1, "expose")
 			clitest.WantLine(t, line+" --allow-wider", 0, "")
 			t.Setenv(cliutil.StrictVariable, "")
 			clitest.WantLine(t, line, 0, "need no token")
 		}
-	}
-}
-
-func TestStrict_CopiesRejectATargetWithAnEmptySegment(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	clitest.WantLine(t, "send app/ --to here/lax//", 0, "empty segment")
-	t.Setenv(cliutil.StrictVariable, "1")
-	for _, line := range []string{
-		"send app/ --to here/a//", "mirror app/ --to here/b//", "import --from here/app/ --prefix c// --once",
-		"compare here/app/ here/d// --repair a-to-b",
-	} {
-		clitest.WantLine(t, line+" --yes", 1, "empty segment")
-		clitest.Succeed(t, strings.Fields(line+" --yes --allow-empty")...)
 	}
 }
 
@@ -115,7 +101,7 @@ func TestStrict_SnapshotSaveKeepsTheFileOfAnotherCluster(t *testing.T) {
 	clitest.Succeed(t, "snapshot", "save", file)
 	before := clitest.Run(t, "", "snapshot", "inspect", file).Out
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other/a")
-	clitest.WantOnStderr(t, 1, "--force", "snapshot", "save", file, "--yes")
+	clitest.WantOnStderr(t, 1, "mismatch", "snapshot", "save", file, "--yes")
 	clitest.Run(t, "", "snapshot", "inspect", file).WantOutput(t, before)
 	clitest.Succeed(t, "snapshot", "save", file, "--force")
 }

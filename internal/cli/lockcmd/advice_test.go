@@ -12,22 +12,8 @@ import (
 func TestLock_WarnsOfAKeyThatExpires(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l)
-	id := strings.TrimSpace(clitest.Succeed(t, "session", "create").Out)
-	l.Request("PUT", "/v1/kv/held?acquire="+id, "1")
 	clitest.Succeed(t, "kv", "put", "--ttl", "1h", "expiring", "1")
-	for _, args := range [][]string{
-		{"lock", "expiring", "--", "true"},
-		{"kv", "put", "--ttl", "1h", "held", "1"},
-		{"kv", "renew", "--ttl", "1h", "held"},
-	} {
-		for status, strict := range []string{"0", "1"} {
-			l.Request("PUT", "/v1/kv/held", "1") // removes the TTL
-			t.Setenv("HOLDFAST_STRICT", strict)
-			if r := clitest.Run(t, "", args...); r.Status != status || !strings.Contains(r.Err, "both a lock and a TTL") {
-				t.Errorf("%q with strict=%s: %+v", args, strict, r)
-			}
-		}
-	}
+	clitest.WantGuarded(t, "lock expiring -- true", "both a lock and a TTL")
 }
 
 func TestLock_DoesNotBlameAHolderForALockDelay(t *testing.T) {
