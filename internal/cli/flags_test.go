@@ -39,7 +39,7 @@ var declaredCommands = map[string]commandFlags{
 	"kv mv":           {notEmpty: "await journaled"},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}},
-	"kv export":       {args: []string{"a"}, unobservable: "yes force"},                                                                              // needs an earlier file
+	"kv export":       {args: []string{"a"}, unobservable: "all"},                                                                                    // needs an empty prefix
 	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty force allow-foreign allow-wider"}, // need a failing node, a large input, an empty one and a set-aside file
 	"txn":             {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all force"},                                                 // needs a delete-tree
 	"quota set":       {},
@@ -228,7 +228,7 @@ func TestFlags_HaveAnEffectOrAreRejected(t *testing.T) {
 	eachFlag(newRoot(nil), func(command string, f *pflag.Flag) {
 		declared := declaredCommands[command]
 		shared := connection.Lookup(f.Name) != nil && f.Name != "token" && f.Name != "json"
-		if declared.args == nil || shared || slices.Contains(strings.Fields(declared.unobservable), f.Name) {
+		if declared.args == nil || shared || f.Hidden || slices.Contains(strings.Fields(declared.unobservable), f.Name) {
 			return
 		}
 		value, ok := map[string]string{"bool": "true", "duration": "7s"}[f.Value.Type()]
