@@ -106,6 +106,11 @@ func (r *restoration) replacedKeys(mode, saved command.ACLMode) error {
 	current, _, err := r.view.TreeSize(r.prefix)
 	if r.foreign && current > 0 {
 		r.add(command.EffectMismatch, "the data is from cluster %s, and replaces keys of cluster %s", command.ShortID(r.Cluster), command.ShortID(r.view.Cluster().ID))
+		for _, m := range r.Mirrored {
+			if m.Overlaps(command.Scope{Prefix: r.prefix}) && (m.Copy.Unfinished || len(m.Except) > 0 || !m.Contains(r.prefix)) {
+				r.plan.Note(command.EffectMismatch, "the source was saved from a partial mirror, so keys that it may never have received are deleted", m.Prefix)
+			}
+		}
 	}
 	if current > 2*r.keys {
 		r.plan.Add(command.Effect{

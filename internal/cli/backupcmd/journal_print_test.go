@@ -55,7 +55,7 @@ func TestJournalWrite_KeepsTheCoverageOfAFilteredListing(t *testing.T) {
 	}
 	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, text := range []string{list("whole", "--since=2021-01-01T00:00:00Z"), list("whole", "--prefix=a/z/") + list("part")} {
-		clitest.WantParts(t, write(text, t.TempDir()), 1, "--partial")
+		clitest.WantParts(t, write(text, t.TempDir()), 1, "--allow mismatch")
 		clitest.WantParts(t, write(text, t.TempDir(), "--partial"), 0)
 	}
 	clitest.WantParts(t, write(list("whole", "--since=2019-01-01T00:00:00Z", "--until=2021-01-01T00:00:00Z"), "early"), 0)
@@ -87,9 +87,9 @@ func TestJournalWrite_KeepsTheACLModeAndMirrorsOfItsSource(t *testing.T) {
 
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/z")
 	for _, from := range []string{"--from=copy", "--from=file"} {
-		clitest.WantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign", "--prefix=a/x/")
-		clitest.WantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign")
-		clitest.WantOnStderr(t, 1, "partial mirror", "restore", from, "--yes", "--allow-foreign", "--allow-wider", "--prefix=a/")
+		clitest.WantOnStderr(t, 1, "--allow expose", "restore", from, "--yes", "--allow-foreign", "--prefix=a/x/")
+		clitest.WantOnStderr(t, 1, "--allow expose", "restore", from, "--yes", "--allow-foreign")
+		clitest.WantOnStderr(t, 1, "partial mirror", "restore", from, "--yes", "--allow-wider", "--prefix=a/")
 		offline := []string{"restore", from, "--node=n", "--site=home", "--data-dir", t.TempDir()}
 		clitest.WantOnStderr(t, 1, "no tokens", offline...)
 		clitest.Succeed(t, append(offline, "--allow-wider")...)

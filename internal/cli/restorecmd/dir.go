@@ -108,6 +108,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 	confirm := func(err error) error {
 		if progress.Clear(); err == nil {
 			_, err = f.confirm(cmd, command.Plan{}, "")
+			f.effects = command.Plan{}
 		}
 		return err
 	}
@@ -122,6 +123,9 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 					return err
 				}
 				f.findMissingTokens(&base)
+			}
+			if err := confirm(nil); err != nil { // Most effects are known before the long write.
+				return err
 			}
 			defer progress.Clear()
 			to.Check = func(info snapfile.Info) error { return confirm(f.findOtherJournals(cmd, info)) }

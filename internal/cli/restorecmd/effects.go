@@ -53,6 +53,15 @@ func (f *undoFlags) omitsWrites(which, advice string) {
 	f.addEffect(command.EffectOverwrite, which+"; "+advice)
 }
 
+// leavesWrites is like omitsWrites for writes that another source has. With --output, which loses nothing, it only warns.
+func (f *undoFlags) leavesWrites(cmd *cobra.Command, which, advice string) {
+	if f.output != "" {
+		cliutil.Warner(cmd)(which)
+	} else {
+		f.omitsWrites(which, advice)
+	}
+}
+
 // dryRun returns the effects of a change. A check that fails does not prevent a recovery.
 func dryRun(ctx context.Context, change func(context.Context) error) command.Plan {
 	plan, err := client.DryRun(ctx, change)
@@ -87,13 +96,13 @@ func (f *undoFlags) undoEffects(ctx context.Context, c *client.Client, prefix st
 	return dryRun(ctx, undo)
 }
 
-// confirm shows the cluster's effects together with those of the source, and asks once. It names exposures even
+// confirm shows the cluster's effects together with those of the source, and asks once. It names lost protections even
 // if they are accepted, because the user must repair them afterwards.
 func (f *undoFlags) confirm(cmd *cobra.Command, plan command.Plan, action string) (context.Context, error) {
 	plan.Merge(f.effects)
 	for _, e := range plan.Effects {
-		if e.Kind == command.EffectExpose && review.Allowed(cmd).Has(e.Kind) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(e.Summary))
+		if (e.Kind == command.EffectExpose || e.Kind == command.EffectWeakenBackup) && review.Allowed(cmd).Has(e.Kind) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(e.String()))
 		}
 	}
 	return review.Confirm(cmd, plan, action)
@@ -126,7 +135,13 @@ func (f *undoFlags) findLaterRestrictions(cmd *cobra.Command) error {
 	defer r.Close()
 	r.Timeline = 0
 	plan, err := backup.LaterRestrictions(cmd.Context(), r, *f.superseded)
-	f.effects.Merge(plan)
+	if f.output == "" {
+		f.effects.Merge(plan)
+		return err
+	}
+	for _, e := range plan.Effects { // A snapshot file grants nothing yet.
+		cliutil.Warner(cmd)(e.Summary)
+	}
 	return err
 }
 

@@ -41,7 +41,7 @@ func TestRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 		kind        command.EffectKind
 		change      func(context.Context) error
 	}{
-		{"undo", "kv move db/ moved/ --recurse --yes", command.EffectOverwrite, func(ctx context.Context) error {
+		{"undo", "kv mv db/ moved/ --recurse", command.EffectOverwrite, func(ctx context.Context) error {
 			return undo(ctx, "moved/", client.UndoOptions{Revision: 1, Force: true})
 		}},
 		{"restore", grow, command.EffectMassDelete, func(ctx context.Context) error {

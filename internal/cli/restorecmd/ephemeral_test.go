@@ -91,7 +91,7 @@ func TestJournalRecover_NeedsAllowPermanentForAKeyThatMayBeEphemeral(t *testing.
 	if r := clitest.Run(t, "", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, "end with its session") {
 		t.Errorf("%+v", r)
 	}
-	clitest.WantOnStderr(t, 1, "--allow-permanent", "journal", "recover", file, "--yes", "--force")
+	clitest.WantOnStderr(t, 1, "--allow lifetime", "journal", "recover", file, "--yes", "--force")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "a\n")
 	clitest.Succeed(t, "journal", "recover", file, "--yes", "--allow-permanent")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "a\nmember\n")

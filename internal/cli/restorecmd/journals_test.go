@@ -41,8 +41,8 @@ func TestJournal_IsNotStoppedByMistake(t *testing.T) {
 		t.Fatal(err)
 	}
 	clitest.WantLine(t, "backup require t/ --journaled j", 1, "older release")
-	clitest.WantLine(t, "snapshot restore before --yes", 1, "token of journal j")
-	clitest.WantLine(t, "snapshot restore weak --yes", 1, "token of journal j")
+	clitest.WantLine(t, "snapshot restore before --yes", 1, "--allow weaken-backup")
+	clitest.WantLine(t, "snapshot restore weak --yes", 1, "--allow weaken-backup")
 	clitest.SucceedLines(t, "snapshot restore strong --yes", "snapshot restore before --yes --allow-token-loss")
 }
 

@@ -69,7 +69,7 @@ func (f *undoFlags) findRequiredJournals(cmd *cobra.Command, info snapfile.Info,
 	return f.rebuildOmitsWrites(cmd, info, hazard, "restore from that backup or journal if holdfast backup journal verify shows a later revision, or accept this file with "+accept)
 }
 
-// rebuildOmitsWrites is like omitsWrites, unless the source is restored into its own cluster.
+// rebuildOmitsWrites is like leavesWrites, unless the source is restored into its own cluster.
 func (f *undoFlags) rebuildOmitsWrites(cmd *cobra.Command, info snapfile.Info, which, advice string) error {
 	if f.target.Dir == "" && f.output == "" {
 		c, err := f.conn.Open()
@@ -81,7 +81,7 @@ func (f *undoFlags) rebuildOmitsWrites(cmd *cobra.Command, info snapfile.Info, w
 			return nil
 		}
 	}
-	f.omitsWrites(which, advice)
+	f.leavesWrites(cmd, which, advice)
 	return nil
 }
 

@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
-	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -107,7 +106,7 @@ with empty data directories.`,
 	return cmd
 }
 
-// save writes a to --output. That changes no cluster, so the effects of the source are only warnings.
+// save writes a to --output.
 func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, prefix string) error {
 	if prefix == "" {
 		if err := f.findLaterRestrictions(cmd); err != nil {
@@ -116,16 +115,13 @@ func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, prefix string) erro
 	} else if a.Keys == 0 {
 		return problem.New("check the prefix with holdfast backup journal print", "no key begins with %q at revision %d", prefix, a.Revision)
 	}
-	for _, e := range f.effects.Effects {
-		cliutil.Warner(cmd)(e.Summary)
-	}
 	plan := replacedFileEffects(cmd, f.output, a.Info, f.when.given() || f.files.Timeline > 0)
 	if a.Prefix != "" && keyfile.HasKeys(f.output) {
 		if key, found := keyfile.FindKeyInFile(f.output, func(key string) bool { return !strings.HasPrefix(key, a.Prefix) }); found {
 			plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: fmt.Sprintf("the previous %s has keys outside the prefix, such as %q", f.output, key)})
 		}
 	}
-	if _, err := review.Confirm(cmd, plan, ""); err != nil {
+	if _, err := f.confirm(cmd, plan, ""); err != nil {
 		return err
 	}
 	if f.dryRun {

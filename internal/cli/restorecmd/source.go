@@ -117,7 +117,7 @@ func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
 // findOtherJournals records an effect if the newest point is restored, and writes could be acknowledged without this journal.
 func (f *undoFlags) findOtherJournals(cmd *cobra.Command, info snapfile.Info) error {
 	if len(info.Locks.Elsewhere) > 0 && !f.when.given() {
-		f.omitsWrites(backupcmd.DescribeElsewhere(info.Locks.Elsewhere, info.Revision),
+		f.leavesWrites(cmd, backupcmd.DescribeElsewhere(info.Locks.Elsewhere, info.Revision),
 			fmt.Sprintf("compare their last revisions with holdfast backup journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
 	}
 	return f.findUnrecovered(cmd, info)
@@ -146,7 +146,7 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 		accept := fmt.Sprint(", or accept the loss with --rev ", p.Revision)
 		if d := r.DepartureFrom(p.Span); r.EndUnknown() {
 			f.omitsWrites(backupcmd.EndUnknown, "use a complete copy"+accept)
-		} else if d != nil {
+		} else if d != nil && f.output == "" {
 			f.omitsWrites(d.String(), "restore from a later source"+accept)
 		} else {
 			backupcmd.WarnIfEndUnknown(cmd, r)
