@@ -52,7 +52,7 @@ func TestRestorePrefix_GuardsARequirementThatTheTargetLacks(t *testing.T) {
 	clitest.SucceedLines(t, "backup set --wait 1m --to "+backup, "backup require tf/", "kv put tf/a 1", "restore --prefix tf/ -o file --from "+backup)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
 	for _, source := range []string{backup, "file"} {
-		clitest.WantLine(t, "restore --prefix tf/ --yes --from "+source, 1, "--allow-narrower")
+		clitest.WantLine(t, "restore --prefix tf/ --yes --from "+source, 1, "--allow weaken-backup")
 	}
 	clitest.SucceedLines(t, "restore --prefix other/ --yes --from "+backup, "restore --prefix tf/ --yes --allow-narrower --from file")
 }

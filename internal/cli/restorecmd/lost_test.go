@@ -105,7 +105,7 @@ func TestRestore_ObjectsToARebuildFromAFileIfJournalsWereRequired(t *testing.T) 
 	clitest.WantOnStderr(t, 1, "only in vault", rebuild()...)
 	clitest.WantOnStderr(t, 1, "single point in time", rebuild("--rev=1")...)
 	_, accept, _ := strings.Cut(clitest.Run(t, "", rebuild()...).Err, "accept this file with ")
-	clitest.Succeed(t, rebuild(strings.Fields(accept)...)...)
+	clitest.Succeed(t, rebuild(strings.Fields(accept)[:2]...)...)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
 	for _, route := range []string{"restore --from", "restore --prefix=l/ --from", "undo l/ --from", "snapshot restore"} {
 		clitest.WantOnStderr(t, 1, "only in vault", append(strings.Fields(route), file, "--yes", "--allow-foreign")...)
@@ -179,7 +179,7 @@ func TestRestore_ObjectsToLocksThatBothClustersHold(t *testing.T) {
 	start()
 	for _, strict := range []int{1, 0} {
 		t.Setenv(cliutil.StrictVariable, fmt.Sprint(strict))
-		clitest.WantOnStderr(t, strict, `two holders: "held"`, "restore", "--from", file, "--yes", "--allow-foreign")
+		clitest.WantOnStderr(t, strict, `two holders (held)`, "restore", "--from", file, "--yes", "--allow-foreign")
 	}
 }
 

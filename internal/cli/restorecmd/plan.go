@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -26,6 +27,7 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, a snaps
 			return err
 		}
 	}
+	noteStricterMode(cmd, c, a)
 	var action string
 	if ask || f.dryRun {
 		address, err := f.showRestore(cmd, c, a)
@@ -39,6 +41,20 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, a snaps
 		return err
 	}), action)
 	return err
+}
+
+// noteStricterMode says if the source has a stricter ACL mode than the cluster.
+func noteStricterMode(cmd *cobra.Command, c *client.Client, a snapshotFile) {
+	current, _, _ := c.ACLMode(cmd.Context())
+	if current != command.ACLOff && current != command.ACLAllow {
+		return
+	}
+	var saved command.ACLSetting
+	source, err := backup.ReadSource(a.fromStart())
+	if err == nil && json.Unmarshal([]byte(source.Settings[command.SettingACLMode]), &saved) == nil && saved.Mode.Compare(current) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: the source was saved in the ACL mode %s, and this cluster's mode is %s; "+
+			"another cluster's data can raise the mode, so check holdfast acl mode afterwards\n", saved.Mode, current)
+	}
 }
 
 // showRestore shows everything that a full restore would change, and returns the node's address.

@@ -195,8 +195,6 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	}
 	if _, _, err := c.Token(ctx, "self"); invalid == nil && errors.Is(err, command.ErrForbidden) {
 		note("the token that you used did not exist at the restored point in time, and no longer works; use one that did")
-	} else if guard.HasNoACLs(invalid) && (err == nil || errors.Is(err, command.ErrForbidden)) {
-		note("the restore has turned ACLs on, so clients now need the tokens of the source")
 	}
 	if kept.lost {
 		note("the source is a lost timeline, so locks may be paused for its holders; holdfast doctor shows for how long")

@@ -66,7 +66,9 @@ func TestUndo_NamesTheChangeThatDoesNotExist(t *testing.T) {
 func TestBackupOff_SaysWhereTheFilesRemain(t *testing.T) {
 	status := `{"Settings":{"To":"/srv/backup"}}`
 	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if r.Method != http.MethodGet {
+		if r.URL.Path == "/v1/plan/backup" {
+			_, _ = io.WriteString(w, "{}")
+		} else if r.Method != http.MethodGet {
 			status = `{}`
 			_, _ = io.WriteString(w, "true")
 		} else {
@@ -198,5 +200,5 @@ func TestRestore_SaysThatItTurnsACLsOn(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "all.snap")
 	clitest.Succeed(t, "snapshot", "save", file)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	clitest.WantOnStderr(t, 0, "the ACL mode becomes deny", "snapshot", "restore", file, "--yes")
+	clitest.WantOnStderr(t, 0, "saved in the ACL mode deny", "snapshot", "restore", file, "--yes")
 }
