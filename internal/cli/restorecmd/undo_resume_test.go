@@ -73,9 +73,9 @@ func TestUndo_GuardsRecreatingKeysAfterItsPlanIsCompacted(t *testing.T) {
 	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		switch {
 		case strings.HasPrefix(r.URL.Path, "/v1/undo/"):
-			_, _ = io.WriteString(w, `{"Plan":{"To":{"Revision":1},"Source":"backup","Index":9}} {"Summary":{"Created":1},"Errors":[]}`)
-		case r.URL.Query().Has("count"):
-			http.Error(w, `{"error":"compacted","message":"compacted"}`, http.StatusGone)
+			_, _ = io.WriteString(w, `{"Plan":{"To":{"Revision":1},"Source":"backup","Index":9,"Warning":"deleted after the plan"}} {"Summary":{"Created":1},"Errors":[]}`)
+		case strings.HasPrefix(r.URL.Path, "/v1/plan/"):
+			_, _ = io.WriteString(w, "{}")
 		default:
 			return false
 		}
