@@ -112,8 +112,8 @@ func TestLockout_RepeatSparesTheReplacement(t *testing.T) {
 	c.Expect(n, false, "is recorded", "operator", "lockout", "add", "--node", "e1")
 	replacement := c.StartRemote("e1", nil)
 	c.ExpectAdmitted(replacement)
-	c.Expect(n, false, "has joined since", "operator", "lockout", "add", "--node", id.ID)
+	c.Expect(n, false, "joined since", "operator", "lockout", "add", "--node", id.ID)
 	c.Env = append(c.Env, "HOLDFAST_STRICT=1")
-	c.Expect(n, false, "has joined since", "operator", "lockout", "add", "--node", "e1", "--yes")
+	c.Expect(n, false, "joined since", "operator", "lockout", "add", "--node", "e1", "--yes")
 	c.Expect(replacement.Node, true, "", "kv", "put", "a", "1")
 }

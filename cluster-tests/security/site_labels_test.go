@@ -18,7 +18,7 @@ func TestSiteLabels_SelectSitesWhereverAPatternDoes(t *testing.T) {
 	c, _ := harness.StartShops(t, append(twoShops[:3:3], harness.ThreeSites[3]))
 	home, shop, east, run := c.Nodes[0], c.Nodes[1], c.Nodes[3], c.ExpectStatus
 	run(0, "sites set region=north --prefix config/ --prefix north/")
-	run(1, "sites label shop-1 region=north", "would hold more keys", "--allow-wider")
+	run(1, "sites label shop-1 region=north", "shop-1", "--allow expose")
 	run(0, "sites label shop-1 region=north --allow-wider", "holds only config/, north/")
 	run(1, "sites label east region=north", "whose member e1 holds all keys")
 	run(0, "sites label shop-*,east ring=canary", "shop-2")
@@ -97,17 +97,17 @@ func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
 	c, _ := harness.StartShops(t, append(twoShops[:2:2], harness.ThreeSites[3]))
 	shop, east, run := c.Nodes[1], c.Nodes[2], c.ExpectStatus
 	run(0, "kv put config/secret 1 --await site:shop-1 --wait 30s")
-	run(1, "sites unset shop-*", "site shop-1 would hold more keys", "--allow-wider")
+	run(1, "sites unset shop-*", "shop-1", "--allow expose")
 	run(0, "sites set * --no-keys")
 	run(0, "sites set state=closed --no-keys")
 	for _, args := range []string{"unset shop-*", "set shop-* --no-keys --allow-wider", "label shop-1 state=closed --allow-wider"} {
-		run(1, "sites "+args, "site shop-1 would stop serving", "--allow-empty")
+		run(1, "sites "+args, "shop-1", "withdraw:")
 	}
 	run(0, "sites set state=moved --prefix other/ --allow-wider")
-	run(1, "sites label shop-1 state=moved --allow-wider", "would stop serving 1 key", "--allow-narrower")
-	run(0, "sites label shop-1 state=moved --allow-wider --allow-narrower", "warning: site shop-1 stops serving 1 key")
+	run(1, "sites label shop-1 state=moved --allow-wider", "shop-1", "withdraw:")
+	run(0, "sites label shop-1 state=moved --allow-wider --allow-narrower")
 	run(0, "sites label shop-1 --remove state --allow-wider")
-	run(0, "sites set shop-* --prefix other/ --allow-wider", "warning: site shop-1 would stop serving 1 key")
+	run(0, "sites set shop-* --prefix other/ --allow-wider", "warning: withdraw", "shop-1")
 	run(0, "sites unset shop-* --allow-empty")
 	run(1, "doctor", "site_without_keys")
 	c.ExpectSoon(shop, false, "no keys", "kv", "get", "config/secret")

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -58,7 +58,7 @@ lose the token, see "holdfast acl reset".`,
 		if status, _, _ := c.ACLStatus(cmd.Context()); len(status.DenyingNodes) > 0 { // earlier versions have no mode
 			cliutil.Warner(cmd)("the cluster's ACL mode is allow, so clients without a token can use all keys at other nodes until you run holdfast acl mode deny")
 		}
-		warnOfOldACLMode(cmd, c)
+		warnOfOldACLMode(cmd, c, "")
 		return nil
 	})
 }
@@ -284,9 +284,6 @@ func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 		t.Sites = f.sites
 	}
 	if given("from") {
-		if err := checkRanges(cmd, f.from); err != nil {
-			return err
-		}
 		t.Addresses = f.from
 	}
 	if given("certificate") {
@@ -326,6 +323,7 @@ The command creates that policy, unless an earlier token already has it.`,
 	}
 	flags.add(cmd)
 	flags.grants.add(cmd)
+	review.AddFlags(cmd, review.Released{"": {command.EffectExpose}})
 	cmd.Flags().StringVar(&flags.root, "root", "", "key prefix, such as team-a/, that the token sees as the root of the store")
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return putToken(cmd, conn, c, &flags, "")
@@ -342,8 +340,8 @@ func newTokenUpdate() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	flags.add(cmd)
-	cmd.Flags().Bool("allow-token-loss", false, "accept that the sites which --site no longer selects then reject the token")
-	addAllowWiderGrants(cmd)
+	review.AddFlags(cmd, review.Released{"allow-token-loss": {command.EffectLockOut}})
+	addAllowExpose(cmd)
 	cliutil.AddAllowClearing(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
@@ -355,11 +353,11 @@ func newTokenUpdate() *cobra.Command {
 }
 
 func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *tokenFlags, accessor string) (err error) {
-	if err := guard.CheckPlaceholderSupport(cmd.Context(), c, slices.Concat(flags.grants.read, flags.grants.write, []string{flags.root})...); err != nil {
+	if err := checkPlaceholderSupport(cmd.Context(), c, slices.Concat(flags.grants.read, flags.grants.write, []string{flags.root})...); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(flags.sites, func(s string) bool { return !command.IsSiteName(s) }) {
-		if err := guard.CheckFleetSupport(cmd.Context(), c, "a pattern or a label in --site"); err != nil {
+		if err := checkFleetSupport(cmd.Context(), c, "a pattern or a label in --site"); err != nil {
 			return err
 		}
 	}
@@ -367,11 +365,6 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 		var t client.Token
 		if accessor != "" {
 			if t, _, err = c.Token(cmd.Context(), accessor, client.Consistent()); err != nil {
-				return err
-			}
-		}
-		if accessor != "" {
-			if err := checkTokenKeepsSites(cmd, c, t.Sites, flags.sites); err != nil {
 				return err
 			}
 		}
@@ -388,7 +381,7 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 		if err != nil {
 			return err
 		}
-		guard.WarnOfUnmatchedSites(cmd, c, flags.sites)
+		warnOfUnmatchedSites(cmd, c, flags.sites)
 		cliutil.PrintWarnings(cmd, t.Warnings)
 		if accessor == "" {
 			return printNewToken(cmd, conn, t)
@@ -405,14 +398,13 @@ func newTokenDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	review.AddFlags(cmd, nil)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err
 		}
-		return confirmAndDelete(cmd, conn, "delete the token "+accessor, "token "+accessor, func() (client.Meta, error) {
-			return c.DeleteToken(cmd.Context(), accessor)
-		})
+		return confirmAndDelete(cmd, conn, "delete the token "+accessor, "token "+accessor, c.DeleteToken, accessor)
 	})
 }
 

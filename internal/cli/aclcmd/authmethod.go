@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -49,14 +49,15 @@ configuration. Existing tokens are not changed.`,
 		Args:    cliutil.Args(1, 2),
 	})
 	cliutil.AddAllowClearing(update)
-	addAllowWiderGrants(update)
+	addAllowExpose(update)
 	return cliutil.Group(cmd, create, newMethodList(), newMethodRead(), update, newMethodDelete())
 }
 
 // newMethodWrite completes the command that creates or updates an auth method.
 func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 	fs := cmd.Flags()
-	fs.Bool("yes", false, cliutil.YesHelp)
+	cliutil.IgnoreFlags(cmd, "yes")
+	review.AddFlags(cmd, nil)
 	description := fs.String("description", "", "description of the auth method")
 	nameFormat := fs.String("token-name-format", "", "`template` for the names of tokens, such as ${value.team}")
 	ttl := fs.Duration("max-token-ttl", 0, "lifetime of tokens, up to 24h (default 1h)")
@@ -71,7 +72,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 			}
 			write, done = c.UpdateAuthMethod, "updated"
 		}
-		stored, oldScope := m.Config, m.TokenScope
+		oldScope := m.TokenScope
 		if len(args) == 2 {
 			if m.Config, err = readMethodConfig(cmd, args[1]); err != nil {
 				return err
@@ -83,11 +84,8 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 			}
 		}
 		if len(args) == 2 {
-			if err := checkReplacedTrust(cmd, stored, m.Config); err != nil {
-				return err
-			}
-			if err := checkIssuer(cmd, m.Config); err != nil {
-				return err
+			if err := login.CheckIssuer(cmd.Context(), m.Config); err != nil {
+				cliutil.Warner(cmd)(fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err))
 			}
 		}
 		cliutil.SetIfGiven(cmd, "description", &m.Description, *description)
@@ -124,43 +122,6 @@ func withStaticKeys(cmd *cobra.Command, config map[string]any, path string) (map
 	maps.Copy(with, config)
 	with["JWTValidationPubKeys"] = keys
 	return with, nil
-}
-
-// checkReplacedTrust requires --allow-wider if a configuration drops or replaces the issuer or the audiences
-// of the stored one, which may be nil. The existing binding rules would then apply to other workloads.
-func checkReplacedTrust(cmd *cobra.Command, stored, next map[string]any) error {
-	decode := func(config map[string]any) (c login.Config) {
-		text, _ := json.Marshal(config)
-		_ = json.Unmarshal(text, &c) // the node rejects an invalid configuration
-		return c
-	}
-	exceeds := func(a, b []string) bool {
-		return slices.ContainsFunc(a, func(s string) bool { return !slices.Contains(b, s) })
-	}
-	was, is := decode(stored), decode(next)
-	var field string
-	switch {
-	case was.BoundIssuer != "" && is.BoundIssuer != was.BoundIssuer:
-		field = "BoundIssuer"
-	case was.OIDCDiscoveryURL != "" && is.OIDCDiscoveryURL != was.OIDCDiscoveryURL:
-		field = "OIDCDiscoveryURL"
-	case was.JWKSURL != "" && is.JWKSURL != was.JWKSURL:
-		field = "JWKSURL"
-	case exceeds(was.BoundAudiences, is.BoundAudiences) && (is.AllowAnyAudience || exceeds(is.BoundAudiences, was.BoundAudiences)):
-		field = "BoundAudiences"
-	default:
-		return nil
-	}
-	return cliutil.Guard(cmd, "allow-wider", "the file removes or replaces "+field+", so other workloads may get the access that the binding rules give", "check that the file belongs to this auth method")
-}
-
-// checkIssuer warns or asks if the keys of a configuration cannot be fetched. It does not fail by
-// itself, because the voters may reach an issuer that this host cannot.
-func checkIssuer(cmd *cobra.Command, config map[string]any) error {
-	if err := login.CheckIssuer(cmd.Context(), config); err != nil {
-		return cliutil.Guard(cmd, "yes", fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err), "check the URL and its CA")
-	}
-	return nil
 }
 
 func readMethodConfig(cmd *cobra.Command, path string) (config map[string]any, err error) {
@@ -237,9 +198,8 @@ func newMethodDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	review.AddFlags(cmd, nil)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		return confirmAndDelete(cmd, conn, "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens", "auth method "+args[0], func() (client.Meta, error) {
-			return c.DeleteAuthMethod(cmd.Context(), args[0])
-		})
+		return confirmAndDelete(cmd, conn, "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens", "auth method "+args[0], c.DeleteAuthMethod, args[0])
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -43,8 +42,8 @@ method has a rule of type root, it denies the logins that get no root prefix.`,
 // argument, creates a rule for the given method.
 func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 	fs := cmd.Flags()
-	fs.Bool("yes", false, cliutil.YesHelp)
-	addAllowWiderGrants(cmd)
+	cliutil.IgnoreFlags(cmd, "yes")
+	addAllowExpose(cmd)
 	description := fs.String("description", "", "description of the rule")
 	selector := fs.String("selector", "", "`expression` that the claims must match (default: every login matches)")
 	bindType := fs.String("bind-type", "", "`type` of the rule: role, policy or root")
@@ -63,12 +62,12 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		cliutil.SetIfGiven(cmd, "selector", &b.Selector, *selector)
 		cliutil.SetIfGiven(cmd, "bind-type", &b.BindType, *bindType)
 		cliutil.SetIfGiven(cmd, "bind-name", &b.BindName, *bindName)
-		if err := guard.CheckPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
+		if err := checkPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
 			return err
 		}
 		missing, err := cliutil.MissingBindings(cmd.Context(), c, b)
 		if err == nil && len(missing) > 0 {
-			err = cliutil.Guard(cmd, "yes", missing[0], "check --bind-name")
+			cliutil.Warner(cmd)(missing[0] + "; check --bind-name")
 		}
 		if err != nil {
 			return err
@@ -128,10 +127,8 @@ func newBindingDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	addAllowWiderGrants(cmd)
+	addAllowExpose(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		return confirmAndDelete(cmd, conn, "delete the binding rule "+cliutil.Printable(args[0]), "binding rule "+args[0], func() (client.Meta, error) {
-			return deleteChecked(cmd, c.DeleteBindingRule, args[0])
-		})
+		return confirmAndDelete(cmd, conn, "delete the binding rule "+cliutil.Printable(args[0]), "binding rule "+args[0], c.DeleteBindingRule, args[0])
 	})
 }

@@ -72,18 +72,3 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 		clitest.Run(t, "", "kv", "render", "app/", token).WantResult(t, 0, "cannot read all keys")
 	})
 }
-
-func TestPolicyPut_GuardsAMisspelledDenyRule(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/a", "app/open/x", "app/secret/pw", "app/shop-1/x")
-	put := func(rule string) clitest.Result {
-		return clitest.Run(t, `key_prefix "app/" {policy="read"} `+rule+` {policy="deny"}`, "acl", "policy", "put", "team", "-")
-	}
-	clitest.Run(t, `key_prefix "app/" {policy="write"} key_prefix "app/secrets/" {policy="read"}`, "acl", "policy", "put", "team", "-").WantResult(t, 1, "app/secret/pw")
-	put(`key "app/secret"`).WantResult(t, 1, "app/secret/pw")
-	for _, prefix := range []string{"secret/", "app//secret/", "app/secret/ ", "App/secret/", "app/secrets/", "app/secert/"} {
-		put(`key_prefix "`+prefix+`"`).WantResult(t, 1, "app/secret/pw")
-	}
-	for _, prefix := range []string{"app/secret/", "app/future/", "app/shop-2/", "app/open/secret/"} {
-		put(`key_prefix "`+prefix+`"`).WantResult(t, 0)
-	}
-}

@@ -45,7 +45,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		id := clitest.TokenFrom(t, "acl", "token", "create", "--policy=reader", "--role=team").AccessorID
 		clitest.Run(t, "", "acl", "token", "update", id, "--policy=app").WantResult(t, 0)
 		for _, args := range []string{"token update " + id + " --role= --allow-empty", "role put team --policy=app", "role delete team --yes", "policy delete limit --yes", "policy put limit -"} {
-			clitest.Run(t, "{}", strings.Fields("acl "+args)...).WantResult(t, 1, "app/secret/", "--allow-wider")
+			clitest.Run(t, "{}", strings.Fields("acl "+args)...).WantResult(t, 1, "app/secret/", "--allow expose")
 		}
 		clitest.Run(t, "", "acl", "policy", "delete", "reader", "--yes").WantResult(t, 0)
 		t.Setenv(cliutil.StrictVariable, "")
@@ -88,7 +88,6 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 	})
 	t.Run("a token that loses a site", func(t *testing.T) {
 		clitest.WantLine(t, "sites label shop-1,shop-2 ring=canary --yes", 0, "")
-		clitest.WantLine(t, "sites label shop-2 ring=Canary", 1, "ring=canary")
 		clitest.WantLine(t, "kv put k v --await site:", 1, "names no site")
 		update := "acl token update " + clitest.TokenFrom(t, "acl", "token", "create", "--policy=global-management", "--site=shop-*").AccessorID
 		clitest.WantLine(t, update+" --site=shops-*", 1, "shop-1")
@@ -120,7 +119,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 			{grant, `key_prefix "a/public/" { policy = "read" }`, 0},
 		} {
 			put(test.from, "--allow-wider").WantResult(t, 0)
-			if r := put(test.to); r.Status != test.status || strings.Contains(r.Err, "--allow-wider") != (test.status == 1) {
+			if r := put(test.to); r.Status != test.status || strings.Contains(r.Err, "--allow expose") != (test.status == 1) {
 				t.Errorf("%+v: %+v", test, r)
 			}
 		}
@@ -160,15 +159,10 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		set("fourth").WantResult(t, 0)
 		off()
 	})
-	t.Run("a list as one prefix", func(t *testing.T) {
-		for _, args := range []string{"sites set depot --prefix", "sites set depot --write-prefix", "quota set --keys=1", "acl token create --read-prefix", "backup require"} {
-			clitest.Run(t, "", append(strings.Fields(args), "a/,b/")...).WantResult(t, 1, "contains a comma")
-		}
-	})
 	t.Run("management without a token", func(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")
 		doctorSays(t, "anonymous_management", false)
-		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").WantResult(t, 0, "warning:", "--allow-wider")
+		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").WantResult(t, 0, "warning: expose")
 		doctorSays(t, "anonymous_management", true)
 		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=").WantResult(t, 0)
 	})
@@ -230,12 +224,6 @@ func TestBindingRule_NeedsASelectorIfAllOthersHaveOne(t *testing.T) {
 	const create = "acl binding-rule create --method=m --bind-type=policy --bind-name=team"
 	clitest.SucceedLines(t, create+" --selector=value.sub==a")
 	clitest.WantLine(t, create, 1, "has no selector")
-}
-
-func TestACLToken_GuardsARangeThatHasLostADigit(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
-	clitest.WantLine(t, "acl token create --from 10.1.2.3/2", 1, "0.0.0.0/2")
-	clitest.SucceedLines(t, "acl token create --from 10.1.2.3/24,0.0.0.0/0")
 }
 
 func TestJoinTokenRevoke_ObjectsToAnotherClustersToken(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -107,6 +108,7 @@ To let them start while their site is cut off, give them that file as
 	fs.StringVar(&sink, "token-sink-file", "", "`file` to write the secret to instead of printing it; a new file has mode 0600")
 	fs.StringArrayVar(&meta, "meta", nil, "`KEY=VALUE` to add to the token's description (repeatable)")
 	fs.BoolVar(&renew, "renew", false, "keep running, and renew the token in --token-sink-file")
+	review.AddFlags(cmd, review.Released{"": {command.EffectOverwrite}})
 	conn.Add(cmd)
 	return cmd
 }
@@ -121,7 +123,7 @@ func guardUnrelatedSink(cmd *cobra.Command, path string) error {
 	if text := cliutil.TrimWord(string(old)); secretIn(text) != "" || !strings.ContainsAny(text, " \t\n{[<\"=:,") {
 		return nil
 	}
-	return cliutil.Guard(cmd, "", path+" holds something other than a token, and --token-sink-file replaces the whole file", "name another file, or delete this one first")
+	return confirmOverwrite(cmd, path+" holds something other than a token, and --token-sink-file replaces the whole file")
 }
 
 // loginToFile logs in, and atomically replaces the file at path with the secret. It returns the token
@@ -202,7 +204,7 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 		switch old, meta, err := node.Token(cmd.Context(), "self", client.Stale()); {
 		case err != nil && cliutil.IsUnavailable(err) && !errors.Is(err, command.ErrNoLeader): // The node may be restarting.
 		case err == nil && old.AuthMethod == "":
-			return cliutil.Guard(cmd, "", path+" holds the valid token "+old.AccessorID+", which is not from a login and may have no other copy", "name another file, or delete this one first")
+			return confirmOverwrite(cmd, path+" holds the valid token "+old.AccessorID+", which is not from a login and may have no other copy")
 		case err != nil, old.AuthMethod != next.AuthMethod, old.ExpirationTime == nil, meta.Applied < old.CreateIndex, meta.Applied >= next.CreateIndex:
 			return context.Cause(cmd.Context())
 		default:
@@ -259,4 +261,10 @@ func NewLogoutCommand() *cobra.Command {
 		}
 		return conn.Line(cmd, display.WriteReport{OK: true}, "logged out")
 	})
+}
+
+// confirmOverwrite reviews the loss of the contents of --token-sink-file.
+func confirmOverwrite(cmd *cobra.Command, summary string) error {
+	_, err := review.Confirm(cmd, command.Plan{Effects: []command.Effect{{Kind: command.EffectOverwrite, Summary: summary}}}, "")
+	return err
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -91,7 +90,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 					names = append(names, r.Name)
 				}
 			}
-			if err := guard.CheckPlaceholderSupport(cmd.Context(), c, names...); err != nil {
+			if err := checkPlaceholderSupport(cmd.Context(), c, names...); err != nil {
 				return err
 			}
 			p, found, err := findPolicy(cmd, c, args[0])
@@ -117,7 +116,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 		},
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the policy")
-	addAllowWiderGrants(cmd)
+	addAllowExpose(cmd)
 	conn.Add(cmd)
 	return cmd
 }
@@ -142,15 +141,13 @@ func newPolicyDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	addAllowWiderGrants(cmd)
+	addAllowExpose(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
 			return err
 		}
-		return confirmAndDelete(cmd, conn, "delete the policy "+cliutil.Printable(p.Name), "policy "+args[0], func() (client.Meta, error) {
-			return deleteChecked(cmd, c.DeletePolicy, p.ID)
-		})
+		return confirmAndDelete(cmd, conn, "delete the policy "+cliutil.Printable(p.Name), "policy "+args[0], c.DeletePolicy, p.ID)
 	})
 }
 
@@ -192,7 +189,7 @@ func newRolePut() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the role")
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "policies of the role, by name (comma-separated or repeated)")
-	addAllowWiderGrants(cmd)
+	addAllowExpose(cmd)
 	cliutil.AddAllowClearing(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		all, _, err := c.Roles(cmd.Context(), client.Consistent())
@@ -223,14 +220,12 @@ func newRoleDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	addAllowWiderGrants(cmd)
+	addAllowExpose(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		r, _, err := c.Role(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
 			return err
 		}
-		return confirmAndDelete(cmd, conn, "delete the role "+cliutil.Printable(r.Name), "role "+args[0], func() (client.Meta, error) {
-			return deleteChecked(cmd, c.DeleteRole, r.ID)
-		})
+		return confirmAndDelete(cmd, conn, "delete the role "+cliutil.Printable(r.Name), "role "+args[0], c.DeleteRole, r.ID)
 	})
 }

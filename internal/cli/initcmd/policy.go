@@ -53,7 +53,7 @@ func (c *cluster) prepareSite(ctx context.Context, role command.Role, site strin
 	switch {
 	case role == command.RoleLearner:
 		if !hasMembers && !now.Subset(site).Covers("") {
-			return nil, problem.New("use --edge, or first run holdfast sites set "+site+" --unrestricted --allow-wider", "a learner holds all keys, which the policy %q does not allow at %s", now.Site, site)
+			return nil, problem.New("use --edge, or first run holdfast sites set "+site+" --unrestricted --allow expose", "a learner holds all keys, which the policy %q does not allow at %s", now.Site, site)
 		}
 	case wanted == nil:
 		if now == nil || now.NoKeys || len(now.Prefixes) == 0 && !now.Unrestricted {

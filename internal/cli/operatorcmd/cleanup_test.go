@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-func TestAutopilotSetConfig_GuardsTheCleanupOfLearners(t *testing.T) {
+func TestAutopilotSetConfig_WarnsOfTheCleanupOfLearners(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	t.Setenv(cliutil.StrictVariable, "1")
 	enable := []string{"operator", "autopilot", "set-config", "--cleanup-dead-servers"}
-	if r := clitest.Run(t, "", enable...); r.Status == 0 || !strings.Contains(r.Err, "--learner-cleanup-time") {
-		t.Errorf("cleanup was enabled without a time for learners: %+v", r)
+	if r := clitest.Run(t, "", enable...); r.Status != 0 || !strings.Contains(r.Err, "--learner-cleanup-time") {
+		t.Errorf("cleanup was enabled without a warning about learners: %+v", r)
 	}
 	clitest.Succeed(t, append(enable, "--learner-cleanup-time", "2000h")...)
 	clitest.Succeed(t, enable...)

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -48,20 +48,22 @@ lockout takes effect even then.`,
 	}
 	cmd.Flags().StringVar(&r.Node, "node", "", "name or ID of the node to lock out")
 	cmd.Flags().StringVar(&r.Site, "site", "", "site to lock out; with --node, the site of that node")
-	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, which requires --site, or if it removes a replacement")
+	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, which requires --site")
+	review.AddFlags(cmd, review.Released{"force": {command.EffectLockOut}})
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
 			return problem.New("specify --node NAME or --site NAME", "the host or site to lock out is missing")
 		}
-		if err := checkRepeatedLockout(cmd, c, r); err != nil {
-			return err
+		action := ""
+		if cliutil.MustConfirm(cmd, *yes) {
+			action = "permanently remove and lock out " + cmp.Or(r.Node, "every node of site "+r.Site)
 		}
-		action := "permanently remove and lock out " + cmp.Or(r.Node, "every node of site "+r.Site)
-		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, *yes), cliutil.Printable(action)); err != nil {
+		var result command.LockoutResult
+		err := review.Run(cmd, cliutil.Printable(action), func(ctx context.Context) (err error) {
+			result, _, err = c.LockOut(ctx, r)
 			return err
-		}
-		result, _, err := c.LockOut(cmd.Context(), r)
+		})
 		if err != nil {
 			return err
 		}
@@ -70,39 +72,6 @@ lockout takes effect even then.`,
 		}
 		return problem.New("follow the steps above", "the lockout of %s is recorded, but the host can still get in", result.Name())
 	})
-}
-
-// checkRepeatedLockout requires --force if r repeats a lockout by name, and would therefore remove a replacement.
-func checkRepeatedLockout(cmd *cobra.Command, c *client.Client, r command.LockoutRequest) error {
-	var hazard string
-	err := guard.Read(cmd, "earlier lockouts", func(ctx context.Context) error {
-		earlier, _, err := c.Lockouts(ctx)
-		i := slices.IndexFunc(earlier, func(l command.Lockout) bool { return l.Node == r.Node && l.Site == cmp.Or(r.Site, l.Site) })
-		if i < 0 {
-			return err
-		}
-		l := earlier[i]
-		check := func(site, name, id string) {
-			if site == l.Site && name == cmp.Or(l.Node, name) && !slices.Contains(l.Removed, id) {
-				hazard = fmt.Sprintf("%s was locked out at %s, and this also removes %s, which has joined since", l.Name(), display.Time(l.Time), id)
-			}
-		}
-		sites, _, err := c.Sites(ctx)
-		for _, site := range sites {
-			for _, s := range site.Servers {
-				check(site.Name, s.Name, s.ID)
-			}
-		}
-		edges, _, edgesErr := c.Edges(ctx, client.EdgeFilter{Site: l.Site})
-		for _, e := range edges.Edges {
-			check(e.Site, e.Name, e.ID)
-		}
-		return cmp.Or(err, edgesErr)
-	}, "force")
-	if err != nil || hazard == "" {
-		return err
-	}
-	return cliutil.Guard(cmd, "force", hazard, "give that ID as --node if it is not the replacement")
 }
 
 func describeLockout(r command.LockoutResult) string {
@@ -238,5 +207,5 @@ func checkTokenAuthority(cmd *cobra.Command, c *client.Client, token pki.JoinTok
 	if err != nil || status.TLS != nil && slices.Contains(status.TLS.Authorities, token.Authority) {
 		return nil // A revocation must not depend on this read.
 	}
-	return cliutil.Guard(cmd, "", "this cluster does not use the join token's CA, so the command has no effect on the cluster that does", "check --http-addr")
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check --http-addr", "this cluster does not use the join token's CA, so the command has no effect on the cluster that does"))
 }

@@ -323,9 +323,7 @@ changed.`,
 		}
 		if requested.CleanupDeadServers && !a.CleanupDeadServers && !fs.Changed("learner-cleanup-time") {
 			hazard := fmt.Sprintf("cleanup also removes a learner that has been cut off for %v; it keeps serving its site, but --await and alerts no longer count it", a.LearnerCleanupTime)
-			if err := cliutil.Guard(cmd, "", hazard, "set --learner-cleanup-time above the longest outage of a site"); err != nil {
-				return err
-			}
+			cliutil.Warner(cmd)(hazard + "; set --learner-cleanup-time above the longest outage of a site")
 		}
 		for name, take := range given {
 			if fs.Changed(name) {

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -76,7 +75,7 @@ func selectsSeveral(text string) bool { return strings.ContainsAny(text, "*=,+")
 // selectReadmissible returns the sorted sites that a list of selectors matches, each of which must match one.
 // They include the sites that only the records still name, because autopilot has removed their learners.
 func selectReadmissible(ctx context.Context, c *client.Client, list string, records command.Readmissions) (names []string, err error) {
-	sites, err := guard.LabeledSites(ctx, c)
+	sites, err := cliutil.LabeledSites(ctx, c)
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,7 @@
 package operatorcmd
 
 import (
-	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
@@ -34,22 +35,20 @@ it may cut off.`,
 		Args: cliutil.Args(0, 1),
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	cmd.Flags().Bool("force", false, "require TLS even if that cuts off learners, edges or unreachable nodes")
+	review.AddFlags(cmd, review.Released{"force": {command.EffectLockOut}})
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) == 1 {
 			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
 				return problem.New("use required or optional", "invalid TLS setting %q", args[0])
 			}
-			ask := args[0] == command.TLSOptional && cliutil.MustConfirm(cmd, *yes)
-			if err := cliutil.Confirm(cmd, !ask, "let nodes without a certificate join and read all data"); err != nil {
+			action := ""
+			if args[0] == command.TLSOptional && cliutil.MustConfirm(cmd, *yes) {
+				action = "let nodes without a certificate join and read all data"
+			}
+			if err := review.Run(cmd, action, func(ctx context.Context) error {
+				_, err := c.RequireTLS(ctx, args[0] == command.TLSRequired)
 				return err
-			}
-			if args[0] == command.TLSRequired {
-				if err := checkTLSCutsOffNoNode(cmd, c); err != nil {
-					return err
-				}
-			}
-			if _, err := c.RequireTLS(cmd.Context(), args[0] == command.TLSRequired); err != nil {
+			}); err != nil {
 				return err
 			}
 		}
@@ -60,7 +59,7 @@ it may cut off.`,
 		text := now
 		if now == "undecided" {
 			text += ": the cluster starts to require it a few seconds after all members use it"
-			if nodes, _, _ := nodesWithoutTLS(cmd, c); nodes != "" { // the setting is worth showing without them
+			if nodes := nodesWithoutTLS(cmd, c); nodes != "" { // the setting is worth showing without them
 				text += ", but also waits for connected edges; " + nodes
 			}
 		}
@@ -68,32 +67,15 @@ it may cut off.`,
 	})
 }
 
-// checkTLSCutsOffNoNode guards a new requirement of TLS.
-func checkTLSCutsOffNoNode(cmd *cobra.Command, c *client.Client) error {
-	if now, _, err := c.NodesNeedTLS(cmd.Context()); err != nil || now == command.TLSRequired {
-		return err
-	}
-	nodes, voter, err := nodesWithoutTLS(cmd, c)
-	switch {
-	case voter:
-		return problem.New("restart every voter with --tls first", "TLS cannot be required while a voter runs without it; %s", nodes)
-	case err != nil:
-		nodes = strings.TrimPrefix(nodes+"; cannot check all nodes: "+err.Error(), "; ")
-	case nodes == "":
-		return nil
-	}
-	return cliutil.Guard(cmd, "force", "requiring TLS cuts off every node that does not use it; "+nodes, "restart those nodes with --tls first")
-}
-
-// nodesWithoutTLS describes the nodes that are not known to use TLS, and reports whether a voter certainly does not.
-func nodesWithoutTLS(cmd *cobra.Command, c *client.Client) (text string, voter bool, err error) {
-	sites, _, sitesErr := c.Sites(cmd.Context())
-	edges, _, edgesErr := c.Edges(cmd.Context(), client.EdgeFilter{})
+// nodesWithoutTLS describes the nodes that are not known to use TLS, as far as it can list them.
+func nodesWithoutTLS(cmd *cobra.Command, c *client.Client) string {
+	sites, _, _ := c.Sites(cmd.Context())
+	edges, _, _ := c.Edges(cmd.Context(), client.EdgeFilter{})
 	var plain, unknown, parts []string
 	for _, site := range sites {
 		for _, s := range site.Servers {
 			if s.TLS == command.TLSUnused {
-				plain, voter = append(plain, site.Name+"/"+s.Name), voter || s.Voter
+				plain = append(plain, site.Name+"/"+s.Name)
 			} else if s.TLS != command.TLSUsed {
 				unknown = append(unknown, site.Name+"/"+s.Name)
 			}
@@ -110,7 +92,7 @@ func nodesWithoutTLS(cmd *cobra.Command, c *client.Client) (text string, voter b
 	if len(unknown) > 0 {
 		parts = append(parts, "not seen with TLS: "+cliutil.Some(unknown, cliutil.NodesShown))
 	}
-	return strings.Join(parts, "; "), voter, cmp.Or(sitesErr, edgesErr)
+	return strings.Join(parts, "; ")
 }
 
 func newTLSSecret() *cobra.Command {

@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -71,12 +70,6 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		prefix, err := quotaPrefix(args[0])
 		if err != nil {
-			return err
-		}
-		if err := guard.CheckSinglePrefix(cmd, prefix); err != nil {
-			return err
-		}
-		if err := guard.CheckPlaceholderSupport(cmd.Context(), c, prefix); err != nil {
 			return err
 		}
 		q, err := findQuota(cmd, c, prefix)

@@ -1,7 +1,6 @@
 package schemacmd
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
@@ -10,7 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
@@ -36,22 +34,15 @@ that cover it. Existing keys stay, and the command lists the invalid ones. With
 	cmd.Flags().String("format", "", "format of the values: json, yaml, toml or int")
 	cmd.Flags().String("json-schema", "", "`file` with a JSON Schema that the values must satisfy, or - for standard input")
 	cmd.Flags().String("key-pattern", "", "regular expression that must match the whole rest of each key after PREFIX")
-	cmd.Flags().Bool("allow-unknown", false, "accept a JSON Schema with unknown keywords or formats, which are not enforced")
-	cmd.Flags().Bool("allow-unmatched", false, "accept a --match that matches none of the existing keys")
+	cliutil.IgnoreFlags(cmd, "allow-unknown", "allow-unmatched")
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the existing keys without setting the schema")
 	return withSchema(cmd, func(conn *cliutil.Conn, c *client.Client, s command.Schema) error {
-		if err := guard.CheckSinglePrefix(cmd, s.Prefix); err != nil {
-			return err
-		}
 		all, _, err := c.Schemas(cmd.Context(), client.Consistent())
 		if err != nil {
 			return err
 		}
 		s = find(all, s)
 		if err := applyFlags(cmd, &s.SchemaRules); err != nil {
-			return err
-		}
-		if err := guardMatch(cmd, c, s); err != nil {
 			return err
 		}
 		warnAboutScope(cmd, s, all)
@@ -125,9 +116,9 @@ func readJSONSchema(cmd *cobra.Command, path string) ([]byte, error) {
 		return nil, problem.New("check the file; from the output of holdfast schema show, use only the field JSONSchema", "%s: %w", path, err)
 	}
 	if len(unknown) > 0 {
-		err = cliutil.Guard(cmd, "allow-unknown", "the JSON Schema has unknown keywords or formats, which are not enforced: "+cliutil.Some(unknown, cliutil.NamesShown), "check their spelling")
+		cliutil.Warner(cmd)("the JSON Schema has unknown keywords or formats, which are not enforced: " + cliutil.Some(unknown, cliutil.NamesShown))
 	}
-	return text, err
+	return text, nil
 }
 
 // warnAboutScope warns if s may cover other keys than intended, or shares them with a schema of the same prefix.
@@ -142,31 +133,6 @@ func warnAboutScope(cmd *cobra.Command, s command.Schema, all []command.Schema) 
 	for _, other := range all {
 		if s.ModifyIndex == 0 && other.Prefix == s.Prefix && (other.Match == "" || s.Match == "") {
 			warn(fmt.Sprintf("the existing schema of %s is not replaced, because its --match differs; a key that both schemas cover must satisfy both", nameOf(other)))
-		}
-	}
-}
-
-// guardMatch objects to a new glob that matches none of the keys under a prefix that has some.
-func guardMatch(cmd *cobra.Command, c *client.Client, s command.Schema) error {
-	if s.Match == "" || s.ModifyIndex != 0 {
-		return nil
-	}
-	if found, err := hasKeys(cmd.Context(), c, s.Prefix, s.Match); found || err != nil {
-		return err
-	}
-	if found, err := hasKeys(cmd.Context(), c, s.Prefix, "?*"); !found {
-		return err
-	}
-	return cliutil.Guard(cmd, "allow-unmatched", fmt.Sprintf("--match %q matches none of the keys under %q", s.Match, s.Prefix), "use a glob for the whole last segment, such as '*.json'")
-}
-
-// hasKeys reports whether a schema with the given prefix and glob would cover a readable key.
-func hasKeys(ctx context.Context, c *client.Client, prefix, match string) (bool, error) {
-	s := command.Schema{Prefix: prefix, Match: match, SchemaRules: command.SchemaRules{KeyPattern: ".*"}}
-	for after := ""; ; {
-		page, _, err := c.CheckSchema(ctx, s, after)
-		if after = page.After; err != nil || page.Checked > 0 || after == "" {
-			return page.Checked > 0, err
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestSitesSet_NamesTheSitesThatAnotherPolicyKeepsFromTheChange(t *testing.T)
 	t.Setenv("HOLDFAST_STRICT", "1")
 	clitest.WantParts(t, run("sites set * --no-keys"), 0, "!warning")
 	clitest.WantParts(t, run("sites set shop-* --prefix config/"), 0, "!warning")
-	clitest.WantParts(t, run("sites set shop-* --read-only"), 1, "shop-1 (policy region=north)", "--yes")
+	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")
 	t.Setenv("HOLDFAST_STRICT", "")
 	for range 2 {
 		clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")
@@ -31,15 +31,14 @@ func TestSitesSet_NamesTheSitesThatAnotherPolicyKeepsFromTheChange(t *testing.T)
 	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "!warning")
 }
 
-func TestSitesLabel_ChecksTokensAndRemovedKeys(t *testing.T) {
+func TestSitesLabel_ChecksTokens(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields(args)...) }
 	run("sites label shop-1 ring=canary region=north")
 	clitest.TokenFrom(t, "acl", "token", "create", "--policy=global-management", "--site=ring=canary")
 	clitest.WantParts(t, run("sites label shop-1 region=south"), 0, "!warning")
-	clitest.WantParts(t, run("sites label shop-1 --remove regoin"), 0, "warning", "regoin")
 	for _, change := range []string{"ring=stable", "--remove ring"} {
-		clitest.WantParts(t, run("sites label shop-1 "+change), 1, "1 token", "--allow-token-loss")
+		clitest.WantParts(t, run("sites label shop-1 "+change), 1, "1 token", "--allow lock-out")
 	}
 	clitest.WantParts(t, run("sites label shop-1 ring=stable --allow-token-loss"), 0, "ring=stable")
 }
@@ -100,46 +99,16 @@ func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
 		"shop-9 --prefix shops/", "shop-8 --unrestricted", "shop-7 --write-prefix config/", "depot --unrestricted",
 		"*-berlin --replace --prefix shops/", "shop-* --prefix shops/", "kiosk-1 --prefix shops/", "kiosk-* --prefix shops/ --read-only",
 	} {
-		clitest.WantParts(t, run("set "+args), 1, "a future site", "--allow-wider")
+		clitest.WantParts(t, run("set "+args), 1, "--allow expose")
 	}
 	clitest.WantParts(t, run("set frozen=yes --read-only"), 0, "frozen=yes holds only config/, shops/{site}/; read-only")
 	clitest.WantParts(t, run("set frozen=yes --read-only --replace --allow-wider"), 0, "frozen=yes holds all keys; read-only")
 	clitest.WantParts(t, run("set depot-* --prefix config/"), 0, "!warning")
 	clitest.WantParts(t, run("set plant-* --read-only"), 0, "edges hold no keys; read-only")
-	clitest.WantParts(t, run("set plant-1 --no-keys=false"), 1, "--allow-wider")
+	clitest.WantParts(t, run("set plant-1 --no-keys=false"), 1, "--allow expose")
 	clitest.WantParts(t, run("set plant-1 --no-keys=false --allow-wider"), 0, "plant-1 holds all keys; read-only")
 	run("label shop-1 a=b")
 	clitest.WantParts(t, run("label shop-22 a=b"), 0, "when such a site joins", "!did you mean")
-	clitest.WantParts(t, run("label shpo-1 a=b"), 0, "did you mean shop-1")
-}
-
-func TestConfirmNarrowing_NeedsAllowEmptyOnlyForAnEmptiedSite(t *testing.T) {
-	t.Setenv("HOLDFAST_STRICT", "1")
-	cmd := newSitesUnset()
-	cmd.SetIn(strings.NewReader(""))
-	cmd.SetErr(new(strings.Builder))
-	for empty, flag := range map[bool]string{false: "--allow-narrower", true: "--allow-empty"} {
-		plan := command.SitePolicyPlan{Narrower: []command.NarrowerSite{{Site: "shop-1", Keys: 3, Empty: empty}}}
-		if err := confirmNarrowing(cmd, plan, siteConsent{}); err == nil || !strings.Contains(err.Error(), flag) {
-			t.Errorf("got %v, want advice to give %s", err, flag)
-		}
-		if err := confirmNarrowing(cmd, plan, siteConsent{narrower: true}); (err != nil) != empty {
-			t.Errorf("empty %v with --allow-narrower: %v", empty, err)
-		}
-	}
-}
-
-func TestSites_RejectAMisspelledNameInStrictMode(t *testing.T) {
-	clitest.StartBootstrapped(t)
-	t.Setenv("HOLDFAST_STRICT", "1")
-	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields("sites "+args)...) }
-	run("label shop-1 a=b")
-	clitest.WantParts(t, run("set shpo-1 --read-only"), 1, "did you mean shop-1", "--yes")
-	clitest.WantParts(t, run("label shpo-1 a=b"), 1, "did you mean shop-1", "--yes")
-	clitest.WantParts(t, run("policies"), 0, "!shpo-1")
-	for _, args := range []string{"shop-2", "shpo-1 --yes", "shpo-1"} {
-		clitest.WantParts(t, run("set --read-only "+args), 0)
-	}
 }
 
 func TestSitesLabel_GuardsALabelWhosePolicyWouldNotApply(t *testing.T) {
@@ -153,33 +122,4 @@ func TestSitesLabel_GuardsALabelWhosePolicyWouldNotApply(t *testing.T) {
 	clitest.WantParts(t, run("label shop-1 state=frozen --yes"), 0, "would not apply")
 	run("set region=north+state=frozen --read-only")
 	clitest.WantParts(t, run("label shop-1 state=frozen"), 0, "!warning", "read-only")
-}
-
-func TestSitesSet_GuardsAWithdrawalThatAnEdgeHasNoRoomToReverse(t *testing.T) {
-	t.Setenv("HOLDFAST_STRICT", "1")
-	for _, c := range []struct {
-		site, problem string
-		guarded       bool
-	}{
-		{"shop-1", command.NoRoomForCopy, true}, {"shop-1", command.EdgeCannotWrite, true},
-		{"shop-1", "", false}, {"shop-2", command.NoRoomForCopy, false},
-	} {
-		clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-			switch {
-			case strings.HasSuffix(r.URL.Path, "/edges"):
-				fmt.Fprintf(w, `{"Edges":[{"Name":"till","Site":%q,"Problem":%q}]}`, c.site, c.problem)
-			case r.URL.Query().Has("dry_run"):
-				fmt.Fprint(w, `{"Narrower":[{"Site":"shop-1","Keys":3}]}`)
-			case r.Method == http.MethodGet:
-				fmt.Fprint(w, "[]")
-			default:
-				return false
-			}
-			return true
-		})
-		r := clitest.Run(t, "", "sites", "set", "shop-*", "--prefix", "config/", "--allow-narrower")
-		if (r.Status != 0) != c.guarded || strings.Contains(r.Err, "till may be unable") != c.guarded {
-			t.Errorf("%+v: %+v", c, r)
-		}
-	}
 }

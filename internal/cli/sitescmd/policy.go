@@ -15,23 +15,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-const (
-	allowWiderHelp = "accept that a site then holds, or may change, more than before"
-	allowEmptyHelp = "accept that the edges of a site then hold no keys"
-)
-
-// siteConsent holds the flags that accept the effects of a change of a site policy in advance.
-type siteConsent struct{ wider, narrower, empty bool }
-
-func (c *siteConsent) addFlags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&c.wider, "allow-wider", false, allowWiderHelp)
-	cmd.Flags().BoolVar(&c.narrower, "allow-narrower", false, "accept that the edges of a site then stop serving some of their keys")
-	cmd.Flags().BoolVar(&c.empty, "allow-empty", false, allowEmptyHelp)
+// addAllow adds --allow to a command that changes the keys of sites.
+func addAllow(cmd *cobra.Command) {
+	review.AddFlags(cmd, review.Released{"allow-wider": {command.EffectExpose}, "allow-narrower": {command.EffectWithdraw}, "allow-empty": {command.EffectWithdraw}})
 }
 
 func newSitesSet() *cobra.Command {
@@ -39,7 +29,6 @@ func newSitesSet() *cobra.Command {
 		conn    cliutil.Conn
 		policy  command.SitePolicy
 		replace bool
-		allow   siteConsent
 	)
 	cmd := &cobra.Command{
 		Use:   "set SITE",
@@ -62,14 +51,8 @@ One policy applies to each site: the one with its name, or else the one with the
 most labels, then the longest pattern, then the first in alphabetical order.
 A restricted site cannot change settings, tokens, jobs or members.
 
-If a site would hold or could change more than before, the command shows the
-number of keys and bytes, and asks. Without a terminal, it warns and continues,
-but needs --allow-wider if the flags do not name the added keys, if a label selects
-the site's policy, or if the policy for * has --no-keys. A new prefix such as
-shops/{site}, which gives shop-1 the keys of shop-10, always needs --allow-wider.
-
-The command also asks if edges would stop serving keys. Without a terminal, it
-warns and continues, but needs --allow-empty if their policy would have --no-keys.`,
+The command reports the effect "expose" if a site would hold or could change more
+than before, and "withdraw" if edges would stop serving keys.`,
 		Example: `  holdfast sites set '*' --no-keys
   holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
@@ -78,7 +61,7 @@ warns and continues, but needs --allow-empty if their policy would have --no-key
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if policy.HistoryAge != "" && policy.HistoryLimit() < command.MinHistoryAge {
-				return problem.New("use minutes or hours, such as 10m or 24h, or remove the limit with --history-age= --allow-wider", "--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
+				return problem.New("use minutes or hours, such as 10m or 24h, or remove the limit with --history-age= --allow expose", "--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
 			}
 			given := cmd.Flags().Changed
 			change := &command.SitePolicyChange{
@@ -92,12 +75,10 @@ warns and continues, but needs --allow-empty if their policy would have --no-key
 			if err != nil {
 				return err
 			}
-			if err := checkPolicyName(cmd, c, policy.Site); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, policy.Site, change); err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, &conn, c, policy.Site, change, allow); err != nil {
-				return err
-			}
+			noteUnknownSite(cmd, c, policy.Site)
 			warnOfPrefixes(cmd, slices.Concat(policy.Prefixes, policy.WritePrefixes))
 			return printSitePolicies(cmd, &conn, c)
 		},
@@ -111,8 +92,8 @@ warns and continues, but needs --allow-empty if their policy would have --no-key
 	cmd.Flags().BoolVar(&policy.NoKeys, "no-keys", false, "give the site's edges no keys; with the pattern *, this covers all edges that have no other policy")
 	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
-	allow.addFlags(cmd)
-	cmd.Flags().Bool("yes", false, "accept a name or prefix that looks mistyped, a withdrawal from an edge that is low on space, and that the change does not reach sites with a more specific policy")
+	addAllow(cmd)
+	cliutil.IgnoreFlags(cmd, "yes")
 	return cmd
 }
 
@@ -123,9 +104,9 @@ func pointerIf[T any](given bool, value T) *T {
 	return nil
 }
 
-// checkNewPrefixes rejects the prefixes of p that misuse {site} or lack a slash. Nodes of earlier releases
+// checkNewPrefixes rejects the prefixes of p that misuse {site}. Nodes of earlier releases
 // accept most. So does this check if the stored policy has them, so that it can still be edited.
-func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
+func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
 	var kept []string
 	if old := stored.Named(p.Site); old != nil {
 		kept = slices.Concat(old.Prefixes, old.WritePrefixes)
@@ -137,16 +118,8 @@ func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolic
 		if _, err := command.CheckPlaceholders(prefix); err != nil {
 			return err
 		}
-		if err := guard.CheckSinglePrefix(cmd, prefix); err != nil {
-			return err
-		}
 		if command.MatchesLongerSites(prefix) && !allowWider {
-			return problem.New(fmt.Sprintf("write %q, or give --allow-wider if that is intended", prefix+"/"), overlappingPrefix, prefix)
-		}
-		if !allowWider {
-			if err := guard.CheckGrantedPrefix(cmd, c, prefix, "give --allow-wider"); err != nil {
-				return err
-			}
+			return problem.New(fmt.Sprintf("write %q, or give --allow expose if that is intended", prefix+"/"), overlappingPrefix, prefix)
 		}
 	}
 	return nil
@@ -162,16 +135,18 @@ func warnOfPrefixes(cmd *cobra.Command, prefixes []string) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", err)
 		} else if command.MatchesLongerSites(prefix) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
+		} else if prefix != "" && !strings.HasSuffix(prefix, "/") {
+			cliutil.Warner(cmd)(fmt.Sprintf("the prefix %q does not end with a slash, so it also covers keys such as %q", prefix, prefix+"2/key"))
 		}
 	}
 }
 
 // changeSitePolicy changes the named policy, or removes it if change is nil, and prints the revision
 // of the change. It starts again with a new preview if another change has outdated the last one.
-func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allow siteConsent) (err error) {
+func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange) (err error) {
 	const attempts = 500 // scripts configure many sites in parallel
 	for range attempts {
-		err = trySitePolicyChange(cmd, conn, c, name, change, allow)
+		err = trySitePolicyChange(cmd, conn, c, name, change)
 		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "changed" {
 			break
 		}
@@ -180,36 +155,22 @@ func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, 
 }
 
 // trySitePolicyChange makes one attempt of changeSitePolicy.
-func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allow siteConsent) error {
+func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange) error {
 	before, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
 		return err
 	}
 	if change != nil {
-		if err := checkNewPrefixes(cmd, c, change.Apply(nil), before, allow.wider); err != nil {
+		if err := checkNewPrefixes(change.Apply(nil), before, review.Allowed(cmd).Has(command.EffectExpose)); err != nil {
 			return err
 		}
 	}
 	var meta client.Meta
 	plan, err := c.PlanSitePolicy(cmd.Context(), name, change)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && e.Reason == command.ReasonUnsupportedDryRun {
-		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change, allow.wider)
+		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change)
 	} else if err == nil {
-		if err = checkCopiesNoLostPolicy(cmd, c, plan.CopiedFrom); err != nil {
-			return err
-		}
-		if err = confirmOverridden(cmd, plan); err != nil {
-			return err
-		}
-		if err = checkRoomToWidenAgain(cmd, c, plan.Narrower...); err != nil {
-			return err
-		}
-		if err = confirmNarrowing(cmd, plan, allow); err != nil {
-			return err
-		}
-		if err = confirmWidening(cmd, plan, allow.wider); err == nil {
-			meta, err = c.ChangeSitePolicy(cmd.Context(), name, change, plan)
-		}
+		meta, err = applySitePolicy(cmd, c, name, change, plan)
 	}
 	if err != nil {
 		return err
@@ -231,16 +192,46 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	return err
 }
 
-// checkCopiesNoLostPolicy objects to a copy of a policy that has lost a change. Repeating that change would not reach the copy.
-func checkCopiesNoLostPolicy(cmd *cobra.Command, c *client.Client, from string) error {
-	if from == "" {
-		return nil
+// applySitePolicy makes a previewed change once its effects are accepted.
+func applySitePolicy(cmd *cobra.Command, c *client.Client, name string, change *command.SitePolicyChange, preview command.SitePolicyPlan) (meta client.Meta, err error) {
+	apply := func(ctx context.Context) (err error) {
+		meta, err = c.ChangeSitePolicy(ctx, name, change, preview)
+		return err
 	}
-	lost, _, _ := c.LostSecurity(cmd.Context()) // older nodes have no such list
-	if !slices.ContainsFunc(lost.Records, func(r command.LostRecord) bool { return r.Description == "site policy "+from }) {
-		return nil
+	plan, err := client.DryRun(cmd.Context(), apply)
+	if err != nil {
+		return meta, err
 	}
-	return cliutil.Guard(cmd, "allow-wider", "the new policy copies from "+from+", of which a promotion or a rollback may have lost changes", command.LostSecurityRemedy)
+	if plan.Unchecked != "" { // ChangeSitePolicy overrides the refusals of an older node.
+		for _, site := range preview.Wider {
+			plan.Add(command.Effect{Kind: command.EffectExpose, Summary: site.Description, Required: preview.NeedsForce})
+		}
+		for _, site := range preview.Narrower {
+			plan.Add(command.Effect{Kind: command.EffectWithdraw, Summary: site.Description, Required: site.Empty})
+		}
+	}
+	var missed []string
+	for site, policy := range preview.Overridden {
+		missed = append(missed, fmt.Sprintf("%s (policy %s)", site, policy))
+	}
+	if slices.Sort(missed); len(missed) > 0 {
+		cliutil.Warner(cmd)("the change does not apply to " + cliutil.Some(missed, cliutil.SitesShown) + "; repeat it for each policy that takes precedence")
+	}
+	ctx, err := review.Confirm(cmd, plan, "")
+	if err == nil {
+		err = apply(ctx)
+	}
+	return meta, err
+}
+
+// noteUnknownSite says so if a policy names a site that has not joined.
+func noteUnknownSite(cmd *cobra.Command, c *client.Client, name string) {
+	if !command.IsSiteName(name) {
+		return
+	}
+	if sites, _, err := allSites(cmd, c); err == nil && !slices.ContainsFunc(sites, func(s listedSite) bool { return s.Name == name }) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: no site is named %s; the policy will apply when such a site joins\n", name)
+	}
 }
 
 // policyOf returns the policy that applies to a typical site among those that a selector matches, or nil.
@@ -251,117 +242,27 @@ func policyOf(all command.SitePolicies, selector string) *command.SitePolicy {
 // limitsKeys reports whether a policy, which may be nil, gives edges only some keys, or none.
 func limitsKeys(p *command.SitePolicy) bool { return !p.Subset("").Covers("") }
 
-// confirmOverridden names the selected sites that a plan does not reach, and returns an error unless
-// the user accepts that.
-func confirmOverridden(cmd *cobra.Command, plan command.SitePolicyPlan) error {
-	if len(plan.Overridden) == 0 {
-		return nil
-	}
-	var sites []string
-	for site, policy := range plan.Overridden {
-		sites = append(sites, fmt.Sprintf("%s (policy %s)", site, policy))
-	}
-	slices.Sort(sites)
-	return cliutil.Guard(cmd, "yes", "the change does not apply to "+cliutil.Some(sites, cliutil.SitesShown), "repeat it for each policy that takes precedence")
-}
-
-// confirmWidening shows the sites that a plan widens, and returns an error unless the user accepts that.
-func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider bool) error {
-	if len(plan.Wider) == 0 {
-		return nil
-	}
-	slices.SortStableFunc(plan.Wider, func(a, b command.WiderSite) int { return cmp.Compare(b.Bytes, a.Bytes) })
-	const shown = 5
-	for _, site := range plan.Wider[:min(len(plan.Wider), shown)] {
-		cliutil.Warner(cmd)(site.Description)
-	}
-	sites := units.Plural(len(plan.Wider), "site")
-	if len(plan.Wider) > shown {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the change widens %s, and these gain the most\n", sites)
-	}
-	if allowWider || !plan.NeedsForce && !cliutil.MustConfirm(cmd, false) || cliutil.Confirm(cmd, false, "widen "+sites) == nil {
-		return nil
-	}
-	return problem.New("if that is intended, repeat the change with --allow-wider", "nothing was changed, because the change would widen %s", sites)
-}
-
-// checkRoomToWidenAgain objects to withdrawing keys from an edge that may lack the disk space to fetch them again.
-func checkRoomToWidenAgain(cmd *cobra.Command, c *client.Client, sites ...command.NarrowerSite) error {
-	if len(sites) == 0 {
-		return nil
-	}
-	var all command.Edges
-	if err := guard.Read(cmd, "the disk space of the edges", func(ctx context.Context) (err error) {
-		all, _, err = c.Edges(ctx, client.EdgeFilter{})
-		return err
-	}, "yes"); err != nil {
-		return err
-	}
-	var cramped []string
-	for _, e := range all.Edges {
-		if (e.LacksRoom() || e.CannotWrite()) &&
-			slices.ContainsFunc(sites, func(n command.NarrowerSite) bool { return n.Site == e.Site }) {
-			cramped = append(cramped, e.Name)
-		}
-	}
-	if len(cramped) == 0 {
-		return nil
-	}
-	hazard := cliutil.Some(cramped, cliutil.SitesShown) + " may be unable to fetch the withdrawn keys again, because that needs disk space for three copies of the site's data"
-	return cliutil.Guard(cmd, "yes", hazard, "withdraw only keys that the site can do without")
-}
-
-// confirmNarrowing shows the sites whose edges lose keys, and returns an error unless the user accepts that.
-// Scripts of earlier releases withdraw prefixes on purpose, so only an emptied site needs the flag.
-func confirmNarrowing(cmd *cobra.Command, plan command.SitePolicyPlan, allow siteConsent) error {
-	if len(plan.Narrower) == 0 {
-		return nil
-	}
-	slices.SortStableFunc(plan.Narrower, func(a, b command.NarrowerSite) int { return cmp.Compare(b.Keys, a.Keys) })
-	const shown = 5
-	for _, site := range plan.Narrower[:min(len(plan.Narrower), shown)] {
-		cliutil.Warner(cmd)(site.Description)
-	}
-	sites := units.Plural(len(plan.Narrower), "site")
-	if len(plan.Narrower) > shown {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the change withdraws keys from %s, and these lose the most\n", sites)
-	}
-	emptied := plan.Emptied()
-	switch {
-	case allow.empty, emptied == nil && !cliutil.MustConfirm(cmd, allow.narrower), cliutil.Confirm(cmd, false, "withdraw keys from "+sites) == nil:
-		return nil
-	case emptied == nil:
-		advice := "if that is intended, repeat the change with --allow-narrower"
-		if cmd.Flags().Changed("prefix") {
-			advice = "give --prefix for each prefix that the sites should keep, or repeat the change with --allow-narrower"
-		}
-		return problem.New(advice, "nothing was changed, because the change would withdraw keys from %s", sites)
-	}
-	return problem.New("give the site a policy with --prefix first, or repeat the change with --allow-empty", "nothing was changed, because the edges of %s would hold no keys", emptied.Site)
-}
-
 // changeSitePolicyAtOlderNode makes a change through a node of an earlier release, which cannot preview
 // it, and replaces whole policies. It returns the new policy.
-func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before command.SitePolicies, name string, change *command.SitePolicyChange, allowWider bool) (p *command.SitePolicy, meta client.Meta, err error) {
+func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before command.SitePolicies, name string, change *command.SitePolicyChange) (p *command.SitePolicy, meta client.Meta, err error) {
 	bases := before.Bases(name, nil)
 	if change != nil {
 		p = change.Apply(bases[0])
 	}
 	next := cmp.Or(p, policyOf(before.With(name, nil), name))
-	if !allowWider && !change.NamesKeys() && slices.ContainsFunc(bases, func(was *command.SitePolicy) bool { return !was.Subset(name).Includes(next.Subset(name)) }) {
-		return nil, meta, problem.New("if that is intended, repeat the change with --allow-wider", "nothing was changed, because the edges of %s would hold more keys; this node is too old to count them", name)
+	effects := command.Plan{Unchecked: "the node is too old to preview a site policy"}
+	if gain := command.SiteGain(name, bases[0], next); gain != "" {
+		effects.Add(command.Effect{Kind: command.EffectExpose, Summary: name + " would " + gain})
+	}
+	if !change.NamesKeys() && slices.ContainsFunc(bases, func(was *command.SitePolicy) bool { return !was.Subset(name).Includes(next.Subset(name)) }) {
+		effects.Add(command.Effect{Kind: command.EffectExpose, Summary: name + " would hold more keys", Required: true})
 	}
 	if p != nil && p.ReadOnly && len(p.WritePrefixes) > 0 {
-		hazard := "this node is too old to keep the write prefixes of a read-only site: " + strings.Join(p.WritePrefixes, ", ")
-		if err := cliutil.Guard(cmd, "yes", hazard, "use an upgraded node"); err != nil {
-			return nil, meta, err
-		}
+		cliutil.Warner(cmd)("this node is too old to keep the write prefixes of a read-only site: " + strings.Join(p.WritePrefixes, ", "))
 		p.WritePrefixes = nil
 	}
-	if gain := command.SiteGain(name, bases[0], next); gain != "" {
-		if err := cliutil.Guard(cmd, "allow-wider", name+" would "+gain, "preview the change at an upgraded node"); err != nil {
-			return nil, meta, err
-		}
+	if _, err := review.Confirm(cmd, effects, ""); err != nil {
+		return nil, meta, err
 	}
 	if p == nil {
 		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
@@ -371,51 +272,15 @@ func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before co
 	return p, meta, err
 }
 
-// checkPolicyName calls checkSiteName or checkSpelling for the name of a new policy.
-func checkPolicyName(cmd *cobra.Command, c *client.Client, name string) error {
-	if !command.IsSiteName(name) {
-		return checkSpelling(cmd, c, strings.Split(name, "+"))
-	}
-	all, _, err := c.SitePolicies(cmd.Context())
-	if err != nil {
-		return err
-	}
-	sites, _, err := allSites(cmd, c)
-	if err != nil || slices.ContainsFunc(sites, func(s listedSite) bool { return s.Name == name }) {
-		return err
-	}
-	var known []command.Site
-	if all.Named(name) == nil { // otherwise the spelling has been accepted before
-		for _, site := range sites {
-			known = append(known, site.Site)
-		}
-	}
-	return checkSiteName(cmd, name, known, "the policy will apply when such a site joins")
-}
-
-// checkSiteName warns that none of the sites has a name, and of the outcome. If a site has a similar name,
-// the change probably misses that site, so it needs a confirmation.
-func checkSiteName(cmd *cobra.Command, name string, sites []command.Site, outcome string) error {
-	if suggestion := guard.SuggestSite(name, sites); suggestion != "" {
-		return cliutil.Guard(cmd, "yes", "no site is named "+name, suggestion)
-	}
-	cliutil.Warner(cmd)("no site is named " + name + "; " + outcome)
-	return nil
-}
-
 func newSitesUnset() *cobra.Command {
-	var (
-		conn  cliutil.Conn
-		allow siteConsent
-	)
+	var conn cliutil.Conn
 	cmd := &cobra.Command{
 		Use:   "unset SITE",
 		Short: "Remove the policy of a site, pattern or label",
 		Long: `Remove the policy of a site, pattern or label. Its sites fall back to the next
 policy that selects them. A site without a policy holds and may change all keys.
 
-If a site would then hold more keys, the command shows their number and size, and
-asks. Without a terminal, it needs --allow-wider. See also holdfast sites set.`,
+If a site would then hold more keys, the command asks, or needs --allow expose.`,
 		Example: "  holdfast sites unset east",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -423,7 +288,7 @@ asks. Without a terminal, it needs --allow-wider. See also holdfast sites set.`,
 			if err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, &conn, c, args[0], nil, allow); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, args[0], nil); err != nil {
 				return err
 			}
 			return printSitePolicies(cmd, &conn, c)
@@ -431,8 +296,8 @@ asks. Without a terminal, it needs --allow-wider. See also holdfast sites set.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	allow.addFlags(cmd)
-	cmd.Flags().Bool("yes", false, "accept a withdrawal from an edge that is low on space")
+	addAllow(cmd)
+	cliutil.IgnoreFlags(cmd, "yes")
 	return cmd
 }
 
