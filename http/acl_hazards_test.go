@@ -74,3 +74,30 @@ func TestACLChange_ChecksFutureLogins(t *testing.T) {
 		wantCode(t, test.path, ask(t, s, test.method, "/v1/acl/"+test.path+"?strict", test.body, "X-Consul-Token", s.root), 409, "a login of k8s")
 	}
 }
+
+func TestAdministration_ReportsAndEnforcesEffects(t *testing.T) {
+	s := newLoginServer(t)
+	var self struct{ AccessorID string }
+	s.json(&self, s.root, "GET", "/v1/acl/token/self", "")
+	token := "acl/token/" + self.AccessorID
+	const wider = `{"Prefixes": ["a/", "b/{site}/"]}`
+	for _, test := range []struct {
+		method, path, body string
+		status             int
+		text               string
+	}{
+		{"PUT", "operator/safeguards", `{}`, 400, "Enforced"},
+		{"PUT", "operator/safeguards", `{"Enforced": true}`, 200, ""},
+		{"PUT", "site-policies/shop-*", `{"Prefixes": ["a/"]}`, 200, ""},
+		{"PUT", "plan/site-policies/shop-*", wider, 200, "b/{site}/"},
+		{"PUT", "site-policies/shop-*", wider, 409, "allow=expose"},
+		{"PUT", "site-policies/shop-*?allow=expose", wider, 200, ""},
+		{"DELETE", "plan/acl/auth-method/k8s", "", 200, "Effects"},
+		{"GET", "acl/auth-method/k8s", "", 200, ""},
+		{"PUT", "plan/" + token, `{"Policies": []}`, 200, "lock-out"},
+		{"DELETE", token + "?allow=none", "", 409, "allow=lock-out"},
+		{"DELETE", token + "?strict", "", 200, ""}, // Consul's routes are exempt
+	} {
+		wantCode(t, test.path, ask(t, s, test.method, "/v1/"+test.path, test.body, "X-Consul-Token", s.root), test.status, test.text)
+	}
+}

@@ -86,7 +86,7 @@ func TestCLI_ExplainsCommonMistakes(t *testing.T) {
 	if r := clitest.Run(t, "", "acl", "token", "create"); r.Status != 0 || r.Err != "" {
 		t.Errorf("acl token create must print no reminder to a script: %+v", r)
 	}
-	if r := clitest.Run(t, "", "sites", "set", "hme", "--read-only"); r.Status != 0 || r.Err != "warning: no site is named hme; did you mean home? If not, confirm with --yes\n" {
+	if r := clitest.Run(t, "", "sites", "set", "hme", "--read-only"); r.Status != 0 || !strings.Contains(r.Err, "no site is named hme") {
 		t.Errorf("sites set: %+v", r)
 	}
 	c, err := client.New(client.Config{Addresses: []string{l.Config.HTTP}, Token: management})

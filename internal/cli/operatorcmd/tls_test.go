@@ -88,3 +88,8 @@ func TestTLSSecret_NeverReplacesItsFile(t *testing.T) {
 		t.Errorf("the file has changed, or has the wrong mode %v", info.Mode())
 	}
 }
+
+func TestOperatorTLS_RequiredFailsWithPlainVoter(t *testing.T) {
+	clitest.StartBootstrapped(t)
+	clitest.WantOnStderr(t, 1, "a voter runs without it", "operator", "tls", "required", "--force")
+}

@@ -34,6 +34,18 @@ func serve(t *testing.T, responses ...any) <-chan command.RolloutSpec {
 			_ = json.NewEncoder(w).Encode(plan)
 			return
 		}
+		if r.URL.Path == "/v1/plan/rollouts" {
+			var plan command.Plan
+			first, _ := responses[0].(command.Rollout)
+			if first.Discards != "" {
+				plan.Note(command.EffectOverwrite, "own keys", first.Discards)
+			}
+			for _, hazard := range first.Hazards {
+				plan.Add(command.Effect{Kind: command.EffectMassDelete, Summary: hazard})
+			}
+			_ = json.NewEncoder(w).Encode(plan)
+			return
+		}
 		var spec command.RolloutSpec
 		if r.URL.Path == "/v1/rollouts" && json.NewDecoder(r.Body).Decode(&spec) == nil {
 			specs <- spec

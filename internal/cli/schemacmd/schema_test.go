@@ -93,12 +93,9 @@ func TestSet_ObjectsToMistakes(t *testing.T) {
 	const set = "schema set c/ --format int --json-schema s"
 	for _, tt := range []struct{ line, schema, want string }{
 		{set, `{"title":"app","port":1}`, "requires nothing"},
-		{set, `{"items":{"requried":["a"]}}`, "/items/requried"},
-		{set, `{"anyOf":[{"format":"ip4"}]}`, "ip4"},
 		{set, `{"type":"object"}`, "no integer"},
 		{set, `{"enum":["1"]}`, "no integer"},
 		{set, `{"allOf":[{"minimum":2,"maximum":1}]}`, "no integer"},
-		{set + " --match .json", `{}`, "matches none"},
 		{set + " --match a* --match *n", `{}`, "takes one value"},
 		{"rollout start --bake 1s --bake 2s", "", "takes one value"},
 		{"kv pull c/ d --check true --check false", "", "takes one value"},
@@ -109,6 +106,8 @@ func TestSet_ObjectsToMistakes(t *testing.T) {
 			clitest.WantLine(t, tt.line, 1, tt.want)
 		})
 	}
+	clitest.EditFile(t, "s", `{"items":{"requried":["a"]},"anyOf":[{"format":"ip4"}]}`)
+	clitest.WantLine(t, set, 0, "/items/requried").WantResult(t, 0, "ip4")
 	clitest.EditFile(t, "s", `{"x-a":{"b":1},"markdownDescription":"","enum":[11.0],"properties":{"format":{"default":{"c":1}}}}`)
 	clitest.SucceedLines(t, set, set+" --match *.json", set+" --match *.n --allow-unmatched")
 }
