@@ -181,7 +181,9 @@ func (c *Client) RequireTLS(ctx context.Context, required bool) (Meta, error) {
 
 // Safeguards returns how the cluster treats the effects of changes.
 func (c *Client) Safeguards(ctx context.Context) (command.Safeguards, Meta, error) {
-	return call[command.Safeguards](ctx, c, getRequest("/v1/operator/safeguards"))
+	// The pointer tells false from the response of a server that is not a node.
+	v, meta, err := call[struct{ Enforced *bool }](ctx, c, getRequest("/v1/operator/safeguards"))
+	return command.Safeguards{Enforced: v.Enforced != nil && *v.Enforced}, meta, err
 }
 
 // SetSafeguards sets how the cluster treats the effects of changes. Enforcement needs protocol version 9 on all members.

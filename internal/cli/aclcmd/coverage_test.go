@@ -20,14 +20,14 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 	}
 
 	t.Run("a forgotten slash", func(t *testing.T) {
-		clitest.Run(t, "", "sites", "set", "a-*", "--prefix=app").WantError(t, "app-secrets/")
-		clitest.Run(t, "", "sites", "set", "b-*", "--write-prefix=app").WantError(t, "app-secrets/")
-		clitest.Run(t, "", "acl", "token", "create", "--read-prefix=app").WantResult(t, 1, "app-secrets/")
+		clitest.Run(t, "", "sites", "set", "a-*", "--prefix=app").WantError(t, "end with a slash")
+		clitest.Run(t, "", "sites", "set", "b-*", "--write-prefix=app").WantError(t, "end with a slash")
+		clitest.Run(t, "", "acl", "token", "create", "--read-prefix=app").WantResult(t, 1, "end with a slash")
 		clitest.Run(t, "", "sites", "set", "a-*", "--prefix=app", "--allow-wider").WantResult(t, 0)
 		clitest.Run(t, "", "sites", "set", "a-*", "--prefix=app", "--read-only").WantResult(t, 0)
 		clitest.Run(t, "", "sites", "set", "c-*", "--prefix=app/db").WantResult(t, 1, "does not end with a slash")
 		t.Setenv(cliutil.StrictVariable, "")
-		clitest.Run(t, "", "sites", "set", "d-*", "--prefix=app").WantResult(t, 0, "app-secrets/")
+		clitest.Run(t, "", "sites", "set", "d-*", "--prefix=app").WantResult(t, 0, "end with a slash")
 	})
 	t.Run("a forgotten slash in a copy or a restore", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "all.snap")
@@ -49,9 +49,9 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 		clitest.Run(t, `operator = "read"`, "acl", "policy", "put", "public", "-").WantResult(t, 0)
 		clitest.Run(t, "", "acl", "role", "put", "public", "--policy=public").WantResult(t, 0)
 		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--role=public").WantResult(t, 0)
-		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").WantResult(t, 1, "--allow-wider")
-		clitest.Run(t, "", "acl", "role", "put", "public", "--policy=global-management").WantResult(t, 1, "--allow-wider")
-		clitest.Run(t, `acl = "write"`, "acl", "policy", "put", "public", "-").WantResult(t, 1, "--allow-wider")
+		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").WantResult(t, 1, "--allow expose")
+		clitest.Run(t, "", "acl", "role", "put", "public", "--policy=global-management").WantResult(t, 1, "--allow expose")
+		clitest.Run(t, `acl = "write"`, "acl", "policy", "put", "public", "-").WantResult(t, 1, "--allow expose")
 		clitest.Run(t, `acl = "write"`, "acl", "policy", "put", "public", "-", "--allow-wider").WantResult(t, 0)
 	})
 	t.Run("an import of a set-aside file", func(t *testing.T) {

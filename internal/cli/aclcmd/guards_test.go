@@ -142,7 +142,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 	t.Run("an unchanged mode", func(t *testing.T) {
 		clitest.Run(t, "", "acl", "mode", "deny", "--yes").WantResult(t, 0)
 		clitest.Run(t, "", "acl", "mode", "deny").WantResult(t, 0)
-		clitest.Run(t, "", "acl", "mode", "off").WantResult(t, 1, "--yes")
+		clitest.Run(t, "", "acl", "mode", "off").WantResult(t, 1, "stricter")
 	})
 	t.Run("a backup that was encrypted", func(t *testing.T) {
 		set := func(name string, flags ...string) clitest.Result {

@@ -46,7 +46,7 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 			case strings.Contains(prefix, "*"):
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the * in the prefix %q is not a wildcard, and matches only a * in a key\n", prefix)
 			default:
-				if err := checkSlash(cmd, c, prefix); err != nil {
+				if err := cliutil.CheckGrantedPrefix(cmd, c, prefix, "attach a policy with that rule"); err != nil {
 					return nil, err
 				}
 			}
@@ -123,19 +123,5 @@ func ensurePolicy(cmd *cobra.Command, c *client.Client, p client.Policy) error {
 	if len(stored.Warnings) > 0 {
 		return problem.New("check it with holdfast acl policy read", "the policy %s may not grant the requested access: %s", p.Name, stored.Warnings[0])
 	}
-	return nil
-}
-
-// checkSlash objects to granting a prefix such as "app", which also covers "app-secrets/". For the name of a key, it only warns.
-func checkSlash(cmd *cobra.Command, c *client.Client, prefix string) error {
-	if prefix == "" || strings.HasSuffix(prefix, "/") {
-		return nil
-	}
-	mistake := problem.New(fmt.Sprintf("write %q, or attach a policy with that rule", prefix+"/"),
-		"the prefix %q does not end with a slash, so it also covers keys such as %q", prefix, prefix+"2/key")
-	if _, _, err := c.Get(cmd.Context(), prefix, client.Consistent()); err != nil {
-		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
-	}
-	cliutil.Warner(cmd)(mistake.Error())
 	return nil
 }

@@ -104,9 +104,9 @@ func pointerIf[T any](given bool, value T) *T {
 	return nil
 }
 
-// checkNewPrefixes rejects the prefixes of p that misuse {site}. Nodes of earlier releases
+// checkNewPrefixes rejects the prefixes of p that misuse {site} or lack a slash. Nodes of earlier releases
 // accept most. So does this check if the stored policy has them, so that it can still be edited.
-func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
+func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
 	var kept []string
 	if old := stored.Named(p.Site); old != nil {
 		kept = slices.Concat(old.Prefixes, old.WritePrefixes)
@@ -120,6 +120,11 @@ func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowW
 		}
 		if command.MatchesLongerSites(prefix) && !allowWider {
 			return problem.New(fmt.Sprintf("write %q, or give --allow expose if that is intended", prefix+"/"), overlappingPrefix, prefix)
+		}
+		if !allowWider {
+			if err := cliutil.CheckGrantedPrefix(cmd, c, prefix, "give --allow expose"); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -135,8 +140,6 @@ func warnOfPrefixes(cmd *cobra.Command, prefixes []string) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", err)
 		} else if command.MatchesLongerSites(prefix) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
-		} else if prefix != "" && !strings.HasSuffix(prefix, "/") {
-			cliutil.Warner(cmd)(fmt.Sprintf("the prefix %q does not end with a slash, so it also covers keys such as %q", prefix, prefix+"2/key"))
 		}
 	}
 }
@@ -161,7 +164,7 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 		return err
 	}
 	if change != nil {
-		if err := checkNewPrefixes(change.Apply(nil), before, review.Allowed(cmd).Has(command.EffectExpose)); err != nil {
+		if err := checkNewPrefixes(cmd, c, change.Apply(nil), before, review.Allowed(cmd).Has(command.EffectExpose)); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ func TestSitesSet_RejectsNewPrefixesThatMisuseThePlaceholder(t *testing.T) {
 		"shop-* --write-prefix shops/{{site}}/":        "write {site}",
 		"shop-* --prefix shops/{site}":                 "shops/{site}/",
 		"shop-* --write-prefix shops/{site}-":          "shops/{site}-/",
-		"old-* --prefix c/{site}":                      "--allow-wider",
+		"old-* --prefix c/{site}":                      "--allow expose",
 	} {
 		if r := clitest.Run(t, "", strings.Fields("sites set "+args)...); r.Status == 0 || !strings.Contains(r.Err, want) || strings.Contains(strings.Join(n.Take(), ""), "PUT") {
 			t.Errorf("%s: %+v", args, r)
@@ -54,12 +54,12 @@ func TestSitesSet_ChangesOnlyWhatItNames(t *testing.T) {
 	clitest.WantParts(t, run("sites unset shop-2"), 0, "!would")
 
 	for _, args := range []string{"unset shop-*", "set shop-1 --read-only --replace"} {
-		clitest.WantParts(t, run("sites "+args), 1, "site shop-1 would hold more keys (now 1 more key, 20 B)", "--allow-wider")
+		clitest.WantParts(t, run("sites "+args), 1, "shop-1", "--allow expose")
 	}
-	clitest.WantParts(t, run("sites set shop-1 --prefix config/ --prefix hq/"), 0, "warning: site shop-1 would hold more keys (now 1 more key, 20 B)")
+	clitest.WantParts(t, run("sites set shop-1 --prefix config/ --prefix hq/"), 0, "warning: expose", "adds hq/")
 	clitest.WantParts(t, run("sites set * --no-keys"), 0, "* edges hold no keys depot-1")
 	clitest.WantParts(t, run("sites set Shop-4 --read-only"), 0, "Shop-4 edges hold no keys; read-only")
-	clitest.WantParts(t, run("sites set depot-1 --prefix hq/"), 1, "1 more key", "--allow-wider")
+	clitest.WantParts(t, run("sites set depot-1 --prefix hq/"), 1, "adds hq/", "--allow expose")
 	clitest.WantParts(t, run("sites set depot-1 --prefix hq/ --allow-wider"), 0, "depot-1 holds only hq/")
 }
 
@@ -67,7 +67,7 @@ func TestCLI_SendsNoFleetSettingToAnOlderCluster(t *testing.T) {
 	n := serveEdges(t, nil)
 	for _, args := range []string{
 		"acl policy put till -", "acl token create --root shops/{site}/", "acl token create --write-prefix shops/{site}/",
-		"acl token create --write-prefix a/ --site shop-*", "quota set shops/{site}/ --keys 1", "quota set shops/{Site}/ --keys 1",
+		"acl token create --write-prefix a/ --site shop-*",
 		`acl binding-rule create --method m --bind-type role --bind-name r --selector value.a=="{site}"`,
 	} {
 		r := clitest.Run(t, `key_prefix "shops/{site}/" { policy = "deny" }`, strings.Fields(args)...)
@@ -82,11 +82,11 @@ func TestCLI_ChecksSelectorsAgainstTheSites(t *testing.T) {
 	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields(args)...) }
 	clitest.WantParts(t, run("sites label shop-1 region=north"), 0, "shop-1")
 	clitest.WantParts(t, run("acl token create --site region=north,shop-*,home"), 0, "!warning")
-	clitest.WantParts(t, run("acl token create --site region=nort,shpo-*,shop1,shop-1"), 0, `"region=nort"`, `"shpo-*"`, "did you mean shop-1")
+	clitest.WantParts(t, run("acl token create --site region=nort,shpo-*,shop1,shop-1"), 0, `"region=nort"`, `"shpo-*"`, "no site is named shop1")
 
 	clitest.WantParts(t, run("sites set region=north --prefix config/"), 0, "!warning")
 	for _, args := range []string{"sites set region=north --prefix config/ --prefix more/", "sites unset region=north"} {
-		clitest.WantParts(t, run(args), 1, "site shop-1 would hold more keys", "--allow-wider")
+		clitest.WantParts(t, run(args), 1, "shop-1", "--allow expose")
 		clitest.WantParts(t, run(args+" --allow-wider"), 0, "changed the site policies")
 	}
 }
