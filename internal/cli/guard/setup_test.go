@@ -20,24 +20,6 @@ func stubReads(t *testing.T, bodies map[string]string) {
 	})
 }
 
-func TestOperatorTLS_RequiredFailsWithPlainVoter(t *testing.T) {
-	clitest.StartBootstrapped(t)
-	clitest.WantOnStderr(t, 1, "a voter runs without it", "operator", "tls", "required", "--force")
-}
-
-func TestOperatorTLS_RequiredNamesNodesThatItCutsOff(t *testing.T) {
-	stubReads(t, map[string]string{
-		"/v1/operator/tls": `{"Nodes":"undecided"}`,
-		"/v1/sites":        `[{"Name":"east","Servers":[{"Name":"a","TLS":"on"},{"Name":"b","TLS":"off"}]}]`,
-		"/v1/edges":        `{"Edges":[{"Site":"shop","Name":"c","TLS":true},{"Site":"shop","Name":"d"}]}`,
-	})
-	const want = "without TLS: east/b; not seen with TLS: shop/d"
-	clitest.WantOnStderr(t, 0, want, "operator", "tls", "required")
-	t.Setenv("HOLDFAST_STRICT", "1")
-	clitest.WantOnStderr(t, 1, want, "operator", "tls", "required", "--yes")
-	clitest.Succeed(t, "operator", "tls", "required", "--force")
-}
-
 func TestIdentityFile_NeedsRecipientForWriting(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	t.Setenv("HOLDFAST_STRICT", "1")

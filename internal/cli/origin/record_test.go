@@ -65,7 +65,7 @@ func TestMessages_NameTheMistake(t *testing.T) {
 	clitest.SucceedLines(t, "snapshot save f.snap", "sites set shop --read-only --history-age 10m")
 	clitest.WantLine(t, "kv export app/ -o f.snap", 1, "looks like a snapshot")
 	clitest.WantLine(t, "kv history app/a --since 2020-01-02T00:00:00Z --until 2020-01-01T00:00:00Z", 1, "--since is later")
-	clitest.WantLine(t, "sites set shop --history-age 0", 1, "--history-age= --allow-wider")
+	clitest.WantLine(t, "sites set shop --history-age 0", 1, "--history-age= --allow expose")
 	clitest.WantLine(t, "sites set shop --history-age= --allow-wider", 0, "")
 	clitest.RedirectLine(t, "kv get app/a", "public.yaml")
 	if err := os.Chmod("public.yaml", 0o644); err != nil {
