@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -80,6 +81,7 @@ func TestAdministration_ReportsAndEnforcesEffects(t *testing.T) {
 	var self struct{ AccessorID string }
 	s.json(&self, s.root, "GET", "/v1/acl/token/self", "")
 	token := "acl/token/" + self.AccessorID
+	storeRule(s.n, command.SettingSafeguards, `{"Enforced":true}`)
 	const wider = `{"Prefixes": ["a/", "b/{site}/"]}`
 	for _, test := range []struct {
 		method, path, body string
