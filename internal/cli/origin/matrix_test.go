@@ -33,7 +33,7 @@ var originMatrix = []struct{ state, steps, cells string }{
 	{"other prefix", "kv cp --recurse @/ @x/; kv put @x/a 2; fetch @x", "force force force - - - -"},
 	{"other prefix, stored before", "kv cp --recurse @/ @x/; fetch @x; store; kv put @x/a 2; fetch @x", "force force force - - - -"},
 	{"left by other prefix", "kv put @x/only 1; kv pull @x d; fetch @", "- force - - - - -"},
-	{"shared with other prefix", "fetch @; kv put @x/only 1; kv pull @x d; kv put @/a 2", "- force - force force force force"},
+	{"shared with other prefix", "fetch @; kv put @x/only 1; kv pull @x d; kv put @/a 2", "- force - - - force force"},
 	{"nested other prefix", "fetch @; kv put @x/a 1; kv pull @x d/x", "- force - - - - -"},
 	{"nested same prefix", "fetch @; kv pull @/sub d/sub; kv put @/sub/a 2", "- - - force force force force"},
 	{"other cluster", "fetch @ OTHER; kv put @/a 2", "force force force allow-foreign allow-foreign allow-foreign allow-foreign"},
