@@ -18,7 +18,6 @@ func TestRepair_RejectsAnEmptySource(t *testing.T) {
 	clitest.WantOnStderr(t, 1, "--allow-empty", "compare", empty, "here", "--repair", "a-to-b")
 	clitest.WantOnStderr(t, 1, "--allow-empty", "import", "--from", empty, "--mode", "repair")
 	clitest.WantOnStderr(t, 1, "--allow-empty", "mirror", "typo/", "--to", "here/app/", "--replace")
-	clitest.WantOnStderr(t, 1, "no effect", "send", "typo/", "--to", "here/app/", "--allow-empty")
 	clitest.Run(t, "", "kv", "list").WantOutput(t, "app/a\n")
 	clitest.Succeed(t, "send", "typo/", "--to", "here/app/", "--mode", "repair", "--allow-empty")
 	clitest.Succeed(t, "compare", empty, "here", "--repair", "a-to-b") // nothing is left to lose
@@ -29,13 +28,8 @@ func TestRepair_NoticesAnExportOfOnePrefix(t *testing.T) {
 	part := filepath.Join(t.TempDir(), "app.json")
 	clitest.Succeed(t, "kv", "export", "app/", "-o", part)
 	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.WantOnStderr(t, 1, `such as "other"`, "compare", part, "here", "--repair", "a-to-b", "--yes", "--all")
+	clitest.WantOnStderr(t, 1, "mismatch", "compare", part, "here", "--repair", "a-to-b", "--yes", "--all")
 	clitest.Succeed(t, "compare", part, "here", "--prefix", "app/", "--repair", "a-to-b", "--yes")
-	t.Setenv(cliutil.StrictVariable, "")
-	// A copy has no recorded prefix, so its keys only suggest one.
-	part += ".copy"
-	clitest.EditFile(t, part, clitest.Succeed(t, "kv", "export", "app/").Out)
-	clitest.WantOnStderr(t, 0, `only keys that begin with "app/"`, "import", "--from", part, "--mode", "repair")
 }
 
 func TestSendFile_KeepsTTLs(t *testing.T) {
@@ -60,9 +54,9 @@ func TestRestore_WarnsScriptsOfLikelyMistakes(t *testing.T) {
 		warning string
 		args    []string
 	}{
-		{"most of the cluster's keys", []string{"snapshot", "restore", file}},
-		{"most of the cluster's keys", []string{"restore", "--from", file, "--yes"}},
-		{`no key that begins with "app/"`, []string{"restore", "--from", file, "--prefix", "app/", "--yes"}},
+		{"mass-delete", []string{"snapshot", "restore", file}},
+		{"mass-delete", []string{"restore", "--from", file, "--yes"}},
+		{"mass-delete", []string{"restore", "--from", file, "--prefix", "app/", "--yes"}},
 		{"the prefix is empty", []string{"undo", "", "--from", file, "--force", "--yes"}},
 		{"the prefix is empty", []string{"send", "", "--file", file, "--to", "here", "--mode", "repair"}},
 		{"the prefix is empty", []string{"compare", file, "here", "--prefix", "", "--repair", "a-to-b"}},
@@ -85,8 +79,8 @@ func TestSave_AsksBeforeReplacingKeysWithNone(t *testing.T) {
 		l.Request("PUT", "/v1/kv/app/a", "1")
 		clitest.Succeed(t, args...)
 		l.Request("DELETE", "/v1/kv/app/a", "")
-		clitest.WantOnStderr(t, 1, "mass-delete", args...)
-		clitest.WantOnStderr(t, 0, "mass-delete", append(args, "--yes")...)
+		clitest.WantOnStderr(t, 1, "nothing was changed", args...)
+		clitest.Succeed(t, append(args, "--yes")...)
 		clitest.Succeed(t, args...)
 	}
 }

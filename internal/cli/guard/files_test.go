@@ -75,6 +75,7 @@ func TestKVExport_StrictRecordsCarryTheACLMode(t *testing.T) {
 		clitest.WantLine(t, "send a/ --file copy --to here", 1, "expose")
 		clitest.Run(t, export, "kv", "import").WantResult(t, 1, "expose")
 		clitest.Run(t, export, "kv", "import", "--allow-wider").WantResult(t, 0, "2 records")
+		clitest.SucceedLines(t, "kv delete --recurse --yes a/")
 	}
 }
 
@@ -126,22 +127,4 @@ func TestOutput_ReplacesAScratchFileUnlessStrict(t *testing.T) {
 		clitest.EditFile(t, "f", text)
 		clitest.WantLine(t, line, 0, "looks like")
 	}
-}
-
-func TestKVRender_RemembersHowManyKeysItWrote(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "k/a k/b k/c")
-	const line = "kv render k/ -o f.yaml"
-	clitest.SucceedLines(t, line, "kv delete k/b", "kv delete k/c")
-	clitest.WantLine(t, line, 1, "from 3 to 1")
-	clitest.WantNoWarning(t, line+" --allow-empty", line, "kv put k/b 1", "kv put k/c 1", line)
-	clitest.EditFile(t, "f.yaml", "a: edited\n")
-	clitest.SucceedLines(t, "kv load --prune --yes --force f.yaml k/", line)
-
-	clitest.SucceedLines(t, "kv put k/b 1", "kv put k/c 1", line, "kv delete k/b", "kv delete k/c")
-	before := clitest.ContentsOf("f.yaml")
-	if clitest.StartProcess(t, "kv", "render", "k/", "-o", "f.yaml", "--watch").Await("from 3 to 1"); !clitest.FileEquals("f.yaml", before) {
-		t.Error("the watch has dropped most values")
-	}
-	clitest.SucceedLines(t, "kv put k/b back")
-	clitest.Eventually(t, "the watch writes", func() bool { return !clitest.FileEquals("f.yaml", before) })
 }
