@@ -29,33 +29,34 @@ type commandFlags struct {
 
 // declaredCommands has an entry for every command that has flags.
 var declaredCommands = map[string]commandFlags{
-	"kv get":          {args: []string{"a"}},
-	"kv list":         {args: []string{"a"}, unobservable: "keys"},                                                            // the default
-	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}, unobservable: "allow-empty force allow-wider"}, // need an empty value, a key with a TTL, and a file of protected keys
-	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}, unobservable: "force"},                              // needs a locked key
-	"kv incr":         {notEmpty: "await journaled idempotency-key"},
-	"kv renew":        {notEmpty: "await journaled"},
-	"kv cp":           {notEmpty: "await journaled"},
-	"kv mv":           {notEmpty: "await journaled"},
-	"kv history":      {args: []string{"a"}},
-	"kv watch":        {args: []string{"a"}},
-	"kv export":       {args: []string{"a"}, unobservable: "all"},                                                                                    // needs an empty prefix
-	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty force allow-foreign allow-wider"}, // need a failing node, a large input, an empty one and a set-aside file
-	"txn":             {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all force"},                                                 // needs a delete-tree
-	"quota set":       {},
-	"backup require":  {notEmpty: "journaled"},
-	"top":             {},
-	"quota list":      {},
-	"quota delete":    {},
-	"schema set":      {},
-	"schema list":     {},
-	"schema show":     {},
-	"schema check":    {},
-	"sites reports":   {},
-	"schema unset":    {},
-	"session list":    {args: []string{}},
-	"session destroy": {notEmpty: "await journaled", args: []string{"id"}},
-	"undo":            {notEmpty: "await journaled from to since until author identity-file", args: []string{"a", "--rev", "1"}, unobservable: "all allow-empty allow-foreign allow-narrower allow-permanent allow-wider partial"}, // need an empty prefix, and an empty, foreign, mirrored or protected source
+	"kv get":              {args: []string{"a"}},
+	"kv list":             {args: []string{"a"}, unobservable: "keys"},                                                            // the default
+	"kv put":              {notEmpty: "await journaled", args: []string{"a", "v"}, unobservable: "allow-empty force allow-wider"}, // need an empty value, a key with a TTL, and a file of protected keys
+	"kv delete":           {notEmpty: "await journaled", args: []string{"a"}, unobservable: "force"},                              // needs a locked key
+	"kv incr":             {notEmpty: "await journaled idempotency-key"},
+	"kv renew":            {notEmpty: "await journaled"},
+	"kv cp":               {notEmpty: "await journaled"},
+	"kv mv":               {notEmpty: "await journaled"},
+	"kv history":          {args: []string{"a"}},
+	"kv watch":            {args: []string{"a"}, unobservable: "all"},                                                                                    // needs an empty prefix
+	"kv export":           {args: []string{"a"}, unobservable: "all"},                                                                                    // needs an empty prefix
+	"kv import":           {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty force allow-foreign allow-wider"}, // need a failing node, a large input, an empty one and a set-aside file
+	"txn":                 {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all force"},                                                 // needs a delete-tree
+	"quota set":           {},
+	"operator safeguards": {},
+	"backup require":      {notEmpty: "journaled"},
+	"top":                 {},
+	"quota list":          {},
+	"quota delete":        {},
+	"schema set":          {},
+	"schema list":         {},
+	"schema show":         {},
+	"schema check":        {},
+	"sites reports":       {},
+	"schema unset":        {},
+	"session list":        {args: []string{}},
+	"session destroy":     {notEmpty: "await journaled", args: []string{"id"}},
+	"undo":                {notEmpty: "await journaled from to since until author identity-file", args: []string{"a", "--rev", "1"}, unobservable: "all allow-empty allow-foreign allow-narrower allow-permanent allow-wider partial"}, // need an empty prefix, and an empty, foreign, mirrored or protected source
 
 	// The effects of these commands' flags need files, processes or a cluster, and are checked by their own tests.
 	"agent": {}, "rejoin": {}, "dev": {notEmpty: "dir"}, "dev status": {}, "check": {}, "bench": {}, "lock": {},

@@ -89,14 +89,14 @@ func TestSend_CountsTheDeletesOfASelection(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "m/a m/b m/c m/d")
 	const replay = "send m/ --to here/n/ --mode overwrite --yes --first-rev 2"
 	clitest.WantNoWarning(t, "send m/ --to here/n/", "kv delete m/d")
-	clitest.WantLine(t, replay, 0, "deletes 1 key at")
+	clitest.WantLine(t, replay, 0, "1 deleted")
 	clitest.WantNoWarning(t, "kv delete m/c")
 	clitest.Run(t, "m/c", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).WantResult(t, 0, "1 deleted")
 	clitest.WantNoWarning(t, "send m/ --to here/n/ --mode move --yes")
-	clitest.WantLine(t, replay, 1, "may have moved")
-	clitest.WantLine(t, replay+" --dry-run", 0, "deletes 2 of the 2 keys")
+	clitest.WantLine(t, replay, 1, "overwrite")
+	clitest.WantLine(t, replay+" --dry-run", 0, "mass-delete")
 	clitest.WantNoWarning(t, "kv put m/other 1")
-	clitest.Run(t, "m/a\nm/b", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).WantResult(t, 1, "deletes 2 of the 2 keys")
+	clitest.Run(t, "m/a\nm/b", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).WantResult(t, 1, "mass-delete")
 	clitest.WantLine(t, replay+" --force", 0, "2 deleted")
 }
 

@@ -61,7 +61,7 @@ func TestMirror_ChecksATakeover(t *testing.T) {
 	clitest.Succeed(t, "jobs", "end", "m", "--force", "--yes")
 	t.Setenv(cliutil.StrictVariable, "1")
 	const takeover = " --to here/copy/ --id m --replace --yes"
-	clitest.WantLine(t, "mirror other/"+takeover, 1, "deletes 2 of the 2 keys")
+	clitest.WantLine(t, "mirror other/"+takeover, 1, "mass-delete")
 	clitest.WantLine(t, "mirror app/ --except app/secrte"+takeover, 1, "--allow-unmatched")
 	clitest.WantNoWarning(t, "mirror app/"+takeover)
 }

@@ -84,10 +84,12 @@ func TestRestore_OfAPrefixDoesNotExposeProtectedKeys(t *testing.T) {
 	for _, source := range []string{file, backup} {
 		for _, line := range []string{"restore --prefix app/ --yes --from " + source, "undo app/ --yes --from " + file} {
 			line += " --allow-foreign"
+			clitest.SucceedLines(t, "kv delete --recurse --yes app/")
 			t.Setenv(cliutil.StrictVariable, "1")
 			clitest.WantLine(t, line, 1, "expose")
 			clitest.WantLine(t, line+" --allow-wider", 0, "")
 			t.Setenv(cliutil.StrictVariable, "")
+			clitest.SucceedLines(t, "kv delete --recurse --yes app/")
 			clitest.WantLine(t, line, 0, "need no token")
 		}
 	}
