@@ -22,7 +22,7 @@ const (
 	followTimeout  = time.Minute
 )
 
-// Copies returns the jobs that have copied keys to or from a prefix. It needs only read access to that prefix.
+// Copies returns the jobs that have copied keys to or from a prefix. Only nodes with protocol version 8 list any.
 func (c *Client) Copies(ctx context.Context, prefix string) (command.CopyHistory, error) {
 	path, err := keyPath("/v1/copies/", "prefix", prefix)
 	if err != nil {
@@ -32,7 +32,7 @@ func (c *Client) Copies(ctx context.Context, prefix string) (command.CopyHistory
 	return history, err
 }
 
-// RememberSend adds a send that the caller has run by itself to the results of [Client.JobsWithEnded]. It starts no job.
+// RememberSend adds a send to the results of [Client.JobsWithEnded], if the node has protocol version 8. It starts no job.
 func (c *Client) RememberSend(ctx context.Context, spec command.JobSpec) error {
 	_, err := c.controlJob(ctx, http.MethodPost, "/v1/ended-jobs", spec)
 	return err
@@ -58,7 +58,7 @@ func (c *Client) Jobs(ctx context.Context) ([]command.Job, error) {
 }
 
 // JobsWithEnded is like [Client.Jobs], but appends the last removed mirrors, moves and sends with exceptions, and the
-// mirrors that the cluster has released as their target. Their state is done. Older nodes remember none.
+// mirrors that the cluster has released as their target. Their state is done. Only nodes with protocol version 8 remember any.
 func (c *Client) JobsWithEnded(ctx context.Context) ([]command.Job, error) {
 	r := getRequest(jobsPath)
 	r.query.Set("in", "history")

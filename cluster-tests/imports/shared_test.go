@@ -93,7 +93,7 @@ var sharedImports = []rule{
 		"it provides an in-memory store and cluster for tests"},
 	{"internal/backup", []string{
 		"command", "internal/backup/journal", "internal/backup/undo", "internal/security/acl", "internal/tasklease",
-		"internal/util/retry", "internal/util/units", "store", "store/snapfile",
+		"internal/util/retry", "internal/util/units", "store", "store/disk", "store/snapfile",
 	},
 		"it declares the interface that it needs from a node"},
 	{"internal/configfiles/document", []string{"command", "internal/util/problem"},

@@ -10,11 +10,8 @@
 //	display      tables, times and the JSON form of keys
 //	proctree     the descendants of this process
 //	follow       warnings of commands that keep running
-//	kvexport     the file format of kv export
-//	guard        checks for likely mistakes
+//	review       the effects of a change, and their confirmation
 //	consistency  flags for stale reads and awaited writes
-//	origin       the record of where a file came from
-//	keyfile      the keys in snapshot files and exports
 //	undohint     the command line that undoes a bulk write
 //
 // Package clitest is the harness for their tests.

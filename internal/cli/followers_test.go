@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 

@@ -340,10 +340,13 @@ func newTokenUpdate() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	flags.add(cmd)
-	review.AddFlags(cmd, review.Released{"allow-token-loss": {command.EffectLockOut}})
+	cliutil.IgnoreFlags(cmd, "allow-token-loss")
 	addAllowExpose(cmd)
 	cliutil.AddAllowClearing(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		if cmd.Flags().Changed("site") { // the only change whose lock-out a release refused
+			review.AddFlags(cmd, review.Released{"allow-token-loss": {command.EffectLockOut}})
+		}
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err

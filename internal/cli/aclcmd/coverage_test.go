@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 )
 
 func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {

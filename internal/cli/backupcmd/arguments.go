@@ -51,11 +51,3 @@ func DescribeForeign(ctx context.Context, c *client.Client, source, prefix strin
 	}
 	return "", err
 }
-
-// IsEnforced reports whether the cluster is known to enforce safeguards, for a command whose effects are all local.
-func IsEnforced(ctx context.Context, c *client.Client) bool {
-	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
-	defer cancel()
-	plan, _ := c.PlanKeys(ctx, command.BulkChange{})
-	return plan.Enforced
-}

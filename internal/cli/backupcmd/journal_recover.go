@@ -234,7 +234,7 @@ func (f *recovery) confirm(cmd *cobra.Command, c *client.Client, keys []*LostKey
 			f.effects.Note(command.EffectOverwrite, "lost keys may have been deleted or renewed since, which only an upgraded voter or learner can show", k.Key)
 		}
 	}
-	f.effects.Enforced = len(f.effects.Effects) > 0 && IsEnforced(cmd.Context(), c)
+	f.effects.Enforced = len(f.effects.Effects) > 0 && review.IsEnforced(cmd.Context(), c)
 	_, err := review.Confirm(cmd, f.effects, action)
 	return err
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/keyplan"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -152,7 +152,7 @@ func (k *LostKey) isShared(revision uint64) bool {
 // conflict unless the end of that session leaves it in the recovered state. An equal value is not enough.
 func (k *LostKey) compareLocked(ctx context.Context, c *client.Client, holder string, equal bool) error {
 	s, _, err := c.Session(ctx, holder, client.Consistent())
-	if err != nil && !guard.IsUnreadable(err) && !errors.Is(err, command.ErrSessionNotFound) {
+	if err != nil && !cliutil.IsUnreadable(err) && !errors.Is(err, command.ErrSessionNotFound) {
 		return err
 	}
 	releaseLost := k.isShared(k.Current) && k.Last.Session != holder

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -77,10 +77,10 @@ func (l *LostLocks) ExtendPause(cmd *cobra.Command, c *client.Client) error {
 	switch {
 	case err == nil:
 		return nil
-	case !guard.IsUnreadable(err) && !errors.Is(err, command.ErrCommandLevel):
+	case !cliutil.IsUnreadable(err) && !errors.Is(err, command.ErrCommandLevel):
 		return problem.New("run the same command again", "cannot pause locks, so no key was recovered: %w", err)
 	case cliutil.Strict():
-		return problem.New(guard.RecoverWithoutPause, "cannot pause locks, so no key was recovered: %w", err)
+		return problem.New(review.RecoverWithoutPause, "cannot pause locks, so no key was recovered: %w", err)
 	}
 	cliutil.Warner(cmd)(fmt.Sprintf("cannot pause locks, so stop the holders of the lost locks now: %v", err))
 	return nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // Several sources may have parts of one lost timeline, and values alone cannot show which is later.
@@ -85,7 +85,7 @@ func (f *recovery) keepLaterRecoveries(cmd *cobra.Command, c *client.Client, key
 			}
 		}
 	}
-	if err != nil && !guard.IsUnreadable(err) {
+	if err != nil && !cliutil.IsUnreadable(err) {
 		f.effects.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "cannot check whether a source with later writes has been recovered: " + err.Error()})
 	}
 }
@@ -106,7 +106,7 @@ func (f *recovery) recoveredLater(ctx context.Context, c *client.Client, fork ui
 		}, client.Consistent())
 		var compacted *client.Error
 		switch {
-		case guard.IsUnreadable(err): // the token may only have access to its own keys
+		case cliutil.IsUnreadable(err): // the token may only have access to its own keys
 			return prefixes, nil
 		case !errors.As(err, &compacted) || compacted.Oldest <= from:
 			return prefixes, err

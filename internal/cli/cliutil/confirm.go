@@ -29,38 +29,7 @@ func Strict() bool {
 // scripts may run without --yes, unless strict mode is on.
 func MustConfirm(cmd *cobra.Command, yes bool) bool { return !yes && (Interactive(cmd) || Strict()) }
 
-// Guard objects to a likely mistake, unless the named boolean flag confirms it. It asks on a terminal.
-// Otherwise it warns, or fails in strict mode. A dry run only warns. The flag is "" if advice is the only remedy.
-//
-// A strict script passes --yes to every destructive command. That flag therefore confirms a mistake only
-// if it is the named one, and even then the warning is printed.
-func Guard(cmd *cobra.Command, flag, hazard, advice string) error {
-	isSet := func(name string) bool {
-		set, _ := cmd.Flags().GetBool(name) // false if the command has no such flag
-		return set
-	}
-	if cmd.Flags().Lookup(flag) != nil {
-		advice = strings.Replace(advice+", or confirm with --"+flag, "?, or", "? If not,", 1)
-	}
-	switch mistake := problem.New(advice, "%s", hazard); {
-	case isSet(flag):
-		if flag == "yes" {
-			Warner(cmd)(hazard)
-		}
-	case isSet("dry-run"):
-		Warner(cmd)(mistake.Error())
-	case !Attended(cmd):
-		return WarnOrRefuse(cmd.ErrOrStderr(), mistake)
-	default:
-		if Warner(cmd)(mistake.Error()); Confirm(cmd, false, "continue anyway") != nil {
-			return mistake
-		}
-	}
-	return nil
-}
-
-// WarnOrRefuse prints a likely mistake as a warning, or returns it in strict mode. Unlike Guard, it never
-// asks, so it suits a service, which may have a terminal that no person watches.
+// WarnOrRefuse prints a likely mistake as a warning, or returns it in strict mode. It never asks.
 func WarnOrRefuse(w io.Writer, mistake error) error {
 	if Strict() {
 		return mistake

@@ -256,3 +256,18 @@ const (
 	ExitLockLost = 3
 	ExitLockHeld = 4
 )
+
+// IsUnreadable reports whether a read can never succeed: the key does not exist or is invalid, the token or the edge may
+// only write it, or the node is too old for the request. Such a write must stay possible without a confirmation.
+func IsUnreadable(err error) bool {
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Status/100 == 4 {
+		return e.Status != http.StatusRequestTimeout && e.Status != http.StatusTooManyRequests
+	}
+	return !IsUnavailable(err) && ErrorCode(err) != CodeFailed
+}
+
+// HasNoACLs reports whether err is the response to an ACL request from a node that has ACLs off, or is too old for the request.
+func HasNoACLs(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusNotFound)
+}

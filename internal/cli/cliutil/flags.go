@@ -259,3 +259,13 @@ func IgnoreFlags(cmd *cobra.Command, names ...string) {
 		cmd.Flags().Lookup(name).Hidden = true
 	}
 }
+
+// HasEmptySegment reports whether name has two slashes in a row. The slashes of a URL do not count.
+func HasEmptySegment(name string) bool {
+	return strings.Contains(strings.ReplaceAll(name, "://", ":"), "//")
+}
+
+// IsClientFlags reports whether flags are set, and are not just the type of a document's value.
+func IsClientFlags(flags uint64) bool {
+	return flags != 0 && (flags < command.DocumentFlags || flags >= command.DocumentFlags+2*command.DocumentPlainName)
+}

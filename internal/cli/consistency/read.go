@@ -18,7 +18,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -207,7 +206,7 @@ func CatchUpUnderLock(ctx context.Context, c *client.Client, prefix string, log 
 		return nil
 	}
 	_, _, err := c.Keys(ctx, prefix, "", client.Consistent(), client.Held(), client.Limit(1))
-	if err == nil || guard.IsUnreadable(err) || ctx.Err() != nil { // the follower reports these errors
+	if err == nil || cliutil.IsUnreadable(err) || ctx.Err() != nil { // the follower reports these errors
 		return nil
 	}
 	return cliutil.WarnOrRefuse(log, problem.New("use a node that is in sync", "the keys may lack the writes of the lock's previous holder: %w", err))

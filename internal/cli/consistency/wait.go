@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -148,7 +147,7 @@ func AwaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, pr
 	switch e, ok := errors.AsType[*client.Error](err); {
 	case err == nil, ok && e.Status == http.StatusNotFound: // the node is too old for requirements
 		return nil
-	case guard.IsUnreadable(err):
+	case cliutil.IsUnreadable(err):
 		cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
 		return nil
 	}

@@ -20,8 +20,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -166,7 +166,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		return cliutil.WithStatus(execFailed, err)
 	}
 	for _, prefix := range flags.prefixes {
-		guard.WarnOfPartialMirror(cmd, *conn, c, prefix, client.Meta{})
+		consistency.WarnOfPartialMirror(cmd, *conn, c, prefix, client.Meta{})
 	}
 	if !flags.follows() {
 		if token == "" && conn.AuthMethod != "" {

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
+	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -51,8 +51,8 @@ func (f *follower) checkAccess(l *layer, v version) error {
 		}
 	}
 	if copying := l.isCopying(); !l.partial && (!f.written || copying) {
-		if l.gaps = guard.FindMirrorGaps(ctx, f.conn, f.client, l.prefix, l.meta.Address); first {
-			guard.WarnOfMirrorGaps(f.cmd, l.gaps, l.prefix)
+		if l.gaps = consistency.FindMirrorGaps(ctx, f.conn, f.client, l.prefix, l.meta.Address); first {
+			consistency.WarnOfMirrorGaps(f.cmd, l.gaps, l.prefix)
 		} else if copying && !l.isCopying() {
 			return client.ErrListAgain // The listing may be older than the end of the copy.
 		}
@@ -96,9 +96,9 @@ func warnOfDroppedAttributes(cmd *cobra.Command, o origin.Record, records []comm
 			fmt.Fprintf(cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, cliutil.NamesShown)))
 		}
 	}
-	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n", func(r command.Record) bool { return r.TTL != 0 || guard.IsClientFlags(r.Flags) })
+	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n", func(r command.Record) bool { return r.TTL != 0 || cliutil.IsClientFlags(r.Flags) })
 	report("warning: %s may end with a session, but keys that are created from the output are permanent\n", func(r command.Record) bool { return r.Session != "" })
-	report(droppedTypes, func(r command.Record) bool { return r.Flags != 0 && !guard.IsClientFlags(r.Flags) })
+	report(droppedTypes, func(r command.Record) bool { return r.Flags != 0 && !cliutil.IsClientFlags(r.Flags) })
 }
 
 // confirmDeleted returns an error unless the keys that are in before but not in now have been deleted.

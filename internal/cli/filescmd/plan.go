@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/cli/undohint"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
@@ -205,7 +204,7 @@ func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix s
 	}
 	// A node does not tell a client without a token that it has filtered a response.
 	decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
-	if err != nil && !guard.IsUnreadable(err) {
+	if err != nil && !cliutil.IsUnreadable(err) {
 		return false, cliutil.WarnOrRefuse(cmd.ErrOrStderr(), fmt.Errorf("cannot check whether ACLs hide keys: %w", err))
 	}
 	return len(decisions) == 1 && !decisions[0].Allow, nil

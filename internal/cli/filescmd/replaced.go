@@ -12,8 +12,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
+	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 )
 
 func isLink(path string) bool {

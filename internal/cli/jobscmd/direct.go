@@ -15,9 +15,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
-	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
+	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
+	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"

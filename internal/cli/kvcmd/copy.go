@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -143,7 +142,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	permanent := review.Allowed(cmd).With(plan.Kinds()...).Has(command.EffectLifetime)
 	o.Strict = cliutil.MustConfirm(cmd, permanent)
 	if o.Recurse {
-		guard.WarnOfUnfinishedSource(cmd, c, from)
+		consistency.WarnOfUnfinishedSource(cmd, c, from)
 	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())
 	o.Progress = func(r client.CopyResult) {

@@ -15,11 +15,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
-	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
+	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
+	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -74,7 +73,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err != nil {
 				return err
 			}
-			incomplete = incomplete || guard.WarnOfMirrorGaps(cmd, guard.FindMirrorGaps(cmd.Context(), conn, c, prefix, ""), prefix)
+			incomplete = incomplete || consistency.WarnOfMirrorGaps(cmd, consistency.FindMirrorGaps(cmd.Context(), conn, c, prefix, ""), prefix)
 			mode := exportedMode(cmd, conn, c)
 			mark := markOf(cmd, c, prefix, mode)
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
@@ -162,7 +161,7 @@ func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.AC
 	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
 	mark := kvexport.OriginMark{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/")}
 	if err == nil && mode.Enforces() {
-		mark.Root, err = guard.TokenRoot(ctx, c)
+		mark.Root, err = origin.TokenRoot(ctx, c)
 	}
 	if err != nil || mark.Cluster == "" {
 		return nil
@@ -211,7 +210,7 @@ func reviewReplacedExport(cmd *cobra.Command, c *client.Client, path string, nex
 	defer cancel()
 	previous := origin.OfExport(f).Source()
 	if previous.Root != "" {
-		next.Root, _ = guard.TokenRoot(ctx, c)
+		next.Root, _ = origin.TokenRoot(ctx, c)
 	}
 	plan := kvexport.PlanReplacement(f, *previous, next, keys)
 	if len(plan.Effects) > 0 {

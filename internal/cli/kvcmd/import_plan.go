@@ -15,10 +15,9 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
+	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
+	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 )
 
 // importCheck finds the effects of kv import.
@@ -42,7 +41,7 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 		defer cancel()
 	}
 	plan, err := k.c.PlanKeys(ctx, k.change)
-	if k.skipped = err != nil && !guard.IsUnreadable(err); k.skipped && mayStop { // Otherwise the import retries until --timeout.
+	if k.skipped = err != nil && !cliutil.IsUnreadable(err); k.skipped && mayStop { // Otherwise the import retries until --timeout.
 		return plan, err
 	}
 	if mayStop || plan.Enforced {
@@ -55,7 +54,7 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 	}
 	k.change.Source = sourceOf(in)
 	if from := k.change.Source.Root; from != "" && cliutil.AllSet(k.cmd, "allow-foreign") {
-		if root, err := guard.TokenRoot(k.cmd.Context(), k.c); err == nil && root != from { // The released flag accepts the readers of another root.
+		if root, err := origin.TokenRoot(k.cmd.Context(), k.c); err == nil && root != from { // The released flag accepts the readers of another root.
 			review.AddFlags(k.cmd, review.Released{"allow-foreign": {command.EffectExpose}})
 		}
 	}
@@ -63,7 +62,7 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 		return plan, nil
 	}
 	plan, err = kvexport.PlanImport(k.cmd.Context(), k.c, io.NewSectionReader(in.File(), 0, math.MaxInt64), k.change)
-	if err != nil && !isDryRun(k.cmd) && (guard.IsUnreadable(err) || !mayStop && !plan.Enforced) { // The import says how far it gets.
+	if err != nil && !isDryRun(k.cmd) && (cliutil.IsUnreadable(err) || !mayStop && !plan.Enforced) { // The import says how far it gets.
 		plan.Unchecked, err = err.Error(), nil
 	}
 	return plan, err

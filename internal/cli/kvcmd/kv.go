@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/filescmd"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -197,7 +196,7 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads co
 			return err
 		}
 		reads.Report(cmd.ErrOrStderr(), meta)
-		guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
+		consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 		if n == 0 {
 			consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 		}
@@ -212,7 +211,7 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads co
 		return err
 	}
 	reads.Report(cmd.ErrOrStderr(), meta)
-	guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
+	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(keys) == 0 {
 		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 	}
@@ -245,7 +244,7 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 		return err
 	}
 	reads.Report(cmd.ErrOrStderr(), meta)
-	guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
+	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(records) == 0 {
 		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 	}

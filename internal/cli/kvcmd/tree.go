@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -80,7 +79,7 @@ separated by slashes.`,
 				root.add(key, nil, depth)
 			}
 			reads.Report(cmd.ErrOrStderr(), meta)
-			guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
+			consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 			if root.Keys == 0 {
 				consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 			}

@@ -21,7 +21,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -100,7 +99,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 			}
 			consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 			if start.Init {
-				guard.WarnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
+				consistency.WarnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
 			}
 			m := watchMonitor{client: c, prefix: prefix, held: reads.Held, out: stderr}
 			if conn.Authenticates() {
@@ -275,7 +274,7 @@ func (w *keyWatch) printDeletes(ctx context.Context, revision uint64) error {
 	const keysPerRequest = 64
 	for batch := range slices.Chunk(missing, keysPerRequest) {
 		decisions, _, err := w.c.Authorize(ctx, "", batch...)
-		if err != nil && !guard.HasNoACLs(err) {
+		if err != nil && !cliutil.HasNoACLs(err) {
 			return fmt.Errorf("%w: %w", errRightsChanged, err)
 		}
 		for i, p := range batch {

@@ -23,7 +23,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -306,7 +305,7 @@ func awaitReplica(cmd *cobra.Command, c *client.Client, l *client.Lock) (address
 		case cmd.Context().Err() != nil || l.Context().Err() != nil:
 			return "", errors.Join(context.Cause(cmd.Context()), context.Cause(l.Context()))
 		case err != nil && !errors.Is(err, command.ErrKeyNotFound):
-			if !guard.IsUnreadable(err) {
+			if !cliutil.IsUnreadable(err) {
 				cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether the node has the writes of the previous holder, so read with --consistent: %v", err))
 			}
 			return "", nil

@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 )
 
 func newAdvanceRevision() *cobra.Command {
@@ -35,7 +35,7 @@ that the holders of lost locks can stop. The jump cannot be undone.`,
 		if err := cliutil.Confirm(cmd, *yes, action); err != nil {
 			return err
 		}
-		if err := guard.CheckEarlierHolders(cmd, c); err != nil {
+		if err := review.CheckEarlierHolders(cmd, c); err != nil {
 			return err
 		}
 		revision, _, err := c.AdvanceRevision(cmd.Context(), *after)
@@ -44,7 +44,7 @@ that the holders of lost locks can stop. The jump cannot be undone.`,
 		}
 		pause := "locks are paused for at least 30s"
 		if cliutil.Strict() {
-			pause = guard.LocksStayPaused
+			pause = review.LocksStayPaused
 		}
 		return conn.Line(cmd, struct{ Revision uint64 }{revision}, "the cluster is now at revision %d; %s", revision, pause)
 	})

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -48,7 +48,7 @@ at least that long from now. With "indefinite", they are paused until you use
 		} else if length > 0 {
 			action, result = fmt.Sprintf("pause all locks for %v, in place of the current pause", length), fmt.Sprintf("locks are paused for %v", length)
 		} else if args[0] == "indefinite" {
-			length, action, result = command.IndefinitePause, "pause all locks until you end the pause", guard.LocksStayPaused
+			length, action, result = command.IndefinitePause, "pause all locks until you end the pause", review.LocksStayPaused
 		} else if args[0] != "end" {
 			return problem.New("use end, indefinite, or a positive duration such as 10m", "invalid pause %q", args[0])
 		}

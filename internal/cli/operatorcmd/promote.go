@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -67,9 +67,9 @@ writes to a file and prepares the old nodes to join again.`,
 		if err != nil {
 			return err
 		}
-		note := "locks are paused for at least 30 seconds; after the pause, " + guard.UnknownHolders
+		note := "locks are paused for at least 30 seconds; after the pause, " + review.UnknownHolders
 		if paused || plan.LockPause == command.PauseIndefinite {
-			note = guard.LocksStayPaused
+			note = review.LocksStayPaused
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 		if wait > 0 {
@@ -94,7 +94,7 @@ func confirmPromotion(cmd *cobra.Command, c *client.Client, site, confirm string
 		tooOld = unknown == nil && current.Confirm == text
 	}
 	if paused && tooOld {
-		err = problem.New(guard.RecoverWithoutPause+" and --confirm "+text, "the site was not promoted, because its nodes need protocol version 8 to pause locks")
+		err = problem.New(review.RecoverWithoutPause+" and --confirm "+text, "the site was not promoted, because its nodes need protocol version 8 to pause locks")
 	}
 	return plan, paused, err
 }

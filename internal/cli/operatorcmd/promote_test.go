@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 )
 
 func TestPrintPlan_SaysThatTheSeedLacksHistory(t *testing.T) {
@@ -41,9 +41,9 @@ func TestPromoteSite_PausesLocksInStrictMode(t *testing.T) {
 		status                        int
 	}{
 		{"0", "plan", "plan", "second holder", 0},
-		{"0", "plan-pause-locks", "plan-pause-locks", guard.LocksStayPaused, 0},
-		{"1", "plan", "plan-pause-locks", guard.LocksStayPaused, 0},
-		{"1", "plan-pause-locks", "plan-pause-locks", guard.LocksStayPaused, 0},
+		{"0", "plan-pause-locks", "plan-pause-locks", review.LocksStayPaused, 0},
+		{"1", "plan", "plan-pause-locks", review.LocksStayPaused, 0},
+		{"1", "plan-pause-locks", "plan-pause-locks", review.LocksStayPaused, 0},
 		// An older node does not know the suffix.
 		{"1", "plan", "plan", "HOLDFAST_STRICT=0", 1},
 		{"0", "plan-pause-locks", "plan", "--confirm plan", 1},

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -91,7 +91,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 		return backupcmd.WithKeyRemedy(err)
 	case f.conn.JSON:
 		if !command.IsIndefinite(restored.LockPause) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", guard.UnknownHolders)
+			fmt.Fprintln(cmd.ErrOrStderr(), "note:", review.UnknownHolders)
 		}
 		return cliutil.WriteJSON(cmd.OutOrStdout(), struct {
 			store.RestoredDir
@@ -197,11 +197,11 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 	note(r.RequiresTLS, "the new cluster requires TLS between nodes, as the old one did; use --tls files instead if the nodes have their own certificates")
 	note(r.Ephemeral > 0, display.Ephemeral(r.Ephemeral))
 	if command.IsIndefinite(r.LockPause) {
-		note(true, guard.LocksStayPaused)
+		note(true, review.LocksStayPaused)
 	} else {
 		note(true, fmt.Sprintf("the new cluster grants no locks for its first %v, so that the old cluster's holders can stop", r.LockPause))
 		note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
-		note(true, guard.UnknownHolders)
+		note(true, review.UnknownHolders)
 	}
 	note(true, fmt.Sprintf("if a fencing token above %d was ever issued, as after a site promotion that the source lacks, run holdfast operator advance-revision --after-rev TOKEN before clients connect", r.Index))
 	note(true, "the new cluster does not know the old one's idempotency keys, so stop any client that still retries a write from before the rebuild")

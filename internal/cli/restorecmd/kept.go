@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -46,7 +45,7 @@ func findKeptKeys(cmd *cobra.Command, c *client.Client, snapshotFile *io.Section
 	if kept.count, kept.lost = uint64(len(kept.names)), plan.Lost; kept.count == cliutil.StepsShown {
 		kept.count = max(kept.count, sum.Conflicts)
 	}
-	if err != nil && !guard.IsUnreadable(err) {
+	if err != nil && !cliutil.IsUnreadable(err) {
 		cliutil.Warner(cmd)("cannot list the locked keys that the restore keeps: " + err.Error())
 	}
 	return kept

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -43,13 +43,13 @@ func pauseForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 	}
 	if inDoubt {
 		if _, err := c.WithholdLocks(cmd.Context(), prefix); err != nil {
-			return problem.New("try again, or "+guard.RecoverWithoutPause, "cannot pause locks, so no key was restored: %w", err)
+			return problem.New("try again, or "+review.RecoverWithoutPause, "cannot pause locks, so no key was restored: %w", err)
 		}
 	}
 	if err := (&backupcmd.LostLocks{Endless: held}).ExtendPause(cmd, c); err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "note: %s; these %s\n", cliutil.Printable(hazard), guard.LocksStayPaused)
+	fmt.Fprintf(cmd.ErrOrStderr(), "note: %s; these %s\n", cliutil.Printable(hazard), review.LocksStayPaused)
 	return nil
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
+	"github.com/holdfast-db/holdfast/internal/cli/review"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -164,14 +164,14 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if now, err := backupcmd.BaseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", guard.UnknownHolders)
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", review.UnknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if f.unjournaled { // those journals may know of later locks
 			if err := (&backupcmd.LostLocks{Cause: info.PauseCause(""), Pause: command.UnknownLocksPause}).ExtendPause(cmd, c); err != nil {
 				return client.Meta{}, err
 			}
 		}
-		if err := guard.CheckEarlierHolders(cmd, c); err != nil {
+		if err := review.CheckEarlierHolders(cmd, c); err != nil {
 			return client.Meta{}, err
 		}
 	}

@@ -18,10 +18,9 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -396,7 +395,7 @@ func confirmReplacement(cmd *cobra.Command, c *client.Client, path string, next 
 		plan.Effects = slices.DeleteFunc(plan.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete })
 	}
 	if len(plan.Effects) > 0 {
-		plan.Enforced = backupcmd.IsEnforced(cmd.Context(), c)
+		plan.Enforced = review.IsEnforced(cmd.Context(), c)
 	}
 	_, err := review.Confirm(cmd, plan, action)
 	return err

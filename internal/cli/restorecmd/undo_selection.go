@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -137,7 +136,7 @@ func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal
 			plan, _, unread = c.Undo(ctx, prefix, client.UndoOptions{Archive: file, DryRun: true})
 			f.source, f.lostChanges = snapshotFile{info, file}, plan.Lost
 		}
-		if unread != nil && !guard.IsUnreadable(unread) {
+		if unread != nil && !cliutil.IsUnreadable(unread) {
 			f.addEffect(command.EffectMismatch, "the locks that are held in --from cannot be read, so they are not paused: "+unread.Error())
 		}
 		return use()
@@ -166,7 +165,7 @@ func (f *undoFlags) writeSelectable(cmd *cobra.Command, c *client.Client, r *jou
 		}
 		if saved = saved.AtLeast(base.ACLMode); saved.Enforces() {
 			current, _, err := c.ACLMode(ctx)
-			if f.effects.Add(backup.ModeEffects(saved, current)...); err != nil && !guard.IsUnreadable(err) {
+			if f.effects.Add(backup.ModeEffects(saved, current)...); err != nil && !cliutil.IsUnreadable(err) {
 				f.effects.Unchecked = err.Error()
 			}
 		}

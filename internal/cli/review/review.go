@@ -93,3 +93,11 @@ func commandLine(cmd *cobra.Command, plan command.Plan, needsYes bool) string {
 	}
 	return "holdfast " + strings.Join(slices.Insert(words, end, flags...), " ")
 }
+
+// IsEnforced reports whether the cluster is known to enforce safeguards, for a command whose effects are all local.
+func IsEnforced(ctx context.Context, c *client.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
+	defer cancel()
+	plan, _ := c.PlanKeys(ctx, command.BulkChange{})
+	return plan.Enforced
+}

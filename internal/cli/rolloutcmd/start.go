@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -98,7 +97,7 @@ func normalize(spec *command.RolloutSpec) error {
 		return problem.New("for example, use --from release/app/ --to 'shops/{site}/app/' --sites 'shop-*'", "--from, --to and --sites are required")
 	}
 	for _, prefix := range []*string{&spec.From, &spec.To} {
-		if strings.HasPrefix(*prefix, "/") || guard.HasEmptySegment(*prefix) {
+		if strings.HasPrefix(*prefix, "/") || cliutil.HasEmptySegment(*prefix) {
 			return problem.New("check for an unset shell variable", "the prefix %q begins with a slash, or has two in a row", *prefix)
 		}
 		*prefix = strings.TrimSuffix(*prefix, "/") + "/"

@@ -1,4 +1,4 @@
-package guard_test
+package effectstest
 
 import (
 	"encoding/json"
@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
 )
 
 func TestKVPull_GuardsASavedTokenInACopiedDirectory(t *testing.T) {

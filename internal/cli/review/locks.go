@@ -1,7 +1,6 @@
-package guard
+package review
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,26 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
-
-// CheckExpiringLock warns, or fails in strict mode, if a command would leave key with both a lock and
-// a TTL. combines decides that from the key's current record.
-func CheckExpiringLock(cmd *cobra.Command, c *client.Client, key string, combines func(command.Record) bool) error {
-	var rec command.Record
-	err := Read(cmd, fmt.Sprintf("the lock and the TTL of %q", key), func(ctx context.Context) (err error) {
-		rec, _, err = c.Get(ctx, key, client.Consistent())
-		return err
-	})
-	if err != nil || !combines(rec) {
-		return err
-	}
-	return WarnOfExpiringLock(cmd, key)
-}
-
-// WarnOfExpiringLock objects to giving a key both a lock and a TTL.
-func WarnOfExpiringLock(cmd *cobra.Command, key string) error {
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use separate keys for the lock and for the value that expires",
-		"%s would have both a lock and a TTL, and its expiry would interrupt the lock's holder", key))
-}
 
 // RecoverWithoutPause and the texts after it advise on locks that were held before a recovery.
 const (

@@ -1,4 +1,4 @@
-package guard
+package consistency
 
 import (
 	"context"
@@ -74,19 +74,4 @@ func WarnOfUnfinishedSource(cmd *cobra.Command, c *client.Client, prefix string)
 	if _, meta, _ := c.Count(ctx, strings.TrimLeft(prefix, "/"), client.Stale()); meta.UnfinishedMirror {
 		cliutil.Warner(cmd)(fmt.Sprintf("the copy may be partial, because a mirror has not copied all keys under %q; see holdfast copy mirrors", prefix))
 	}
-}
-
-// DescribeMirroredSessions explains the hazard of restoring a mirror's keys.
-func DescribeMirroredSessions(m command.MirroredScope) string {
-	return fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent", m.Prefix)
-}
-
-// CheckMirroredSessions requires --allow-permanent if a file's mirrored keys in a scope may end with their session.
-func CheckMirroredSessions(cmd *cobra.Command, mirrored command.MirroredScopes, s command.Scope) error {
-	for _, m := range mirrored {
-		if m.Copy.Ephemeral && m.Overlaps(s) {
-			return cliutil.Guard(cmd, AllowPermanent, DescribeMirroredSessions(m), "copy them from the mirror's owner")
-		}
-	}
-	return nil
 }
