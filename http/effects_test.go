@@ -105,7 +105,7 @@ func TestPlanKeys_ComparesTheSourceWithTheState(t *testing.T) {
 		{`"app/a","TTL":1`, same, 0, "lifetime"},
 		{deleteA, same, 1, "none"},
 		{deleteA, same, 2, "mass-delete"},
-		{deleteA, same + `,"Partial":true`, 1, "mismatch"},
+		{deleteA, same + `,"Partial":true`, 1, "mass-delete"},
 		{deleteA, `"Prefix":"hq/"`, 1, "mismatch"},
 		{`"app/a"`, `"Prefix":"hq/"`, 0, "none"},
 		{`"app/a"`, `"Cluster":"other"`, 0, "mismatch"},

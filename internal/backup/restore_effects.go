@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"maps"
 	"slices"
@@ -100,25 +101,62 @@ func (r *restoration) add(kind command.EffectKind, format string, args ...any) {
 
 // replacedKeys finds the effects of any restore. saved is an ACL mode that the restore does not bring along.
 func (r *restoration) replacedKeys(mode, saved command.ACLMode) error {
-	if r.keys > 0 {
+	if len(r.keys) > 0 {
 		r.plan.Add(ModeEffects(saved, mode)...)
 	}
 	current, _, err := r.view.TreeSize(r.prefix)
+	if err != nil {
+		return err
+	}
+	slices.Sort(r.keys)
 	if r.foreign && current > 0 {
 		r.add(command.EffectMismatch, "the data is from cluster %s, and replaces keys of cluster %s", command.ShortID(r.Cluster), command.ShortID(r.view.Cluster().ID))
-		for _, m := range r.Mirrored {
-			if m.Overlaps(command.Scope{Prefix: r.prefix}) && (m.Copy.Unfinished || len(m.Except) > 0 || !m.Contains(r.prefix)) {
-				r.plan.Note(command.EffectMismatch, "the source was saved from a partial mirror, so keys that it may never have received are deleted", m.Prefix)
-			}
+		if err := r.unmirroredKeys(); err != nil {
+			return err
 		}
 	}
-	if current > 2*r.keys {
+	kept := uint64(len(r.keys))
+	if r.prefix == "" { // Released scripts may restore a prefix whose keys were all renamed.
+		kept, err = r.keptKeys(current)
+	}
+	if err == nil && current > 2*kept {
 		r.plan.Add(command.Effect{
-			Kind: command.EffectMassDelete, Count: int(current - r.keys),
+			Kind: command.EffectMassDelete, Count: int(current - kept),
 			Summary: fmt.Sprintf("most keys under %q are deleted, because the source lacks them", cmp.Or(r.prefix, "/")),
 		})
 	}
 	return err
+}
+
+// has reports whether the source has key. Its hashes must be sorted.
+func (r *restoration) has(key string) bool {
+	_, found := slices.BinarySearch(r.keys, maphash.String(keySeed, key))
+	return found
+}
+
+// unmirroredKeys finds the deleted keys that the source's mirrors did not cover.
+func (r *restoration) unmirroredKeys() error {
+	if !slices.ContainsFunc(r.Mirrored, func(m command.MirroredScope) bool { return m.Overlaps(command.Scope{Prefix: r.prefix}) }) {
+		return nil
+	}
+	return r.view.ScanKeys(r.prefix, "", func(key string, _ uint64) bool {
+		if r.has(key) || slices.ContainsFunc(r.Mirrored, func(m command.MirroredScope) bool { return !m.Copy.Unfinished && m.Contains(key) }) {
+			return true
+		}
+		r.add(command.EffectMassDelete, "the source was saved from a partial mirror, so keys that it may never have received are deleted")
+		return false
+	})
+}
+
+// keptKeys counts the current keys that the source has too. It stops when they are half of all.
+func (r *restoration) keptKeys(current uint64) (kept uint64, err error) {
+	err = r.view.ScanKeys(r.prefix, "", func(key string, _ uint64) bool {
+		if r.has(key) {
+			kept++
+		}
+		return 2*kept < current && kept < uint64(len(r.keys))
+	})
+	return kept, err
 }
 
 // ModeEffects returns the effect of writing keys that were saved in one ACL mode to a cluster in another.
@@ -151,7 +189,7 @@ func (r *restoration) leftBehind() error {
 	if !r.foreign {
 		return nil
 	}
-	if r.keys > 0 && (r.everLocked || len(r.Held()) > 0 || r.Locks.Pause.Unknown) && r.view.Revision() < r.Reached() {
+	if len(r.keys) > 0 && (r.everLocked || len(r.Held()) > 0 || r.Locks.Pause.Unknown) && r.view.Revision() < r.Reached() {
 		r.add(command.EffectBreakLock, "this cluster repeats the fencing tokens of the source's locks, unless you run holdfast operator advance-revision --after-rev %d first", r.Reached())
 	}
 	required, _, err := command.ReadJournalRequirements(r.view)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"hash/maphash"
 	"io"
 	"slices"
 	"strings"
@@ -14,13 +15,15 @@ import (
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
+var keySeed = maphash.MakeSeed()
+
 // Source holds the facts about a snapshot file from which the effects of its restore follow.
 type Source struct {
 	snapfile.Info
 	Settings SettingValues
 
 	prefix      string
-	keys        uint64 // under prefix
+	keys        []uint64 // hashes of the names under prefix
 	held        []string
 	everLocked  bool
 	requiresTLS bool
@@ -38,7 +41,7 @@ func ReadSource(file io.Reader) (_ *Source, err error) {
 func (s *Source) observer() func(*command.Change) error {
 	observeKey := snapfile.Under(&s.prefix, func(c *command.Change) error {
 		key := c.Record.Key
-		s.keys++
+		s.keys = append(s.keys, maphash.String(keySeed, key))
 		s.everLocked = s.everLocked || c.Record.LockIndex > 0 || strings.HasSuffix(key, command.SemaphoreSuffix)
 		if c.Record.Session != "" {
 			s.held = append(s.held, strings.Clone(key))

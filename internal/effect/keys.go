@@ -194,6 +194,9 @@ func (b *bulk) change(k command.BulkKey) error {
 	if samePlace && old.ModifyRevision > b.source.Revision {
 		b.plan.Note(command.EffectOverwrite, "keys that were written after the source was read are replaced or deleted", k.Key)
 	}
+	if k.Delete && b.source.Partial {
+		b.plan.Note(command.EffectMassDelete, "keys are deleted because an incomplete source lacks them", k.Key)
+	}
 	if summary := b.mismatch(k.Delete); summary != "" {
 		b.plan.Note(command.EffectMismatch, summary, k.Key)
 	}
@@ -207,8 +210,6 @@ func (b *bulk) mismatch(deletes bool) string {
 		return "data from another cluster, " + command.ShortID(b.source.Cluster) + ", replaces or deletes keys"
 	case b.rerooted:
 		return "data from another root prefix replaces or deletes keys"
-	case deletes && b.source.Partial:
-		return "keys are deleted because an incomplete source lacks them"
 	case deletes && b.renamed:
 		return "keys are deleted because a source from another prefix lacks them"
 	}

@@ -68,6 +68,7 @@ type targetEffects struct {
 	from, to Info
 	file     *File
 	deleted  command.Plan // becomes an effect if it covers most of the target
+	clears   bool         // an empty source deletes the keys, which the spec must state with AllowEmpty
 }
 
 // ofStores finds the effects that do not depend on keys.
@@ -148,14 +149,16 @@ func (e *targetEffects) needsPreview() bool {
 }
 
 // ofPreview compares the source with the target.
-func (e *targetEffects) ofPreview(ctx context.Context, from *Snapshot) error {
+func (e *targetEffects) ofPreview(ctx context.Context, from *Snapshot) (err error) {
+	if e.task.Spec.DeletesAbsent() {
+		if e.clears, err = from.isEmpty(ctx); err != nil {
+			return err
+		}
+	}
 	preview := e.task
 	preview.Spec, preview.Counter = PreviewOf(&e.task.Spec), &Counter{Each: e.ofResult}
-	if err := preview.preview(ctx, from, e.from, []Info{e.to}); err != nil || len(e.deleted.Effects) == 0 {
+	if err := preview.preview(ctx, from, e.from, []Info{e.to}); err != nil || e.clears || len(e.deleted.Effects) == 0 {
 		return err
-	}
-	if empty, err := from.isEmpty(ctx); err != nil || empty && e.task.Spec.DeletesAbsent() {
-		return err // The spec must state this with AllowEmpty.
 	}
 	most, err := hasFewerKeys(ctx, e.task.To[0], 2*e.deleted.Effects[0].Count)
 	if most {
@@ -185,8 +188,8 @@ var effectOfReason = map[command.Reason]command.Effect{
 	command.ReasonWouldRevertOwner:     {Kind: command.EffectOverwrite, Summary: "keys are replaced or deleted from their own mirror, which may be out of date"},
 	command.ReasonWouldDropUndelivered: {Kind: command.EffectOverwrite, Summary: "keys that were written after a mirror had stopped are replaced or deleted"},
 	command.ReasonWouldDeleteMoved:     {Kind: command.EffectOverwrite, Summary: "keys that were moved to the target are deleted"},
-	command.ReasonWouldDropForeignCopy: {Kind: command.EffectMismatch, Summary: "keys that were mirrored from another cluster are replaced or deleted"},
-	command.ReasonWouldDeleteUncovered: {Kind: command.EffectMismatch, Summary: "keys are deleted although the source is a mirror that may never have received them"},
+	command.ReasonWouldDropForeignCopy: {Kind: command.EffectOverwrite, Summary: "keys that were mirrored from another cluster are replaced or deleted"},
+	command.ReasonWouldDeleteUncovered: {Kind: command.EffectMassDelete, Summary: "keys are deleted although the source is a mirror that may never have received them"},
 	command.ReasonWouldOverwriteHeld:   {Kind: command.EffectBreakLock, Summary: "keys are overwritten although a session or a lease holds them"},
 }
 
@@ -202,7 +205,8 @@ func (e *targetEffects) ofResult(k command.KeyResult) {
 	if k.Outcome != command.OutcomeDifferent || k.To == nil {
 		return
 	}
-	if effect, ok := effectOfReason[k.Reason]; ok && (len(spec.Keys) == 0 || !k.Is(command.ReasonWouldDeleteMoved)) {
+	stated := len(spec.Keys) > 0 && k.Is(command.ReasonWouldDeleteMoved) || e.clears && k.Is(command.ReasonWouldDropUndelivered)
+	if effect, ok := effectOfReason[k.Reason]; ok && !stated {
 		e.plan.Note(effect.Kind, effect.Summary, name)
 	}
 	if e.file != nil {

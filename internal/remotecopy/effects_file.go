@@ -28,7 +28,7 @@ type File struct {
 func (e *targetEffects) ofFile() {
 	f, spec := e.file, &e.task.Spec
 	if f.Truncated {
-		e.plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: "the file is truncated"})
+		e.plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "the file is truncated"})
 	}
 	root := cmp.Or(strings.TrimSuffix(e.to.Scope.Prefix, e.target.Prefix), "/")
 	if f.Cluster == e.to.Cluster && f.Root != "" && f.Root != root && strings.TrimLeft(f.Root+spec.From.Prefix, "/") != e.to.Scope.Prefix {
@@ -54,9 +54,9 @@ func (e *targetEffects) ofReplacementFromFile(k command.KeyResult) {
 	case k.From != nil:
 	case len(f.Prefixes) > 0 && !slices.ContainsFunc(f.Prefixes, func(p string) bool { return strings.HasPrefix(key, p) }):
 		summary := fmt.Sprintf("the file covers only %q, and other keys are deleted", f.Prefixes)
-		e.plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: summary, Count: 1, Examples: []string{name}, Required: true})
-	case f.Partial, elsewhere && f.mirrorsLack(prefix, key):
-		e.plan.Note(command.EffectMismatch, "the file is partial, and keys that it may never have covered are deleted", name)
+		e.plan.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: 1, Examples: []string{name}, Required: true})
+	case f.Partial, f.Truncated, elsewhere && f.mirrorsLack(prefix, key):
+		e.plan.Note(command.EffectMassDelete, "the file is partial, and keys that it may never have covered are deleted", name)
 	}
 }
 

@@ -55,7 +55,7 @@ func TestJournalWrite_KeepsTheCoverageOfAFilteredListing(t *testing.T) {
 	}
 	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, text := range []string{list("whole", "--since=2021-01-01T00:00:00Z"), list("whole", "--prefix=a/z/") + list("part")} {
-		clitest.WantParts(t, write(text, t.TempDir()), 1, "--allow mismatch")
+		clitest.WantParts(t, write(text, t.TempDir()), 1, "--allow mass-delete")
 		clitest.WantParts(t, write(text, t.TempDir(), "--partial"), 0)
 	}
 	clitest.WantParts(t, write(list("whole", "--since=2019-01-01T00:00:00Z", "--until=2021-01-01T00:00:00Z"), "early"), 0)

@@ -231,7 +231,7 @@ restore it, but not continue it.`,
 		},
 	}
 	files.addRecipients(cmd)
-	review.AddFlags(cmd, review.Released{"partial": {command.EffectMismatch}})
+	review.AddFlags(cmd, review.Released{"partial": {command.EffectMassDelete}})
 	return cmd
 }
 

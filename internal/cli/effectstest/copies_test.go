@@ -28,7 +28,7 @@ func TestRepair_NoticesAnExportOfOnePrefix(t *testing.T) {
 	part := filepath.Join(t.TempDir(), "app.json")
 	clitest.Succeed(t, "kv", "export", "app/", "-o", part)
 	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.WantOnStderr(t, 1, "mismatch", "compare", part, "here", "--repair", "a-to-b", "--yes", "--all")
+	clitest.WantOnStderr(t, 1, "mass-delete", "compare", part, "here", "--repair", "a-to-b", "--yes", "--all")
 	clitest.Succeed(t, "compare", part, "here", "--prefix", "app/", "--repair", "a-to-b", "--yes")
 }
 

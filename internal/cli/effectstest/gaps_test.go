@@ -50,13 +50,13 @@ func TestCoverage_GuardsEveryCommandThatDeletes(t *testing.T) {
 	}
 	backup := []string{"restore --from SOURCE --prefix m/", "undo m/ --from SOURCE --force", "restore --from SOURCE"}
 	snapshot := slices.Concat(file, backup, []string{"snapshot restore SOURCE"})
-	const mirrored, noKeys = "may never have received", "has no key"
+	const mirrored, noKeys = "may never have", "has no key"
 	for _, source := range []struct {
 		name, cause string
 		commands    []string
 	}{
 		{"EMPTY", noKeys, live}, {"EXCEPT", mirrored, live}, {"NARROW", mirrored, live},
-		{"empty.json", noKeys, file}, {"prefix.json", "has only keys", file}, {"except.json", "partial export", file}, {"cut.json", "truncated", file},
+		{"empty.json", noKeys, file}, {"prefix.json", "mass-delete", file}, {"except.json", "mass-delete", file}, {"cut.json", "truncated", file},
 		{"empty.snap", "delete", snapshot}, {"prefix.snap", "holds only", snapshot}, {"except.snap", mirrored, snapshot}, {"narrow.snap", mirrored, snapshot},
 		{"derived.snap", mirrored, slices.Concat(file, backup[:2])}, {"BACKUP", mirrored, backup},
 	} {

@@ -209,7 +209,7 @@ func TestBulkCopies_CheckTheOriginOnlyWhereItMatters(t *testing.T) {
 		clitest.WantLine(t, line+" --yes --allow-foreign --from "+backup+" --http-addr "+f.target, 1, "expose")
 	}
 	partial := "kv export partial/ --partial -o full.json --token " + f.team
-	clitest.WantLine(t, partial, 1, "mismatch")
+	clitest.WantLine(t, partial, 1, "overwrite")
 	clitest.SucceedLines(t, partial+" --force", partial)
 	t.Setenv(cliutil.StrictVariable, "")
 	clitest.WantLine(t, "send wider/ --to "+f.target, 0, "warning: expose")

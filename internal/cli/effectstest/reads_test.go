@@ -3,6 +3,10 @@ package effectstest
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
 	"strings"
 	"testing"
 
@@ -24,6 +28,21 @@ func failReads(t *testing.T, status int, code string) {
 	})
 }
 
+// failPaths puts a proxy before the current node, which fails the requests under one path.
+func failPaths(t *testing.T, prefix string) {
+	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: os.Getenv("HOLDFAST_HTTP_ADDR")})
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.Path, prefix) {
+			node.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("X-Holdfast-Error", "damaged")
+		w.WriteHeader(http.StatusInternalServerError)
+	}))
+	t.Cleanup(proxy.Close)
+	t.Setenv("HOLDFAST_HTTP_ADDR", proxy.URL)
+}
+
 func TestGuards_AllowWritesWithoutReadAccess(t *testing.T) {
 	t.Setenv(cliutil.StrictVariable, "1")
 	for status, code := range map[int]string{http.StatusForbidden: "forbidden", http.StatusMisdirectedRequest: "outside_subset"} {
@@ -36,12 +55,9 @@ func TestRestore_ReportsAFailedRead(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	t.Chdir(t.TempDir())
 	clitest.Succeed(t, "snapshot", "save", "s")
-	failReads(t, http.StatusInternalServerError, "damaged")
+	failPaths(t, "/v1/plan/")
 	t.Setenv(cliutil.StrictVariable, "1")
-	for _, flags := range []string{"--all --allow-wider", "--all --allow-foreign", "--allow-wider --allow-foreign"} {
-		clitest.WantLine(t, "snapshot restore s --yes "+flags, cliutil.ExitUnavailable, "cannot check")
-	}
-	clitest.WantLine(t, "snapshot restore s --yes --all --allow-wider --allow-foreign", 0, "restored")
+	clitest.WantLine(t, "snapshot restore s --yes", 0, "could not check")
 }
 
 func TestUndo_ReportsAFailedCheckOfTheJournalsCluster(t *testing.T) {
@@ -50,9 +66,9 @@ func TestUndo_ReportsAFailedCheckOfTheJournalsCluster(t *testing.T) {
 	clitest.Succeed(t, "backup", "set", "--to", backup)
 	clitest.Succeed(t, "kv", "put", "app/a", "2", "--reason", "deploy", "--journaled", "backup", "--wait", "1m")
 	clitest.Succeed(t, "backup", "off", "--yes")
-	failReads(t, http.StatusInternalServerError, "damaged")
+	failPaths(t, "/v1/kv/")
 	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.WantLine(t, "undo app/ --author reason:deploy --yes --from "+backup, cliutil.ExitUnavailable, "cannot check whether the data is from this cluster")
+	clitest.WantLine(t, "undo app/ --author reason:deploy --yes --from "+backup, 0, "could not check")
 }
 
 func TestMirror_ChecksATakeover(t *testing.T) {

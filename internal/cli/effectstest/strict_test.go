@@ -32,7 +32,11 @@ func TestStrict_YesDoesNotConfirmLikelyMistakes(t *testing.T) {
 		l.Request("PUT", "/v1/kv/app/a", "1")
 		last := len(args) - 1
 		clitest.Succeed(t, append(args[:last:last], "--dry-run")...)
-		clitest.WantOnStderr(t, 1, args[last], append(args[:last:last], "--yes")...)
+		want := args[last]
+		if args[0] == "snapshot" || args[0] == "restore" || want == "--allow-empty" {
+			want = "--allow mass-delete"
+		}
+		clitest.WantOnStderr(t, 1, want, append(args[:last:last], "--yes")...)
 		clitest.Run(t, "", "kv", "list").WantOutput(t, "app/a\n")
 		clitest.WantOnStderr(t, 0, "", append(args, "--yes")...)
 	}

@@ -135,7 +135,7 @@ func (f *follower) replacementEffects(v version) (plan command.Plan) {
 			f.target.stopPruning()
 			lesser.Note(command.EffectMismatch, "--prune is ignored, because the existing output "+hazard, file.path)
 		case f.mirrorOmits(file, next.Cluster):
-			plan.Note(command.EffectMismatch, "files lose values that the source, a mirror, may never have received", file.path)
+			plan.Note(command.EffectOverwrite, "files lose values that the source, a mirror, may never have received", file.path)
 		case hazard != "":
 			lesser.Note(command.EffectMismatch, "the existing output "+hazard, file.path)
 		case file.becomes != "" && !file.deleted && isLink(file.path): // kv render follows a link.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,12 +40,24 @@ func destructiveAction(s *command.JobSpec) string {
 
 // releasedJobFlags lists the flags with which earlier releases confirmed the effects of a job.
 var releasedJobFlags = review.Released{
-	"force":          {command.EffectMassDelete, command.EffectOverwrite, command.EffectBreakLock, command.EffectLifetime, command.EffectMismatch},
-	"all":            {command.EffectMassDelete},
-	"allow-empty":    {command.EffectMismatch},
+	"force":          {command.EffectMassDelete, command.EffectOverwrite, command.EffectBreakLock, command.EffectLifetime},
+	"all":            nil,
+	"allow-empty":    nil,
 	"allow-foreign":  {command.EffectMismatch},
 	"allow-wider":    {command.EffectExpose, command.EffectMismatch},
 	"allow-narrower": {command.EffectWithdraw, command.EffectWeakenBackup},
+}
+
+// aliasMassDelete lets --all accept the keys beside a prefix such as "app", and --allow-empty those outside the prefix of an
+// export. Elsewhere these flags have their own meaning, and must not accept the deletions of a partial source.
+func aliasMassDelete(cmd *cobra.Command, spec *command.JobSpec, plan command.Plan) {
+	endsInName := func(e command.Endpoint) bool { return e.Prefix != "" && !strings.HasSuffix(e.Prefix, "/") }
+	if endsInName(spec.From) || slices.ContainsFunc(spec.To, endsInName) {
+		review.AddFlags(cmd, review.Released{"all": {command.EffectMassDelete}})
+	}
+	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete && e.Required }) {
+		review.AddFlags(cmd, review.Released{"allow-empty": {command.EffectMassDelete}})
+	}
 }
 
 // confirm returns the context in which the job may run, or nil if it should not. For --dry-run, and before
@@ -82,6 +95,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 			return nil, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done})
 		}
 	}
+	aliasMassDelete(cmd, spec, plan)
 	ctx, err := review.Confirm(cmd, plan, action)
 	if err != nil || f.dryRun {
 		return nil, err

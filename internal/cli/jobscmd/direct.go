@@ -258,16 +258,18 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 		return nil, problem.New("specify a Holdfast, Consul or etcd snapshot file, or the output of holdfast kv export", "cannot read file %s: %w", path, err)
 	}
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
-	return spool, d.checkPartialFile(cmd, path, partial)
+	return spool, d.checkPartialFile(cmd, path, prefix, partial)
 }
 
 // checkPartialFile reports a file that is known to lack keys, unless the task's effects do.
-func (d *directTask) checkPartialFile(cmd *cobra.Command, path string, partial *keyfile.PartialError) error {
+func (d *directTask) checkPartialFile(cmd *cobra.Command, path, prefix string, partial *keyfile.PartialError) error {
 	switch warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent(); {
 	case d.file.Truncated && d.Spec.Kind == command.JobCompare:
 		warn(path + ": " + kvexport.ErrTruncated.Error())
 	case d.file.Partial && !repairs:
 		warn(path + " is a partial export, and says nothing about the keys that it lacks")
+	case partial == nil && !repairs && prefix != "" && len(d.file.Prefixes) > 0 && !slices.ContainsFunc(d.file.Prefixes, func(p string) bool { return strings.HasPrefix(prefix, p) }):
+		warn(fmt.Sprintf("%s covers only %q, and says nothing about other keys", path, d.file.Prefixes))
 	case partial == nil:
 	case repairs:
 		return problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.Prefix), "%s %w, so a repair would delete all others", path, partial)

@@ -91,7 +91,7 @@ func TestJobs_GuardATargetWhoseSourceWasRebuilt(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "m/a", "m/b", "p/a", "p/b", "p/secret/k")
 	clitest.WantLine(t, "send m/ --mode repair --yes --to "+b, 1, "overwrite:")
 	const mirror = "mirror p/ --except p/secret/ --replace --yes --to "
-	clitest.WantLine(t, mirror+b, 1, "mismatch:")
+	clitest.WantLine(t, mirror+b, 1, "overwrite:")
 	clitest.SucceedLines(t, mirror+b+" --force")
 }
 

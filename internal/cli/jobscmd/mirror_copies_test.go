@@ -52,7 +52,7 @@ func TestRead_ChecksWhatAMirrorCovers(t *testing.T) {
 	t.Chdir(clitest.DirWith(t, map[string]string{"d/a": "", "d/b": "", "d/secret/a": "1", "e/a": "", "e/b": "", "e/old": "", "full.yaml": "secret:\n  a: 1\n"}))
 	clitest.WantLine(t, "kv pull n/ d --prune --yes --partial", 1, "may never have received")
 	clitest.WantLine(t, "kv pull n/ d --prune --yes --force", 0, "1 deleted")
-	clitest.WantLine(t, "kv render n/ -o full.yaml", 1, "mismatch")
+	clitest.WantLine(t, "kv render n/ -o full.yaml", 1, "overwrite")
 	clitest.Succeed(t, "kv", "put", "n/secret/own", "1")
 	for _, line := range []string{"kv list n/", "kv get --recurse n/", "kv tree n/", "kv render n/ -o new.yaml", "kv pull n/ e --prune --yes"} {
 		clitest.WantLine(t, line, 0, "is partial")

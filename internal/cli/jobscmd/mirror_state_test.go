@@ -66,7 +66,7 @@ func TestRead_GuardsAnUnfinishedMirrorAtAnEdge(t *testing.T) {
 	clitest.WantNoWarning(t, "kv list other/")
 	clitest.Succeed(t, "snapshot", "save", "s", "--http-addr", voter.Config.HTTP)
 	clitest.Succeed(t, "kv", "put", "other/b", "1")
-	clitest.WantLine(t, "send n/ --file s --to here/other/ --mode repair --yes --http-addr "+voter.Config.HTTP, 1, "mismatch:")
+	clitest.WantLine(t, "send n/ --file s --to here/other/ --mode repair --yes --http-addr "+voter.Config.HTTP, 1, "mass-delete:")
 
 	done := remotecopy.Cursor{At: remotecopy.EndOf(1), SourceGuarantees: command.SourceGuarantees{Ephemeral: true}}
 	call(remotecopy.Request{Apply: &remotecopy.Batch{Mirror: "m", Cursor: &done}})

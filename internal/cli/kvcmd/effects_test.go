@@ -40,7 +40,7 @@ func TestKV_NeedsItsEffectsAcceptedIfEnforced(t *testing.T) {
 		{"kv import foreign", "mismatch"},
 		{"kv mv --overwrite k ttl/3", "lifetime"},
 		{"kv import protected", "expose"},
-		{"kv import cut", "mismatch"},
+		{"kv import cut", "overwrite"},
 		{"kv import mayend", "lifetime"},
 		{"kv export many/ -o many", "mass-delete"},
 		{"kv export old/ -o many", "mismatch"},
@@ -55,7 +55,7 @@ func TestKV_NeedsItsEffectsAcceptedIfEnforced(t *testing.T) {
 		}
 		clitest.WantNoWarning(t, c.line+" --allow "+c.kind)
 	}
-	clitest.Run(t, string(clitest.ContentsOf("cut")), "kv", "import").WantResult(t, 1, "--allow mismatch")
+	clitest.Run(t, string(clitest.ContentsOf("cut")), "kv", "import").WantResult(t, 1, "--allow overwrite")
 	clitest.NeedExtendedAttributes(t)
 	clitest.WantLine(t, "kv import old", 1, "--allow overwrite")
 	clitest.WantNoWarning(t, "kv import old --allow overwrite", "kv import old")

@@ -85,6 +85,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 				meta client.Meta
 			)
 			write := func(w io.Writer) error {
+				var contents kvexport.Contents
 				unwritten := mark
 				return kvexport.Write(w, format == "ndjson", cliutil.Strict(), func(each func(kvexport.Record) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
@@ -92,6 +93,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 							return err
 						}
 						unwritten = nil
+						contents.Add(pair)
 						seen.Records++
 						seen.Bytes += uint64(len(pair.Key) + len(pair.Value))
 						p.Show(seen)
@@ -108,7 +110,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 					if !cmd.Flags().Changed("rev") {
 						next.Revision = max(meta.Index, meta.Applied)
 					}
-					return reviewReplacedExport(cmd, c, output, next, int(seen.Records))
+					return reviewReplacedExport(cmd, c, output, next, contents)
 				})
 			}
 			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
@@ -197,8 +199,8 @@ func omitsKeys(cmd *cobra.Command, c *client.Client, reads consistency.ReadFlags
 	return false, err
 }
 
-// reviewReplacedExport confirms the effects of replacing the file at path with an export of the given number of keys.
-func reviewReplacedExport(cmd *cobra.Command, c *client.Client, path string, next command.BulkSource, keys int) error {
+// reviewReplacedExport confirms the effects of replacing the file at path with an export of the given contents.
+func reviewReplacedExport(cmd *cobra.Command, c *client.Client, path string, next command.BulkSource, contents kvexport.Contents) error {
 	f, err := os.Open(path)
 	if err != nil {
 		_, err = review.Confirm(cmd, command.Plan{Unchecked: err.Error()}, "")
@@ -212,7 +214,7 @@ func reviewReplacedExport(cmd *cobra.Command, c *client.Client, path string, nex
 	if previous.Root != "" {
 		next.Root, _ = origin.TokenRoot(ctx, c)
 	}
-	plan := kvexport.PlanReplacement(f, *previous, next, keys)
+	plan := kvexport.PlanReplacement(f, *previous, next, contents)
 	if len(plan.Effects) > 0 {
 		setting, _ := c.PlanKeys(ctx, command.BulkChange{Prefix: next.Prefix})
 		plan.Enforced = setting.Enforced

@@ -176,7 +176,7 @@ session.
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records")
 	cmd.Flags().Bool("dry-run", false, dryRunHelp)
 	review.AddFlags(cmd, review.Released{
-		"force":         {command.EffectLifetime, command.EffectBreakLock, command.EffectMismatch},
+		"force":         {command.EffectLifetime, command.EffectBreakLock},
 		"allow-wider":   {command.EffectExpose},
 		"allow-foreign": {command.EffectMismatch},
 	})

@@ -58,10 +58,18 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 			review.AddFlags(k.cmd, review.Released{"allow-foreign": {command.EffectExpose}})
 		}
 	}
+	// Strict mode lets an export revert later writes, so it refuses this kind only for an unfit file.
+	overwrite := review.Released{"force": {command.EffectOverwrite}}
+	if cliutil.AllSet(k.cmd, "force") {
+		review.AddFlags(k.cmd, overwrite)
+	}
 	if k.streams = in.File() == nil || k.skipped; k.streams {
 		return plan, nil
 	}
-	plan, err = kvexport.PlanImport(k.cmd.Context(), k.c, io.NewSectionReader(in.File(), 0, math.MaxInt64), k.change)
+	plan, unfit, err := kvexport.PlanImport(k.cmd.Context(), k.c, io.NewSectionReader(in.File(), 0, math.MaxInt64), k.change)
+	if unfit {
+		review.AddFlags(k.cmd, overwrite)
+	}
 	if err != nil && !isDryRun(k.cmd) && (cliutil.IsUnreadable(err) || !mayStop && !plan.Enforced) { // The import says how far it gets.
 		plan.Unchecked, err = err.Error(), nil
 	}
@@ -100,7 +108,7 @@ func (k *importCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[clien
 		}
 		for p, err := range pairs {
 			if errors.Is(err, kvexport.ErrTruncated) {
-				plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: err.Error()})
+				plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: err.Error()})
 			} else if p.MaybeEphemeral {
 				plan.Note(command.EffectLifetime, kvexport.MaybeEphemeral, p.Key)
 			}

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"maps"
 	"slices"
@@ -16,18 +17,36 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// PlanReplacement returns the effects of replacing the export in file with one that has the given number of keys.
-func PlanReplacement(file io.Reader, previous, next command.BulkSource, keys int) (plan command.Plan) {
-	before := 0
+// Contents summarizes the records of an export. Equal records give equal values.
+type Contents struct {
+	keys int
+	sum  uint64
+}
+
+var contentsSeed = maphash.MakeSeed()
+
+// Add includes a record.
+func (c *Contents) Add(p client.Pair) {
+	type record struct {
+		key, ttl     string
+		value, flags uint64
+	}
+	c.keys++
+	c.sum += maphash.Comparable(contentsSeed, record{p.Key, p.TTL, maphash.Bytes(contentsSeed, p.Value), p.Flags})
+}
+
+// PlanReplacement returns the effects of replacing the export in file with one that has the contents after.
+func PlanReplacement(file io.Reader, previous, next command.BulkSource, after Contents) (plan command.Plan) {
+	var before Contents
 	for p, err := range ParsePairs(file) {
 		if err != nil {
 			break
 		}
-		if before++; !strings.HasPrefix(p.Key, next.Prefix) {
+		if before.Add(p); !strings.HasPrefix(p.Key, next.Prefix) {
 			plan.Note(command.EffectMismatch, fmt.Sprintf("the previous file has keys outside %q", next.Prefix), p.Key)
 		}
 	}
-	if before == 0 {
+	if before.keys == 0 {
 		return plan
 	}
 	add := func(kind command.EffectKind, format string, args ...any) {
@@ -40,14 +59,14 @@ func PlanReplacement(file io.Reader, previous, next command.BulkSource, keys int
 	case previous.Root != "" && next.Root != "" && previous.Root != next.Root &&
 		strings.TrimLeft(previous.Root+previous.Prefix, "/") != strings.TrimLeft(next.Root+next.Prefix, "/"):
 		add(command.EffectMismatch, "comes from the root prefix %q, but this token has %q", previous.Root, next.Root)
-	case next.Revision != 0 && next.Revision < previous.Revision:
+	case next.Revision != 0 && next.Revision < previous.Revision && before != after:
 		add(command.EffectOverwrite, "is newer (index %d) than its replacement (index %d)", previous.Revision, next.Revision)
 	}
 	if next.Partial && !previous.Partial {
-		add(command.EffectMismatch, "is complete, but this export is partial")
+		add(command.EffectOverwrite, "is complete, but this export is partial")
 	}
-	if before > 2*keys {
-		add(command.EffectMassDelete, "loses most of its keys: it has %d, and its replacement has %d", before, keys)
+	if before.keys > 2*after.keys {
+		add(command.EffectMassDelete, "loses most of its keys: it has %d, and its replacement has %d", before.keys, after.keys)
 	}
 	return plan
 }
@@ -60,16 +79,17 @@ const MaybeEphemeral = "a key may end with its session, but an imported copy is 
 
 // PlanImport returns the effects of importing file, for a change that has no keys yet. It leaves reporting a
 // malformed record to the import. If a request fails, the plan has the effects that were found before.
-func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change command.BulkChange) (plan command.Plan, _ error) {
+// The result unfit is set for a truncated export and for a set-aside file.
+func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change command.BulkChange) (plan command.Plan, unfit bool, _ error) {
 	in := bufio.NewReader(file)
 	if start, _ := in.Peek(len(asideStart)); string(start) == asideStart {
-		plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: "a set-aside file may overwrite newer values, unless holdfast backup journal recover applies it"})
+		plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "a set-aside file may overwrite newer values, unless holdfast backup journal recover applies it"})
 	}
 	var extent Extent
 	changed := map[string]fingerprint{}
 	for p, err := range ParsePairs(in) {
 		if errors.Is(err, ErrTruncated) {
-			plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: err.Error()})
+			plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: err.Error()})
 		}
 		if err != nil || p.Ephemeral {
 			continue
@@ -101,8 +121,9 @@ func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change co
 			found, err = ask()
 		}
 	}
+	unfit = plan.Kinds().Has(command.EffectOverwrite)
 	plan.Merge(found)
-	return plan, err
+	return plan, unfit, err
 }
 
 // fingerprint identifies the contents of a key.

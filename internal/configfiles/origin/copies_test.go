@@ -32,7 +32,7 @@ func TestKVLoad_GuardsRenderedYAMLThatEndsBetweenLines(t *testing.T) {
 	clitest.StartStrictWithACLs(t, "app/a", "app/b", "app/c")
 	text, _, _ := strings.Cut(clitest.SucceedLines(t, "kv render app/"), "c: ")
 	clitest.EditFile(t, "f.yaml", text)
-	clitest.WantGuarded(t, "kv load --prune --yes f.yaml app/", "mismatch")
+	clitest.WantGuarded(t, "kv load --prune --yes f.yaml app/", "mass-delete")
 }
 
 func TestOrigin_SurvivesACopyOfADirectory(t *testing.T) {
@@ -42,7 +42,7 @@ func TestOrigin_SurvivesACopyOfADirectory(t *testing.T) {
 	if err := os.CopyFS("to", os.DirFS("from")); err != nil {
 		t.Fatal(err)
 	}
-	clitest.WantLine(t, "kv sync --prune --yes to/part app/", 1, "mismatch")
+	clitest.WantLine(t, "kv sync --prune --yes to/part app/", 1, "mass-delete")
 	for _, edit := range []string{"1", "2"} {
 		clitest.WantLine(t, "kv sync --prune --yes to/whole app/", 1, "overwrite")
 		clitest.EditFile(t, "to/whole/a", edit)

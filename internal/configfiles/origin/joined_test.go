@@ -21,6 +21,7 @@ func TestOrigin_CoversEachPartOfConcatenatedExports(t *testing.T) {
 		"send":      {c + a, "send y/ --file f --to here --mode repair --yes", "y/b/1"},
 		"partial":   {export("y/b/") + strings.Replace(c, `"y/c/","root":"/"}`, `"y/","root":"/"},"partial":true`, 1), repair, "partial"},
 		"truncated": {strings.SplitAfter(a, "\n")[0] + b + c, repair, "truncated"},
+		"clusters":  {a + export("y/c/"+open), "kv import f --force", "mismatch"},
 		"import":    {export("x/"+open) + a, "kv import f" + open, "expose"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -179,6 +179,9 @@ func SourceMode(ctx context.Context, c *client.Client, hasToken bool, known comm
 	}
 }
 
+// mixedCluster is the cluster of joined exports of several clusters or roots, which are foreign to any target.
+const mixedCluster = "(mixed)"
+
 // OfExport returns the origin that an export file records.
 func OfExport(f *os.File) Record {
 	return Of(f).WithRecords(io.NewSectionReader(f, 0, math.MaxInt64), math.MaxInt)
@@ -207,8 +210,10 @@ func (o Record) WithRecords(export io.Reader, limit int) Record {
 		}
 		if i == 0 { // An attribute may describe earlier contents of the file.
 			o.Cluster, o.Prefix, o.Root, o.Listing = m.Cluster, m.Prefix, m.Root, false
+		} else if o.Cluster == "" {
+			o.Cluster, o.Root = m.Cluster, m.Root
 		} else if m.Cluster != o.Cluster || m.Root != o.Root {
-			o.Cluster, o.Root = "", ""
+			o.Cluster, o.Root = mixedCluster, ""
 		}
 		o.Parts = append(o.Parts, m.Prefix)
 		for !strings.HasPrefix(m.Prefix, o.Prefix) {

@@ -31,7 +31,7 @@ func TestOrigin_PartialRenderSurvivesACopy(t *testing.T) {
 	token := clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix=app/A", "--read-prefix=app/B").SecretID
 	for _, format := range []string{"yaml", "env"} {
 		clitest.EditFile(t, "f."+format, clitest.SucceedLines(t, "kv render --partial app/ --format "+format+" --token "+token))
-		clitest.WantLine(t, "kv load --prune --yes f."+format+" app/", 1, "mismatch")
+		clitest.WantLine(t, "kv load --prune --yes f."+format+" app/", 1, "mass-delete")
 		clitest.WantNoWarning(t, "kv load f."+format+" app/")
 	}
 	t.Setenv(cliutil.StrictVariable, "")
@@ -55,7 +55,7 @@ func TestOrigin_IncludesTheRootOfTheToken(t *testing.T) {
 	if clitest.StartProcess(t, strings.Fields("kv pull --watch app/ d"+b)...).Await("mismatch"); !clitest.FileEquals("d/k", []byte("a/app/k")) {
 		t.Error("the watch has replaced the file of another root")
 	}
-	for _, line := range []string{"kv import f.json --prefix a/", "send app/ --file f.json --to here/a/app/ --mode repair --yes", "kv sync d a/app/"} {
+	for _, line := range []string{"kv import f.json --prefix a/ --force", "send app/ --file f.json --to here/a/app/ --mode repair --yes", "kv sync d a/app/"} {
 		clitest.WantNoWarning(t, "kv put a/app/k changed", line)
 	}
 }

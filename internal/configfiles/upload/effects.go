@@ -39,7 +39,7 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 			return all, nil, err
 		}
 		// Released versions let a strict script promote files from one prefix to another again and again.
-		if !found.Enforced && change.Source != nil && o.Cluster == o.cluster && o.Prefix+o.folder != o.target && !change.Source.Partial {
+		if !found.Enforced && change.Source != nil && o.Cluster == o.cluster && o.Prefix+o.folder != o.target {
 			warnings = append(warnings, take(&found, command.EffectMismatch)...)
 		}
 		if p.otherRoot && o.root != "" && o.root != o.Root {
