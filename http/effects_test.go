@@ -87,6 +87,16 @@ func TestKeyRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 	}
 }
 
+func TestSitePolicy_ReportsACopyOfALostPolicy(t *testing.T) {
+	const base = command.SettingsOfSitePolicies + "shop-*"
+	for setting, kinds := range map[string]string{base: "expose", command.SettingBackup: "none"} {
+		n := newFakeNode()
+		storeRule(n, base, `{"Site":"shop-*","Prefixes":["config/"]}`)
+		storeRule(n, command.SettingLostSecurity, fmt.Sprintf(`{"Records":[{"Setting":%q}]}`, setting))
+		wantPlanOf(t, ask(t, newTestServer(t, n), "PUT", planPath+"site-policies/shop-1", `{"ReadOnly":true}`), kinds)
+	}
+}
+
 func TestPlanKeys_ComparesTheSourceWithTheState(t *testing.T) {
 	n := nodeWithRules()
 	put(n, "app/gone", "")

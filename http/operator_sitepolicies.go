@@ -159,6 +159,15 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 			plan.CopiedFrom = base.Site
 		}
 	}
+	if plan.CopiedFrom != "" { // Repeating a lost change would not reach the copy.
+		lost, err := command.ReadLostSecurity(v)
+		if err != nil {
+			return plan, err
+		}
+		if slices.ContainsFunc(lost.Records, func(r command.LostRecord) bool { return r.Setting == command.SettingsOfSitePolicies+plan.CopiedFrom }) {
+			meter.effects.Note(command.EffectExpose, "the new policy copies from one of which a recovery may have lost changes", plan.CopiedFrom)
+		}
+	}
 	// Scripts of earlier releases widen sites on purpose, so that needs no permission by default.
 	strict := before.Named("*").DeniesByDefault()
 	byLabel := func(p *command.SitePolicy) bool { return p != nil && command.SelectsByLabel(p.Site) }

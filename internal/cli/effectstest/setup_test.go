@@ -32,13 +32,3 @@ func TestBackupSet_FailsWithoutWriter(t *testing.T) {
 	stubReads(t, map[string]string{"/v1/backup": `{"Settings":{"To":"/b"},"Journal":{"State":"level"}}`})
 	clitest.WantOnStderr(t, 1, "no node has confirmed", "backup", "set", "--wait=1ms")
 }
-
-func TestSitesSet_GuardsCopyOfLostPolicy(t *testing.T) {
-	stubReads(t, map[string]string{
-		"/v1/operator/lost-security": `{"Records":[{"Description":"site policy shop-*"}]}`,
-		"/v1/site-policies":          `[]`,
-		"/v1/site-policies/shop-1":   `{"CopiedFrom":"shop-*"}`,
-	})
-	t.Setenv("HOLDFAST_STRICT", "1")
-	clitest.WantOnStderr(t, 1, "may have lost changes", "sites", "set", "shop-1", "--read-only")
-}
