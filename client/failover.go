@@ -79,6 +79,9 @@ const (
 // tryServers is like tryEach, but waits and starts again if the request ends at a rate limit. It gives
 // up if the waits would exceed the client's timeout or the deadline of ctx.
 func (c *Client) tryServers(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
+	if o := effectsOf(ctx, &r); o != nil && o.dryRun {
+		r.write = false // It changes nothing, so it fails over like a read.
+	}
 	for waited := time.Duration(0); ; {
 		err := c.tryEach(ctx, r, try)
 		limited, ok := err.(*Error) // errors.As would also match inside an UnreachableError.

@@ -145,6 +145,16 @@ func TestFailover_FollowsTheMeaningOfTheResponse(t *testing.T) {
 	}
 }
 
+func TestFailover_TreatsADryRunAsARead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, asked := twoNodes(t, reject(500, "internal", "no"), func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"Enforced":true}`) })
+		plan, err := DryRun(t.Context(), func(ctx context.Context) error { _, err := c.delete(ctx, "/v1/kv/k"); return err })
+		if err != nil || !plan.Enforced || *asked != "ab" {
+			t.Errorf("got %+v, %v after asking %s", plan, err, *asked)
+		}
+	})
+}
+
 func TestFailover_IdempotentWriteStopsWhenEveryNodeFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, asked := twoNodes(t, reject(500, "internal", "no"), reject(500, "internal", "no"))
