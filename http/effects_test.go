@@ -56,6 +56,7 @@ func TestKeyRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 		{"DELETE kv/app?recurse", "", "mass-delete"},
 		{"DELETE kv/locks/a?", "", "break-lock"},
 		{"PUT txn?", `[{"KV":{"Verb":"get","Key":"ttl"}}]`, "none"},
+		{"PUT txn?", `[{"KV":{"Verb":"lock","Key":"ttl","Session":"00000000-0000-0000-0000-000000000001"}}]`, "none"},
 		{"PUT txn?", `[{"KV":{"Verb":"set","Key":"ttl"}}]`, "lifetime"},
 		{"PUT txn?", `[{"KV":{"Verb":"delete-tree","Key":""}}]`, "break-lock,mass-delete"},
 	} {
@@ -214,5 +215,15 @@ func TestDryRun_OfTheGoClientWritesNothing(t *testing.T) {
 	}
 	if p, err := c.PlanKeys(t.Context(), large); err != nil || len(p.Effects) != 1 || p.Effects[0].Count != keys {
 		t.Errorf("a change in several requests: %v, %v", p, err)
+	}
+}
+
+func TestSafeguards_AreNotEnforcedWhileAMemberIsOlder(t *testing.T) {
+	s := newLoginServer(t)
+	for level, accepted := range map[uint32]bool{command.LevelLockRules - 1: false, command.LevelLockRules: true} {
+		s.n.level = level
+		if w := ask(t, s, "PUT", "/v1/operator/safeguards", `{"Enforced":true}`, "X-Consul-Token", s.root); (w.Code == 200) != accepted {
+			t.Errorf("protocol version %d: %d %s", level, w.Code, w.Body)
+		}
 	}
 }

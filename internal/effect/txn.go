@@ -38,7 +38,7 @@ func (c Caller) write(p *command.Plan, v command.View, op command.TxnOp, own map
 		if !own[old.Session] {
 			p.Note(command.EffectBreakLock, deletesHeld, op.Key)
 		}
-	case op.TTL != 0 || op.Verb != command.VerbIncr && op.Verb != command.VerbRenew:
+	case op.TTL != 0 || op.Verb == command.VerbSet || op.Verb == command.VerbCAS:
 		setTTL(p, &old, op.TTL)
 	}
 	return err

@@ -57,12 +57,12 @@ func (e *Edge) lostPrefixesReason() string {
 	text := command.EdgeKeepsLostPrefixes + "; repeat the policy change, or run holdfast sites set " + e.cfg.Self.Site
 	for _, prefix := range e.cfg.Replica.State().Wanted() {
 		if prefix == "" {
-			return text + " --allow-wider --unrestricted (or --prefix '' to keep its write limits)"
+			return text + " --allow expose --unrestricted (or --prefix '' to keep its write limits)"
 		}
 		if !plainShellWord.MatchString(prefix) {
 			prefix = "'" + strings.ReplaceAll(prefix, "'", `'\''`) + "'"
 		}
 		text += " --prefix " + prefix
 	}
-	return text + " --allow-wider"
+	return text + " --allow expose"
 }

@@ -48,11 +48,11 @@ type LostKey struct {
 	recovered bool
 	// unverified is set if the node could not report the renewals and deletes that history does not show.
 	unverified bool
-	// maybeEphemeral is store.AsideChange.MaybeEphemeral, unless --allow-permanent is set.
+	// maybeEphemeral is store.AsideChange.MaybeEphemeral, unless --allow lifetime is set.
 	maybeEphemeral bool
 }
 
-// conflictMaybeEphemeral is the conflict of a key that only --allow-permanent recovers.
+// conflictMaybeEphemeral is the conflict of a key that only --allow lifetime recovers.
 const conflictMaybeEphemeral = "was locked, and may have been meant to end with its session"
 
 // addTo stores k in lost, in place of the key's earlier change.

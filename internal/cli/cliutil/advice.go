@@ -26,7 +26,7 @@ var adviceByCode = map[string]string{
 	"behind":                 otherNode + ", or read with --stale",
 	"broken_journal":         "run holdfast backup journal verify to list the affected files, and holdfast backup journal --repair to set them aside",
 	"busy":                   "retry later with fewer concurrent writes; if this continues, run holdfast doctor",
-	"unconfirmed":            "correct the change, or confirm it with --allow-wider",
+	"unconfirmed":            "correct the change, or accept its effects with --allow KIND",
 	"changed":                "another client changed it first, so run the command again",
 	"command_level":          "upgrade all nodes first; holdfast nodes shows their versions",
 	"compacted":              "use a newer revision, or restore the older one from a backup",

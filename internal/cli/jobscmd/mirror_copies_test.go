@@ -54,7 +54,7 @@ func TestRead_ChecksWhatAMirrorCovers(t *testing.T) {
 	clitest.WantLine(t, "kv pull n/ d --prune --yes --force", 0, "1 deleted")
 	clitest.WantLine(t, "kv render n/ -o full.yaml", 1, "overwrite")
 	clitest.Succeed(t, "kv", "put", "n/secret/own", "1")
-	for _, line := range []string{"kv list n/", "kv get --recurse n/", "kv tree n/", "kv render n/ -o new.yaml", "kv pull n/ e --prune --yes"} {
+	for _, line := range []string{"kv list n/", "kv get --recurse n/", "kv tree n/", "snapshot save s", "kv render n/ -o new.yaml", "kv pull n/ e --prune --yes"} {
 		clitest.WantLine(t, line, 0, "is partial")
 	}
 	clitest.Succeed(t, "kv", "delete", "n/secret/own")

@@ -1,6 +1,7 @@
 package operatorcmd
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -37,4 +38,27 @@ func TestSafeguards_RefuseAdministrativeEffectsUntilAllowed(t *testing.T) {
 		}
 		clitest.WantNoWarning(t, c.line+" --allow "+c.kind)
 	}
+}
+
+func TestSafeguards_AreEnforcedAtAnEdge(t *testing.T) {
+	voter, free := clitest.NewNode(t), clitest.FreeAddresses(t, 2)
+	clitest.StartNodeWithKeys(t, voter, "a")
+	cfg, _ := clitest.ParseAgent(t, "--node=till", "--site=shop", "--role=edge", "--log-level=error",
+		"--data-dir", t.TempDir(), "--http", free[0], "--raft", free[1], "--join", voter.Config.Raft)
+	edge := &clitest.Node{T: t, Config: cfg}
+	edge.Start()
+	t.Cleanup(func() { _ = edge.Stop() })
+	clitest.Enforce(t, "")
+	clitest.SucceedLines(t, "kv put expiring 1 --ttl 1h")
+	edge.Request("GET", "/v1/kv/expiring?consistent", "")
+	const body = `{"From":"a","To":"expiring","Overwrite":true}`
+	req, _ := http.NewRequestWithContext(t.Context(), "PUT", "http://"+cfg.HTTP+"/v1/copy", strings.NewReader(body))
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _ = res.Body.Close(); res.StatusCode != http.StatusConflict {
+		t.Errorf("a copy that removes a TTL: %s", res.Status)
+	}
+	edge.Request("PUT", "/v1/copy?allow=lifetime", body)
 }

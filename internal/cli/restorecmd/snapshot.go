@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/review"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
@@ -89,11 +90,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 				return err
 			}
 			p.clear()
-			for _, m := range r.Mirrored {
-				if m.Copy.Unfinished {
-					cliutil.Warner(cmd)(fmt.Sprintf("the mirror at %q has not finished its first copy, so the file may lack keys", m.Prefix))
-				}
-			}
+			consistency.WarnOfPartialMirror(cmd, *conn, c, "", meta)
 			if stale && !meta.KnownLeader {
 				warnOfNewerSurvivor(cmd, c, meta.Site, r.Revision)
 			}
