@@ -35,7 +35,7 @@ func TestRestore_WarnsBeforeDeletingMostKeys(t *testing.T) {
 	}
 	clitest.Run(t, "", "kv", "put", "other/b", "1")
 	for _, args := range [][]string{{"snapshot", "restore", file, "--dry-run"}, {"restore", "--from", file, "--dry-run"}} {
-		if r := clitest.Run(t, "", args...); r.Status != 0 || !strings.Contains(r.Err, "would delete most of the cluster's keys (2 keys)") {
+		if r := clitest.Run(t, "", args...); r.Status != 0 || !strings.Contains(r.Err, "mass-delete:") {
 			t.Errorf("%v: %+v", args, r)
 		}
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -19,6 +20,8 @@ func TestSettings_KeepAConcurrentChange(t *testing.T) {
 			clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 				w.Header().Set("Content-Type", "application/json")
 				switch {
+				case strings.HasPrefix(r.URL.Path, "/v1/plan/"):
+					return false
 				case r.Method == http.MethodGet:
 					fmt.Fprint(w, current)
 				case r.URL.Query().Get("cas") == "7":

@@ -29,12 +29,12 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")
 		clitest.Run(t, "", "sites", "set", "d-*", "--prefix=app").WantResult(t, 0, "end with a slash")
 	})
-	t.Run("a forgotten slash in a copy or a restore", func(t *testing.T) {
+	t.Run("a forgotten slash in a move or a restore", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "all.snap")
 		clitest.Run(t, "", "kv", "put", "db/a", "v").WantResult(t, 0)
 		clitest.Run(t, "", "snapshot", "save", file).WantResult(t, 0)
 		clitest.Run(t, "", "kv", "put", "db2/a", "v").WantResult(t, 0)
-		clitest.Run(t, "", "send", "db", "--to=here/copy").WantResult(t, 1, "also matches")
+		clitest.Run(t, "", "send", "db", "--to=here/copy", "--mode=move", "--yes").WantResult(t, 1, "also matches")
 		clitest.Run(t, "", "kv", "delete", "db/a").WantResult(t, 0)
 		clitest.Run(t, "", "compare", file, "here", "--prefix=db", "--repair=a-to-b", "--yes").WantResult(t, 1, "also matches")
 		clitest.Run(t, "", "restore", "--from", file, "--prefix=db", "--yes").WantResult(t, 1, "also matches")

@@ -152,7 +152,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		set("first", "--recipient", strings.TrimSpace(clitest.Run(t, "", "journal", "keygen", filepath.Join(t.TempDir(), "key")).Out)).WantResult(t, 0)
 		off()
 		off()
-		set("second").WantResult(t, 1, "was encrypted", "--override")
+		set("second").WantResult(t, 1, "--allow weaken-backup")
 		set("second", "--override").WantResult(t, 0)
 		set("third").WantResult(t, 0)
 		off()

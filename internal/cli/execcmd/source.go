@@ -218,6 +218,8 @@ func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.R
 		case counts[i] == 0 && hooks.EndsInRollback(ctx, s.c, prefix, s.countedAt, revision):
 		case counts[i] == 0:
 			err = problem.New(remedy, "there are no keys under %q any more", prefix)
+		case s.counts[i] > 2*counts[i]:
+			err = cliutil.WarnOrRefuse(s.log, problem.New(remedy, "the number of keys under %q has fallen from %d to %d", prefix, s.counts[i], counts[i]))
 		}
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package kvcmd
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -64,6 +65,9 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 		review.AddFlags(k.cmd, overwrite)
 	}
 	if k.streams = in.File() == nil || k.skipped; k.streams {
+		buffered := bufio.NewReader(in.Reader)
+		kvexport.NoteSetAside(&plan, buffered)
+		in.Reader = buffered
 		return plan, nil
 	}
 	plan, unfit, err := kvexport.PlanImport(k.cmd.Context(), k.c, io.NewSectionReader(in.File(), 0, math.MaxInt64), k.change)

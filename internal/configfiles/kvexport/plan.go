@@ -74,6 +74,13 @@ func PlanReplacement(file io.Reader, previous, next command.BulkSource, after Co
 // asideStart is how every line of a set-aside file begins.
 const asideStart = `{"revision":`
 
+// NoteSetAside adds an effect to plan if in is a set-aside file. It consumes no input.
+func NoteSetAside(plan *command.Plan, in *bufio.Reader) {
+	if start, _ := in.Peek(len(asideStart)); string(start) == asideStart {
+		plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "a set-aside file may overwrite newer values, unless holdfast backup journal recover applies it"})
+	}
+}
+
 // MaybeEphemeral is the summary of the effect of importing a record with client.Pair.MaybeEphemeral.
 const MaybeEphemeral = "a key may end with its session, but an imported copy is permanent"
 
@@ -82,9 +89,7 @@ const MaybeEphemeral = "a key may end with its session, but an imported copy is 
 // The result unfit is set for a truncated export and for a set-aside file.
 func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change command.BulkChange) (plan command.Plan, unfit bool, _ error) {
 	in := bufio.NewReader(file)
-	if start, _ := in.Peek(len(asideStart)); string(start) == asideStart {
-		plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "a set-aside file may overwrite newer values, unless holdfast backup journal recover applies it"})
-	}
+	NoteSetAside(&plan, in)
 	var extent Extent
 	changed := map[string]fingerprint{}
 	for p, err := range ParsePairs(in) {
