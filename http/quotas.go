@@ -49,7 +49,7 @@ func (x *exchange) countQuotaRejection(p *problem) {
 	if x.overQuota = p.code == command.ErrQuotaExceeded.Code; x.overQuota {
 		x.s.metrics.overQuota.Add(1)
 	}
-	if x.account != nil && (x.overQuota || p.status == nethttp.StatusTooManyRequests || p.hint == command.OverShareRemedy) {
+	if x.account != nil && (x.overQuota || p.status == nethttp.StatusTooManyRequests || p.reason == command.ReasonOverShare) {
 		x.account.Reject()
 	}
 }
