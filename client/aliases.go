@@ -70,7 +70,7 @@ type EffectKind = command.EffectKind
 
 // The kinds of effects.
 const (
-	EffectMassDelete   = command.EffectMassDelete   // deletes most keys of a prefix, or keys beside it
+	EffectMassDelete   = command.EffectMassDelete   // deletes most keys of a prefix, or keys that a source never covered
 	EffectOverwrite    = command.EffectOverwrite    // replaces or deletes newer data
 	EffectExpose       = command.EffectExpose       // gives more clients or sites access to keys
 	EffectWithdraw     = command.EffectWithdraw     // takes keys from sites or mirrors
@@ -78,7 +78,7 @@ const (
 	EffectLifetime     = command.EffectLifetime     // makes expiring keys permanent, or the reverse
 	EffectWeakenBackup = command.EffectWeakenBackup // makes the backup or a journal protect less
 	EffectLockOut      = command.EffectLockOut      // takes access from administrators, tokens or nodes
-	EffectMismatch     = command.EffectMismatch     // replaces data from a foreign or incomplete source
+	EffectMismatch     = command.EffectMismatch     // replaces data from another cluster, root or prefix
 )
 
 // BulkChange describes a change of many keys. See [Client.PlanKeys].

@@ -12,9 +12,9 @@ type EffectKind string
 
 // The kinds of effects.
 const (
-	// EffectMassDelete means that most keys of a prefix, or keys beside it, are deleted.
+	// EffectMassDelete means that most keys of a prefix, or keys that a source never covered, are deleted.
 	EffectMassDelete EffectKind = "mass-delete"
-	// EffectOverwrite means that data is replaced or deleted although it is newer than its replacement.
+	// EffectOverwrite means that data is replaced or deleted although it is newer or more complete than its replacement.
 	EffectOverwrite EffectKind = "overwrite"
 	// EffectExpose means that more clients or sites get access to keys.
 	EffectExpose EffectKind = "expose"
@@ -28,7 +28,7 @@ const (
 	EffectWeakenBackup EffectKind = "weaken-backup"
 	// EffectLockOut means that administrators, tokens in use or nodes lose their access.
 	EffectLockOut EffectKind = "lock-out"
-	// EffectMismatch means that data is replaced from a source that names another cluster or prefix, or is incomplete.
+	// EffectMismatch means that data is replaced from a source that names another cluster, root or prefix.
 	EffectMismatch EffectKind = "mismatch"
 )
 

@@ -120,6 +120,10 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 		b.rerooted = b.renamed && c.rootOf(s) != c.root()
 	}
 	v.BorrowValues()
+	hasKeys := false
+	if v.ScanKeys(change.Prefix, "", func(string, uint64) bool { hasKeys = true; return false }) == nil && !hasKeys {
+		b.source.Revision = 0 // Filling an empty prefix again replaces nothing.
+	}
 	if err := b.prune(change.Prefix, change.Pruned); err != nil {
 		return p, err
 	}

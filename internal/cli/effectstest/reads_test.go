@@ -108,3 +108,11 @@ func TestKVImport_ReportsAnExportThatIsCutAtALineEnd(t *testing.T) {
 	}
 	clitest.WantNoWarning(t, "kv import cut --force")
 }
+
+func TestKVImport_RefillsADeletedPrefixWithoutAnEffect(t *testing.T) {
+	clitest.StartStrictWithKeys(t, "a/1 a/2")
+	clitest.Enforce(t, "")
+	clitest.Succeed(t, "kv", "export", "a/", "-o", "a.json")
+	clitest.Succeed(t, "kv", "delete", "--recurse", "--yes", "a/")
+	clitest.WantNoWarning(t, "kv import a.json")
+}
