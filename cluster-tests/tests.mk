@@ -20,7 +20,7 @@ WAITERS := $(shell echo $$((2 * $(CPUS))))
 # that have their own targets. The slowest are listed first, so that they start first.
 LIST_TESTS = go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}'
 CLUSTERS   = $$($(LIST_TESTS) ./cluster-tests/... | awk '/cluster-tests\/harness[] ]/ && $$1 !~ /compat$$/ { print $$1 }')
-UNIT       = $$($(LIST_TESTS) ./readreplica/edge ./store ./node ./internal/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
+UNIT       = $$($(LIST_TESTS) ./readreplica/edge ./store ./node ./internal/app/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
 
 test: ## run the quick tests, in at most 8 minutes on two cores; LONG=1 runs all unit tests
 	$(LESS_GC) $(TEST) $(if $(LONG),,-short) -p $(WAITERS) $(UNIT)

@@ -32,7 +32,7 @@ func commandFacts(t *testing.T, tree string) []string {
 	probe, err := filepath.Abs("testdata/commands.go")
 	check(t, err)
 	overlay := filepath.Join(t.TempDir(), "overlay.json")
-	check(t, os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {"internal/cli/zz_commands.go": %q}}`, probe), 0o644))
+	check(t, os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {"internal/app/cli/zz_commands.go": %q}}`, probe), 0o644))
 	return lines(run(t, tree, "go", "run", "-overlay", overlay, "./cmd/holdfast"))
 }
 

@@ -2,50 +2,50 @@ package imports
 
 // cliImports is the part of importMap for the command line.
 var cliImports = []rule{
-	{"internal/cli/otlp", nil,
+	{"internal/app/cli/otlp", nil,
 		"it exports spans, whatever they describe"},
-	{"internal/cli/cliutil", []string{
+	{"internal/app/cli/cliutil", []string{
 		"client", "command", "internal/httpwire/route", "internal/remotecopy", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/problem", "internal/util/sniff", "internal/util/termsafe", "internal/util/units", "store/datadir",
 	},
 		"it has the helpers that all commands share"},
-	{"internal/cli/agentcmd", []string{
-		"command", "http", "internal/agent", "internal/backup", "internal/cli/cliutil", "internal/cli/otlp", "internal/devtools/cutnet",
+	{"internal/app/cli/agentcmd", []string{
+		"command", "http", "internal/agent", "internal/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/devtools/cutnet",
 		"internal/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem",
 		"internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
 	},
 		"it turns flags into the configuration of an agent"},
-	{"internal/cli/initcmd", []string{
-		"client", "command", "internal/backup", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/security/acl",
+	{"internal/app/cli/initcmd", []string{
+		"client", "command", "internal/backup", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/security/acl",
 		"internal/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/units",
 	},
 		"it writes the files from which agents start"},
-	{"internal/cli/doctor", []string{
-		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display", "internal/condition",
+	{"internal/app/cli/doctor", []string{
+		"client", "command", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/condition",
 		"internal/health", "internal/health/features", "internal/httpwire/route", "internal/security/login", "internal/util/netdial", "internal/util/problem",
 		"internal/util/units", "store/disk",
 	},
 		"it sees nodes from outside, as an operator does"},
-	{"internal/cli/display", []string{
-		"client", "command", "internal/cli/cliutil", "internal/util/problem", "internal/util/termsafe",
+	{"internal/app/cli/display", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/util/problem", "internal/util/termsafe",
 		"internal/util/units",
 	},
 		"it only formats values"},
-	{"internal/cli/proctree", []string{"internal/cli/cliutil"},
+	{"internal/app/cli/proctree", []string{"internal/app/cli/cliutil"},
 		"it manages processes, whatever they run"},
-	{"internal/cli/hooks", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/proctree", "internal/util/atomicfile",
+	{"internal/app/cli/hooks", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/proctree", "internal/util/atomicfile",
 		"internal/util/problem", "internal/util/retry", "internal/util/wake",
 	},
 		"it tests and reports a version, whether that consists of files or variables"},
-	{"internal/cli/follow", []string{"client", "command", "internal/cli/cliutil", "internal/cli/display"},
+	{"internal/app/cli/follow", []string{"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display"},
 		"it only reports the health of a follower"},
 	{"internal/configfiles/kvexport", []string{
 		"client", "command", "internal/util/sniff",
 	},
 		"it defines a file format"},
-	{"internal/cli/consistency", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/follow", "internal/remotecopy",
+	{"internal/app/cli/consistency", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow", "internal/remotecopy",
 		"internal/util/problem",
 	},
 		"it turns flags into options of the client"},
@@ -59,106 +59,106 @@ var cliImports = []rule{
 		"internal/util/sniff", "store/snapfile",
 	},
 		"it reads files for several command groups"},
-	{"internal/cli/undohint", []string{"client", "internal/cli/cliutil", "internal/configfiles/kvexport"},
+	{"internal/app/cli/undohint", []string{"client", "internal/app/cli/cliutil", "internal/configfiles/kvexport"},
 		"it only prints a command line"},
-	{"internal/cli/sitescmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/review", "internal/condition",
+	{"internal/app/cli/sitescmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/review", "internal/condition",
 		"internal/health", "internal/util/atomicfile", "internal/util/problem", "internal/util/units", "store/datadir",
 	},
 		"it shows the parts of a cluster"},
-	{"internal/cli/aclcmd", []string{
-		"client", "command", "internal/agent", "internal/cli/cliutil", "internal/cli/display", "internal/cli/follow",
-		"internal/cli/review", "internal/configfiles/document", "internal/security/acl", "internal/security/login",
+	{"internal/app/cli/aclcmd", []string{
+		"client", "command", "internal/agent", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow",
+		"internal/app/cli/review", "internal/configfiles/document", "internal/security/acl", "internal/security/login",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it manages access through the client"},
-	{"internal/cli/quotacmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/util/problem", "internal/util/units",
+	{"internal/app/cli/quotacmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/util/problem", "internal/util/units",
 	},
 		"it manages quotas through the client"},
-	{"internal/cli/schemacmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/util/problem", "internal/util/units",
+	{"internal/app/cli/schemacmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/util/problem", "internal/util/units",
 		"internal/valueschema",
 	},
 		"it manages schemas through the client"},
-	{"internal/cli/operatorcmd", []string{
-		"client", "command", "internal/agent", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display",
-		"internal/cli/review", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/retry",
+	{"internal/app/cli/operatorcmd", []string{
+		"client", "command", "internal/agent", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/app/cli/display",
+		"internal/app/cli/review", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units", "node", "store", "store/datadir", "transport",
 	},
 		"it maintains members and their data directories"},
-	{"internal/cli/rolloutcmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/review", "internal/util/problem",
+	{"internal/app/cli/rolloutcmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/review", "internal/util/problem",
 		"internal/util/retry", "internal/util/units",
 	},
 		"it starts and follows rollouts through the client"},
-	{"internal/cli/lockcmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/display", "internal/cli/follow",
-		"internal/cli/proctree", "internal/util/problem", "internal/util/retry", "internal/util/termsafe",
+	{"internal/app/cli/lockcmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/display", "internal/app/cli/follow",
+		"internal/app/cli/proctree", "internal/util/problem", "internal/util/retry", "internal/util/termsafe",
 	},
 		"it holds locks through the client"},
-	{"internal/cli/execcmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/follow", "internal/cli/hooks",
-		"internal/cli/proctree", "internal/configfiles/document", "internal/configfiles/origin", "internal/util/problem",
+	{"internal/app/cli/execcmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/follow", "internal/app/cli/hooks",
+		"internal/app/cli/proctree", "internal/configfiles/document", "internal/configfiles/origin", "internal/util/problem",
 		"internal/util/retry", "internal/util/units", "internal/util/wake",
 	},
 		"it supervises a command"},
-	{"internal/cli/devcmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/devtools/bench",
+	{"internal/app/cli/devcmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/devtools/bench",
 		"internal/devtools/devcluster", "internal/util/problem", "internal/util/units",
 	},
 		"it starts the development tools"},
-	{"internal/cli/backupcmd", []string{
-		"client", "command", "internal/backup", "internal/backup/journal", "internal/cli/cliutil", "internal/cli/consistency",
-		"internal/cli/display", "internal/cli/review", "internal/keyplan", "internal/util/problem", "internal/util/retry",
+	{"internal/app/cli/backupcmd", []string{
+		"client", "command", "internal/backup", "internal/backup/journal", "internal/app/cli/cliutil", "internal/app/cli/consistency",
+		"internal/app/cli/display", "internal/app/cli/review", "internal/keyplan", "internal/util/problem", "internal/util/retry",
 		"internal/util/sniff", "internal/util/units", "store", "store/check", "store/snapfile",
 	},
 		"it writes and checks journals"},
-	{"internal/cli/restorecmd", []string{
-		"client", "command", "internal/backup", "internal/backup/journal", "internal/cli/agentcmd", "internal/cli/backupcmd",
-		"internal/cli/cliutil", "internal/cli/consistency", "internal/cli/display", "internal/cli/review",
+	{"internal/app/cli/restorecmd", []string{
+		"client", "command", "internal/backup", "internal/backup/journal", "internal/app/cli/agentcmd", "internal/app/cli/backupcmd",
+		"internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/display", "internal/app/cli/review",
 		"internal/configfiles/keyfile", "internal/security/acl", "internal/util/problem", "internal/util/retry",
 		"internal/util/units", "store", "store/disk", "store/snapfile",
 	},
 		"it restores from the journals that backupcmd opens, and from snapshot files"},
-	{"internal/cli/jobscmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/review", "internal/configfiles/keyfile",
+	{"internal/app/cli/jobscmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/review", "internal/configfiles/keyfile",
 		"internal/configfiles/kvexport", "internal/configfiles/origin", "internal/httpwire/route", "internal/remotecopy",
 		"internal/remotecopy/foreign", "internal/remotecopy/jobs", "internal/util/problem", "internal/util/retry",
 		"internal/util/sniff", "internal/util/units",
 	},
 		"it starts jobs, or runs their tasks itself"},
-	{"internal/cli/filescmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/follow", "internal/cli/hooks",
-		"internal/cli/review", "internal/cli/undohint", "internal/configfiles/document", "internal/configfiles/keydir",
+	{"internal/app/cli/filescmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/follow", "internal/app/cli/hooks",
+		"internal/app/cli/review", "internal/app/cli/undohint", "internal/configfiles/document", "internal/configfiles/keydir",
 		"internal/configfiles/keysync", "internal/configfiles/origin", "internal/configfiles/upload", "internal/remotecopy",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it leaves planning and file formats to configfiles"},
-	{"internal/cli/kvcmd", []string{
-		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/display", "internal/cli/filescmd",
-		"internal/cli/follow", "internal/cli/review", "internal/cli/undohint", "internal/configfiles/keyfile",
+	{"internal/app/cli/kvcmd", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/display", "internal/app/cli/filescmd",
+		"internal/app/cli/follow", "internal/app/cli/review", "internal/app/cli/undohint", "internal/configfiles/keyfile",
 		"internal/configfiles/kvexport", "internal/configfiles/origin", "internal/util/problem", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units",
 	},
 		"it reads and writes keys, and includes the subcommands of filescmd"},
-	{"internal/cli/clitest", []string{
-		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display",
-		"internal/cli/proctree", "internal/devtools/devcluster", "store", "store/datadir", "store/raftlog",
+	{"internal/app/cli/clitest", []string{
+		"client", "command", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/app/cli/display",
+		"internal/app/cli/proctree", "internal/devtools/devcluster", "store", "store/datadir", "store/raftlog",
 	},
 		"tests inside the command groups use it, so it imports only agentcmd of them"},
-	{"internal/cli", []string{
-		"client", "command", "internal/cli/aclcmd", "internal/cli/agentcmd", "internal/cli/backupcmd",
-		"internal/cli/cliutil", "internal/cli/consistency", "internal/cli/devcmd", "internal/cli/display",
-		"internal/cli/doctor", "internal/cli/execcmd", "internal/cli/initcmd", "internal/cli/jobscmd", "internal/cli/kvcmd", "internal/cli/lockcmd",
-		"internal/cli/operatorcmd", "internal/cli/proctree", "internal/cli/quotacmd", "internal/cli/schemacmd", "internal/cli/restorecmd", "internal/cli/rolloutcmd",
-		"internal/cli/sitescmd", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
+	{"internal/app/cli", []string{
+		"client", "command", "internal/app/cli/aclcmd", "internal/app/cli/agentcmd", "internal/app/cli/backupcmd",
+		"internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/devcmd", "internal/app/cli/display",
+		"internal/app/cli/doctor", "internal/app/cli/execcmd", "internal/app/cli/initcmd", "internal/app/cli/jobscmd", "internal/app/cli/kvcmd", "internal/app/cli/lockcmd",
+		"internal/app/cli/operatorcmd", "internal/app/cli/proctree", "internal/app/cli/quotacmd", "internal/app/cli/schemacmd", "internal/app/cli/restorecmd", "internal/app/cli/rolloutcmd",
+		"internal/app/cli/sitescmd", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
 	},
 		"it assembles the command groups"},
-	{"cmd/holdfast", []string{"internal/cli", "internal/cli/cliutil"},
+	{"cmd/holdfast", []string{"internal/app/cli", "internal/app/cli/cliutil"},
 		"it only starts the CLI"},
-	{"internal/cli/review", []string{
-		"client", "command", "internal/cli/cliutil", "internal/util/problem",
+	{"internal/app/cli/review", []string{
+		"client", "command", "internal/app/cli/cliutil", "internal/util/problem",
 	},
 		"all commands confirm effects in one way"},
 	{"internal/configfiles/upload", []string{

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 )
 
 func TestOrigin_CopiedDocumentKeepsLaterWrites(t *testing.T) {

@@ -3,8 +3,8 @@ package origin_test
 import (
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/cli/clitest"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 )
 
 func TestOrigin_LimitsARepairToTheExportedPrefix(t *testing.T) {

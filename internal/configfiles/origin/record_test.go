@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/cli/clitest"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 )
 
 func TestOrigin_SurvivesSavingByRename(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 )
 

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 )
 
 // A copy has no attributes, like the output of an earlier release, or any file on some file systems.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 )
 

@@ -1,0 +1,87 @@
+package backupcmd
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/review"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// forkClockMargin allows for the difference between this host's clock and the cluster's.
+const forkClockMargin = 5 * time.Minute
+
+// LostLocks describes the holders that the cluster does not know of, and the pause that they need.
+type LostLocks struct {
+	Names   []string // quoted
+	Cause   string   // as in command.LockPause
+	Pause   time.Duration
+	Endless []string // the locks whose holders have no TTL
+}
+
+// add adds the holders at the end of a timeline that the cluster left at k, when t.Longest had the value kept.
+func (l *LostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
+	var pause time.Duration
+	if t.Longest > kept { // a TTL is recorded before its lock, which the journal may lack
+		pause = t.Longest
+	}
+	for _, h := range t.Current() {
+		if h.Revision <= k.Revision {
+			continue
+		}
+		l.Names = append(l.Names, strconv.Quote(h.Name()))
+		if h.Session.Lifetime() == 0 {
+			l.Endless = append(l.Endless, h.Name())
+		} else {
+			pause = max(pause, h.Session.GiveUpTime())
+		}
+	}
+	if !k.abandoned.IsZero() {
+		pause -= max(time.Since(k.abandoned)-forkClockMargin, 0).Truncate(time.Second)
+	}
+	l.Pause = min(max(l.Pause, pause), command.MaxLockPause)
+}
+
+func (l *LostLocks) needPause() bool { return l.Pause > 0 || len(l.Endless) > 0 }
+
+// Describe names the locks, and announces the pause.
+func (l *LostLocks) Describe(cmd *cobra.Command) {
+	w := cmd.ErrOrStderr()
+	if len(l.Names) > 0 {
+		fmt.Fprintf(w, "warning: these locks were acquired in the lost writes, and their holders may still be running: %s; stop those holders, because the cluster may already have granted the locks again\n",
+			cliutil.Some(slices.Compact(l.Names), cliutil.StepsShown))
+	}
+	if l.Pause > 0 {
+		fmt.Fprintf(w, "note: unless it is repeated, the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n", l.Pause, command.LockPauseRemedy)
+	}
+	if len(l.Endless) > 0 {
+		fmt.Fprintln(w, "note: unless it is repeated, the recovery pauses the lost locks that were held without a TTL until you run holdfast operator lock-pause end")
+	}
+}
+
+// ExtendPause makes the cluster's pause cover the holders. A cluster or a token that cannot pause locks can still recover keys.
+func (l *LostLocks) ExtendPause(cmd *cobra.Command, c *client.Client) error {
+	if !l.needPause() {
+		return nil
+	}
+	_, err := c.ExtendLockPause(cmd.Context(), l.Cause, l.Pause, l.Endless...)
+	switch {
+	case err == nil:
+		return nil
+	case !cliutil.IsUnreadable(err) && !errors.Is(err, command.ErrCommandLevel):
+		return problem.New("run the same command again", "cannot pause locks, so no key was recovered: %w", err)
+	case cliutil.Strict():
+		return problem.New(review.RecoverWithoutPause, "cannot pause locks, so no key was recovered: %w", err)
+	}
+	cliutil.Warner(cmd)(fmt.Sprintf("cannot pause locks, so stop the holders of the lost locks now: %v", err))
+	return nil
+}

@@ -1,0 +1,31 @@
+package filescmd
+
+import (
+	"os"
+	"reflect"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+)
+
+// The sample must not be regenerated. It detects a renamed field, which gob would drop without an error.
+func TestInstallState_ReadsTheStoredSample(t *testing.T) {
+	files := savedFiles{"v": {Exists: true, Owned: true, Recreated: true, Mode: 0o640, UID: 1, GID: 2, Contents: []byte("1"), Attributes: map[string]string{"a": "b"}}}
+	want := installState{
+		Step: stepRestore, Undo: files, Copy: files, Known: keydir.Hashes{"v": {1}},
+		Former:  keydir.Former{"x": {Path: "conf/x", Mode: 0o644, UID: 1, GID: 2, AccessList: map[string]string{"a": "b"}}},
+		Reports: true, Checks: true, Reloads: true, Monitors: true,
+	}
+	want.Current = hooks.Version[savedFiles]{Digest: "2", ID: "two", Index: 2, Layers: []string{"l"}, RolledBack: true, LastResort: true}
+	want.Earlier = []hooks.Version[savedFiles]{{Digest: "1", Saved: files, WasHealthy: true}}
+	want.Previous, want.Rejected.ID, want.Rejected.Reason, want.Rejected.Evidence = "1", "three", "it failed", 2
+	var got installState
+	parent := t.TempDir()
+	dir := hooks.StateDir(parent, "")
+	must(t, os.Mkdir(dir, 0o700), os.WriteFile(dir+"/state", clitest.ContentsOf("testdata/state.gob"), 0o600))
+	if err := hooks.ReadState(parent, "", &got); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+}

@@ -1,0 +1,201 @@
+package initcmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// The lifetime of a join token leaves time to ship the host to its site.
+const (
+	defaultTokenTTL = 14 * 24 * time.Hour
+	maxTokenTTL     = 30 * 24 * time.Hour
+)
+
+type addFlags struct {
+	conn                    cliutil.Conn
+	out, site, dataDir      string
+	learner, edge, renew    string
+	prefixes, writePrefixes []string
+	ttl                     time.Duration
+}
+
+// addReport is the JSON output of init add.
+type addReport struct {
+	Directory string
+	JoinToken command.JoinTokenRecord
+	Policy    *command.SitePolicy `json:",omitempty"`
+}
+
+func newAdd() *cobra.Command {
+	var f addFlags
+	cmd := &cobra.Command{
+		Use:   "add --out DIR [flags]",
+		Short: "Write the configuration of a new learner or edge",
+		Long: `Write DIR/NAME, the directory for a new learner or edge of a running cluster. It
+has a single-use join token, but neither the cluster secret nor an ACL token.
+The command connects with DIR/admin.env, unless you set another address. It adds
+a learner's address to that file, for use when no voter can serve a request.
+
+An edge holds only the keys that its site's policy names. For a site without a
+policy, --prefix and --write-prefix create one. The command never changes an
+existing policy.
+
+If the join token has expired, or the node has lost its disk, --renew puts a new
+token in the node's directory, and revokes the old one if it is unused.`,
+		Example: `  holdfast init add --out cluster --learner e1=10.1.0.1 --site east
+  holdfast init add --out cluster --edge s1=10.2.0.1 --site shop-1 \
+      --prefix config/ --write-prefix 'shops/{site}/'
+  holdfast init add --out cluster --renew s1`,
+		Args: cliutil.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case f.out == "":
+				return problem.New("name the directory that holdfast init has written", "--out is missing")
+			case len(cliutil.GivenFlags(cmd, "learner", "edge", "renew")) != 1:
+				return problem.New("give one of --learner, --edge and --renew", "the command needs exactly one node")
+			case f.ttl < time.Minute || f.ttl > maxTokenTTL:
+				return problem.New("use a duration from 1m to 720h", "--ttl %v is out of range", f.ttl)
+			case f.renew != "":
+				return f.renewToken(cmd)
+			}
+			return f.addNode(cmd)
+		},
+	}
+	fs := cmd.Flags()
+	fs.StringVar(&f.out, "out", "", "`directory` that holdfast init has written (required)")
+	fs.StringVar(&f.learner, "learner", "", "name and address of a new learner, as `NAME=HOST` or NAME=HOST:CLIENT_PORT:PEER_PORT")
+	fs.StringVar(&f.edge, "edge", "", "name of a new edge and its address at its site, as `NAME=HOST` or NAME=HOST:CLIENT_PORT:PEER_PORT")
+	fs.StringVar(&f.renew, "renew", "", "`name` of a learner or an edge whose directory gets a new join token")
+	fs.StringVar(&f.site, "site", "", "`name` of the new node's site")
+	fs.StringArrayVar(&f.prefixes, "prefix", nil, "key `prefix` that the edge's site holds and may only read; {site} stands for its name (repeatable)")
+	fs.StringArrayVar(&f.writePrefixes, "write-prefix", nil, "key `prefix` that the edge's site holds and may change (repeatable)")
+	fs.StringVar(&f.dataDir, "data-dir", "", dataDirHelp)
+	fs.DurationVar(&f.ttl, "ttl", defaultTokenTTL, "time within which the node must first start, up to 720h")
+	f.conn.Add(cmd)
+	return cmd
+}
+
+// addNode writes the directory of a new node. It does that last, so the command can be repeated after any failure.
+func (f *addFlags) addNode(cmd *cobra.Command) error {
+	if f.site == "" {
+		return problem.New("name the site of the new node", "--site is missing")
+	}
+	role := command.RoleLearner
+	if f.edge != "" {
+		role = command.RoleEdge
+	}
+	n, err := parseNode(string(role), cmp.Or(f.edge, f.learner))
+	wanted, policyErr := f.wantedPolicy()
+	dir := filepath.Join(f.out, n.Name)
+	if err := cmp.Or(err, policyErr, agentcmd.CheckName("site", f.site), checkDataDir(f.dataDir),
+		checkUnused(dir, "choose another name, or get a new join token with "+f.renewCommand(n.Name))); err != nil {
+		return err
+	}
+	c, err := openCluster(cmd, &f.conn, f.out)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if err := c.checkNew(n, role); err != nil {
+		return err
+	}
+	policy, err := c.prepareSite(cmd.Context(), role, f.site, wanted)
+	if err != nil {
+		return err
+	}
+	c.warnOfEmptyPrefixes(cmd, f.site, f.prefixes)
+	secret, token, err := c.issueToken(cmd.Context(), role, f.site, f.ttl)
+	if err != nil {
+		return err
+	}
+	voters := c.voters()
+	text, err := config{node: n, Site: f.site, Home: c.site(f.site).Home, Role: role, DataDir: n.dataDir(f.dataDir, voters), Join: voters, JoinToken: secret}.render()
+	if err != nil {
+		return err
+	}
+	if err := createDir(dir, []file{{configFile, text}, {caFile, c.ca()}}); err != nil {
+		return err
+	}
+	if role == command.RoleLearner {
+		if err := addAdminAddress(f.out, "https://"+n.Client()); err != nil {
+			cliutil.Warner(cmd)(fmt.Sprintf("cannot add the learner's address to %s: %v", adminFile, err))
+		}
+	}
+	return cliutil.Report(cmd, f.conn.JSON, addReport{dir, token.Record(), policy}, func(w io.Writer) error {
+		fmt.Fprintf(w, "Wrote the configuration of the %s %s to %s.\n", role, n.Name, dir)
+		if policy != nil {
+			fmt.Fprintf(w, "Its site has the policy %q: %s.\n", policy.Site, policy.Describe(f.site))
+		}
+		printHostNeeds(w, n, role)
+		printStart(w, f.out, isLoopback(voters[0].Host), n)
+		_, err := fmt.Fprintf(w, "\nKeep the directory private. Its join token admits one node until\n%s. For a new token, run:\n  %s\n", expiry(token), f.renewCommand(n.Name))
+		return err
+	})
+}
+
+func (f *addFlags) renewCommand(name string) string {
+	return "holdfast init add --out " + shellPath(f.out) + " --renew " + name
+}
+
+func expiry(token pki.JoinToken) string { return token.Expires.UTC().Format("2006-01-02 15:04 MST") }
+
+var joinToken = regexp.MustCompile(`hfjoin_[\w.-]+`)
+
+// renewToken replaces the join token and the CA in a node's directory, adds any new voters, and keeps the operator's edits.
+func (f *addFlags) renewToken(cmd *cobra.Command) error {
+	if len(cliutil.GivenFlags(cmd, "site", "prefix", "write-prefix", "data-dir")) > 0 {
+		return problem.New("run "+f.renewCommand(f.renew), "--renew does not change a node's site, prefixes or data directory")
+	}
+	if err := agentcmd.CheckName("renew", f.renew); err != nil {
+		return err
+	}
+	dir := filepath.Join(f.out, f.renew)
+	text, err := os.ReadFile(filepath.Join(dir, configFile))
+	if err != nil {
+		return problem.File(filepath.Join(dir, configFile), err)
+	}
+	oldSecret := string(joinToken.Find(text))
+	old, err := pki.ParseToken(oldSecret)
+	if err != nil {
+		return problem.New("name a learner or an edge; a voter needs no token", "%s has no join token", dir)
+	}
+	c, err := openCluster(cmd, &f.conn, f.out)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	policy, err := c.prepareSite(cmd.Context(), old.Role, old.Site, nil)
+	if err != nil {
+		return err
+	}
+	secret, token, err := c.issueToken(cmd.Context(), old.Role, old.Site, f.ttl)
+	if err != nil {
+		return err
+	}
+	if err := c.revokeIfUnused(cmd.Context(), old.ID); err != nil {
+		return err
+	}
+	for _, next := range []file{{caFile, c.ca()}, {configFile, withVoters(strings.ReplaceAll(string(text), oldSecret, secret), c.voters())}} {
+		path := filepath.Join(dir, next.path)
+		if err := atomicfile.Write(path, path+".tmp", []byte(next.text), 0o600); err != nil {
+			return problem.File(path, err)
+		}
+	}
+	return f.conn.Line(cmd, addReport{dir, token.Record(), policy},
+		"%s has a new join token. Copy its files to the host again, and start\nthe node before %s.", dir, expiry(token))
+}

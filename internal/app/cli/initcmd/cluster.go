@@ -1,0 +1,169 @@
+package initcmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// cluster is a connection to the running cluster of a directory, with the nodes that it had when it was opened.
+type cluster struct {
+	*client.Client
+	authorities pki.Authorities
+	sites       []command.Site
+	edges       []command.Edge
+}
+
+// openCluster connects to the cluster of dir. The connection flags and their variables override adminFile.
+func openCluster(cmd *cobra.Command, conn *cliutil.Conn, dir string) (*cluster, error) {
+	var c cluster
+	secret, err := os.ReadFile(filepath.Join(dir, secretFile))
+	if err == nil {
+		c.authorities, err = pki.ParseSecrets(secret)
+	}
+	if err != nil {
+		return nil, problem.New("set --out to the directory that holdfast init has written", "cannot read the cluster secret: %w", err)
+	}
+	admin, err := os.ReadFile(filepath.Join(dir, adminFile))
+	if !cmd.Flags().Changed("http-addr") {
+		if err != nil {
+			return nil, problem.New("check --out, or set HOLDFAST_HTTP_ADDR and HOLDFAST_TOKEN", "cannot find the cluster: %w", err)
+		}
+		// The file's token is sent only to the file's addresses.
+		conn.Addresses, conn.Token = strings.Split(adminSetting(admin, "http-addr"), ","), cmp.Or(conn.Token, adminSetting(admin, "token"))
+	}
+	if conn.Given().WantsTLS() {
+		conn.TLS.CAFile = cmp.Or(conn.TLS.CAFile, filepath.Join(dir, caFile))
+	}
+	if c.Client, err = conn.Open(); err != nil {
+		return nil, err
+	}
+	if err = c.checkSecret(cmd.Context(), dir); err == nil {
+		err = c.readNodes(cmd.Context())
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return &c, nil
+}
+
+// checkSecret returns an error unless the directory has the cluster's current secrets. During a rotation, a
+// join token from the old secret would stop working before the node arrives at its site.
+func (c *cluster) checkSecret(ctx context.Context, dir string) error {
+	secret := shellPath(dir, secretFile)
+	remedy := "load " + shellPath(dir, adminFile) + " into your shell; only if the secret was rotated, copy a voter's secret file to " + secret +
+		", and run: holdfast operator ca --tls-secret-file " + secret + " > " + shellPath(dir, caFile)
+	status, _, err := c.ReplicaStatus(ctx)
+	switch {
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return problem.New(remedy, "the cluster has another CA: %v", err)
+	case cliutil.IsUnavailable(err):
+		return problem.New("start the voters first", "a node can be added only to a running cluster: %w", err)
+	case err != nil:
+		return err
+	}
+	var own []string
+	for _, a := range c.authorities {
+		own = append(own, pki.Fingerprint(a.Cert))
+	}
+	isUnknown := func(ca string) bool { return !slices.Contains(own, ca) }
+	if status.TLS == nil || !slices.ContainsFunc(own, func(ca string) bool { return slices.Contains(status.TLS.Authorities, ca) }) {
+		return problem.New(remedy, "%s seems to belong to another cluster, because it has no current secret of this one", shellPath(dir))
+	}
+	if !slices.Contains(status.TLS.Authorities, own[0]) || slices.ContainsFunc(status.TLS.Authorities, isUnknown) {
+		return problem.New(remedy, "%s is not the cluster's current secret", secret)
+	}
+	return nil
+}
+
+func (c *cluster) readNodes(ctx context.Context) error {
+	edges, _, err := c.Edges(ctx, client.EdgeFilter{})
+	if err != nil {
+		return err
+	}
+	c.edges = edges.Edges
+	if c.sites, _, err = c.Sites(ctx); err == nil && len(c.voters()) == 0 {
+		return problem.New("try again once the cluster has formed", "the node knows no voters")
+	}
+	return err
+}
+
+// site returns the named site, or the zero value if it has no members.
+func (c *cluster) site(name string) command.Site {
+	if i := slices.IndexFunc(c.sites, func(s command.Site) bool { return s.Name == name }); i >= 0 {
+		return c.sites[i]
+	}
+	return command.Site{}
+}
+
+// voters returns the members that may vote, without their client ports.
+func (c *cluster) voters() (voters []node) {
+	for _, site := range c.sites {
+		for _, s := range site.Servers {
+			if host, port, err := net.SplitHostPort(s.Address); err == nil && s.Role.MayVote() {
+				voters = append(voters, node{Name: s.Name, Host: host, PeerPort: port})
+			}
+		}
+	}
+	return voters
+}
+
+// checkNew returns an error if n conflicts with a node of the cluster. An edge may have the address of
+// a node at another site, because it is on its own network.
+func (c *cluster) checkNew(n node, role command.Role) (err error) {
+	for _, e := range c.edges {
+		err = cmp.Or(err, n.checkName(e.Name))
+	}
+	first := c.voters()[0]
+	sharesNetwork := role != command.RoleEdge || isLoopback(first.Host)
+	for _, site := range c.sites {
+		for _, s := range site.Servers {
+			if err = cmp.Or(err, n.checkName(s.Name)); sharesNetwork {
+				err = cmp.Or(err, n.checkAddresses(s.Name, s.Address, strings.TrimPrefix(s.HTTP, "https://")), n.checkReaches(first.Name, first.Host))
+			}
+		}
+	}
+	return err
+}
+
+// issueToken creates and registers a single-use join token.
+func (c *cluster) issueToken(ctx context.Context, role command.Role, site string, ttl time.Duration) (text string, token pki.JoinToken, err error) {
+	text, err = c.authorities.SignToken(pki.JoinToken{Role: role, Site: site, Expires: time.Now().Add(ttl), SingleUse: true})
+	if err == nil {
+		token, err = pki.ParseToken(text)
+	}
+	if err == nil {
+		_, err = c.RecordJoinToken(ctx, token.Record())
+	}
+	return text, token, err
+}
+
+// revokeIfUnused revokes a join token that could still admit a node.
+func (c *cluster) revokeIfUnused(ctx context.Context, id string) error {
+	all, _, err := c.JoinTokens(ctx)
+	if slices.ContainsFunc(all, func(t command.JoinTokenRecord) bool {
+		return t.ID == id && t.UsedBy == "" && !t.Revoked && t.Expires.After(time.Now())
+	}) {
+		_, err = c.RevokeJoinToken(ctx, id)
+	}
+	return err
+}
+
+// ca returns the text of caFile.
+func (c *cluster) ca() string { return string(pki.EncodeCertificates(c.authorities.Roots())) }
