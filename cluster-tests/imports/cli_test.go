@@ -10,7 +10,7 @@ var cliImports = []rule{
 	},
 		"it has the helpers that all commands share"},
 	{"internal/app/cli/agentcmd", []string{
-		"command", "http", "internal/agent", "internal/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/devtools/cutnet",
+		"command", "http", "internal/app/agent", "internal/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/devtools/cutnet",
 		"internal/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem",
 		"internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
 	},
@@ -67,7 +67,7 @@ var cliImports = []rule{
 	},
 		"it shows the parts of a cluster"},
 	{"internal/app/cli/aclcmd", []string{
-		"client", "command", "internal/agent", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow",
+		"client", "command", "internal/app/agent", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow",
 		"internal/app/cli/review", "internal/configfiles/document", "internal/security/acl", "internal/security/login",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
@@ -82,7 +82,7 @@ var cliImports = []rule{
 	},
 		"it manages schemas through the client"},
 	{"internal/app/cli/operatorcmd", []string{
-		"client", "command", "internal/agent", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/app/cli/display",
+		"client", "command", "internal/app/agent", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/app/cli/display",
 		"internal/app/cli/review", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units", "node", "store", "store/datadir", "transport",
 	},

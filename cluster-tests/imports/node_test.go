@@ -100,7 +100,7 @@ var nodeImports = []rule{
 		"node", "readreplica", "store/disk", "store/subset", "transport",
 	},
 		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
-	{"internal/agent", []string{
+	{"internal/app/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/condition", "internal/health", "internal/health/features",
 		"internal/homeclock", "internal/peerproto", "internal/remotecopy", "internal/remotecopy/jobs", "internal/security/acl",
 		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/util/atomicfile", "internal/util/bytesutil",

@@ -36,7 +36,7 @@ var toolsImports = []rule{
 		"it checks availability through the HTTP API only"},
 	{"cluster-tests/sim", []string{
 		"cluster-tests/fault", "cluster-tests/history", "cluster-tests/progress", "cluster-tests/workload",
-		"command", "internal/agent", "internal/testutil/faultfs", "internal/testutil/simnet",
+		"command", "internal/app/agent", "internal/testutil/faultfs", "internal/testutil/simnet",
 		"internal/util/atomicfile", "internal/util/retry", "node", "store/disk", "store/raftlog",
 	},
 		"it runs whole nodes on a simulated network and clock"},

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/app/agent"
 )
 
 // expectRemoval fails the test unless the edge exits in time, and leaves no file with the text.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"

@@ -7,7 +7,7 @@ import (
 	"regexp"
 
 	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )

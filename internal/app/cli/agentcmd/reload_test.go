@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 )

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 	"github.com/holdfast-db/holdfast/transport"

@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/cli/otlp"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )

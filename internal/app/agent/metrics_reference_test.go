@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 )
 
-const metricsIntro = `<!-- Generated from the code by internal/agent/metrics_reference_test.go. Run "make docs" to regenerate. -->
+const metricsIntro = `<!-- Generated from the code by internal/app/agent/metrics_reference_test.go. Run "make docs" to regenerate. -->
 
 # Metrics
 
@@ -79,7 +79,7 @@ func TestReference_Metrics(t *testing.T) {
 		t.Errorf("%s belongs to no section of the page", m.Name)
 	}
 
-	const file = "../../docs/reference/metrics.md"
+	const file = "../../../docs/reference/metrics.md"
 	want := strings.ReplaceAll(page.String(), "~", "`") // a raw string cannot contain backticks
 	if os.Getenv("UPDATE_DOCS") == "1" {
 		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
