@@ -128,7 +128,7 @@ peers: ## build etcd into bin/peers; Consul is taken from the PATH
 bin/peers/etcd: cluster-tests/peers/etcd.mod cluster-tests/peers/etcd.sum
 	$(LESS_GC) go build -modfile $< -o $@ go.etcd.io/etcd/server/v3
 
-bin/peers/etcdclient: $(wildcard cluster-tests/peers/etcdclient/* internal/devtools/bench/*.go)
+bin/peers/etcdclient: $(wildcard cluster-tests/peers/etcdclient/* internal/app/devtools/bench/*.go)
 	cd cluster-tests/peers/etcdclient && go build -o $(CURDIR)/$@ .
 
 image-context: ## prepare bin/image for `docker build --target prebuilt`

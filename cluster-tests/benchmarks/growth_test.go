@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/devtools/bench"
+	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
 )
 
 var (

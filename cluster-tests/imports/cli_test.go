@@ -10,8 +10,8 @@ var cliImports = []rule{
 	},
 		"it has the helpers that all commands share"},
 	{"internal/app/cli/agentcmd", []string{
-		"command", "http", "internal/app/agent", "internal/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/devtools/cutnet",
-		"internal/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem",
+		"command", "http", "internal/app/agent", "internal/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/app/devtools/cutnet",
+		"internal/app/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem",
 		"internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
 	},
 		"it turns flags into the configuration of an agent"},
@@ -104,8 +104,8 @@ var cliImports = []rule{
 	},
 		"it supervises a command"},
 	{"internal/app/cli/devcmd", []string{
-		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/devtools/bench",
-		"internal/devtools/devcluster", "internal/util/problem", "internal/util/units",
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/devtools/bench",
+		"internal/app/devtools/devcluster", "internal/util/problem", "internal/util/units",
 	},
 		"it starts the development tools"},
 	{"internal/app/cli/backupcmd", []string{
@@ -144,7 +144,7 @@ var cliImports = []rule{
 		"it reads and writes keys, and includes the subcommands of filescmd"},
 	{"internal/app/cli/clitest", []string{
 		"client", "command", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/app/cli/display",
-		"internal/app/cli/proctree", "internal/devtools/devcluster", "store", "store/datadir", "store/raftlog",
+		"internal/app/cli/proctree", "internal/app/devtools/devcluster", "store", "store/datadir", "store/raftlog",
 	},
 		"tests inside the command groups use it, so it imports only agentcmd of them"},
 	{"internal/app/cli", []string{

@@ -58,7 +58,7 @@ var homes = []home{
 		"configuration files and stored values are each parsed in one place"},
 	{"github.com/santhosh-tekuri/jsonschema", []string{"internal/valueschema"},
 		"only that package bounds its work"},
-	{"github.com/HdrHistogram/hdrhistogram-go", []string{"internal/devtools/bench"},
+	{"github.com/HdrHistogram/hdrhistogram-go", []string{"internal/app/devtools/bench"},
 		"load generation is not part of a node"},
 	{"github.com/anishathalye/porcupine", []string{"cluster-tests", "cluster-tests/workload"},
 		"the binary must not contain a checker"},

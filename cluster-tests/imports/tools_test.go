@@ -2,14 +2,14 @@ package imports
 
 // toolsImports is the part of importMap for tests, examples and tools.
 var toolsImports = []rule{
-	{"internal/devtools/cutnet", []string{"command", "internal/util/wake"},
+	{"internal/app/devtools/cutnet", []string{"command", "internal/util/wake"},
 		"it sits between a node and the network, unknown to both"},
-	{"internal/devtools/devcluster", []string{
+	{"internal/app/devtools/devcluster", []string{
 		"client", "command", "internal/security/pki", "internal/util/problem", "internal/util/retry",
 		"internal/util/units", "internal/util/wake",
 	},
 		"it runs nodes as processes, and sees them as clients do"},
-	{"internal/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem", "internal/util/retry", "internal/httpwire/route"},
+	{"internal/app/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem", "internal/util/retry", "internal/httpwire/route"},
 		"it loads servers of any kind, and must not favour Holdfast"},
 	{"internal/testutil/allocs", []string{"internal/testutil/long"},
 		"only tests may use it"},
@@ -44,11 +44,11 @@ var toolsImports = []rule{
 		"it only describes the directories below it"},
 	{"cluster-tests/harness", []string{
 		"client", "cluster-tests/fault", "cluster-tests/history", "cluster-tests/workload", "command",
-		"internal/devtools/bench", "internal/security/pki", "internal/testutil/fakeclock", "internal/testutil/faultfs",
+		"internal/app/devtools/bench", "internal/security/pki", "internal/testutil/fakeclock", "internal/testutil/faultfs",
 		"internal/testutil/long", "internal/testutil/seed", "internal/util/retry",
 	},
 		"it runs nodes as processes, and sees them as clients and operators do"},
-	{"cluster-tests/peers/etcdclient", []string{"internal/devtools/bench"},
+	{"cluster-tests/peers/etcdclient", []string{"internal/app/devtools/bench"},
 		"it puts the same loads on etcd, from a separate module"},
 	{"cluster-tests/page", nil,
 		"it drives a browser, from a separate module"},

@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
-	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
-	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
+	"github.com/holdfast-db/holdfast/internal/app/devtools/cutnet"
+	"github.com/holdfast-db/holdfast/internal/app/devtools/devcluster"
 	"github.com/holdfast-db/holdfast/transport"
 )
 

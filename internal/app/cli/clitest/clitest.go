@@ -28,7 +28,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/proctree"
-	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
+	"github.com/holdfast-db/holdfast/internal/app/devtools/devcluster"
 )
 
 // FakeAgents names the variable that makes this test binary act as holdfast, with fakeAgent in

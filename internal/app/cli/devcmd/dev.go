@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
-	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
+	"github.com/holdfast-db/holdfast/internal/app/devtools/devcluster"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
