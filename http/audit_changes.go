@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // auditChange describes one object that a request changed. From is null if the object was created,

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // newUnenforced returns a server whose ACLs are off until enforce is called.

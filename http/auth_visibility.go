@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/condition"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // headerFiltered is Consul's X-Consul-Results-Filtered-By-ACLs in canonical form.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 const shopReader = `key_prefix "shop/" { policy = "read" } key_prefix "shop/secret/" { policy = "deny" } key_prefix "shop/unused/" { policy = "deny" }`

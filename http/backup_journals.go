@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/backup/undo"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // Backups provides journals, the built-in backup and access to past states. Package backup

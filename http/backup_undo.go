@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/backup/undo"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // ChangeSource provides past changes of keys, among which an undo request selects the changes to

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/effect"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // maxPlanBody is the size limit of a command.BulkChange.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/effect"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	nethttp "net/http"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/remotecopy"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 var kindRemoteCopy = []string{remotecopy.ContentType}

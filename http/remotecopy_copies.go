@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // The CLIs of earlier releases compare a job with earlier ones through the routes in this file. The cluster keeps no such history.

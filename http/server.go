@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/security/login"
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // headerReason carries the client's reason for a write, which is stored in history with the

@@ -16,7 +16,7 @@ var cliImports = []rule{
 	},
 		"it turns flags into the configuration of an agent"},
 	{"internal/app/cli/initcmd", []string{
-		"client", "command", "internal/backup", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/security/acl",
+		"client", "command", "internal/backup", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/acl",
 		"internal/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/units",
 	},
 		"it writes the files from which agents start"},
@@ -68,7 +68,7 @@ var cliImports = []rule{
 		"it shows the parts of a cluster"},
 	{"internal/app/cli/aclcmd", []string{
 		"client", "command", "internal/app/agent", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow",
-		"internal/app/cli/review", "internal/configfiles/document", "internal/security/acl", "internal/security/login",
+		"internal/app/cli/review", "internal/configfiles/document", "internal/acl", "internal/security/login",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it manages access through the client"},
@@ -117,7 +117,7 @@ var cliImports = []rule{
 	{"internal/app/cli/restorecmd", []string{
 		"client", "command", "internal/backup", "internal/backup/journal", "internal/app/cli/agentcmd", "internal/app/cli/backupcmd",
 		"internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/display", "internal/app/cli/review",
-		"internal/configfiles/keyfile", "internal/security/acl", "internal/util/problem", "internal/util/retry",
+		"internal/configfiles/keyfile", "internal/acl", "internal/util/problem", "internal/util/retry",
 		"internal/util/units", "store", "store/disk", "store/snapfile",
 	},
 		"it restores from the journals that backupcmd opens, and from snapshot files"},
@@ -167,7 +167,7 @@ var cliImports = []rule{
 	},
 		"it is a library, without flags or prompts"},
 	{"internal/effect", []string{
-		"command", "internal/security/acl",
+		"command", "internal/acl",
 	},
 		"it is a library, without flags or prompts"},
 	{"internal/util/sniff", nil,

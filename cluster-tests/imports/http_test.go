@@ -8,7 +8,7 @@ var httpImports = []rule{
 		"it limits connections, whatever they carry"},
 	{"http/internal/jsonenc", nil,
 		"it encodes JSON, whatever it describes"},
-	{"http/internal/guard", []string{"command", "internal/security/acl"},
+	{"http/internal/guard", []string{"command", "internal/acl"},
 		"it enforces a token's permissions on a store, and knows nothing about requests or responses"},
 	{"http/internal/kvjson", []string{"command", "http/internal/jsonenc", "internal/httpwire/compact"},
 		"it encodes records and changes, for responses and change streams alike"},
@@ -17,7 +17,7 @@ var httpImports = []rule{
 	{"http", []string{
 		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc",
 		"http/internal/kvjson", "internal/backup/undo", "internal/condition", "internal/effect", "internal/httpwire/compact",
-		"internal/httpwire/multiplex", "internal/keycopy", "internal/remotecopy", "internal/rollout", "internal/security/acl",
+		"internal/httpwire/multiplex", "internal/keycopy", "internal/remotecopy", "internal/rollout", "internal/acl",
 		"internal/security/login", "internal/share", "internal/sitereport", "internal/util/bytesutil", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/valueschema", "ui",
 	},

@@ -95,14 +95,14 @@ var nodeImports = []rule{
 	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},
 		"it wraps a node, and reaches the store only through that node"},
 	{"readreplica/edge", []string{
-		"command", "internal/condition", "internal/homeclock", "internal/security/acl", "internal/sitereport",
+		"command", "internal/condition", "internal/homeclock", "internal/acl", "internal/sitereport",
 		"internal/util/bytesutil", "internal/util/flight", "internal/util/retry", "internal/util/wake", "internal/valueschema",
 		"node", "readreplica", "store/disk", "store/subset", "transport",
 	},
 		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
 	{"internal/app/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/condition", "internal/health", "internal/health/features",
-		"internal/homeclock", "internal/peerproto", "internal/remotecopy", "internal/remotecopy/jobs", "internal/security/acl",
+		"internal/homeclock", "internal/peerproto", "internal/remotecopy", "internal/remotecopy/jobs", "internal/acl",
 		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/netdial", "internal/util/problem", "internal/util/retry", "internal/util/units", "internal/util/wake", "node",
 		"readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog", "store/subset", "transport",

@@ -35,7 +35,7 @@ var sharedImports = []rule{
 	},
 		"it turns facts into conditions, for a node and for the CLI"},
 	{"internal/health/features", []string{
-		"command", "internal/condition", "internal/health", "internal/httpwire/route", "internal/rollout", "internal/security/acl",
+		"command", "internal/condition", "internal/health", "internal/httpwire/route", "internal/rollout", "internal/acl",
 		"internal/util/units",
 	},
 		"it receives the facts about each feature from the agent"},
@@ -57,9 +57,9 @@ var sharedImports = []rule{
 		"it makes system calls on a socket, for the server and the load generator"},
 	{"internal/httpwire/multiplex", []string{"internal/httpwire/header", "internal/util/bytesutil"},
 		"the client and the server share its frames, and nothing else"},
-	{"internal/security/acl", []string{"command", "internal/util/bytesutil", "internal/util/wake"},
+	{"internal/acl", []string{"command", "internal/util/bytesutil", "internal/util/wake"},
 		"it evaluates rules, and leaves identifying the caller to http"},
-	{"internal/security/login", []string{"command", "internal/security/acl", "internal/util/netdial"},
+	{"internal/security/login", []string{"command", "internal/acl", "internal/util/netdial"},
 		"it verifies JWTs and applies binding rules, and leaves storing tokens to http"},
 	{"internal/security/login/logintest", nil,
 		"it issues JWTs for tests"},
@@ -92,7 +92,7 @@ var sharedImports = []rule{
 	{"internal/backup/journal/journaltest", []string{"command", "fsm", "internal/backup/journal", "store"},
 		"it provides an in-memory store and cluster for tests"},
 	{"internal/backup", []string{
-		"command", "internal/backup/journal", "internal/backup/undo", "internal/security/acl", "internal/tasklease",
+		"command", "internal/backup/journal", "internal/backup/undo", "internal/acl", "internal/tasklease",
 		"internal/util/retry", "internal/util/units", "store", "store/disk", "store/snapfile",
 	},
 		"it declares the interface that it needs from a node"},
@@ -101,7 +101,7 @@ var sharedImports = []rule{
 	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
 	{"internal/remotecopy", []string{
-		"command", "internal/keyplan", "internal/security/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "internal/valueschema", "store/disk", "internal/httpwire/route", "internal/util/netdial",
+		"command", "internal/keyplan", "internal/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "internal/valueschema", "store/disk", "internal/httpwire/route", "internal/util/netdial",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
 	{"internal/remotecopy/foreign", []string{

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // Guard is a Store that enforces the permissions of one client. It rejects operations that the

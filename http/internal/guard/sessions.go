@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // MayUseSession checks that the token has write access to the session's node. A session that does

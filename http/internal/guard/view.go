@@ -2,7 +2,7 @@ package guard
 
 import (
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // viewMetadata lists the methods of command.View that guardedView and rootedView pass through

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/health/features"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // healthChecks returns the checks of the features, which the leader runs.
