@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/security/login"
+	"github.com/holdfast-db/holdfast/internal/feature/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
+	"github.com/holdfast-db/holdfast/internal/feature/security/login/logintest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 

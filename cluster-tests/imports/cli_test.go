@@ -11,18 +11,18 @@ var cliImports = []rule{
 		"it has the helpers that all commands share"},
 	{"internal/app/cli/agentcmd", []string{
 		"command", "http", "internal/app/agent", "internal/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/app/devtools/cutnet",
-		"internal/app/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem",
+		"internal/app/devtools/devcluster", "internal/feature/security/pki", "internal/util/atomicfile", "internal/util/problem",
 		"internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
 	},
 		"it turns flags into the configuration of an agent"},
 	{"internal/app/cli/initcmd", []string{
 		"client", "command", "internal/backup", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/acl",
-		"internal/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/units",
+		"internal/feature/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/units",
 	},
 		"it writes the files from which agents start"},
 	{"internal/app/cli/doctor", []string{
 		"client", "command", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/condition",
-		"internal/health", "internal/health/features", "internal/httpwire/route", "internal/security/login", "internal/util/netdial", "internal/util/problem",
+		"internal/health", "internal/health/features", "internal/httpwire/route", "internal/feature/security/login", "internal/util/netdial", "internal/util/problem",
 		"internal/util/units", "store/disk",
 	},
 		"it sees nodes from outside, as an operator does"},
@@ -68,7 +68,7 @@ var cliImports = []rule{
 		"it shows the parts of a cluster"},
 	{"internal/app/cli/aclcmd", []string{
 		"client", "command", "internal/app/agent", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow",
-		"internal/app/cli/review", "internal/configfiles/document", "internal/acl", "internal/security/login",
+		"internal/app/cli/review", "internal/configfiles/document", "internal/acl", "internal/feature/security/login",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it manages access through the client"},
@@ -83,7 +83,7 @@ var cliImports = []rule{
 		"it manages schemas through the client"},
 	{"internal/app/cli/operatorcmd", []string{
 		"client", "command", "internal/app/agent", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/app/cli/display",
-		"internal/app/cli/review", "internal/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/retry",
+		"internal/app/cli/review", "internal/feature/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units", "node", "store", "store/datadir", "transport",
 	},
 		"it maintains members and their data directories"},

@@ -103,7 +103,7 @@ var nodeImports = []rule{
 	{"internal/app/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/condition", "internal/health", "internal/health/features",
 		"internal/homeclock", "internal/peerproto", "internal/remotecopy", "internal/remotecopy/jobs", "internal/acl",
-		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/util/atomicfile", "internal/util/bytesutil",
+		"internal/feature/security/pki", "internal/feature/security/tlsnet", "internal/share", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/netdial", "internal/util/problem", "internal/util/retry", "internal/util/units", "internal/util/wake", "node",
 		"readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog", "store/subset", "transport",
 	},

@@ -59,17 +59,17 @@ var sharedImports = []rule{
 		"the client and the server share its frames, and nothing else"},
 	{"internal/acl", []string{"command", "internal/util/bytesutil", "internal/util/wake"},
 		"it evaluates rules, and leaves identifying the caller to http"},
-	{"internal/security/login", []string{"command", "internal/acl", "internal/util/netdial"},
+	{"internal/feature/security/login", []string{"command", "internal/acl", "internal/util/netdial"},
 		"it verifies JWTs and applies binding rules, and leaves storing tokens to http"},
-	{"internal/security/login/logintest", nil,
+	{"internal/feature/security/login/logintest", nil,
 		"it issues JWTs for tests"},
-	{"internal/security/pki", []string{
+	{"internal/feature/security/pki", []string{
 		"command", "internal/homeclock", "internal/peerproto", "internal/util/atomicfile", "internal/util/retry",
 		"internal/util/wake",
 	},
 		"it manages certificates, and does not use them"},
-	{"internal/security/tlsnet", []string{
-		"command", "internal/peerproto", "internal/security/pki", "internal/util/retry",
+	{"internal/feature/security/tlsnet", []string{
+		"command", "internal/peerproto", "internal/feature/security/pki", "internal/util/retry",
 	},
 		"it sits between a node and the network"},
 	{"internal/tasklease", []string{"command"},

@@ -5,7 +5,7 @@ var toolsImports = []rule{
 	{"internal/app/devtools/cutnet", []string{"command", "internal/util/wake"},
 		"it sits between a node and the network, unknown to both"},
 	{"internal/app/devtools/devcluster", []string{
-		"client", "command", "internal/security/pki", "internal/util/problem", "internal/util/retry",
+		"client", "command", "internal/feature/security/pki", "internal/util/problem", "internal/util/retry",
 		"internal/util/units", "internal/util/wake",
 	},
 		"it runs nodes as processes, and sees them as clients do"},
@@ -44,7 +44,7 @@ var toolsImports = []rule{
 		"it only describes the directories below it"},
 	{"cluster-tests/harness", []string{
 		"client", "cluster-tests/fault", "cluster-tests/history", "cluster-tests/workload", "command",
-		"internal/app/devtools/bench", "internal/security/pki", "internal/testutil/fakeclock", "internal/testutil/faultfs",
+		"internal/app/devtools/bench", "internal/feature/security/pki", "internal/testutil/fakeclock", "internal/testutil/faultfs",
 		"internal/testutil/long", "internal/testutil/seed", "internal/util/retry",
 	},
 		"it runs nodes as processes, and sees them as clients and operators do"},

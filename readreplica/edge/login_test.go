@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
+	"github.com/holdfast-db/holdfast/internal/feature/security/login/logintest"
 )
 
 // addAuthMethod creates the auth method "tills", whose tokens may write all keys, and returns the

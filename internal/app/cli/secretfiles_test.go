@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 )
 
 func TestSecretFile_IsNotQuotedSentOrReplacedByMistake(t *testing.T) {

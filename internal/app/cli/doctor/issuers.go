@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/security/login"
+	"github.com/holdfast-db/holdfast/internal/feature/security/login"
 )
 
 // issuerCheck is the result of fetching an auth method's signing keys from this host.

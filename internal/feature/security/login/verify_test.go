@@ -17,7 +17,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
+	"github.com/holdfast-db/holdfast/internal/feature/security/login/logintest"
 )
 
 const issuerURL = "https://issuer.test"

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
-	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 // hostAhead is a host whose clock is ahead by the given time.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 )
 
 // Conn is a TLS connection to another node.

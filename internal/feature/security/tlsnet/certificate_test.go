@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
-	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 func TestEnroll_UsesTheIssuersLifetime(t *testing.T) {
