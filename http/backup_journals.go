@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/backup/undo"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
 
 // Backups provides journals, the built-in backup and access to past states. Package backup

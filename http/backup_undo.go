@@ -17,7 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/backup/undo"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
 
 // ChangeSource provides past changes of keys, among which an undo request selects the changes to

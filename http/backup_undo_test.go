@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/backup/undo"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
 
 // emptySnapshots treats every snapshot file as empty.

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/backup/undo"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
 
 // inBackup reports whether the request has the parameter in=backup.

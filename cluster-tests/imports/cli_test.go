@@ -10,13 +10,13 @@ var cliImports = []rule{
 	},
 		"it has the helpers that all commands share"},
 	{"internal/app/cli/agentcmd", []string{
-		"command", "http", "internal/app/agent", "internal/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/app/devtools/cutnet",
+		"command", "http", "internal/app/agent", "internal/feature/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/app/devtools/cutnet",
 		"internal/app/devtools/devcluster", "internal/feature/security/pki", "internal/util/atomicfile", "internal/util/problem",
 		"internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
 	},
 		"it turns flags into the configuration of an agent"},
 	{"internal/app/cli/initcmd", []string{
-		"client", "command", "internal/backup", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/acl",
+		"client", "command", "internal/feature/backup", "internal/app/cli/agentcmd", "internal/app/cli/cliutil", "internal/acl",
 		"internal/feature/security/pki", "internal/util/atomicfile", "internal/util/problem", "internal/util/units",
 	},
 		"it writes the files from which agents start"},
@@ -109,13 +109,13 @@ var cliImports = []rule{
 	},
 		"it starts the development tools"},
 	{"internal/app/cli/backupcmd", []string{
-		"client", "command", "internal/backup", "internal/backup/journal", "internal/app/cli/cliutil", "internal/app/cli/consistency",
+		"client", "command", "internal/feature/backup", "internal/feature/backup/journal", "internal/app/cli/cliutil", "internal/app/cli/consistency",
 		"internal/app/cli/display", "internal/app/cli/review", "internal/keyplan", "internal/util/problem", "internal/util/retry",
 		"internal/util/sniff", "internal/util/units", "store", "store/check", "store/snapfile",
 	},
 		"it writes and checks journals"},
 	{"internal/app/cli/restorecmd", []string{
-		"client", "command", "internal/backup", "internal/backup/journal", "internal/app/cli/agentcmd", "internal/app/cli/backupcmd",
+		"client", "command", "internal/feature/backup", "internal/feature/backup/journal", "internal/app/cli/agentcmd", "internal/app/cli/backupcmd",
 		"internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/display", "internal/app/cli/review",
 		"internal/configfiles/keyfile", "internal/acl", "internal/util/problem", "internal/util/retry",
 		"internal/util/units", "store", "store/disk", "store/snapfile",

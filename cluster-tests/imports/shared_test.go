@@ -82,17 +82,17 @@ var sharedImports = []rule{
 		"it decides from a view and the reports, so that it can be tested without a node"},
 	{"internal/keycopy", []string{"command", "internal/keyplan"},
 		"it plans ordinary transactions, so that ACLs apply to them"},
-	{"internal/backup/undo", []string{"command", "internal/keyplan"},
+	{"internal/feature/backup/undo", []string{"command", "internal/keyplan"},
 		"it reads and writes like any client, so that ACLs apply to it"},
-	{"internal/backup/journal", []string{
+	{"internal/feature/backup/journal", []string{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake", "store",
 		"store/datadir", "store/disk", "store/snapfile", "internal/util/netdial",
 	},
 		"it writes files outside the cluster, for a node or for a client"},
-	{"internal/backup/journal/journaltest", []string{"command", "fsm", "internal/backup/journal", "store"},
+	{"internal/feature/backup/journal/journaltest", []string{"command", "fsm", "internal/feature/backup/journal", "store"},
 		"it provides an in-memory store and cluster for tests"},
-	{"internal/backup", []string{
-		"command", "internal/backup/journal", "internal/backup/undo", "internal/acl", "internal/tasklease",
+	{"internal/feature/backup", []string{
+		"command", "internal/feature/backup/journal", "internal/feature/backup/undo", "internal/acl", "internal/tasklease",
 		"internal/util/retry", "internal/util/units", "store", "store/disk", "store/snapfile",
 	},
 		"it declares the interface that it needs from a node"},

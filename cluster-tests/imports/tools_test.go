@@ -26,7 +26,7 @@ var toolsImports = []rule{
 	{"cluster-tests/history", nil,
 		"it records what clients observe, without interpreting it"},
 	{"cluster-tests/workload", []string{
-		"client", "cluster-tests/history", "command", "internal/backup/journal", "internal/backup/journal/journaltest",
+		"client", "cluster-tests/history", "command", "internal/feature/backup/journal", "internal/feature/backup/journal/journaltest",
 		"internal/util/retry", "store/disk", "store/snapfile",
 	},
 		"workloads are clients, and must not know more about a node than clients do"},

@@ -37,7 +37,7 @@ var plants = []plant{
 	}
 	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)`},
 	{"wave-not-baked", "internal/rollout/decide.go", `v.heard.Sub(p.applied) >= bake {`, `v.heard.Sub(p.applied) >= bake || planted.Bug("wave-not-baked") {`},
-	{"undo-drops-the-ttl", "internal/backup/undo/commit.go", `		if v == nil {`, `		if planted.Bug("undo-drops-the-ttl") {
+	{"undo-drops-the-ttl", "internal/feature/backup/undo/commit.go", `		if v == nil {`, `		if planted.Bug("undo-drops-the-ttl") {
 			op.TTL = 0
 		}
 		if v == nil {`},

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/share"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
-	"github.com/holdfast-db/holdfast/internal/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

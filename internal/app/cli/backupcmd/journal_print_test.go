@@ -15,7 +15,7 @@ import (
 
 func TestJournalPrint_ListsTheChangesAfterAGap(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("../../../backup/journal/testdata/format-1")); err != nil {
+	if err := os.CopyFS(dir, os.DirFS("../../../feature/backup/journal/testdata/format-1")); err != nil {
 		t.Fatal(err)
 	}
 	whole := clitest.Succeed(t, "journal", "print", dir, "--json").Out

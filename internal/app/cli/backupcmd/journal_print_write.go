@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
-	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/internal/util/units"

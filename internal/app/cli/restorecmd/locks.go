@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
-	"github.com/holdfast-db/holdfast/internal/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

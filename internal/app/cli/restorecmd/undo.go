@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
-	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"

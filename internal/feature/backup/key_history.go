@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 )
 
 // KeyHistoryOfBackup returns the newest changes of key that the backup has up to the revision passed

@@ -3,7 +3,7 @@ package backup
 import (
 	"context"
 
-	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 )
 
 // Exists reports whether a cluster has begun a backup or a journal in location.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal/journaltest"
 )
 
 // runAndList runs an undo, and describes each step that it reports.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal/journaltest"
 )
 
 func contents(t *testing.T, c Cluster, revision uint64) string {

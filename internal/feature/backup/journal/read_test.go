@@ -16,8 +16,8 @@ import (
 	"filippo.io/age"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal/journaltest"
 )
 
 // gateway is a store that passes file contents through body and listings through list, if those are

@@ -21,8 +21,8 @@ import (
 	"filippo.io/age"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal/journaltest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/disk"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/internal/backup/undo"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal/journaltest"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
