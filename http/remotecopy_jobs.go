@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 )
 
 // Jobs manages the cluster's sends, mirrors and comparisons. The by argument identifies the caller.

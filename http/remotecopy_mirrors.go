@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 )
 
 func (x *exchange) mirrors(o command.ReadOptions) (all []remotecopy.Owned, err error) {

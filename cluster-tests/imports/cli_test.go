@@ -5,7 +5,7 @@ var cliImports = []rule{
 	{"internal/app/cli/otlp", nil,
 		"it exports spans, whatever they describe"},
 	{"internal/app/cli/cliutil", []string{
-		"client", "command", "internal/httpwire/route", "internal/remotecopy", "internal/util/atomicfile", "internal/util/bytesutil",
+		"client", "command", "internal/httpwire/route", "internal/feature/copying/remotecopy", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/problem", "internal/util/sniff", "internal/util/termsafe", "internal/util/units", "store/datadir",
 	},
 		"it has the helpers that all commands share"},
@@ -45,7 +45,7 @@ var cliImports = []rule{
 	},
 		"it defines a file format"},
 	{"internal/app/cli/consistency", []string{
-		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow", "internal/remotecopy",
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow", "internal/feature/copying/remotecopy",
 		"internal/util/problem",
 	},
 		"it turns flags into options of the client"},
@@ -55,7 +55,7 @@ var cliImports = []rule{
 	},
 		"it describes files, whichever command has written them"},
 	{"internal/configfiles/keyfile", []string{
-		"command", "internal/configfiles/kvexport", "internal/remotecopy", "internal/remotecopy/foreign", "internal/util/problem",
+		"command", "internal/configfiles/kvexport", "internal/feature/copying/remotecopy", "internal/feature/copying/remotecopy/foreign", "internal/util/problem",
 		"internal/util/sniff", "store/snapfile",
 	},
 		"it reads files for several command groups"},
@@ -123,15 +123,15 @@ var cliImports = []rule{
 		"it restores from the journals that backupcmd opens, and from snapshot files"},
 	{"internal/app/cli/jobscmd", []string{
 		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/review", "internal/configfiles/keyfile",
-		"internal/configfiles/kvexport", "internal/configfiles/origin", "internal/httpwire/route", "internal/remotecopy",
-		"internal/remotecopy/foreign", "internal/remotecopy/jobs", "internal/util/problem", "internal/util/retry",
+		"internal/configfiles/kvexport", "internal/configfiles/origin", "internal/httpwire/route", "internal/feature/copying/remotecopy",
+		"internal/feature/copying/remotecopy/foreign", "internal/feature/copying/remotecopy/jobs", "internal/util/problem", "internal/util/retry",
 		"internal/util/sniff", "internal/util/units",
 	},
 		"it starts jobs, or runs their tasks itself"},
 	{"internal/app/cli/filescmd", []string{
 		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/follow", "internal/app/cli/hooks",
 		"internal/app/cli/review", "internal/app/cli/undohint", "internal/configfiles/document", "internal/configfiles/keydir",
-		"internal/configfiles/keysync", "internal/configfiles/origin", "internal/configfiles/upload", "internal/remotecopy",
+		"internal/configfiles/keysync", "internal/configfiles/origin", "internal/configfiles/upload", "internal/feature/copying/remotecopy",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it leaves planning and file formats to configfiles"},

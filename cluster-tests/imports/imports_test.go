@@ -38,7 +38,7 @@ type home struct {
 var homes = []home{
 	{"github.com/gin-gonic/gin", []string{"http"},
 		"the web framework stays replaceable"},
-	{"go.etcd.io/bbolt", []string{"store", "internal/remotecopy"},
+	{"go.etcd.io/bbolt", []string{"store", "internal/feature/copying/remotecopy"},
 		"store owns a node's files; transfer only sorts keys in temporary files and reads etcd's snapshots"},
 	{"github.com/tidwall/btree", []string{"client", "store"},
 		"it implements the memtable and the client's cache"},

@@ -102,7 +102,7 @@ var nodeImports = []rule{
 		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
 	{"internal/app/agent", []string{
 		"command", "docs", "fsm", "http", "internal/feature/backup", "internal/condition", "internal/health", "internal/health/features",
-		"internal/homeclock", "internal/peerproto", "internal/remotecopy", "internal/remotecopy/jobs", "internal/acl",
+		"internal/homeclock", "internal/peerproto", "internal/feature/copying/remotecopy", "internal/feature/copying/remotecopy/jobs", "internal/acl",
 		"internal/feature/security/pki", "internal/feature/security/tlsnet", "internal/share", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/netdial", "internal/util/problem", "internal/util/retry", "internal/util/units", "internal/util/wake", "node",
 		"readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog", "store/subset", "transport",

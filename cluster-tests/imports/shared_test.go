@@ -100,16 +100,16 @@ var sharedImports = []rule{
 		"it converts between text and records, and does no I/O"},
 	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
-	{"internal/remotecopy", []string{
+	{"internal/feature/copying/remotecopy", []string{
 		"command", "internal/keyplan", "internal/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "internal/valueschema", "store/disk", "internal/httpwire/route", "internal/util/netdial",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
-	{"internal/remotecopy/foreign", []string{
-		"command", "internal/remotecopy", "internal/util/bytesutil", "internal/util/wake",
+	{"internal/feature/copying/remotecopy/foreign", []string{
+		"command", "internal/feature/copying/remotecopy", "internal/util/bytesutil", "internal/util/wake",
 	},
 		"it holds all knowledge of Consul's and etcd's servers and files"},
-	{"internal/remotecopy/jobs", []string{
-		"command", "internal/peerproto", "internal/tasklease", "internal/remotecopy", "internal/remotecopy/foreign",
+	{"internal/feature/copying/remotecopy/jobs", []string{
+		"command", "internal/peerproto", "internal/tasklease", "internal/feature/copying/remotecopy", "internal/feature/copying/remotecopy/foreign",
 		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry", "internal/httpwire/route",
 	},
 		"it declares the interface that it needs from a node"},

@@ -5,8 +5,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
-	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/jobs"
 )
 
 // newJobs creates the manager that runs sends and mirrors. r.api, which authorizes their tokens, is

@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )

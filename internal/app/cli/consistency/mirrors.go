@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 )
 
 // mirrorAdviceTimeout limits the delay of a read for the sake of a warning, as when a node hangs.

@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
 	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
 	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
-	"github.com/holdfast-db/holdfast/internal/remotecopy"
-	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
-	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/foreign"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
-	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/foreign"
 )
 
 // A repair deletes the keys that the file lacks, so a blank file must not count as an empty store.
