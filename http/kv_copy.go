@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/keycopy"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/keycopy"
 )
 
 const (

@@ -80,7 +80,7 @@ var sharedImports = []rule{
 		"it validates values outside the state machine"},
 	{"internal/rollout", []string{"command", "internal/keyplan", "internal/util/bytesutil", "internal/util/retry", "internal/util/units", "internal/util/wake", "internal/valueschema"},
 		"it decides from a view and the reports, so that it can be tested without a node"},
-	{"internal/keycopy", []string{"command", "internal/keyplan"},
+	{"internal/feature/copying/keycopy", []string{"command", "internal/keyplan"},
 		"it plans ordinary transactions, so that ACLs apply to them"},
 	{"internal/feature/backup/undo", []string{"command", "internal/keyplan"},
 		"it reads and writes like any client, so that ACLs apply to it"},
