@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 const schemasPath = "/v1/schemas"

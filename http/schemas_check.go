@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 )
 
 const (

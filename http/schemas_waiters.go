@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 )
 
 // maxQueuedBytes limits the memory for the distinct values of waiters in one check.

@@ -22,11 +22,11 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 // Default values for the fields of Config.

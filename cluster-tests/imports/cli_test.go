@@ -78,7 +78,7 @@ var cliImports = []rule{
 		"it manages quotas through the client"},
 	{"internal/app/cli/schemacmd", []string{
 		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/util/problem", "internal/util/units",
-		"internal/valueschema",
+		"internal/feature/schemas/valueschema",
 	},
 		"it manages schemas through the client"},
 	{"internal/app/cli/operatorcmd", []string{

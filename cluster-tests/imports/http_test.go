@@ -19,7 +19,7 @@ var httpImports = []rule{
 		"http/internal/kvjson", "internal/feature/backup/undo", "internal/condition", "internal/effect", "internal/httpwire/compact",
 		"internal/httpwire/multiplex", "internal/feature/copying/keycopy", "internal/feature/copying/remotecopy", "internal/rollout", "internal/acl",
 		"internal/feature/security/login", "internal/share", "internal/sitereport", "internal/util/bytesutil", "internal/util/retry",
-		"internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/valueschema", "ui",
+		"internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/feature/schemas/valueschema", "ui",
 	},
 		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
 }

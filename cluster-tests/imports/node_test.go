@@ -43,7 +43,7 @@ var nodeImports = []rule{
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/request", []string{
 		"command", "internal/share", "internal/tasklease", "internal/util/bytesutil", "internal/util/deadline",
-		"internal/util/flight", "internal/util/retry", "internal/valueschema", "node/groupcommit", "node/internal/core", "node/internal/ledger",
+		"internal/util/flight", "internal/util/retry", "internal/feature/schemas/valueschema", "node/groupcommit", "node/internal/core", "node/internal/ledger",
 		"node/internal/pending", "node/internal/replica", "node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},
@@ -96,7 +96,7 @@ var nodeImports = []rule{
 		"it wraps a node, and reaches the store only through that node"},
 	{"readreplica/edge", []string{
 		"command", "internal/condition", "internal/homeclock", "internal/acl", "internal/sitereport",
-		"internal/util/bytesutil", "internal/util/flight", "internal/util/retry", "internal/util/wake", "internal/valueschema",
+		"internal/util/bytesutil", "internal/util/flight", "internal/util/retry", "internal/util/wake", "internal/feature/schemas/valueschema",
 		"node", "readreplica", "store/disk", "store/subset", "transport",
 	},
 		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},

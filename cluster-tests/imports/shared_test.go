@@ -76,9 +76,9 @@ var sharedImports = []rule{
 		"it holds a task lease, whatever the task is"},
 	{"internal/keyplan", []string{"command"},
 		"it plans conditional writes, and leaves reading and sending to its callers"},
-	{"internal/valueschema", []string{"command", "internal/share"},
+	{"internal/feature/schemas/valueschema", []string{"command", "internal/share"},
 		"it validates values outside the state machine"},
-	{"internal/rollout", []string{"command", "internal/keyplan", "internal/util/bytesutil", "internal/util/retry", "internal/util/units", "internal/util/wake", "internal/valueschema"},
+	{"internal/rollout", []string{"command", "internal/keyplan", "internal/util/bytesutil", "internal/util/retry", "internal/util/units", "internal/util/wake", "internal/feature/schemas/valueschema"},
 		"it decides from a view and the reports, so that it can be tested without a node"},
 	{"internal/feature/copying/keycopy", []string{"command", "internal/keyplan"},
 		"it plans ordinary transactions, so that ACLs apply to them"},
@@ -101,7 +101,7 @@ var sharedImports = []rule{
 	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
 	{"internal/feature/copying/remotecopy", []string{
-		"command", "internal/keyplan", "internal/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "internal/valueschema", "store/disk", "internal/httpwire/route", "internal/util/netdial",
+		"command", "internal/keyplan", "internal/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "internal/feature/schemas/valueschema", "store/disk", "internal/httpwire/route", "internal/util/netdial",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
 	{"internal/feature/copying/remotecopy/foreign", []string{

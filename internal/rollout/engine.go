@@ -19,9 +19,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 // validation is the argument of queryValidate. The keys include the prefix.

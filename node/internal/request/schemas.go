@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 // none is the value of a flag that removes its rule. An empty value usually comes from an unset variable.

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 )
 
 // PreviewOfMirror is the Reason of a job that previews a mirror, to which schemas do not apply. Earlier

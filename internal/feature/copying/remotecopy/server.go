@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/share"
-	"github.com/holdfast-db/holdfast/internal/valueschema"
 )
 
 // MaxExcept is the maximum number of prefixes that a scope may exclude.
