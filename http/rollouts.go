@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/rollout"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 )
 
 // Rollouts passes requests about rollouts to the leader. See rollout.Engine.Serve for the results.

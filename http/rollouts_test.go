@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/rollout"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 )
 
 type oneRollout struct{ changes int }

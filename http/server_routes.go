@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
-	"github.com/holdfast-db/holdfast/internal/rollout"
 )
 
 // keyPath is the path prefix of requests for keys.

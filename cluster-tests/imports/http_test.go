@@ -17,7 +17,7 @@ var httpImports = []rule{
 	{"http", []string{
 		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc",
 		"http/internal/kvjson", "internal/feature/backup/undo", "internal/condition", "internal/effect", "internal/httpwire/compact",
-		"internal/httpwire/multiplex", "internal/feature/copying/keycopy", "internal/feature/copying/remotecopy", "internal/rollout", "internal/acl",
+		"internal/httpwire/multiplex", "internal/feature/copying/keycopy", "internal/feature/copying/remotecopy", "internal/feature/rollouts/rollout", "internal/acl",
 		"internal/feature/security/login", "internal/share", "internal/sitereport", "internal/util/bytesutil", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/feature/schemas/valueschema", "ui",
 	},

@@ -70,7 +70,7 @@ var nodeImports = []rule{
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/service", []string{
-		"internal/rollout", "node/internal/fleet",
+		"internal/feature/rollouts/rollout", "node/internal/fleet",
 		"command", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake", "node/groupcommit",
 		"node/internal/core", "node/internal/handover", "node/internal/replica", "node/internal/request",
 		"node/internal/rollback", "node/internal/sessiontimer", "node/internal/storage",

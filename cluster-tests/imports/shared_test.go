@@ -35,7 +35,7 @@ var sharedImports = []rule{
 	},
 		"it turns facts into conditions, for a node and for the CLI"},
 	{"internal/health/features", []string{
-		"command", "internal/condition", "internal/health", "internal/httpwire/route", "internal/rollout", "internal/acl",
+		"command", "internal/condition", "internal/health", "internal/httpwire/route", "internal/feature/rollouts/rollout", "internal/acl",
 		"internal/util/units",
 	},
 		"it receives the facts about each feature from the agent"},
@@ -78,7 +78,7 @@ var sharedImports = []rule{
 		"it plans conditional writes, and leaves reading and sending to its callers"},
 	{"internal/feature/schemas/valueschema", []string{"command", "internal/share"},
 		"it validates values outside the state machine"},
-	{"internal/rollout", []string{"command", "internal/keyplan", "internal/util/bytesutil", "internal/util/retry", "internal/util/units", "internal/util/wake", "internal/feature/schemas/valueschema"},
+	{"internal/feature/rollouts/rollout", []string{"command", "internal/keyplan", "internal/util/bytesutil", "internal/util/retry", "internal/util/units", "internal/util/wake", "internal/feature/schemas/valueschema"},
 		"it decides from a view and the reports, so that it can be tested without a node"},
 	{"internal/feature/copying/keycopy", []string{"command", "internal/keyplan"},
 		"it plans ordinary transactions, so that ACLs apply to them"},

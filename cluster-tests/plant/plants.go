@@ -36,7 +36,7 @@ var plants = []plant{
 		return nil
 	}
 	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)`},
-	{"wave-not-baked", "internal/rollout/decide.go", `v.heard.Sub(p.applied) >= bake {`, `v.heard.Sub(p.applied) >= bake || planted.Bug("wave-not-baked") {`},
+	{"wave-not-baked", "internal/feature/rollouts/rollout/decide.go", `v.heard.Sub(p.applied) >= bake {`, `v.heard.Sub(p.applied) >= bake || planted.Bug("wave-not-baked") {`},
 	{"undo-drops-the-ttl", "internal/feature/backup/undo/commit.go", `		if v == nil {`, `		if planted.Bug("undo-drops-the-ttl") {
 			op.TTL = 0
 		}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
-	"github.com/holdfast-db/holdfast/internal/rollout"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 	"github.com/holdfast-db/holdfast/internal/health"
-	"github.com/holdfast-db/holdfast/internal/rollout"
 )
 
 var now = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)

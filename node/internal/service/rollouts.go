@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/rollout"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
