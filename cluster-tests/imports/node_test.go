@@ -54,7 +54,7 @@ var nodeImports = []rule{
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/fleet", []string{
-		"command", "internal/condition", "internal/sitereport", "internal/util/bytesutil", "internal/util/flight",
+		"command", "internal/condition", "internal/feature/rollouts/sitereport", "internal/util/bytesutil", "internal/util/flight",
 		"internal/util/retry", "node/internal/core", "node/internal/failover", "node/internal/request",
 	},
 		"it is a layer of a node, and may use only those below it"},
@@ -95,7 +95,7 @@ var nodeImports = []rule{
 	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},
 		"it wraps a node, and reaches the store only through that node"},
 	{"readreplica/edge", []string{
-		"command", "internal/condition", "internal/homeclock", "internal/acl", "internal/sitereport",
+		"command", "internal/condition", "internal/homeclock", "internal/acl", "internal/feature/rollouts/sitereport",
 		"internal/util/bytesutil", "internal/util/flight", "internal/util/retry", "internal/util/wake", "internal/feature/schemas/valueschema",
 		"node", "readreplica", "store/disk", "store/subset", "transport",
 	},

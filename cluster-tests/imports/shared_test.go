@@ -41,7 +41,7 @@ var sharedImports = []rule{
 		"it receives the facts about each feature from the agent"},
 	{"internal/share", []string{"command", "internal/util/retry"},
 		"it divides resources among owners, whatever the resources are"},
-	{"internal/sitereport", []string{"command", "internal/util/retry", "internal/util/wake"},
+	{"internal/feature/rollouts/sitereport", []string{"command", "internal/util/retry", "internal/util/wake"},
 		"it serves members and edges alike, whatever connects them to the leader"},
 	{"ui", nil,
 		"it embeds the web UI, which uses only the HTTP API"},

@@ -4,7 +4,7 @@ package fleet
 import (
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/sitereport"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
 )
