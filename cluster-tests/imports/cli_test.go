@@ -40,7 +40,7 @@ var cliImports = []rule{
 		"it tests and reports a version, whether that consists of files or variables"},
 	{"internal/app/cli/follow", []string{"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display"},
 		"it only reports the health of a follower"},
-	{"internal/configfiles/kvexport", []string{
+	{"internal/feature/delivery/kvexport", []string{
 		"client", "command", "internal/util/sniff",
 	},
 		"it defines a file format"},
@@ -49,17 +49,17 @@ var cliImports = []rule{
 		"internal/util/problem",
 	},
 		"it turns flags into options of the client"},
-	{"internal/configfiles/origin", []string{
-		"client", "command", "internal/configfiles/document", "internal/configfiles/keydir", "internal/configfiles/kvexport",
+	{"internal/feature/delivery/origin", []string{
+		"client", "command", "internal/feature/delivery/document", "internal/feature/delivery/keydir", "internal/feature/delivery/kvexport",
 		"internal/util/atomicfile", "internal/util/sniff",
 	},
 		"it describes files, whichever command has written them"},
-	{"internal/configfiles/keyfile", []string{
-		"command", "internal/configfiles/kvexport", "internal/feature/copying/remotecopy", "internal/feature/copying/remotecopy/foreign", "internal/util/problem",
+	{"internal/feature/delivery/keyfile", []string{
+		"command", "internal/feature/delivery/kvexport", "internal/feature/copying/remotecopy", "internal/feature/copying/remotecopy/foreign", "internal/util/problem",
 		"internal/util/sniff", "store/snapfile",
 	},
 		"it reads files for several command groups"},
-	{"internal/app/cli/undohint", []string{"client", "internal/app/cli/cliutil", "internal/configfiles/kvexport"},
+	{"internal/app/cli/undohint", []string{"client", "internal/app/cli/cliutil", "internal/feature/delivery/kvexport"},
 		"it only prints a command line"},
 	{"internal/app/cli/sitescmd", []string{
 		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/review", "internal/condition",
@@ -68,7 +68,7 @@ var cliImports = []rule{
 		"it shows the parts of a cluster"},
 	{"internal/app/cli/aclcmd", []string{
 		"client", "command", "internal/app/agent", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/follow",
-		"internal/app/cli/review", "internal/configfiles/document", "internal/acl", "internal/feature/security/login",
+		"internal/app/cli/review", "internal/feature/delivery/document", "internal/acl", "internal/feature/security/login",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it manages access through the client"},
@@ -99,7 +99,7 @@ var cliImports = []rule{
 		"it holds locks through the client"},
 	{"internal/app/cli/execcmd", []string{
 		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/follow", "internal/app/cli/hooks",
-		"internal/app/cli/proctree", "internal/configfiles/document", "internal/configfiles/origin", "internal/util/problem",
+		"internal/app/cli/proctree", "internal/feature/delivery/document", "internal/feature/delivery/origin", "internal/util/problem",
 		"internal/util/retry", "internal/util/units", "internal/util/wake",
 	},
 		"it supervises a command"},
@@ -117,28 +117,28 @@ var cliImports = []rule{
 	{"internal/app/cli/restorecmd", []string{
 		"client", "command", "internal/feature/backup", "internal/feature/backup/journal", "internal/app/cli/agentcmd", "internal/app/cli/backupcmd",
 		"internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/display", "internal/app/cli/review",
-		"internal/configfiles/keyfile", "internal/acl", "internal/util/problem", "internal/util/retry",
+		"internal/feature/delivery/keyfile", "internal/acl", "internal/util/problem", "internal/util/retry",
 		"internal/util/units", "store", "store/disk", "store/snapfile",
 	},
 		"it restores from the journals that backupcmd opens, and from snapshot files"},
 	{"internal/app/cli/jobscmd", []string{
-		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/review", "internal/configfiles/keyfile",
-		"internal/configfiles/kvexport", "internal/configfiles/origin", "internal/httpwire/route", "internal/feature/copying/remotecopy",
+		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/display", "internal/app/cli/review", "internal/feature/delivery/keyfile",
+		"internal/feature/delivery/kvexport", "internal/feature/delivery/origin", "internal/httpwire/route", "internal/feature/copying/remotecopy",
 		"internal/feature/copying/remotecopy/foreign", "internal/feature/copying/remotecopy/jobs", "internal/util/problem", "internal/util/retry",
 		"internal/util/sniff", "internal/util/units",
 	},
 		"it starts jobs, or runs their tasks itself"},
 	{"internal/app/cli/filescmd", []string{
 		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/follow", "internal/app/cli/hooks",
-		"internal/app/cli/review", "internal/app/cli/undohint", "internal/configfiles/document", "internal/configfiles/keydir",
-		"internal/configfiles/keysync", "internal/configfiles/origin", "internal/configfiles/upload", "internal/feature/copying/remotecopy",
+		"internal/app/cli/review", "internal/app/cli/undohint", "internal/feature/delivery/document", "internal/feature/delivery/keydir",
+		"internal/feature/delivery/keysync", "internal/feature/delivery/origin", "internal/feature/delivery/upload", "internal/feature/copying/remotecopy",
 		"internal/util/atomicfile", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it leaves planning and file formats to configfiles"},
 	{"internal/app/cli/kvcmd", []string{
 		"client", "command", "internal/app/cli/cliutil", "internal/app/cli/consistency", "internal/app/cli/display", "internal/app/cli/filescmd",
-		"internal/app/cli/follow", "internal/app/cli/review", "internal/app/cli/undohint", "internal/configfiles/keyfile",
-		"internal/configfiles/kvexport", "internal/configfiles/origin", "internal/util/problem", "internal/util/retry",
+		"internal/app/cli/follow", "internal/app/cli/review", "internal/app/cli/undohint", "internal/feature/delivery/keyfile",
+		"internal/feature/delivery/kvexport", "internal/feature/delivery/origin", "internal/util/problem", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units",
 	},
 		"it reads and writes keys, and includes the subcommands of filescmd"},
@@ -161,9 +161,9 @@ var cliImports = []rule{
 		"client", "command", "internal/app/cli/cliutil", "internal/util/problem",
 	},
 		"all commands confirm effects in one way"},
-	{"internal/configfiles/upload", []string{
-		"client", "command", "internal/configfiles/document", "internal/configfiles/keydir", "internal/configfiles/keysync",
-		"internal/configfiles/origin", "internal/util/problem",
+	{"internal/feature/delivery/upload", []string{
+		"client", "command", "internal/feature/delivery/document", "internal/feature/delivery/keydir", "internal/feature/delivery/keysync",
+		"internal/feature/delivery/origin", "internal/util/problem",
 	},
 		"it is a library, without flags or prompts"},
 	{"internal/effect", []string{

@@ -96,9 +96,9 @@ var sharedImports = []rule{
 		"internal/util/retry", "internal/util/units", "store", "store/disk", "store/snapfile",
 	},
 		"it declares the interface that it needs from a node"},
-	{"internal/configfiles/document", []string{"command", "internal/util/problem"},
+	{"internal/feature/delivery/document", []string{"command", "internal/util/problem"},
 		"it converts between text and records, and does no I/O"},
-	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
+	{"internal/feature/delivery/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
 	{"internal/feature/copying/remotecopy", []string{
 		"command", "internal/keyplan", "internal/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "internal/feature/schemas/valueschema", "store/disk", "internal/httpwire/route", "internal/util/netdial",
@@ -115,6 +115,6 @@ var sharedImports = []rule{
 		"it declares the interface that it needs from a node"},
 	{"client", []string{"command", "internal/httpwire/compact", "internal/httpwire/multiplex", "internal/util/retry", "internal/util/wake", "internal/httpwire/route", "internal/util/netdial"},
 		"programs that embed it must not pull in the server"},
-	{"internal/configfiles/keysync", []string{"client", "command", "internal/keyplan", "internal/util/problem"},
+	{"internal/feature/delivery/keysync", []string{"client", "command", "internal/keyplan", "internal/util/problem"},
 		"it reads and writes like any client, so that ACLs apply to it"},
 }

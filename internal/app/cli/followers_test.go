@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/follow"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 

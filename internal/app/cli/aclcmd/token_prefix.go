@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/document"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
 )
 
 func TestKVPull_GuardsASavedTokenInACopiedDirectory(t *testing.T) {

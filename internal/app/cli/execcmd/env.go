@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
-	"github.com/holdfast-db/holdfast/internal/configfiles/document"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
 )
 
 // quotedInPattern matches the escaped characters and the character classes of a pattern.

@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 )
 
 // This file maintains installState.Copy, and restores it.

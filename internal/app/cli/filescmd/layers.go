@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
-	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

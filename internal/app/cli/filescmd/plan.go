@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/app/cli/undohint"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
-	"github.com/holdfast-db/holdfast/internal/configfiles/upload"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keysync"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/upload"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )

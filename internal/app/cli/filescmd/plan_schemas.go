@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/upload"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/upload"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

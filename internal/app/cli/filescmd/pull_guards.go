@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )

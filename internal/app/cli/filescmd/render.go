@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/follow"
-	"github.com/holdfast-db/holdfast/internal/configfiles/document"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

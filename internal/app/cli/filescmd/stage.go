@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
 )
 
 // filePlan describes the effect of a write.

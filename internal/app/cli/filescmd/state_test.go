@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
 )
 
 // The sample must not be regenerated. It detects a renamed field, which gob would drop without an error.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
-	"github.com/holdfast-db/holdfast/internal/configfiles/upload"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/upload"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

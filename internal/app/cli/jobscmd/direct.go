@@ -15,12 +15,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
-	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/jobs"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/kvexport"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/foreign"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
 )
 
 // A repair deletes the keys that the file lacks, so a blank file must not count as an empty store.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 )
 
 func TestCopies_LearnTheACLModeWithAnyToken(t *testing.T) {

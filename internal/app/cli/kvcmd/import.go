@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/app/cli/undohint"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
-	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )

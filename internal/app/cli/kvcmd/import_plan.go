@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
-	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/kvexport"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 )
 
 // importCheck finds the effects of kv import.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keyfile"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )

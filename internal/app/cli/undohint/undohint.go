@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/kvexport"
 )
 
 // maxHintKeys limits the changes that an Hint reads back.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/foreign"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )

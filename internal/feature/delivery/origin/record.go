@@ -19,8 +19,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
-	"github.com/holdfast-db/holdfast/internal/configfiles/kvexport"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )

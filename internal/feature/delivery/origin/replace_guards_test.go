@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 )
 
 func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {

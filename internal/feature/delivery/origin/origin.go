@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
 )
 
 // Record describes where copied keys come from. A field is zero if it is unknown.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/configfiles/document"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/document"
 )
 
 // load writes a YAML document over the keys, but stops after limit operations. It reports whether it

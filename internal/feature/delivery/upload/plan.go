@@ -9,9 +9,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/configfiles/document"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keysync"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/configfiles/document"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/document"
 )
 
 // In strict mode, a YAML or .env document has its origin in comments too, which survive a pipe or a copy.

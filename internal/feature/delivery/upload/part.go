@@ -12,8 +12,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
-	"github.com/holdfast-db/holdfast/internal/configfiles/origin"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/keysync"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 )
 
 // part holds the changes whose files have the same origin.
