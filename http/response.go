@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
-	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 // resetReply discards the buffered response body.

@@ -18,7 +18,7 @@ var httpImports = []rule{
 		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc",
 		"http/internal/kvjson", "internal/feature/backup/undo", "internal/condition", "internal/effect", "internal/httpwire/compact",
 		"internal/httpwire/multiplex", "internal/feature/copying/keycopy", "internal/feature/copying/remotecopy", "internal/feature/rollouts/rollout", "internal/acl",
-		"internal/feature/security/login", "internal/share", "internal/feature/rollouts/sitereport", "internal/util/bytesutil", "internal/util/retry",
+		"internal/feature/security/login", "internal/feature/teams/share", "internal/feature/rollouts/sitereport", "internal/util/bytesutil", "internal/util/retry",
 		"internal/util/termsafe", "internal/util/units", "internal/util/wake", "internal/feature/schemas/valueschema", "ui",
 	},
 		"it declares the interfaces that it needs, so that the API is tested without a cluster"},

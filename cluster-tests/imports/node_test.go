@@ -19,10 +19,10 @@ var nodeImports = []rule{
 		"it is tested without a node"},
 	{"node/internal/sessiontimer", []string{"command"},
 		"it is tested without a node"},
-	{"node/internal/ledger", []string{"command", "internal/share", "internal/util/retry", "internal/util/wake"},
+	{"node/internal/ledger", []string{"command", "internal/feature/teams/share", "internal/util/retry", "internal/util/wake"},
 		"it counts what the store reports, and needs no cluster"},
 	{"node/internal/core", []string{
-		"command", "internal/condition", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/deadline",
+		"command", "internal/condition", "internal/peerproto", "internal/feature/teams/share", "internal/util/bytesutil", "internal/util/deadline",
 		"internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog", "node/internal/ledger",
 		"node/internal/linkmap",
 	},
@@ -42,7 +42,7 @@ var nodeImports = []rule{
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/request", []string{
-		"command", "internal/share", "internal/tasklease", "internal/util/bytesutil", "internal/util/deadline",
+		"command", "internal/feature/teams/share", "internal/tasklease", "internal/util/bytesutil", "internal/util/deadline",
 		"internal/util/flight", "internal/util/retry", "internal/feature/schemas/valueschema", "node/groupcommit", "node/internal/core", "node/internal/ledger",
 		"node/internal/pending", "node/internal/replica", "node/internal/storage",
 	},
@@ -77,7 +77,7 @@ var nodeImports = []rule{
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/status", []string{
-		"command", "internal/condition", "internal/share", "internal/util/bytesutil", "internal/util/retry", "node/internal/core",
+		"command", "internal/condition", "internal/feature/teams/share", "internal/util/bytesutil", "internal/util/retry", "node/internal/core",
 		"node/internal/failover", "node/internal/handover", "node/internal/ledger", "node/internal/membership",
 		"node/internal/replica", "node/internal/request", "node/internal/rollback", "node/internal/service", "node/internal/storage",
 	},
@@ -103,7 +103,7 @@ var nodeImports = []rule{
 	{"internal/app/agent", []string{
 		"command", "docs", "fsm", "http", "internal/feature/backup", "internal/condition", "internal/health", "internal/health/features",
 		"internal/homeclock", "internal/peerproto", "internal/feature/copying/remotecopy", "internal/feature/copying/remotecopy/jobs", "internal/acl",
-		"internal/feature/security/pki", "internal/feature/security/tlsnet", "internal/share", "internal/util/atomicfile", "internal/util/bytesutil",
+		"internal/feature/security/pki", "internal/feature/security/tlsnet", "internal/feature/teams/share", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/netdial", "internal/util/problem", "internal/util/retry", "internal/util/units", "internal/util/wake", "node",
 		"readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog", "store/subset", "transport",
 	},

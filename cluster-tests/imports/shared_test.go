@@ -39,7 +39,7 @@ var sharedImports = []rule{
 		"internal/util/units",
 	},
 		"it receives the facts about each feature from the agent"},
-	{"internal/share", []string{"command", "internal/util/retry"},
+	{"internal/feature/teams/share", []string{"command", "internal/util/retry"},
 		"it divides resources among owners, whatever the resources are"},
 	{"internal/feature/rollouts/sitereport", []string{"command", "internal/util/retry", "internal/util/wake"},
 		"it serves members and edges alike, whatever connects them to the leader"},
@@ -76,7 +76,7 @@ var sharedImports = []rule{
 		"it holds a task lease, whatever the task is"},
 	{"internal/keyplan", []string{"command"},
 		"it plans conditional writes, and leaves reading and sending to its callers"},
-	{"internal/feature/schemas/valueschema", []string{"command", "internal/share"},
+	{"internal/feature/schemas/valueschema", []string{"command", "internal/feature/teams/share"},
 		"it validates values outside the state machine"},
 	{"internal/feature/rollouts/rollout", []string{"command", "internal/keyplan", "internal/util/bytesutil", "internal/util/retry", "internal/util/units", "internal/util/wake", "internal/feature/schemas/valueschema"},
 		"it decides from a view and the reports, so that it can be tested without a node"},
@@ -101,7 +101,7 @@ var sharedImports = []rule{
 	{"internal/feature/delivery/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
 	{"internal/feature/copying/remotecopy", []string{
-		"command", "internal/keyplan", "internal/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "internal/feature/schemas/valueschema", "store/disk", "internal/httpwire/route", "internal/util/netdial",
+		"command", "internal/keyplan", "internal/acl", "internal/feature/teams/share", "internal/util/bytesutil", "internal/util/retry", "internal/feature/schemas/valueschema", "store/disk", "internal/httpwire/route", "internal/util/netdial",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
 	{"internal/feature/copying/remotecopy/foreign", []string{

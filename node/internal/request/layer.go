@@ -10,7 +10,7 @@
 package request
 
 import (
-	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 	"github.com/holdfast-db/holdfast/node/internal/replica"

@@ -17,7 +17,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
 // A Cache validates this many values at a time, in all and for one schema. The second limit leaves room for
