@@ -87,7 +87,7 @@ bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy 
 
 .PHONY: bench-login
 bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens
-	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./readreplica/edge
+	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./internal/feature/edges/edge
 
 bench-security: ## measure the cost of TLS and ACLs
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests/benchmarks -measure

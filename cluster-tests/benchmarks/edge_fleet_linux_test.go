@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
-	"github.com/holdfast-db/holdfast/readreplica/edge"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
 )
 
 var fleetSize = flag.Int("edge-sites", 1000, "number of edge sites in TestMeasureEdgeFleet and TestMeasureEdgeRollout")

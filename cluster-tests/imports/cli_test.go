@@ -12,7 +12,7 @@ var cliImports = []rule{
 	{"internal/app/cli/agentcmd", []string{
 		"command", "http", "internal/app/agent", "internal/feature/backup", "internal/app/cli/cliutil", "internal/app/cli/otlp", "internal/app/devtools/cutnet",
 		"internal/app/devtools/devcluster", "internal/feature/security/pki", "internal/util/atomicfile", "internal/util/problem",
-		"internal/util/retry", "node", "readreplica/edge", "store/disk", "transport",
+		"internal/util/retry", "node", "internal/feature/edges/edge", "store/disk", "transport",
 	},
 		"it turns flags into the configuration of an agent"},
 	{"internal/app/cli/initcmd", []string{

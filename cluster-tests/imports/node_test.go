@@ -94,7 +94,7 @@ var nodeImports = []rule{
 		"it only assembles, starts and stops the layers"},
 	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},
 		"it wraps a node, and reaches the store only through that node"},
-	{"readreplica/edge", []string{
+	{"internal/feature/edges/edge", []string{
 		"command", "internal/condition", "internal/homeclock", "internal/acl", "internal/feature/rollouts/sitereport",
 		"internal/util/bytesutil", "internal/util/flight", "internal/util/retry", "internal/util/wake", "internal/feature/schemas/valueschema",
 		"node", "readreplica", "store/disk", "store/subset", "transport",
@@ -105,7 +105,7 @@ var nodeImports = []rule{
 		"internal/homeclock", "internal/peerproto", "internal/feature/copying/remotecopy", "internal/feature/copying/remotecopy/jobs", "internal/acl",
 		"internal/feature/security/pki", "internal/feature/security/tlsnet", "internal/feature/teams/share", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/netdial", "internal/util/problem", "internal/util/retry", "internal/util/units", "internal/util/wake", "node",
-		"readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog", "store/subset", "transport",
+		"readreplica", "internal/feature/edges/edge", "store", "store/datadir", "store/disk", "store/raftlog", "store/subset", "transport",
 	},
 		"it assembles a node in the same way for the binary and for tests"},
 }

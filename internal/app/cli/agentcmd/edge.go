@@ -3,8 +3,8 @@ package agentcmd
 import (
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/readreplica/edge"
 )
 
 // memberFlags lists the flags that configure parts of a node that an edge does not have.

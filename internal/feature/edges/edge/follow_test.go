@@ -423,7 +423,7 @@ func TestRun_LeavesNoGoroutines(t *testing.T) {
 		synctest.Wait()
 		stacks := make([]byte, 4<<20)
 		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
-			if strings.Contains(stack, "readreplica/edge.") || strings.Contains(stack, "EdgeLink") || strings.Contains(stack, "internal/app/agent.") {
+			if strings.Contains(stack, "internal/feature/edges/edge.") || strings.Contains(stack, "EdgeLink") || strings.Contains(stack, "internal/app/agent.") {
 				w.Errorf("a goroutine is left:\n%s", stack)
 			}
 		}
