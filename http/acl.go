@@ -25,8 +25,8 @@ const (
 )
 
 // errACLDisabled has the text that Consul's clients match to detect that ACLs are off.
-var errACLDisabled = &problem{
-	status: nethttp.StatusUnauthorized, code: codeACLDisabled, text: "ACL support disabled", hint: "start a voter with --acl to enable ACLs",
+var errACLDisabled = &Problem{
+	Status: nethttp.StatusUnauthorized, Code: codeACLDisabled, Text: "ACL support disabled", Hint: "start a voter with --acl to enable ACLs",
 }
 
 // maxACLBody is the maximum request body for a token, policy or role. It leaves room for the
@@ -55,33 +55,33 @@ func uuidOrNew(what, given string) (string, error) {
 	case given == "":
 		return newUUID(), nil
 	case !uuidForm.MatchString(given):
-		return "", badRequest("Invalid " + what + ": it is not a UUID")
+		return "", BadRequest("Invalid " + what + ": it is not a UUID")
 	}
 	return given, nil
 }
 
 // decodeACLBody decodes the JSON body of an ACL request. Error messages use the argument what as
 // the name of the object.
-func (x *exchange) decodeACLBody(what string, into any) error {
-	body, err := x.readBody(maxACLBody, what+" is too large", "split it into smaller objects")
+func (x *Exchange) decodeACLBody(what string, into any) error {
+	body, err := x.ReadBody(maxACLBody, what+" is too large", "split it into smaller objects")
 	if err != nil {
 		return err
 	}
 	// An empty body usually comes from a missing file. It must not be treated as an empty object.
 	if len(body) == 0 {
-		return badRequest(what + " decoding failed: EOF")
+		return BadRequest(what + " decoding failed: EOF")
 	}
 	// An unknown field is usually a misspelled restriction, such as Site or TTL. Ignoring it would grant too much.
-	if err := decodeStrictly(body, into); err != nil {
-		return badRequest(what + " decoding failed: " + err.Error())
+	if err := DecodeStrictly(body, into); err != nil {
+		return BadRequest(what + " decoding failed: " + err.Error())
 	}
 	// A script gets null from a failed lookup. As an update, it would clear the whole record.
-	if x.r.Method == nethttp.MethodPut && x.r.URL.Path != bootstrapPath && strings.TrimSpace(string(body)) == "null" {
-		return badRequest(what + " decoding failed: null where an object is expected")
+	if x.Request.Method == nethttp.MethodPut && x.Request.URL.Path != bootstrapPath && strings.TrimSpace(string(body)) == "null" {
+		return BadRequest(what + " decoding failed: null where an object is expected")
 	}
 	var r struct{ Description string }
 	if decode(body, &r) == nil && len(r.Description) > maxDescription {
-		return tooLarge(what+": Description is too long ("+sizesOf(int64(len(r.Description)), maxDescription)+")", "shorten the description")
+		return TooLarge(what+": Description is too long ("+sizesOf(int64(len(r.Description)), maxDescription)+")", "shorten the description")
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func notFound(what string, err error) error {
 	if !errors.Is(err, acl.ErrNotFound) {
 		return err
 	}
-	return forbidden("Requested "+what+" does not exist: "+acl.ErrNotFound.Error(),
+	return Forbidden("Requested "+what+" does not exist: "+acl.ErrNotFound.Error(),
 		"list what exists with holdfast acl token list, policy list or role list").because(command.ReasonNoSuchRecord)
 }
 
@@ -106,96 +106,31 @@ const maxACLAttempts = 5
 // changeACL passes the current state to the function change, proposes the command that it returns,
 // and returns the revision of the write. It starts over if a concurrent write has invalidated the
 // command. If the function returns a nil command, changeACL writes nothing and returns 0.
-func (x *exchange) changeACL(store guard.Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
-	return x.changeSettings(store, maxACLAttempts, change)
-}
-
-// changeSettings is like changeACL, but makes up to the given number of attempts.
-func (x *exchange) changeSettings(store guard.Store, attempts int, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
-	for range attempts {
-		var c *command.SettingsChange
-		_, err := store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-			if err = checkTokenSupport(v); err == nil {
-				c, err = change(v)
-			}
-			return err
-		})
-		if err != nil {
-			return 0, err
-		}
-		if c == nil {
-			return 0, nil
-		}
-		x.store = store
-		if res, err := x.propose(c); err != nil || res.OK {
-			return res.Revision, err
-		}
-	}
-	return 0, command.ErrBusy.With("the change kept conflicting with concurrent changes to tokens and policies")
+func (x *Exchange) changeACL(store guard.Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
+	return x.ChangeSettings(store, maxACLAttempts, change)
 }
 
 // deleteACL runs a deletion with changeGrants and responds with true.
-func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChange, error)) error {
+func (x *Exchange) deleteACL(change func(v command.View) (*command.SettingsChange, error)) error {
 	if _, err := x.changeGrants(change); err != nil {
 		return err
 	}
-	return x.replyValue(true)
-}
-
-// checkCAS implements check-and-set for an ACL object or a setting. The argument is its current modify
-// index. checkCAS returns a conflict error if the request has a cas parameter with a different
-// value.
-func (x *exchange) checkCAS(at uint64) error {
-	index, err := x.q.number(paramCAS)
-	if err == nil && x.q.has(paramCAS) && index != at {
-		err = errChanged()
-	}
-	return err
+	return x.ReplyValue(true)
 }
 
 func errChanged() error {
-	return &problem{status: nethttp.StatusConflict, code: codeChanged, text: "The object was modified after the given index", hint: "read it again and retry the change"}
-}
-
-// checkSettingCAS applies checkCAS to the named setting, whose modify index is 0 while it is empty. If
-// the request has a cas parameter, it returns the revision that the state machine must still find.
-func (x *exchange) checkSettingCAS(name string) (revision uint64, err error) {
-	if !x.q.has(paramCAS) {
-		return 0, nil
-	}
-	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-		var value []byte
-		if value, revision, err = v.Setting(name); err != nil {
-			return err
-		}
-		if len(value) == 0 {
-			return x.checkCAS(0)
-		}
-		return x.checkCAS(revision)
-	})
-	return revision, err
+	return &Problem{Status: nethttp.StatusConflict, Code: codeChanged, Text: "The object was modified after the given index", Hint: "read it again and retry the change"}
 }
 
 // checkTokenSupport returns an error if any member runs a version that cannot apply ACL changes.
 func checkTokenSupport(v command.View) error {
-	return checkSupport(v, command.LevelTokens, "ACL tokens")
-}
-
-// checkSupport returns an error if any member is below the command level that a feature needs.
-func checkSupport(v command.View, level uint32, feature string) error {
-	members, err := v.Members()
-	for i := range members {
-		if m := &members[i]; m.Level < level {
-			return command.ErrCommandLevel.With("%s runs version %s, which does not support %s", m.Name, m.Version, feature)
-		}
-	}
-	return err
+	return CheckSupport(v, command.LevelTokens, "ACL tokens")
 }
 
 // replyACL calls find with a view of the state and responds with the result. It supports the read
 // options and blocking queries.
-func (x *exchange) replyACL(find func(v command.View) (any, error)) error {
-	opts, err := x.readOptions()
+func (x *Exchange) replyACL(find func(v command.View) (any, error)) error {
+	opts, err := x.ReadOptions()
 	if err == nil {
 		err = x.awaitIndex(command.Target{Kind: command.TargetAnySetting}, opts)
 	}
@@ -203,15 +138,15 @@ func (x *exchange) replyACL(find func(v command.View) (any, error)) error {
 		return err
 	}
 	var index uint64
-	reply, info, err := readFrom(x, opts, func(v command.View) (any, error) {
+	reply, info, err := ReadFrom(x, opts, func(v command.View) (any, error) {
 		index = v.Revision()
 		return find(v)
 	})
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	x.readHeaders(&info, max(index, 1))
-	return x.replyValue(reply)
+	x.ReadHeaders(&info, max(index, 1))
+	return x.ReplyValue(reply)
 }
 
 // hashOf returns the Hash field of an ACL object, which clients compare to detect changes.
@@ -223,10 +158,10 @@ func hashOf(v any) []byte {
 }
 
 // bootstrapACL serves PUT /v1/acl/bootstrap. It creates the first token, which has all permissions.
-func (s *Server) bootstrapACL(x *exchange) error {
+func (s *Server) bootstrapACL(x *Exchange) error {
 	var r struct{ BootstrapSecret string }
 	var err error
-	if x.r.ContentLength != 0 {
+	if x.Request.ContentLength != 0 {
 		err = x.decodeACLBody("Bootstrap request", &r)
 	}
 	var secret string
@@ -240,13 +175,13 @@ func (s *Server) bootstrapACL(x *exchange) error {
 	again, self := false, s.status.Status().Name
 	if s.cfg.ACL.Reset != nil {
 		if again, err = s.cfg.ACL.Reset(); err != nil {
-			return forbidden("Permission denied: "+err.Error(), "run holdfast acl reset on a voter's host, and send the request to a voter")
+			return Forbidden("Permission denied: "+err.Error(), "run holdfast acl reset on a voter's host, and send the request to a voter")
 		}
 	}
 	at, err := x.changeACL(s.unguarded, func(v command.View) (*command.SettingsChange, error) {
 		before, err := acl.Bootstrapped(v)
 		if err == nil && (before > 0 || s.cfg.ACL.hasInitialToken()) && !again {
-			err = forbidden(fmt.Sprintf("Permission denied: ACL bootstrap no longer allowed (reset index: %d)", before),
+			err = Forbidden(fmt.Sprintf("Permission denied: ACL bootstrap no longer allowed (reset index: %d)", before),
 				"to bootstrap again, run holdfast acl reset on a voter's host")
 		}
 		if err == nil && before == 0 && !s.cfg.ACL.flags().Enforces() { // this node only follows the voters' flags
@@ -270,13 +205,13 @@ func (s *Server) bootstrapACL(x *exchange) error {
 	reply := tokenReplyOf(t, map[string]string{acl.ManagementPolicy: "global-management"}, nil)
 	reply.SecretID = secret
 	x.object = &auditObject{t.Accessor, t.Description}
-	return x.replyValue(&reply)
+	return x.ReplyValue(&reply)
 }
 
 // getACLReplication reports that ACL replication is disabled, so that Consul's tools do not wait
 // for it. Tokens are replicated like all other data.
-func (s *Server) getACLReplication(x *exchange) error {
-	return x.replyValue(struct {
+func (s *Server) getACLReplication(x *Exchange) error {
+	return x.ReplyValue(struct {
 		Enabled, Running bool
 		SourceDatacenter string
 	}{})
@@ -305,29 +240,29 @@ type authorization struct {
 
 // identityAtAskedSite returns the identity that a token has at the site in the site parameter, and
 // whether it is valid there. site is this node's if there is no such parameter and the token uses {site}.
-func (x *exchange) identityAtAskedSite(who *acl.Identity) (at *acl.Identity, site string, valid bool, err error) {
-	site, here := x.q.get(paramSite), x.s.status.Status().Site
+func (x *Exchange) identityAtAskedSite(who *acl.Identity) (at *acl.Identity, site string, valid bool, err error) {
+	site, here := x.Query.Get(ParamSite), x.s.status.Status().Site
 	switch {
-	case !x.q.has(paramSite) && who.DependsOnSite():
+	case !x.Query.Has(ParamSite) && who.DependsOnSite():
 		return who, here, true, nil
-	case !x.q.has(paramSite):
+	case !x.Query.Has(ParamSite):
 		return who, "", true, nil
 	case !command.NamePattern.MatchString(site):
-		return nil, "", false, badRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site))
+		return nil, "", false, BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site))
 	case site != here: // an edge has its policies with its own site filled in
 		if err := x.s.notOnEdge("checking a token at another site"); err != nil {
 			return nil, "", false, err
 		}
 	}
 	if at, err = who.At(site); err == nil {
-		valid, err = x.s.isValidAt(x.r.Context(), who.Token, site)
+		valid, err = x.s.isValidAt(x.Context(), who.Token, site)
 	}
 	return at, site, valid, err
 }
 
 // authorizeAll serves POST /v1/internal/acl/authorize. It checks a list of permissions against the
 // request's token, or against the token named by the accessor parameter.
-func (s *Server) authorizeAll(x *exchange) error {
+func (s *Server) authorizeAll(x *Exchange) error {
 	var asked []authorization
 	if err := x.decodeACLBody("Authorization request", &asked); err != nil {
 		return err
@@ -336,7 +271,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 		return err
 	}
 	who, callerRoot := x.guard.Identity(), ""
-	if accessor := strings.ToLower(x.q.get(paramAccessor)); accessor != "" && accessor != who.Accessor {
+	if accessor := strings.ToLower(x.Query.Get(ParamAccessor)); accessor != "" && accessor != who.Accessor {
 		var err error
 		if accessor == acl.Anonymous { // Any client could ask the same by omitting its token.
 			callerRoot = who.Root
@@ -344,7 +279,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 			err = cmp.Or(x.guard.Need(acl.Read, acl.ACL, ""), s.notOnEdge("checking another token"))
 		}
 		if err == nil {
-			_, err = x.store.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) (err error) {
+			_, err = x.Store.Read(x.Context(), command.ReadOptions{}, func(v command.View) (err error) {
 				who, err = s.tokens.ByAccessor(v, accessor)
 				return notFound("token", err)
 			})
@@ -365,10 +300,10 @@ func (s *Server) authorizeAll(x *exchange) error {
 		r, prefix, known := acl.ResourceNamed(a.Resource)
 		access, ok := acl.AccessNamed(a.Access)
 		if !ok {
-			return badRequest(fmt.Sprintf("Invalid access %q: must be read, list or write", a.Access))
+			return BadRequest(fmt.Sprintf("Invalid access %q: must be read, list or write", a.Access))
 		}
 		if !known && !acl.IsConsulOnly(a.Resource) {
-			return badRequest(fmt.Sprintf("Invalid resource %q: must be key, key_prefix, session, agent, operator or acl", a.Resource))
+			return BadRequest(fmt.Sprintf("Invalid resource %q: must be key, key_prefix, session, agent, operator or acl", a.Resource))
 		}
 		if a.Site = site; !valid {
 			a.Allow, a.Why = false, "the token is not valid at site "+site
@@ -405,7 +340,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 			a.Mirror = mirrorOver(mirrors, a.Segment, prefix)
 		}
 	}
-	return x.replyValue(orNone(asked))
+	return x.ReplyValue(OrNone(asked))
 }
 
 // resolveLinks returns the IDs of the policies or roles that links refer to, without duplicates.
@@ -420,7 +355,7 @@ func resolveLinks[T any](v command.View, what string, links []link, byID, byName
 		one, err := find(v, name)
 		if errors.Is(err, acl.ErrNotFound) {
 			reason := map[string]command.Reason{"policy": command.ReasonNoSuchPolicy, "role": command.ReasonNoSuchRole}[what]
-			return nil, badRequest(fmt.Sprintf("No such ACL %s: %q", what, cmp.Or(l.Name, l.ID))).because(reason)
+			return nil, BadRequest(fmt.Sprintf("No such ACL %s: %q", what, cmp.Or(l.Name, l.ID))).because(reason)
 		}
 		if err != nil {
 			return nil, err

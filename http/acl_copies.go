@@ -11,7 +11,7 @@ import (
 
 // findExposures sets ExposedTo if the request describes a copy. A client without acl:read learns
 // no names, and gets results only for keys that it could really copy.
-func (x *exchange) findExposures(asked []authorization) error {
+func (x *Exchange) findExposures(asked []authorization) error {
 	if len(asked) == 0 || asked[0].CopyTo == nil {
 		return nil
 	}
@@ -52,20 +52,20 @@ func (x *exchange) findExposures(asked []authorization) error {
 
 // hiddenMirrors returns the running mirrors that may leave out keys under prefix, if the client may read
 // those keys but cannot compare them with the jobs itself.
-func (x *exchange) hiddenMirrors(prefix string) ([]command.Job, error) {
+func (x *Exchange) hiddenMirrors(prefix string) ([]command.Job, error) {
 	who := x.guard.Identity()
-	if x.s.cfg.Jobs == nil || !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.mayReadTree("") && who.May(acl.Read, acl.Operator, "") {
+	if x.s.cfg.Jobs == nil || !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.MayReadTree("") && who.May(acl.Read, acl.Operator, "") {
 		return nil, nil
 	}
-	jobs, err := x.s.cfg.Jobs.List(x.r.Context()) // this needs only the leader, as the copy does
+	jobs, err := x.s.cfg.Jobs.List(x.Context()) // this needs only the leader, as the copy does
 	return slices.DeleteFunc(jobs, func(j command.Job) bool {
 		return !j.MirrorsFromHere() || len(j.Except) == 0 || !(command.Scope{Prefix: j.From.Prefix}).Overlaps(command.Scope{Prefix: prefix})
 	}), err
 }
 
 // exampleKeys returns the result of acl.ExampleKeys, relative to root.
-func (x *exchange) exampleKeys(root, from, to string) (keys []string, err error) {
-	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) (err error) {
+func (x *Exchange) exampleKeys(root, from, to string) (keys []string, err error) {
+	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{}, func(v command.View) (err error) {
 		keys, err = acl.ExampleKeys(v, from, to)
 		return err
 	})
@@ -75,8 +75,8 @@ func (x *exchange) exampleKeys(root, from, to string) (keys []string, err error)
 	return keys, err
 }
 
-func (x *exchange) deniedReaders(prefix string) (readers []acl.DeniedReader, err error) {
-	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) error {
+func (x *Exchange) deniedReaders(prefix string) (readers []acl.DeniedReader, err error) {
+	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{}, func(v command.View) error {
 		byDefault := acl.Deny
 		mode, err := acl.RecordedMode(v)
 		if mode == command.ACLAllow {

@@ -15,25 +15,25 @@ const (
 
 // unconfirmed is the response to a likely mistake in a request with the strict parameter.
 func unconfirmed(warning string) error {
-	return &problem{status: nethttp.StatusConflict, code: codeUnconfirmed, text: warning, hint: hintUnconfirmed}
+	return &Problem{Status: nethttp.StatusConflict, Code: codeUnconfirmed, Text: warning, Hint: hintUnconfirmed}
 }
 
 // changeGrants is changeACL for a change of a token, or of a record that gives it rights. If the request asks neither
 // for effects nor for force, the hazards are refused with the strict parameter, and otherwise logged, because
 // Consul's clients cannot confirm them.
-func (x *exchange) changeGrants(change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
-	force, forceErr := x.q.boolean(paramForce)
-	strict, strictErr := x.q.boolean(paramStrict)
+func (x *Exchange) changeGrants(change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
+	force, forceErr := x.Query.Boolean(ParamForce)
+	strict, strictErr := x.Query.Boolean(ParamStrict)
 	if err := cmp.Or(forceErr, strictErr); err != nil {
 		return 0, err
 	}
 	var warning string
-	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+	at, err := x.changeACL(x.Store, func(v command.View) (*command.SettingsChange, error) {
 		c, err := change(v)
 		if err == nil && c != nil {
-			err = x.reviewIn(v, func(p *command.Plan) error { return x.s.tokens.Effects(v, c, p) }, kindsIf(force, command.EffectExpose)...)
+			err = x.ReviewIn(v, func(p *command.Plan) error { return x.s.tokens.Effects(v, c, p) }, KindsIf(force, command.EffectExpose)...)
 		}
-		if err != nil || force || x.asksForEffects() {
+		if err != nil || force || x.AsksForEffects() {
 			return c, err
 		}
 		if warning = strings.Join(x.s.tokens.Review(v, c), "; "); warning != "" && strict {
@@ -42,15 +42,7 @@ func (x *exchange) changeGrants(change func(v command.View) (*command.SettingsCh
 		return c, nil
 	})
 	if err == nil && warning != "" {
-		x.log().Warn("a change of ACLs may grant more than intended", "because", warning)
+		x.Log().Warn("a change of ACLs may grant more than intended", "because", warning)
 	}
 	return at, err
-}
-
-// kindsIf returns the kinds that a released option accepts, if it is set.
-func kindsIf(set bool, kinds ...command.EffectKind) command.EffectKinds {
-	if !set {
-		return nil
-	}
-	return kinds
 }

@@ -31,7 +31,7 @@ type Logins interface {
 }
 
 // postLogin serves POST /v1/acl/login. It ignores the request's token, which may have expired.
-func (s *Server) postLogin(x *exchange) error {
+func (s *Server) postLogin(x *Exchange) error {
 	var r struct {
 		AuthMethod, BearerToken, Namespace, Partition string
 		Meta                                          map[string]string
@@ -42,20 +42,20 @@ func (s *Server) postLogin(x *exchange) error {
 	method, named, _ := strings.Cut(r.AuthMethod, "@")
 	l := command.Login{AuthMethod: method, BearerToken: strings.TrimSpace(r.BearerToken), Meta: r.Meta}
 	if why := invalidLogin(l); why != "" {
-		return badRequest("Invalid login: " + why)
+		return BadRequest("Invalid login: " + why)
 	}
 	if err := checkScope(r.Namespace, r.Partition); err != nil {
 		return err
 	}
 	if named != "" && !command.NamePattern.MatchString(named) {
-		return badRequest("Invalid login: the text after the @ in AuthMethod is not the name of a site")
+		return BadRequest("Invalid login: the text after the @ in AuthMethod is not the name of a site")
 	}
 	if err := x.checkNamedSite(named); err != nil {
 		return err
 	}
 	// Only the leader knows whether the token is bound to this site, or has a root prefix with {site}.
 	var rootErr, scopeErr error
-	expected := headerValue(x.r.Header, headerRootSite)
+	expected := headerValue(x.Request.Header, headerRootSite)
 	if named == "" {
 		if rootErr = x.requireRootSite("name of the auth method"); expected == unknownRootSite {
 			scopeErr = refusedHere("", "the auth method binds tokens to the site of the login, and the client's first address, which decides its site, "+
@@ -73,7 +73,7 @@ func (s *Server) postLogin(x *exchange) error {
 			err = rootErr
 		}
 		if err = cmp.Or(err, scopeErr); err == nil {
-			x.setHeader(headerRootSite, s.status.Status().Site)
+			x.SetHeader(headerRootSite, s.status.Status().Site)
 		} else if reply.SecretID != "" { // An older node on the way has dropped the refusal.
 			_, _ = x.passLogin(command.Login{Logout: reply.SecretID}) // otherwise it expires unused
 		}
@@ -81,7 +81,7 @@ func (s *Server) postLogin(x *exchange) error {
 	if err != nil {
 		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
 		if errors.Is(err, command.ErrTooManyRequests) {
-			x.setHeader("Retry-After", "1")
+			x.SetHeader("Retry-After", "1")
 			x.delayRejection()
 		}
 		return err
@@ -90,7 +90,7 @@ func (s *Server) postLogin(x *exchange) error {
 	if reply.PerSite || named != "" || len(reply.Sites) > 0 && expected != "" {
 		reply.SecretID += "@" + s.status.Status().Site
 	}
-	return x.replyValue(reply)
+	return x.ReplyValue(reply)
 }
 
 // invalidLogin says what is wrong with the form of a login, or returns "". It quotes no field,
@@ -109,7 +109,7 @@ func invalidLogin(l command.Login) string {
 }
 
 // postLogout serves POST /v1/acl/logout, which deletes the request's own token.
-func (s *Server) postLogout(x *exchange) error {
+func (s *Server) postLogout(x *Exchange) error {
 	if x.secret() == "" {
 		return command.ErrForbidden.With("%v: send the token that is to be deleted", acl.ErrNotFound).Because(command.ReasonLoginDenied)
 	}
@@ -117,18 +117,18 @@ func (s *Server) postLogout(x *exchange) error {
 		return err
 	}
 	// The token must stop working at this node before the client is told that it has.
-	if x.s.readTokens(x.r.Context(), true, func(command.View) error { return nil }) != nil {
-		x.setHeader("X-Holdfast-Await", "behind")
+	if x.s.readTokens(x.Context(), true, func(command.View) error { return nil }) != nil {
+		x.SetHeader("X-Holdfast-Await", "behind")
 	}
-	return x.replyValue(true)
+	return x.ReplyValue(true)
 }
 
 // passLogin sends l to the leader, and returns the token that was created or deleted.
-func (x *exchange) passLogin(l command.Login) (*tokenReply, error) {
+func (x *Exchange) passLogin(l command.Login) (*tokenReply, error) {
 	if x.s.cfg.Logins == nil {
 		return nil, command.ErrNotReady.With("this node does not serve logins")
 	}
-	b, err := x.s.cfg.Logins.Login(x.r.Context(), l)
+	b, err := x.s.cfg.Logins.Login(x.Context(), l)
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func isMethodName(name string) bool { return len(name) <= maxMethodName && aclNa
 // parse validates a request, and returns the method and its configuration.
 func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 	invalid := func(format string, args ...any) (*acl.AuthMethod, *login.Config, error) {
-		return nil, nil, badRequest("Invalid Auth Method: " + fmt.Sprintf(format, args...))
+		return nil, nil, BadRequest("Invalid Auth Method: " + fmt.Sprintf(format, args...))
 	}
 	m := &acl.AuthMethod{
 		Name: r.Name, Type: r.Type, DisplayName: r.DisplayName, Description: r.Description, MaxTokenTTL: time.Duration(r.MaxTokenTTL),
@@ -101,15 +101,15 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 // missing is like notFound404, with a hint that names the command which lists such objects.
 func missing(what string, err error) error {
 	if p, ok := asProblem(notFound404(what, err)); ok && errors.Is(err, acl.ErrNotFound) {
-		return p.advise("list what exists with holdfast acl " + strings.ReplaceAll(what, " ", "-") + " list")
+		return p.Advise("list what exists with holdfast acl " + strings.ReplaceAll(what, " ", "-") + " list")
 	}
 	return err
 }
 
 // getAuthMethod serves GET /v1/acl/auth-method/NAME.
-func (s *Server) getAuthMethod(x *exchange) error {
+func (s *Server) getAuthMethod(x *Exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
-		m, err := acl.AuthMethodByName(v, x.pathArg())
+		m, err := acl.AuthMethodByName(v, x.PathArg())
 		if err != nil {
 			return nil, missing("auth method", err)
 		}
@@ -118,7 +118,7 @@ func (s *Server) getAuthMethod(x *exchange) error {
 }
 
 // getAuthMethods serves GET /v1/acl/auth-methods. The list does not include the configurations.
-func (s *Server) getAuthMethods(x *exchange) error {
+func (s *Server) getAuthMethods(x *Exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
 		all, err := acl.AuthMethods(v)
 		replies, unscoped := make([]*methodReply, 0, len(all)), acl.UnscopedLogins(v)
@@ -134,14 +134,14 @@ func (s *Server) getAuthMethods(x *exchange) error {
 
 // putAuthMethod serves PUT /v1/acl/auth-method, which creates an auth method, and PUT
 // /v1/acl/auth-method/NAME, which updates it.
-func (s *Server) putAuthMethod(x *exchange) error {
-	name := x.pathArg()
+func (s *Server) putAuthMethod(x *Exchange) error {
+	name := x.PathArg()
 	var r methodReply
 	if err := x.decodeACLBody("Auth Method", &r); err != nil {
 		return err
 	}
 	if fill(&r.Name, name); name != "" && r.Name != name {
-		return badRequest("Auth Method Name in URL and payload do not match")
+		return BadRequest("Auth Method Name in URL and payload do not match")
 	}
 	m, config, err := r.parse()
 	if err != nil {
@@ -149,12 +149,12 @@ func (s *Server) putAuthMethod(x *exchange) error {
 	}
 	x.object = &auditObject{m.Name, m.DisplayName}
 	at, err := x.changeGrants(func(v command.View) (*command.SettingsChange, error) {
-		if err := checkSupport(v, command.LevelLogins, "auth methods"); err != nil {
+		if err := CheckSupport(v, command.LevelLogins, "auth methods"); err != nil {
 			return nil, err
 		}
 		switch old, err := acl.AuthMethodByName(v, m.Name); {
 		case err == nil && name == "":
-			return nil, badRequest(fmt.Sprintf("Invalid Auth Method: An Auth Method with Name %q already exists", m.Name))
+			return nil, BadRequest(fmt.Sprintf("Invalid Auth Method: An Auth Method with Name %q already exists", m.Name))
 		case err == nil:
 			if m.Revisions = old.Revisions; r.TokenRateLimit == nil {
 				m.TokenRateLimit = old.TokenRateLimit
@@ -165,11 +165,11 @@ func (s *Server) putAuthMethod(x *exchange) error {
 		case name != "" || !errors.Is(err, acl.ErrNotFound):
 			return nil, missing("auth method", err)
 		}
-		if err := x.checkCAS(m.Modify); err != nil {
+		if err := x.CheckCAS(m.Modify); err != nil {
 			return nil, err
 		}
 		if m.TokenScope != "" {
-			if err := checkSupport(v, command.LevelFleets, "binding the tokens of logins to a site"); err != nil {
+			if err := CheckSupport(v, command.LevelFleets, "binding the tokens of logins to a site"); err != nil {
 				return nil, err
 			}
 		}
@@ -179,7 +179,7 @@ func (s *Server) putAuthMethod(x *exchange) error {
 		}
 		for _, b := range rules {
 			if err := config.CheckRule(b); err != nil {
-				return nil, badRequest(fmt.Sprintf("Invalid Auth Method: it would break binding rule %s: %v", b.ID, err)).advise("change or delete that rule first")
+				return nil, BadRequest(fmt.Sprintf("Invalid Auth Method: it would break binding rule %s: %v", b.ID, err)).Advise("change or delete that rule first")
 			}
 		}
 		return acl.PutAuthMethod(v, m)
@@ -189,17 +189,17 @@ func (s *Server) putAuthMethod(x *exchange) error {
 	}
 	m.Modify = at
 	fill(&m.Create, at)
-	return x.replyValue(methodReplyOf(m))
+	return x.ReplyValue(methodReplyOf(m))
 }
 
 // deleteAuthMethod serves DELETE /v1/acl/auth-method/NAME. It deletes the method's tokens in
 // batches, and the method with the last of them, so that a request that fails can be repeated. It
 // then deletes the tokens of any logins that were committed in between.
-func (s *Server) deleteAuthMethod(x *exchange) error {
-	name := x.pathArg()
+func (s *Server) deleteAuthMethod(x *Exchange) error {
+	name := x.PathArg()
 	for deleted, done := false, false; !done; {
 		var deleting bool
-		_, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+		_, err := x.changeACL(x.Store, func(v command.View) (*command.SettingsChange, error) {
 			deleting, done = false, false
 			m, err := acl.AuthMethodByName(v, name)
 			switch {
@@ -207,8 +207,8 @@ func (s *Server) deleteAuthMethod(x *exchange) error {
 				done = true
 				return nil, nil
 			case err == nil:
-				if err = x.checkCAS(m.Modify); err == nil {
-					err = x.reviewIn(v, func(p *command.Plan) error { return s.tokens.EffectsOfDeletedMethod(v, m.Name, p) })
+				if err = x.CheckCAS(m.Modify); err == nil {
+					err = x.ReviewIn(v, func(p *command.Plan) error { return s.tokens.EffectsOfDeletedMethod(v, m.Name, p) })
 				}
 			case deleted && errors.Is(err, acl.ErrNotFound):
 				err = nil
@@ -236,7 +236,7 @@ func (s *Server) deleteAuthMethod(x *exchange) error {
 		}
 		deleted = deleted || deleting
 	}
-	return x.replyValue(true)
+	return x.ReplyValue(true)
 }
 
 func unlessEmpty(c *command.SettingsChange) *command.SettingsChange {
@@ -261,9 +261,9 @@ func bindingReplyOf(b *acl.BindingRule) *bindingReply {
 }
 
 // getBindingRule serves GET /v1/acl/binding-rule/ID.
-func (s *Server) getBindingRule(x *exchange) error {
+func (s *Server) getBindingRule(x *Exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
-		b, err := acl.BindingRuleByID(v, strings.ToLower(x.pathArg()))
+		b, err := acl.BindingRuleByID(v, strings.ToLower(x.PathArg()))
 		if err != nil {
 			return nil, missing("binding rule", err)
 		}
@@ -272,9 +272,9 @@ func (s *Server) getBindingRule(x *exchange) error {
 }
 
 // getBindingRules serves GET /v1/acl/binding-rules.
-func (s *Server) getBindingRules(x *exchange) error {
+func (s *Server) getBindingRules(x *Exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
-		all, err := acl.BindingRules(v, x.q.get(paramAuthMethod))
+		all, err := acl.BindingRules(v, x.Query.Get(ParamAuthMethod))
 		replies := make([]*bindingReply, 0, len(all))
 		for _, b := range all {
 			replies = append(replies, bindingReplyOf(b))
@@ -285,8 +285,8 @@ func (s *Server) getBindingRules(x *exchange) error {
 
 // putBindingRule serves PUT /v1/acl/binding-rule, which creates a binding rule, and PUT
 // /v1/acl/binding-rule/ID, which updates it.
-func (s *Server) putBindingRule(x *exchange) error {
-	id := strings.ToLower(x.pathArg())
+func (s *Server) putBindingRule(x *Exchange) error {
+	id := strings.ToLower(x.PathArg())
 	var r bindingReply
 	err := x.decodeACLBody("Binding Rule", &r)
 	if err == nil {
@@ -306,11 +306,11 @@ func (s *Server) putBindingRule(x *exchange) error {
 				return nil, missing("binding rule", err)
 			}
 			if fill(&b.AuthMethod, old.AuthMethod); b.AuthMethod != old.AuthMethod {
-				return nil, badRequest("Invalid Binding Rule: the AuthMethod of a rule cannot be changed")
+				return nil, BadRequest("Invalid Binding Rule: the AuthMethod of a rule cannot be changed")
 			}
 			b.Revisions = old.Revisions
 		}
-		if err := x.checkCAS(b.Modify); err != nil {
+		if err := x.CheckCAS(b.Modify); err != nil {
 			return nil, err
 		}
 		if err := checkBindingRule(v, b); err != nil {
@@ -326,14 +326,14 @@ func (s *Server) putBindingRule(x *exchange) error {
 	}
 	b.Modify = at
 	fill(&b.Create, at)
-	return x.replyValue(bindingReplyOf(b))
+	return x.ReplyValue(bindingReplyOf(b))
 }
 
 // checkBindingRule returns an error unless b fits its auth method.
 func checkBindingRule(v command.View, b *acl.BindingRule) error {
 	m, err := acl.AuthMethodByName(v, b.AuthMethod)
 	if errors.Is(err, acl.ErrNotFound) {
-		return badRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
+		return BadRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
 	} else if err != nil {
 		return err
 	}
@@ -345,11 +345,11 @@ func checkBindingRule(v command.View, b *acl.BindingRule) error {
 		err = config.CheckRule(b)
 	}
 	if err != nil {
-		return badRequest("Invalid Binding Rule: " + err.Error())
+		return BadRequest("Invalid Binding Rule: " + err.Error())
 	}
 	others, err := acl.BindingRules(v, m.Name)
 	if b.Modify == 0 && len(others) >= maxBindingRules {
-		return badRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
+		return BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).Advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
 	}
 	return err
 }
@@ -384,11 +384,11 @@ func renameInRules(v command.View, c *command.SettingsChange, bindType, from, to
 }
 
 // deleteBindingRule serves DELETE /v1/acl/binding-rule/ID.
-func (s *Server) deleteBindingRule(x *exchange) error {
+func (s *Server) deleteBindingRule(x *Exchange) error {
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
-		b, err := acl.BindingRuleByID(v, strings.ToLower(x.pathArg()))
+		b, err := acl.BindingRuleByID(v, strings.ToLower(x.PathArg()))
 		if err == nil {
-			err = x.checkCAS(b.Modify)
+			err = x.CheckCAS(b.Modify)
 		}
 		if err != nil {
 			return nil, missing("binding rule", err)

@@ -113,7 +113,7 @@ func (s *Server) modeIn(v command.View) (command.ACLMode, error) {
 // because they would keep the node from following the cluster's mode.
 func (s *Server) keptMode(v command.View, setting command.ACLSetting) command.ACLMode {
 	mode, _ := command.ReadKeptMode(v, command.SettingsOfKeptModes, setting)
-	if mode != "" && !s.isEdge() {
+	if mode != "" && !s.IsEdge() {
 		mode, _ = command.ReadKeptMode(v, command.KeptModeOfLearner(s.status.Status().Name), setting)
 	}
 	return mode
@@ -158,20 +158,20 @@ func (s *Server) unknownModeError() error {
 }
 
 // guardRequest puts the store behind the checks that the node's mode requires.
-func (x *exchange) guardRequest(rt *route) error {
+func (x *Exchange) guardRequest(rt *route) error {
 	mode := x.s.aclMode()
 	// Setting the mode needs a management token even while ACLs are off, so that it cannot lock out the operator.
 	setsMode := changePath(rt.path) == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
 	if x.unenforced = mode == command.ACLOff && !setsMode; x.unenforced {
-		x.store = x.s.untilEnforced
-		if headerValue(x.r.Header, headerReason) != "" {
-			x.store = &storeWithReason{x.store, x}
+		x.Store = x.s.untilEnforced
+		if headerValue(x.Request.Header, headerReason) != "" {
+			x.Store = &storeWithReason{x.Store, x}
 		}
 		return nil
 	}
 	err := x.authorize(rt)
-	if mode == "" && rt.rule != ruleOpen {
-		if who := x.identity(); who == nil || who.Accessor == acl.Anonymous {
+	if mode == "" && rt.rule != RuleOpen {
+		if who := x.Identity(); who == nil || who.Accessor == acl.Anonymous {
 			return x.s.unknownModeError()
 		}
 	}
@@ -185,7 +185,7 @@ type aclModeSetting struct{ Mode command.ACLMode }
 func getACLMode(v command.View) (command.ACLStatus, error) { return acl.Status(v) }
 
 // putACLMode serves PUT /v1/acl/mode.
-func (s *Server) putACLMode(x *exchange) error {
+func (s *Server) putACLMode(x *Exchange) error {
 	if s.tokens == nil {
 		return errACLDisabled
 	}
@@ -194,14 +194,14 @@ func (s *Server) putACLMode(x *exchange) error {
 		return err
 	}
 	if !wanted.Mode.Valid() {
-		return badRequest(`Mode must be "off", "allow" or "deny"`)
+		return BadRequest(`Mode must be "off", "allow" or "deny"`)
 	}
 	self := s.status.Status().Name
 	edges, edgesErr := x.listEdges(allSites)
-	_, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+	_, err := x.changeACL(x.Store, func(v command.View) (*command.SettingsChange, error) {
 		setting, at, err := command.ReadACLSetting(v)
 		members, membersErr := v.Members()
-		if err := cmp.Or(err, membersErr, checkSupport(v, command.LevelFleets, "an ACL mode for the whole cluster")); err != nil {
+		if err := cmp.Or(err, membersErr, CheckSupport(v, command.LevelFleets, "an ACL mode for the whole cluster")); err != nil {
 			return nil, err
 		}
 		x.object = &auditObject{Name: string(wanted.Mode)}
@@ -209,13 +209,13 @@ func (s *Server) putACLMode(x *exchange) error {
 		setting.Mode, setting.ChosenAt = wanted.Mode, v.Revision()+1
 		setting = setting.WithFlags(members, self, s.cfg.ACL.flags())
 		if names := setting.StricterThan(wanted.Mode); len(names) > 0 {
-			return nil, &problem{
-				status: nethttp.StatusConflict, code: codeChanged, hintInText: true,
-				text: fmt.Sprintf("The flags of %s are stricter than the mode %s", strings.Join(names, ", "), wanted.Mode),
-				hint: "first restart these nodes without --acl; the cluster keeps its mode in the meantime",
+			return nil, &Problem{
+				Status: nethttp.StatusConflict, Code: codeChanged, HintInText: true,
+				Text: fmt.Sprintf("The flags of %s are stricter than the mode %s", strings.Join(names, ", "), wanted.Mode),
+				Hint: "first restart these nodes without --acl; the cluster keeps its mode in the meantime",
 			}
 		}
-		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, x.reviewIn(v, func(p *command.Plan) error {
+		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, x.ReviewIn(v, func(p *command.Plan) error {
 			noteUnlistedNodes(p, edgesErr)
 			for _, e := range edges {
 				if wanted.Mode.Enforces() && e.IgnoresACLs() {
@@ -229,7 +229,7 @@ func (s *Server) putACLMode(x *exchange) error {
 			return err
 		})
 	})
-	return x.replyOrFail(true, err)
+	return x.ReplyOrFail(true, err)
 }
 
 // putACLSetting returns the change that replaces the setting with the revision at.

@@ -21,7 +21,7 @@ func (s *Server) updateACLNote() error {
 		note = command.ACLsIgnored
 	case last.mode == "" && s.enforcement.ofLeader.Load() == 0:
 		return nil
-	case last.mode.Compare(s.cfg.ACL.flags()) > 0, last.settled && !s.isEdge():
+	case last.mode.Compare(s.cfg.ACL.flags()) > 0, last.settled && !s.IsEdge():
 		note = command.ACLsRequired
 	}
 	if note == notes.ACLNote() {

@@ -75,7 +75,7 @@ func (s *Server) askLeaderAboutTokens(ctx context.Context) {
 // recordACLFlags writes this node's flags to the setting, if it is a voter or a spare. A cluster without
 // tokens has the setting only while a voter's flags deny access to existing keys.
 func (s *Server) recordACLFlags(ctx context.Context) error {
-	if s.isEdge() {
+	if s.IsEdge() {
 		return nil
 	}
 	v, err := s.cfg.ACL.View()

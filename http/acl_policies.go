@@ -18,7 +18,7 @@ var aclName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
 
 func checkACLName(what, name string) error {
 	if !aclName.MatchString(name) {
-		return badRequest(fmt.Sprintf("Invalid %s: invalid Name %q. Only alphanumeric characters, '-' and '_' are allowed, up to 256 of them", what, name))
+		return BadRequest(fmt.Sprintf("Invalid %s: invalid Name %q. Only alphanumeric characters, '-' and '_' are allowed, up to 256 of them", what, name))
 	}
 	return nil
 }
@@ -31,9 +31,9 @@ func checkIDAndScope(what, id, given, namespace, partition string) error {
 	case err != nil:
 		return err
 	case id != "" && given != "" && !strings.EqualFold(id, given):
-		return badRequest(what + " ID in URL and payload do not match")
+		return BadRequest(what + " ID in URL and payload do not match")
 	case id == "" && given != "":
-		return badRequest("Cannot specify the ID when creating a new " + strings.ToLower(what))
+		return BadRequest("Cannot specify the ID when creating a new " + strings.ToLower(what))
 	}
 	return nil
 }
@@ -78,17 +78,17 @@ func notFound404(what string, err error) error {
 	err = notFound(what, err)
 	if p, ok := asProblem(err); ok {
 		gone := *p
-		gone.status = nethttp.StatusNotFound
+		gone.Status = nethttp.StatusNotFound
 		return &gone
 	}
 	return err
 }
 
 // getPolicy serves GET /v1/acl/policy/ID and GET /v1/acl/policy/name/NAME.
-func (s *Server) getPolicy(x *exchange) error {
+func (s *Server) getPolicy(x *Exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
-		p, err := namedOrID(v, x.pathArg(), acl.PolicyByID, acl.PolicyByName)
-		if err != nil && strings.HasPrefix(x.pathArg(), "name/") {
+		p, err := namedOrID(v, x.PathArg(), acl.PolicyByID, acl.PolicyByName)
+		if err != nil && strings.HasPrefix(x.PathArg(), "name/") {
 			return nil, notFound404("policy", err)
 		}
 		if err != nil {
@@ -99,7 +99,7 @@ func (s *Server) getPolicy(x *exchange) error {
 }
 
 // getPolicies serves GET /v1/acl/policies. The list does not include the rules.
-func (s *Server) getPolicies(x *exchange) error {
+func (s *Server) getPolicies(x *Exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
 		all, err := acl.Policies(v)
 		type entry struct {
@@ -119,8 +119,8 @@ func (s *Server) getPolicies(x *exchange) error {
 
 // putPolicy serves PUT /v1/acl/policy, which creates a policy, and PUT /v1/acl/policy/ID, which
 // updates it.
-func (s *Server) putPolicy(x *exchange) error {
-	id := strings.ToLower(x.pathArg())
+func (s *Server) putPolicy(x *Exchange) error {
+	id := strings.ToLower(x.PathArg())
 	var r policyReply
 	err := x.decodeACLBody("Policy", &r)
 	if err == nil {
@@ -130,14 +130,14 @@ func (s *Server) putPolicy(x *exchange) error {
 	var notes []string
 	if err == nil {
 		if rules, notes, err = acl.Parse(r.Rules); err != nil {
-			err = badRequest("Invalid Policy: " + err.Error()).advise(`a rule looks like this: key_prefix "app/" { policy = "write" }`)
+			err = BadRequest("Invalid Policy: " + err.Error()).Advise(`a rule looks like this: key_prefix "app/" { policy = "write" }`)
 		}
 	}
 	if err == nil {
 		err = checkIDAndScope("Policy", id, r.ID, r.Namespace, r.Partition)
 	}
 	if err == nil && acl.IsBuiltin(id) {
-		err = badRequest("Changing the builtin policies is not permitted").advise("create a new policy instead")
+		err = BadRequest("Changing the builtin policies is not permitted").Advise("create a new policy instead")
 	}
 	if err != nil {
 		return err
@@ -155,11 +155,11 @@ func (s *Server) putPolicy(x *exchange) error {
 			}
 			p.Revisions, wasLiteral = old.Revisions, old.MatchesSiteLiterally()
 		}
-		if err := x.checkCAS(p.Modify); err != nil {
+		if err := x.CheckCAS(p.Modify); err != nil {
 			return nil, err
 		}
 		if other, err := acl.PolicyByName(v, p.Name); err == nil && other.ID != p.ID {
-			return nil, badRequest(fmt.Sprintf("Invalid Policy: A Policy with Name %q already exists", p.Name))
+			return nil, BadRequest(fmt.Sprintf("Invalid Policy: A Policy with Name %q already exists", p.Name))
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return nil, err
 		}
@@ -185,21 +185,21 @@ func (s *Server) putPolicy(x *exchange) error {
 	if !p.AppliesIn(s.cfg.Datacenter) {
 		reply.Warnings = append(notes, fmt.Sprintf("the policy applies only to the datacenters %q, so it has no effect in %s", p.Datacenters, s.cfg.Datacenter))
 	}
-	return x.replyValue(reply)
+	return x.ReplyValue(reply)
 }
 
 // deletePolicy serves DELETE /v1/acl/policy/ID.
-func (s *Server) deletePolicy(x *exchange) error {
-	id := strings.ToLower(x.pathArg())
+func (s *Server) deletePolicy(x *Exchange) error {
+	id := strings.ToLower(x.PathArg())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		if acl.IsBuiltin(id) {
-			return nil, badRequest("Delete operation not permitted on the builtin policies")
+			return nil, BadRequest("Delete operation not permitted on the builtin policies")
 		}
 		p, err := acl.PolicyByID(v, id)
 		if err != nil {
 			return nil, notFound("policy", err)
 		}
-		return acl.DeletePolicy(p), x.checkCAS(p.Modify)
+		return acl.DeletePolicy(p), x.CheckCAS(p.Modify)
 	})
 }
 
@@ -225,9 +225,9 @@ func roleReplyOf(r *acl.Role, policies map[string]string) *roleReply {
 
 // getRole serves GET /v1/acl/role/ID and GET /v1/acl/role/name/NAME. Consul's clients expect status
 // 404 for a missing role.
-func (s *Server) getRole(x *exchange) error {
+func (s *Server) getRole(x *Exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
-		r, err := namedOrID(v, x.pathArg(), acl.RoleByID, acl.RoleByName)
+		r, err := namedOrID(v, x.PathArg(), acl.RoleByID, acl.RoleByName)
 		if err != nil {
 			return nil, notFound404("role", err)
 		}
@@ -237,7 +237,7 @@ func (s *Server) getRole(x *exchange) error {
 }
 
 // getRoles serves GET /v1/acl/roles.
-func (s *Server) getRoles(x *exchange) error {
+func (s *Server) getRoles(x *Exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
 		policies, err := namesOfPolicies(v)
 		if err != nil {
@@ -246,7 +246,7 @@ func (s *Server) getRoles(x *exchange) error {
 		all, err := acl.Roles(v)
 		replies := make([]*roleReply, 0, len(all))
 		for _, r := range all {
-			if id := x.q.get(paramPolicy); id == "" || slices.Contains(r.Policies, id) {
+			if id := x.Query.Get(ParamPolicy); id == "" || slices.Contains(r.Policies, id) {
 				replies = append(replies, roleReplyOf(r, policies))
 			}
 		}
@@ -255,8 +255,8 @@ func (s *Server) getRoles(x *exchange) error {
 }
 
 // putRole serves PUT /v1/acl/role, which creates a role, and PUT /v1/acl/role/ID, which updates it.
-func (s *Server) putRole(x *exchange) error {
-	id := strings.ToLower(x.pathArg())
+func (s *Server) putRole(x *Exchange) error {
+	id := strings.ToLower(x.PathArg())
 	var r roleReply
 	err := x.decodeACLBody("Role", &r)
 	if err == nil {
@@ -283,11 +283,11 @@ func (s *Server) putRole(x *exchange) error {
 			}
 			role.Revisions = old.Revisions
 		}
-		if err := x.checkCAS(role.Modify); err != nil {
+		if err := x.CheckCAS(role.Modify); err != nil {
 			return nil, err
 		}
 		if other, err := acl.RoleByName(v, role.Name); err == nil && other.ID != role.ID {
-			return nil, badRequest(fmt.Sprintf("Invalid Role: A Role with Name %q already exists", role.Name))
+			return nil, BadRequest(fmt.Sprintf("Invalid Role: A Role with Name %q already exists", role.Name))
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return nil, err
 		}
@@ -308,17 +308,17 @@ func (s *Server) putRole(x *exchange) error {
 	}
 	role.Modify = at
 	fill(&role.Create, at)
-	return x.replyValue(roleReplyOf(role, policies))
+	return x.ReplyValue(roleReplyOf(role, policies))
 }
 
 // deleteRole serves DELETE /v1/acl/role/ID.
-func (s *Server) deleteRole(x *exchange) error {
-	id := strings.ToLower(x.pathArg())
+func (s *Server) deleteRole(x *Exchange) error {
+	id := strings.ToLower(x.PathArg())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		r, err := acl.RoleByID(v, id)
 		if err != nil {
 			return nil, notFound("role", err)
 		}
-		return acl.DeleteRole(r), x.checkCAS(r.Modify)
+		return acl.DeleteRole(r), x.CheckCAS(r.Modify)
 	})
 }

@@ -85,7 +85,7 @@ func parseRanges(text []string) (list []netip.Prefix, err error) {
 	for _, s := range text {
 		p, err := ParseRange(s)
 		if err != nil {
-			return nil, badRequest(fmt.Sprintf("Invalid Addresses: %q is not an IP address or a CIDR range such as 10.0.0.0/8", s))
+			return nil, BadRequest(fmt.Sprintf("Invalid Addresses: %q is not an IP address or a CIDR range such as 10.0.0.0/8", s))
 		}
 		list = append(list, p)
 	}
@@ -134,10 +134,10 @@ func (r *tokenRequest) applySites(v command.View, t *acl.Token) error {
 			continue
 		}
 		if err := command.ValidateSiteSelector(selector); err != nil {
-			return badRequest("Invalid Sites: " + err.Error())
+			return BadRequest("Invalid Sites: " + err.Error())
 		}
 		if !command.IsSiteName(selector) {
-			if err := checkSupport(v, command.LevelFleets, "patterns and labels in the sites of a token"); err != nil {
+			if err := CheckSupport(v, command.LevelFleets, "patterns and labels in the sites of a token"); err != nil {
 				return err
 			}
 			t.BySelector = true
@@ -154,7 +154,7 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 		return err
 	}
 	if r.Rules != "" {
-		return badRequest("Invalid token: a token cannot have Rules").advise("put the rules in a policy, and add that policy to the token")
+		return BadRequest("Invalid token: a token cannot have Rules").Advise("put the rules in a policy, and add that policy to the token")
 	}
 	if err := r.applySites(v, t); err != nil {
 		return err
@@ -186,16 +186,16 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	t.Identities = identitiesOf(map[string]json.RawMessage{"ServiceIdentities": r.ServiceIdentities, "NodeIdentities": r.NodeIdentities, "TemplatedPolicies": r.TemplatedPolicies})
 	switch {
 	case r.ExpirationTTL != 0 && r.ExpirationTime != nil:
-		return badRequest("Invalid token: only one of ExpirationTTL and ExpirationTime may be given")
+		return BadRequest("Invalid token: only one of ExpirationTTL and ExpirationTime may be given")
 	case t.Accessor == acl.Anonymous && (r.ExpirationTTL != 0 || r.ExpirationTime != nil):
-		return badRequest("Invalid token: the anonymous token cannot expire").advise("remove its policies instead")
+		return BadRequest("Invalid token: the anonymous token cannot expire").Advise("remove its policies instead")
 	case r.ExpirationTTL != 0:
 		t.Expires = now.Add(time.Duration(r.ExpirationTTL))
 	case r.ExpirationTime != nil:
 		t.Expires = r.ExpirationTime.UTC()
 	}
 	if !t.Expires.IsZero() && !t.Expires.After(now) {
-		return badRequest("Invalid token: the expiration time is in the past: " + t.Expires.Format(time.RFC3339))
+		return BadRequest("Invalid token: the expiration time is in the past: " + t.Expires.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -217,17 +217,17 @@ func (r *tokenRequest) applyRoot(v command.View, t *acl.Token) error {
 	case r.Root == "" || r.Root == t.Root:
 		return nil
 	case t.Modify > 0:
-		return badRequest(fmt.Sprintf("Invalid Root: the token's root prefix is %q, and cannot be changed", t.Root))
+		return BadRequest(fmt.Sprintf("Invalid Root: the token's root prefix is %q, and cannot be changed", t.Root))
 	case len(r.Root) > command.MaxKey:
-		return badRequest(fmt.Sprintf("Invalid Root: it is longer than a key can be (%d bytes)", command.MaxKey))
-	case !strings.HasSuffix(r.Root, "/") || r.Root[0] == '/' || checkKey(r.Root) != nil:
-		return badRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
+		return BadRequest(fmt.Sprintf("Invalid Root: it is longer than a key can be (%d bytes)", command.MaxKey))
+	case !strings.HasSuffix(r.Root, "/") || r.Root[0] == '/' || CheckKey(r.Root) != nil:
+		return BadRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
 	}
 	// Keys may contain braces, so a word in them is certainly a mistake only in a token for many sites.
 	if warning, err := command.CheckPlaceholders(r.Root); err != nil {
-		return badRequest("Invalid Root: " + err.Error())
+		return BadRequest("Invalid Root: " + err.Error())
 	} else if warning != "" && t.BySelector {
-		return badRequest("Invalid Root: the token is for many sites, and all of its sites would share their keys: " + warning)
+		return BadRequest("Invalid Root: the token is for many sites, and all of its sites would share their keys: " + warning)
 	}
 	t.Root, t.PerSite = r.Root, command.HasSitePlaceholder(r.Root)
 	return checkPerSiteSupport(v, t.PerSite)
@@ -238,7 +238,7 @@ func checkPerSiteSupport(v command.View, used bool) error {
 	if !used {
 		return nil
 	}
-	return checkSupport(v, command.LevelFleets, command.SitePlaceholder+" in policies and root prefixes")
+	return CheckSupport(v, command.LevelFleets, command.SitePlaceholder+" in policies and root prefixes")
 }
 
 // applyCertificates sets the token's client certificate names. It rejects a name that is already
@@ -249,10 +249,10 @@ func (r *tokenRequest) applyCertificates(v command.View, t *acl.Token) error {
 	}
 	for _, name := range r.Certificates {
 		if name == "" || len(name) > maxCertificateName {
-			return badRequest(fmt.Sprintf("Invalid Certificates: each name must be 1 to %d bytes long", maxCertificateName))
+			return BadRequest(fmt.Sprintf("Invalid Certificates: each name must be 1 to %d bytes long", maxCertificateName))
 		}
 		if other, err := acl.TokenByCertificate(v, []string{name}); err == nil && other.Accessor != t.Accessor {
-			return badRequest(fmt.Sprintf("Invalid Certificates: %q is already mapped to token %s", name, other.Accessor))
+			return BadRequest(fmt.Sprintf("Invalid Certificates: %q is already mapped to token %s", name, other.Accessor))
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return err
 		}
@@ -298,7 +298,7 @@ func (s *Server) reportUses(ctx context.Context) error {
 
 // replyToken builds the response for t, including the names of its policies and roles. The response
 // contains secret only if it is the secret of t.
-func (x *exchange) replyToken(v command.View, t *acl.Token, secret string) (any, error) {
+func (x *Exchange) replyToken(v command.View, t *acl.Token, secret string) (any, error) {
 	policies, err := namesOfPolicies(v)
 	if err != nil {
 		return nil, err
@@ -330,8 +330,8 @@ func (s *Server) unexpiredToken(v command.View, find func(acl.Records, string) (
 }
 
 // getToken serves GET /v1/acl/token/ID. Every token may read itself.
-func (s *Server) getToken(x *exchange) error {
-	accessor := strings.ToLower(x.pathArg())
+func (s *Server) getToken(x *Exchange) error {
+	accessor := strings.ToLower(x.PathArg())
 	own := accessor == "self" || accessor == x.guard.Identity().Accessor
 	if own {
 		accessor = x.guard.Identity().Accessor
@@ -353,15 +353,15 @@ func (s *Server) getToken(x *exchange) error {
 }
 
 // getTokens serves GET /v1/acl/tokens.
-func (s *Server) getTokens(x *exchange) error {
+func (s *Server) getTokens(x *Exchange) error {
 	filters := 0
-	for _, p := range []param{paramPolicy, paramRole, paramServiceName, paramAuthMethod} {
-		if x.q.get(p) != "" {
+	for _, p := range []Param{ParamPolicy, ParamRole, ParamServiceName, ParamAuthMethod} {
+		if x.Query.Get(p) != "" {
 			filters++
 		}
 	}
 	if filters > 1 {
-		return badRequest("can only filter by one of: policy, role, servicename, authmethod")
+		return BadRequest("can only filter by one of: policy, role, servicename, authmethod")
 	}
 	return x.replyACL(func(v command.View) (any, error) {
 		policies, err := namesOfPolicies(v)
@@ -376,7 +376,7 @@ func (s *Server) getTokens(x *exchange) error {
 		replies := make([]tokenReply, 0, len(all))
 		for _, t := range all {
 			if t.Expires.IsZero() || t.Expires.After(s.tokens.Time()) {
-				if r := tokenReplyOf(t, policies, roles); r.matches(&x.q) {
+				if r := tokenReplyOf(t, policies, roles); r.matches(&x.Query) {
 					err = errors.Join(err, r.addLastUse(v))
 					replies = append(replies, r)
 				}
@@ -387,32 +387,32 @@ func (s *Server) getTokens(x *exchange) error {
 }
 
 // matches reports whether the token passes the filters in q.
-func (r *tokenReply) matches(q *query) bool {
+func (r *tokenReply) matches(q *Query) bool {
 	has := func(links []link, id string) bool {
 		return id == "" || slices.ContainsFunc(links, func(l link) bool { return l.ID == id })
 	}
-	if name := q.get(paramServiceName); name != "" {
+	if name := q.Get(ParamServiceName); name != "" {
 		var services []struct{ ServiceName string }
 		if json.Unmarshal(r.ServiceIdentities, &services) != nil || !slices.Contains(services, struct{ ServiceName string }{name}) {
 			return false
 		}
 	}
-	method := q.get(paramAuthMethod)
-	return has(r.Policies, q.get(paramPolicy)) && has(r.Roles, q.get(paramRole)) && (method == "" || method == r.AuthMethod)
+	method := q.Get(ParamAuthMethod)
+	return has(r.Policies, q.Get(ParamPolicy)) && has(r.Roles, q.Get(ParamRole)) && (method == "" || method == r.AuthMethod)
 }
 
 // putToken serves PUT /v1/acl/token, which creates a token, PUT /v1/acl/token/ID, which updates it,
 // and PUT /v1/acl/token/ID/clone, which copies it.
-func (s *Server) putToken(x *exchange) error {
-	accessor, clone := strings.CutSuffix(strings.ToLower(x.pathArg()), "/clone")
+func (s *Server) putToken(x *Exchange) error {
+	accessor, clone := strings.CutSuffix(strings.ToLower(x.PathArg()), "/clone")
 	var r tokenRequest
-	if !clone || x.r.ContentLength != 0 {
+	if !clone || x.Request.ContentLength != 0 {
 		if err := x.decodeACLBody("Token", &r); err != nil {
 			return err
 		}
 	}
 	if accessor != "" && r.AccessorID != "" && !clone && !strings.EqualFold(accessor, r.AccessorID) {
-		return badRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID))
+		return BadRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID))
 	}
 	var (
 		now    = s.tokens.Time().UTC()
@@ -430,14 +430,14 @@ func (s *Server) putToken(x *exchange) error {
 			return nil, err
 		}
 		if strings.EqualFold(secret, t.Accessor) || command.ParseUUID(t.Accessor) == (command.UUID{}) {
-			return nil, badRequest("Invalid Token: AccessorID may be neither the SecretID nor all zeros")
+			return nil, BadRequest("Invalid Token: AccessorID may be neither the SecretID nor all zeros")
 		}
 		t.Revisions, t.Secret, t.Created = acl.Revisions{}, acl.Hash(secret), now
 		if _, err := acl.TokenByAccessor(v, t.Accessor); !errors.Is(err, acl.ErrNotFound) {
-			return nil, errors.Join(err, badRequest("Invalid Token: AccessorID is already in use"))
+			return nil, errors.Join(err, BadRequest("Invalid Token: AccessorID is already in use"))
 		}
 		if _, err := acl.TokenBySecret(v, t.Secret); !errors.Is(err, acl.ErrNotFound) {
-			return nil, errors.Join(err, badRequest("Invalid Token: SecretID is already in use"))
+			return nil, errors.Join(err, BadRequest("Invalid Token: SecretID is already in use"))
 		}
 		c := acl.PutToken(nil, t)
 		return c, acl.Sweep(v, now, c)
@@ -448,15 +448,15 @@ func (s *Server) putToken(x *exchange) error {
 			if old, err = s.unexpiredToken(v, acl.TokenByAccessor, accessor); err != nil {
 				return nil, err
 			}
-			if err = x.checkCAS(old.Modify); err != nil {
+			if err = x.CheckCAS(old.Modify); err != nil {
 				return nil, err
 			}
-		} else if err = x.checkCAS(0); err != nil {
+		} else if err = x.CheckCAS(0); err != nil {
 			return nil, err
 		}
 		switch {
 		case clone && r.differsFrom(v, old):
-			return nil, badRequest("Invalid Token: a clone has the access and the lifetime of the original, and only its Description can be set").advise("create a new token instead")
+			return nil, BadRequest("Invalid Token: a clone has the access and the lifetime of the original, and only its Description can be set").Advise("create a new token instead")
 		case clone:
 			like := *old
 			like.Description = cmp.Or(r.Description, "Clone of "+old.Description)
@@ -471,7 +471,7 @@ func (s *Server) putToken(x *exchange) error {
 			c, err = create(v, like)
 		default:
 			if r.SecretID != "" && r.SecretID != hidden && acl.Hash(r.SecretID) != old.Secret {
-				return nil, badRequest("Changing a token's SecretID is not permitted")
+				return nil, BadRequest("Changing a token's SecretID is not permitted")
 			}
 			changed := *old
 			if err := r.apply(v, &changed, now); err != nil {
@@ -492,8 +492,8 @@ func (s *Server) putToken(x *exchange) error {
 	if shown.ModifyIndex = at; shown.CreateIndex == 0 {
 		shown.CreateIndex = at
 	}
-	shown.Warnings = s.rootWarnings(x.r.Context(), t)
-	return x.replyValue(shown)
+	shown.Warnings = s.rootWarnings(x.Context(), t)
+	return x.ReplyValue(shown)
 }
 
 // maxNamedEdges is the number of edges that a warning names.
@@ -528,16 +528,16 @@ func (s *Server) rootWarnings(ctx context.Context, t *acl.Token) []string {
 }
 
 // deleteToken serves DELETE /v1/acl/token/ID.
-func (s *Server) deleteToken(x *exchange) error {
-	accessor := strings.ToLower(x.pathArg())
+func (s *Server) deleteToken(x *Exchange) error {
+	accessor := strings.ToLower(x.PathArg())
 	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		if accessor == acl.Anonymous {
-			return nil, badRequest("Delete operation not permitted on the anonymous token")
+			return nil, BadRequest("Delete operation not permitted on the anonymous token")
 		}
 		t, err := acl.TokenByAccessor(v, accessor)
 		if err != nil {
 			return nil, notFound("token", err)
 		}
-		return acl.DeleteToken(t), x.checkCAS(t.Modify)
+		return acl.DeleteToken(t), x.CheckCAS(t.Modify)
 	})
 }

@@ -56,20 +56,20 @@ func (rt *route) audited(status int) bool {
 		return true
 	}
 	switch rt.rule {
-	case ruleAgentWrite, ruleOperatorWrite, ruleACLWrite:
-		return !rt.routine
+	case RuleAgentWrite, RuleOperatorWrite, RuleACLWrite:
+		return !rt.Routine
 	}
-	return rt.audit
+	return rt.Audit
 }
 
 // audit writes the audit log entry for a completed request, if it needs one.
-func (x *exchange) audit(rt *route) {
+func (x *Exchange) audit(rt *route) {
 	status := x.finalStatus()
 	if !x.login && !rt.audited(status) {
 		return
 	}
-	client, _ := x.s.cfg.Access().clientAddress(x.r)
-	e := auditEntry{Time: x.start.UTC(), Node: x.s.status.Status().Name, Method: x.r.Method, Status: status, RequestID: x.id, Login: x.login}
+	client, _ := x.s.cfg.Access().clientAddress(x.Request)
+	e := auditEntry{Time: x.start.UTC(), Node: x.s.status.Status().Name, Method: x.Request.Method, Status: status, RequestID: x.id, Login: x.login}
 	if status != nethttp.StatusOK {
 		e.Path, e.FailedLogin = x.loggablePath(), x.failedLogin
 	} else {
@@ -78,7 +78,7 @@ func (x *exchange) audit(rt *route) {
 	if client.IsValid() {
 		e.Client = client.String()
 	}
-	if who := x.identity(); who != nil {
+	if who := x.Identity(); who != nil {
 		e.Accessor, e.Token = who.Accessor, who.Description
 	}
 	x.s.writeAudit(&e)
@@ -97,27 +97,27 @@ func (s *Server) writeAudit(entry any) {
 }
 
 // pathOfSuccess is like loggablePath for a successful request, whose path can reveal only the hash of a secret.
-func (x *exchange) pathOfSuccess() string {
-	if strings.Contains(strings.ToLower(x.r.URL.Path), "/"+bySecretHash) {
+func (x *Exchange) pathOfSuccess() string {
+	if strings.Contains(strings.ToLower(x.Request.URL.Path), "/"+bySecretHash) {
 		return x.loggablePath()
 	}
-	return x.r.URL.Path
+	return x.Request.URL.Path
 }
 
 // loggablePath returns the request path in a form that is safe to log. Secrets look like accessor
 // IDs and users confuse the two, so an ID in a token path is hidden unless it is the accessor of an
 // existing token.
-func (x *exchange) loggablePath() string {
+func (x *Exchange) loggablePath() string {
 	const tokens = "/v1/acl/token/"
-	named, ok := strings.CutPrefix(changePath(x.r.URL.Path), tokens)
+	named, ok := strings.CutPrefix(changePath(x.Request.URL.Path), tokens)
 	if !ok || named == "" || named == "self" {
-		return x.r.URL.Path
+		return x.Request.URL.Path
 	}
-	if x.s.readTokens(x.r.Context(), false, func(v command.View) error {
+	if x.s.readTokens(x.Context(), false, func(v command.View) error {
 		_, err := acl.TokenByAccessor(v, strings.TrimSuffix(strings.ToLower(named), "/clone"))
 		return err
 	}) != nil {
-		return strings.TrimSuffix(x.r.URL.Path, named) + "hidden"
+		return strings.TrimSuffix(x.Request.URL.Path, named) + "hidden"
 	}
-	return x.r.URL.Path
+	return x.Request.URL.Path
 }

@@ -17,21 +17,21 @@ type auditChange struct {
 }
 
 // auditing reports whether the node writes an audit log.
-func (x *exchange) auditing() bool { return x.s.cfg.Audit != nil }
+func (x *Exchange) auditing() bool { return x.s.cfg.Audit != nil }
 
-// noteChange adds a change to the request's audit entry. The values must not contain secrets.
-func (x *exchange) noteChange(what string, from, to any) {
+// NoteChange adds a change to the request's audit entry. The values must not contain secrets.
+func (x *Exchange) NoteChange(what string, from, to any) {
 	x.changes = append(x.changes, auditChange{what, from, to})
 }
 
 // settingChanges returns the old and new values of the settings that c changes. Call it before proposing c.
-func (x *exchange) settingChanges(c command.Command) (changes []auditChange) {
+func (x *Exchange) settingChanges(c command.Command) (changes []auditChange) {
 	settings := command.TraitsOf(c).Settings
 	if len(settings) == 0 {
 		return nil
 	}
 	old := make([][]byte, len(settings))
-	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		for i, s := range settings {
 			value, _, err := v.Setting(s.Name)
 			if err != nil {
@@ -80,7 +80,7 @@ type auditedMember struct {
 
 // memberForAudit looks up a member by ID, name or address. If this node does not know the member,
 // the result contains only id and address.
-func (x *exchange) memberForAudit(id, address string) auditedMember {
+func (x *Exchange) memberForAudit(id, address string) auditedMember {
 	found := auditedMember{ID: id, Address: address}
 	if !x.auditing() {
 		return found

@@ -16,9 +16,9 @@ import (
 func TestOperatorActions_CoverEveryAuditedRoute(t *testing.T) {
 	for _, rt := range routes() {
 		switch audited := rt.method != nethttp.MethodGet && rt.audited(nethttp.StatusOK); {
-		case audited && rt.action == "":
+		case audited && rt.Action == "":
 			t.Errorf("%s %s has no action", rt.method, rt.path)
-		case !audited && rt.action != "":
+		case !audited && rt.Action != "":
 			t.Errorf("%s %s is not an operator's route", rt.method, rt.path)
 		}
 	}

@@ -68,11 +68,11 @@ func (g *tokenGuard) lookUpCertificate(rt *route) error {
 	if g.Identity().Accessor != acl.Anonymous || g.x.secret() != "" {
 		return nil
 	}
-	names := certifiedNames(g.x.r.Context())
+	names := certifiedNames(g.x.Context())
 	if len(names) == 0 || g.surelyAllowed(rt) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(g.x.r.Context(), certLookupTimeout+2*g.x.s.status.Status().RoundTrip)
+	ctx, cancel := context.WithTimeout(g.x.Context(), certLookupTimeout+2*g.x.s.status.Status().RoundTrip)
 	defer cancel()
 	if g.x.s.tokens.SeekCertificate(ctx, names) {
 		g.admitted.Store(nil)
@@ -89,17 +89,17 @@ func (g *tokenGuard) surelyAllowed(rt *route) bool {
 	}
 	switch x.base {
 	case "/v1/kv", "/v1/history":
-		if !x.q.has(paramRecurse) && !x.q.has(paramKeys) && !x.q.has(paramCount) {
-			return who.May(access, acl.Key, x.pathArg())
+		if !x.Query.Has(ParamRecurse) && !x.Query.Has(ParamKeys) && !x.Query.Has(ParamCount) {
+			return who.May(access, acl.Key, x.PathArg())
 		}
 		fallthrough
 	case "/v1/bulk", "/v1/changes":
-		return who.DecideTree(access, acl.Key, x.pathArg()).Allowed
+		return who.DecideTree(access, acl.Key, x.PathArg()).Allowed
 	case "/v1/txn":
 		return who.DecideTree(access, acl.Key, "").Allowed
 	}
 	if strings.HasPrefix(x.base, "/v1/session/") {
 		return who.DecideTree(access, acl.Session, "").Allowed
 	}
-	return rt.rule != ruleData && g.satisfies(rt.rule) == nil
+	return rt.rule != RuleData && g.satisfies(rt.rule) == nil
 }

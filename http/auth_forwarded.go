@@ -16,18 +16,18 @@ import (
 
 // attachProof adds the client's secret to the request context, so that the leader can authorize any
 // write that is forwarded to it. A node without ACLs also passes the secret on.
-func (x *exchange) attachProof(rt *route) {
-	if x.r.Method == nethttp.MethodGet || rt.rule == ruleOpen {
+func (x *Exchange) attachProof(rt *route) {
+	if x.Request.Method == nethttp.MethodGet || rt.rule == RuleOpen {
 		return
 	}
 	secret := x.secret()
 	// Without a secret, a write of keys or sessions needs no command.Proof. The leader treats a
 	// write that has none as anonymous.
-	if secret == "" && rt.rule == ruleData {
+	if secret == "" && rt.rule == RuleData {
 		return
 	}
-	x.r = x.r.WithContext(command.WithProof(x.r.Context(), command.Proof{
-		Secret: secret, Restore: rt.path == "/v1/snapshot", Operator: rt.rule == ruleOperatorWrite, Checked: x.guard != nil,
+	x.Request = x.Request.WithContext(command.WithProof(x.Context(), command.Proof{
+		Secret: secret, Restore: rt.path == "/v1/snapshot", Operator: rt.rule == RuleOperatorWrite, Checked: x.guard != nil,
 	}))
 }
 
@@ -57,7 +57,7 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	case errors.Is(err, acl.ErrNotFound):
 		err = command.ErrForbidden.With("%v", err).Because(command.ReasonUnknownToken)
 	case ok:
-		err = command.ErrForbidden.With("%s; %s", strings.TrimPrefix(p.text, command.ErrForbidden.Message+": "), p.hint).Because(p.reason)
+		err = command.ErrForbidden.With("%s; %s", strings.TrimPrefix(p.Text, command.ErrForbidden.Message+": "), p.Hint).Because(p.reason)
 	}
 	if errors.Is(err, command.ErrForbidden) {
 		s.auditForwarded(f, who)

@@ -20,13 +20,13 @@ import (
 // the request runs. It also makes large writes give way, and redacts errors that could name hidden keys.
 type tokenGuard struct {
 	guard.Guard
-	x *exchange
+	x *Exchange
 	// admitted holds the guard's identity, but is set only after the token has passed the checks of
 	// its site and address restrictions.
 	admitted atomic.Pointer[acl.Identity]
 	// route is the permission that the request's route requires. It is set once the token has
 	// passed that check, so that the check can be repeated when tokens change.
-	route rule
+	route Rule
 }
 
 // ACL configures token-based authorization.
@@ -58,47 +58,47 @@ type ACL struct {
 	Initial *Initial
 }
 
-// rule is the permission that a route requires of a token. The guard separately checks every read
+// Rule is the permission that a route requires of a token. The guard separately checks every read
 // and write that the handler makes.
-type rule uint8
+type Rule uint8
 
 const (
-	ruleNone     rule = iota // always denied, so every route must declare a rule
-	ruleOpen                 // no token; the route reveals no data and no membership details
-	ruleToken                // any token except the anonymous one
-	ruleData                 // the guard checks each key and session
-	ruleEdgeRead             // agent read for the edge that the path names
-	ruleAgentRead
-	ruleAgentWrite
-	ruleOperatorRead
-	ruleOperatorWrite
-	ruleACLRead
-	ruleACLWrite
+	ruleNone     Rule = iota // always denied, so every route must declare a rule
+	RuleOpen                 // no token; the route reveals no data and no membership details
+	RuleToken                // any token except the anonymous one
+	RuleData                 // the guard checks each key and session
+	RuleEdgeRead             // agent read for the edge that the path names
+	RuleAgentRead
+	RuleAgentWrite
+	RuleOperatorRead
+	RuleOperatorWrite
+	RuleACLRead
+	RuleACLWrite
 )
 
 // ruleRights maps the rules that require a single permission to that permission.
-var ruleRights = map[rule]struct {
+var ruleRights = map[Rule]struct {
 	resource acl.Resource
 	access   acl.Access
 }{
-	ruleAgentRead:     {acl.Agent, acl.Read},
-	ruleAgentWrite:    {acl.Agent, acl.Write},
-	ruleOperatorRead:  {acl.Operator, acl.Read},
-	ruleOperatorWrite: {acl.Operator, acl.Write},
-	ruleACLRead:       {acl.ACL, acl.Read},
-	ruleACLWrite:      {acl.ACL, acl.Write},
+	RuleAgentRead:     {acl.Agent, acl.Read},
+	RuleAgentWrite:    {acl.Agent, acl.Write},
+	RuleOperatorRead:  {acl.Operator, acl.Read},
+	RuleOperatorWrite: {acl.Operator, acl.Write},
+	RuleACLRead:       {acl.ACL, acl.Read},
+	RuleACLWrite:      {acl.ACL, acl.Write},
 }
 
 // authorize identifies the client, puts the store behind a guard, and rejects the request if the
 // token does not satisfy the route's rule.
-func (x *exchange) authorize(rt *route) error {
-	if rt.rule == ruleOpen {
+func (x *Exchange) authorize(rt *route) error {
+	if rt.rule == RuleOpen {
 		return nil
 	}
 	g := &x.ownGuard
 	g.Unguarded, g.Client, g.x, g.Strict = x.s.unguarded, g, x, x.s.cfg.Strict
 	// The guard is set before the checks, so that the audit log can name a rejected token.
-	x.store, x.guard = g, g
+	x.Store, x.guard = g, g
 	if err := g.Identify(); err != nil {
 		return err
 	}
@@ -111,25 +111,25 @@ func (x *exchange) authorize(rt *route) error {
 	if err := x.checkTokenRate(); err != nil {
 		return err
 	}
-	first := g.Identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
-	x.login = (first || x.r.URL.Path == selfPath) && g.Identity().Accessor != acl.Anonymous
+	first := g.Identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.Request); return a })
+	x.login = (first || x.Request.URL.Path == selfPath) && g.Identity().Accessor != acl.Anonymous
 	if err := x.checkTokenSite(rt); err != nil {
 		return err
 	}
 	if root := g.Identity().Root; root != "" {
-		x.store = guard.WithRoot(g, root)
+		x.Store = guard.WithRoot(g, root)
 	}
 	g.route = rt.rule
 	return g.satisfies(rt.rule)
 }
 
-func (g *tokenGuard) satisfies(r rule) error {
+func (g *tokenGuard) satisfies(r Rule) error {
 	switch r {
-	case ruleData:
+	case RuleData:
 		return nil
-	case ruleEdgeRead:
+	case RuleEdgeRead:
 		return g.Need(acl.Read, acl.Agent, g.x.edgeName())
-	case ruleToken:
+	case RuleToken:
 		if g.Identity().Accessor != acl.Anonymous {
 			return nil
 		}
@@ -147,20 +147,20 @@ func (g *tokenGuard) satisfies(r rule) error {
 }
 
 // secret returns the secret of the request's token, or "" if there is none.
-func (x *exchange) secret() string {
+func (x *Exchange) secret() string {
 	secret, _ := cutSite(x.presentedSecret())
 	return secret
 }
 
 // presentedSecret returns the secret as it is in the request's headers or query, where a site may follow it.
-func (x *exchange) presentedSecret() string {
-	if token := headerValue(x.r.Header, "X-Consul-Token"); token != "" {
+func (x *Exchange) presentedSecret() string {
+	if token := headerValue(x.Request.Header, "X-Consul-Token"); token != "" {
 		return token
 	}
-	if kind, token, ok := strings.Cut(headerValue(x.r.Header, "Authorization"), " "); ok && strings.EqualFold(kind, "bearer") {
+	if kind, token, ok := strings.Cut(headerValue(x.Request.Header, "Authorization"), " "); ok && strings.EqualFold(kind, "bearer") {
 		return strings.TrimSpace(token)
 	}
-	return x.q.get(paramToken)
+	return x.Query.Get(ParamToken)
 }
 
 // current reports whether the identity in g.admitted is still valid. That is the case if its token
@@ -176,34 +176,34 @@ func (g *tokenGuard) Identify() error {
 	if g.current() {
 		return nil
 	}
-	ctx, secret := g.x.r.Context(), g.x.secret()
+	ctx, secret := g.x.Context(), g.x.secret()
 	var names []string
 	if secret == "" {
 		names = certifiedNames(ctx)
 	}
 	who, err := g.x.s.tokens.Resolve(ctx, secret, names)
 	if errors.Is(err, acl.ErrNotFound) {
-		p := forbidden(err.Error(), "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID")
-		if p.local = g.x.s.isEdge(); p.local { // It holds only the tokens that are valid at its site.
-			p.hint = "the token is not valid at this edge's site, has expired or was deleted; check its sites, and that you sent its secret, not its accessor ID"
+		p := Forbidden(err.Error(), "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID")
+		if p.local = g.x.s.IsEdge(); p.local { // It holds only the tokens that are valid at its site.
+			p.Hint = "the token is not valid at this edge's site, has expired or was deleted; check its sites, and that you sent its secret, not its accessor ID"
 		}
 		if e, ok := errors.AsType[*acl.ExpiredError](err); ok {
-			p.hintInText = true
-			p.hint = fmt.Sprintf("the token expired at %s, and this node's time is %s; get a new token, or set the node's clock if it is wrong",
+			p.HintInText = true
+			p.Hint = fmt.Sprintf("the token expired at %s, and this node's time is %s; get a new token, or set the node's clock if it is wrong",
 				e.Expires.UTC().Format(time.RFC3339), e.Now.UTC().Format(time.RFC3339))
 		}
 		if awaitsBootstrap(ctx, g.Unguarded) {
-			p.text = "ACL system must be bootstrapped before making any requests that require authorization: " + p.text
-			p.hint = "run holdfast acl bootstrap to create the first token"
+			p.Text = "ACL system must be bootstrapped before making any requests that require authorization: " + p.Text
+			p.Hint = "run holdfast acl bootstrap to create the first token"
 		} else {
 			p.reason = command.ReasonUnknownToken
 		}
 		return p
 	}
 	if errors.Is(err, command.ErrNoLeader) {
-		return &problem{
-			status: nethttp.StatusInternalServerError, code: command.ErrNoLeader.Code, reason: command.ReasonUnverifiedToken,
-			text: command.ErrNoLeader.Message + ": this node " + command.TokenNotKnownHere + ", and cannot reach the leader to look it up", hint: "check the token; a recently created token works here once this node can reach the leader again",
+		return &Problem{
+			Status: nethttp.StatusInternalServerError, Code: command.ErrNoLeader.Code, reason: command.ReasonUnverifiedToken,
+			Text: command.ErrNoLeader.Message + ": this node " + command.TokenNotKnownHere + ", and cannot reach the leader to look it up", Hint: "check the token; a recently created token works here once this node can reach the leader again",
 		}
 	}
 	if err != nil {
@@ -224,7 +224,7 @@ func (g *tokenGuard) Identify() error {
 
 // stillAllowed reports whether a long-running request may continue. It also refreshes the client's
 // permissions.
-func (x *exchange) stillAllowed() bool {
+func (x *Exchange) stillAllowed() bool {
 	if x.guard == nil && x.s.checksTokens() {
 		return false
 	}
@@ -233,7 +233,7 @@ func (x *exchange) stillAllowed() bool {
 
 // limitToTokenExpiry returns deadline or the expiry time of the request's token, whichever is
 // earlier.
-func (x *exchange) limitToTokenExpiry(deadline time.Time) time.Time {
+func (x *Exchange) limitToTokenExpiry(deadline time.Time) time.Time {
 	if x.guard != nil && !x.guard.Identity().Expires.IsZero() {
 		if left := x.guard.timeLeft(); left < time.Until(deadline) {
 			return time.Now().Add(left)
@@ -253,14 +253,14 @@ func (g *tokenGuard) checkBindings(t *acl.Token) error {
 	}
 	if len(t.Sites) > 0 {
 		site := g.x.s.status.Status().Site
-		if valid, err := g.x.s.isValidAt(g.x.r.Context(), t, site); err != nil {
+		if valid, err := g.x.s.isValidAt(g.x.Context(), t, site); err != nil {
 			return err
 		} else if !valid {
 			return reject("at site "+site, t.Sites)
 		}
 	}
 	if len(t.Addresses) > 0 {
-		if address, _ := g.x.s.cfg.Access().clientAddress(g.x.r); !within(t.Addresses, address) {
+		if address, _ := g.x.s.cfg.Access().clientAddress(g.x.Request); !within(t.Addresses, address) {
 			return reject("from "+address.String(), t.Addresses)
 		}
 	}
@@ -289,7 +289,7 @@ type tokenWatch struct {
 }
 
 // watchToken starts a tokenWatch. It returns an error if the request's token is no longer valid.
-func (x *exchange) watchToken() (tokenWatch, error) {
+func (x *Exchange) watchToken() (tokenWatch, error) {
 	g := x.guard
 	if g == nil {
 		return tokenWatch{stop: func() {}}, nil
@@ -303,7 +303,7 @@ func (x *exchange) watchToken() (tokenWatch, error) {
 		return tokenWatch{changed, stop}, nil
 	}
 	either := make(chan struct{})
-	ctx, cancel := context.WithTimeout(x.r.Context(), g.timeLeft())
+	ctx, cancel := context.WithTimeout(x.Context(), g.timeLeft())
 	go func() { // exits at the latest when the watch is stopped
 		defer close(either)
 		select {
@@ -332,14 +332,14 @@ func (g *tokenGuard) Propose(ctx context.Context, c command.Command) (command.Re
 
 // Submit implements guard.Client.
 func (g *tokenGuard) Submit(ctx context.Context, c command.Command) (command.Result, error) {
-	a, err := g.x.author(g.Identity())
+	a, err := g.x.Author(g.Identity())
 	if err != nil {
 		return command.Result{}, err
 	}
 	res, err := g.Unguarded.Propose(command.WithAuthor(ctx, &a), c)
 	res.Err = g.x.visibleQuotaError(res.Err)
 	res.Err = g.x.visibleViolation(res.Err)
-	return res, g.x.visibleSubsetError(err)
+	return res, g.x.VisibleSubsetError(err)
 }
 
 // Read implements guard.Store. A read may wait for minutes, so it is repeated if the token may have
@@ -356,10 +356,10 @@ func (g *tokenGuard) Read(ctx context.Context, o command.ReadOptions, fn func(co
 	if err == nil && (!g.current() || g.Identity() != before) { // another goroutine may have refreshed the identity
 		info, err = g.Guard.Read(ctx, o, fn)
 	}
-	if errors.Is(err, command.ErrCorrupt) && !g.x.seesEverything() {
+	if errors.Is(err, command.ErrCorrupt) && !g.x.SeesEverything() {
 		err = command.ErrCorrupt.With("%s", redactedProblem) // the details name the affected keys
 	}
-	return info, g.x.visibleSubsetError(err)
+	return info, g.x.VisibleSubsetError(err)
 }
 
 // readFuture is like guard.Guard.Read, but for a read that must wait until this node has applied a
@@ -374,24 +374,24 @@ func (g *tokenGuard) readFuture(ctx context.Context, o command.ReadOptions, fn f
 
 // Export implements guard.Store.
 func (g *tokenGuard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	return g.x.visibleSubsetError(g.Guard.Export(ctx, prefix, revision, fn))
+	return g.x.VisibleSubsetError(g.Guard.Export(ctx, prefix, revision, fn))
 }
 
-// identity returns the client's identity, or nil if the request has no guard or an unknown token.
-func (x *exchange) identity() *acl.Identity {
+// Identity returns the client's identity, or nil if the request has no guard or an unknown token.
+func (x *Exchange) Identity() *acl.Identity {
 	if x.guard == nil {
 		return nil
 	}
 	return x.guard.Identity()
 }
 
-// root returns the prefix that the client's token sees as the whole store, or "" if it has none.
-func (x *exchange) root() string {
+// Root returns the prefix that the client's token sees as the whole store, or "" if it has none.
+func (x *Exchange) Root() string {
 	if x.guard == nil {
 		return ""
 	}
 	return x.guard.Identity().Root
 }
 
-// mayRead reports whether the client may see a key.
-func (x *exchange) mayRead(key string) bool { return x.guard == nil || x.guard.MayRead(key) }
+// MayRead reports whether the client may see a key.
+func (x *Exchange) MayRead(key string) bool { return x.guard == nil || x.guard.MayRead(key) }

@@ -95,21 +95,21 @@ func checkRateLimit(v command.View, rate float64) error {
 		return nil
 	}
 	if rate < minTokenRate {
-		return badRequest(fmt.Sprintf("Invalid RateLimit: it must be at least %g requests per second", minTokenRate)).advise("use 0 for no limit")
+		return BadRequest(fmt.Sprintf("Invalid RateLimit: it must be at least %g requests per second", minTokenRate)).Advise("use 0 for no limit")
 	}
-	return checkSupport(v, command.LevelQuotas, "rate limits")
+	return CheckSupport(v, command.LevelQuotas, "rate limits")
 }
 
 // checkTokenRate rejects a request that exceeds the rate limit of its token.
-func (x *exchange) checkTokenRate() error {
-	t := x.identity()
+func (x *Exchange) checkTokenRate() error {
+	t := x.Identity()
 	if t.RateLimit == 0 {
 		return nil
 	}
 	key := rateKey{cmp.Or(t.RateGroup, t.Accessor), laneRequests}
 	if x.base == "/v1/session/renew" {
 		key.lane = laneRenewals
-	} else if x.q.has(paramRenew) && x.r.Method == nethttp.MethodPut && strings.HasPrefix(x.base, "/v1/kv") {
+	} else if x.Query.Has(ParamRenew) && x.Request.Method == nethttp.MethodPut && strings.HasPrefix(x.base, "/v1/kv") {
 		key.lane = laneKeyRenewals
 	}
 	wait := x.s.rates.take(key, t.RateLimit, x.start)
@@ -117,11 +117,11 @@ func (x *exchange) checkTokenRate() error {
 		return nil
 	}
 	x.delayRejection()
-	x.setHeader("Retry-After", strconv.Itoa(wait))
-	return &problem{
-		status: nethttp.StatusTooManyRequests, code: codeTooMany,
-		text: fmt.Sprintf("too many requests with the token with AccessorID '%s'", t.Accessor),
-		hint: fmt.Sprintf("retry later; the token is limited to %g requests per second at each node", t.RateLimit),
+	x.SetHeader("Retry-After", strconv.Itoa(wait))
+	return &Problem{
+		Status: nethttp.StatusTooManyRequests, Code: CodeTooMany,
+		Text: fmt.Sprintf("too many requests with the token with AccessorID '%s'", t.Accessor),
+		Hint: fmt.Sprintf("retry later; the token is limited to %g requests per second at each node", t.RateLimit),
 	}
 }
 
@@ -131,7 +131,7 @@ const rejectionDelay = 250 * time.Millisecond
 // delayRejection holds back the response to a client that is over a limit. Rejecting a request costs
 // almost as much as serving it, so a client that retries at once would otherwise slow down all others.
 // The delay is random, so that such clients do not return together.
-func (x *exchange) delayRejection() {
+func (x *Exchange) delayRejection() {
 	x.releaseBody()
-	retry.Sleep(x.r.Context(), rejectionDelay/2+rand.N(rejectionDelay))
+	retry.Sleep(x.Context(), rejectionDelay/2+rand.N(rejectionDelay))
 }

@@ -9,7 +9,7 @@ import (
 
 // reauthorize returns an error if the request may no longer use its route, because its token was revoked or
 // ACLs were turned on. It follows each transfer whose duration the client controls.
-func (x *exchange) reauthorize() error {
+func (x *Exchange) reauthorize() error {
 	switch {
 	case x.guard != nil:
 		return x.guard.Identify()
@@ -22,7 +22,7 @@ func (x *exchange) reauthorize() error {
 // onRevocation runs a callback on another goroutine when the request's token expires, is deleted or
 // no longer allows the route. Once the returned stop function has returned, the callback is not
 // running and will not be called.
-func (x *exchange) onRevocation(revoked func(error)) (stop func()) {
+func (x *Exchange) onRevocation(revoked func(error)) (stop func()) {
 	stopped := make(chan struct{})
 	var watching sync.WaitGroup
 	watching.Go(func() {
@@ -35,7 +35,7 @@ func (x *exchange) onRevocation(revoked func(error)) (stop func()) {
 			select {
 			case <-token.changed:
 				token.stop()
-				if x.r.Context().Err() != nil {
+				if x.Context().Err() != nil {
 					return
 				}
 			case <-stopped:
@@ -49,7 +49,7 @@ func (x *exchange) onRevocation(revoked func(error)) (stop func()) {
 
 // whileAuthorized calls the given function with a context that is canceled when the request's token
 // is revoked. In that case it returns the authorization error instead of the cancellation error.
-func (x *exchange) whileAuthorized(ctx context.Context, wait func(context.Context) error) error {
+func (x *Exchange) whileAuthorized(ctx context.Context, wait func(context.Context) error) error {
 	if x.guard == nil {
 		return wait(ctx)
 	}
@@ -65,13 +65,13 @@ func (x *exchange) whileAuthorized(ctx context.Context, wait func(context.Contex
 
 // uploadBody returns the request body for a long upload. Reading fails once the token is revoked, even if the client has
 // stopped sending, or once ACLs are turned on.
-func (x *exchange) uploadBody() io.Reader { return authorizedBody{x} }
+func (x *Exchange) uploadBody() io.Reader { return authorizedBody{x} }
 
 // stalledUpload is how long a read of an upload may block before the token is watched. The watch costs
 // more than most reads, and the token is checked after each read anyway.
 const stalledUpload = 10 * time.Millisecond
 
-type authorizedBody struct{ x *exchange }
+type authorizedBody struct{ x *Exchange }
 
 func (b authorizedBody) Read(p []byte) (int, error) {
 	x := b.x
@@ -86,7 +86,7 @@ func (b authorizedBody) Read(p []byte) (int, error) {
 			x.extendReadDeadline(time.Nanosecond)
 		})
 	})
-	n, err := x.r.Body.Read(p)
+	n, err := x.Request.Body.Read(p)
 	if !stalled.Stop() {
 		stop := <-stops
 		stop()

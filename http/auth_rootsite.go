@@ -43,13 +43,13 @@ func cutSite(presented string) (secret, site string) {
 }
 
 // checkTokenSite rejects the request if its token may be meant for another site.
-func (x *exchange) checkTokenSite(rt *route) error {
+func (x *Exchange) checkTokenSite(rt *route) error {
 	_, named := cutSite(x.presentedSecret())
 	if err := x.checkNamedSite(named); err != nil {
 		return err
 	}
-	who := x.identity()
-	if !who.DependsOnSite() || !who.PerSite && headerValue(x.r.Header, headerRootSite) == "" && !proxied(x.r.Header) {
+	who := x.Identity()
+	if !who.DependsOnSite() || !who.PerSite && headerValue(x.Request.Header, headerRootSite) == "" && !proxied(x.Request.Header) {
 		return nil
 	}
 	if named == "" && !who.IsForOneSite() {
@@ -59,10 +59,10 @@ func (x *exchange) checkTokenSite(rt *route) error {
 }
 
 // checkUnnamedSite is checkTokenSite for a token that is valid at several sites, and whose secret names none.
-func (x *exchange) checkUnnamedSite(rt *route) error {
-	expected, hasRoot := headerValue(x.r.Header, headerRootSite), x.identity().PerSite
+func (x *Exchange) checkUnnamedSite(rt *route) error {
+	expected, hasRoot := headerValue(x.Request.Header, headerRootSite), x.Identity().PerSite
 	if here := x.s.status.Status().Site; !hasRoot && expected != here && command.NamePattern.MatchString(expected) {
-		x.guard.Visit, x.guard.WrongSite = x.identity().VisitFrom(expected, here), x.checkExpectedSite()
+		x.guard.Visit, x.guard.WrongSite = x.Identity().VisitFrom(expected, here), x.checkExpectedSite()
 		if x.listsOtherwise(rt, x.guard.Visit) {
 			return x.guard.WrongSite
 		}
@@ -83,15 +83,15 @@ func (x *exchange) checkUnnamedSite(rt *route) error {
 
 // listsBySite reports whether {site} in the token's policies can select what the request returns.
 // Any other request names its keys, so a site either denies it or gives it the same meaning.
-func (x *exchange) listsBySite(rt *route) bool {
+func (x *Exchange) listsBySite(rt *route) bool {
 	switch {
 	case rt.path == "/v1/session/list", rt.path == quotasPath, rt.path == schemasPath:
 		return true
 	case !x.listsKeys(rt):
 		return false
 	}
-	who := x.identity()
-	prefix := who.Root + x.pathArg()
+	who := x.Identity()
+	prefix := who.Root + x.PathArg()
 	if x.listsAll(who.Authorizer, prefix) {
 		return false
 	}
@@ -99,7 +99,7 @@ func (x *exchange) listsBySite(rt *route) bool {
 }
 
 // listsOtherwise is listsBySite for a client that is known to belong to another site.
-func (x *exchange) listsOtherwise(rt *route, v *acl.Visit) bool {
+func (x *Exchange) listsOtherwise(rt *route, v *acl.Visit) bool {
 	switch {
 	case rt.path == "/v1/session/list", rt.path == quotasPath, rt.path == schemasPath, rt.path == "/v1/internal/acl/authorize":
 		return true
@@ -108,29 +108,29 @@ func (x *exchange) listsOtherwise(rt *route, v *acl.Visit) bool {
 	case !x.listsKeys(rt):
 		return false
 	}
-	who := x.identity()
-	prefix := who.Root + x.pathArg()
+	who := x.Identity()
+	prefix := who.Root + x.PathArg()
 	return v.Differs(acl.Key, prefix) && (!x.listsAll(who.Authorizer, prefix) || !x.listsAll(v.Authorizer, prefix))
 }
 
 // listsKeys reports whether the request selects its keys by a prefix.
-func (x *exchange) listsKeys(rt *route) bool {
+func (x *Exchange) listsKeys(rt *route) bool {
 	if rt.method == nethttp.MethodPut && rt.path == "/v1/bulk/*prefix" {
 		return false
 	}
-	return strings.HasSuffix(rt.path, "*prefix") || x.q.has(paramRecurse) || x.q.has(paramKeys) || x.q.has(paramCount)
+	return strings.HasSuffix(rt.path, "*prefix") || x.Query.Has(ParamRecurse) || x.Query.Has(ParamKeys) || x.Query.Has(ParamCount)
 }
 
 // listsAll reports whether the request leaves out no key under prefix, given these permissions.
-func (x *exchange) listsAll(a *acl.Authorizer, prefix string) bool {
+func (x *Exchange) listsAll(a *acl.Authorizer, prefix string) bool {
 	allowed, uniform := a.Uniform(acl.Read, acl.Key, prefix)
-	return allowed && uniform && !x.q.has(paramHeld)
+	return allowed && uniform && !x.Query.Has(ParamHeld)
 }
 
 // describeSite sets headerSiteNodes. It reads the local replica, so it works at a site that is cut off.
-func (x *exchange) describeSite() {
+func (x *Exchange) describeSite() {
 	self := x.s.status.Status()
-	if self.HTTPAddr == "" || proxied(x.r.Header) {
+	if self.HTTPAddr == "" || proxied(x.Request.Header) {
 		return
 	}
 	fields := []string{self.Site, self.HTTPAddr}
@@ -140,8 +140,8 @@ func (x *exchange) describeSite() {
 		}
 	}
 	// An incomplete list only keeps the client from learning its site.
-	_ = x.s.readTokens(x.r.Context(), false, func(v command.View) error {
-		if !x.s.isEdge() { // A member would have to decode the edges of all sites.
+	_ = x.s.readTokens(x.Context(), false, func(v command.View) error {
+		if !x.s.IsEdge() { // A member would have to decode the edges of all sites.
 			members, err := v.Members()
 			for _, m := range members {
 				add(m.Site, m.HTTPAddr)
@@ -154,11 +154,11 @@ func (x *exchange) describeSite() {
 		}
 		return err
 	})
-	x.setHeader(headerSiteNodes, strings.Join(fields, " "))
+	x.SetHeader(headerSiteNodes, strings.Join(fields, " "))
 }
 
 // checkNamedSite rejects the request if the client has named a site, and this node is at another.
-func (x *exchange) checkNamedSite(named string) error {
+func (x *Exchange) checkNamedSite(named string) error {
 	if named == "" {
 		return nil
 	}
@@ -171,14 +171,14 @@ func (x *exchange) checkNamedSite(named string) error {
 
 // requireRootSite rejects the request unless its header says which site the client means. credential
 // says to what the client can append its site instead.
-func (x *exchange) requireRootSite(credential string) error {
+func (x *Exchange) requireRootSite(credential string) error {
 	const hint = "the CLI also takes the site from --root-site, and the Go client from RootSite"
 	// The texts have a remedy too, because Consul's clients get no hint.
-	switch expected := headerValue(x.r.Header, headerRootSite); {
+	switch expected := headerValue(x.Request.Header, headerRootSite); {
 	case expected == unknownRootSite:
 		return refusedHere(hint, "the token has other keys at each site, and the client's first address, which decides its site, "+
 			"did not respond; append @ and the name of the client's own site to the %s", credential)
-	case expected == "", expected == firstRootSite && proxied(x.r.Header): // a proxy may lead to another site each time
+	case expected == "", expected == firstRootSite && proxied(x.Request.Header): // a proxy may lead to another site each time
 		return refusedHere(hint, "the token has other keys at each site, and the request names no site; "+
 			"if the client belongs to this one, append @%s to the %s", x.s.status.Status().Site, credential)
 	}
@@ -187,17 +187,17 @@ func (x *exchange) requireRootSite(credential string) error {
 
 // checkRootSite sets headerRootSite, or rejects the request if its header names another site. It must
 // only be called for a token that uses {site}.
-func (x *exchange) checkRootSite() error {
+func (x *Exchange) checkRootSite() error {
 	if err := x.checkExpectedSite(); err != nil {
 		return err
 	}
-	x.setHeader(headerRootSite, x.s.status.Status().Site)
+	x.SetHeader(headerRootSite, x.s.status.Status().Site)
 	return nil
 }
 
 // checkExpectedSite rejects the request if headerRootSite names another site.
-func (x *exchange) checkExpectedSite() error {
-	if expected := headerValue(x.r.Header, headerRootSite); expected != firstRootSite && expected != unknownRootSite {
+func (x *Exchange) checkExpectedSite() error {
+	if expected := headerValue(x.Request.Header, headerRootSite); expected != firstRootSite && expected != unknownRootSite {
 		return x.checkNamedSite(expected)
 	}
 	return nil

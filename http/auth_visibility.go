@@ -15,20 +15,20 @@ import (
 // headerFiltered is Consul's X-Consul-Results-Filtered-By-ACLs in canonical form.
 const headerFiltered = "X-Consul-Results-Filtered-By-Acls"
 
-// markFiltered tells the client that results were left out. As in Consul, the anonymous token is not told, so that a
+// MarkFiltered tells the client that results were left out. As in Consul, the anonymous token is not told, so that a
 // client without credentials cannot probe for names.
-func (x *exchange) markFiltered() {
+func (x *Exchange) MarkFiltered() {
 	if x.guard.Identity().Accessor != acl.Anonymous {
-		x.setHeader(headerFiltered, "true")
+		x.SetHeader(headerFiltered, "true")
 	}
 }
 
 // markRules marks a response with changes as filtered if the client may not read all keys under prefix. It then also
 // identifies the rules, so that a cache notices when they change. That does not depend on which keys exist.
-func (x *exchange) markRules(prefix string) {
-	if !x.mayReadTree(prefix) {
-		x.markFiltered()
-		x.setHeader("X-Holdfast-Rules", rulesID(x.guard.Identity().Authorizer, x.root()+prefix))
+func (x *Exchange) markRules(prefix string) {
+	if !x.MayReadTree(prefix) {
+		x.MarkFiltered()
+		x.SetHeader("X-Holdfast-Rules", rulesID(x.guard.Identity().Authorizer, x.Root()+prefix))
 	}
 }
 
@@ -40,15 +40,15 @@ func rulesID(a *acl.Authorizer, prefix string) string {
 	return strconv.FormatUint(a.ReadDigest(prefix), 16)
 }
 
-// mayReadTree reports whether the client may read every possible key under prefix.
-func (x *exchange) mayReadTree(prefix string) bool {
-	return x.guard == nil || x.guard.Identity().DecideTree(acl.Read, acl.Key, x.root()+prefix).Allowed
+// MayReadTree reports whether the client may read every possible key under prefix.
+func (x *Exchange) MayReadTree(prefix string) bool {
+	return x.guard == nil || x.guard.Identity().DecideTree(acl.Read, acl.Key, x.Root()+prefix).Allowed
 }
 
 // hidesKeys reports whether, at revision, there is a key under prefix that the client may not read. For the anonymous
 // token the result depends only on its rules, so it does not reveal whether such a key exists.
-func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err error) {
-	if x.mayReadTree(prefix) {
+func (x *Exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err error) {
+	if x.MayReadTree(prefix) {
 		return false, nil
 	}
 	who := x.guard.Identity()
@@ -57,7 +57,7 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 	}
 	prefix = who.Root + prefix
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision, Held: true}
-	_, err = x.s.unguarded.Read(x.r.Context(), o, func(v command.View) error {
+	_, err = x.s.unguarded.Read(x.Context(), o, func(v command.View) error {
 		if v.Revision() != revision {
 			v = pastView{View: v, revision: revision}
 		}
@@ -82,34 +82,34 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 }
 
 // markHiddenKeys marks a response about the keys under prefix as filtered, unless it is known to be complete.
-func (x *exchange) markHiddenKeys(prefix string, revision uint64) {
+func (x *Exchange) markHiddenKeys(prefix string, revision uint64) {
 	if hidden, err := x.hidesKeys(prefix, revision); hidden || err != nil {
-		x.markFiltered()
+		x.MarkFiltered()
 	}
 }
 
 // markHiddenSessions marks the response as filtered if the given function yields a session that the
 // client may not read.
-func (x *exchange) markHiddenSessions(find func(command.View, func(command.Session) bool) error) {
+func (x *Exchange) markHiddenSessions(find func(command.View, func(command.Session) bool) error) {
 	g := x.guard
 	if g == nil || g.Identity().DecideTree(acl.Read, acl.Session, "").Allowed {
 		return
 	}
 	hidden := false
-	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		return find(v, func(s command.Session) bool {
 			hidden = g.KnowsSession(&s) && !g.Identity().May(acl.Read, acl.Session, s.Node)
 			return !hidden
 		})
 	})
 	if hidden || err != nil {
-		x.markFiltered()
+		x.MarkFiltered()
 	}
 }
 
 // checkExport rejects an export that would leave out keys, unless the client asks for a partial one.
-func (x *exchange) checkExport(prefix string, revision uint64) error {
-	partial, err := x.q.boolean(paramPartial)
+func (x *Exchange) checkExport(prefix string, revision uint64) error {
+	partial, err := x.Query.Boolean(ParamPartial)
 	if err != nil {
 		return err
 	}
@@ -118,39 +118,39 @@ func (x *exchange) checkExport(prefix string, revision uint64) error {
 	case err != nil || !hidden:
 		return err
 	case partial:
-		x.markFiltered()
+		x.MarkFiltered()
 		return nil
 	}
 	who := "the token"
 	if x.guard.Identity().Accessor == acl.Anonymous {
 		who = "the request has no token, and the anonymous token"
 	}
-	return &problem{
-		status: nethttp.StatusForbidden, code: codeForbidden, hintInText: true,
-		text: fmt.Sprintf("Permission denied: %s may not read all keys under %q, so the export would be incomplete", who, prefix),
-		hint: "use a token that may read them, or export only the readable keys with ?partial (holdfast kv export --partial)", reason: command.ReasonHiddenKeys,
+	return &Problem{
+		Status: nethttp.StatusForbidden, Code: codeForbidden, HintInText: true,
+		Text: fmt.Sprintf("Permission denied: %s may not read all keys under %q, so the export would be incomplete", who, prefix),
+		Hint: "use a token that may read them, or export only the readable keys with ?partial (holdfast kv export --partial)", reason: command.ReasonHiddenKeys,
 	}
 }
 
-// seesEverything reports whether the client may read every key, directly or from a snapshot file.
+// SeesEverything reports whether the client may read every key, directly or from a snapshot file.
 // Two things are hidden from all other clients: diagnostics that can name a key, and lineages. A
 // lineage is a hash of all changes, so a client could use it to confirm a guessed value.
-func (x *exchange) seesEverything() bool {
-	return x.guard == nil || x.root() == "" && (x.mayReadTree("") || x.guard.Identity().May(acl.Write, acl.ACL, ""))
+func (x *Exchange) SeesEverything() bool {
+	return x.guard == nil || x.Root() == "" && (x.MayReadTree("") || x.guard.Identity().May(acl.Write, acl.ACL, ""))
 }
 
 // redactedProblem replaces a diagnostic message that may name keys.
 const redactedProblem = "details are hidden because the token may not read all affected keys"
 
-func redactProblem(text *string) {
+func RedactProblem(text *string) {
 	if *text != "" {
 		*text = redactedProblem
 	}
 }
 
 // visibleLineage returns lineage if the client may see it, and otherwise a placeholder.
-func (x *exchange) visibleLineage(lineage string) string {
-	if x.seesEverything() {
+func (x *Exchange) visibleLineage(lineage string) string {
+	if x.SeesEverything() {
 		return lineage
 	}
 	return hidden
@@ -159,8 +159,8 @@ func (x *exchange) visibleLineage(lineage string) string {
 // visibleSites returns the sites without their lineage hashes, unless the client may see those
 // hashes. Like the functions below, it modifies a copy, because the node may share its values
 // between requests.
-func (x *exchange) visibleSites(sites []command.Site) []command.Site {
-	if sites = condition.SitesWithoutHealth(sites); x.seesEverything() {
+func (x *Exchange) visibleSites(sites []command.Site) []command.Site {
+	if sites = condition.SitesWithoutHealth(sites); x.SeesEverything() {
 		return sites
 	}
 	for i := range sites {
@@ -174,8 +174,8 @@ func (x *exchange) visibleSites(sites []command.Site) []command.Site {
 	return sites
 }
 
-func (x *exchange) visibleReplicaStatus(s command.ReplicaStatus) command.ReplicaStatus {
-	if s.Health = nil; x.seesEverything() {
+func (x *Exchange) visibleReplicaStatus(s command.ReplicaStatus) command.ReplicaStatus {
+	if s.Health = nil; x.SeesEverything() {
 		return s
 	}
 	if s.UnprotectedKeys != "" {
@@ -194,40 +194,40 @@ func (x *exchange) visibleReplicaStatus(s command.ReplicaStatus) command.Replica
 }
 
 // visiblePrefixes replaces the prefixes whose keys the client may not read. The empty prefix names no key, so it stays.
-func (x *exchange) visiblePrefixes(prefixes []string) []string {
+func (x *Exchange) visiblePrefixes(prefixes []string) []string {
 	prefixes = slices.Clone(prefixes)
 	for i, prefix := range prefixes {
-		if prefix != "" && (x.root() != "" || !x.mayReadTree(prefix)) {
+		if prefix != "" && (x.Root() != "" || !x.MayReadTree(prefix)) {
 			prefixes[i] = hidden
 		}
 	}
 	return prefixes
 }
 
-// visibleSubsetError removes the detail of a command.ErrOutsideSubset, which may name the subset or the token's root,
+// VisibleSubsetError removes the detail of a command.ErrOutsideSubset, which may name the subset or the token's root,
 // unless the client may read all keys. It returns other errors unchanged.
-func (x *exchange) visibleSubsetError(err error) error {
-	if errors.Is(err, command.ErrOutsideSubset) && err != errSubsetChanged && !x.seesEverything() {
+func (x *Exchange) VisibleSubsetError(err error) error {
+	if errors.Is(err, command.ErrOutsideSubset) && err != errSubsetChanged && !x.SeesEverything() {
 		return command.ErrOutsideSubset
 	}
 	return err
 }
 
-func (x *exchange) visibleJournals(journals []command.Journal) []command.Journal {
-	if x.seesEverything() {
+func (x *Exchange) visibleJournals(journals []command.Journal) []command.Journal {
+	if x.SeesEverything() {
 		return journals
 	}
 	journals = slices.Clone(journals)
 	for i := range journals {
 		j := &journals[i]
 		j.Token, j.Durable.Lineage, j.Coverage = "", "", withoutLineages(j.Coverage)
-		redactProblem(&j.Problem)
+		RedactProblem(&j.Problem)
 	}
 	return journals
 }
 
-func (x *exchange) visibleBackup(b command.Backup) command.Backup {
-	if x.seesEverything() {
+func (x *Exchange) visibleBackup(b command.Backup) command.Backup {
+	if x.SeesEverything() {
 		return b
 	}
 	b.Coverage, b.Losses = withoutLineages(b.Coverage), x.visibleLosses(b.Losses)
@@ -237,14 +237,14 @@ func (x *exchange) visibleBackup(b command.Backup) command.Backup {
 	}
 	if b.Check != nil {
 		check := *b.Check
-		redactProblem(&check.Problem)
+		RedactProblem(&check.Problem)
 		b.Check = &check
 	}
 	return b
 }
 
-func (x *exchange) visibleLosses(losses []command.Loss) []command.Loss {
-	if x.seesEverything() {
+func (x *Exchange) visibleLosses(losses []command.Loss) []command.Loss {
+	if x.SeesEverything() {
 		return losses
 	}
 	losses = slices.Clone(losses)
@@ -263,12 +263,12 @@ func withoutLineages(c command.Coverage) command.Coverage {
 }
 
 // mayReadScope reports whether the client may read all keys of scope.
-func (x *exchange) mayReadScope(scope command.Scope) bool {
+func (x *Exchange) mayReadScope(scope command.Scope) bool {
 	return x.guard == nil || x.guard.Identity().DecideScope(acl.Read, scope).Allowed
 }
 
 // mayReadJob reports whether the client may read all keys that a job reads or writes in this cluster.
-func (x *exchange) mayReadJob(job *command.Job) bool {
+func (x *Exchange) mayReadJob(job *command.Job) bool {
 	return !slices.ContainsFunc(append([]command.Endpoint{job.From}, job.To...), func(e command.Endpoint) bool {
 		return e.Local() && !x.mayReadScope(command.Scope{Prefix: e.Prefix, Except: job.Except})
 	})
@@ -276,7 +276,7 @@ func (x *exchange) mayReadJob(job *command.Job) bool {
 
 // visibleJob removes key names, prefixes and counts from a job whose keys the client may not read. The job is still
 // listed with its state, so that monitoring notices a failure.
-func (x *exchange) visibleJob(job command.Job) command.Job {
+func (x *Exchange) visibleJob(job command.Job) command.Job {
 	if x.mayReadJob(&job) {
 		return job
 	}
@@ -285,7 +285,7 @@ func (x *exchange) visibleJob(job command.Job) command.Job {
 		job.To[i].Prefix = hidden
 	}
 	job.Keys, job.Except, job.Reason, job.Counts, job.Notes = nil, nil, "", command.JobCounts{}, []string{redactedProblem}
-	redactProblem(&job.Problem)
+	RedactProblem(&job.Problem)
 	if job.Lag != nil {
 		job.Lag = &command.MirrorLag{Revision: job.Lag.Revision, Changes: -1, Seconds: job.Lag.Seconds}
 	}
@@ -293,7 +293,7 @@ func (x *exchange) visibleJob(job command.Job) command.Job {
 }
 
 // visibleMirror removes the prefixes from a mirror whose keys the client may not read.
-func (x *exchange) visibleMirror(m command.MirrorStatus) command.MirrorStatus {
+func (x *Exchange) visibleMirror(m command.MirrorStatus) command.MirrorStatus {
 	if !x.mayReadScope(m.Scope) {
 		m.Scope, m.Owner.Prefix = command.Scope{Prefix: hidden}, hidden
 	}

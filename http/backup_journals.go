@@ -40,21 +40,21 @@ type Backups interface {
 }
 
 // journalPosition parses the after parameter.
-func (x *exchange) journalPosition() (command.PointInTime, error) {
+func (x *Exchange) journalPosition() (command.PointInTime, error) {
 	var after command.PointInTime
-	if _, err := fmt.Sscan(strings.ReplaceAll(x.q.get(paramAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
-		return after, badRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").advise("this endpoint is meant for the holdfast backup journal command")
+	if _, err := fmt.Sscan(strings.ReplaceAll(x.Query.Get(ParamAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
+		return after, BadRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").Advise("this endpoint is meant for the holdfast backup journal command")
 	}
 	return after, nil
 }
 
 // getJournalChanges serves GET /v1/journal/changes?after=CLUSTER-EPOCH-REVISION-LINEAGE.
-func (s *Server) getJournalChanges(x *exchange) error {
+func (s *Server) getJournalChanges(x *Exchange) error {
 	after, err := x.journalPosition()
 	if err != nil {
 		return err
 	}
-	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
+	page, err := s.cfg.Backups.JournalChanges(x.Context(), after)
 	// The call may have blocked, so check the token again.
 	if err == nil {
 		err = x.reauthorize()
@@ -63,74 +63,74 @@ func (s *Server) getJournalChanges(x *exchange) error {
 		return err
 	}
 	x.more, x.gathered = [][]byte{page}, int64(len(page))
-	x.indexHeader(after.Revision)
+	x.IndexHeader(after.Revision)
 	return x.reply(nethttp.StatusOK, []string{"application/octet-stream"})
 }
 
 // getJournalBase serves GET /v1/journal/base. The body is a snapshot file, and the X-Holdfast-Base
 // header describes its point in time.
-func (s *Server) getJournalBase(x *exchange) error {
+func (s *Server) getJournalBase(x *Exchange) error {
 	var err error
-	want := command.BaseRequest{Earliest: x.q.get(paramRev) == "earliest"}
+	want := command.BaseRequest{Earliest: x.Query.Get(ParamRev) == "earliest"}
 	switch {
-	case x.q.has(paramAfter) && !want.Earliest:
-		err = badRequest("Invalid after: it requires rev=earliest").advise("remove one of the two parameters")
-	case x.q.has(paramAfter):
+	case x.Query.Has(ParamAfter) && !want.Earliest:
+		err = BadRequest("Invalid after: it requires rev=earliest").Advise("remove one of the two parameters")
+	case x.Query.Has(ParamAfter):
 		want.After, err = x.journalPosition()
 	case !want.Earliest:
-		want.Revision, err = x.q.positiveNumber(paramRev)
+		want.Revision, err = x.Query.PositiveNumber(ParamRev)
 	}
 	if err == nil {
-		err = s.cfg.Backups.JournalBase(x.r.Context(), want, func(base command.Base) io.Writer {
+		err = s.cfg.Backups.JournalBase(x.Context(), want, func(base command.Base) io.Writer {
 			text, _ := json.Marshal(base)
-			h := x.w.Header()
+			h := x.Writer.Header()
 			h["Content-Type"], h["X-Holdfast-Base"] = kindGzip, []string{string(text)}
 			x.beginStream()
 			return streamWriter{x}
 		})
 	}
-	if err != nil && x.w.Written() {
+	if err != nil && x.Writer.Written() {
 		// Closing the connection is the only way to signal that the body is incomplete.
 		panic(nethttp.ErrAbortHandler)
 	}
 	return err
 }
 
-func (s *Server) getJournals(x *exchange) error {
-	journals, err := s.cfg.Backups.Journals(x.r.Context())
-	return x.replyOrFail(x.visibleJournals(journals), err)
+func (s *Server) getJournals(x *Exchange) error {
+	journals, err := s.cfg.Backups.Journals(x.Context())
+	return x.ReplyOrFail(x.visibleJournals(journals), err)
 }
 
 // namedJournal returns the journal name in the path. It rejects the name that is reserved for the
 // built-in backup.
-func (x *exchange) namedJournal() (string, error) {
-	name := x.pathArg()
+func (x *Exchange) namedJournal() (string, error) {
+	name := x.PathArg()
 	if name == command.BackupJournal {
-		return "", badRequest(`The journal name "backup" is reserved for the cluster's own backup`).advise("manage the backup with holdfast backup, or choose another name")
+		return "", BadRequest(`The journal name "backup" is reserved for the cluster's own backup`).Advise("manage the backup with holdfast backup, or choose another name")
 	}
 	return name, command.CheckJournalName(name)
 }
 
-func (s *Server) ackJournal(x *exchange) error {
+func (s *Server) ackJournal(x *Exchange) error {
 	var (
 		ack      command.JournalAck
 		response struct{ Wanted uint64 }
 	)
 	name, err := x.namedJournal()
 	if err == nil {
-		err = x.decodeSetting("Acknowledgement", decode, &ack)
+		err = x.DecodeSetting("Acknowledgement", decode, &ack)
 	}
 	ack.Token = ""
-	if who := x.identity(); who != nil && who.Token != nil && who.AuthMethod == "" && who.Accessor != acl.Anonymous {
+	if who := x.Identity(); who != nil && who.Token != nil && who.AuthMethod == "" && who.Accessor != acl.Anonymous {
 		ack.Token = who.Accessor
 	}
 	if err == nil {
-		response.Wanted, err = s.cfg.Backups.AckJournal(x.r.Context(), name, ack)
+		response.Wanted, err = s.cfg.Backups.AckJournal(x.Context(), name, ack)
 	}
-	return x.replyOrFail(response, err)
+	return x.ReplyOrFail(response, err)
 }
 
-func (s *Server) forgetJournal(x *exchange) error {
+func (s *Server) forgetJournal(x *Exchange) error {
 	name, err := x.namedJournal()
 	if err == nil {
 		err = x.knowsJournals([]string{name})
@@ -144,28 +144,28 @@ func (s *Server) forgetJournal(x *exchange) error {
 // removeJournal clears the cluster setting that registers a journal. It first discards the record
 // of which revisions the journal could restore. Otherwise a later journal with the same name would
 // report those revisions as lost.
-func (s *Server) removeJournal(x *exchange, name, setting string) error {
-	revision, err := x.checkSettingCAS(setting)
+func (s *Server) removeJournal(x *Exchange, name, setting string) error {
+	revision, err := x.CheckSettingCAS(setting)
 	if err != nil {
 		return err
 	}
 	if err := x.checkNotRequired(name); err != nil {
 		return err
 	}
-	if err := x.review(func(p *command.Plan) error { return x.removalEffects(p, name) }); err != nil {
+	if err := x.Review(func(p *command.Plan) error { return x.removalEffects(p, name) }); err != nil {
 		return err
 	}
-	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
+	if err := s.cfg.Backups.ForgetCoverage(x.Context(), name); err != nil {
 		return err
 	}
-	x.logAction("removing a journal; its files are kept", "journal", name)
-	return x.putSetting(setting, nil, revision)
+	x.LogAction("removing a journal; its files are kept", "journal", name)
+	return x.PutSetting(setting, nil, revision)
 }
 
 // removalEffects finds the effects of stopping the backup, or of forgetting a journal that is still written.
-func (x *exchange) removalEffects(p *command.Plan, name string) error {
+func (x *Exchange) removalEffects(p *command.Plan, name string) error {
 	if name == command.BackupJournal {
-		_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 			value, _, err := v.Setting(command.SettingBackup)
 			if len(value) > 0 {
 				p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: "later changes are not backed up"})
@@ -174,7 +174,7 @@ func (x *exchange) removalEffects(p *command.Plan, name string) error {
 		})
 		return err
 	}
-	journals, err := x.s.cfg.Backups.Journals(x.r.Context())
+	journals, err := x.s.cfg.Backups.Journals(x.Context())
 	if err != nil {
 		p.Unchecked = err.Error()
 	}
@@ -184,44 +184,31 @@ func (x *exchange) removalEffects(p *command.Plan, name string) error {
 	return nil
 }
 
-// putSetting writes a setting and responds with true. revision is the result of checkSettingCAS.
-func (x *exchange) putSetting(name string, value []byte, revision uint64) error {
-	c, err := x.idempotent(&command.SettingPut{Name: name, Value: value, CAS: x.q.has(paramCAS), Index: revision})
-	if err != nil {
-		return err
-	}
-	if res, err := x.propose(c); err != nil || !res.OK {
-		return cmp.Or(err, errChanged())
-	}
-	x.out = append(x.out[:0], "true"...)
-	return x.replyJSON(nethttp.StatusOK)
-}
-
-func (x *exchange) knowsJournals(names []string) error {
+func (x *Exchange) knowsJournals(names []string) error {
 	knows := func(v command.View) error { return command.KnowsJournals(v, names) }
-	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, knows)
+	_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, knows)
 	// A new journal may not have reached this replica yet.
 	if err != nil {
-		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, knows)
+		_, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, knows)
 	}
 	return err
 }
 
-func (s *Server) getBackup(x *exchange) error {
-	backup, err := s.cfg.Backups.Backup(x.r.Context())
-	return x.replyOrFail(x.visibleBackup(backup), err)
+func (s *Server) getBackup(x *Exchange) error {
+	backup, err := s.cfg.Backups.Backup(x.Context())
+	return x.ReplyOrFail(x.visibleBackup(backup), err)
 }
 
-func (s *Server) putBackup(x *exchange) error {
-	strict, err := x.q.boolean(paramStrict)
+func (s *Server) putBackup(x *Exchange) error {
+	strict, err := x.Query.Boolean(ParamStrict)
 	if err != nil {
 		return err
 	}
 	var settings command.BackupSettings
-	if err := x.decodeSetting("Backup", decodeStrictly, &settings); err != nil {
+	if err := x.DecodeSetting("Backup", DecodeStrictly, &settings); err != nil {
 		return err
 	}
-	revision, err := x.checkSettingCAS(command.SettingBackup)
+	revision, err := x.CheckSettingCAS(command.SettingBackup)
 	if err != nil {
 		return err
 	}
@@ -231,18 +218,18 @@ func (s *Server) putBackup(x *exchange) error {
 	}
 	overridden, err := x.checkBackupSettings(&settings)
 	if err != nil {
-		return badRequest("invalid backup settings: " + err.Error()).advise("see holdfast backup set --help for the settings")
+		return BadRequest("invalid backup settings: " + err.Error()).Advise("see holdfast backup set --help for the settings")
 	}
-	warnings, err := s.cfg.Backups.ReviewSettings(x.r.Context(), &settings)
+	warnings, err := s.cfg.Backups.ReviewSettings(x.Context(), &settings)
 	switch warning := strings.Join(warnings, "; "); {
 	case strict && err != nil:
 		return err
 	case strict && warning != "":
 		return unconfirmed(warning)
 	case warning != "":
-		x.log().Warn("the backup settings may be a mistake", "because", warning)
+		x.Log().Warn("the backup settings may be a mistake", "because", warning)
 	}
-	if err := x.review(func(p *command.Plan) error {
+	if err := x.Review(func(p *command.Plan) error {
 		p.Add(overridden...)
 		for _, text := range warnings {
 			p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: text})
@@ -251,59 +238,39 @@ func (s *Server) putBackup(x *exchange) error {
 	}, accepted...); err != nil {
 		return err
 	}
-	if err := s.cfg.Backups.PrepareMove(x.r.Context(), settings.To); err != nil {
+	if err := s.cfg.Backups.PrepareMove(x.Context(), settings.To); err != nil {
 		return err
 	}
 	value, _ := json.Marshal(settings)
-	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
-	return x.putSetting(command.SettingBackup, value, revision)
+	x.LogAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
+	return x.PutSetting(command.SettingBackup, value, revision)
 }
 
 // checkBackupSettings validates the settings. For a request that knows of effects, a conflict that Override would
 // resolve is a required effect instead of an error.
-func (x *exchange) checkBackupSettings(settings *command.BackupSettings) ([]command.Effect, error) {
-	conflict := x.s.cfg.Backups.CheckSettings(x.r.Context(), settings)
+func (x *Exchange) checkBackupSettings(settings *command.BackupSettings) ([]command.Effect, error) {
+	conflict := x.s.cfg.Backups.CheckSettings(x.Context(), settings)
 	if _, asked, _ := x.allowedEffects(); conflict == nil || !asked && x.effects != onlyChecked {
 		return nil, conflict
 	}
 	settings.Override = true
 	reason := cmp.Or(errors.Unwrap(conflict), conflict) // without its remedy
-	return []command.Effect{{Kind: command.EffectWeakenBackup, Summary: reason.Error(), Required: true}}, x.s.cfg.Backups.CheckSettings(x.r.Context(), settings)
+	return []command.Effect{{Kind: command.EffectWeakenBackup, Summary: reason.Error(), Required: true}}, x.s.cfg.Backups.CheckSettings(x.Context(), settings)
 }
 
-func (s *Server) deleteBackup(x *exchange) error {
+func (s *Server) deleteBackup(x *Exchange) error {
 	return s.removeJournal(x, command.BackupJournal, command.SettingBackup)
 }
 
 // acknowledgeLosses serves DELETE /v1/backup/losses/NAME. It clears the alert about revisions that
 // can no longer be restored from the named source, which is a journal, the backup or history.
 // Without a name, it applies to all sources.
-func (s *Server) acknowledgeLosses(x *exchange) error {
-	losses, err := s.cfg.Backups.AcknowledgeLosses(x.r.Context(), x.pathArg())
+func (s *Server) acknowledgeLosses(x *Exchange) error {
+	losses, err := s.cfg.Backups.AcknowledgeLosses(x.Context(), x.PathArg())
 	losses = x.visibleLosses(losses)
 	for i := range losses {
-		x.noteChange("unacknowledged loss of coverage", losses[i].Describe(), nil)
-		x.logAction("acknowledged a loss of coverage", "lost", losses[i].Describe())
+		x.NoteChange("unacknowledged loss of coverage", losses[i].Describe(), nil)
+		x.LogAction("acknowledged a loss of coverage", "lost", losses[i].Describe())
 	}
-	return x.replyOrFail(losses, err)
-}
-
-func (x *exchange) decodeSetting(what string, decode func([]byte, any) error, into any) error {
-	body, err := x.readBody(maxSettingBody, what+" is too large", "shorten it")
-	if err != nil {
-		return err
-	}
-	if err := decode(body, into); err != nil {
-		return badRequest(what + " decoding failed: " + err.Error())
-	}
-	return nil
-}
-
-func (x *exchange) replyOrFail(v any, err error) error {
-	if err != nil {
-		return err
-	}
-	st := x.s.status.Status()
-	x.statusHeaders(&st)
-	return x.replyValue(v)
+	return x.ReplyOrFail(losses, err)
 }

@@ -12,39 +12,39 @@ import (
 )
 
 // putJournalRequirement serves PUT /v1/backup/required/PREFIX.
-func (s *Server) putJournalRequirement(x *exchange) error {
+func (s *Server) putJournalRequirement(x *Exchange) error {
 	var body struct{ Journaled, Wait string }
-	_, badCAS := x.q.number(paramCAS)
-	if err := cmp.Or(badCAS, checkKey(x.pathArg()), x.decodeSetting("Requirement", decodeStrictly, &body)); err != nil {
+	_, badCAS := x.Query.Number(ParamCAS)
+	if err := cmp.Or(badCAS, CheckKey(x.PathArg()), x.DecodeSetting("Requirement", DecodeStrictly, &body)); err != nil {
 		return err
 	}
-	r := command.JournalRequirement{Prefix: x.pathArg(), Journaled: body.Journaled, Wait: cmp.Or(body.Wait, command.DefaultJournalWait.String())}
+	r := command.JournalRequirement{Prefix: x.PathArg(), Journaled: body.Journaled, Wait: cmp.Or(body.Wait, command.DefaultJournalWait.String())}
 	if err := r.Validate(); err != nil {
-		return badRequest("Invalid requirement: " + err.Error()).advise("see holdfast backup require --help")
+		return BadRequest("Invalid requirement: " + err.Error()).Advise("see holdfast backup require --help")
 	}
 	names, need := command.ParseJournaled(r.Journaled)
-	info, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-		return cmp.Or(checkSupport(v, command.LevelFleets, "required journals"), command.KnowsJournals(v, names))
+	info, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		return cmp.Or(CheckSupport(v, command.LevelFleets, "required journals"), command.KnowsJournals(v, names))
 	})
 	if err != nil {
 		return err
 	}
 	if have := x.awaitJournals(awaitedJournals{names, need, r.Timeout()}, info.Revision); len(have) < need {
-		return badRequest(fmt.Sprintf("Invalid requirement: %s did not confirm the latest revision within %s, so every write would fail", r.Journaled, r.Wait)).
-			advise("check the journals with holdfast backup journals")
+		return BadRequest(fmt.Sprintf("Invalid requirement: %s did not confirm the latest revision within %s, so every write would fail", r.Journaled, r.Wait)).
+			Advise("check the journals with holdfast backup journals")
 	}
 	return x.changeJournalRequirement(r.Prefix, &r)
 }
 
 // deleteJournalRequirement serves DELETE /v1/backup/required/PREFIX.
-func (s *Server) deleteJournalRequirement(x *exchange) error {
-	return x.changeJournalRequirement(x.pathArg(), nil)
+func (s *Server) deleteJournalRequirement(x *Exchange) error {
+	return x.changeJournalRequirement(x.PathArg(), nil)
 }
 
 // changeJournalRequirement sets the requirement of a prefix, or removes it if r is nil.
-func (x *exchange) changeJournalRequirement(prefix string, r *command.JournalRequirement) error {
-	if err := x.review(func(p *command.Plan) error {
-		_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+func (x *Exchange) changeJournalRequirement(prefix string, r *command.JournalRequirement) error {
+	if err := x.Review(func(p *command.Plan) error {
+		_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 			all, _, err := command.ReadJournalRequirements(v)
 			for _, old := range all {
 				if old.Prefix == prefix && (r == nil || !impliesJournals(r.Journaled, old.Journaled)) {
@@ -57,20 +57,20 @@ func (x *exchange) changeJournalRequirement(prefix string, r *command.JournalReq
 	}); err != nil {
 		return err
 	}
-	_, err := x.changeSettings(x.store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
+	_, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		all, revision, err := command.ReadJournalRequirements(v)
 		i, exists := slices.BinarySearchFunc(all, prefix, func(r command.JournalRequirement, prefix string) int { return strings.Compare(r.Prefix, prefix) })
-		switch err = cmp.Or(err, x.checkCAS(revision)); {
+		switch err = cmp.Or(err, x.CheckCAS(revision)); {
 		case err != nil:
 			return nil, err
 		case r == nil && !exists:
-			return nil, reworded(command.ErrKeyNotFound, "That prefix requires no journal").advise("list the prefixes with holdfast backup status")
+			return nil, reworded(command.ErrKeyNotFound, "That prefix requires no journal").Advise("list the prefixes with holdfast backup status")
 		case r == nil:
 			all = slices.Delete(all, i, i+1)
 		case exists:
 			all[i] = *r
 		case len(all) >= command.MaxJournalRequirements:
-			return nil, badRequest(fmt.Sprintf("Invalid requirement: the cluster has %d, which is the limit", len(all))).advise("replace several of them by a shorter prefix")
+			return nil, BadRequest(fmt.Sprintf("Invalid requirement: the cluster has %d, which is the limit", len(all))).Advise("replace several of them by a shorter prefix")
 		default:
 			all = slices.Insert(all, i, *r)
 		}
@@ -80,8 +80,8 @@ func (x *exchange) changeJournalRequirement(prefix string, r *command.JournalReq
 	if err != nil {
 		return err
 	}
-	x.logAction("changed the journals that a prefix requires", "prefix", prefix, "now", cmp.Or(r, &command.JournalRequirement{Journaled: "none"}).Journaled)
-	return x.replyValue(true)
+	x.LogAction("changed the journals that a prefix requires", "prefix", prefix, "now", cmp.Or(r, &command.JournalRequirement{Journaled: "none"}).Journaled)
+	return x.ReplyValue(true)
 }
 
 // impliesJournals reports whether every write that satisfies the list of journals next also satisfies old.
@@ -93,13 +93,13 @@ func impliesJournals(next, old string) bool {
 }
 
 // checkNotRequired rejects the removal of a journal for which writes wait.
-func (x *exchange) checkNotRequired(journal string) error {
-	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+func (x *Exchange) checkNotRequired(journal string) error {
+	_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		for _, r := range all {
 			if names, _ := command.ParseJournaled(r.Journaled); slices.Contains(names, journal) {
-				return badRequest(fmt.Sprintf("Writes under %q wait for the journal %q, and could fail without it", r.Prefix, journal)).
-					advise("first change that with holdfast backup require, or remove it with --remove")
+				return BadRequest(fmt.Sprintf("Writes under %q wait for the journal %q, and could fail without it", r.Prefix, journal)).
+					Advise("first change that with holdfast backup require, or remove it with --remove")
 			}
 		}
 		return err
@@ -108,27 +108,27 @@ func (x *exchange) checkNotRequired(journal string) error {
 }
 
 // postJournaled serves POST /v1/journaled/PREFIX.
-func (s *Server) postJournaled(x *exchange) error {
-	if err := checkKey(x.pathArg()); err != nil {
+func (s *Server) postJournaled(x *Exchange) error {
+	if err := CheckKey(x.PathArg()); err != nil {
 		return err
 	}
 	if g := x.guard; g != nil {
-		if err := g.Need(acl.Read, acl.Key, g.Identity().Root+x.pathArg()); err != nil {
+		if err := g.Need(acl.Read, acl.Key, g.Identity().Root+x.PathArg()); err != nil {
 			return err
 		}
 	}
-	required, err := x.awaitRequired(x.pathArg())
+	required, err := x.awaitRequired(x.PathArg())
 	if required && err == nil {
-		x.w.Header().Set("X-Holdfast-Journaled", "required")
+		x.Writer.Header().Set("X-Holdfast-Journaled", "required")
 	}
-	return x.replyOrFail(true, err)
+	return x.ReplyOrFail(true, err)
 }
 
 // awaitRequired waits until the journals that are required for keys under prefix have the current revision, and
 // reports whether there are any.
-func (x *exchange) awaitRequired(prefix string) (required bool, err error) {
+func (x *Exchange) awaitRequired(prefix string) (required bool, err error) {
 	var barrier command.Command
-	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		members, membersErr := v.Members()
 		onEdge := x.s.notOnEdge("reading the requirements") != nil
@@ -140,6 +140,6 @@ func (x *exchange) awaitRequired(prefix string) (required bool, err error) {
 	if err != nil || barrier == nil {
 		return false, err
 	}
-	res, err := x.store.Propose(x.r.Context(), barrier)
+	res, err := x.Store.Propose(x.Context(), barrier)
 	return res.NeedsJournal, cmp.Or(err, res.Err)
 }

@@ -12,60 +12,60 @@ var kindGzip = []string{"application/x-gzip"}
 // getSnapshot serves GET /v1/snapshot. It sends a snapshot file of this node's state at one
 // revision. The read is consistent by default. With the stale parameter, the node does not contact
 // the leader.
-func (s *Server) getSnapshot(x *exchange) error {
-	o, err := x.readOptions()
+func (s *Server) getSnapshot(x *Exchange) error {
+	o, err := x.ReadOptions()
 	if err != nil {
 		return err
 	}
 	if o.Mode == command.ReadDefault {
 		o.Mode = command.ReadConsistent
 	}
-	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
+	info, err := x.Store.Read(x.Context(), o, func(command.View) error { return nil })
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	err = x.store.WriteSnapshot(x.r.Context(), func(revision uint64) io.Writer {
+	err = x.Store.WriteSnapshot(x.Context(), func(revision uint64) io.Writer {
 		info.Revision = revision
-		x.readHeaders(&info, max(revision, 1))
-		x.w.Header()["Content-Type"] = kindGzip
-		x.w.WriteHeader(nethttp.StatusOK)
-		x.w.WriteHeaderNow()
+		x.ReadHeaders(&info, max(revision, 1))
+		x.Writer.Header()["Content-Type"] = kindGzip
+		x.Writer.WriteHeader(nethttp.StatusOK)
+		x.Writer.WriteHeaderNow()
 		return streamWriter{x}
 	})
 	switch {
 	case err == nil:
 		return nil
-	case x.w.Written():
-		x.log().Debug("snapshot download was interrupted", "revision", info.Revision, "error", err)
+	case x.Writer.Written():
+		x.Log().Debug("snapshot download was interrupted", "revision", info.Revision, "error", err)
 		// Closing the connection is the only way to signal that the body is incomplete.
 		panic(nethttp.ErrAbortHandler)
 	default:
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
 }
 
 // streamWriter writes a response without buffering, for as long as the request is authorized. It renews the
 // write deadline for each write.
-type streamWriter struct{ x *exchange }
+type streamWriter struct{ x *Exchange }
 
 func (w streamWriter) Write(b []byte) (int, error) {
 	if err := w.x.reauthorize(); err != nil {
 		return 0, err
 	}
 	w.x.extendWriteDeadline()
-	return w.x.w.Write(b)
+	return w.x.Writer.Write(b)
 }
 
 // putSnapshot serves PUT /v1/snapshot. The snapshot file in the body replaces the whole state on
 // all nodes.
-func (s *Server) putSnapshot(x *exchange) error {
+func (s *Server) putSnapshot(x *Exchange) error {
 	body := &snapshotBody{x: x}
 	before := s.status.Status().Revision
 	revision, err := x.restoreReviewed(body)
 	if err == nil {
-		x.noteChange("revision of the whole store", before, revision)
-		x.logAction("restore completed", "revision", revision)
-		x.indexHeader(revision)
+		x.NoteChange("revision of the whole store", before, revision)
+		x.LogAction("restore completed", "revision", revision)
+		x.IndexHeader(revision)
 		return x.replyEmpty(nethttp.StatusOK)
 	}
 	body.discardRest()
@@ -73,10 +73,10 @@ func (s *Server) putSnapshot(x *exchange) error {
 }
 
 // restoreReviewed restores a snapshot file. If the request asks for a check, the file is kept on disk meanwhile.
-func (x *exchange) restoreReviewed(file io.Reader) (revision uint64, err error) {
+func (x *Exchange) restoreReviewed(file io.Reader) (revision uint64, err error) {
 	release := func() {}
 	defer func() { release() }()
-	if err := x.review(func(p *command.Plan) error {
+	if err := x.Review(func(p *command.Plan) error {
 		backups, checked := x.s.cfg.Backups, file
 		if backups == nil {
 			p.Unchecked = "this node cannot read snapshot files"
@@ -89,18 +89,18 @@ func (x *exchange) restoreReviewed(file io.Reader) (revision uint64, err error) 
 			}
 			file, checked, release = spooled, io.NewSectionReader(spooled, 0, spooled.Size()), done
 		}
-		found, err := backups.SnapshotEffects(x.r.Context(), checked, x.s.aclMode())
+		found, err := backups.SnapshotEffects(x.Context(), checked, x.s.aclMode())
 		p.Merge(x.visibleEffects(found))
 		return err
 	}); err != nil {
 		return 0, err
 	}
-	return x.store.Restore(x.r.Context(), file)
+	return x.Store.Restore(x.Context(), file)
 }
 
 // visibleEffects removes the examples from the effects of a restore, unless the token may read everything.
-func (x *exchange) visibleEffects(p command.Plan) command.Plan {
-	if !x.seesEverything() {
+func (x *Exchange) visibleEffects(p command.Plan) command.Plan {
+	if !x.SeesEverything() {
 		for i := range p.Effects {
 			p.Effects[i].Examples = nil
 		}
@@ -111,7 +111,7 @@ func (x *exchange) visibleEffects(p command.Plan) command.Plan {
 // snapshotBody reads a large request body. The client may pause for up to BodyTimeout between
 // reads.
 type snapshotBody struct {
-	x                      *exchange
+	x                      *Exchange
 	started, ended, broken bool
 }
 

@@ -30,37 +30,37 @@ type ChangeSource interface {
 	KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, bound uint64, err error)
 }
 
-// parseTime parses an RFC 3339 parameter. It treats a space as a plus sign that the client did not
+// ParseTime parses an RFC 3339 parameter. It treats a space as a plus sign that the client did not
 // escape.
-func (x *exchange) parseTime(p param) (time.Time, error) {
-	at, err := time.Parse(time.RFC3339, strings.ReplaceAll(x.q.get(p), " ", "+"))
+func (x *Exchange) ParseTime(p Param) (time.Time, error) {
+	at, err := time.Parse(time.RFC3339, strings.ReplaceAll(x.Query.Get(p), " ", "+"))
 	if err != nil {
-		return at, badRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(x.q.get(p)) + " is not a time like 2026-03-01T14:05:00Z")
+		return at, BadRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(x.Query.Get(p)) + " is not a time like 2026-03-01T14:05:00Z")
 	}
 	return at, nil
 }
 
 // getRevision serves GET /v1/revision?at=TIME. It responds with the revision that was current at
 // that time. With in=backup, it also searches the backup.
-func (s *Server) getRevision(x *exchange) error {
-	at, wrong := x.parseTime(paramAt)
-	o, err := x.readOptions()
+func (s *Server) getRevision(x *Exchange) error {
+	at, wrong := x.ParseTime(ParamAt)
+	o, err := x.ReadOptions()
 	inBackup, badIn := x.inBackup()
 	if err = cmp.Or(wrong, err, badIn); err != nil {
 		return err
 	}
 	var found command.Found
-	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
+	info, err := x.Store.Read(x.Context(), o, func(command.View) error { return nil })
 	if err == nil && inBackup {
-		found, err = s.findTime(x.r.Context(), at)
+		found, err = s.findTime(x.Context(), at)
 	} else if err == nil {
 		found, err = s.cfg.Backups.FindInHistory(0, at)
 	}
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	x.readHeaders(&info, found.Revision)
-	return x.replyValue(withoutLineage(found))
+	x.ReadHeaders(&info, found.Revision)
+	return x.ReplyValue(withoutLineage(found))
 }
 
 // withoutLineage keeps only the revision and time of a point in history. A client could use the
@@ -74,7 +74,7 @@ func withoutLineage(f command.Found) command.Found {
 // each key, and a final line with the summary. With the parameter max_steps, lines with the
 // progress take the place of most keys.
 type undoRun struct {
-	x     *exchange
+	x     *Exchange
 	req   undo.Request
 	plan  command.UndoPlan
 	sum   command.UndoSummary
@@ -89,27 +89,27 @@ type undoRun struct {
 // revision that the undo treats as the current state.
 func (u *undoRun) begin() (err error) {
 	x := u.x
-	u.req = undo.Request{Prefix: x.pathArg(), Apply: x.r.Method == nethttp.MethodPut}
-	if u.req.Force, err = x.q.boolean(paramForce); err != nil {
+	u.req = undo.Request{Prefix: x.PathArg(), Apply: x.Request.Method == nethttp.MethodPut}
+	if u.req.Force, err = x.Query.Boolean(ParamForce); err != nil {
 		return err
 	}
-	if u.req.Author = x.q.get(paramAuthor); u.req.Author == "" && x.q.has(paramAuthor) {
-		return badRequest("Invalid author: it is empty").advise("give a token's description or accessor ID, an IP address, or reason:TEXT")
+	if u.req.Author = x.Query.Get(ParamAuthor); u.req.Author == "" && x.Query.Has(ParamAuthor) {
+		return BadRequest("Invalid author: it is empty").Advise("give a token's description or accessor ID, an IP address, or reason:TEXT")
 	}
-	if u.req.Brief = x.q.has(paramMaxSteps); u.req.Brief {
-		if u.req.MaxSteps, err = x.q.number(paramMaxSteps); err != nil {
+	if u.req.Brief = x.Query.Has(ParamMaxSteps); u.req.Brief {
+		if u.req.MaxSteps, err = x.Query.Number(ParamMaxSteps); err != nil {
 			return err
 		}
 	}
-	index, err := x.q.index()
-	if err = cmp.Or(err, checkKey(u.req.Prefix)); err != nil {
+	index, err := x.Query.index()
+	if err = cmp.Or(err, CheckKey(u.req.Prefix)); err != nil {
 		return err
 	}
 	o := command.ReadOptions{Mode: command.ReadConsistent, MinRevision: index}
-	if x.r.Method == nethttp.MethodGet {
+	if x.Request.Method == nethttp.MethodGet {
 		// The max_stale parameter is validated but needs no further action. The plan of an undo is
 		// either read linearizably or computed for a fixed revision, so it is never stale.
-		asked, err := x.readOptions()
+		asked, err := x.ReadOptions()
 		if err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func (u *undoRun) begin() (err error) {
 		if u.req.Apply {
 			access = acl.Write
 		}
-		if err := g.NeedTree(access, acl.Key, x.root()+u.req.Prefix); err != nil {
+		if err := g.NeedTree(access, acl.Key, x.Root()+u.req.Prefix); err != nil {
 			return err
 		}
 		if g.Identity().Accessor != acl.Anonymous {
@@ -137,15 +137,15 @@ func (u *undoRun) begin() (err error) {
 	if u.req.Resumed = index > 0; u.req.Resumed {
 		o.Mode = command.ReadStale
 	}
-	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
+	info, err := x.Store.Read(x.Context(), o, func(command.View) error { return nil })
 	u.req.Index, u.oldest = cmp.Or(index, info.Revision), info.Oldest
 	return err
 }
 
 // undo serves GET /v1/undo/PREFIX, which shows the plan, and PUT, which also executes it.
-func (s *Server) undo(x *exchange) error {
+func (s *Server) undo(x *Exchange) error {
 	u := &undoRun{x: x}
-	return u.end(u.fromCluster(x.r.Context()))
+	return u.end(u.fromCluster(x.Context()))
 }
 
 // fromCluster runs an undo that reads the earlier state from history or, if that is compacted, from
@@ -160,7 +160,7 @@ func (u *undoRun) fromCluster(ctx context.Context) error {
 		parse = u.parseSelection
 	}
 	revision, at, err := parse()
-	if err == nil && x.q.has(paramUntil) {
+	if err == nil && x.Query.Has(ParamUntil) {
 		err = u.findUntil(ctx)
 	}
 	if err != nil {
@@ -175,31 +175,31 @@ func (u *undoRun) fromCluster(ctx context.Context) error {
 	if err == nil {
 		err = u.fromHistory(ctx, found)
 	}
-	if errors.Is(err, command.ErrCompacted) && !x.w.Written() { // history may have been trimmed just now
+	if errors.Is(err, command.ErrCompacted) && !x.Writer.Written() { // history may have been trimmed just now
 		return u.fromBackup(ctx, revision, at)
 	}
 	return err
 }
 
 // selects reports whether the request selects changes by author or range.
-func (u *undoRun) selects() bool { return u.x.q.given&paramsOfSelection != 0 }
+func (u *undoRun) selects() bool { return u.x.Query.given&paramsOfSelection != 0 }
 
 func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err error) {
 	x, r := u.x, &u.req
-	if found.Revision > r.Index && x.q.get(paramIndex) != "" {
+	if found.Revision > r.Index && x.Query.Get(ParamIndex) != "" {
 		return command.ErrNoPointInTime.With("that time corresponds to revision %d, which is after the plan's index %d", found.Revision, r.Index)
 	}
 	u.plan, r.To, r.Index = command.UndoPlan{To: found, Source: "history"}, found.Revision, max(r.Index, found.Revision)
 	if r.Last == 0 && !r.Force {
-		if r.Mistake, err = undo.OnlyChange(ctx, x.store, r.Prefix, r.To, r.Index); err != nil {
+		if r.Mistake, err = undo.OnlyChange(ctx, x.Store, r.Prefix, r.To, r.Index); err != nil {
 			return err
 		}
 	}
 	// History can be trimmed at any time, even by the undo's own writes, so copy the earlier state
 	// first.
-	log := undo.HistoryLog(ctx, x.store, r.Prefix, r.To, r.Index, undo.BaseOnly)
+	log := undo.HistoryLog(ctx, x.Store, r.Prefix, r.To, r.Index, undo.BaseOnly)
 	if r.Last > 0 {
-		log = undo.HistoryLog(ctx, x.store, r.Prefix, r.To, r.Last, undo.ChangesAndBase)
+		log = undo.HistoryLog(ctx, x.Store, r.Prefix, r.To, r.Last, undo.ChangesAndBase)
 	}
 	past, copied := x.s.cfg.Changes.SortChanges(ctx, log), false
 	r.Sparse, r.Past = true, func(fn func(command.Change) error) error {
@@ -212,7 +212,7 @@ func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err err
 	// The disk has no room for a copy of the earlier state. An undo that reverts all changes under
 	// the prefix can instead read history directly, in key order.
 	r.Sparse, r.Past = false, func(fn func(command.Change) error) error {
-		return undo.History(ctx, x.store, r.Prefix, r.To, r.Last > 0)(func(ch command.Change) error {
+		return undo.History(ctx, x.Store, r.Prefix, r.To, r.Last > 0)(func(ch command.Change) error {
 			if err := x.s.cfg.Changes.MarkIfEphemeral(&ch); err != nil {
 				return err
 			}
@@ -223,7 +223,7 @@ func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err err
 }
 
 func (u *undoRun) fromBackup(ctx context.Context, revision uint64, at time.Time) error {
-	r, root := &u.req, u.x.root()
+	r, root := &u.req, u.x.Root()
 	r.Sparse = false // an attempt from history may have set it
 	return u.x.s.cfg.Changes.ChangesOfBackup(ctx, revision, at, root+r.Prefix, r.Last, func(found command.Found, past undo.Past) error {
 		u.plan, r.To = command.UndoPlan{To: found, Source: "backup"}, found.Revision
@@ -242,26 +242,26 @@ func (u *undoRun) fromBackup(ctx context.Context, revision uint64, at time.Time)
 // parsePoint parses the query parameter that names the state to go back to, which is one of "at",
 // "rev" and "change". It returns a time for "at", and a revision for the other two.
 func (u *undoRun) parsePoint() (revision uint64, at time.Time, err error) {
-	switch q := &u.x.q; q.given & set(paramAt, paramRev, paramChange) {
-	case set(paramAt):
-		at, err = u.x.parseTime(paramAt)
-	case set(paramRev):
-		revision, err = u.parseRevision(paramRev)
-	case set(paramChange):
-		if u.req.Last, err = u.parseRevision(paramChange); u.req.Last == 1 {
+	switch q := &u.x.Query; q.given & ParamSet(ParamAt, ParamRev, ParamChange) {
+	case ParamSet(ParamAt):
+		at, err = u.x.ParseTime(ParamAt)
+	case ParamSet(ParamRev):
+		revision, err = u.parseRevision(ParamRev)
+	case ParamSet(ParamChange):
+		if u.req.Last, err = u.parseRevision(ParamChange); u.req.Last == 1 {
 			err = command.ErrNoPointInTime.With("there is no state before revision 1")
 		}
 		revision = u.req.Last - 1
 	default:
-		err = badRequest("Give one of at, rev and change, or select changes with first_rev, since or author").
-			advise("at=2026-03-01T14:05:00Z or rev=N reverts to that point in time; change=N undoes only that revision")
+		err = BadRequest("Give one of at, rev and change, or select changes with first_rev, since or author").
+			Advise("at=2026-03-01T14:05:00Z or rev=N reverts to that point in time; change=N undoes only that revision")
 	}
 	return revision, at, err
 }
 
 // parseRevision reads a revision that the cluster has reached. It returns 0 if the parameter is absent.
-func (u *undoRun) parseRevision(p param) (uint64, error) {
-	revision, err := u.x.q.positiveNumber(p)
+func (u *undoRun) parseRevision(p Param) (uint64, error) {
+	revision, err := u.x.Query.PositiveNumber(p)
 	switch {
 	case err != nil || revision <= u.req.Index:
 		return revision, err
@@ -277,21 +277,21 @@ func (u *undoRun) parseRevision(p param) (uint64, error) {
 // selection, and with one of these parameters it would undo the changes of all clients. Without
 // them, the older node rejects the request.
 func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error) {
-	q := &u.x.q
-	first, badFirst := u.parseRevision(paramFirstRev)
-	last, badLast := u.parseRevision(paramLastRev)
+	q := &u.x.Query
+	first, badFirst := u.parseRevision(ParamFirstRev)
+	last, badLast := u.parseRevision(ParamLastRev)
 	u.req.Last = cmp.Or(last, u.req.Index)
 	switch err = cmp.Or(badFirst, badLast); {
 	case err != nil:
-	case q.given&set(paramAt, paramRev, paramChange) != 0:
-		err = badRequest("Conflicting flags: at, rev and change cannot be combined with author, first_rev, last_rev, since or until").
-			advise("use since instead of at, and first_rev and last_rev instead of rev or change")
-	case q.has(paramFirstRev) && q.has(paramSince), q.has(paramLastRev) && q.has(paramUntil):
-		err = badRequest("Conflicting flags: give only one of first_rev and since, and only one of last_rev and until")
+	case q.given&ParamSet(ParamAt, ParamRev, ParamChange) != 0:
+		err = BadRequest("Conflicting flags: at, rev and change cannot be combined with author, first_rev, last_rev, since or until").
+			Advise("use since instead of at, and first_rev and last_rev instead of rev or change")
+	case q.Has(ParamFirstRev) && q.Has(ParamSince), q.Has(ParamLastRev) && q.Has(ParamUntil):
+		err = BadRequest("Conflicting flags: give only one of first_rev and since, and only one of last_rev and until")
 	case first > u.req.Last:
-		err = badRequest("Invalid last_rev: it is below first_rev")
-	case q.has(paramSince):
-		if since, err = u.x.parseTime(paramSince); err != nil {
+		err = BadRequest("Invalid last_rev: it is below first_rev")
+	case q.Has(ParamSince):
+		if since, err = u.x.ParseTime(ParamSince); err != nil {
 			break
 		}
 		if birth, gone := u.x.s.cfg.Backups.FindInHistory(1, time.Time{}); gone == nil && since.Before(birth.Time) {
@@ -300,13 +300,13 @@ func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error)
 		}
 	case first > 0:
 		revision = max(first-1, 1) // revision 1 creates the cluster, and changes no key
-	case !q.has(paramAuthor):
-		err = badRequest("Missing start of the range: give first_rev or since")
+	case !q.Has(ParamAuthor):
+		err = BadRequest("Missing start of the range: give first_rev or since")
 	// A request that carries out an earlier plan must name the start of the range. This node may
 	// have a longer history than the node that made the plan, and would otherwise undo more than
 	// the plan showed.
-	case q.get(paramIndex) != "":
-		err = badRequest("Missing start of the range: with index, give the plan's Selection.First as first_rev")
+	case q.Get(ParamIndex) != "":
+		err = BadRequest("Missing start of the range: with index, give the plan's Selection.First as first_rev")
 	default:
 		revision, u.cutShort = max(u.oldest, 1), u.oldest > 1
 	}
@@ -325,7 +325,7 @@ func (s *Server) findTime(ctx context.Context, at time.Time) (command.Found, err
 // findUntil converts the time in the "until" parameter to the last revision that was made at or
 // before that time, and ends the range of selected changes there.
 func (u *undoRun) findUntil(ctx context.Context) error {
-	until, err := u.x.parseTime(paramUntil)
+	until, err := u.x.ParseTime(ParamUntil)
 	if err != nil {
 		return err
 	}
@@ -337,20 +337,20 @@ func (u *undoRun) findUntil(ctx context.Context) error {
 // restorePrefix is like Server.undo, but the client uploads the earlier state. POST shows the plan,
 // and PUT executes it. The body is normally a snapshot file. If the request selects changes by
 // author or range, the body is a list of changes, which older nodes reject.
-func (s *Server) restorePrefix(x *exchange) error {
+func (s *Server) restorePrefix(x *Exchange) error {
 	u, body := &undoRun{x: x, plan: command.UndoPlan{Source: "archive"}}, &snapshotBody{x: x}
 	err := u.begin()
 	switch {
 	case err != nil:
 	case u.selects():
-		err = u.fromUpload(x.r.Context(), body)
+		err = u.fromUpload(x.Context(), body)
 	default:
 		var review func(command.Plan, bool) error
 		if u.req.Apply {
 			review = u.review
 		}
-		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.r.Context(), body, u.req.Prefix, s.aclMode(), review, &u.plan)
-		err = u.run(x.r.Context())
+		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.Context(), body, u.req.Prefix, s.aclMode(), review, &u.plan)
+		err = u.run(x.Context())
 	}
 	body.discardRest()
 	return u.end(err)
@@ -359,13 +359,13 @@ func (s *Server) restorePrefix(x *exchange) error {
 // fromUpload runs an undo that selects from the changes in the request's body.
 func (u *undoRun) fromUpload(ctx context.Context, body io.Reader) error {
 	x, r := u.x, &u.req
-	first, badFirst := x.q.positiveNumber(paramFirstRev)
-	last, badLast := x.q.positiveNumber(paramLastRev)
+	first, badFirst := x.Query.PositiveNumber(ParamFirstRev)
+	last, badLast := x.Query.PositiveNumber(ParamLastRev)
 	if err := cmp.Or(badFirst, badLast); err != nil {
 		return err
 	}
 	if first == 0 || last < first {
-		return badRequest("Invalid range: a list of changes needs first_rev, and a last_rev that is not below it")
+		return BadRequest("Invalid range: a list of changes needs first_rev, and a last_rev that is not below it")
 	}
 	r.To, r.Last, r.Sparse = first-1, last, true
 	u.plan.Source, u.plan.To.Revision = "journal", r.To
@@ -381,7 +381,7 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 		lines.Buffer(nil, int(cfg.MaxRecord))
 		for n := 1; lines.Scan(); n++ {
 			var line command.UndoChange
-			err := decodeStrictly(lines.Bytes(), &line)
+			err := DecodeStrictly(lines.Bytes(), &line)
 			ch := line.Change()
 			if err == nil && (ch.Record.Key == "" || line.Index == 0) {
 				err = errors.New("the fields Key and Index are required")
@@ -389,7 +389,7 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 				err = command.CheckTTL(line.TTL)
 			}
 			if err = cmp.Or(err, checkPair(&pair{Key: ch.Record.Key, Value: line.Value}, cfg.MaxValue)); err != nil {
-				return cmp.Or[error](lines.Err(), badRequest(fmt.Sprintf("Invalid change in line %d: %v", n, err)))
+				return cmp.Or[error](lines.Err(), BadRequest(fmt.Sprintf("Invalid change in line %d: %v", n, err)))
 			}
 			if !strings.HasPrefix(ch.Record.Key, prefix) {
 				continue
@@ -399,7 +399,7 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 			}
 		}
 		if errors.Is(lines.Err(), bufio.ErrTooLong) {
-			return tooLarge("A change is too large", "raise --max-value")
+			return TooLarge("A change is too large", "raise --max-value")
 		}
 		return lines.Err()
 	}
@@ -409,7 +409,7 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 // that was deleted after the plan then looks like one that is still to be recreated, unless changes are selected.
 func (u *undoRun) guardCompactedPlan() error {
 	r := &u.req
-	strict, err := u.x.q.boolean(paramStrict)
+	strict, err := u.x.Query.Boolean(ParamStrict)
 	if err != nil || r.Index >= u.oldest || r.Last > 0 && !r.Force {
 		return err
 	}
@@ -417,20 +417,20 @@ func (u *undoRun) guardCompactedPlan() error {
 	if strict && r.Apply {
 		return unconfirmed(u.plan.Warning)
 	} else if r.Apply {
-		u.x.log().Warn("an undo follows an outdated plan", "because", u.plan.Warning)
+		u.x.Log().Warn("an undo follows an outdated plan", "because", u.plan.Warning)
 	}
 	return nil
 }
 
 // review checks the effects of an uploaded file and, if the earlier state is an ancestor of the current one, those that history shows.
 func (u *undoRun) review(ofFile command.Plan, ancestor bool) error {
-	return u.x.review(func(p *command.Plan) error {
+	return u.x.Review(func(p *command.Plan) error {
 		if p.Merge(u.x.visibleEffects(ofFile)); !ancestor {
 			return nil
 		}
 		r := u.req
 		r.To = u.plan.To.Revision
-		if err := undo.Effects(u.x.r.Context(), u.x.store, r, u.oldest, u.plan.MaybeEphemeral, p); err != nil {
+		if err := undo.Effects(u.x.Context(), u.x.Store, r, u.oldest, u.plan.MaybeEphemeral, p); err != nil {
 			p.Unchecked = err.Error() // The undo may not need this history.
 		}
 		return nil
@@ -445,10 +445,10 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}
 	if u.plan.Source != "archive" { // a snapshot file names its own mirrors
-		released, _, _ := readFrom(u.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.MirroredScopes, error) {
+		released, _, _ := ReadFrom(u.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.MirroredScopes, error) {
 			return command.ScopesReleasedSince(v, u.plan.To.Revision)
 		})
-		u.plan.MaybeEphemeral = released.Within(command.Scope{Prefix: u.x.root() + u.req.Prefix}).Ephemeral
+		u.plan.MaybeEphemeral = released.Within(command.Scope{Prefix: u.x.Root() + u.req.Prefix}).Ephemeral
 		if u.req.Apply {
 			if err := u.review(command.Plan{}, true); err != nil {
 				return err
@@ -459,10 +459,10 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if schemas.MayCover(u.x.root() + u.req.Prefix) {
+	if schemas.MayCover(u.x.Root() + u.req.Prefix) {
 		u.req.Validate = func(key string, value []byte) error { return u.x.validateValue(schemas, key, value) }
 	}
-	u.sum, err = undo.Run(ctx, u.x.store, u.req, func(steps []command.UndoStep, progress command.UndoProgress) error {
+	u.sum, err = undo.Run(ctx, u.x.Store, u.req, func(steps []command.UndoStep, progress command.UndoProgress) error {
 		u.open()
 		for i := range steps {
 			u.line(&steps[i])
@@ -477,15 +477,15 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 		return command.ErrStopping
 	})
 	if none, ok := errors.AsType[*undo.NoMatchError](err); ok && u.cutShort {
-		return &problem{
-			status: nethttp.StatusNotFound, code: command.ErrKeyNotFound.Code,
-			text: fmt.Sprintf("history before revision %d has been compacted and was not searched; after it, %v", u.oldest, none),
-			hint: "give the start of the range, so that the undo can use the backup, or undo from a journal",
+		return &Problem{
+			Status: nethttp.StatusNotFound, Code: command.ErrKeyNotFound.Code,
+			Text: fmt.Sprintf("history before revision %d has been compacted and was not searched; after it, %v", u.oldest, none),
+			Hint: "give the start of the range, so that the undo can use the backup, or undo from a journal",
 		}
 	} else if ok {
-		return &problem{
-			status: nethttp.StatusNotFound, code: command.ErrKeyNotFound.Code,
-			text: "nothing to undo: " + none.Error(), hint: "check the prefix and the selection against the history of a key",
+		return &Problem{
+			Status: nethttp.StatusNotFound, Code: command.ErrKeyNotFound.Code,
+			Text: "nothing to undo: " + none.Error(), Hint: "check the prefix and the selection against the history of a key",
 		}
 	}
 	return err
@@ -495,7 +495,7 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 // current revision rather than for this run's last write, because an earlier run may have made all
 // the writes.
 func (u *undoRun) awaitReplication() error {
-	info, err := u.x.store.Read(u.x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	info, err := u.x.Store.Read(u.x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 	if err == nil {
 		u.sum.Awaited = u.x.await(u.waits, max(info.Revision, u.sum.Index))
 	}
@@ -513,28 +513,28 @@ func (u *undoRun) log(failure error) {
 		selection += " by " + r.Author
 	}
 
-	author, _ := x.author(x.identity()) // an invalid reason has already failed the writes
+	author, _ := x.Author(x.Identity()) // an invalid reason has already failed the writes
 	fields := []any{
-		"prefix", x.root() + r.Prefix, "selection", selection, "source", u.plan.Source, "force", r.Force,
+		"prefix", x.Root() + r.Prefix, "selection", selection, "source", u.plan.Source, "force", r.Force,
 		"author", strings.Join(author.Names(), ", "),
 		"created", u.sum.Created, "reverted", u.sum.Reverted, "deleted", u.sum.Deleted, "conflicts", u.sum.Conflicts, "skipped", u.sum.Skipped, "index", u.sum.Index,
 	}
 	if failure != nil {
-		x.log().Info("undo interrupted", append(fields, "error", failure)...)
+		x.Log().Info("undo interrupted", append(fields, "error", failure)...)
 		return
 	}
-	x.log().Info("undo completed", fields...)
+	x.Log().Info("undo completed", fields...)
 }
 
 // open starts the response and writes the plan, unless the response has already started. Before
 // that, a failure can still be reported with an HTTP status.
 func (u *undoRun) open() {
-	if !u.x.seesEverything() {
+	if !u.x.SeesEverything() {
 		u.plan.Regained = nil
 	}
-	if x := u.x; !x.w.Written() {
-		x.w.Header()["Content-Type"] = kindNDJSON
-		x.indexHeader(u.req.Index)
+	if x := u.x; !x.Writer.Written() {
+		x.Writer.Header()["Content-Type"] = kindNDJSON
+		x.IndexHeader(u.req.Index)
 		x.beginStream()
 		cluster := u.plan.To.Cluster
 		u.plan.To, u.plan.Index = withoutLineage(u.plan.To), u.req.Index
@@ -554,12 +554,12 @@ func (u *undoRun) send() error {
 	defer u.x.resetReply()
 	u.x.extendWriteDeadline()
 	u.x.chargePiece(len(u.x.out))
-	return cmp.Or(u.x.write(u.x.out), nethttp.NewResponseController(u.x.w).Flush())
+	return cmp.Or(u.x.write(u.x.out), nethttp.NewResponseController(u.x.Writer).Flush())
 }
 
 // end waits for sites and journals, logs the undo, and completes the response.
 func (u *undoRun) end(err error) error {
-	if u.req.Apply && (err == nil || u.x.w.Written() || errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, context.Canceled)) {
+	if u.req.Apply && (err == nil || u.x.Writer.Written() || errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, context.Canceled)) {
 		u.log(err)
 	}
 	if u.req.Apply && err == nil { // an earlier run may have made some of the writes
@@ -568,7 +568,7 @@ func (u *undoRun) end(err error) error {
 	if u.req.Apply && err == nil && u.waits.wanted() && u.awaitReplication() != nil {
 		u.sum.Await = command.AwaitTimeout
 	}
-	if err != nil && !u.x.w.Written() {
+	if err != nil && !u.x.Writer.Written() {
 		return err
 	}
 	problems := []json.RawMessage{}

@@ -247,9 +247,9 @@ func BenchmarkAccounting(b *testing.B) {
 				b.Fatal(err)
 			}
 			ctx := withConn(b.Context(), s.openConns.add(nil, nil))
-			x := &exchange{s: s, guard: &tokenGuard{}, r: httptest.NewRequestWithContext(ctx, method, keyPath, nil), start: time.Now()}
+			x := &Exchange{s: s, guard: &tokenGuard{}, Request: httptest.NewRequestWithContext(ctx, method, keyPath, nil), start: time.Now()}
 			x.guard.SetIdentity(who)
-			rt, put, reply := &route{rule: ruleData, options: options{fast: true}}, &command.Put{Key: "app/config/key", Value: []byte(body)}, make([]byte, 4096)
+			rt, put, reply := &route{rule: RuleData, Options: Options{fast: true}}, &command.Put{Key: "app/config/key", Value: []byte(body)}, make([]byte, 4096)
 			var whole, accounting time.Duration
 			for b.Loop() {
 				began := time.Now()

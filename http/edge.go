@@ -11,11 +11,11 @@ import (
 
 const edgesPath = "/v1/edges"
 
-func (s *Server) isEdge() bool { return s.cfg.Edge != nil }
+func (s *Server) IsEdge() bool { return s.cfg.Edge != nil }
 
 // notOnEdge returns command.ErrNotOnEdge if this node is an edge. The argument names the request.
 func (s *Server) notOnEdge(request string) error {
-	if s.isEdge() {
+	if s.IsEdge() {
 		return command.ErrNotOnEdge.With("%s needs a voter or a learner", request)
 	}
 	return nil
@@ -35,39 +35,39 @@ func (noEdges) InspectEdge(_ context.Context, q command.EdgeInquiry) (command.Ed
 }
 
 // getEdges serves GET /v1/edges.
-func (s *Server) getEdges(x *exchange) error {
-	behind, err := x.q.positiveNumber(paramBehind)
+func (s *Server) getEdges(x *Exchange) error {
+	behind, err := x.Query.PositiveNumber(ParamBehind)
 	if err != nil {
 		return err
 	}
-	sites, err := parseSelector(cmp.Or(x.q.get(paramSite), allSites))
+	sites, err := parseSelector(cmp.Or(x.Query.Get(ParamSite), allSites))
 	if err != nil {
 		return err
 	}
-	all, err := s.cfg.Edges.Edges(x.r.Context(), sites)
+	all, err := s.cfg.Edges.Edges(x.Context(), sites)
 	if err != nil {
 		return err
 	}
-	all.Edges = orNone(slices.DeleteFunc(condition.EdgesWithoutHealth(all).Edges, func(e command.Edge) bool { return behind > 0 && e.Applied >= behind }))
-	if !x.seesEverything() {
+	all.Edges = OrNone(slices.DeleteFunc(condition.EdgesWithoutHealth(all).Edges, func(e command.Edge) bool { return behind > 0 && e.Applied >= behind }))
+	if !x.SeesEverything() {
 		for i := range all.Edges {
-			redactProblem(&all.Edges[i].Problem)
+			RedactProblem(&all.Edges[i].Problem)
 		}
 	}
 	st := s.status.Status()
 	x.statusHeaders(&st)
-	return x.replyValue(&all)
+	return x.ReplyValue(&all)
 }
 
 // deleteEdge serves DELETE /v1/edges/NAME.
-func (s *Server) deleteEdge(x *exchange) error {
-	name := x.pathArg()
+func (s *Server) deleteEdge(x *Exchange) error {
+	name := x.PathArg()
 	if name == "" {
-		return badRequest("Missing edge name").advise("add the name to the path; GET /v1/edges lists the edges")
+		return BadRequest("Missing edge name").Advise("add the name to the path; GET /v1/edges lists the edges")
 	}
-	if err := s.cfg.Edges.RemoveEdge(x.r.Context(), name); err != nil {
+	if err := s.cfg.Edges.RemoveEdge(x.Context(), name); err != nil {
 		return err
 	}
-	x.noteChange("edge", name, nil)
-	return x.replyValue(true)
+	x.NoteChange("edge", name, nil)
+	return x.ReplyValue(true)
 }

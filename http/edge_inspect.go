@@ -13,15 +13,15 @@ import (
 const defaultEdgeLogLines = 100
 
 // edgeName returns the NAME in a path below /v1/edges/NAME/.
-func (x *exchange) edgeName() string {
-	name, _, _ := strings.Cut(strings.TrimPrefix(x.r.URL.Path, edgesPath+"/"), "/")
+func (x *Exchange) edgeName() string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(x.Request.URL.Path, edgesPath+"/"), "/")
 	return name
 }
 
 // inspectEdge passes an inquiry to the edge that the path names.
-func (x *exchange) inspectEdge(q command.EdgeInquiry) (result command.EdgeInspection, err error) {
+func (x *Exchange) inspectEdge(q command.EdgeInquiry) (result command.EdgeInspection, err error) {
 	q.Name = x.edgeName()
-	err = x.whileAuthorized(x.r.Context(), func(ctx context.Context) (err error) {
+	err = x.whileAuthorized(x.Context(), func(ctx context.Context) (err error) {
 		result, err = x.s.cfg.Edges.InspectEdge(ctx, q)
 		return err
 	})
@@ -31,30 +31,30 @@ func (x *exchange) inspectEdge(q command.EdgeInquiry) (result command.EdgeInspec
 }
 
 // getEdgeStatus serves GET /v1/edges/NAME/status.
-func (s *Server) getEdgeStatus(x *exchange) error {
+func (s *Server) getEdgeStatus(x *Exchange) error {
 	result, err := x.inspectEdge(command.EdgeInquiry{})
 	if err != nil {
 		return err
 	}
 	status := result.Status
-	status.Edge.Health, status.Replica.Damaged = nil, orNone(status.Replica.Damaged)
-	if status.Replica = x.visibleReplicaStatus(status.Replica); !x.seesEverything() {
-		redactProblem(&status.Edge.Problem)
+	status.Edge.Health, status.Replica.Damaged = nil, OrNone(status.Replica.Damaged)
+	if status.Replica = x.visibleReplicaStatus(status.Replica); !x.SeesEverything() {
+		RedactProblem(&status.Edge.Problem)
 	}
-	return x.replyValue(&status)
+	return x.ReplyValue(&status)
 }
 
 // getEdgeLog serves GET /v1/edges/NAME/log.
-func (s *Server) getEdgeLog(x *exchange) error {
-	limit, err := x.q.positiveNumber(paramLimit)
+func (s *Server) getEdgeLog(x *Exchange) error {
+	limit, err := x.Query.PositiveNumber(ParamLimit)
 	if err != nil {
 		return err
 	}
-	if !x.seesEverything() {
-		return &problem{
-			status: nethttp.StatusForbidden, code: codeForbidden, hintInText: true,
-			text: "Permission denied: a log can name any key, and the token may not read all keys",
-			hint: `use a token that also has the rule key_prefix "" { policy = "read" }`,
+	if !x.SeesEverything() {
+		return &Problem{
+			Status: nethttp.StatusForbidden, Code: codeForbidden, HintInText: true,
+			Text: "Permission denied: a log can name any key, and the token may not read all keys",
+			Hint: `use a token that also has the rule key_prefix "" { policy = "read" }`,
 		}
 	}
 	n := int(min(cmp.Or(limit, defaultEdgeLogLines), command.MaxEdgeLogLines))
@@ -63,24 +63,24 @@ func (s *Server) getEdgeLog(x *exchange) error {
 		return err
 	}
 	lines := result.Log.Lines
-	return x.replyValue(&command.EdgeLog{Lines: orNone(lines[max(len(lines)-n, 0):])})
+	return x.ReplyValue(&command.EdgeLog{Lines: OrNone(lines[max(len(lines)-n, 0):])})
 }
 
 // edgeSetAside serves the routes below /v1/edges/NAME/set-aside. They need the same permission as a
 // snapshot, because a kept replica has tokens too.
-func (s *Server) edgeSetAside(x *exchange) error {
-	offset, err := x.q.number(paramFrom)
+func (s *Server) edgeSetAside(x *Exchange) error {
+	offset, err := x.Query.Number(ParamFrom)
 	if err != nil {
 		return err
 	}
-	req := command.SetAsideRequest{Offset: offset, Delete: x.r.Method == nethttp.MethodPut}
-	if parts := strings.Split(strings.TrimPrefix(x.r.URL.Path, edgesPath+"/"), "/"); len(parts) > 2 {
+	req := command.SetAsideRequest{Offset: offset, Delete: x.Request.Method == nethttp.MethodPut}
+	if parts := strings.Split(strings.TrimPrefix(x.Request.URL.Path, edgesPath+"/"), "/"); len(parts) > 2 {
 		req.File = parts[2]
 	}
 	result, err := x.inspectEdge(command.EdgeInquiry{SetAside: &req})
 	if err != nil {
 		return err
 	}
-	result.SetAside.Files = orNone(result.SetAside.Files)
-	return x.replyValue(&result.SetAside)
+	result.SetAside.Files = OrNone(result.SetAside.Files)
+	return x.ReplyValue(&result.SetAside)
 }

@@ -134,7 +134,7 @@ func (c *edgeCounter) count(done chan<- struct{}) {
 
 // ofEdges returns a gauge that the leader exports while it has counts of the edges.
 func ofEdges(name, help string, value func(*edgeCounts) int) nodeMetric {
-	return optional(name, help, func(s *scrape) float64 {
+	return OptionalGauge(name, help, func(s *scrape) float64 {
 		if s.edges == nil {
 			return -1
 		}

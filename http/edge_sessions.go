@@ -7,12 +7,12 @@ import (
 
 // checkSessionIsHeld returns an error if this node is an edge, and would report a session as
 // missing that may exist at another site.
-func (x *exchange) checkSessionIsHeld(id string) error {
-	if !x.s.isEdge() {
+func (x *Exchange) checkSessionIsHeld(id string) error {
+	if !x.s.IsEdge() {
 		return nil
 	}
 	look := func() error {
-		_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 			_, err := v.Session(id)
 			return err
 		})
@@ -25,16 +25,16 @@ func (x *exchange) checkSessionIsHeld(id string) error {
 	if err := x.readBarrier(); err != nil || !guard.LacksSession(look()) {
 		return err
 	}
-	return x.s.cfg.Edge.CheckSession(x.r.Context(), id)
+	return x.s.cfg.Edge.CheckSession(x.Context(), id)
 }
 
 // checkNodeIsAtSite returns command.ErrOutsideSubset if this node is an edge, and the named node is
 // not an edge of the same site.
-func (x *exchange) checkNodeIsAtSite(name string) error {
-	if !x.s.isEdge() {
+func (x *Exchange) checkNodeIsAtSite(name string) error {
+	if !x.s.IsEdge() {
 		return nil
 	}
-	edge, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.EdgeRecord, error) {
+	edge, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.EdgeRecord, error) {
 		return command.ReadEdge(v, name)
 	})
 	if site := x.s.status.Status().Site; err == nil && (edge.ID == "" || edge.Site != site) {

@@ -35,27 +35,27 @@ type listingStore struct {
 	began command.Subset
 }
 
-// beginListing must be called before a handler reads the keys under the prefixes. It parses the
+// BeginListing must be called before a handler reads the keys under the prefixes. It parses the
 // held parameter, and on an edge it puts a listingStore in front of the node.
-func (x *exchange) beginListing(prefixes ...string) error {
-	held, err := x.q.boolean(paramHeld)
-	if err != nil || !x.s.isEdge() {
+func (x *Exchange) BeginListing(prefixes ...string) error {
+	held, err := x.Query.Boolean(ParamHeld)
+	if err != nil || !x.s.IsEdge() {
 		return err
 	}
-	below := &x.store
+	below := &x.Store
 	if x.guard != nil {
 		below = &x.guard.Unguarded
 	}
 	l := &listingStore{Store: *below, status: x.s.status, held: held}
 	for _, prefix := range prefixes {
-		l.prefixes = append(l.prefixes, x.root()+prefix)
+		l.prefixes = append(l.prefixes, x.Root()+prefix)
 	}
 	if held {
 		l.began = l.covered()
-		x.setHeader(headerHeld, "true")
+		x.SetHeader(headerHeld, "true")
 		if !slices.Equal(l.began, command.NewSubset(l.prefixes...)) {
 			digest := sha256.Sum256(fmt.Appendf(nil, "%q", []string(l.began)))
-			x.setHeader(headerHeldSubset, fmt.Sprintf("%x", digest[:16]))
+			x.SetHeader(headerHeldSubset, fmt.Sprintf("%x", digest[:16]))
 		}
 	}
 	*below = l
@@ -121,34 +121,34 @@ func (l *listingStore) Export(ctx context.Context, prefix string, revision uint6
 // watchSubset returns a channel that is closed when the edge's subset may have changed. Such a
 // change wakes all watches, so this one names a target that rarely changes otherwise. On a member
 // the channel is nil. The caller must call stop once.
-func (x *exchange) watchSubset() (changed <-chan struct{}, stop func()) {
-	if !x.s.isEdge() {
+func (x *Exchange) watchSubset() (changed <-chan struct{}, stop func()) {
+	if !x.s.IsEdge() {
 		return nil, func() {}
 	}
-	return x.store.Watch(command.Target{Kind: command.TargetMembers})
+	return x.Store.Watch(command.Target{Kind: command.TargetMembers})
 }
 
 // checkSubset returns an error if an edge can no longer serve the listing that the request began.
 // On a member it returns the zero values.
-func (x *exchange) checkSubset() (command.ReadInfo, error) {
-	if !x.s.isEdge() {
+func (x *Exchange) checkSubset() (command.ReadInfo, error) {
+	if !x.s.IsEdge() {
 		return command.ReadInfo{}, nil
 	}
-	return x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
+	return x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
 }
 
 // whileListed calls wait with a context that is canceled when the edge's subset may have changed.
 // It reports whether wait returned true or was interrupted for that reason.
-func (x *exchange) whileListed(wait func(context.Context) bool) bool {
-	if !x.s.isEdge() {
-		return wait(x.r.Context())
+func (x *Exchange) whileListed(wait func(context.Context) bool) bool {
+	if !x.s.IsEdge() {
+		return wait(x.Context())
 	}
 	changed, stop := x.watchSubset()
 	defer stop()
 	if _, err := x.checkSubset(); err != nil {
 		return false
 	}
-	ctx, cancel := context.WithCancel(x.r.Context())
+	ctx, cancel := context.WithCancel(x.Context())
 	defer cancel()
 	go func() {
 		select {
@@ -157,5 +157,5 @@ func (x *exchange) whileListed(wait func(context.Context) bool) bool {
 		case <-ctx.Done():
 		}
 	}()
-	return wait(ctx) || ctx.Err() != nil && x.r.Context().Err() == nil
+	return wait(ctx) || ctx.Err() != nil && x.Context().Err() == nil
 }

@@ -19,11 +19,11 @@ func TestEdge_RejectsRoutesThatItDoesNotDeclare(t *testing.T) {
 	forMembers := []string{"snapshot", "backup", "journal", "journals", "undo", "restore", "revision", "jobs", "transfer", "mirrors"}
 	for _, rt := range routes() {
 		area := strings.Split(rt.path+"//", "/")[2]
-		changesCluster := rt.rule == ruleOperatorWrite || rt.rule == ruleACLWrite || rt.path == bootstrapPath
-		if rt.edge && (changesCluster || rt.rule == ruleACLRead || slices.Contains(forMembers, area)) {
+		changesCluster := rt.rule == RuleOperatorWrite || rt.rule == RuleACLWrite || rt.path == bootstrapPath
+		if rt.Edge && (changesCluster || rt.rule == RuleACLRead || slices.Contains(forMembers, area)) {
 			t.Errorf("an edge serves %s %s", rt.method, rt.path)
 		}
-		if path, _ := rt.base(); !rt.edge {
+		if path, _ := rt.base(); !rt.Edge {
 			wantCode(t, path, ask(t, s, rt.method, path, "{}", "X-Consul-Token", member.root), 421, command.ErrNotOnEdge.Message)
 		}
 	}

@@ -13,42 +13,42 @@ type checking uint8
 
 const (
 	neverChecked checking = iota
-	// checkedOnRequest is for Consul's routes, whose clients cannot accept effects.
-	checkedOnRequest
-	alwaysChecked
+	// CheckedOnRequest is for Consul's routes, whose clients cannot accept effects.
+	CheckedOnRequest
+	AlwaysChecked
 	// onlyChecked is for the dry run of a route.
 	onlyChecked
 )
 
 // allowedEffects parses the allow parameter. A request that has it asks for all other effects to be refused.
-func (x *exchange) allowedEffects() (kinds command.EffectKinds, given bool, err error) {
-	if !strings.Contains(x.r.URL.RawQuery, "allow") {
+func (x *Exchange) allowedEffects() (kinds command.EffectKinds, given bool, err error) {
+	if !strings.Contains(x.Request.URL.RawQuery, "allow") {
 		return nil, false, nil
 	}
-	lists, given := x.r.URL.Query()["allow"]
+	lists, given := x.Request.URL.Query()["allow"]
 	if kinds, err = command.ParseEffectKinds(strings.Join(lists, ",")); err != nil {
-		return nil, false, badRequest("Invalid allow: " + err.Error())
+		return nil, false, BadRequest("Invalid allow: " + err.Error())
 	}
 	return kinds, given, nil
 }
 
-// review returns nil if a change may proceed. It calls find for the effects, unless they are not wanted. The handler
+// Review returns nil if a change may proceed. It calls find for the effects, unless they are not wanted. The handler
 // of a checked route must call it after it has authorized the request, before it changes anything, and outside any view.
 // The last argument lists the kinds that the request accepts through a released option, such as force.
-func (x *exchange) review(find func(*command.Plan) error, accepted ...command.EffectKind) error {
-	return x.reviewIn(nil, find, accepted...)
+func (x *Exchange) Review(find func(*command.Plan) error, accepted ...command.EffectKind) error {
+	return x.ReviewIn(nil, find, accepted...)
 }
 
-// asksForEffects reports whether the request is a dry run, or has the allow parameter. No released client sends either.
-func (x *exchange) asksForEffects() bool {
+// AsksForEffects reports whether the request is a dry run, or has the allow parameter. No released client sends either.
+func (x *Exchange) AsksForEffects() bool {
 	_, asked, _ := x.allowedEffects()
 	return asked || x.effects == onlyChecked
 }
 
-// reviewIn is review for a handler that has a consistent view open. If view is nil, it opens one when necessary.
-func (x *exchange) reviewIn(view command.View, find func(*command.Plan) error, accepted ...command.EffectKind) error {
+// ReviewIn is review for a handler that has a consistent view open. If view is nil, it opens one when necessary.
+func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, accepted ...command.EffectKind) error {
 	allowed, asked, err := x.allowedEffects()
-	if err != nil || x.effects == checkedOnRequest && !asked {
+	if err != nil || x.effects == CheckedOnRequest && !asked {
 		return err
 	}
 	plan := command.Plan{Effects: []command.Effect{}}
@@ -67,7 +67,7 @@ func (x *exchange) reviewIn(view command.View, find func(*command.Plan) error, a
 		if x.effects == onlyChecked {
 			o.Mode = command.ReadConsistent
 		}
-		_, err = x.s.unguarded.Read(x.r.Context(), o, readSetting)
+		_, err = x.s.unguarded.Read(x.Context(), o, readSetting)
 	}
 	if err != nil {
 		return err
@@ -82,20 +82,28 @@ func (x *exchange) reviewIn(view command.View, find func(*command.Plan) error, a
 		return refuseEffects(plan)
 	}
 	if unaccepted := slices.DeleteFunc(plan.Kinds(), allowed.Has); len(unaccepted) > 0 {
-		x.log().Warn("a change has effects that its request does not accept", "method", x.r.Method, "path", x.base, "effects", unaccepted.String())
+		x.Log().Warn("a change has effects that its request does not accept", "method", x.Request.Method, "path", x.base, "effects", unaccepted.String())
 	}
-	x.setHeader("X-Holdfast-Effects", plan.Kinds().String())
+	x.SetHeader("X-Holdfast-Effects", plan.Kinds().String())
 	return nil
 }
 
 // refuseEffects returns the response to a change with effects that the request does not accept.
-func refuseEffects(plan command.Plan) *problem {
+func refuseEffects(plan command.Plan) *Problem {
 	lines := make([]string, len(plan.Effects))
 	for i, e := range plan.Effects {
 		lines[i] = e.String()
 	}
-	return &problem{
-		status: nethttp.StatusConflict, code: codeUnconfirmed, plan: &plan, hintInText: true,
-		text: strings.Join(lines, "; "), hint: "if that is intended, repeat the request with allow=" + plan.Kinds().String(),
+	return &Problem{
+		Status: nethttp.StatusConflict, Code: codeUnconfirmed, plan: &plan, HintInText: true,
+		Text: strings.Join(lines, "; "), Hint: "if that is intended, repeat the request with allow=" + plan.Kinds().String(),
 	}
+}
+
+// KindsIf returns the kinds that a released option accepts, if it is set.
+func KindsIf(set bool, kinds ...command.EffectKind) command.EffectKinds {
+	if !set {
+		return nil
+	}
+	return kinds
 }

@@ -24,21 +24,21 @@ func changePath(path string) string {
 // dryRunOf returns the route under /v1/plan that responds with the effects of rt.
 func dryRunOf(rt route) route {
 	rt.path, rt.handle = planPath+strings.TrimPrefix(rt.path, "/v1/"), asDryRun(rt.handle)
-	rt.effects, rt.fast, rt.routine, rt.action = onlyChecked, false, true, ""
+	rt.Effects, rt.fast, rt.Routine, rt.Action = onlyChecked, false, true, ""
 	return rt
 }
 
 // asDryRun runs the handler of a change up to its review. The handler sees the change's path and a read-only store.
-func asDryRun(change handlerFunc) handlerFunc {
-	return func(s *Server, x *exchange) error {
-		asked, base := x.r, x.base
-		defer func() { x.r, x.base = asked, base }()
-		x.r, x.base, x.store = asked.Clone(asked.Context()), changePath(base), readOnlyStore{x.store}
-		x.r.URL.Path, x.r.URL.RawPath = changePath(asked.URL.Path), ""
-		err := change(s, x)
+func asDryRun(change HandlerFunc) HandlerFunc {
+	return func(x *Exchange) error {
+		asked, base := x.Request, x.base
+		defer func() { x.Request, x.base = asked, base }()
+		x.Request, x.base, x.Store = asked.Clone(asked.Context()), changePath(base), readOnlyStore{x.Store}
+		x.Request.URL.Path, x.Request.URL.RawPath = changePath(asked.URL.Path), ""
+		err := change(x)
 		if done, ok := errors.AsType[*dryRunResult](err); ok {
 			x.effects, x.compact = neverChecked, false // lets the response pass
-			return x.replyValue(done.plan)
+			return x.ReplyValue(done.plan)
 		}
 		return err
 	}

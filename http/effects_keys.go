@@ -16,32 +16,32 @@ import (
 const maxPlanBody = 4 << 20
 
 // planKeys serves POST /v1/plan/keys.
-func (s *Server) planKeys(x *exchange) error {
-	body, err := x.readBody(maxPlanBody, "Request is too large", "send the keys in several requests")
+func (s *Server) planKeys(x *Exchange) error {
+	body, err := x.ReadBody(maxPlanBody, "Request is too large", "send the keys in several requests")
 	if err != nil {
 		return err
 	}
 	var c command.BulkChange
-	if err := decodeStrictly(body, &c); err != nil {
-		return badRequest("Failed to parse body: " + err.Error())
+	if err := DecodeStrictly(body, &c); err != nil {
+		return BadRequest("Failed to parse body: " + err.Error())
 	}
 	source := cmp.Or(c.Source, &command.BulkSource{})
-	if err := cmp.Or(checkKey(c.Prefix), checkKey(source.Prefix), checkKey(source.Root)); err != nil {
+	if err := cmp.Or(CheckKey(c.Prefix), CheckKey(source.Prefix), CheckKey(source.Root)); err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(c.Keys, func(k command.BulkKey) bool { return !strings.HasPrefix(k.Key, c.Prefix) }); i >= 0 {
-		return badRequest(fmt.Sprintf("Invalid request: key %d does not begin with Prefix", i+1))
+		return BadRequest(fmt.Sprintf("Invalid request: key %d does not begin with Prefix", i+1))
 	}
-	if who := x.identity(); who != nil && !who.MayUnder(acl.Read, who.Root+c.Prefix) {
+	if who := x.Identity(); who != nil && !who.MayUnder(acl.Read, who.Root+c.Prefix) {
 		if err := x.guard.Need(acl.Read, acl.Key, who.Root+c.Prefix); err != nil {
 			return err
 		}
 	}
-	return x.review(func(p *command.Plan) error { return x.bulkEffects(p, c) })
+	return x.Review(func(p *command.Plan) error { return x.BulkEffects(p, c) })
 }
 
-// bulkEffects adds the effects of a change to p. It must be called outside any view, like the functions below.
-func (x *exchange) bulkEffects(p *command.Plan, c command.BulkChange) error {
+// BulkEffects adds the effects of a change to p. It must be called outside any view, like the functions below.
+func (x *Exchange) BulkEffects(p *command.Plan, c command.BulkChange) error {
 	caller, err := x.caller()
 	var renaming *effect.Renaming
 	if from, to := caller.Prefixes(c); from != to && err == nil {
@@ -53,10 +53,10 @@ func (x *exchange) bulkEffects(p *command.Plan, c command.BulkChange) error {
 	return x.findInView(p, command.ReadConsistent, func(v command.View) (command.Plan, error) { return caller.Bulk(v, c, renaming) })
 }
 
-// copyEffects adds the effects of copying or moving all present and future keys from one prefix of this cluster to
+// CopyEffects adds the effects of copying or moving all present and future keys from one prefix of this cluster to
 // another. The prefixes in except are relative to from.
-func (x *exchange) copyEffects(p *command.Plan, from, to string, move bool, except ...string) error {
-	renaming, err := x.renaming(command.ReadConsistent, x.root()+from, x.root()+to, move)
+func (x *Exchange) CopyEffects(p *command.Plan, from, to string, move bool, except ...string) error {
+	renaming, err := x.renaming(command.ReadConsistent, x.Root()+from, x.Root()+to, move)
 	if err == nil {
 		p.Merge(renaming.AllKeys(except))
 	}
@@ -65,10 +65,10 @@ func (x *exchange) copyEffects(p *command.Plan, from, to string, move bool, exce
 
 // reviewCopy reviews all remaining steps of a copy or a move. The next step has the given operations, and was planned
 // with a consistent read.
-func (x *exchange) reviewCopy(req command.CopyRequest, move bool, step []command.TxnOp) error {
-	return x.review(func(p *command.Plan) error {
-		renaming, err := x.renaming(command.ReadStale, x.root()+req.From, x.root()+req.To, move)
-		if err = cmp.Or(x.mayPropose(&command.Txn{Ops: step}), err); err != nil {
+func (x *Exchange) reviewCopy(req command.CopyRequest, move bool, step []command.TxnOp) error {
+	return x.Review(func(p *command.Plan) error {
+		renaming, err := x.renaming(command.ReadStale, x.Root()+req.From, x.Root()+req.To, move)
+		if err = cmp.Or(x.MayPropose(&command.Txn{Ops: step}), err); err != nil {
 			return err
 		}
 		return x.findInView(p, command.ReadStale, func(v command.View) (command.Plan, error) { return renaming.Copy(v, req) })
@@ -76,12 +76,12 @@ func (x *exchange) reviewCopy(req command.CopyRequest, move bool, step []command
 }
 
 // reviewWrite reviews a delete or a transaction, if the request asks for that.
-func (x *exchange) reviewWrite(c command.Command) error {
-	return x.review(func(p *command.Plan) error {
-		if err := x.mayPropose(c); err != nil || x.isRepeated(c) {
+func (x *Exchange) reviewWrite(c command.Command) error {
+	return x.Review(func(p *command.Plan) error {
+		if err := x.MayPropose(c); err != nil || x.isRepeated(c) {
 			return err
 		}
-		caller := effect.Caller{Token: x.identity()}
+		caller := effect.Caller{Token: x.Identity()}
 		return x.findInView(p, command.ReadConsistent, func(v command.View) (command.Plan, error) {
 			if tree, ok := c.(*command.DeleteTree); ok {
 				return effect.DeleteTree(v, tree.Prefix)
@@ -91,23 +91,23 @@ func (x *exchange) reviewWrite(c command.Command) error {
 	})
 }
 
-// mayPropose returns the error with which the guard would reject c.
-func (x *exchange) mayPropose(c command.Command) error {
+// MayPropose returns the error with which the guard would reject c.
+func (x *Exchange) MayPropose(c command.Command) error {
 	if x.guard == nil {
 		return nil
 	}
-	if root := x.root(); root != "" {
+	if root := x.Root(); root != "" {
 		c = command.WithRoot(c, root)
 	}
-	return x.guard.MayPropose(x.r.Context(), c)
+	return x.guard.MayPropose(x.Context(), c)
 }
 
 // isRepeated reports whether the request's Idempotency-Key has a stored result, so that c changes nothing.
 // It leaves errors to the write.
-func (x *exchange) isRepeated(c command.Command) (stored bool) {
+func (x *Exchange) isRepeated(c command.Command) (stored bool) {
 	c, _ = x.idempotent(c)
 	if once, ok := c.(*command.Once); ok {
-		_, _ = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+		_, _ = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
 			stored, err = v.Remembers(once.Key)
 			return err
 		})
@@ -116,15 +116,15 @@ func (x *exchange) isRepeated(c command.Command) (stored bool) {
 }
 
 // findInView adds the effects that find returns for the client's view.
-func (x *exchange) findInView(p *command.Plan, mode command.ReadMode, find func(command.View) (command.Plan, error)) error {
-	found, _, err := readFrom(x, command.ReadOptions{Mode: mode}, find)
+func (x *Exchange) findInView(p *command.Plan, mode command.ReadMode, find func(command.View) (command.Plan, error)) error {
+	found, _, err := ReadFrom(x, command.ReadOptions{Mode: mode}, find)
 	p.Merge(found)
 	return err
 }
 
-func (x *exchange) caller() (c effect.Caller, err error) {
-	if c.Mode, c.Token = x.s.aclMode(), x.identity(); c.Token != nil {
-		if c.Anonymous, err = x.s.tokens.Resolve(x.r.Context(), "", nil); errors.Is(err, acl.ErrNotFound) {
+func (x *Exchange) caller() (c effect.Caller, err error) {
+	if c.Mode, c.Token = x.s.aclMode(), x.Identity(); c.Token != nil {
+		if c.Anonymous, err = x.s.tokens.Resolve(x.Context(), "", nil); errors.Is(err, acl.ErrNotFound) {
 			err = nil
 		}
 	}
@@ -132,24 +132,24 @@ func (x *exchange) caller() (c effect.Caller, err error) {
 }
 
 // renaming returns the rules for two full prefixes.
-func (x *exchange) renaming(mode command.ReadMode, from, to string, move bool) (r *effect.Renaming, err error) {
+func (x *Exchange) renaming(mode command.ReadMode, from, to string, move bool) (r *effect.Renaming, err error) {
 	r = &effect.Renaming{From: from, To: to, Move: move}
 	hasJobs := false // Listing them takes a round trip to the leader.
-	if _, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
+	if _, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
 		return v.Settings(command.SettingsOfJobs, "", func(command.Setting) bool { hasJobs = true; return false })
 	}); err != nil {
 		return nil, err
 	}
-	if x.s.isEdge() {
+	if x.s.IsEdge() {
 		r.EdgeSite = x.s.status.Status().Site
 	} else if hasJobs && x.s.cfg.Jobs != nil {
-		if r.Mirrors, err = x.s.cfg.Jobs.List(x.r.Context()); err != nil {
+		if r.Mirrors, err = x.s.cfg.Jobs.List(x.Context()); err != nil {
 			return nil, err
 		}
 		r.Mirrors = slices.DeleteFunc(r.Mirrors, func(j command.Job) bool { return !j.MirrorsFromHere() })
 	}
 	if r.Caller, err = x.caller(); err == nil {
-		_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, r.ReadRules)
+		_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, r.ReadRules)
 	}
 	return r, err
 }

@@ -163,10 +163,10 @@ func TestPlanKeys_TellsOnlyWhatTheTokenMayKnow(t *testing.T) {
 }
 
 func TestDryRun_FailsIfTheHandlerSkipsItsReview(t *testing.T) {
-	for _, handle := range []handlerFunc{(*Server).putKey, func(_ *Server, x *exchange) error { return x.replyValue(struct{}{}) }} {
+	for _, handle := range []HandlerFunc{func(x *Exchange) error { return x.s.putKey(x) }, func(x *Exchange) error { return x.ReplyValue(struct{}{}) }} {
 		n := newFakeNode()
 		s := newTestServer(t, n)
-		rt := dryRunOf(route{method: "PUT", path: "/v1/careless/*key", handle: handle, rule: ruleData})
+		rt := dryRunOf(route{method: "PUT", path: "/v1/careless/*key", handle: handle, rule: RuleData})
 		s.engine.PUT(rt.path, handler(s.responder(rt)))
 		if w := ask(t, s, "PUT", "/v1/plan/careless/a", "v"); w.Code != 500 || len(n.proposed) > 0 {
 			t.Errorf("%d %s, proposed %v", w.Code, w.Body, n.proposed)

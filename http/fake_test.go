@@ -593,7 +593,20 @@ func newTestServer(t testing.TB, n Node, change ...func(*Config)) *Server {
 	for _, c := range change {
 		c(&cfg)
 	}
-	return New(cfg, n)
+	s := New(cfg, n)
+	AddFeatures(s, n)
+	return s
+}
+
+// AddFeatures is set by the external test package, because features import this one.
+var AddFeatures func(*Server, Node)
+
+// routes returns the routes of the core and of all features.
+func routes() []route {
+	n := newFakeNode()
+	s := New(Config{}, n)
+	AddFeatures(s, n)
+	return s.routes
 }
 
 type testWriter struct{ t testing.TB }

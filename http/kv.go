@@ -74,17 +74,17 @@ func (p pastView) ScanKeys(prefix, after string, fn func(string, uint64) bool) e
 }
 
 // getKey serves GET /v1/kv/KEY.
-func (s *Server) getKey(x *exchange) error {
-	counting := x.q.has(paramCount)
-	listing := counting || x.q.has(paramKeys) || x.q.has(paramRecurse)
+func (s *Server) getKey(x *Exchange) error {
+	counting := x.Query.Has(ParamCount)
+	listing := counting || x.Query.Has(ParamKeys) || x.Query.Has(ParamRecurse)
 	key := x.pathKey(listing)
-	if err := checkKey(key); err != nil {
+	if err := CheckKey(key); err != nil {
 		return err
 	}
 	if key == "" && !listing {
 		return errMissingKey
 	}
-	opts, err := x.readOptions()
+	opts, err := x.ReadOptions()
 	if err == nil {
 		err = x.checkKeyRead(listing, counting)
 	}
@@ -94,11 +94,11 @@ func (s *Server) getKey(x *exchange) error {
 	target, evaluate := command.Target{Kind: command.TargetKey, Key: key}, x.read.one
 	if err == nil && listing {
 		target.Kind, evaluate = command.TargetPrefix, x.read.list
-		x.read.from.after = x.q.get(paramAfter)
-		x.read.limit, err = x.q.positiveNumber(paramLimit)
+		x.read.from.after = x.Query.Get(ParamAfter)
+		x.read.limit, err = x.Query.PositiveNumber(ParamLimit)
 	}
 	if err == nil && listing {
-		err = x.beginListing(key)
+		err = x.BeginListing(key)
 	}
 	if counting {
 		evaluate = x.countKeys
@@ -109,38 +109,38 @@ func (s *Server) getKey(x *exchange) error {
 		return err
 	}
 	x.read.key = key
-	if barrier := barrierOf(x.w); barrier != nil {
+	if barrier := barrierOf(x.Writer); barrier != nil {
 		x.start, opts.Confirmed = barrier.began, barrier.passed
 	}
 	var info command.ReadInfo
 	// A past revision never changes, so the read does not block.
 	if x.read.past > 0 {
-		info, err = x.store.Read(x.r.Context(), opts, evaluate)
-	} else if info, err = x.block(target, opts, evaluate, &x.read.index); err == nil && x.q.has(paramIndex) {
+		info, err = x.Store.Read(x.Context(), opts, evaluate)
+	} else if info, err = x.block(target, opts, evaluate, &x.read.index); err == nil && x.Query.Has(ParamIndex) {
 		info, err = x.skipBacklog(opts, info, evaluate)
 	}
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
 	if opts.Mode == command.ReadConsistent {
 		s.barriers.noteRead(x.start)
 	}
-	tag := x.readHeaders(&info, max(x.read.index, 1))
-	if listing || x.q.has(paramConsistent) { // the reads with which clients follow keys and locks
+	tag := x.ReadHeaders(&info, max(x.read.index, 1))
+	if listing || x.Query.Has(ParamConsistent) { // the reads with which clients follow keys and locks
 		x.clusterHeader(x.read.cluster)
 	}
 	if x.read.found && !listing {
-		x.setHeader("Etag", tag)
+		x.SetHeader("Etag", tag)
 	}
 	if listing && x.guard != nil {
 		x.markHiddenKeys(key, cmp.Or(x.read.past, info.Revision))
 	}
 	if x.read.more {
-		x.setHeader("X-Holdfast-More", "true")
+		x.SetHeader("X-Holdfast-More", "true")
 	}
 	if x.read.hasNextPage {
 		if x.read.total > 0 {
-			x.setHeader(compact.CountHeader, strconv.FormatUint(x.read.total, 10))
+			x.SetHeader(compact.CountHeader, strconv.FormatUint(x.read.total, 10))
 		}
 		return x.stream(func() error { return x.pageAt(x.read.revision, x.page) })
 	}
@@ -151,9 +151,9 @@ func (s *Server) getKey(x *exchange) error {
 		return x.replyEmpty(nethttp.StatusNotFound)
 	case !listing && x.clientHasTag(tag):
 		return x.replyEmpty(nethttp.StatusNotModified)
-	case !listing && x.q.has(paramRaw):
-		x.setHeader("X-Content-Type-Options", "nosniff")
-		x.setHeader("Content-Security-Policy", "sandbox")
+	case !listing && x.Query.Has(ParamRaw):
+		x.SetHeader("X-Content-Type-Options", "nosniff")
+		x.SetHeader("Content-Security-Policy", "sandbox")
 		return x.reply(nethttp.StatusOK, kindText)
 	default:
 		return x.replyList()
@@ -161,18 +161,18 @@ func (s *Server) getKey(x *exchange) error {
 }
 
 // checkKeyRead rejects the options of GET /v1/kv that do not apply to this kind of read.
-func (x *exchange) checkKeyRead(listing, counting bool) error {
+func (x *Exchange) checkKeyRead(listing, counting bool) error {
 	switch {
-	case counting && (x.q.has(paramAfter) || x.q.has(paramLimit)):
-		return badRequest("Conflicting flags: count covers the whole prefix, and cannot be combined with after or limit")
-	case listing && x.r.Header[ifMatch] != nil:
-		return badRequest("Invalid If-Match: it only applies to a single key")
+	case counting && (x.Query.Has(ParamAfter) || x.Query.Has(ParamLimit)):
+		return BadRequest("Conflicting flags: count covers the whole prefix, and cannot be combined with after or limit")
+	case listing && x.Request.Header[ifMatch] != nil:
+		return BadRequest("Invalid If-Match: it only applies to a single key")
 	}
 	return nil
 }
 
 // readOne evaluates a read of one key.
-func (x *exchange) readOne(v command.View) error {
+func (x *Exchange) readOne(v command.View) error {
 	x.resetReply()
 	v, err := x.read.asOf(v)
 	if err != nil {
@@ -192,7 +192,7 @@ func (x *exchange) readOne(v command.View) error {
 	if x.knows(x.read.index) {
 		return nil
 	}
-	if x.q.has(paramRaw) {
+	if x.Query.Has(ParamRaw) {
 		x.out = append(x.out, rec.Value...)
 		return nil
 	}
@@ -204,7 +204,7 @@ func (x *exchange) readOne(v command.View) error {
 
 // checkListingLimits returns an error if a listing has grown too large or taken too long, or if its
 // request is canceled. n is the number of items processed so far.
-func (x *exchange) checkListingLimits(n int, began time.Time) error {
+func (x *Exchange) checkListingLimits(n int, began time.Time) error {
 	x.extendBuffer()
 	if x.gathered > x.s.cfg.MaxReply {
 		return x.replyTooLarge()
@@ -213,27 +213,27 @@ func (x *exchange) checkListingLimits(n int, began time.Time) error {
 		return nil
 	}
 	if time.Since(began) > viewLimit {
-		return &problem{
-			status: nethttp.StatusInternalServerError, code: codeReplyTooLarge,
-			text: "Listing took longer than " + viewLimit.String(),
-			hint: "list a narrower prefix, or export the keys with holdfast kv export",
+		return &Problem{
+			Status: nethttp.StatusInternalServerError, Code: codeReplyTooLarge,
+			Text: "Listing took longer than " + viewLimit.String(),
+			Hint: "list a narrower prefix, or export the keys with holdfast kv export",
 		}
 	}
-	return x.r.Context().Err()
+	return x.Context().Err()
 }
 
-func (x *exchange) replyTooLarge() error {
-	return &problem{
-		status: nethttp.StatusBadRequest, code: codeReplyTooLarge,
-		text: "Response is larger than " + strconv.FormatInt(x.s.cfg.MaxReply, 10) + " bytes",
-		hint: "list a narrower prefix, or export the keys with holdfast kv export",
+func (x *Exchange) replyTooLarge() error {
+	return &Problem{
+		Status: nethttp.StatusBadRequest, Code: codeReplyTooLarge,
+		Text: "Response is larger than " + strconv.FormatInt(x.s.cfg.MaxReply, 10) + " bytes",
+		Hint: "list a narrower prefix, or export the keys with holdfast kv export",
 	}
 }
 
 // putKey serves PUT /v1/kv/KEY.
-func (s *Server) putKey(x *exchange) error {
+func (s *Server) putKey(x *Exchange) error {
 	put := &command.Put{Key: x.pathKey(false)}
-	err := checkKey(put.Key)
+	err := CheckKey(put.Key)
 	if err == nil && put.Key == "" {
 		err = errMissingKey
 	}
@@ -246,39 +246,39 @@ func (s *Server) putKey(x *exchange) error {
 	switch {
 	case err != nil:
 		return err
-	case x.q.given&paramsOfUpdates != 0:
+	case x.Query.given&paramsOfUpdates != 0:
 		return x.update(put)
 	case put.TTL != 0:
-		x.setHeader(headerTTL, command.FormatTTL(put.TTL))
+		x.SetHeader(headerTTL, command.FormatTTL(put.TTL))
 	}
-	return x.proposeAndReply(put, put.Session)
+	return x.ProposeAndReply(put, put.Session)
 }
 
 // putParams parses the condition, the flags and the TTL of a put.
-func (x *exchange) putParams(put *command.Put) (err error) {
-	if put.Flags, err = x.q.number(paramFlags); err != nil {
+func (x *Exchange) putParams(put *command.Put) (err error) {
+	if put.Flags, err = x.Query.Number(ParamFlags); err != nil {
 		return err
 	}
-	if x.q.has(paramTTL) {
-		if put.TTL, err = parseTTL(x.q.get(paramTTL)); err != nil {
+	if x.Query.Has(ParamTTL) {
+		if put.TTL, err = parseTTL(x.Query.Get(ParamTTL)); err != nil {
 			return err
 		}
 	}
 	conditions := 0
-	if x.q.has(paramCAS) {
+	if x.Query.Has(ParamCAS) {
 		conditions++
 		put.Mode = command.PutCAS
-		if put.Index, err = x.q.number(paramCAS); err != nil {
+		if put.Index, err = x.Query.Number(ParamCAS); err != nil {
 			return err
 		}
 	}
-	if x.q.has(paramAcquire) {
+	if x.Query.Has(ParamAcquire) {
 		conditions++
-		put.Mode, put.Session = command.PutAcquire, x.q.get(paramAcquire)
+		put.Mode, put.Session = command.PutAcquire, x.Query.Get(ParamAcquire)
 	}
-	if x.q.has(paramRelease) {
+	if x.Query.Has(ParamRelease) {
 		conditions++
-		put.Mode, put.Session = command.PutRelease, x.q.get(paramRelease)
+		put.Mode, put.Session = command.PutRelease, x.Query.Get(ParamRelease)
 	}
 	if index, given, err := x.precondition(); err != nil {
 		return err
@@ -287,27 +287,27 @@ func (x *exchange) putParams(put *command.Put) (err error) {
 		put.Mode, put.Index = command.PutCAS, index
 	}
 	if conditions > 1 {
-		return badRequest("Conflicting flags: only one of cas, acquire, release, If-Match and If-None-Match may be given")
+		return BadRequest("Conflicting flags: only one of cas, acquire, release, If-Match and If-None-Match may be given")
 	}
 	if put.Session == "" && (put.Mode == command.PutAcquire || put.Mode == command.PutRelease) {
-		return badRequest("missing session").advise("create a session first, and pass its ID to acquire or release the lock")
+		return BadRequest("missing session").Advise("create a session first, and pass its ID to acquire or release the lock")
 	}
 	return nil
 }
 
 // deleteKey serves DELETE /v1/kv/KEY.
-func (s *Server) deleteKey(x *exchange) error {
-	recurse := x.q.has(paramRecurse)
+func (s *Server) deleteKey(x *Exchange) error {
+	recurse := x.Query.Has(ParamRecurse)
 	key := x.pathKey(recurse)
 	cas, index, err := x.deleteParams()
 	if err == nil {
-		err = checkKey(key)
+		err = CheckKey(key)
 	}
 	switch {
 	case err != nil:
 		return err
 	case recurse && cas:
-		return badRequest("Conflicting flags: only one of recurse, cas, If-Match and If-None-Match may be given")
+		return BadRequest("Conflicting flags: only one of recurse, cas, If-Match and If-None-Match may be given")
 	case recurse:
 		return x.reviewAndDelete(&command.DeleteTree{Prefix: key})
 	case key == "":
@@ -317,17 +317,17 @@ func (s *Server) deleteKey(x *exchange) error {
 	}
 }
 
-func (x *exchange) reviewAndDelete(c command.Command) error {
+func (x *Exchange) reviewAndDelete(c command.Command) error {
 	if err := x.reviewWrite(c); err != nil {
 		return err
 	}
-	return x.proposeAndReply(c, "")
+	return x.ProposeAndReply(c, "")
 }
 
 // deleteParams parses the condition of a delete.
-func (x *exchange) deleteParams() (cas bool, index uint64, err error) {
-	cas = x.q.has(paramCAS)
-	if index, err = x.q.number(paramCAS); err != nil {
+func (x *Exchange) deleteParams() (cas bool, index uint64, err error) {
+	cas = x.Query.Has(ParamCAS)
+	if index, err = x.Query.Number(ParamCAS); err != nil {
 		return cas, 0, err
 	}
 	at, given, err := x.precondition()
@@ -335,7 +335,7 @@ func (x *exchange) deleteParams() (cas bool, index uint64, err error) {
 	case err != nil || !given:
 		return cas, index, err
 	case cas:
-		return cas, 0, badRequest("Conflicting flags: only one of cas, If-Match and If-None-Match may be given")
+		return cas, 0, BadRequest("Conflicting flags: only one of cas, If-Match and If-None-Match may be given")
 	}
 	return true, at, nil
 }

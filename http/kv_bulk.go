@@ -43,11 +43,11 @@ const (
 // An upload uses two goroutines. The reader, which putBulk starts and waits for, parses records
 // from the body. The handler's goroutine groups them into chunks, proposes the chunks and reports
 // progress.
-func (s *Server) putBulk(x *exchange) error {
-	prefix := x.pathArg()
+func (s *Server) putBulk(x *Exchange) error {
+	prefix := x.PathArg()
 	waits, err := x.parseWaits()
 	_, asked, badAllow := x.allowedEffects()
-	if err = cmp.Or(checkKey(prefix), err, badAllow); err == nil {
+	if err = cmp.Or(CheckKey(prefix), err, badAllow); err == nil {
 		err = x.waitFor(s.admission.uploads, 1, admissionTimeout, errNoUploadSlot)
 	}
 	if err != nil {
@@ -56,14 +56,14 @@ func (s *Server) putBulk(x *exchange) error {
 	}
 	defer s.admission.uploads.Release(x.user, 1)
 	// Progress is sent while the body is still arriving.
-	_ = nethttp.NewResponseController(x.w).EnableFullDuplex()
+	_ = nethttp.NewResponseController(x.Writer).EnableFullDuplex()
 	// net/http cancels the request's context when the body is interrupted. That would hide the
 	// cause and cancel writes whose records have already arrived, so the writes get their own
 	// context.
-	ctx, cancel := context.WithCancel(context.WithoutCancel(x.r.Context()))
+	ctx, cancel := context.WithCancel(context.WithoutCancel(x.Context()))
 	release := context.AfterFunc(s.requests, cancel)
 	hasSchemas := x.uploadMeetsSchemas(prefix)
-	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: x.uploadWindow(x.root()+prefix, hasSchemas), groups: make(chan []uploaded), ended: make(chan struct{})}
+	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: x.uploadWindow(x.Root()+prefix, hasSchemas), groups: make(chan []uploaded), ended: make(chan struct{})}
 	up.dryRun = x.effects == onlyChecked
 	up.mustCheck = asked || up.dryRun
 	var unread error // the reader's error; valid once groups is closed
@@ -105,7 +105,7 @@ func (s *Server) putBulk(x *exchange) error {
 
 // uploadWindow returns the number of chunks that an upload to prefix may have in flight. A quota or a schema may
 // reject one chunk and accept the next, so such an upload must wait for each result to stop in order.
-func (x *exchange) uploadWindow(prefix string, hasSchemas bool) int {
+func (x *Exchange) uploadWindow(prefix string, hasSchemas bool) int {
 	if hasSchemas {
 		return 1
 	}
@@ -119,13 +119,13 @@ func (x *exchange) uploadWindow(prefix string, hasSchemas bool) int {
 }
 
 // hasSmallBody reports whether the request's body is known to be no larger than a chunk.
-func (x *exchange) hasSmallBody() bool {
-	return x.r.ContentLength > 0 && x.r.ContentLength <= chunkBytes
+func (x *Exchange) hasSmallBody() bool {
+	return x.Request.ContentLength > 0 && x.Request.ContentLength <= chunkBytes
 }
 
 // upload is the state of one PUT /v1/bulk request.
 type upload struct {
-	x      *exchange
+	x      *Exchange
 	waits  waits
 	ctx    context.Context // for the writes
 	cancel context.CancelFunc
@@ -232,7 +232,7 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 	)
 	small, began := up.x.hasSmallBody(), time.Now()
 	// An edge would have to send a large body over its link before it could report any progress.
-	whole := small || hasSchemas && up.x.r.ContentLength > 0 && !up.x.s.isEdge()
+	whole := small || hasSchemas && up.x.Request.ContentLength > 0 && !up.x.s.IsEdge()
 	hand := func() {
 		whole = whole && bytes+len(group)*heldRecordBytes < maxHeldBytes && (small || time.Since(began) < maxHeldTime)
 		if whole {
@@ -256,12 +256,12 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 		p, err := rr.next()
 		if err == nil {
 			if p.Key == "" {
-				err = errMissingKey.advise("add a key to the record")
+				err = errMissingKey.Advise("add a key to the record")
 			} else {
 				p.Key = up.x.keyOf(prefix + p.Key)
 				if err = checkPair(&p, cfg.MaxValue); err == nil && up.x.guard != nil {
 					// The guard checks this again, but an error here can name the record.
-					err = up.x.guard.Need(acl.Write, acl.Key, up.x.root()+p.Key)
+					err = up.x.guard.Need(acl.Write, acl.Key, up.x.Root()+p.Key)
 				}
 			}
 		}
@@ -310,13 +310,13 @@ func (up *upload) explain(err error, number int, key string) error {
 		which += " (" + strconv.Quote(key) + ")"
 	}
 	q := *p
-	q.text = which + ": " + p.text
+	q.Text = which + ": " + p.Text
 	return &q
 }
 
 // checkPair returns an error if a record is invalid or too large.
 func checkPair(p *pair, maxValue int64) error {
-	if err := checkKey(p.Key); err != nil {
+	if err := CheckKey(p.Key); err != nil {
 		return err
 	}
 	if int64(len(p.Value)) > maxValue {
@@ -363,7 +363,7 @@ func (up *upload) run(unread *error) error {
 		// read.
 		var gone <-chan struct{}
 		if groups == nil && *unread == nil {
-			gone = up.x.r.Context().Done()
+			gone = up.x.Context().Done()
 		}
 		var oldest chan struct{}
 		if len(up.inFlight) > 0 {
@@ -431,7 +431,7 @@ func (up *upload) propose() {
 	}
 	go func() {
 		defer close(c.decided)
-		c.result, c.err = up.x.store.Propose(up.ctx, write)
+		c.result, c.err = up.x.Store.Propose(up.ctx, write)
 		if c.err == nil {
 			c.err = c.result.Err
 		}
@@ -446,7 +446,7 @@ func (up *upload) checkSemaphores(write command.Command) error {
 			continue
 		}
 		key := op.Key
-		_, err := up.x.store.Read(up.ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { return command.CheckSemaphoreIdle(v, key) })
+		_, err := up.x.Store.Read(up.ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { return command.CheckSemaphoreIdle(v, key) })
 		if errors.Is(err, command.ErrKeyLocked) {
 			return err
 		}
@@ -457,13 +457,13 @@ func (up *upload) checkSemaphores(write command.Command) error {
 // checkReplaced notes the keys whose TTL a chunk removes, and the locked keys that it changes. If the request
 // forbids that, it rejects the chunk, and also does so if the read fails.
 func (up *upload) checkReplaced(c *chunk) error {
-	strict, opts := up.x.r.Header.Get(command.HeaderKeepTTLs) == "true", command.ReadOptions{Mode: command.ReadStale}
+	strict, opts := up.x.Request.Header.Get(command.HeaderKeepTTLs) == "true", command.ReadOptions{Mode: command.ReadStale}
 	if (strict || up.mustCheck) && !up.caughtUp {
 		opts.Mode = command.ReadConsistent
 	}
 	var found command.ImportNotes
 	var effects command.Plan
-	_, err := up.x.store.Read(up.ctx, opts, func(v command.View) error {
+	_, err := up.x.Store.Read(up.ctx, opts, func(v command.View) error {
 		found, effects = command.ImportNotes{}, command.Plan{}
 		for _, r := range c.records {
 			old, err := v.Get(r.Key)
@@ -510,7 +510,7 @@ func (up *upload) checkReplaced(c *chunk) error {
 
 // review reviews the effects of the chunks so far.
 func (up *upload) review() error {
-	return up.x.review(func(p *command.Plan) error { p.Merge(up.effects); return nil })
+	return up.x.Review(func(p *command.Plan) error { p.Merge(up.effects); return nil })
 }
 
 // keepTTLs returns the refusal that command.HeaderKeepTTLs asks for, if any.
@@ -573,7 +573,7 @@ func (up *upload) withLaterWrites(err error) error {
 		return err
 	}
 	more := *p
-	more.text += "; " + strconv.FormatUint(written, 10) + " later records were already on their way, and were written"
+	more.Text += "; " + strconv.FormatUint(written, 10) + " later records were already on their way, and were written"
 	return &more
 }
 
@@ -589,15 +589,15 @@ func (up *upload) line() []byte {
 func (up *upload) sendLine(line []byte) error {
 	x := up.x
 	x.out = line
-	if !x.w.Written() {
-		x.w.Header()["Content-Type"] = kindNDJSON
-		x.w.WriteHeader(nethttp.StatusOK)
+	if !x.Writer.Written() {
+		x.Writer.Header()["Content-Type"] = kindNDJSON
+		x.Writer.WriteHeader(nethttp.StatusOK)
 	}
 	x.extendWriteDeadline()
-	if _, err := x.w.Write(line); err != nil {
+	if _, err := x.Writer.Write(line); err != nil {
 		return context.Canceled // the client is gone
 	}
-	_ = nethttp.NewResponseController(x.w).Flush()
+	_ = nethttp.NewResponseController(x.Writer).Flush()
 	return nil
 }
 
@@ -607,12 +607,12 @@ func (up *upload) finish(failure error) {
 	if failure != nil && (up.done == 0 || up.dryRun) {
 		up.x.closeConnAfter() // the body may not be read to its end
 		up.x.fail(failure)
-		_ = nethttp.NewResponseController(up.x.w).Flush()
+		_ = nethttp.NewResponseController(up.x.Writer).Flush()
 		return
 	}
 	if !up.waits.sites.none {
 		// The client's next read on this node should see the upload.
-		_ = up.x.store.AwaitWrite(up.ctx, up.newest)
+		_ = up.x.Store.AwaitWrite(up.ctx, up.newest)
 	}
 	b := up.line()
 	if failure == nil && up.waits.wanted() {
@@ -635,8 +635,8 @@ func appendFieldsOf(b []byte, plain any) []byte {
 }
 
 // getBulk serves GET /v1/bulk/PREFIX. It exports all records under the prefix at one revision.
-func (s *Server) getBulk(x *exchange) error {
-	prefix := x.pathArg()
+func (s *Server) getBulk(x *Exchange) error {
+	prefix := x.PathArg()
 	opts, err := x.prefixReadOptions(prefix)
 	var past uint64
 	if err == nil {
@@ -649,7 +649,7 @@ func (s *Server) getBulk(x *exchange) error {
 		return err
 	}
 	var mirrored command.MirroredScopes
-	revision, info, err := readFrom(x, opts, func(v command.View) (uint64, error) {
+	revision, info, err := ReadFrom(x, opts, func(v command.View) (uint64, error) {
 		x.clusterHeader(v.Cluster().ID)
 		mirrored, _ = command.ReadMirroredScopes(v) // A corrupt setting must not prevent the rescue of the keys.
 		if past > 0 {
@@ -659,22 +659,22 @@ func (s *Server) getBulk(x *exchange) error {
 		return v.Revision(), nil
 	})
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
 	if past > 0 {
 		revision = past
 	}
 	if err := x.checkExport(prefix, revision); err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	x.readHeaders(&info, max(revision, 1))
-	out := export{x: x, mirrored: mirrored, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}
-	x.compact = strings.HasPrefix(headerValue(x.r.Header, "Accept"), compact.ExportType+",")
+	x.ReadHeaders(&info, max(revision, 1))
+	out := export{x: x, mirrored: mirrored, lines: strings.Contains(headerValue(x.Request.Header, "Accept"), "application/x-ndjson")}
+	x.compact = strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.ExportType+",")
 	if revision > 0 && s.knowsCorruption() {
-		err = x.store.Export(x.r.Context(), prefix, revision, func(command.Record) error { return nil })
+		err = x.Store.Export(x.Context(), prefix, revision, func(command.Record) error { return nil })
 	}
 	if revision > 0 && err == nil { // the store is empty at revision 0
-		err = x.store.Export(x.r.Context(), prefix, revision, out.record)
+		err = x.Store.Export(x.Context(), prefix, revision, out.record)
 	}
 	if err == nil {
 		err = out.end()
@@ -682,18 +682,18 @@ func (s *Server) getBulk(x *exchange) error {
 	if err == nil {
 		return nil
 	}
-	if x.w.Written() {
-		x.log().Debug("export was interrupted", "prefix", prefix, "revision", revision, "error", err)
+	if x.Writer.Written() {
+		x.Log().Debug("export was interrupted", "prefix", prefix, "revision", revision, "error", err)
 		// Closing the connection is the only way to signal that the body is incomplete.
 		panic(nethttp.ErrAbortHandler)
 	}
-	delete(x.w.Header(), "X-Consul-Index")
-	return x.failRead(&info, err)
+	delete(x.Writer.Header(), "X-Consul-Index")
+	return x.FailRead(&info, err)
 }
 
 // export encodes records and streams them to the client in pieces of about streamPiece bytes.
 type export struct {
-	x        *exchange
+	x        *Exchange
 	lines    bool // NDJSON instead of one array
 	mirrored command.MirroredScopes
 	count    int
@@ -715,12 +715,12 @@ func (e *export) record(r command.Record) error {
 	x := e.x
 	if r.Session != "" {
 		held := r
-		session, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (string, error) { return exportedSession(v, held) })
+		session, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (string, error) { return exportedSession(v, held) })
 		if err != nil {
 			return err
 		}
 		r.Session = session
-	} else if len(e.mirrored) > 0 && e.mirrored.MayEnd(x.root()+r.Key) {
+	} else if len(e.mirrored) > 0 && e.mirrored.MayEnd(x.Root()+r.Key) {
 		r.Session = command.UnknownSession
 	}
 	switch {
@@ -755,17 +755,17 @@ func (e *export) end() error {
 
 func (e *export) send() error {
 	x := e.x
-	if !x.w.Written() {
+	if !x.Writer.Written() {
 		kind := x.listKind()
 		if e.lines && !x.compact {
 			kind = kindNDJSON
 		}
-		x.w.Header()["Content-Type"] = kind
-		x.w.WriteHeader(nethttp.StatusOK)
-		x.w.WriteHeaderNow()
+		x.Writer.Header()["Content-Type"] = kind
+		x.Writer.WriteHeader(nethttp.StatusOK)
+		x.Writer.WriteHeaderNow()
 	}
 	x.extendWriteDeadline()
-	_, err := x.w.Write(x.out)
+	_, err := x.Writer.Write(x.out)
 	x.chargePiece(len(x.out))
 	x.out = x.out[:0]
 	return err

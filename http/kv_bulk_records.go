@@ -115,13 +115,13 @@ func (rr *recordReader) next() (p pair, err error) {
 	}
 	p.Value = noValue
 	if err := decode(object, &p); err != nil {
-		return pair{}, badRequest("cannot decode the record: " + err.Error())
+		return pair{}, BadRequest("cannot decode the record: " + err.Error())
 	}
 	if !p.hasValue() {
 		// A record may omit an empty value. But if it has an unknown field, the value may be
 		// misspelled, and accepting the record would erase the key's value.
 		if name, found := unknownField(object, pairFields); found {
-			return p, badRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).advise("the fields of a record are key, flags, value and ttl")
+			return p, BadRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).Advise("the fields of a record are key, flags, value and ttl")
 		}
 		p.Value = nil
 	}
@@ -148,19 +148,19 @@ func (rr *recordReader) object() ([]byte, error) {
 		switch {
 		case err == io.EOF:
 			if rr.array && !rr.closed {
-				return nil, badRequest("the input ends before the array is closed")
+				return nil, BadRequest("the input ends before the array is closed")
 			}
 			return nil, io.EOF
 		case err != nil:
 			return nil, err
 		case rr.closed:
-			return nil, badRequest("unexpected data after the end of the array")
+			return nil, BadRequest("unexpected data after the end of the array")
 		case !rr.begun && rr.marked < len(byteOrderMark) && c == byteOrderMark[rr.marked]:
 			rr.marked++
 			rr.start++
 			continue
 		case !rr.begun && seemsUTF16(rr.buf[rr.start:rr.end]):
-			return nil, badRequest(errUTF16.Error())
+			return nil, BadRequest(errUTF16.Error())
 		case c == '[' && !rr.begun:
 			rr.begun, rr.array = true, true
 			rr.start++
@@ -178,7 +178,7 @@ func (rr *recordReader) object() ([]byte, error) {
 			rr.elements++
 			return rr.readObject()
 		default:
-			return nil, badRequest("expected a JSON object, found " + strconv.QuoteRune(rune(c)))
+			return nil, BadRequest("expected a JSON object, found " + strconv.QuoteRune(rune(c)))
 		}
 	}
 }
@@ -234,10 +234,10 @@ func (rr *recordReader) readObject() ([]byte, error) {
 			}
 		}
 		if i > rr.max {
-			return nil, tooLarge("the record is too large (more than "+strconv.Itoa(rr.max)+" bytes of JSON)", hintMaxValue)
+			return nil, TooLarge("the record is too large (more than "+strconv.Itoa(rr.max)+" bytes of JSON)", hintMaxValue)
 		}
 		if err := rr.fill(); err == io.EOF {
-			return nil, badRequest("the input ends in the middle of the record")
+			return nil, BadRequest("the input ends in the middle of the record")
 		} else if err != nil {
 			return nil, err
 		}

@@ -25,25 +25,25 @@ const (
 var errNoCopyTurn = command.ErrBusy.With("this node runs %d copies or moves at a time; this one timed out waiting, and nothing was written", maxCopies)
 
 // putCopy serves PUT /v1/copy.
-func (s *Server) putCopy(x *exchange) error { return x.copyKeys(false) }
+func (s *Server) putCopy(x *Exchange) error { return x.copyKeys(false) }
 
 // putMove serves PUT /v1/move.
-func (s *Server) putMove(x *exchange) error { return x.copyKeys(true) }
+func (s *Server) putMove(x *Exchange) error { return x.copyKeys(true) }
 
 // copyKeys carries out one step of a copy or a move.
-func (x *exchange) copyKeys(move bool) error {
+func (x *Exchange) copyKeys(move bool) error {
 	req := keycopy.Request{Move: move, CheckKey: checkTargetKey}
-	body, err := x.readBody(maxCopyBody, "Request is too large", "send only the fields From, To, Recurse, Overwrite, InSteps, After and Progress")
+	body, err := x.ReadBody(maxCopyBody, "Request is too large", "send only the fields From, To, Recurse, Overwrite, InSteps, After and Progress")
 	if err != nil {
 		return err
 	}
-	if err := decodeStrictly(body, &req.CopyRequest); err != nil {
-		return badRequest("Failed to parse body: " + err.Error())
+	if err := DecodeStrictly(body, &req.CopyRequest); err != nil {
+		return BadRequest("Failed to parse body: " + err.Error())
 	}
 	// An empty prefix stands for the top level, which a forgotten field must not select.
 	var given struct{ From, To *string }
 	if json.Unmarshal(body, &given) != nil || given.From == nil || given.To == nil {
-		return errMissingKey.advise("set both From and To")
+		return errMissingKey.Advise("set both From and To")
 	}
 	x.releaseBody()
 	if err := x.checkCopy(&req.CopyRequest); err != nil {
@@ -60,15 +60,15 @@ func (x *exchange) copyKeys(move bool) error {
 		}
 		defer release()
 	}
-	req.Root = x.root()
+	req.Root = x.Root()
 	var failure string
 	for attempt := 1; attempt <= copyAttempts; attempt++ {
 		req.Snapshot = req.InSteps && attempt > copyAttempts/2
-		step, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, req.Plan)
+		step, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, req.Plan)
 		if err != nil {
 			return explainCopy(err)
 		}
-		if key := step.Result.MaybeEphemeral; key != "" && x.r.Header.Get(command.HeaderKeepTTLs) == "true" {
+		if key := step.Result.MaybeEphemeral; key != "" && x.Request.Header.Get(command.HeaderKeepTTLs) == "true" {
 			refusal := command.ErrKeyLocked.With("%q may end with a session that this node does not know, but a copy would be permanent", key)
 			refusal.Hint = "copy at a voter or learner of the cluster that owns the key, or confirm with holdfast kv cp --allow-permanent"
 			return refusal
@@ -94,27 +94,27 @@ func (x *exchange) copyKeys(move bool) error {
 
 // replyStep responds to a committed step. After the last of several, it first reads the source again,
 // because a condition on so large a prefix would hold up all other writes.
-func (x *exchange) replyStep(req *keycopy.Request, res command.CopyResult) error {
+func (x *Exchange) replyStep(req *keycopy.Request, res command.CopyResult) error {
 	if req.Progress != "" && res.After == "" && !res.SourceChanged {
-		if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+		if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
 			res.SourceChanged, err = req.ChangedDuringLastStep(v)
 			return err
 		}); err != nil {
 			return command.ErrOutcomeUnknown.With("the last step was applied, but the source could not be checked for changes: %v", err)
 		}
 	}
-	return x.replyValue(res)
+	return x.ReplyValue(res)
 }
 
 // commitStep commits a step and sets the index of its result. If a key has changed since the plan,
 // it returns the reason why the transaction failed.
-func (x *exchange) commitStep(step *keycopy.Step, w waits) (failure string, err error) {
+func (x *Exchange) commitStep(step *keycopy.Step, w waits) (failure string, err error) {
 	if len(step.Ops) == 0 {
-		x.indexHeader(step.Result.Index)
+		x.IndexHeader(step.Result.Index)
 		x.awaitInHeaders(w, step.Result.Index)
 		return "", nil
 	}
-	res, err := x.propose(&command.Txn{Ops: step.Ops})
+	res, err := x.Propose(&command.Txn{Ops: step.Ops})
 	switch {
 	case errors.Is(err, command.ErrNotAnswered): // it was applied, and its records are not needed
 	case err != nil:
@@ -131,7 +131,7 @@ func (x *exchange) commitStep(step *keycopy.Step, w waits) (failure string, err 
 }
 
 // checkCopy validates a request, and normalizes its keys.
-func (x *exchange) checkCopy(req *command.CopyRequest) error {
+func (x *Exchange) checkCopy(req *command.CopyRequest) error {
 	if req.Recurse {
 		req.From = strings.TrimLeft(req.From, "/")
 	} else {
@@ -139,25 +139,25 @@ func (x *exchange) checkCopy(req *command.CopyRequest) error {
 	}
 	req.To = strings.TrimLeft(req.To, "/")
 	isFolder := func(prefix string) bool { return prefix == "" || strings.HasSuffix(prefix, "/") }
-	switch err := cmp.Or(checkKey(req.From), checkKey(req.To), checkKey(req.After)); {
+	switch err := cmp.Or(CheckKey(req.From), CheckKey(req.To), CheckKey(req.After)); {
 	case err != nil:
 		return err
 	case req.From == req.To:
-		return badRequest("Invalid request: the source and the target are the same").advise("set From and To to different keys")
+		return BadRequest("Invalid request: the source and the target are the same").Advise("set From and To to different keys")
 	case !req.Recurse && (req.From == "" || req.To == ""):
-		return errMissingKey.advise("set both From and To")
+		return errMissingKey.Advise("set both From and To")
 	case !req.Recurse && (req.InSteps || req.After != ""), req.After != "" && !strings.HasPrefix(req.After, req.From):
-		return badRequest("Invalid request: InSteps and After only apply with Recurse, and After must start with From")
+		return BadRequest("Invalid request: InSteps and After only apply with Recurse, and After must start with From")
 	case req.Progress != "" && req.After == "":
-		return badRequest("Invalid request: Progress only applies with After")
+		return BadRequest("Invalid request: Progress only applies with After")
 	case req.Recurse && isFolder(req.From) != isFolder(req.To):
-		return badRequest(fmt.Sprintf("Invalid request: only one of the prefixes %q and %q ends with a slash", req.From, req.To)).
-			advise("end both prefixes with a slash")
-	case req.Recurse && !x.mayReadTree(req.From):
+		return BadRequest(fmt.Sprintf("Invalid request: only one of the prefixes %q and %q ends with a slash", req.From, req.To)).
+			Advise("end both prefixes with a slash")
+	case req.Recurse && !x.MayReadTree(req.From):
 		// Leaving out the unreadable keys would make an incomplete copy look complete.
-		return &problem{
-			status: nethttp.StatusForbidden, code: codeForbidden, hintInText: true,
-			text: fmt.Sprintf("Permission denied: the token may not read all keys under %q", req.From), hint: "use a narrower prefix, or another token",
+		return &Problem{
+			Status: nethttp.StatusForbidden, Code: codeForbidden, HintInText: true,
+			Text: fmt.Sprintf("Permission denied: the token may not read all keys under %q", req.From), Hint: "use a narrower prefix, or another token",
 		}
 	}
 	return nil
@@ -166,16 +166,16 @@ func (x *exchange) checkCopy(req *command.CopyRequest) error {
 // checkTargetKey returns an error unless a copy may create key.
 func checkTargetKey(key string) error {
 	if key == "" {
-		return badRequest("Invalid key: the source prefix is itself a key with a value, flags or a TTL, and its name would be empty at the top level").advise("rename or delete that key first")
+		return BadRequest("Invalid key: the source prefix is itself a key with a value, flags or a TTL, and its name would be empty at the top level").Advise("rename or delete that key first")
 	}
 	if key[0] == '/' {
-		return badRequest("Invalid key: the target " + strconv.Quote(key) + " begins with a slash").advise("choose another target prefix")
+		return BadRequest("Invalid key: the target " + strconv.Quote(key) + " begins with a slash").Advise("choose another target prefix")
 	}
 	if len(key) > command.MaxKey {
-		return badRequest(fmt.Sprintf("Key is too long: the target that ends with %q has %d bytes, and the limit is %d", key[len(key)-40:], len(key), command.MaxKey)).
-			advise("choose a shorter target prefix")
+		return BadRequest(fmt.Sprintf("Key is too long: the target that ends with %q has %d bytes, and the limit is %d", key[len(key)-40:], len(key), command.MaxKey)).
+			Advise("choose a shorter target prefix")
 	}
-	return checkKey(key)
+	return CheckKey(key)
 }
 
 // explainCopy converts the errors of package keycopy to responses.
@@ -183,11 +183,11 @@ func explainCopy(err error) error {
 	limit := fmt.Sprintf("more than %d keys or %d MiB", command.CopyStepKeys, command.CopyStepBytes>>20)
 	switch {
 	case errors.Is(err, keycopy.ErrTooLarge):
-		return tooLarge("The prefix has "+limit+", which is too large for one atomic step", "allow several steps, or use a narrower prefix")
+		return TooLarge("The prefix has "+limit+", which is too large for one atomic step", "allow several steps, or use a narrower prefix")
 	case errors.Is(err, keycopy.ErrOverlap):
-		return tooLarge("The prefix has "+limit+", and some would be written under the source prefix", "first copy or move the keys to a third prefix")
+		return TooLarge("The prefix has "+limit+", and some would be written under the source prefix", "first copy or move the keys to a third prefix")
 	case errors.Is(err, keycopy.ErrProgress):
-		return badRequest("Invalid request: Progress does not come from a step in this cluster").advise("start again without After and Progress")
+		return BadRequest("Invalid request: Progress does not come from a step in this cluster").Advise("start again without After and Progress")
 	}
 	return err
 }

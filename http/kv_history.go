@@ -25,7 +25,7 @@ const (
 // changes holds the parameters and the progress of a read of changes. The response is cut short if
 // it grows too large or takes too long, but never in the middle of a revision.
 type changes struct {
-	x               *exchange
+	x               *Exchange
 	from, to, limit uint64
 
 	began time.Time
@@ -40,18 +40,18 @@ type changes struct {
 
 // readChanges parses the query parameters "from", "to" and "limit". By default the range covers all
 // revisions, and the limit is the value of the argument.
-func (x *exchange) readChanges(limit uint64) (c changes, err error) {
+func (x *Exchange) readChanges(limit uint64) (c changes, err error) {
 	c = changes{x: x, to: math.MaxUint64, limit: limit}
-	if c.from, err = x.q.number(paramFrom); err != nil {
+	if c.from, err = x.Query.Number(ParamFrom); err != nil {
 		return c, err
 	}
-	if x.q.has(paramTo) {
-		if c.to, err = x.q.number(paramTo); err != nil {
+	if x.Query.Has(ParamTo) {
+		if c.to, err = x.Query.Number(ParamTo); err != nil {
 			return c, err
 		}
 	}
-	if x.q.has(paramLimit) {
-		if c.limit, err = x.q.positiveNumber(paramLimit); err != nil {
+	if x.Query.Has(ParamLimit) {
+		if c.limit, err = x.Query.PositiveNumber(ParamLimit); err != nil {
 			return c, err
 		}
 	}
@@ -94,22 +94,22 @@ func (c *changes) pass() bool {
 
 // nextHeader sets the header that tells the client at which revision to continue.
 func (c *changes) nextHeader() {
-	c.x.setHeader("X-Holdfast-Next", strconv.FormatUint(c.next, 10))
+	c.x.SetHeader("X-Holdfast-Next", strconv.FormatUint(c.next, 10))
 }
 
 // getHistory serves GET /v1/history/KEY. It lists the retained changes of a key, newest first.
-func (s *Server) getHistory(x *exchange) error {
-	if x.q.has(paramRecurse) && x.q.has(paramIn) {
+func (s *Server) getHistory(x *Exchange) error {
+	if x.Query.Has(ParamRecurse) && x.Query.Has(ParamIn) {
 		return s.getPrefixOfBackup(x)
 	}
 	key := x.pathKey(false)
-	err := checkKey(key)
+	err := CheckKey(key)
 	if err == nil && key == "" {
 		err = errMissingKey
 	}
 	var opts command.ReadOptions
 	if err == nil {
-		opts, err = x.readOptions()
+		opts, err = x.ReadOptions()
 	}
 	var c changes
 	if err == nil {
@@ -153,9 +153,9 @@ func (s *Server) getHistory(x *exchange) error {
 		err = x.touchedHeader(key)
 	}
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	x.readHeaders(&info, max(index, 1))
+	x.ReadHeaders(&info, max(index, 1))
 	x.oldestHeader(&info)
 	if !known {
 		return x.replyEmpty(nethttp.StatusNotFound)
@@ -168,8 +168,8 @@ func (s *Server) getHistory(x *exchange) error {
 
 // getChanges serves GET /v1/changes/PREFIX. It lists the changes of all keys under a prefix, oldest
 // first, in whole revisions.
-func (s *Server) getChanges(x *exchange) error {
-	prefix := x.pathArg()
+func (s *Server) getChanges(x *Exchange) error {
+	prefix := x.PathArg()
 	// Mark the response even if no unreadable key exists now, because such a key may have been
 	// deleted or may be written later.
 	x.markRules(prefix)
@@ -181,11 +181,11 @@ func (s *Server) getChanges(x *exchange) error {
 	if err == nil {
 		c, err = x.readChanges(changesLimit)
 	}
-	if err == nil && x.q.has(paramInit) {
-		err = badRequest("Invalid init: it only applies to a stream").advise("add stream, or remove init")
+	if err == nil && x.Query.Has(ParamInit) {
+		err = BadRequest("Invalid init: it only applies to a stream").Advise("add stream, or remove init")
 	}
 	if err == nil && c.from == 0 {
-		err = badRequest("Invalid from: give the first index to return, which must be 1 or more")
+		err = BadRequest("Invalid from: give the first index to return, which must be 1 or more")
 	}
 	if err == nil {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
@@ -195,8 +195,8 @@ func (s *Server) getChanges(x *exchange) error {
 	}
 	var index uint64 // the response is complete up to this revision
 	deadline, paused := x.start.Add(opts.Wait), false
-	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.q.has(paramTo); ; {
-		info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
+	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.Query.Has(ParamTo); ; {
+		info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
 			x.clusterHeader(v.Cluster().ID)
 			c.begin()
 			err := c.gather(v, prefix)
@@ -211,7 +211,7 @@ func (s *Server) getChanges(x *exchange) error {
 			err = x.discountReplay(&info, opts, prefix, index)
 		}
 		if err != nil {
-			return x.failRead(&info, err)
+			return x.FailRead(&info, err)
 		}
 		if !paused && x.pausedAfterRead() {
 			paused = true
@@ -238,25 +238,25 @@ func (s *Server) getChanges(x *exchange) error {
 			}
 		}
 		x.markRules(prefix) // The token may have lost a right while the request was waiting.
-		x.readHeaders(&info, max(index, 1))
+		x.ReadHeaders(&info, max(index, 1))
 		x.oldestHeader(&info)
 		c.nextHeader()
 		if info.History > 0 {
 			// A stream ends when a node replaces its history. A client that polls needs this header.
-			x.setHeader("X-Holdfast-History", strconv.FormatUint(info.History, 10))
+			x.SetHeader("X-Holdfast-History", strconv.FormatUint(info.History, 10))
 		}
 		return x.replyList()
 	}
 }
 
 // awaitsReplay reports whether an edge has yet to replay changes under prefix after the given revision.
-func (x *exchange) awaitsReplay(info *command.ReadInfo, prefix string, after uint64) bool {
-	return info.Replay != nil && info.Replay.Delays(x.root()+prefix, after)
+func (x *Exchange) awaitsReplay(info *command.ReadInfo, prefix string, after uint64) bool {
+	return info.Replay != nil && info.Replay.Delays(x.Root()+prefix, after)
 }
 
 // discountReplay makes the staleness in info unknown if the client's next changes await a replay, because
 // the node's staleness describes only its current values. It then fails if o limits the staleness.
-func (x *exchange) discountReplay(info *command.ReadInfo, o command.ReadOptions, prefix string, after uint64) error {
+func (x *Exchange) discountReplay(info *command.ReadInfo, o command.ReadOptions, prefix string, after uint64) error {
 	if !x.awaitsReplay(info, prefix, after) {
 		return nil
 	}

@@ -11,32 +11,32 @@ import (
 )
 
 // inBackup reports whether the request has the parameter in=backup.
-func (x *exchange) inBackup() (bool, error) {
+func (x *Exchange) inBackup() (bool, error) {
 	switch {
-	case !x.q.has(paramIn):
+	case !x.Query.Has(ParamIn):
 		return false, nil
-	case x.q.get(paramIn) != command.SourceBackup:
-		return false, badRequest("Invalid in: the only value is backup")
+	case x.Query.Get(ParamIn) != command.SourceBackup:
+		return false, BadRequest("Invalid in: the only value is backup")
 	case x.s.cfg.Changes == nil:
-		return false, badRequest("an edge cannot read the backup").advise("send the request to a voter or a learner")
+		return false, BadRequest("an edge cannot read the backup").Advise("send the request to a voter or a learner")
 	}
 	return true, nil
 }
 
 // getHistoryOfBackup serves GET /v1/history/KEY?in=backup. It lists the changes of a key that the
 // backup has, newest first. They begin at the revision in the parameter "to", or else where history ends.
-func (s *Server) getHistoryOfBackup(x *exchange, key string, opts command.ReadOptions, c *changes) error {
-	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
+func (s *Server) getHistoryOfBackup(x *Exchange, key string, opts command.ReadOptions, c *changes) error {
+	info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
 		return v.KeyHistory(key, func(command.Change) bool { return false }) // authorizes the request
 	})
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	if !x.q.has(paramTo) {
+	if !x.Query.Has(ParamTo) {
 		c.to = info.Oldest
 	}
 	c.limit = min(c.limit, historyLimit) // the values are held in memory
-	found, bound, err := s.cfg.Changes.KeyHistoryOfBackup(x.r.Context(), x.root()+key, c.from, max(c.to, 1), int(c.limit)+1)
+	found, bound, err := s.cfg.Changes.KeyHistoryOfBackup(x.Context(), x.Root()+key, c.from, max(c.to, 1), int(c.limit)+1)
 	x.extendWriteDeadline()
 	if err != nil {
 		if c.next = bound; bound > 0 { // the client can continue before the gap
@@ -58,7 +58,7 @@ func (s *Server) getHistoryOfBackup(x *exchange, key string, opts command.ReadOp
 		}
 	}
 	x.closeList()
-	x.readHeaders(&info, max(info.Revision, 1))
+	x.ReadHeaders(&info, max(info.Revision, 1))
 	x.oldestHeader(&command.ReadInfo{Oldest: bound})
 	if c.next > 0 {
 		c.nextHeader()
@@ -68,25 +68,25 @@ func (s *Server) getHistoryOfBackup(x *exchange, key string, opts command.ReadOp
 
 // getPrefixOfBackup serves GET /v1/history/PREFIX?in=backup&recurse. It lists the last change of each key
 // that existed at the revision in the parameter "to", in key order.
-func (s *Server) getPrefixOfBackup(x *exchange) error {
-	prefix, root := x.pathArg(), x.root()
+func (s *Server) getPrefixOfBackup(x *Exchange) error {
+	prefix, root := x.PathArg(), x.Root()
 	_, badIn := x.inBackup()
-	opts, badOptions := x.readOptions()
+	opts, badOptions := x.ReadOptions()
 	c, err := x.readChanges(changesLimit)
-	if err = cmp.Or(err, badIn, badOptions, checkKey(prefix)); err != nil {
+	if err = cmp.Or(err, badIn, badOptions, CheckKey(prefix)); err != nil {
 		return err
 	}
-	if !x.q.has(paramTo) || c.to == 0 {
-		return badRequest("Missing to: recurse needs the revision to read")
+	if !x.Query.Has(ParamTo) || c.to == 0 {
+		return BadRequest("Missing to: recurse needs the revision to read")
 	}
 	if x.guard != nil { // No view filters the backup.
 		if err := x.guard.NeedTree(acl.Read, acl.Key, root+prefix); err != nil {
 			return err
 		}
 	}
-	info, err := x.store.Read(x.r.Context(), opts, func(command.View) error { return nil })
+	info, err := x.Store.Read(x.Context(), opts, func(command.View) error { return nil })
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
 	var last command.Change
 	flush := func() error {
@@ -100,7 +100,7 @@ func (s *Server) getPrefixOfBackup(x *exchange) error {
 		return c.err
 	}
 	c.begin()
-	err = s.cfg.Changes.ChangesOfBackup(x.r.Context(), c.to, time.Time{}, root+prefix, 0, func(_ command.Found, past undo.Past) error {
+	err = s.cfg.Changes.ChangesOfBackup(x.Context(), c.to, time.Time{}, root+prefix, 0, func(_ command.Found, past undo.Past) error {
 		return past(func(ch command.Change) (err error) {
 			if ch.At.Revision > c.to {
 				return nil
@@ -117,6 +117,6 @@ func (s *Server) getPrefixOfBackup(x *exchange) error {
 		return err
 	}
 	x.closeList()
-	x.readHeaders(&info, c.to)
+	x.ReadHeaders(&info, c.to)
 	return x.replyList()
 }

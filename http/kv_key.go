@@ -9,32 +9,32 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-var errMissingKey = badRequest("Missing key name").advise("add a key to the path, as in /v1/kv/app/colour, or list everything with ?keys or ?recurse")
+var errMissingKey = BadRequest("Missing key name").Advise("add a key to the path, as in /v1/kv/app/colour, or list everything with ?keys or ?recurse")
 
-// pathArg returns the decoded part of the path after the route's fixed prefix, without leading
+// PathArg returns the decoded part of the path after the route's fixed prefix, without leading
 // slashes. It is a key, a name or an ID, depending on the route.
-func (x *exchange) pathArg() string {
-	return strings.TrimLeft(x.r.URL.Path[len(x.base):], "/")
+func (x *Exchange) PathArg() string {
+	return strings.TrimLeft(x.Request.URL.Path[len(x.base):], "/")
 }
 
 // pathKey returns the key in the path or, if many is set, the key prefix.
-func (x *exchange) pathKey(many bool) string {
+func (x *Exchange) pathKey(many bool) string {
 	if many {
-		return x.pathArg()
+		return x.PathArg()
 	}
-	return x.keyOf(strings.TrimPrefix(x.r.URL.Path[len(x.base):], "/"))
+	return x.keyOf(strings.TrimPrefix(x.Request.URL.Path[len(x.base):], "/"))
 }
 
 // keyOf returns the key that name refers to, which is normally name without leading slashes. The
 // first release allowed transactions and imports to create keys with a leading slash. While such a
 // key exists, its exact name still refers to it.
-func (x *exchange) keyOf(name string) string {
+func (x *Exchange) keyOf(name string) string {
 	key := strings.TrimLeft(name, "/")
 	if key == name {
 		return key
 	}
 	var there bool
-	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+	_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		_, err := v.Get(name)
 		there = err == nil
 		return nil
@@ -45,17 +45,17 @@ func (x *exchange) keyOf(name string) string {
 	return key
 }
 
-// checkKey returns an error if key is not a valid key or key prefix. It accepts the empty string,
+// CheckKey returns an error if key is not a valid key or key prefix. It accepts the empty string,
 // which the caller must check separately.
-func checkKey(key string) error {
+func CheckKey(key string) error {
 	if len(key) > command.MaxKey {
-		return badRequest("Key is too long (" + strconv.Itoa(len(key)) + " > " + strconv.Itoa(command.MaxKey) + " bytes)").advise("shorten the key, or put part of it into the value")
+		return BadRequest("Key is too long (" + strconv.Itoa(len(key)) + " > " + strconv.Itoa(command.MaxKey) + " bytes)").Advise("shorten the key, or put part of it into the value")
 	}
 	segment := 0 // where the current segment starts
 	for i := 0; i <= len(key); i++ {
 		if i == len(key) || key[i] == '/' {
 			if s := key[segment:i]; s == "." || s == ".." {
-				return badRequest("Invalid key: the segment " + strconv.Quote(s) + " is not allowed, because HTTP clients and proxies rewrite it")
+				return BadRequest("Invalid key: the segment " + strconv.Quote(s) + " is not allowed, because HTTP clients and proxies rewrite it")
 			}
 			segment = i + 1
 			continue
@@ -65,7 +65,7 @@ func checkKey(key string) error {
 		} else if c >= utf8.RuneSelf {
 			r, n := utf8.DecodeRuneInString(key[i:])
 			if r == utf8.RuneError && n == 1 {
-				return badRequest("Invalid key: it is not valid UTF-8").advise("percent-encode the key's UTF-8 form")
+				return BadRequest("Invalid key: it is not valid UTF-8").Advise("percent-encode the key's UTF-8 form")
 			}
 			if unicode.IsControl(r) {
 				return errControl
@@ -76,4 +76,4 @@ func checkKey(key string) error {
 	return nil
 }
 
-var errControl = badRequest("Invalid key: control characters are not allowed")
+var errControl = BadRequest("Invalid key: control characters are not allowed")

@@ -40,7 +40,7 @@ type cursor struct {
 }
 
 // readList evaluates a read of all keys under a prefix.
-func (x *exchange) readList(v command.View) (err error) {
+func (x *Exchange) readList(v command.View) (err error) {
 	x.resetReply()
 	r := &x.read
 	if v, err = r.asOf(v); err != nil {
@@ -67,20 +67,20 @@ func (x *exchange) readList(v command.View) (err error) {
 	}
 	// Listing the key names of an empty store returns an empty list. Any other empty listing is a
 	// 404.
-	r.found = r.to.count > 0 || r.key == "" && x.q.has(paramKeys)
+	r.found = r.to.count > 0 || r.key == "" && x.Query.Has(ParamKeys)
 	return err
 }
 
 // countsAhead reports whether a listing of several pages gets compact.CountHeader. It does if the client has a use
 // for it, and the records can be counted without reading them.
-func (x *exchange) countsAhead() bool {
+func (x *Exchange) countsAhead() bool {
 	r := &x.read
-	whole := r.past == 0 && r.from.after == "" && x.mayReadTree(r.key)
-	return whole && x.compact && !x.q.has(paramKeys) && !x.s.isEdge()
+	whole := r.past == 0 && r.from.after == "" && x.MayReadTree(r.key)
+	return whole && x.compact && !x.Query.Has(ParamKeys) && !x.s.IsEdge()
 }
 
 // page appends the items from x.read.from on until the page is full or the listing ends.
-func (x *exchange) page(v command.View) error {
+func (x *Exchange) page(v command.View) error {
 	r := &x.read
 	r.to, r.hasNextPage = r.from, false
 	add := func(name string, rec *command.Record) bool {
@@ -100,7 +100,7 @@ func (x *exchange) page(v command.View) error {
 		return true
 	}
 	var err error
-	if x.q.has(paramKeys) {
+	if x.Query.Has(ParamKeys) {
 		err = x.eachName(v, r.from.after, func(name string) bool { return add(name, nil) })
 	} else {
 		v.BorrowValues()
@@ -114,7 +114,7 @@ func (x *exchange) page(v command.View) error {
 
 // countRest scans the items after the current page to find out whether the listing exceeds the
 // limit.
-func (x *exchange) countRest(v command.View) error {
+func (x *Exchange) countRest(v command.View) error {
 	r := &x.read
 	count := r.to.count
 	item := func(string) bool {
@@ -122,7 +122,7 @@ func (x *exchange) countRest(v command.View) error {
 		r.more = count > r.limit
 		return !r.more
 	}
-	if x.q.has(paramKeys) {
+	if x.Query.Has(ParamKeys) {
 		return x.eachName(v, r.to.after, item)
 	}
 	return v.ScanKeys(r.key, r.to.after, func(key string, _ uint64) bool { return item(key) })
@@ -131,8 +131,8 @@ func (x *exchange) countRest(v command.View) error {
 // eachName calls fn for each key name under the prefix, starting after the given name, until fn
 // returns false. If the request has a separator, keys are cut after the separator and each
 // resulting folder is reported once.
-func (x *exchange) eachName(v command.View, last string, fn func(name string) bool) error {
-	prefix, separator := x.read.key, x.q.get(paramSeparator)
+func (x *Exchange) eachName(v command.View, last string, fn func(name string) bool) error {
+	prefix, separator := x.read.key, x.Query.Get(ParamSeparator)
 	after, same := last, 0
 	for jumped := true; jumped; {
 		jumped = false
@@ -163,7 +163,7 @@ func (x *exchange) eachName(v command.View, last string, fn func(name string) bo
 }
 
 // countKeys evaluates a read of the number and total size of the keys under a prefix.
-func (x *exchange) countKeys(v command.View) error {
+func (x *Exchange) countKeys(v command.View) error {
 	x.resetReply()
 	r := &x.read
 	v, err := r.asOf(v)
@@ -173,8 +173,8 @@ func (x *exchange) countKeys(v command.View) error {
 	if r.index, err = v.PrefixRevision(r.key); err != nil || x.knows(r.index) {
 		return err
 	}
-	if mirrored, _ := command.ReadMirroredScopes(v); mirrored.Within(command.Scope{Prefix: x.root() + r.key}).Unfinished {
-		x.setHeader("X-Holdfast-Unfinished-Mirror", "true")
+	if mirrored, _ := command.ReadMirroredScopes(v); mirrored.Within(command.Scope{Prefix: x.Root() + r.key}).Unfinished {
+		x.SetHeader("X-Holdfast-Unfinished-Mirror", "true")
 	}
 	var keys, bytes uint64
 	if r.past == 0 {
@@ -184,7 +184,7 @@ func (x *exchange) countKeys(v command.View) error {
 		began := time.Now()
 		serr := v.Scan(r.key, "", func(rec command.Record) bool {
 			keys++
-			bytes += uint64(len(x.root()) + len(rec.Key) + len(rec.Value)) // as stored, like TreeSize
+			bytes += uint64(len(x.Root()) + len(rec.Key) + len(rec.Value)) // as stored, like TreeSize
 			err = x.checkListingLimits(int(keys), began)
 			return err == nil
 		})

@@ -17,8 +17,8 @@ type recoveredView interface {
 }
 
 // readRecovered calls fn if this node is a member. It checks no permissions.
-func (x *exchange) readRecovered(fn func(recoveredView) error) error {
-	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+func (x *Exchange) readRecovered(fn func(recoveredView) error) error {
+	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		if r, ok := v.(recoveredView); ok {
 			return fn(r)
 		}
@@ -28,14 +28,14 @@ func (x *exchange) readRecovered(fn func(recoveredView) error) error {
 }
 
 // touchedHeader reports a delete or a renewal of key that its history does not show. The client must be allowed to read the key.
-func (x *exchange) touchedHeader(key string) error {
+func (x *Exchange) touchedHeader(key string) error {
 	return x.readRecovered(func(v recoveredView) error {
 		members, err := v.Members()
 		if err != nil || slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets }) {
 			return err // such writes are not recorded yet
 		}
-		revision, err := v.Touched(x.root() + key)
-		x.setHeader("X-Holdfast-Touched", strconv.FormatUint(revision, 10))
+		revision, err := v.Touched(x.Root() + key)
+		x.SetHeader("X-Holdfast-Touched", strconv.FormatUint(revision, 10))
 		return err
 	})
 }

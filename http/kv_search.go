@@ -69,20 +69,20 @@ type searchProgress struct {
 
 // getSearch serves GET /v1/search/PREFIX. The search has no time limit, and continues for as long
 // as the client reads the response.
-func (s *Server) getSearch(x *exchange) error {
-	opts, err := x.prefixReadOptions(x.pathArg())
+func (s *Server) getSearch(x *Exchange) error {
+	opts, err := x.prefixReadOptions(x.PathArg())
 	revision, badRevision := x.pastRevision(&opts)
 	wanted, badSearch := x.readSearch()
 	if err = cmp.Or(err, badRevision, badSearch); err == nil {
-		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: x.pathArg()}, opts)
+		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: x.PathArg()}, opts)
 	}
 	if err != nil {
 		return err
 	}
 	x.betweenPages()
-	info, err := x.store.Read(x.r.Context(), opts, func(command.View) error { return nil })
+	info, err := x.Store.Read(x.Context(), opts, func(command.View) error { return nil })
 	fill(&revision, info.Revision)
-	reached := searchProgress{after: wanted.resumeAfter(x.q.get(paramAfter))}
+	reached := searchProgress{after: wanted.resumeAfter(x.Query.Get(ParamAfter))}
 	nextPage := func() error {
 		from := reached // a read may be evaluated twice
 		return x.pageAt(revision, func(v command.View) (err error) {
@@ -101,42 +101,42 @@ func (s *Server) getSearch(x *exchange) error {
 		err = nextPage()
 	}
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	x.readHeaders(&info, max(revision, 1))
+	x.ReadHeaders(&info, max(revision, 1))
 	x.markHiddenKeys(wanted.prefix, revision)
-	x.w.Header()["Content-Type"] = kindNDJSON
+	x.Writer.Header()["Content-Type"] = kindNDJSON
 	x.begin(nethttp.StatusOK)
 	for {
 		x.chargePiece(len(x.out))
 		x.extendWriteDeadline()
-		if x.write(x.out) != nil || reached.Done || x.r.Context().Value(headKey{}) != nil {
+		if x.write(x.out) != nil || reached.Done || x.Context().Value(headKey{}) != nil {
 			return nil
 		}
 		// If the client is gone, the next write fails.
-		_ = nethttp.NewResponseController(x.w).Flush()
+		_ = nethttp.NewResponseController(x.Writer).Flush()
 		x.betweenPages()
-		if cmp.Or(x.r.Context().Err(), s.stopping.Err()) != nil || nextPage() != nil {
+		if cmp.Or(x.Context().Err(), s.stopping.Err()) != nil || nextPage() != nil {
 			panic(nethttp.ErrAbortHandler)
 		}
 	}
 }
 
 // readSearch parses the parameters of a search request.
-func (x *exchange) readSearch() (s search, err error) {
-	in := x.q.get(paramIn)
+func (x *Exchange) readSearch() (s search, err error) {
+	in := x.Query.Get(ParamIn)
 	s = search{
-		prefix: x.pathArg(), separator: x.q.get(paramSeparator), past: x.q.has(paramRev),
+		prefix: x.PathArg(), separator: x.Query.Get(ParamSeparator), past: x.Query.Has(ParamRev),
 		inKeys: in == "" || in == "keys", inValues: in == "" || in == "values",
 	}
 	if !s.inKeys && !s.inValues {
-		return s, badRequest("Invalid in: must be keys or values").advise("omit it to search both")
+		return s, BadRequest("Invalid in: must be keys or values").Advise("omit it to search both")
 	}
-	if s.limit, err = x.q.positiveNumber(paramLimit); err != nil {
+	if s.limit, err = x.Query.PositiveNumber(ParamLimit); err != nil {
 		return s, err
 	}
 	fill(&s.limit, searchLimit)
-	s.pattern, err = compilePattern(x.q.get(paramQ), x.q.get(paramMatch))
+	s.pattern, err = compilePattern(x.Query.Get(ParamQ), x.Query.Get(ParamMatch))
 	return s, err
 }
 
@@ -148,18 +148,18 @@ func compilePattern(text, match string) (*regexp.Regexp, error) {
 	}[cmp.Or(match, "text")]
 	switch {
 	case !known:
-		return nil, badRequest("Invalid match: must be text, case or regexp")
+		return nil, BadRequest("Invalid match: must be text, case or regexp")
 	case len(text) > maxPattern:
-		return nil, badRequest("Invalid q: it is too long (" + sizesOf(int64(len(text)), maxPattern) + ")").advise("search for a shorter text")
+		return nil, BadRequest("Invalid q: it is too long (" + sizesOf(int64(len(text)), maxPattern) + ")").Advise("search for a shorter text")
 	case text == "":
 		return nil, nil
 	}
 	parsed, err := syntax.Parse(expression, syntax.Perl)
 	if err != nil {
-		return nil, badRequest("Invalid q: " + err.Error())
+		return nil, BadRequest("Invalid q: " + err.Error())
 	}
 	if program, err := syntax.Compile(parsed.Simplify()); err != nil || len(program.Inst) > maxProgram {
-		return nil, badRequest("Invalid q: the expression is too complex").advise("use + or * instead of large repeat counts")
+		return nil, BadRequest("Invalid q: the expression is too complex").Advise("use + or * instead of large repeat counts")
 	}
 	return regexp.Compile(expression)
 }

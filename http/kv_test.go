@@ -609,8 +609,8 @@ func TestGetKey_EncodesValuesOfAllSizes(t *testing.T) {
 
 func TestExplain_PutsTheCauseOfNoLeaderIntoTheHint(t *testing.T) {
 	p, _ := explain(command.ErrNoLeader.With("n1 cannot connect to n2"))
-	if p.text != "No cluster leader" || !strings.HasPrefix(p.hint, "n1 cannot connect to n2; ") {
-		t.Errorf("text %q, hint %q", p.text, p.hint)
+	if p.Text != "No cluster leader" || !strings.HasPrefix(p.Hint, "n1 cannot connect to n2; ") {
+		t.Errorf("text %q, hint %q", p.Text, p.Hint)
 	}
 }
 
@@ -741,7 +741,7 @@ func TestGetKey_NamesTheClusterForFollowers(t *testing.T) {
 
 func TestErrors_DoNotDescribeAPauseOfLocksAsAnOverload(t *testing.T) {
 	const detail = "no locks are granted for another 9s"
-	if p, _ := explain(command.ErrBusy.With(detail).Because(command.ReasonLocksPaused)); p.text != detail || p.hint == command.ErrBusy.Hint {
-		t.Errorf("got %q with the hint %q", p.text, p.hint)
+	if p, _ := explain(command.ErrBusy.With(detail).Because(command.ReasonLocksPaused)); p.Text != detail || p.Hint == command.ErrBusy.Hint {
+		t.Errorf("got %q with the hint %q", p.Text, p.Hint)
 	}
 }

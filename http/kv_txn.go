@@ -23,7 +23,7 @@ const (
 
 // txn is the state of one transaction request.
 type txn struct {
-	x   *exchange
+	x   *Exchange
 	ops []command.TxnOp
 	// indexes holds the position of each operation in the request, which may also contain empty
 	// elements.
@@ -34,8 +34,8 @@ type txn struct {
 }
 
 // putTxn serves PUT /v1/txn.
-func (s *Server) putTxn(x *exchange) error {
-	body, err := x.readBody(maxTxnBody, "Transaction is too large", "split the transaction, or write large values separately")
+func (s *Server) putTxn(x *Exchange) error {
+	body, err := x.ReadBody(maxTxnBody, "Transaction is too large", "split the transaction, or write large values separately")
 	x.chooseEncoding()
 	t := txn{x: x}
 	if err == nil {
@@ -58,10 +58,10 @@ func (s *Server) putTxn(x *exchange) error {
 func (t *txn) decode(body []byte) error {
 	elements, err := decodeTxn(body)
 	if err != nil {
-		return badRequest("Failed to parse body: " + err.Error())
+		return BadRequest("Failed to parse body: " + err.Error())
 	}
 	if len(elements) > maxTxnOps {
-		return tooLarge("Transaction contains too many operations ("+strconv.Itoa(len(elements))+" > "+strconv.Itoa(maxTxnOps)+")", "split the transaction")
+		return TooLarge("Transaction contains too many operations ("+strconv.Itoa(len(elements))+" > "+strconv.Itoa(maxTxnOps)+")", "split the transaction")
 	}
 	t.ops, t.indexes = make([]command.TxnOp, 0, len(elements)), make([]int, 0, len(elements))
 	for i := range elements {
@@ -89,14 +89,14 @@ func (t *txn) add(index int, e *txnElement) error {
 	if kv.Verb != command.VerbGetTree.String() && kv.Verb != command.VerbDeleteTree.String() {
 		kv.Key = t.x.keyOf(kv.Key)
 	}
-	if err := checkKey(kv.Key); err != nil {
+	if err := CheckKey(kv.Key); err != nil {
 		return err
 	}
 	op := command.TxnOp{Key: kv.Key, Flags: kv.Flags, Index: kv.Index, Session: kv.Session}
 	if kv.Value != "" {
 		var err error
 		if op.Value, err = base64.StdEncoding.DecodeString(kv.Value); err != nil {
-			return badRequest("Failed to parse body: value of operation " + strconv.Itoa(index) + ": " + err.Error())
+			return BadRequest("Failed to parse body: value of operation " + strconv.Itoa(index) + ": " + err.Error())
 		}
 		if limit := t.x.s.cfg.MaxValue; int64(len(op.Value)) > limit {
 			return valueTooLarge(kv.Key, sizesOf(int64(len(op.Value)), limit))
@@ -153,7 +153,7 @@ func (t *txn) write() error {
 	t.ops = nil
 	var res command.Result
 	if err == nil {
-		res, err = x.propose(c)
+		res, err = x.Propose(c)
 	}
 	x.releaseBody() // the client may be slow to read the response
 	switch {
@@ -199,7 +199,7 @@ func (t *txn) reserve() (release func(), err error) {
 	if slices.ContainsFunc(t.ops, func(op command.TxnOp) bool { return op.Verb.Gets() }) {
 		// The leader enforces the limit on the result. An estimate from the local state is good
 		// enough for the reservation.
-		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
+		_, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 			size, err = (&command.Txn{Ops: t.ops}).Cost(v)
 			return err
 		})
@@ -214,13 +214,13 @@ func (t *txn) reserve() (release func(), err error) {
 // read evaluates a read-only transaction on this node, without a log entry.
 func (t *txn) read() error {
 	x := t.x
-	opts, err := x.readOptions()
+	opts, err := x.ReadOptions()
 	var w waits
 	if err == nil {
 		w, err = x.parseWaits()
 	}
 	if err == nil {
-		err = x.beginListing(t.trees()...)
+		err = x.BeginListing(t.trees()...)
 	}
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func (t *txn) readWith(opts command.ReadOptions, w waits) error {
 	x := t.x
 	var revision uint64
 	var inDoubt bool
-	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
 		revision = v.Revision()
 		if err := t.precheck(v); err != nil || len(t.errors) > 0 {
 			return err
@@ -245,7 +245,7 @@ func (t *txn) readWith(opts command.ReadOptions, w waits) error {
 		return t.evaluate(v)
 	})
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
 	if inDoubt || t.confirmsLockWhileStopped(opts) {
 		return t.write()
@@ -257,7 +257,7 @@ func (t *txn) readWith(opts command.ReadOptions, w waits) error {
 	if err := t.checkHoldersAtLeader(opts.Mode); err != nil {
 		return err
 	}
-	x.readHeaders(&info, 0)
+	x.ReadHeaders(&info, 0)
 	for _, prefix := range t.trees() {
 		x.markHiddenKeys(prefix, revision)
 	}

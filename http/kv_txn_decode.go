@@ -42,7 +42,7 @@ func decodeTxn(body []byte) ([]txnElement, error) {
 		return elements, nil
 	}
 	var elements []txnElement
-	err := decodeStrictly(body, &elements)
+	err := DecodeStrictly(body, &elements)
 	return elements, err
 }
 

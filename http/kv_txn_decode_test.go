@@ -33,7 +33,7 @@ func FuzzScanTxn_AgreesWithEncodingJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		got, ok := scanTxn(body)
 		var want []txnElement
-		if err := decodeStrictly(body, &want); ok && (err != nil || !reflect.DeepEqual(got, want)) {
+		if err := DecodeStrictly(body, &want); ok && (err != nil || !reflect.DeepEqual(got, want)) {
 			t.Errorf("%q was scanned as %+v, but encoding/json returns %+v, %v", body, got, want, err)
 		}
 	})

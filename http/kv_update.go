@@ -18,7 +18,7 @@ const (
 )
 
 // paramsOfUpdates make PUT /v1/kv change a key in place, instead of replacing its value.
-var paramsOfUpdates = set(paramIncr, paramMin, paramMax, paramRenew)
+var paramsOfUpdates = ParamSet(ParamIncr, ParamMin, ParamMax, ParamRenew)
 
 // parseTTL parses the TTL of a key.
 func parseTTL(text string) (time.Duration, error) {
@@ -27,13 +27,13 @@ func parseTTL(text string) (time.Duration, error) {
 		err = command.CheckTTL(ttl)
 	}
 	if err != nil {
-		return 0, badRequest("Invalid ttl: " + err.Error()).advise("give a duration with a unit, such as 60s, or omit the TTL for a key that does not expire")
+		return 0, BadRequest("Invalid ttl: " + err.Error()).Advise("give a duration with a unit, such as 60s, or omit the TTL for a key that does not expire")
 	}
 	return ttl, nil
 }
 
 // update serves PUT /v1/kv/KEY with the parameter incr or renew. put holds the rest of the request.
-func (x *exchange) update(put *command.Put) error {
+func (x *Exchange) update(put *command.Put) error {
 	op, err := x.updateOperation(put)
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func (x *exchange) update(put *command.Put) error {
 	if err != nil {
 		return err
 	}
-	res, err := x.propose(c)
+	res, err := x.Propose(c)
 	switch {
 	case err != nil:
 		return err
@@ -53,10 +53,10 @@ func (x *exchange) update(put *command.Put) error {
 	}
 	rec := &res.Txn.Records[0]
 	if rec.TTL != 0 {
-		x.setHeader(headerTTL, command.FormatTTL(rec.TTL))
+		x.SetHeader(headerTTL, command.FormatTTL(rec.TTL))
 	}
 	if !rec.Expires.IsZero() {
-		x.setHeader(headerExpires, rec.Expires.Format(time.RFC3339Nano))
+		x.SetHeader(headerExpires, rec.Expires.Format(time.RFC3339Nano))
 	}
 	if x.out = append(x.out[:0], rec.Value...); op.Verb == command.VerbRenew {
 		x.out = append(x.out, "true"...)
@@ -65,32 +65,32 @@ func (x *exchange) update(put *command.Put) error {
 }
 
 // updateOperation returns the operation that the parameters of an update ask for.
-func (x *exchange) updateOperation(put *command.Put) (op command.TxnOp, err error) {
+func (x *Exchange) updateOperation(put *command.Put) (op command.TxnOp, err error) {
 	op = command.TxnOp{Verb: command.VerbRenew, Key: put.Key, TTL: put.TTL}
-	q := &x.q
+	q := &x.Query
 	switch {
-	case !q.has(paramIncr) && (q.has(paramMin) || q.has(paramMax)):
-		return op, badRequest("Conflicting flags: min and max only apply to incr")
-	case q.has(paramIncr) && q.has(paramRenew), put.Mode != command.PutAlways, q.has(paramFlags):
-		return op, badRequest("Conflicting flags: incr and renew cannot be combined with each other, with flags, or with a condition").
-			advise("use a transaction to combine them")
+	case !q.Has(ParamIncr) && (q.Has(ParamMin) || q.Has(ParamMax)):
+		return op, BadRequest("Conflicting flags: min and max only apply to incr")
+	case q.Has(ParamIncr) && q.Has(ParamRenew), put.Mode != command.PutAlways, q.Has(ParamFlags):
+		return op, BadRequest("Conflicting flags: incr and renew cannot be combined with each other, with flags, or with a condition").
+			Advise("use a transaction to combine them")
 	case len(put.Value) > 0:
-		return op, badRequest("Unexpected body: incr and renew do not take a value").advise("give the step in the URL, as in ?incr=5")
-	case q.has(paramRenew):
-		if renew, err := q.boolean(paramRenew); err != nil || !renew {
-			return op, badRequest("Invalid renew: it takes no value").advise("to change the TTL as well, use ?renew&ttl=60s")
+		return op, BadRequest("Unexpected body: incr and renew do not take a value").Advise("give the step in the URL, as in ?incr=5")
+	case q.Has(ParamRenew):
+		if renew, err := q.Boolean(ParamRenew); err != nil || !renew {
+			return op, BadRequest("Invalid renew: it takes no value").Advise("to change the TTL as well, use ?renew&ttl=60s")
 		}
 		return op, nil
 	}
 	var numbers [3]*int64
-	for i, p := range [...]param{paramIncr, paramMin, paramMax} {
-		if !q.has(p) {
+	for i, p := range [...]Param{ParamIncr, ParamMin, ParamMax} {
+		if !q.Has(p) {
 			continue
 		}
 		// A plus sign in a query stands for a space.
-		n, err := strconv.ParseInt(strings.TrimPrefix(q.get(p), " "), 10, 64)
+		n, err := strconv.ParseInt(strings.TrimPrefix(q.Get(p), " "), 10, 64)
 		if err != nil {
-			return op, badRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(q.get(p)) + " is not a whole number from -2^63 to 2^63-1")
+			return op, BadRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(q.Get(p)) + " is not a whole number from -2^63 to 2^63-1")
 		}
 		numbers[i] = &n
 	}
@@ -106,7 +106,7 @@ func newIncrement(delta, least, most *int64) (*command.Increment, error) {
 	}
 	inc := command.NewIncrement(*delta, least, most)
 	if inc.Min > inc.Max {
-		return nil, badRequest("Invalid bounds: the minimum is greater than the maximum")
+		return nil, BadRequest("Invalid bounds: the minimum is greater than the maximum")
 	}
 	return inc, nil
 }

@@ -102,26 +102,26 @@ func readAutopilot(v command.View) (*autopilot, error) {
 // maxSettingBody is the maximum request body for a setting, in bytes.
 const maxSettingBody = 64 << 10
 
-func (s *Server) putAutopilot(x *exchange) error {
-	body, err := x.readBody(maxSettingBody, "Autopilot configuration is too large", "send only the documented fields")
+func (s *Server) putAutopilot(x *Exchange) error {
+	body, err := x.ReadBody(maxSettingBody, "Autopilot configuration is too large", "send only the documented fields")
 	if err != nil {
 		return err
 	}
-	now, info, err := readFrom(x, command.ReadOptions{}, readAutopilot)
+	now, info, err := ReadFrom(x, command.ReadOptions{}, readAutopilot)
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
 	// Omitted fields are reset to their defaults, as in Consul. Holdfast's extensions keep their
 	// values instead, because Consul's tools do not know them and always omit them.
 	a := autopilotOf(&command.DefaultAutopilot, 0)
 	a.DeadServerTime, a.VoterCleanupTime, a.LearnerCleanupTime = now.DeadServerTime, now.VoterCleanupTime, now.LearnerCleanupTime
-	if err := decodeStrictly(body, &a); err != nil {
-		return badRequest("Error parsing autopilot config: " + err.Error())
+	if err := DecodeStrictly(body, &a); err != nil {
+		return BadRequest("Error parsing autopilot config: " + err.Error())
 	}
 	if err := a.check(); err != nil {
-		return badRequest("Error parsing autopilot config: " + err.Error())
+		return BadRequest("Error parsing autopilot config: " + err.Error())
 	}
-	index, err := x.q.number(paramCAS)
+	index, err := x.Query.Number(ParamCAS)
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (s *Server) putAutopilot(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	return x.proposeAndReply(&command.SettingPut{Name: command.SettingAutopilot, Value: value, CAS: x.q.has(paramCAS), Index: index}, "")
+	return x.ProposeAndReply(&command.SettingPut{Name: command.SettingAutopilot, Value: value, CAS: x.Query.Has(ParamCAS), Index: index}, "")
 }
 
 // lastContact returns the time since the leader heard from a member, in Consul's format.
@@ -181,8 +181,8 @@ func aliveStatus(m *command.MemberHealth) string {
 	return statusFailed
 }
 
-func (s *Server) getAutopilotHealth(x *exchange) error {
-	h, err := s.status.Health(x.r.Context())
+func (s *Server) getAutopilotHealth(x *Exchange) error {
+	h, err := s.status.Health(x.Context())
 	if err != nil {
 		return err
 	}
@@ -211,8 +211,8 @@ type serverState struct {
 	NodeType   string
 }
 
-func (s *Server) getAutopilotState(x *exchange) error {
-	h, err := s.status.Health(x.r.Context())
+func (s *Server) getAutopilotState(x *Exchange) error {
+	h, err := s.status.Health(x.Context())
 	if err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (s *Server) getAutopilotState(x *exchange) error {
 		}
 		v.Servers[m.ID] = st
 	}
-	return x.replyValue(&v)
+	return x.ReplyValue(&v)
 }
 
 // nodeType returns Consul's name for a member's role.

@@ -10,11 +10,11 @@ import (
 // This file finds the nodes that an operator's change cuts off.
 
 // listEdges returns the edges of the selected sites.
-func (x *exchange) listEdges(sites string) ([]command.Edge, error) {
+func (x *Exchange) listEdges(sites string) ([]command.Edge, error) {
 	if x.s.cfg.Edges == nil {
 		return nil, nil
 	}
-	all, err := x.s.cfg.Edges.Edges(x.r.Context(), sites)
+	all, err := x.s.cfg.Edges.Edges(x.Context(), sites)
 	return all.Edges, err
 }
 
@@ -26,8 +26,8 @@ func noteUnlistedNodes(p *command.Plan, err error) {
 }
 
 // eachNode calls visit for every member and edge.
-func (x *exchange) eachNode(p *command.Plan, visit func(site, name, id string, usesTLS bool)) {
-	sites, _, err := x.s.status.Sites(x.r.Context())
+func (x *Exchange) eachNode(p *command.Plan, visit func(site, name, id string, usesTLS bool)) {
+	sites, _, err := x.s.status.Sites(x.Context())
 	for _, site := range sites {
 		for _, m := range site.Servers {
 			visit(site.Name, m.Name, m.ID, m.TLS == command.TLSUsed)
@@ -41,11 +41,11 @@ func (x *exchange) eachNode(p *command.Plan, visit func(site, name, id string, u
 }
 
 // tlsEffects finds the nodes that a new requirement of TLS may cut off.
-func (x *exchange) tlsEffects(p *command.Plan, wanted tlsSetting) error {
+func (x *Exchange) tlsEffects(p *command.Plan, wanted tlsSetting) error {
 	if wanted.Nodes != command.TLSRequired {
 		return nil
 	}
-	now, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, readTLS)
+	now, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, readTLS)
 	if err != nil || now == wanted {
 		return err
 	}
@@ -58,8 +58,8 @@ func (x *exchange) tlsEffects(p *command.Plan, wanted tlsSetting) error {
 }
 
 // lockoutEffects finds the replacements that a repeated lockout removes.
-func (x *exchange) lockoutEffects(p *command.Plan, r command.LockoutRequest) error {
-	earlier, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, listLockouts)
+func (x *Exchange) lockoutEffects(p *command.Plan, r command.LockoutRequest) error {
+	earlier, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, listLockouts)
 	for _, l := range earlier {
 		if l.Node != r.Node || l.Site != cmp.Or(r.Site, l.Site) {
 			continue

@@ -29,16 +29,16 @@ const (
 var nodeNameOrID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
 // lockoutHandler returns a handler that responds with the result of change.
-func lockoutHandler(change func(Lockouts, *exchange) (any, error)) handlerFunc {
-	return func(s *Server, x *exchange) error {
-		if s.cfg.Lockouts == nil {
-			return badRequest("this node does not manage lockouts and join tokens")
+func lockoutHandler(change func(Lockouts, *Exchange) (any, error)) HandlerFunc {
+	return func(x *Exchange) error {
+		if x.s.cfg.Lockouts == nil {
+			return BadRequest("this node does not manage lockouts and join tokens")
 		}
-		result, err := change(s.cfg.Lockouts, x)
+		result, err := change(x.s.cfg.Lockouts, x)
 		if err != nil {
 			return err
 		}
-		return x.replyValue(result)
+		return x.ReplyValue(result)
 	}
 }
 
@@ -58,18 +58,18 @@ func listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
 	return tokens, err
 }
 
-func (x *exchange) decodeAdmission(into any) error {
-	body, err := x.readBody(maxSettingBody, "request is too large", "send only the documented fields")
+func (x *Exchange) decodeAdmission(into any) error {
+	body, err := x.ReadBody(maxSettingBody, "request is too large", "send only the documented fields")
 	if err != nil {
 		return err
 	}
-	if err := decodeStrictly(body, into); err != nil {
-		return badRequest("Request decode failed: " + err.Error())
+	if err := DecodeStrictly(body, into); err != nil {
+		return BadRequest("Request decode failed: " + err.Error())
 	}
 	// The usual cause is an unset variable in a script.
 	var given struct{ Node json.RawMessage }
 	if decode(body, &given) == nil && (string(given.Node) == `""` || string(given.Node) == "null") {
-		return badRequest("Invalid Node: it is empty, which would select the whole site").advise("name a node, or omit the field")
+		return BadRequest("Invalid Node: it is empty, which would select the whole site").Advise("name a node, or omit the field")
 	}
 	return nil
 }
@@ -78,16 +78,16 @@ func (x *exchange) decodeAdmission(into any) error {
 func checkSiteAndNode(site, node string) error {
 	switch {
 	case site+node == "":
-		return badRequest("Site, Node or both must be set")
+		return BadRequest("Site, Node or both must be set")
 	case site != "" && !command.NamePattern.MatchString(site):
-		return badRequest(fmt.Sprintf("Invalid Site: %.80q is not a site name", site))
+		return BadRequest(fmt.Sprintf("Invalid Site: %.80q is not a site name", site))
 	case node != "" && !nodeNameOrID.MatchString(node):
-		return badRequest(fmt.Sprintf("Invalid Node: %.80q is not the name or ID of a node", node))
+		return BadRequest(fmt.Sprintf("Invalid Node: %.80q is not the name or ID of a node", node))
 	}
 	return nil
 }
 
-func putLockout(l Lockouts, x *exchange) (any, error) {
+func putLockout(l Lockouts, x *Exchange) (any, error) {
 	var r command.LockoutRequest
 	if err := x.decodeAdmission(&r); err != nil {
 		return nil, err
@@ -95,21 +95,21 @@ func putLockout(l Lockouts, x *exchange) (any, error) {
 	if err := checkSiteAndNode(r.Site, r.Node); err != nil {
 		return nil, err
 	}
-	if err := x.review(func(p *command.Plan) error { return x.lockoutEffects(p, r) }, kindsIf(r.Force, command.EffectLockOut)...); err != nil {
+	if err := x.Review(func(p *command.Plan) error { return x.lockoutEffects(p, r) }, KindsIf(r.Force, command.EffectLockOut)...); err != nil {
 		return nil, err
 	}
-	result, err := l.LockOut(x.r.Context(), r)
-	x.noteChange("lockout", nil, result.Lockout)
+	result, err := l.LockOut(x.Context(), r)
+	x.NoteChange("lockout", nil, result.Lockout)
 	return result, err
 }
 
-func deleteLockout(l Lockouts, x *exchange) (any, error) {
-	name := strings.TrimPrefix(x.r.URL.Path, lockoutsPath+"/")
-	x.noteChange("lockout", name, nil)
-	return true, l.LiftLockout(x.r.Context(), name)
+func deleteLockout(l Lockouts, x *Exchange) (any, error) {
+	name := strings.TrimPrefix(x.Request.URL.Path, lockoutsPath+"/")
+	x.NoteChange("lockout", name, nil)
+	return true, l.LiftLockout(x.Context(), name)
 }
 
-func putJoinToken(l Lockouts, x *exchange) (any, error) {
+func putJoinToken(l Lockouts, x *Exchange) (any, error) {
 	var t command.JoinTokenRecord
 	if err := x.decodeAdmission(&t); err != nil {
 		return nil, err
@@ -117,27 +117,27 @@ func putJoinToken(l Lockouts, x *exchange) (any, error) {
 	switch {
 	case !command.NamePattern.MatchString(t.ID) || !command.NamePattern.MatchString(t.Site) || t.Expires.IsZero() ||
 		t.Role != command.RoleVoter && t.Role != command.RoleLearner && t.Role != command.RoleEdge:
-		return nil, badRequest("ID, Site, Role and Expires must be set to the values of the join token")
+		return nil, BadRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
-		return nil, badRequest("UsedBy and UsedKey are read-only")
+		return nil, BadRequest("UsedBy and UsedKey are read-only")
 	}
-	if err := l.RecordJoinToken(x.r.Context(), t); err != nil {
+	if err := l.RecordJoinToken(x.Context(), t); err != nil {
 		return true, err
 	}
-	x.noteChange("join token", nil, t)
+	x.NoteChange("join token", nil, t)
 	message := "registered a join token"
 	if t.Revoked {
 		message = "revoked a join token"
 	}
-	x.logAction(message, "path", x.r.URL.Path, "id", t.ID)
+	x.LogAction(message, "path", x.Request.URL.Path, "id", t.ID)
 	return true, nil
 }
 
-func deleteJoinToken(l Lockouts, x *exchange) (any, error) {
-	id := strings.TrimPrefix(x.r.URL.Path, joinTokensPath+"/")
+func deleteJoinToken(l Lockouts, x *Exchange) (any, error) {
+	id := strings.TrimPrefix(x.Request.URL.Path, joinTokensPath+"/")
 	if !command.NamePattern.MatchString(id) {
-		return nil, badRequest("the path must end with the ID of a join token")
+		return nil, BadRequest("the path must end with the ID of a join token")
 	}
-	x.noteChange("join token", id, nil)
-	return true, l.RevokeJoinToken(x.r.Context(), id)
+	x.NoteChange("join token", id, nil)
+	return true, l.RevokeJoinToken(x.Context(), id)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // setLockPause serves POST /v1/operator/lock-pause. The leader starts the pause, because only it has the cluster time.
-func (s *Server) setLockPause(x *exchange) error {
+func (s *Server) setLockPause(x *Exchange) error {
 	var body struct {
 		Length   string
 		Extend   bool
@@ -17,21 +17,21 @@ func (s *Server) setLockPause(x *exchange) error {
 		Withhold [][]byte
 		Prefixes bool
 	}
-	if err := x.decodeSetting("Lock pause", decodeStrictly, &body); err != nil {
+	if err := x.DecodeSetting("Lock pause", DecodeStrictly, &body); err != nil {
 		return err
 	}
 	length, err := time.ParseDuration(body.Length)
 	if body.Length == "indefinite" {
 		length = command.IndefinitePause
 	} else if err != nil || length < 0 || length > command.MaxLockPause {
-		return badRequest(fmt.Sprintf("Invalid Length: must be indefinite or a duration of at most %v", command.MaxLockPause)).
-			advise(`send {"Length": "10m"}, or {"Length": "0s"} to end the pause`)
+		return BadRequest(fmt.Sprintf("Invalid Length: must be indefinite or a duration of at most %v", command.MaxLockPause)).
+			Advise(`send {"Length": "10m"}, or {"Length": "0s"} to end the pause`)
 	}
 	if len(body.Withhold) > 0 && !body.Extend {
-		return badRequest("Invalid Withhold: it only applies to an extension").advise(`add "Extend": true`)
+		return BadRequest("Invalid Withhold: it only applies to an extension").Advise(`add "Extend": true`)
 	}
 	if body.Cause != "" && !body.Extend || len(body.Cause) > command.MaxKey {
-		return badRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").advise(`add "Extend": true, or shorten it`)
+		return BadRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").Advise(`add "Extend": true, or shorten it`)
 	}
 	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
 	plan := func(v command.View) error {
@@ -58,17 +58,17 @@ func (s *Server) setLockPause(x *exchange) error {
 		if length == 0 && !body.Extend {
 			p.Keys, p.Unknown, p.Unreached = nil, false, 0
 		} else if err == nil { // an older leader would ignore the pause
-			err = checkSupport(v, command.LevelFleets, "pauses of locks")
+			err = CheckSupport(v, command.LevelFleets, "pauses of locks")
 		}
 		put.Value, put.Index = bytesutil.MustJSON(p), revision
 		return err
 	}
 	for range maxACLAttempts { // the leader changes the pause too
-		if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, plan); err != nil {
+		if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, plan); err != nil {
 			return err
 		}
-		if res, err := x.propose(put); err != nil || res.OK {
-			return x.replyOrFail(true, err)
+		if res, err := x.Propose(put); err != nil || res.OK {
+			return x.ReplyOrFail(true, err)
 		}
 	}
 	return command.ErrBusy.With("the pause was changed concurrently, and nothing was written")

@@ -26,15 +26,15 @@ func getLostSecurity(v command.View) (command.LostSecurity, error) {
 
 // acknowledgeLostSecurity serves DELETE /v1/operator/lost-security. It empties the setting, because a restore
 // would add a deleted one again.
-func (s *Server) acknowledgeLostSecurity(x *exchange) error {
-	_, err := x.changeSettings(x.store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
+func (s *Server) acknowledgeLostSecurity(x *Exchange) error {
+	_, err := x.ChangeSettings(x.Store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
 		value, at, err := v.Setting(command.SettingLostSecurity)
-		if err = cmp.Or(err, x.checkCAS(at)); err != nil || len(value) == 0 {
+		if err = cmp.Or(err, x.CheckCAS(at)); err != nil || len(value) == 0 {
 			return nil, err
 		}
 		kept, err := command.ReadKeptPolicies(v)
 		released := kept.ChangesTo(kept.Released())
 		return &command.SettingsChange{Changes: append(released, command.SettingChange{Name: command.SettingLostSecurity, CAS: true, Index: at})}, err
 	})
-	return x.replyOrFail(true, err)
+	return x.ReplyOrFail(true, err)
 }

@@ -14,7 +14,7 @@ func listReadmissions(v command.View) (command.Readmissions, error) {
 	return command.ReadReadmissions(v, time.Now())
 }
 
-func putReadmission(l Lockouts, x *exchange) (any, error) {
+func putReadmission(l Lockouts, x *Exchange) (any, error) {
 	var r command.ReadmissionRequest
 	if err := x.decodeAdmission(&r); err != nil {
 		return nil, err
@@ -23,15 +23,15 @@ func putReadmission(l Lockouts, x *exchange) (any, error) {
 		return nil, err
 	}
 	if _, ok := r.Lifetime(); !ok {
-		return nil, badRequest(fmt.Sprintf("Invalid TTL: %.80q is not a duration from 1m to 720h", r.TTL))
+		return nil, BadRequest(fmt.Sprintf("Invalid TTL: %.80q is not a duration from 1m to 720h", r.TTL))
 	}
-	result, err := l.Readmit(x.r.Context(), r)
-	x.noteChange("readmission", nil, result)
+	result, err := l.Readmit(x.Context(), r)
+	x.NoteChange("readmission", nil, result)
 	return result, err
 }
 
-func deleteReadmission(l Lockouts, x *exchange) (any, error) {
-	name := strings.TrimPrefix(x.r.URL.Path, readmissionsPath+"/")
-	x.noteChange("readmission", name, nil)
-	return true, l.CancelReadmission(x.r.Context(), name)
+func deleteReadmission(l Lockouts, x *Exchange) (any, error) {
+	name := strings.TrimPrefix(x.Request.URL.Path, readmissionsPath+"/")
+	x.NoteChange("readmission", name, nil)
+	return true, l.CancelReadmission(x.Context(), name)
 }

@@ -9,21 +9,21 @@ import (
 func getSafeguards(v command.View) (command.Safeguards, error) { return command.ReadSafeguards(v) }
 
 // putSafeguards serves PUT /v1/operator/safeguards.
-func (s *Server) putSafeguards(x *exchange) error {
+func (s *Server) putSafeguards(x *Exchange) error {
 	var wanted struct{ Enforced *bool }
-	if err := x.decodeSetting("Safeguards", decodeStrictly, &wanted); err != nil {
+	if err := x.DecodeSetting("Safeguards", DecodeStrictly, &wanted); err != nil {
 		return err
 	}
 	if wanted.Enforced == nil {
-		return badRequest("Enforced must be true or false")
+		return BadRequest("Enforced must be true or false")
 	}
 	setting := command.Safeguards{Enforced: *wanted.Enforced}
 	if setting.Enforced {
-		if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-			return checkSupport(v, command.LevelLockRules, "enforcing safeguards")
+		if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+			return CheckSupport(v, command.LevelLockRules, "enforcing safeguards")
 		}); err != nil {
 			return err
 		}
 	}
-	return x.proposeAndReply(&command.SettingPut{Name: command.SettingSafeguards, Value: bytesutil.MustJSON(setting)}, "")
+	return x.ProposeAndReply(&command.SettingPut{Name: command.SettingSafeguards, Value: bytesutil.MustJSON(setting)}, "")
 }

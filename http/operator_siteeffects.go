@@ -73,26 +73,26 @@ func (m *gainMeter) finder(required command.EffectKinds) func(*command.Plan) err
 }
 
 // reviewSitePolicy reviews a change of a policy. A released client gets the refusals that it knows.
-func (x *exchange) reviewSitePolicy(m *gainMeter, plan command.SitePolicyPlan, force bool) error {
+func (x *Exchange) reviewSitePolicy(m *gainMeter, plan command.SitePolicyPlan, force bool) error {
 	emptied := plan.Emptied()
 	switch {
-	case force || x.asksForEffects():
+	case force || x.AsksForEffects():
 	case plan.NeedsForce:
 		return errWider("Invalid site policy", "force", plan.Wider...)
 	case emptied != nil:
 		return errEmptied("Invalid site policy", "force", emptied)
 	}
-	required := kindsIf(plan.NeedsForce, command.EffectExpose).With(kindsIf(emptied != nil, command.EffectWithdraw)...)
-	return x.reviewIn(m.view, m.finder(required), kindsIf(force, required.With(command.EffectExpose)...)...)
+	required := KindsIf(plan.NeedsForce, command.EffectExpose).With(KindsIf(emptied != nil, command.EffectWithdraw)...)
+	return x.ReviewIn(m.view, m.finder(required), KindsIf(force, required.With(command.EffectExpose)...)...)
 }
 
 // reviewLabels is like reviewSitePolicy for labels, all of whose effects are required.
-func (x *exchange) reviewLabels(m *gainMeter, plan labelPlan, change command.LabelChange) error {
-	if plan.refusal != nil && !x.asksForEffects() {
+func (x *Exchange) reviewLabels(m *gainMeter, plan labelPlan, change command.LabelChange) error {
+	if plan.refusal != nil && !x.AsksForEffects() {
 		return plan.refusal
 	}
-	return x.reviewIn(m.view, m.finder(command.AllEffectKinds()), slices.Concat(
-		kindsIf(change.AllowWider, command.EffectExpose),
-		kindsIf(change.AllowNarrower || change.AllowEmpty, command.EffectWithdraw),
-		kindsIf(change.AllowTokenLoss, command.EffectLockOut))...)
+	return x.ReviewIn(m.view, m.finder(command.AllEffectKinds()), slices.Concat(
+		KindsIf(change.AllowWider, command.EffectExpose),
+		KindsIf(change.AllowNarrower || change.AllowEmpty, command.EffectWithdraw),
+		KindsIf(change.AllowTokenLoss, command.EffectLockOut))...)
 }

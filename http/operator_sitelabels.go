@@ -14,27 +14,27 @@ import (
 )
 
 // getSiteLabels serves GET /v1/site-labels.
-func (s *Server) getSiteLabels(x *exchange) error {
-	o, err := x.readOptions()
+func (s *Server) getSiteLabels(x *Exchange) error {
+	o, err := x.ReadOptions()
 	if err != nil {
 		return err
 	}
-	all, _, err := readFrom(x, o, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
-	return x.replyOrFail(all, err)
+	all, _, err := ReadFrom(x, o, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
+	return x.ReplyOrFail(all, err)
 }
 
 // putSiteLabels serves PUT /v1/site-labels/NAME, which sets and removes labels of one site.
-func (s *Server) putSiteLabels(x *exchange) error {
-	site := x.pathArg()
+func (s *Server) putSiteLabels(x *Exchange) error {
+	site := x.PathArg()
 	if !command.NamePattern.MatchString(site) {
-		return badRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site)).advise("send one request for each site, or use holdfast sites label")
+		return BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site)).Advise("send one request for each site, or use holdfast sites label")
 	}
 	var change command.LabelChange
-	if err := x.decodeSetting("Labels", decodeStrictly, &change); err != nil {
+	if err := x.DecodeSetting("Labels", DecodeStrictly, &change); err != nil {
 		return err
 	}
 	for range maxSiteRulesAttempts {
-		plan, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) {
+		plan, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) {
 			meter := newGainMeter(v)
 			plan, err := planLabels(meter, site, &change)
 			if err != nil {
@@ -46,7 +46,7 @@ func (s *Server) putSiteLabels(x *exchange) error {
 			return err
 		}
 		x.object = &auditObject{ID: site, Name: plan.Labels.String()}
-		res, err := x.propose(&command.SettingsChange{Changes: append([]command.SettingChange{
+		res, err := x.Propose(&command.SettingsChange{Changes: append([]command.SettingChange{
 			{Name: command.SettingsOfSiteLabels + site, Value: bytesutil.MustJSON(plan.Labels), CAS: true, Index: plan.revision},
 			plan.guard,
 		}, plan.choice...)})
@@ -54,8 +54,8 @@ func (s *Server) putSiteLabels(x *exchange) error {
 			return err
 		}
 		if res.OK {
-			x.logAction("changed the labels of a site", "site", site, "now", plan.Labels.String())
-			return x.replyValue(&plan.LabeledSite)
+			x.LogAction("changed the labels of a site", "site", site, "now", plan.Labels.String())
+			return x.ReplyValue(&plan.LabeledSite)
 		}
 	}
 	return command.ErrBusy.With("the change kept conflicting with concurrent changes of labels and site policies")
@@ -75,7 +75,7 @@ type labelPlan struct {
 // planLabels applies a change to the labels of a site, and measures its effects.
 func planLabels(meter *gainMeter, site string, change *command.LabelChange) (plan labelPlan, err error) {
 	v := meter.view
-	if err := checkSupport(v, command.LevelFleets, "site labels"); err != nil {
+	if err := CheckSupport(v, command.LevelFleets, "site labels"); err != nil {
 		return plan, err
 	}
 	value, revision, err := v.Setting(command.SettingsOfSiteLabels + site)
@@ -91,7 +91,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 		return plan, err
 	}
 	if plan.Labels, err = change.Apply(old); err != nil {
-		return plan, badRequest("Invalid labels: " + err.Error())
+		return plan, BadRequest("Invalid labels: " + err.Error())
 	}
 	if err := plan.measureTokenLoss(meter, old, change.AllowTokenLoss); err != nil {
 		return plan, err
@@ -161,8 +161,8 @@ func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels, al
 	}
 	meter.effects.Note(command.EffectLockOut, fmt.Sprintf("without %s, sites reject %s that they accept now", dropped, units.Plural(lost, "token")), site)
 	if !allowed {
-		plan.refusal = badRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now", dropped, site, units.Plural(lost, "token"))).
-			advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow-token-loss (AllowTokenLoss in the API)")
+		plan.refusal = BadRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now", dropped, site, units.Plural(lost, "token"))).
+			Advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow-token-loss (AllowTokenLoss in the API)")
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func parseSelector(text string) (string, error) {
 	}
 	text = strings.ReplaceAll(text, " ", "+")
 	if err := command.ValidateSiteSelector(text); err != nil {
-		return "", badRequest("Invalid site: " + err.Error())
+		return "", BadRequest("Invalid site: " + err.Error())
 	}
 	return text, nil
 }

@@ -74,9 +74,9 @@ func refuseLoss(loss *command.NarrowerSite, change *command.LabelChange) error {
 		return errEmptied("Invalid labels", "AllowEmpty", loss)
 	}
 	if !change.AllowNarrower && !change.AllowEmpty {
-		return &problem{
-			status: nethttp.StatusConflict, code: codeUnconfirmed, text: loss.Description, hintInText: true,
-			hint: "if that is intended, repeat the change with --allow-narrower (AllowNarrower in the API)",
+		return &Problem{
+			Status: nethttp.StatusConflict, Code: codeUnconfirmed, Text: loss.Description, HintInText: true,
+			Hint: "if that is intended, repeat the change with --allow-narrower (AllowNarrower in the API)",
 		}
 	}
 	return nil
@@ -85,5 +85,5 @@ func refuseLoss(loss *command.NarrowerSite, change *command.LabelChange) error {
 // errEmptied returns the error for a change that takes all keys from a site without permission. The
 // argument override says how a client of the API gives it.
 func errEmptied(title, override string, loss *command.NarrowerSite) error {
-	return badRequest(title + ": " + loss.Description).advise("if that is intended, repeat the change with --allow-empty (" + override + " in the API)")
+	return BadRequest(title + ": " + loss.Description).Advise("if that is intended, repeat the change with --allow-empty (" + override + " in the API)")
 }

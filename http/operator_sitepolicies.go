@@ -10,15 +10,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-func (x *exchange) readSitePolicies(o command.ReadOptions) (all command.SitePolicies, err error) {
-	all, _, err = readFrom(x, o, command.ReadSitePolicies)
+func (x *Exchange) readSitePolicies(o command.ReadOptions) (all command.SitePolicies, err error) {
+	all, _, err = ReadFrom(x, o, command.ReadSitePolicies)
 	return all, err
 }
 
 // addSitePolicies fills in the policy of each remote site. A node that cannot read its state still lists the sites.
 // So does an edge, which knows only the policy of its own site.
-func (x *exchange) addSitePolicies(sites []command.Site) {
-	if x.s.isEdge() {
+func (x *Exchange) addSitePolicies(sites []command.Site) {
+	if x.s.IsEdge() {
 		return
 	}
 	all, _ := x.readSitePolicies(command.ReadOptions{Mode: command.ReadStale})
@@ -30,38 +30,38 @@ func (x *exchange) addSitePolicies(sites []command.Site) {
 }
 
 // getSitePolicies serves GET /v1/site-policies.
-func (s *Server) getSitePolicies(x *exchange) error {
-	o, err := x.readOptions()
+func (s *Server) getSitePolicies(x *Exchange) error {
+	o, err := x.ReadOptions()
 	if err != nil {
 		return err
 	}
-	return x.replyOrFail(x.readSitePolicies(o))
+	return x.ReplyOrFail(x.readSitePolicies(o))
 }
 
 // putSitePolicy serves PUT /v1/site-policies/NAME, which changes the fields in the body in the policy
 // of a site, a pattern or a label.
-func (s *Server) putSitePolicy(x *exchange) error {
-	change := command.SitePolicyChange{Site: x.pathArg()}
-	if err := x.decodeSetting("Site policy", decodeStrictly, &change); err != nil {
+func (s *Server) putSitePolicy(x *Exchange) error {
+	change := command.SitePolicyChange{Site: x.PathArg()}
+	if err := x.DecodeSetting("Site policy", DecodeStrictly, &change); err != nil {
 		return err
 	}
-	if change.Site != x.pathArg() {
-		return badRequest("Invalid site policy: its Site differs from the name in the path")
+	if change.Site != x.PathArg() {
+		return BadRequest("Invalid site policy: its Site differs from the name in the path")
 	}
 	return x.changeSitePolicy(change.Site, &change)
 }
 
 // deleteSitePolicy serves DELETE /v1/site-policies/NAME.
-func (s *Server) deleteSitePolicy(x *exchange) error { return x.changeSitePolicy(x.pathArg(), nil) }
+func (s *Server) deleteSitePolicy(x *Exchange) error { return x.changeSitePolicy(x.PathArg(), nil) }
 
 // changeSitePolicy changes the named policy, or removes it if change is nil. For a dry run, it only
 // responds with the plan.
-func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChange) error {
-	force, err := x.q.boolean(paramForce)
+func (x *Exchange) changeSitePolicy(name string, change *command.SitePolicyChange) error {
+	force, err := x.Query.Boolean(ParamForce)
 	if err != nil {
 		return err
 	}
-	dryRun, err := x.q.boolean(paramDryRun)
+	dryRun, err := x.Query.Boolean(ParamDryRun)
 	if err != nil {
 		return err
 	}
@@ -70,11 +70,11 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		plan      command.SitePolicyPlan
 		described = "removed"
 	)
-	_, err = x.changeSettings(x.store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
+	_, err = x.ChangeSettings(x.Store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
 		meter := newGainMeter(v)
 		guard, err := siteRulesGuard(v)
 		if err == nil {
-			err = x.checkCAS(guard.Index)
+			err = x.CheckCAS(guard.Index)
 		}
 		if err == nil {
 			plan, err = planSitePolicy(meter, name, change)
@@ -103,10 +103,10 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		return err
 	}
 	if dryRun {
-		return x.replyValue(&plan)
+		return x.ReplyValue(&plan)
 	}
-	x.logAction("changed a site policy", "policy", name, "now", described)
-	return x.replyValue(true)
+	x.LogAction("changed a site policy", "policy", name, "now", described)
+	return x.ReplyValue(true)
 }
 
 // recordGrants calls command.RecordGrants for p, which replaces the named policy.
@@ -152,8 +152,8 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	}
 	for _, base := range bases {
 		if change.Apply(base).Describe("") != plan.Policy.Describe("") {
-			return plan, badRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep", name, describePolicy(bases[0], ""), describePolicy(base, ""))).
-				advise("give the whole policy with --replace (Replace in the API)")
+			return plan, BadRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep", name, describePolicy(bases[0], ""), describePolicy(base, ""))).
+				Advise("give the whole policy with --replace (Replace in the API)")
 		}
 		if base != nil && base.Site != name && change.Apply(nil).Describe("") != plan.Policy.Describe("") {
 			plan.CopiedFrom = base.Site
@@ -223,10 +223,10 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 // checkSitePolicy returns an error unless p is valid, and all members support it.
 func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 	if err := p.Validate(); err != nil {
-		return badRequest("Invalid site policy: " + err.Error()).advise("see holdfast sites set --help for examples")
+		return BadRequest("Invalid site policy: " + err.Error()).Advise("see holdfast sites set --help for examples")
 	}
 	if p.Site == v.Cluster().HomeSite && !p.Unrestricted {
-		return badRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").advise("use ACLs to restrict its clients")
+		return BadRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").Advise("use ACLs to restrict its clients")
 	}
 	for _, feature := range []struct {
 		used  bool
@@ -242,7 +242,7 @@ func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 		if !feature.used {
 			continue
 		}
-		if err := checkSupport(v, feature.level, feature.name); err != nil {
+		if err := CheckSupport(v, feature.level, feature.name); err != nil {
 			return err
 		}
 	}
@@ -258,7 +258,7 @@ func checkNewPlaceholders(p, base *command.SitePolicy) error {
 	}
 	for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
 		if _, err := command.CheckPlaceholders(prefix); err != nil && !slices.Contains(kept, prefix) {
-			return badRequest("Invalid site policy: " + err.Error())
+			return BadRequest("Invalid site policy: " + err.Error())
 		}
 	}
 	return nil
@@ -285,15 +285,15 @@ func errSubsetOfMember(title string, p *command.SitePolicy, m *command.Member) e
 	if p.Site == m.Site {
 		hint = "replace the site's members with edges, or use --write-prefix, which limits only writes"
 	}
-	return badRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).advise(hint)
+	return BadRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).Advise(hint)
 }
 
 // errNoSuchPolicy returns the error for a name that no policy has. applies is the policy that
 // selects a site of that name, or nil.
 func errNoSuchPolicy(applies *command.SitePolicy) error {
-	missing := &problem{status: nethttp.StatusNotFound, code: "unknown_site", text: "No site policy has that name", hint: "list the policies with holdfast sites policies"}
+	missing := &Problem{Status: nethttp.StatusNotFound, Code: "unknown_site", Text: "No site policy has that name", Hint: "list the policies with holdfast sites policies"}
 	if applies != nil {
-		missing.hint = "the policy " + applies.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
+		missing.Hint = "the policy " + applies.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
 	}
 	return missing
 }

@@ -227,5 +227,5 @@ func errWider(title, override string, wider ...command.WiderSite) error {
 	if len(wider) > 1 {
 		text += fmt.Sprintf("; %s would also be widened", units.Plural(len(wider)-1, "other site"))
 	}
-	return badRequest(text).advise("if that is intended, repeat the change with --allow-wider (" + override + " in the API)")
+	return BadRequest(text).Advise("if that is intended, repeat the change with --allow-wider (" + override + " in the API)")
 }

@@ -20,32 +20,32 @@ func readTLS(v command.View) (tlsSetting, error) {
 	return tlsSetting{string(value)}, nil
 }
 
-func (s *Server) putTLS(x *exchange) error {
-	body, err := x.readBody(maxSettingBody, "TLS setting is too large", `send {"Nodes": "required"}`)
+func (s *Server) putTLS(x *Exchange) error {
+	body, err := x.ReadBody(maxSettingBody, "TLS setting is too large", `send {"Nodes": "required"}`)
 	if err != nil {
 		return err
 	}
 	var setting tlsSetting
 	if err := decode(body, &setting); err != nil {
-		return badRequest("TLS setting decoding failed: " + err.Error())
+		return BadRequest("TLS setting decoding failed: " + err.Error())
 	}
 	if setting.Nodes != command.TLSRequired && setting.Nodes != command.TLSOptional {
-		return badRequest(`Nodes must be "required" or "optional"`)
+		return BadRequest(`Nodes must be "required" or "optional"`)
 	}
 	if setting.Nodes == command.TLSRequired {
 		if err := s.checkVotersUseTLS(x); err != nil {
 			return err
 		}
 	}
-	if err := x.review(func(p *command.Plan) error { return x.tlsEffects(p, setting) }); err != nil {
+	if err := x.Review(func(p *command.Plan) error { return x.tlsEffects(p, setting) }); err != nil {
 		return err
 	}
-	return x.proposeAndReply(&command.SettingPut{Name: command.SettingTLS, Value: []byte(setting.Nodes)}, "")
+	return x.ProposeAndReply(&command.SettingPut{Name: command.SettingTLS, Value: []byte(setting.Nodes)}, "")
 }
 
 // checkVotersUseTLS fails if a voter runs without TLS. A requirement would split the voters, or the leader would lift it.
-func (s *Server) checkVotersUseTLS(x *exchange) error {
-	sites, _, err := s.status.Sites(x.r.Context())
+func (s *Server) checkVotersUseTLS(x *Exchange) error {
+	sites, _, err := s.status.Sites(x.Context())
 	var plain []string
 	for _, site := range sites {
 		for _, m := range site.Servers {
@@ -57,6 +57,6 @@ func (s *Server) checkVotersUseTLS(x *exchange) error {
 	if len(plain) == 0 {
 		return err
 	}
-	return badRequest("TLS cannot be required while a voter runs without it: " + strings.Join(plain, ", ")).
-		advise("restart every voter with --tls first")
+	return BadRequest("TLS cannot be required while a voter runs without it: " + strings.Join(plain, ", ")).
+		Advise("restart every voter with --tls first")
 }

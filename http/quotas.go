@@ -16,28 +16,28 @@ import (
 const quotasPath = "/v1/quotas"
 
 // getQuotas serves GET /v1/quotas.
-func (s *Server) getQuotas(x *exchange) error {
+func (s *Server) getQuotas(x *Exchange) error {
 	all, err := s.cfg.Quotas()
 	visible := []command.Quota{}
 	for _, q := range all {
 		if x.seesQuota(q.Prefix) {
-			q.Prefix, q.From = strings.TrimPrefix(q.Prefix, x.root()), strings.TrimPrefix(q.From, x.root())
+			q.Prefix, q.From = strings.TrimPrefix(q.Prefix, x.Root()), strings.TrimPrefix(q.From, x.Root())
 			visible = append(visible, q)
 		}
 	}
-	return x.replyOrFail(visible, err)
+	return x.ReplyOrFail(visible, err)
 }
 
 // seesQuota reports whether the client may know the limits and the usage of a quota. An operator sees
 // all quotas, and any other client those whose keys it may all read.
-func (x *exchange) seesQuota(prefix string) bool {
-	prefix, inside := strings.CutPrefix(prefix, x.root())
-	return inside && (x.mayReadTree(prefix) || x.guard.Need(acl.Read, acl.Operator, "") == nil)
+func (x *Exchange) seesQuota(prefix string) bool {
+	prefix, inside := strings.CutPrefix(prefix, x.Root())
+	return inside && (x.MayReadTree(prefix) || x.guard.Need(acl.Read, acl.Operator, "") == nil)
 }
 
 // visibleQuotaError removes the limit and the usage from the error of a quota that the client may not
 // see. It returns other errors unchanged.
-func (x *exchange) visibleQuotaError(err error) error {
+func (x *Exchange) visibleQuotaError(err error) error {
 	if prefix, ok := command.ExceededQuota(err); ok && !x.seesQuota(prefix) {
 		return command.ErrQuotaExceeded.With("%q has no room for the write", prefix)
 	}
@@ -45,25 +45,25 @@ func (x *exchange) visibleQuotaError(err error) error {
 }
 
 // countQuotaRejection counts the request as rejected by a quota or another limit, if p says so.
-func (x *exchange) countQuotaRejection(p *problem) {
-	if x.overQuota = p.code == command.ErrQuotaExceeded.Code; x.overQuota {
+func (x *Exchange) countQuotaRejection(p *Problem) {
+	if x.overQuota = p.Code == command.ErrQuotaExceeded.Code; x.overQuota {
 		x.s.metrics.overQuota.Add(1)
 	}
-	if x.account != nil && (x.overQuota || p.status == nethttp.StatusTooManyRequests || p.reason == command.ReasonOverShare) {
+	if x.account != nil && (x.overQuota || p.Status == nethttp.StatusTooManyRequests || p.reason == command.ReasonOverShare) {
 		x.account.Reject()
 	}
 }
 
 // putQuota serves PUT /v1/quotas/PREFIX.
-func (s *Server) putQuota(x *exchange) error {
+func (s *Server) putQuota(x *Exchange) error {
 	var limits command.QuotaLimits
-	if err := x.decodeSetting("Quota", decodeStrictly, &limits); err != nil {
+	if err := x.DecodeSetting("Quota", DecodeStrictly, &limits); err != nil {
 		return err
 	}
 	if limits == (command.QuotaLimits{}) {
-		return badRequest("Invalid quota: it has no limit").advise("set MaxKeys, MaxBytes or MaxBytesPerHour")
+		return BadRequest("Invalid quota: it has no limit").Advise("set MaxKeys, MaxBytes or MaxBytesPerHour")
 	}
-	tooMany := badRequest(fmt.Sprintf("Invalid quota: the cluster has %d quotas, which is the limit", command.MaxQuotas)).advise("delete a quota first")
+	tooMany := BadRequest(fmt.Sprintf("Invalid quota: the cluster has %d quotas, which is the limit", command.MaxQuotas)).Advise("delete a quota first")
 	described := fmt.Sprintf("%d keys, %d bytes", limits.MaxKeys, limits.MaxBytes)
 	if limits.MaxBytesPerHour > 0 {
 		described += fmt.Sprintf(", %d bytes per hour", limits.MaxBytesPerHour)
@@ -72,19 +72,19 @@ func (s *Server) putQuota(x *exchange) error {
 }
 
 // deleteQuota serves DELETE /v1/quotas/PREFIX.
-func (s *Server) deleteQuota(x *exchange) error {
-	missing := reworded(command.ErrKeyNotFound, "No quota has that prefix").advise("list the quotas with holdfast quota list")
+func (s *Server) deleteQuota(x *Exchange) error {
+	missing := reworded(command.ErrKeyNotFound, "No quota has that prefix").Advise("list the quotas with holdfast quota list")
 	return x.changeQuota(command.QuotaLimits{}, "removed", missing)
 }
 
 // changeQuota proposes the limits for the request's prefix. It returns impossible if the state machine
 // cannot make the change.
-func (x *exchange) changeQuota(limits command.QuotaLimits, described string, impossible error) error {
-	prefix := x.pathArg()
+func (x *Exchange) changeQuota(limits command.QuotaLimits, described string, impossible error) error {
+	prefix := x.PathArg()
 	if strings.HasPrefix(prefix, "/") {
-		return badRequest("Invalid quota: the prefix begins with a slash").advise("remove the leading slash")
+		return BadRequest("Invalid quota: the prefix begins with a slash").Advise("remove the leading slash")
 	}
-	if err := checkKey(prefix); err != nil {
+	if err := CheckKey(prefix); err != nil {
 		return err
 	}
 	c := &command.QuotaSet{Prefix: prefix, Limits: limits}
@@ -95,36 +95,36 @@ func (x *exchange) changeQuota(limits command.QuotaLimits, described string, imp
 			err = command.ValidatePerSiteQuota(prefix)
 		}
 		if err != nil {
-			return badRequest("Invalid quota: " + err.Error()).advise("a quota for each site has a prefix such as shops/{site}/")
+			return BadRequest("Invalid quota: " + err.Error()).Advise("a quota for each site has a prefix such as shops/{site}/")
 		}
 	}
 	setting := command.SettingsOfQuotas + prefix
-	revision, err := x.checkSettingCAS(setting)
+	revision, err := x.CheckSettingCAS(setting)
 	if err != nil {
 		return err
 	}
-	if x.q.has(paramCAS) {
+	if x.Query.Has(ParamCAS) {
 		c.CAS = &revision
 	}
 	x.object = &auditObject{ID: prefix, Name: described}
 	if x.auditing() {
-		x.noteChange("quota", x.quotaForAudit(prefix), limitsForAudit(limits))
+		x.NoteChange("quota", x.quotaForAudit(prefix), limitsForAudit(limits))
 	}
-	switch res, err := x.propose(c); {
+	switch res, err := x.Propose(c); {
 	case err != nil:
 		return err
 	case !res.OK:
-		_, err := x.checkSettingCAS(setting)
+		_, err := x.CheckSettingCAS(setting)
 		return cmp.Or(err, impossible)
 	}
-	x.logAction("changed a quota", "prefix", prefix, "now", described)
-	return x.replyValue(true)
+	x.LogAction("changed a quota", "prefix", prefix, "now", described)
+	return x.ReplyValue(true)
 }
 
 // quotaForAudit returns the current limits of a prefix as they appear in the audit log.
-func (x *exchange) quotaForAudit(prefix string) any {
+func (x *Exchange) quotaForAudit(prefix string) any {
 	// The read waits until this node has applied all earlier changes.
-	_, readErr := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	_, readErr := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 	all, err := x.s.cfg.Quotas()
 	if readErr != nil || err != nil {
 		return "<unknown>"

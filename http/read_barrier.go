@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// readBarrier is one consistent read that is made on behalf of all consistent key reads that
+// ReadBarrier is one consistent read that is made on behalf of all consistent key reads that
 // arrived before it began. Reads on one node never go back in time, so after the barrier succeeds,
 // those reads need not contact the leader.
 //

@@ -8,35 +8,35 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// readOptions parses the consistency and wait options of a read.
-func (x *exchange) readOptions() (o command.ReadOptions, err error) {
-	if o.Wait, err = x.q.waiting(); err != nil {
+// ReadOptions parses the consistency and wait options of a read.
+func (x *Exchange) ReadOptions() (o command.ReadOptions, err error) {
+	if o.Wait, err = x.Query.waiting(); err != nil {
 		return o, err
 	}
-	stale, consistent := x.q.has(paramStale), x.q.has(paramConsistent)
-	if x.q.has(paramMaxStale) {
-		v := x.q.get(paramMaxStale)
+	stale, consistent := x.Query.Has(ParamStale), x.Query.Has(ParamConsistent)
+	if x.Query.Has(ParamMaxStale) {
+		v := x.Query.Get(ParamMaxStale)
 		// No read can satisfy a bound of zero. Reject it rather than treat it as no bound.
 		if o.MaxStale, err = time.ParseDuration(v); err != nil || o.MaxStale <= 0 {
-			return o, badRequest("Invalid max_stale: " + strconv.Quote(v) + " is not a positive duration like 5s")
+			return o, BadRequest("Invalid max_stale: " + strconv.Quote(v) + " is not a positive duration like 5s")
 		}
 		stale = true
 	}
 	switch {
 	case stale && consistent:
-		return o, badRequest("Cannot specify ?stale with ?consistent, conflicting semantics.").advise("use ?consistent for the latest data, or ?stale for this node's local data")
+		return o, BadRequest("Cannot specify ?stale with ?consistent, conflicting semantics.").Advise("use ?consistent for the latest data, or ?stale for this node's local data")
 	case stale:
 		o.Mode = command.ReadStale
 	case consistent:
 		o.Mode = command.ReadConsistent
 	}
-	for _, wanted := range [...]string{x.q.get(paramMinIndex), headerValue(x.r.Header, headerMinIndex)} {
+	for _, wanted := range [...]string{x.Query.Get(ParamMinIndex), headerValue(x.Request.Header, headerMinIndex)} {
 		if wanted == "" {
 			continue
 		}
 		revision, err := strconv.ParseUint(wanted, 10, 64)
 		if err != nil {
-			return o, badRequest("Invalid min_index: " + strconv.Quote(wanted) + " is not a number from 0 to 2^64-1")
+			return o, BadRequest("Invalid min_index: " + strconv.Quote(wanted) + " is not a number from 0 to 2^64-1")
 		}
 		o.MinRevision, o.FromClient = max(o.MinRevision, revision), true
 	}
@@ -45,8 +45,8 @@ func (x *exchange) readOptions() (o command.ReadOptions, err error) {
 
 // pastRevision parses the rev parameter, and adjusts o for a read at that revision. It returns 0 if
 // the parameter is absent.
-func (x *exchange) pastRevision(o *command.ReadOptions) (uint64, error) {
-	revision, err := x.q.positiveNumber(paramRev)
+func (x *Exchange) pastRevision(o *command.ReadOptions) (uint64, error) {
+	revision, err := x.Query.PositiveNumber(ParamRev)
 	if err != nil || revision == 0 {
 		return 0, err
 	}
@@ -59,35 +59,35 @@ func (x *exchange) pastRevision(o *command.ReadOptions) (uint64, error) {
 	return revision, nil
 }
 
-// readFrom calls get with a view that satisfies o, as the client may see it, and returns its result.
-func readFrom[T any](x *exchange, o command.ReadOptions, get func(command.View) (T, error)) (result T, info command.ReadInfo, err error) {
-	info, err = x.store.Read(x.r.Context(), o, func(v command.View) (err error) {
+// ReadFrom calls get with a view that satisfies o, as the client may see it, and returns its result.
+func ReadFrom[T any](x *Exchange, o command.ReadOptions, get func(command.View) (T, error)) (result T, info command.ReadInfo, err error) {
+	info, err = x.Store.Read(x.Context(), o, func(v command.View) (err error) {
 		result, err = get(v)
 		return err
 	})
 	return result, info, err
 }
 
-// settingsHandler returns a handler that responds with the result of list.
-func settingsHandler[T any](list func(command.View) (T, error)) handlerFunc {
-	return func(_ *Server, x *exchange) error {
-		opts, err := x.readOptions()
+// SettingsHandler returns a handler that responds with the result of list.
+func SettingsHandler[T any](list func(command.View) (T, error)) HandlerFunc {
+	return func(x *Exchange) error {
+		opts, err := x.ReadOptions()
 		if err != nil {
 			return err
 		}
-		all, info, err := readFrom(x, opts, list)
+		all, info, err := ReadFrom(x, opts, list)
 		if err != nil {
-			return x.failRead(&info, err)
+			return x.FailRead(&info, err)
 		}
-		return x.replyValue(all)
+		return x.ReplyValue(all)
 	}
 }
 
 // prefixReadOptions validates the prefix that a request lists, begins the listing, and returns its
 // read options.
-func (x *exchange) prefixReadOptions(prefix string) (command.ReadOptions, error) {
-	if err := cmp.Or(checkKey(prefix), x.beginListing(prefix)); err != nil {
+func (x *Exchange) prefixReadOptions(prefix string) (command.ReadOptions, error) {
+	if err := cmp.Or(CheckKey(prefix), x.BeginListing(prefix)); err != nil {
 		return command.ReadOptions{}, err
 	}
-	return x.readOptions()
+	return x.ReadOptions()
 }

@@ -15,7 +15,7 @@ var kindRemoteCopy = []string{remotecopy.ContentType}
 // CopyServer returns a remotecopy.Server through which a job on this node accesses this cluster. Each
 // call to that server is authorized with the current permissions of the given author's token.
 func (s *Server) CopyServer(a command.Author) *remotecopy.Server {
-	t := &remotecopy.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Schemas: &s.schemas, Slots: s.pageSlots, Log: s.log}
+	t := &remotecopy.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: CheckKey, Schemas: &s.schemas, Slots: s.pageSlots, Log: s.log}
 	if s.checksTokens() {
 		t.Anonymous = func(v command.View) (*acl.Identity, error) { return s.tokens.ByAccessor(v, acl.Anonymous) }
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {
@@ -33,8 +33,8 @@ func (s *Server) CopyServer(a command.Author) *remotecopy.Server {
 
 // serveRemoteCopy serves a transfer request with the client's permissions. remotecopy.Server checks the
 // permissions itself, because the guard would silently omit unreadable keys.
-func (x *exchange) serveRemoteCopy(r *remotecopy.Request) (*remotecopy.Reply, error) {
-	a, err := x.author(x.identity())
+func (x *Exchange) serveRemoteCopy(r *remotecopy.Request) (*remotecopy.Reply, error) {
+	a, err := x.Author(x.Identity())
 	if err != nil {
 		return nil, err
 	}
@@ -47,19 +47,19 @@ func (x *exchange) serveRemoteCopy(r *remotecopy.Request) (*remotecopy.Reply, er
 			return g.Identity(), err
 		}
 	}
-	return t.Serve(x.r.Context(), r)
+	return t.Serve(x.Context(), r)
 }
 
 // postRemoteCopy serves POST /v1/transfer, which is called by the jobs of other clusters and by
 // holdfast copy compare.
-func (s *Server) postRemoteCopy(x *exchange) error {
-	body, err := x.readBody(remotecopy.MaxRequest+s.cfg.MaxValue, "Transfer is too large", "send fewer keys per request")
+func (s *Server) postRemoteCopy(x *Exchange) error {
+	body, err := x.ReadBody(remotecopy.MaxRequest+s.cfg.MaxValue, "Transfer is too large", "send fewer keys per request")
 	if err != nil {
 		return err
 	}
 	var r remotecopy.Request
 	if r.Items, err = remotecopy.Decode(body, &r); err != nil {
-		return badRequest("Invalid transfer: " + clientError(err).Error())
+		return BadRequest("Invalid transfer: " + clientError(err).Error())
 	}
 	reply, err := x.serveRemoteCopy(&r)
 	if err != nil {

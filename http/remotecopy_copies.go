@@ -10,16 +10,16 @@ import (
 // The CLIs of earlier releases compare a job with earlier ones through the routes in this file. The cluster keeps no such history.
 
 // getCopies serves GET /v1/copies/PREFIX with an empty history.
-func (s *Server) getCopies(x *exchange) error {
+func (s *Server) getCopies(x *Exchange) error {
 	if x.guard != nil {
-		if err := x.guard.Need(acl.Read, acl.Key, x.root()+x.pathArg()); err != nil {
+		if err := x.guard.Need(acl.Read, acl.Key, x.Root()+x.PathArg()); err != nil {
 			return err
 		}
 	}
 	if s.cfg.Jobs == nil {
 		return s.noRoute(x)
 	}
-	return x.replyValue(command.CopyHistory{Jobs: []command.Job{}})
+	return x.ReplyValue(command.CopyHistory{Jobs: []command.Job{}})
 }
 
 // remember serves POST /v1/ended-jobs. It responds with the job, and stores nothing.

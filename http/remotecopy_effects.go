@@ -20,16 +20,16 @@ func (r *jobRequest) reviewCostly(find func(*command.Plan) error, accepted ...co
 	if err != nil || !wanted {
 		return err
 	}
-	return r.x.review(find, accepted...)
+	return r.x.Review(find, accepted...)
 }
 
 func (r *jobRequest) reviewCreate(spec command.JobSpec) error {
 	return r.reviewCostly(func(p *command.Plan) error {
 		return r.jobs.Effects(r.ctx, p, r.by, spec, func(_ context.Context, c command.BulkChange) (part command.Plan, err error) {
 			if spec.Kind == command.JobMirror {
-				err = r.x.copyEffects(&part, c.Source.Prefix, c.Prefix, false, spec.Except...)
+				err = r.x.CopyEffects(&part, c.Source.Prefix, c.Prefix, false, spec.Except...)
 			} else {
-				err = r.x.bulkEffects(&part, c)
+				err = r.x.BulkEffects(&part, c)
 			}
 			return part, err
 		})
@@ -47,7 +47,7 @@ func (r *jobRequest) reviewSwitch(force bool) error {
 			for i := range p.Effects {
 				p.Effects[i].Count, p.Effects[i].Examples = 0, nil
 			}
-			redactProblem(&p.Unchecked)
+			RedactProblem(&p.Unchecked)
 		}
 		return err
 	}, accepted...)

@@ -35,30 +35,30 @@ const (
 
 // jobRequest is the state of one request to /v1/jobs.
 type jobRequest struct {
-	x    *exchange
+	x    *Exchange
 	ctx  context.Context
 	jobs Jobs
 	by   command.Author
 	id   string
 }
 
-func jobHandler(respond func(*jobRequest) (any, error)) handlerFunc {
-	return func(s *Server, x *exchange) error {
-		id, _, _ := strings.Cut(strings.TrimPrefix(x.r.URL.Path, jobsPath+"/"), "/")
-		switch by, err := x.author(x.identity()); {
+func jobHandler(respond func(*jobRequest) (any, error)) HandlerFunc {
+	return func(x *Exchange) error {
+		id, _, _ := strings.Cut(strings.TrimPrefix(x.Request.URL.Path, jobsPath+"/"), "/")
+		switch by, err := x.Author(x.Identity()); {
 		case err != nil:
 			return err
-		case s.cfg.Jobs == nil:
-			return s.noRoute(x)
+		case x.s.cfg.Jobs == nil:
+			return x.s.noRoute(x)
 		default:
-			return x.replyOrFail(respond(&jobRequest{x, x.r.Context(), s.cfg.Jobs, by, id}))
+			return x.ReplyOrFail(respond(&jobRequest{x, x.Context(), x.s.cfg.Jobs, by, id}))
 		}
 	}
 }
 
 func (r *jobRequest) list() (any, error) {
-	if r.x.q.has(paramIn) && r.x.q.get(paramIn) != "history" {
-		return nil, badRequest("Invalid in: it must be history").advise("omit it to list only the current jobs")
+	if r.x.Query.Has(ParamIn) && r.x.Query.Get(ParamIn) != "history" {
+		return nil, BadRequest("Invalid in: it must be history").Advise("omit it to list only the current jobs")
 	}
 	jobs, err := r.jobs.List(r.ctx)
 	for i := range jobs {
@@ -75,11 +75,11 @@ func (r *jobRequest) get() (any, error) {
 func (r *jobRequest) pause() (any, error) { return r.changeState(r.jobs.Pause) }
 
 func (r *jobRequest) switchOver() (any, error) {
-	strict, err := r.x.q.boolean(paramStrict)
+	strict, err := r.x.Query.Boolean(ParamStrict)
 	if err != nil {
 		return nil, err
 	}
-	force, err := r.x.q.boolean(paramForce)
+	force, err := r.x.Query.Boolean(ParamForce)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (r *jobRequest) switchOver() (any, error) {
 func (r *jobRequest) changeState(change func(ctx context.Context, id string) (command.Job, error)) (any, error) {
 	before := r.jobForAudit()
 	job, err := change(r.ctx, r.id)
-	r.x.noteChange("state of job "+r.id, before.State, job.State)
+	r.x.NoteChange("state of job "+r.id, before.State, job.State)
 	return r.x.visibleJob(job), err
 }
 
@@ -111,14 +111,14 @@ func (r *jobRequest) results() (any, error) {
 	if err := r.checkReadable(func(*command.Job) bool { return true }); err != nil {
 		return nil, err
 	}
-	return r.jobs.Results(r.ctx, r.by, r.id, r.x.q.get(paramAfter))
+	return r.jobs.Results(r.ctx, r.by, r.id, r.x.Query.Get(ParamAfter))
 }
 
 // checkReadable rejects a request about a job if the token may not read the job's keys. It applies
 // only if the function usesKeys reports that the request makes use of those keys. Without this
 // check the job would fail later, with an error that reveals its prefix.
 func (r *jobRequest) checkReadable(usesKeys func(*command.Job) bool) error {
-	if r.x.mayReadTree("") {
+	if r.x.MayReadTree("") {
 		return nil
 	}
 	job, err := r.jobs.Get(r.ctx, r.id)
@@ -129,11 +129,11 @@ func (r *jobRequest) checkReadable(usesKeys func(*command.Job) bool) error {
 }
 
 func (r *jobRequest) end() (any, error) {
-	abandon, err := r.x.q.boolean(paramForce)
+	abandon, err := r.x.Query.Boolean(ParamForce)
 	if err != nil {
 		return nil, err
 	}
-	strict, err := r.x.q.boolean(paramStrict)
+	strict, err := r.x.Query.Boolean(ParamStrict)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (r *jobRequest) end() (any, error) {
 	if err := r.checkReadable(releases); err != nil {
 		return nil, err
 	}
-	if err := r.x.review(func(p *command.Plan) error {
+	if err := r.x.Review(func(p *command.Plan) error {
 		job, err := r.jobs.Get(r.ctx, r.id)
 		if releases(&job) {
 			p.Add(remotecopy.ReleaseEffects(job.SourceGuarantees)...)
@@ -152,7 +152,7 @@ func (r *jobRequest) end() (any, error) {
 	}); err != nil {
 		return nil, err
 	}
-	r.x.noteChange("job", auditedJob(r.jobForAudit()), nil)
+	r.x.NoteChange("job", auditedJob(r.jobForAudit()), nil)
 	return true, r.jobs.End(r.ctx, r.by, r.id, abandon, strict)
 }
 
@@ -175,14 +175,14 @@ func (r *jobRequest) create() (any, error) {
 		return nil, err
 	}
 	if spec.Keys != nil && len(spec.Keys) == 0 {
-		return nil, badRequest("Invalid job: its list of keys is empty").advise("omit the list to send all keys")
+		return nil, BadRequest("Invalid job: its list of keys is empty").Advise("omit the list to send all keys")
 	}
 	if err := r.reviewCreate(spec); err != nil {
 		return nil, err
 	}
 	job, err := r.jobs.Create(r.ctx, r.by, spec)
 	r.x.object = &auditObject{ID: job.ID, Name: fmt.Sprintf("%s from %v to %v", job.Kind, job.From, job.To)}
-	r.x.noteChange("job", nil, auditedJob(job))
+	r.x.NoteChange("job", nil, auditedJob(job))
 	return job, err
 }
 
@@ -201,10 +201,10 @@ func (r *jobRequest) resume() (any, error) {
 
 // decode reads the body, if there is one.
 func (r *jobRequest) decode(into any) error {
-	body, err := r.x.readBody(maxJob, "Job is too large", "split its list of keys, or send a prefix")
+	body, err := r.x.ReadBody(maxJob, "Job is too large", "split its list of keys, or send a prefix")
 	if err == nil && len(body) > 0 {
-		if err = decodeStrictly(body, into); err != nil {
-			err = badRequest("Invalid job: " + err.Error())
+		if err = DecodeStrictly(body, into); err != nil {
+			err = BadRequest("Invalid job: " + err.Error())
 		}
 	}
 	return err

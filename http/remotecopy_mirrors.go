@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 )
 
-func (x *exchange) mirrors(o command.ReadOptions) (all []remotecopy.Owned, err error) {
-	_, err = x.s.unguarded.Read(x.r.Context(), o, func(v command.View) (err error) {
+func (x *Exchange) mirrors(o command.ReadOptions) (all []remotecopy.Owned, err error) {
+	_, err = x.s.unguarded.Read(x.Context(), o, func(v command.View) (err error) {
 		all, err = remotecopy.Mirrors(v)
 		return err
 	})
@@ -17,8 +17,8 @@ func (x *exchange) mirrors(o command.ReadOptions) (all []remotecopy.Owned, err e
 
 // getMirrors serves GET /v1/mirrors. It lists the prefixes in this cluster that mirror another
 // store.
-func (s *Server) getMirrors(x *exchange) error {
-	o, err := x.readOptions()
+func (s *Server) getMirrors(x *Exchange) error {
+	o, err := x.ReadOptions()
 	var all []remotecopy.Owned
 	if err == nil {
 		all, err = x.mirrors(o)
@@ -27,33 +27,33 @@ func (s *Server) getMirrors(x *exchange) error {
 	for i := range all {
 		list[i] = x.visibleMirror(all[i].Status())
 	}
-	return x.replyOrFail(list, err)
+	return x.ReplyOrFail(list, err)
 }
 
 // deleteMirror serves DELETE /v1/mirrors/ID. The mirror's keys remain, and become ordinary writable
 // keys.
-func (s *Server) deleteMirror(x *exchange) error {
-	strict, err := x.q.boolean(paramStrict)
+func (s *Server) deleteMirror(x *Exchange) error {
+	strict, err := x.Query.Boolean(ParamStrict)
 	if err != nil {
 		return err
 	}
 	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
-	if i := slices.IndexFunc(all, func(m remotecopy.Owned) bool { return m.ID == x.pathArg() }); i >= 0 {
+	if i := slices.IndexFunc(all, func(m remotecopy.Owned) bool { return m.ID == x.PathArg() }); i >= 0 {
 		if !x.mayReadScope(all[i].Scope) {
 			return remotecopy.Forbidden("the token may not read all keys of mirror %s", all[i].ID)
 		}
-		if err := x.review(func(p *command.Plan) error {
+		if err := x.Review(func(p *command.Plan) error {
 			p.Add(remotecopy.ReleaseEffects(all[i].Status().SourceGuarantees)...)
 			return nil
 		}); err != nil {
 			return err
 		}
 		_, err = x.serveRemoteCopy(&remotecopy.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
-		x.noteChange("mirror", all[i].Mirror, nil)
+		x.NoteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
-		err = command.ErrJobNotFound.With("%q", x.pathArg())
+		err = command.ErrJobNotFound.With("%q", x.PathArg())
 	}
-	return x.replyOrFail(true, err)
+	return x.ReplyOrFail(true, err)
 }
 
 // mirrorOver returns the ID of a mirror that owns the given key, or "" if there is none. If prefix

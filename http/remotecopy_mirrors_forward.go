@@ -54,10 +54,10 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 // write to the cluster that owns the key. It returns the original error if the mirror does not
 // forward writes or this write cannot be forwarded, and on an edge, which does not know the mirrors.
 // The client's token must allow the write in both clusters.
-func (x *exchange) forward(c command.Command, rejection error) error {
+func (x *Exchange) forward(c command.Command, rejection error) error {
 	w, ok := forwardable(c)
-	once := headerValue(x.r.Header, "Idempotency-Key")
-	if !ok || x.s.isEdge() || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
+	once := headerValue(x.Request.Header, "Idempotency-Key")
+	if !ok || x.s.IsEdge() || x.Root() != "" || strings.Count(once, forwardMark) >= forwardHops {
 		return rejection
 	}
 	all, _ := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
@@ -75,15 +75,15 @@ func (x *exchange) forward(c command.Command, rejection error) error {
 		return err
 	}
 	if !x.awaitEcho(&w) {
-		x.setHeader("X-Holdfast-Await", "behind")
+		x.SetHeader("X-Holdfast-Await", "behind")
 	}
 	return nil
 }
 
 // checkNeedsNoJournal rejects a write that must wait for this cluster's journals, which the owner cannot do.
 // The caller's consistent read has brought this node up to date.
-func (x *exchange) checkNeedsNoJournal(c command.Command, rejection error) error {
-	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+func (x *Exchange) checkNeedsNoJournal(c command.Command, rejection error) error {
+	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		for _, r := range all {
 			if r.AppliesTo(c) {
@@ -95,16 +95,16 @@ func (x *exchange) checkNeedsNoJournal(c command.Command, rejection error) error
 	return err
 }
 
-func (x *exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once string) error {
+func (x *Exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once string) error {
 	link, err := x.s.ownerLink(m.Owner)
 	if err != nil {
 		return reworded(command.ErrMirrored, "the key is mirrored, and the write was not forwarded to its owner: "+err.Error())
 	}
-	ctx, cancel := context.WithTimeout(x.r.Context(), forwardTimeout)
+	ctx, cancel := context.WithTimeout(x.Context(), forwardTimeout)
 	defer cancel()
 	u := url.URL{Path: keyPath + m.Owner.Prefix + w.Key[len(m.Prefix):], RawQuery: fmt.Sprint("flags=", w.Flags)}
 	res, err := link.Do(ctx, w.method, u.RequestURI(), map[string]string{
-		"Accept": "application/json", "Idempotency-Key": once, "X-Consul-Token": x.secret(), headerReason: headerValue(x.r.Header, headerReason),
+		"Accept": "application/json", "Idempotency-Key": once, "X-Consul-Token": x.secret(), headerReason: headerValue(x.Request.Header, headerReason),
 	}, w.Value)
 	if err == nil {
 		defer res.Body.Close()
@@ -150,8 +150,8 @@ func (s *Server) ownerLink(owner command.Endpoint) (*remotecopy.Link, error) {
 
 // awaitEcho waits up to forwardEcho for a forwarded write to become visible on this node, and
 // reports whether it did. If so, it sets the index header to the local revision.
-func (x *exchange) awaitEcho(w *forwardedWrite) (shown bool) {
-	ctx, cancel := context.WithTimeout(x.r.Context(), forwardEcho)
+func (x *Exchange) awaitEcho(w *forwardedWrite) (shown bool) {
+	ctx, cancel := context.WithTimeout(x.Context(), forwardEcho)
 	defer cancel()
 	for !shown && ctx.Err() == nil {
 		changed, stop := x.s.unguarded.Watch(command.Target{Kind: command.TargetKey, Key: w.Key})
@@ -163,7 +163,7 @@ func (x *exchange) awaitEcho(w *forwardedWrite) (shown bool) {
 			return nil
 		})
 		if shown {
-			x.indexHeader(info.Revision)
+			x.IndexHeader(info.Revision)
 			cancel()
 		}
 		select {

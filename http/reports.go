@@ -40,10 +40,10 @@ func (noReports) PutReport(context.Context, sitereport.Entry, time.Duration) (bo
 func (noReports) ListReports(context.Context, string) ([]command.SiteReport, error) { return nil, nil }
 
 // putReport serves PUT /v1/report/PREFIX.
-func (s *Server) putReport(x *exchange) error {
-	prefix := x.pathArg()
-	e := sitereport.Entry{Prefix: x.root() + prefix}
-	if err := cmp.Or(checkKey(prefix), checkKey(e.Prefix), x.beginListing(prefix)); err != nil {
+func (s *Server) putReport(x *Exchange) error {
+	prefix := x.PathArg()
+	e := sitereport.Entry{Prefix: x.Root() + prefix}
+	if err := cmp.Or(CheckKey(prefix), CheckKey(e.Prefix), x.BeginListing(prefix)); err != nil {
 		return err
 	}
 	if x.guard != nil {
@@ -51,12 +51,12 @@ func (s *Server) putReport(x *exchange) error {
 			return err
 		}
 		// The tokens of a team share their reports, so that a new token continues those of the old one.
-		e.Owner = "root " + x.root()
+		e.Owner = "root " + x.Root()
 		if who := x.guard.Identity(); who.Root == "" || who.PerSite {
 			e.Owner = strconv.FormatUint(uint64(who.ID.Owner()), 16)
 		}
 	}
-	if err := x.decodeSetting("Report", decodeStrictly, &e.Report); err != nil {
+	if err := x.DecodeSetting("Report", DecodeStrictly, &e.Report); err != nil {
 		return err
 	}
 	ttl, err := normalizeReport(&e.Report)
@@ -68,29 +68,29 @@ func (s *Server) putReport(x *exchange) error {
 		return err
 	}
 	e.Revision = info.Revision
-	delivered, err := s.cfg.Reports.PutReport(x.r.Context(), e, ttl)
+	delivered, err := s.cfg.Reports.PutReport(x.Context(), e, ttl)
 	if errors.Is(err, sitereport.ErrFull) {
-		return &problem{
-			status: nethttp.StatusTooManyRequests, code: codeTooMany, text: "The report was not stored: " + err.Error(),
-			hint: "give each program a constant Name and a TTL, so that the reports of stopped programs make room",
+		return &Problem{
+			Status: nethttp.StatusTooManyRequests, Code: CodeTooMany, Text: "The report was not stored: " + err.Error(),
+			Hint: "give each program a constant Name and a TTL, so that the reports of stopped programs make room",
 		}
 	}
-	return x.replyOrFail(command.ReportReceipt{Site: info.Site, Delivered: delivered}, err)
+	return x.ReplyOrFail(command.ReportReceipt{Site: info.Site, Delivered: delivered}, err)
 }
 
 // normalizeReport validates a client's report, shortens its reason, and returns its TTL.
 func normalizeReport(r *command.Report) (ttl time.Duration, err error) {
 	switch {
 	case r.Index == 0:
-		return 0, badRequest("Invalid report: it has no Index").advise("set Index to the X-Consul-Index of the read of the prefix")
+		return 0, BadRequest("Invalid report: it has no Index").Advise("set Index to the X-Consul-Index of the read of the prefix")
 	case r.State != command.SiteApplied && r.State != command.SiteFailed && r.State != command.SiteSilent:
-		return 0, badRequest(fmt.Sprintf("Invalid report: State must be %q, %q or %q, not %.40q", command.SiteApplied, command.SiteFailed, command.SiteSilent, r.State))
+		return 0, BadRequest(fmt.Sprintf("Invalid report: State must be %q, %q or %q, not %.40q", command.SiteApplied, command.SiteFailed, command.SiteSilent, r.State))
 	case len(r.Name) > sitereport.MaxName || strings.ContainsFunc(r.Name, termsafe.IsControl):
-		return 0, badRequest(fmt.Sprintf("Invalid report: Name must have at most %d bytes, and no control characters", sitereport.MaxName))
+		return 0, BadRequest(fmt.Sprintf("Invalid report: Name must have at most %d bytes, and no control characters", sitereport.MaxName))
 	}
 	if r.TTL != "" {
 		if ttl, err = time.ParseDuration(r.TTL); err != nil || ttl < minReportTTL || ttl > maxReportTTL {
-			return 0, badRequest(fmt.Sprintf("Invalid report: the TTL %.40q is not a duration from 1s to 24h", r.TTL))
+			return 0, BadRequest(fmt.Sprintf("Invalid report: the TTL %.40q is not a duration from 1s to 24h", r.TTL))
 		}
 		r.TTL = ttl.String()
 	}
@@ -102,43 +102,43 @@ func normalizeReport(r *command.Report) (ttl time.Duration, err error) {
 
 // checkReportedIndex returns an error unless the cluster supports reports and has issued index. It needs
 // the leader only if this node has not reached the index, which the program may have read at another.
-func (x *exchange) checkReportedIndex(index uint64) (command.ReadInfo, error) {
+func (x *Exchange) checkReportedIndex(index uint64) (command.ReadInfo, error) {
 	check := func(v command.View) error { return cmp.Or(checkReportSupport(v), v.Given(index)) }
-	info, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, check)
+	info, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, check)
 	if err == nil && index > info.Revision {
-		info, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, check)
+		info, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, check)
 	}
 	if err == nil && index > info.Revision {
-		err = badRequest(fmt.Sprintf("Invalid report: Index is %d, but the cluster is only at revision %d", index, info.Revision)).
-			advise("read the prefix again, and report the X-Consul-Index of that read")
+		err = BadRequest(fmt.Sprintf("Invalid report: Index is %d, but the cluster is only at revision %d", index, info.Revision)).
+			Advise("read the prefix again, and report the X-Consul-Index of that read")
 	}
 	return info, err
 }
 
-func checkReportSupport(v command.View) error { return checkSupport(v, command.LevelFleets, "reports") }
+func checkReportSupport(v command.View) error { return CheckSupport(v, command.LevelFleets, "reports") }
 
 // getReports serves GET /v1/report/PREFIX.
-func (s *Server) getReports(x *exchange) error {
-	prefix := x.pathArg()
-	if err := cmp.Or(checkKey(prefix), x.beginListing(prefix)); err != nil {
+func (s *Server) getReports(x *Exchange) error {
+	prefix := x.PathArg()
+	if err := cmp.Or(CheckKey(prefix), x.BeginListing(prefix)); err != nil {
 		return err
 	}
-	if x.guard != nil && !x.guard.Identity().MayUnder(acl.Read, x.root()+prefix) {
-		return x.guard.NeedTree(acl.Read, acl.Key, x.root()+prefix)
+	if x.guard != nil && !x.guard.Identity().MayUnder(acl.Read, x.Root()+prefix) {
+		return x.guard.NeedTree(acl.Read, acl.Key, x.Root()+prefix)
 	}
-	if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, checkReportSupport); err != nil {
+	if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, checkReportSupport); err != nil {
 		return err
 	}
-	all, err := s.cfg.Reports.ListReports(x.r.Context(), x.root()+prefix)
+	all, err := s.cfg.Reports.ListReports(x.Context(), x.Root()+prefix)
 	visible := []command.SiteReport{}
 	for _, r := range all {
 		var inside bool
-		if r.Prefix, inside = strings.CutPrefix(r.Prefix, x.root()); inside && x.mayReadTree(r.Prefix) {
+		if r.Prefix, inside = strings.CutPrefix(r.Prefix, x.Root()); inside && x.MayReadTree(r.Prefix) {
 			visible = append(visible, r)
 		}
 	}
 	if len(visible) < len(all) {
-		x.markFiltered()
+		x.MarkFiltered()
 	}
-	return x.replyOrFail(visible, x.visibleSubsetError(err))
+	return x.ReplyOrFail(visible, x.VisibleSubsetError(err))
 }

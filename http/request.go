@@ -24,22 +24,22 @@ const (
 	bufferedByServer = 2 << 10
 )
 
-// exchange holds one request and its response. Exchanges are pooled with their buffers, so no code
+// Exchange holds one request and its response. Exchanges are pooled with their buffers, so no code
 // may keep a reference to one after its handler returns.
-type exchange struct {
-	s     *Server
-	store guard.Store // checks the token of this client
-	guard *tokenGuard // nil without ACLs
-	w     replier
-	r     *nethttp.Request
-	start time.Time
-	q     query
-	base  string // the fixed prefix of the route's path
+type Exchange struct {
+	s       *Server
+	Store   guard.Store // checks the token of this client
+	guard   *tokenGuard // nil without ACLs
+	Writer  replier
+	Request *nethttp.Request
+	start   time.Time
+	Query   Query
+	base    string // the fixed prefix of the route's path
 
 	effects checking // that of the route
 
 	setter       headerSetter // w, if it implements headerSetter
-	headerValues []string     // unused memory for setHeader
+	headerValues []string     // unused memory for SetHeader
 
 	id   string     // see requestID
 	span trace.Span // nil unless the request is traced
@@ -97,7 +97,7 @@ type replier interface {
 }
 
 var exchanges = sync.Pool{New: func() any {
-	x := &exchange{out: make([]byte, 0, initialBuffer)}
+	x := &Exchange{out: make([]byte, 0, initialBuffer)}
 	x.read.one = x.readOne
 	x.read.list = x.readList
 	return x
@@ -114,16 +114,16 @@ func (s *Server) responder(rt route) responder {
 	record := s.traffic.recorder(rt)
 	base, _ := rt.base()
 	return func(w replier, r *nethttp.Request) (whole bool) {
-		x := exchanges.Get().(*exchange)
-		x.s, x.w, x.r, x.base, x.start = s, w, r, base, time.Now()
+		x := exchanges.Get().(*Exchange)
+		x.s, x.Writer, x.Request, x.base, x.start = s, w, r, base, time.Now()
 		x.setter, _ = w.(headerSetter)
 		s.metrics.inFlight.Add(1)
 		defer func() {
 			s.metrics.inFlight.Add(-1)
 			p := recover()
 			whole = p == nil || x.recoverPanic(p)
-			if rt.action != "" && rt.action != loggedElsewhere {
-				x.logOperation(rt.action)
+			if rt.Action != "" && rt.Action != LoggedElsewhere {
+				x.logOperation(rt.Action)
 			} else if rt.fast && r.Method == nethttp.MethodDelete {
 				x.logPrefixDelete()
 			}
@@ -163,38 +163,38 @@ func handler(respond responder) gin.HandlerFunc {
 	}
 }
 
-func (x *exchange) serve(rt *route) error {
-	x.store, x.effects = x.s.unguarded, rt.effects
+func (x *Exchange) serve(rt *route) error {
+	x.Store, x.effects = x.s.unguarded, rt.Effects
 	// Close the connection if the server is stopping. exchange.begin does the same, but the
 	// handlers of streams and metrics do not call it.
 	if x.s.stopping.Err() != nil {
 		x.closeConnAfter()
 	}
-	if x.r.ContentLength != 0 {
+	if x.Request.ContentLength != 0 {
 		// Limit the time for sending the body, even if the handler never reads it.
 		x.extendReadDeadline(x.s.cfg.BodyTimeout)
 	}
 	if p := x.checkAccess(); p != nil {
 		return p
 	}
-	if err := x.q.parse(x.r.Method, x.r.URL.RawQuery, rt.params); err != nil {
+	if err := x.Query.parse(x.Request.Method, x.Request.URL.RawQuery, rt.Params); err != nil {
 		return err
 	}
 	if !rt.unscoped {
-		if err := x.q.scope(x.s.cfg.Datacenter, x.r.Header); err != nil {
+		if err := x.Query.scope(x.s.cfg.Datacenter, x.Request.Header); err != nil {
 			return err
 		}
 	}
 	if err := x.guardRequest(rt); err != nil {
 		return err
 	}
-	if !rt.edge && x.s.isEdge() {
+	if !rt.Edge && x.s.IsEdge() {
 		return x.s.notOnEdge(rt.method + " " + x.base)
 	}
 	x.attachProof(rt)
 	if !rt.unscoped {
 		err := x.checkOptions(rt)
-		if err == nil && rt.readBarrier {
+		if err == nil && rt.ReadBarrier {
 			err = x.readBarrier()
 		}
 		if err != nil {
@@ -202,49 +202,49 @@ func (x *exchange) serve(rt *route) error {
 		}
 	}
 	switch {
-	case rt.needsACLs && !x.s.checksTokens():
+	case rt.NeedsACLs && !x.s.checksTokens():
 		return errACLDisabled
 	case rt.needsBackups && x.s.cfg.Backups == nil:
 		return x.s.noRoute(x)
 	}
-	return rt.handle(x.s, x)
+	return rt.handle(x)
 }
 
 // closeConnAfter sets "Connection: close", so that the connection is closed after this response.
-func (x *exchange) closeConnAfter() { x.setHeader("Connection", "close") }
+func (x *Exchange) closeConnAfter() { x.SetHeader("Connection", "close") }
 
 // recoverPanic sends an error response for a handler that has panicked, and reports whether that
 // was possible. A response that has already started must be aborted instead, so that the client
 // does not take it as complete.
-func (x *exchange) recoverPanic(p any) bool {
+func (x *Exchange) recoverPanic(p any) bool {
 	if p == nethttp.ErrAbortHandler {
 		return false
 	}
-	x.log().Error("request handler panicked", "method", x.r.Method, "path", x.r.URL.Path, "panic", p, "stack", string(debug.Stack()))
-	if x.w.Written() {
+	x.Log().Error("request handler panicked", "method", x.Request.Method, "path", x.Request.URL.Path, "panic", p, "stack", string(debug.Stack()))
+	if x.Writer.Written() {
 		return false
 	}
-	clear(x.w.Header())
+	clear(x.Writer.Header())
 	x.fail(errInternal)
 	return true
 }
 
 // release resets the exchange and returns it to the pool.
-func (x *exchange) release() {
+func (x *Exchange) release() {
 	x.releaseBody()
 	x.resetReply()
 	if cap(x.out) > maxPooledBuffer {
 		x.out = make([]byte, 0, initialBuffer)
 	}
-	x.s, x.store, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
+	x.s, x.Store, x.guard, x.Writer, x.setter, x.Request = nil, nil, nil, nil, nil, nil
 	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
 	x.ownGuard, x.changes = tokenGuard{}, nil
 	x.user, x.account, x.unenforced = share.User{}, nil, false
 	x.read.clear()
 	x.compact = false
 	x.known, x.pending, x.indenter, x.lateStatus, x.overQuota = 0, pending{}, nil, 0, false
-	if x.q.given != 0 {
-		x.q = query{}
+	if x.Query.given != 0 {
+		x.Query = Query{}
 	}
 	exchanges.Put(x)
 }

@@ -71,7 +71,7 @@ type bodyMemory struct {
 // admitBody obtains memory for a body buffer of the given size, or returns command.ErrBusy. The
 // argument received is the number of bytes that have arrived so far, and the argument whole is an
 // upper bound on the size of the body.
-func (x *exchange) admitBody(received, size, whole int64) error {
+func (x *Exchange) admitBody(received, size, whole int64) error {
 	a, m := &x.s.admission, &x.memory
 	if whole <= smallBody || m.reserved > 0 || size <= m.shared {
 		return nil
@@ -100,7 +100,7 @@ func (x *exchange) admitBody(received, size, whole int64) error {
 }
 
 // releaseBody returns the memory that admitBody has granted. It may be called more than once.
-func (x *exchange) releaseBody() {
+func (x *Exchange) releaseBody() {
 	switch m := x.memory; {
 	case m.shared > 0:
 		x.s.admission.shared.Release(x.user, m.shared)
@@ -113,11 +113,11 @@ func (x *exchange) releaseBody() {
 // waitFor acquires n units of sem. It returns the error busy if that takes longer than the timeout, or
 // command.ErrStopping if the server stops first. A token that is being slowed down waits for its own
 // earlier requests, so it gets more time.
-func (x *exchange) waitFor(sem *share.Semaphore, n int64, timeout time.Duration, busy error) error {
+func (x *Exchange) waitFor(sem *share.Semaphore, n int64, timeout time.Duration, busy error) error {
 	if sem.TryAcquire(x.user, n) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(x.r.Context(), max(timeout, maxHoldBack))
+	ctx, cancel := context.WithTimeout(x.Context(), max(timeout, maxHoldBack))
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
 	account := x.account
@@ -138,9 +138,9 @@ func (x *exchange) waitFor(sem *share.Semaphore, n int64, timeout time.Duration,
 // checkClientWaits returns an error if the client has disconnected while its request was waiting
 // for memory. The server notices a closed connection only after it has read the whole body, so
 // checkClientWaits allows hangupGrace for that.
-func (x *exchange) checkClientWaits() error {
+func (x *Exchange) checkClientWaits() error {
 	select {
-	case <-x.r.Context().Done():
+	case <-x.Context().Done():
 		return errNoBodyMemory
 	case <-time.After(hangupGrace):
 		return nil

@@ -31,24 +31,24 @@ const (
 
 // extendReadDeadline sets the deadline for reading the body to d from now. A zero d removes the
 // deadline.
-func (x *exchange) extendReadDeadline(d time.Duration) {
+func (x *Exchange) extendReadDeadline(d time.Duration) {
 	var t time.Time
 	if d > 0 {
 		t = time.Now().Add(d)
 	}
-	_ = nethttp.NewResponseController(x.w).SetReadDeadline(t)
+	_ = nethttp.NewResponseController(x.Writer).SetReadDeadline(t)
 }
 
 // readValue reads the whole body as the value of a key. The caller owns the result.
-func (x *exchange) readValue(key string) ([]byte, error) {
+func (x *Exchange) readValue(key string) ([]byte, error) {
 	limit := x.s.cfg.MaxValue
 	return x.readLimitedBody(limit, func(sizes string) error { return valueTooLarge(key, sizes) })
 }
 
-// readBody is readLimitedBody with a fixed error text and hint for a body that is too large.
+// ReadBody is readLimitedBody with a fixed error text and hint for a body that is too large.
 // It then authorizes the request again, because not every handler acts through x.store.
-func (x *exchange) readBody(limit int64, text, hint string) ([]byte, error) {
-	body, err := x.readLimitedBody(limit, func(sizes string) error { return tooLarge(text+" ("+sizes+")", hint) })
+func (x *Exchange) ReadBody(limit int64, text, hint string) ([]byte, error) {
+	body, err := x.readLimitedBody(limit, func(sizes string) error { return TooLarge(text+" ("+sizes+")", hint) })
 	if err != nil {
 		return nil, err
 	}
@@ -58,8 +58,8 @@ func (x *exchange) readBody(limit int64, text, hint string) ([]byte, error) {
 // readLimitedBody reads the whole body. If the body exceeds limit bytes, it returns the result of
 // calling reject with a description of the sizes. It returns command.ErrBusy if the node has no
 // memory for the body (see admission). The caller owns the result.
-func (x *exchange) readLimitedBody(limit int64, reject func(sizes string) error) ([]byte, error) {
-	declared := x.r.ContentLength
+func (x *Exchange) readLimitedBody(limit int64, reject func(sizes string) error) ([]byte, error) {
+	declared := x.Request.ContentLength
 	if declared > limit {
 		x.discardBody(false)
 		return nil, reject(sizesOf(declared, limit))
@@ -68,7 +68,7 @@ func (x *exchange) readLimitedBody(limit int64, reject func(sizes string) error)
 		return nil, nil
 	}
 	// The body is already in memory, in a frame of a multiplexed connection.
-	if arrived, ok := x.r.Body.(interface{ Take() []byte }); ok {
+	if arrived, ok := x.Request.Body.(interface{ Take() []byte }); ok {
 		if err := x.admitBody(declared, declared, declared); err != nil {
 			return nil, err
 		}
@@ -93,7 +93,7 @@ func (x *exchange) readLimitedBody(limit int64, reject func(sizes string) error)
 			}
 			buf = bytesutil.AppendLarge(make([]byte, 0, size), buf)
 		}
-		n, err := x.r.Body.Read(buf[len(buf):cap(buf)])
+		n, err := x.Request.Body.Read(buf[len(buf):cap(buf)])
 		buf = buf[:len(buf)+n]
 		if int64(len(buf)) > limit {
 			x.discardBody(true)
@@ -121,7 +121,7 @@ func (x *exchange) readLimitedBody(limit int64, reject func(sizes string) error)
 }
 
 // admitRest is admitBody for a body that is still arriving.
-func (x *exchange) admitRest(received, size, whole int64) error {
+func (x *Exchange) admitRest(received, size, whole int64) error {
 	waited := x.memory.waited
 	err := x.admitBody(received, size, whole)
 	if err != nil {
@@ -138,8 +138,8 @@ func (x *exchange) admitRest(received, size, whole int64) error {
 // body. A completely unread body is left alone if the client is still waiting for 100 Continue, or
 // has declared more than drainBytes. Unless the body was read to its end, the connection is closed
 // after the response.
-func (x *exchange) discardBody(started bool) {
-	skip := !started && (x.r.Header.Get("Expect") != "" || x.r.ContentLength > drainBytes)
+func (x *Exchange) discardBody(started bool) {
+	skip := !started && (x.Request.Header.Get("Expect") != "" || x.Request.ContentLength > drainBytes)
 	if skip || !x.drain() {
 		x.closeConnAfter()
 	}
@@ -155,26 +155,26 @@ const hintMaxValue = "split the value, or raise --max-value on every node"
 
 // valueTooLarge returns the error text that Consul's clients match to decide to split a value.
 func valueTooLarge(key, sizes string) error {
-	return tooLarge("Value for key "+strconv.Quote(key)+" is too large ("+sizes+")", hintMaxValue)
+	return TooLarge("Value for key "+strconv.Quote(key)+" is too large ("+sizes+")", hintMaxValue)
 }
 
 // brokenBody converts an error from reading the body to an error for the client.
-func (x *exchange) brokenBody(err error) error {
+func (x *Exchange) brokenBody(err error) error {
 	if _, ok := asProblem(err); ok || errors.Is(err, command.ErrNotReady) { // from reauthorize
 		return err
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return &problem{
-			status: nethttp.StatusRequestTimeout, code: codeStalled,
-			text: "Request body stalled: no progress for " + x.s.cfg.BodyTimeout.String(), hint: "retry the request",
+		return &Problem{
+			Status: nethttp.StatusRequestTimeout, Code: codeStalled,
+			Text: "Request body stalled: no progress for " + x.s.cfg.BodyTimeout.String(), Hint: "retry the request",
 		}
 	}
-	return badRequest("Request body ended early: " + err.Error()).advise("retry the request with the complete body")
+	return BadRequest("Request body ended early: " + err.Error()).Advise("retry the request with the complete body")
 }
 
 // drain discards the rest of the body, within the limits drainBytes, drainPause and drainTotal. It
 // reports whether it reached the end.
-func (x *exchange) drain() bool {
+func (x *Exchange) drain() bool {
 	scrap := make([]byte, 8<<10)
 	ends := time.Now().Add(drainTotal)
 	for left := drainBytes; left > 0; {
@@ -183,7 +183,7 @@ func (x *exchange) drain() bool {
 			return false
 		}
 		x.extendReadDeadline(pause)
-		n, err := x.r.Body.Read(scrap)
+		n, err := x.Request.Body.Read(scrap)
 		if left -= n; err != nil {
 			return err == io.EOF
 		}

@@ -34,8 +34,8 @@ func decode(body []byte, into any) error {
 	return clientError(json.Unmarshal(body, into))
 }
 
-// decodeStrictly is like decode but rejects unknown and repeated fields.
-func decodeStrictly(body []byte, into any) error {
+// DecodeStrictly is like decode but rejects unknown and repeated fields.
+func DecodeStrictly(body []byte, into any) error {
 	body = bytes.TrimPrefix(body, byteOrderMark)
 	if err := checkText(body); err != nil {
 		return err

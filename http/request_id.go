@@ -17,27 +17,27 @@ const maxRequestID = 128
 
 // wantsID reports whether a request gets an ID before it is served. Key requests that are not
 // logged and bring no ID of their own get one only if they fail, which keeps the hot path cheap.
-func (x *exchange) wantsID(rt *route) bool {
-	return !rt.fast || x.s.cfg.Audit != nil || x.r.Header[headerRequestID] != nil || x.s.log.IsDebug()
+func (x *Exchange) wantsID(rt *route) bool {
+	return !rt.fast || x.s.cfg.Audit != nil || x.Request.Header[headerRequestID] != nil || x.s.log.IsDebug()
 }
 
 // requestID returns the ID that the client has sent or, if that is missing or invalid, a new one.
 // It also sets the response header, unless the response has started.
-func (x *exchange) requestID() string {
+func (x *Exchange) requestID() string {
 	if x.id == "" {
-		x.id = strings.Clone(headerValue(x.r.Header, headerRequestID))
+		x.id = strings.Clone(headerValue(x.Request.Header, headerRequestID))
 		if x.id == "" || len(x.id) > maxRequestID || strings.ContainsFunc(x.id, func(r rune) bool { return r <= ' ' || r > '~' }) {
 			x.id = rand.Text()
 		}
 	}
-	if !x.w.Written() {
-		x.setHeader(headerRequestID, x.id)
+	if !x.Writer.Written() {
+		x.SetHeader(headerRequestID, x.id)
 	}
 	return x.id
 }
 
-// log returns a logger that adds the request ID and trace ID to each line.
-func (x *exchange) log() hclog.Logger {
+// Log returns a logger that adds the request ID and trace ID to each line.
+func (x *Exchange) Log() hclog.Logger {
 	log := x.s.log.With("request_id", x.requestID())
 	if x.span != nil {
 		log = log.With("trace_id", x.span.SpanContext().TraceID().String())
@@ -45,6 +45,6 @@ func (x *exchange) log() hclog.Logger {
 	return log
 }
 
-func (x *exchange) logResponse() {
-	x.log().Trace("request completed", "method", x.r.Method, "path", x.loggablePath(), "status", x.w.Status(), "took", time.Since(x.start))
+func (x *Exchange) logResponse() {
+	x.Log().Trace("request completed", "method", x.Request.Method, "path", x.loggablePath(), "status", x.Writer.Status(), "took", time.Since(x.start))
 }

@@ -19,28 +19,28 @@ import (
 // paramsHarmless, so that every new parameter must be classified.
 var (
 	// paramsAlwaysChecked are rejected on every route that does not declare them.
-	paramsAlwaysChecked = set(
-		paramCAS, paramAcquire, paramRelease, paramAwait, paramJournaled, paramRev, paramAt, paramChange, paramFrom, paramTo,
-		paramLimit, paramAfter, paramStream, paramInit, paramTTL, paramIncr, paramMin, paramMax, paramRenew,
+	paramsAlwaysChecked = ParamSet(
+		ParamCAS, ParamAcquire, ParamRelease, ParamAwait, ParamJournaled, ParamRev, ParamAt, ParamChange, ParamFrom, ParamTo,
+		ParamLimit, ParamAfter, ParamStream, ParamInit, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew,
 	) | paramsOfSelection | paramsUnimplemented
 	// paramsCheckedOnReads are rejected only on GET. Consul's clients also send these parameters
 	// with writes, where they can be ignored because writes are linearizable and are never blocking
 	// queries.
-	paramsCheckedOnReads = set(paramConsistent, paramMaxStale, paramMinIndex, paramIndex)
+	paramsCheckedOnReads = ParamSet(ParamConsistent, ParamMaxStale, ParamMinIndex, ParamIndex)
 	// paramsCheckedOnWrites are rejected on all methods except GET, because ignoring them would
 	// change the meaning of the write.
-	paramsCheckedOnWrites = set(paramFlags, paramSeparator)
+	paramsCheckedOnWrites = ParamSet(ParamFlags, ParamSeparator)
 )
 
 var (
 	// paramsOfSelection choose the changes that an undo reverts.
-	paramsOfSelection = set(paramAuthor, paramFirstRev, paramLastRev, paramSince, paramUntil)
-	// paramsOfWaits make a write wait for sites or journals.
-	paramsOfWaits = set(paramAwait, paramJournaled, paramWait)
-	// paramsOfConsistency are the parameters of a read that does not block.
-	paramsOfConsistency = paramsOfReads &^ set(paramIndex)
+	paramsOfSelection = ParamSet(ParamAuthor, ParamFirstRev, ParamLastRev, ParamSince, ParamUntil)
+	// ParamsOfWaits make a write wait for sites or journals.
+	ParamsOfWaits = ParamSet(ParamAwait, ParamJournaled, ParamWait)
+	// ParamsOfConsistency are the parameters of a read that does not block.
+	ParamsOfConsistency = ParamsOfReads &^ ParamSet(ParamIndex)
 	// paramsUnimplemented are implemented by no route, but users of other systems try them.
-	paramsUnimplemented = set(paramRate, paramDryRun)
+	paramsUnimplemented = ParamSet(ParamRate, ParamDryRun)
 )
 
 // Request headers that promise something.
@@ -51,15 +51,15 @@ const (
 )
 
 // checkOptions rejects a request that has an option which its route would ignore.
-func (x *exchange) checkOptions(rt *route) error {
-	if unsupported := x.q.undeclared & rt.rejected; unsupported != 0 {
+func (x *Exchange) checkOptions(rt *route) error {
+	if unsupported := x.Query.undeclared & rt.rejected; unsupported != 0 {
 		for p := range numParams {
-			if unsupported.has(p) && (p != paramAwait || !onlyAwaitsNone(x.r.URL)) {
+			if unsupported.has(p) && (p != ParamAwait || !onlyAwaitsNone(x.Request.URL)) {
 				return unsupportedParam(rt, p)
 			}
 		}
 	}
-	h, write := x.r.Header, rt.method != nethttp.MethodGet
+	h, write := x.Request.Header, rt.method != nethttp.MethodGet
 	var name string
 	switch {
 	case len(h) == 0:
@@ -70,9 +70,9 @@ func (x *exchange) checkOptions(rt *route) error {
 		name = ifMatch
 	case write && !rt.conditional && h[ifNoneMatch] != nil: // on a read, it only allows a shorter response
 		name = ifNoneMatch
-	case write && !rt.idempotent && h[headerIdempotencyKey] != nil:
+	case write && !rt.Idempotent && h[headerIdempotencyKey] != nil:
 		name = headerIdempotencyKey
-	case rt.rejected.has(paramMinIndex) && headerValue(h, headerMinIndex) != "":
+	case rt.rejected.has(ParamMinIndex) && headerValue(h, headerMinIndex) != "":
 		name = headerMinIndex
 	default:
 		return nil
@@ -83,33 +83,33 @@ func (x *exchange) checkOptions(rt *route) error {
 // onlyAwaitsNone reports whether await=none is the only await parameter in the URL. That value asks
 // the server not to wait, so even a route that does not implement waiting can accept it.
 func onlyAwaitsNone(u *url.URL) bool {
-	values := u.Query()[paramNames[paramAwait]]
+	values := u.Query()[paramNames[ParamAwait]]
 	return len(values) == 1 && values[0] == "none"
 }
 
-func unsupportedParam(rt *route, p param) error {
-	if p == paramDryRun && rt.params.has(paramAuthor) {
-		return unsupportedOption(rt, "parameter", paramNames[p]).advise("GET /v1/undo and POST /v1/restore show the plan and change nothing")
+func unsupportedParam(rt *route, p Param) error {
+	if p == ParamDryRun && rt.Params.has(ParamAuthor) {
+		return unsupportedOption(rt, "parameter", paramNames[p]).Advise("GET /v1/undo and POST /v1/restore show the plan and change nothing")
 	}
-	if p == paramDryRun && rt.hasDryRun() {
+	if p == ParamDryRun && rt.hasDryRun() {
 		refusal := unsupportedOption(rt, "parameter", paramNames[p])
-		refusal.hint, refusal.hintInText = "for a dry run, begin the path with "+planPath+" instead of /v1/", true
+		refusal.Hint, refusal.HintInText = "for a dry run, begin the path with "+planPath+" instead of /v1/", true
 		return refusal
 	}
 	return unsupportedOption(rt, "parameter", paramNames[p])
 }
 
-func unsupportedOption(rt *route, kind, name string) *problem {
+func unsupportedOption(rt *route, kind, name string) *Problem {
 	path, _ := rt.base()
-	return badRequest("Unsupported " + kind + " " + strconv.Quote(name) + ": " + rt.method + " " + path + " does not implement it").
-		advise("remove it; /v1/openapi.json lists the options of each endpoint")
+	return BadRequest("Unsupported " + kind + " " + strconv.Quote(name) + ": " + rt.method + " " + path + " does not implement it").
+		Advise("remove it; /v1/openapi.json lists the options of each endpoint")
 }
 
-// readBarrier waits until this node's state satisfies the consistency that the request asks for, if it asks for any.
-func (x *exchange) readBarrier() error {
-	o, err := x.readOptions()
+// ReadBarrier waits until this node's state satisfies the consistency that the request asks for, if it asks for any.
+func (x *Exchange) readBarrier() error {
+	o, err := x.ReadOptions()
 	if err == nil && (o.Mode == command.ReadConsistent || o.MaxStale > 0 || o.MinRevision > 0) {
-		_, err = x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
+		_, err = x.Store.Read(x.Context(), o, func(command.View) error { return nil })
 	}
 	return err
 }
@@ -117,9 +117,9 @@ func (x *exchange) readBarrier() error {
 // awaitIndex implements blocking queries for a route whose X-Consul-Index is the revision of the
 // whole store. It returns at once if the store's revision is above the request's index parameter.
 // Otherwise it returns when the watched data t changes or the wait time is over.
-func (x *exchange) awaitIndex(t command.Target, o command.ReadOptions) error {
-	index, err := x.q.index()
-	if err != nil || index == 0 || x.q.has(paramRev) {
+func (x *Exchange) awaitIndex(t command.Target, o command.ReadOptions) error {
+	index, err := x.Query.index()
+	if err != nil || index == 0 || x.Query.Has(ParamRev) {
 		return err
 	}
 	_, err = x.block(t, o, func(v command.View) error { index = v.Revision(); return nil }, &index)
@@ -127,14 +127,14 @@ func (x *exchange) awaitIndex(t command.Target, o command.ReadOptions) error {
 	return err
 }
 
-// boolean parses a boolean parameter. A parameter that is present without a value is true.
-func (q *query) boolean(p param) (bool, error) {
-	if q.get(p) == "" {
-		return q.has(p), nil
+// Boolean parses a boolean parameter. A parameter that is present without a value is true.
+func (q *Query) Boolean(p Param) (bool, error) {
+	if q.Get(p) == "" {
+		return q.Has(p), nil
 	}
-	b, err := strconv.ParseBool(q.get(p))
+	b, err := strconv.ParseBool(q.Get(p))
 	if err != nil {
-		return false, badRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(q.get(p)) + " is neither true nor false")
+		return false, BadRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(q.Get(p)) + " is neither true nor false")
 	}
 	return b, nil
 }
@@ -144,18 +144,18 @@ var wordSeparators = strings.NewReplacer("_", "", "-", "")
 
 // checkSpelling rejects an unknown parameter of a write if it is another spelling of an option that
 // must not be ignored. Otherwise a write with CAS or dryRun would be unconditional.
-func checkSpelling(method, name string, allowed params) error {
+func checkSpelling(method, name string, allowed Params) error {
 	if method == nethttp.MethodGet || method == nethttp.MethodHead {
 		return nil
 	}
-	options, letters := allowed&paramsAlwaysChecked|set(paramDryRun), wordSeparators.Replace(name)
+	options, letters := allowed&paramsAlwaysChecked|ParamSet(ParamDryRun), wordSeparators.Replace(name)
 	for p, right := range paramNames {
 		switch {
-		case !options.has(param(p)) || !strings.EqualFold(letters, wordSeparators.Replace(right)):
+		case !options.has(Param(p)) || !strings.EqualFold(letters, wordSeparators.Replace(right)):
 		case strings.EqualFold(name, right):
-			return badRequest("Invalid parameter " + name + ": names of parameters are case-sensitive").advise("write " + right)
+			return BadRequest("Invalid parameter " + name + ": names of parameters are case-sensitive").Advise("write " + right)
 		default:
-			return badRequest("Invalid parameter " + name + ": it is misspelled").advise("write " + right)
+			return BadRequest("Invalid parameter " + name + ": it is misspelled").Advise("write " + right)
 		}
 	}
 	return nil

@@ -230,7 +230,7 @@ func TestParams_EachHasOneRuleForOtherRoutes(t *testing.T) {
 		t.Fatal("the parameters no longer fit into a set")
 	}
 	for p := range numParams {
-		rules := slices.DeleteFunc([]params{paramsAlwaysChecked, paramsCheckedOnReads, paramsCheckedOnWrites, paramsHarmless}, func(s params) bool { return !s.has(p) })
+		rules := slices.DeleteFunc([]Params{paramsAlwaysChecked, paramsCheckedOnReads, paramsCheckedOnWrites, paramsHarmless}, func(s Params) bool { return !s.has(p) })
 		if len(rules) != 1 {
 			t.Errorf("%s is in %d of the sets in request_options.go, want 1", paramNames[p], len(rules))
 		}
@@ -353,7 +353,7 @@ func invalidOption(rt route, option string) (query string, headers []string) {
 		query += "&stale"
 	case option == "index" || option == "min_index": // an empty value would count as absent
 		query += "x"
-	case option == "until" && rt.params.has(paramUntil):
+	case option == "until" && rt.Params.has(ParamUntil):
 		query += "&first_rev=1"
 	case option == "limit" && rt.fast:
 		query += "&recurse"
@@ -420,10 +420,10 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 // paramsHarmless are the parameters that a route may ignore if it does not declare them. Each of
 // them either asks for no guarantee (stale, wait), affects only the form of a response, or has a
 // meaning only on its own routes.
-var paramsHarmless = paramsEverywhere | set(
-	paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
-	paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
-	paramServiceName, paramAuthMethod, paramPartial, paramHeld, paramBehind, paramKeep, paramMaxSteps,
+var paramsHarmless = paramsEverywhere | ParamSet(
+	ParamStale, ParamWait, ParamRecurse, ParamKeys, ParamCount, ParamRaw, ParamQ, ParamIn, ParamMatch, ParamSession,
+	ParamStrict, ParamID, ParamAddress, ParamSite, ParamConfirm, ParamForce, ParamAccessor, ParamPolicy, ParamRole,
+	ParamServiceName, ParamAuthMethod, ParamPartial, ParamHeld, ParamBehind, ParamKeep, ParamMaxSteps,
 )
 
 func TestDeleteKey_RecursesOnlyIfAsked(t *testing.T) {

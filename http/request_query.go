@@ -9,195 +9,195 @@ import (
 	"time"
 )
 
-// param identifies a query parameter.
-type param uint8
+// Param identifies a query parameter.
+type Param uint8
 
 // The known query parameters. A route sees only the parameters that it declares, and
 // request_options.go determines which of the others it rejects. Unknown names are ignored.
 const (
-	paramDatacenter param = iota
-	paramDC
-	paramNamespace
-	paramPartition
-	paramPretty
-	paramRecurse
-	paramKeys
-	paramSeparator
-	paramQ
-	paramIn
-	paramMatch
-	paramSession
-	paramRaw
-	paramStale
-	paramConsistent
-	paramMaxStale
-	paramMinIndex
-	paramIndex
-	paramWait
-	paramRev
-	paramFrom
-	paramTo
-	paramLimit
-	paramAfter
-	paramStream
-	paramInit
-	paramCAS
-	paramFlags
-	paramAcquire
-	paramRelease
-	paramStrict
-	paramAwait
-	paramJournaled
-	paramAt
-	paramChange
-	paramID
-	paramAddress
-	paramSite
-	paramConfirm
-	paramForce
-	paramCount
-	paramToken
-	paramAccessor
-	paramPolicy
-	paramRole
-	paramServiceName
-	paramAuthMethod
-	paramAuthor
-	paramFirstRev
-	paramLastRev
-	paramSince
-	paramUntil
-	paramMaxSteps
-	paramTTL
-	paramRate
-	paramDryRun
-	paramPartial
-	paramHeld
-	paramBehind
-	paramKeep
-	paramIncr
-	paramMin
-	paramMax
-	paramRenew
+	ParamDatacenter Param = iota
+	ParamDC
+	ParamNamespace
+	ParamPartition
+	ParamPretty
+	ParamRecurse
+	ParamKeys
+	ParamSeparator
+	ParamQ
+	ParamIn
+	ParamMatch
+	ParamSession
+	ParamRaw
+	ParamStale
+	ParamConsistent
+	ParamMaxStale
+	ParamMinIndex
+	ParamIndex
+	ParamWait
+	ParamRev
+	ParamFrom
+	ParamTo
+	ParamLimit
+	ParamAfter
+	ParamStream
+	ParamInit
+	ParamCAS
+	ParamFlags
+	ParamAcquire
+	ParamRelease
+	ParamStrict
+	ParamAwait
+	ParamJournaled
+	ParamAt
+	ParamChange
+	ParamID
+	ParamAddress
+	ParamSite
+	ParamConfirm
+	ParamForce
+	ParamCount
+	ParamToken
+	ParamAccessor
+	ParamPolicy
+	ParamRole
+	ParamServiceName
+	ParamAuthMethod
+	ParamAuthor
+	ParamFirstRev
+	ParamLastRev
+	ParamSince
+	ParamUntil
+	ParamMaxSteps
+	ParamTTL
+	ParamRate
+	ParamDryRun
+	ParamPartial
+	ParamHeld
+	ParamBehind
+	ParamKeep
+	ParamIncr
+	ParamMin
+	ParamMax
+	ParamRenew
 	numParams
 )
 
 // paramNames holds the name of each parameter, as spelled in the OpenAPI description.
 var paramNames = [numParams]string{
-	paramDatacenter: "datacenter",
-	paramDC:         "dc",
-	paramNamespace:  "ns",
-	paramPartition:  "partition",
-	paramPretty:     "pretty",
-	paramRecurse:    "recurse",
-	paramKeys:       "keys",
-	paramSeparator:  "separator",
-	paramQ:          "q",
-	paramIn:         "in",
-	paramMatch:      "match",
-	paramSession:    "session",
-	paramRaw:        "raw",
-	paramStale:      "stale",
-	paramConsistent: "consistent",
-	paramMaxStale:   "max_stale",
-	paramMinIndex:   "min_index",
-	paramIndex:      "index",
-	paramWait:       "wait",
-	paramRev:        "rev",
-	paramFrom:       "from",
-	paramTo:         "to",
-	paramLimit:      "limit",
-	paramAfter:      "after",
-	paramStream:     "stream",
-	paramInit:       "init",
-	paramCAS:        "cas",
-	paramFlags:      "flags",
-	paramAcquire:    "acquire",
-	paramRelease:    "release",
-	paramStrict:     "strict",
-	paramAwait:      "await",
-	paramJournaled:  "journaled",
-	paramAt:         "at",
-	paramChange:     "change",
-	paramID:         "id",
-	paramAddress:    "address",
-	paramSite:       "site",
-	paramConfirm:    "confirm",
-	paramForce:      "force",
-	paramCount:      "count",
-	paramToken:      "token",
+	ParamDatacenter: "datacenter",
+	ParamDC:         "dc",
+	ParamNamespace:  "ns",
+	ParamPartition:  "partition",
+	ParamPretty:     "pretty",
+	ParamRecurse:    "recurse",
+	ParamKeys:       "keys",
+	ParamSeparator:  "separator",
+	ParamQ:          "q",
+	ParamIn:         "in",
+	ParamMatch:      "match",
+	ParamSession:    "session",
+	ParamRaw:        "raw",
+	ParamStale:      "stale",
+	ParamConsistent: "consistent",
+	ParamMaxStale:   "max_stale",
+	ParamMinIndex:   "min_index",
+	ParamIndex:      "index",
+	ParamWait:       "wait",
+	ParamRev:        "rev",
+	ParamFrom:       "from",
+	ParamTo:         "to",
+	ParamLimit:      "limit",
+	ParamAfter:      "after",
+	ParamStream:     "stream",
+	ParamInit:       "init",
+	ParamCAS:        "cas",
+	ParamFlags:      "flags",
+	ParamAcquire:    "acquire",
+	ParamRelease:    "release",
+	ParamStrict:     "strict",
+	ParamAwait:      "await",
+	ParamJournaled:  "journaled",
+	ParamAt:         "at",
+	ParamChange:     "change",
+	ParamID:         "id",
+	ParamAddress:    "address",
+	ParamSite:       "site",
+	ParamConfirm:    "confirm",
+	ParamForce:      "force",
+	ParamCount:      "count",
+	ParamToken:      "token",
 
-	paramAccessor:    "accessor",
-	paramPolicy:      "policy",
-	paramRole:        "role",
-	paramServiceName: "servicename",
-	paramAuthMethod:  "authmethod",
+	ParamAccessor:    "accessor",
+	ParamPolicy:      "policy",
+	ParamRole:        "role",
+	ParamServiceName: "servicename",
+	ParamAuthMethod:  "authmethod",
 
-	paramAuthor:   "author",
-	paramFirstRev: "first_rev",
-	paramLastRev:  "last_rev",
-	paramSince:    "since",
-	paramUntil:    "until",
+	ParamAuthor:   "author",
+	ParamFirstRev: "first_rev",
+	ParamLastRev:  "last_rev",
+	ParamSince:    "since",
+	ParamUntil:    "until",
 
-	paramMaxSteps: "max_steps",
-	paramTTL:      "ttl",
-	paramRate:     "rate",
-	paramDryRun:   "dry_run",
+	ParamMaxSteps: "max_steps",
+	ParamTTL:      "ttl",
+	ParamRate:     "rate",
+	ParamDryRun:   "dry_run",
 
-	paramPartial: "partial",
-	paramHeld:    "held",
-	paramBehind:  "behind",
-	paramKeep:    "keep",
+	ParamPartial: "partial",
+	ParamHeld:    "held",
+	ParamBehind:  "behind",
+	ParamKeep:    "keep",
 
-	paramIncr:  "incr",
-	paramMin:   "min",
-	paramMax:   "max",
-	paramRenew: "renew",
+	ParamIncr:  "incr",
+	ParamMin:   "min",
+	ParamMax:   "max",
+	ParamRenew: "renew",
 }
 
 // paramsByName finds a parameter by its name.
-var paramsByName = func() map[string]param {
-	m := map[string]param{"seperator": paramSeparator, "dry-run": paramDryRun} // spellings that some clients use
+var paramsByName = func() map[string]Param {
+	m := map[string]Param{"seperator": ParamSeparator, "dry-run": ParamDryRun} // spellings that some clients use
 	for p, name := range paramNames {
-		m[name] = param(p)
+		m[name] = Param(p)
 	}
 	return m
 }()
 
-// params is a set of parameters.
-type params uint64
+// Params is a set of parameters.
+type Params uint64
 
-const _ params = 1 << (numParams - 1) // fails to compile if the set has no room for a new parameter
+const _ Params = 1 << (numParams - 1) // fails to compile if the set has no room for a new parameter
 
-func set(ps ...param) params {
-	var s params
+func ParamSet(ps ...Param) Params {
+	var s Params
 	for _, p := range ps {
 		s |= 1 << p
 	}
 	return s
 }
 
-func (s params) has(p param) bool { return s&(1<<p) != 0 }
+func (s Params) has(p Param) bool { return s&(1<<p) != 0 }
 
 // Sets that several routes share.
 var (
-	paramsEverywhere = set(paramDatacenter, paramDC, paramNamespace, paramPartition, paramPretty, paramToken)
-	paramsOfReads    = set(paramStale, paramConsistent, paramMaxStale, paramMinIndex, paramIndex, paramWait)
+	paramsEverywhere = ParamSet(ParamDatacenter, ParamDC, ParamNamespace, ParamPartition, ParamPretty, ParamToken)
+	ParamsOfReads    = ParamSet(ParamStale, ParamConsistent, ParamMaxStale, ParamMinIndex, ParamIndex, ParamWait)
 )
 
-// query is a parsed query string. It holds the first value of each parameter that the route
+// Query is a parsed query string. It holds the first value of each parameter that the route
 // declares.
-type query struct {
-	given  params
+type Query struct {
+	given  Params
 	values [numParams]string
 	// undeclared are the parameters that the request has and the route does not declare.
-	undeclared params
+	undeclared Params
 }
 
-func (q *query) has(p param) bool { return q.given.has(p) }
+func (q *Query) Has(p Param) bool { return q.given.has(p) }
 
-// get returns the value of a parameter, or "" if it is absent.
-func (q *query) get(p param) string {
+// Get returns the value of a parameter, or "" if it is absent.
+func (q *Query) Get(p Param) string {
 	if !q.given.has(p) {
 		return ""
 	}
@@ -208,7 +208,7 @@ func (q *query) get(p param) string {
 // allowed parameter is an error, because dropping the parameter could remove the condition of a
 // write. For the same reason, a parameter that sets a condition or selects changes may not be
 // repeated with a different value.
-func (q *query) parse(method, raw string, allowed params) error {
+func (q *Query) parse(method, raw string, allowed Params) error {
 	q.given, q.undeclared = 0, 0
 	for raw != "" {
 		var pair string
@@ -226,24 +226,24 @@ func (q *query) parse(method, raw string, allowed params) error {
 			continue
 		}
 		if !allowed.has(p) {
-			q.undeclared |= set(p)
+			q.undeclared |= ParamSet(p)
 			continue
 		}
-		if q.has(p) && !paramsAlwaysChecked.has(p) {
+		if q.Has(p) && !paramsAlwaysChecked.has(p) {
 			continue
 		}
 		if value, err = unescape(value); err != nil {
-			return badRequest("Invalid " + name + ": " + err.Error())
+			return BadRequest("Invalid " + name + ": " + err.Error())
 		}
-		if q.has(p) && value != q.values[p] {
-			return badRequest("Invalid " + name + ": it is given more than once, with different values").advise("give it once")
+		if q.Has(p) && value != q.values[p] {
+			return BadRequest("Invalid " + name + ": it is given more than once, with different values").Advise("give it once")
 		}
 		q.given |= 1 << p
 		q.values[p] = value
 	}
 	// As in Consul, recurse counts whatever its value is, except where that would delete more than was asked.
-	if method == nethttp.MethodDelete && meansFalse(q.get(paramRecurse)) {
-		q.given &^= set(paramRecurse)
+	if method == nethttp.MethodDelete && meansFalse(q.Get(ParamRecurse)) {
+		q.given &^= ParamSet(ParamRecurse)
 	}
 	return nil
 }
@@ -263,23 +263,23 @@ func unescape(s string) (string, error) {
 	return url.QueryUnescape(s)
 }
 
-// number parses an unsigned integer parameter. It returns 0 if the parameter is absent.
-func (q *query) number(p param) (uint64, error) {
-	if !q.has(p) {
+// Number parses an unsigned integer parameter. It returns 0 if the parameter is absent.
+func (q *Query) Number(p Param) (uint64, error) {
+	if !q.Has(p) {
 		return 0, nil
 	}
 	n, err := strconv.ParseUint(q.values[p], 10, 64)
 	if err != nil {
-		return 0, badRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(q.values[p]) + " is not a number from 0 to 2^64-1")
+		return 0, BadRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(q.values[p]) + " is not a number from 0 to 2^64-1")
 	}
 	return n, nil
 }
 
-// positiveNumber is like number but rejects an explicit 0. It is for revisions and limits.
-func (q *query) positiveNumber(p param) (uint64, error) {
-	n, err := q.number(p)
-	if err == nil && n == 0 && q.has(p) {
-		err = badRequest("Invalid " + paramNames[p] + ": it must be 1 or more")
+// PositiveNumber is like number but rejects an explicit 0. It is for revisions and limits.
+func (q *Query) PositiveNumber(p Param) (uint64, error) {
+	n, err := q.Number(p)
+	if err == nil && n == 0 && q.Has(p) {
+		err = BadRequest("Invalid " + paramNames[p] + ": it must be 1 or more")
 	}
 	return n, err
 }
@@ -289,10 +289,10 @@ const maxWait = 10 * time.Minute
 
 // index parses the index parameter, which is the last index that the client has seen. It returns 0
 // if the parameter is absent.
-func (q *query) index() (index uint64, err error) {
-	if v := q.get(paramIndex); v != "" {
+func (q *Query) index() (index uint64, err error) {
+	if v := q.Get(ParamIndex); v != "" {
 		if index, err = strconv.ParseUint(v, 10, 64); err != nil {
-			return 0, badRequest("Invalid index").advise("use the X-Consul-Index of an earlier response")
+			return 0, BadRequest("Invalid index").Advise("use the X-Consul-Index of an earlier response")
 		}
 	}
 	return index, nil
@@ -300,13 +300,13 @@ func (q *query) index() (index uint64, err error) {
 
 // waiting parses the wait parameter and limits it to maxWait. It returns 0 if the parameter is
 // absent or negative. It also validates the index parameter, so that every read checks both.
-func (q *query) waiting() (wait time.Duration, err error) {
+func (q *Query) waiting() (wait time.Duration, err error) {
 	if _, err := q.index(); err != nil {
 		return 0, err
 	}
-	if v := q.get(paramWait); v != "" {
+	if v := q.Get(ParamWait); v != "" {
 		if wait, err = time.ParseDuration(v); err != nil {
-			return 0, badRequest("Invalid wait time").advise("give a duration with a unit, such as 30s or 5m")
+			return 0, BadRequest("Invalid wait time").Advise("give a duration with a unit, such as 30s or 5m")
 		}
 	}
 	return min(max(wait, 0), maxWait), nil
@@ -314,16 +314,16 @@ func (q *query) waiting() (wait time.Duration, err error) {
 
 // scope rejects a request that names another datacenter, or a namespace or partition other than the
 // default.
-func (q *query) scope(datacenter string, h nethttp.Header) error {
-	dc := cmp.Or(q.get(paramDatacenter), q.get(paramDC))
+func (q *Query) scope(datacenter string, h nethttp.Header) error {
+	dc := cmp.Or(q.Get(ParamDatacenter), q.Get(ParamDC))
 	if dc != "" && dc != datacenter {
 		return errNoDatacenter
 	}
 	for _, s := range [...]struct {
 		name, value string
 	}{
-		{"ns", q.get(paramNamespace)},
-		{"partition", q.get(paramPartition)},
+		{"ns", q.Get(ParamNamespace)},
+		{"partition", q.Get(ParamPartition)},
 		{"X-Consul-Namespace", headerValue(h, "X-Consul-Namespace")},
 		{"X-Consul-Partition", headerValue(h, "X-Consul-Partition")},
 	} {
@@ -349,8 +349,8 @@ func checkScope(namespace, partition string) error {
 }
 
 func foreignScope(parameter, value string) error {
-	return badRequest("Invalid " + parameter + ": " + strconv.Quote(value) + " does not exist here").
-		advise(`omit it or use "default"; use key prefixes to separate data`)
+	return BadRequest("Invalid " + parameter + ": " + strconv.Quote(value) + " does not exist here").
+		Advise(`omit it or use "default"; use key prefixes to separate data`)
 }
 
 // headerValue is Header.Get for a name that is canonical already.

@@ -16,13 +16,13 @@ import (
 )
 
 // resetReply discards the buffered response body.
-func (x *exchange) resetReply() {
+func (x *Exchange) resetReply() {
 	x.out, x.more, x.gathered = x.out[:0], nil, 0
 }
 
 // extendBuffer starts a new buffer if the current one is full, so that a large response grows
 // without being copied.
-func (x *exchange) extendBuffer() {
+func (x *Exchange) extendBuffer() {
 	if len(x.out) < pieceSize {
 		return
 	}
@@ -42,14 +42,14 @@ var (
 // reply sends the buffered body. Like the other reply methods, it is meant to be the result of a
 // handler. It returns nil even if the write fails, because the client is then gone and cannot
 // receive an error.
-func (x *exchange) reply(status int, kind []string) error {
+func (x *Exchange) reply(status int, kind []string) error {
 	if x.effects == onlyChecked && status < nethttp.StatusBadRequest {
 		return errUnreviewed
 	}
-	x.setHeader("Content-Type", kind[0])
+	x.SetHeader("Content-Type", kind[0])
 	size := x.gathered + int64(len(x.out))
 	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
-		x.setHeader("Content-Length", strconv.FormatInt(size, 10))
+		x.SetHeader("Content-Length", strconv.FormatInt(size, 10))
 	}
 	x.charge(costOfSentByte * share.Cost(size))
 	x.begin(status)
@@ -64,7 +64,7 @@ func (x *exchange) reply(status int, kind []string) error {
 }
 
 // replyJSON sends the buffered body as JSON, indented if the request has the pretty parameter.
-func (x *exchange) replyJSON(status int) error {
+func (x *Exchange) replyJSON(status int) error {
 	if x.indentReply(); x.indenter != nil && x.gathered == 0 && len(x.out) <= pieceSize {
 		x.out = append(append(x.out[:0:0], x.indenter.Indent(x.out)...), '\n')
 		x.indenter = nil
@@ -73,25 +73,25 @@ func (x *exchange) replyJSON(status int) error {
 }
 
 // indentReply turns on indentation for later writes if the request has the pretty parameter.
-func (x *exchange) indentReply() {
-	if x.q.has(paramPretty) {
+func (x *Exchange) indentReply() {
+	if x.Query.Has(ParamPretty) {
 		x.indenter = &jsonenc.Indenter{}
 	}
 }
 
 // endIndented writes the final newline of a response that was indented during writing.
-func (x *exchange) endIndented() {
+func (x *Exchange) endIndented() {
 	if x.indenter != nil {
 		x.indenter = nil
 		_ = x.write([]byte{'\n'}) // fails only if the client is gone
 	}
 }
 
-// replyValue sends v as JSON with status 200.
-func (x *exchange) replyValue(v any) error { return x.replyStatus(nethttp.StatusOK, v) }
+// ReplyValue sends v as JSON with status 200.
+func (x *Exchange) ReplyValue(v any) error { return x.replyStatus(nethttp.StatusOK, v) }
 
 // replyStatus sends v as JSON.
-func (x *exchange) replyStatus(status int, v any) error {
+func (x *Exchange) replyStatus(status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -101,21 +101,21 @@ func (x *exchange) replyStatus(status int, v any) error {
 }
 
 // replyEmpty sends a status and headers only.
-func (x *exchange) replyEmpty(status int) error {
+func (x *Exchange) replyEmpty(status int) error {
 	if x.effects == onlyChecked && status < nethttp.StatusBadRequest {
 		return errUnreviewed
 	}
 	x.begin(status)
-	x.w.WriteHeaderNow()
+	x.Writer.WriteHeaderNow()
 	return nil
 }
 
 // beginStream sends the status 200 and the headers of a response whose body follows in pieces.
-func (x *exchange) beginStream() { _ = x.replyEmpty(nethttp.StatusOK) }
+func (x *Exchange) beginStream() { _ = x.replyEmpty(nethttp.StatusOK) }
 
 // begin sets the response status. The write deadline that was set when the request arrived is
 // enough for a quick response, so begin renews it only if the request has taken a while.
-func (x *exchange) begin(status int) {
+func (x *Exchange) begin(status int) {
 	if time.Since(x.start) > x.s.cfg.WriteTimeout/4 {
 		x.extendWriteDeadline()
 	}
@@ -123,12 +123,12 @@ func (x *exchange) begin(status int) {
 	if x.s.stopping.Err() != nil {
 		x.closeConnAfter()
 	}
-	x.w.WriteHeader(status)
+	x.Writer.WriteHeader(status)
 }
 
 // write sends b in pieces. Each piece of a large response gets its own deadline, so a slow client
 // can finish while a stalled client times out.
-func (x *exchange) write(b []byte) error {
+func (x *Exchange) write(b []byte) error {
 	long := x.gathered > 0 || len(b) > pieceSize
 	for len(b) > 0 {
 		n := min(len(b), pieceSize)
@@ -139,7 +139,7 @@ func (x *exchange) write(b []byte) error {
 		if x.indenter != nil {
 			piece = x.indenter.Indent(piece)
 		}
-		if _, err := x.w.Write(piece); err != nil {
+		if _, err := x.Writer.Write(piece); err != nil {
 			return err
 		}
 		b = b[n:]
@@ -148,60 +148,60 @@ func (x *exchange) write(b []byte) error {
 }
 
 // extendWriteDeadline gives the next write the whole of WriteTimeout.
-func (x *exchange) extendWriteDeadline() {
+func (x *Exchange) extendWriteDeadline() {
 	// Not every ResponseWriter has deadlines; those of connections do.
-	_ = nethttp.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(x.s.cfg.WriteTimeout))
+	_ = nethttp.NewResponseController(x.Writer).SetWriteDeadline(time.Now().Add(x.s.cfg.WriteTimeout))
 }
 
 // appendLateFailure appends err to b as JSON, for the last line of a response that has already
 // started with status 200. It records the failure for the logs and the metrics.
-func (x *exchange) appendLateFailure(b []byte, err error) []byte {
+func (x *Exchange) appendLateFailure(b []byte, err error) []byte {
 	p, known := explain(err)
 	if !known {
-		x.log().Error("request failed after its response had started", "method", x.r.Method, "path", x.loggablePath(), "error", err)
+		x.Log().Error("request failed after its response had started", "method", x.Request.Method, "path", x.loggablePath(), "error", err)
 	}
-	x.lateStatus = p.status
+	x.lateStatus = p.Status
 	x.countQuotaRejection(p)
 	return appendProblem(b, p, true)
 }
 
 // finalStatus returns the status of the response, or of a failure after the response had started.
-func (x *exchange) finalStatus() int { return cmp.Or(x.lateStatus, x.w.Status()) }
+func (x *Exchange) finalStatus() int { return cmp.Or(x.lateStatus, x.Writer.Status()) }
 
 // fail sends the error response for err.
-func (x *exchange) fail(err error) {
+func (x *Exchange) fail(err error) {
 	x.requestID()
-	if x.r.Method == nethttp.MethodGet {
+	if x.Request.Method == nethttp.MethodGet {
 		err = x.s.explainAbandoned(err)
 	}
 	p, known := explain(err)
 	if !known {
-		x.log().Error("request failed", "method", x.r.Method, "path", x.loggablePath(), "error", err)
-	} else if p.status >= 500 && x.s.log.IsDebug() {
-		x.log().Debug("request failed", "method", x.r.Method, "path", x.loggablePath(), "error", err)
+		x.Log().Error("request failed", "method", x.Request.Method, "path", x.loggablePath(), "error", err)
+	} else if p.Status >= 500 && x.s.log.IsDebug() {
+		x.Log().Debug("request failed", "method", x.Request.Method, "path", x.loggablePath(), "error", err)
 	}
-	if x.countQuotaRejection(p); x.overQuota || p.code == command.ErrOnceFull.Code && x.account != nil {
+	if x.countQuotaRejection(p); x.overQuota || p.Code == command.ErrOnceFull.Code && x.account != nil {
 		x.delayRejection()
 	}
 	x.resetReply()
 	x.indenter = nil
-	if wantsJSON(x.r.Header) {
+	if wantsJSON(x.Request.Header) {
 		x.out = appendProblem(x.out, p, false)
-		_ = x.reply(p.status, kindJSON)
+		_ = x.reply(p.Status, kindJSON)
 		return
 	}
-	x.out = append(x.out, p.text...)
-	if p.hintInText {
-		x.out = append(x.out, " ("+p.hint+")"...)
+	x.out = append(x.out, p.Text...)
+	if p.HintInText {
+		x.out = append(x.out, " ("+p.Hint+")"...)
 	}
-	x.setHeader("X-Content-Type-Options", "nosniff")
-	_ = x.reply(p.status, kindText)
+	x.SetHeader("X-Content-Type-Options", "nosniff")
+	_ = x.reply(p.Status, kindText)
 }
 
-// failRead sets the headers that describe a failed read, and returns the error for the handler to return.
-func (x *exchange) failRead(info *command.ReadInfo, err error) error {
+// FailRead sets the headers that describe a failed read, and returns the error for the handler to return.
+func (x *Exchange) FailRead(info *command.ReadInfo, err error) error {
 	if info.Node != "" {
-		x.readHeaders(info, 0)
+		x.ReadHeaders(info, 0)
 	}
 	if errors.Is(err, command.ErrCompacted) {
 		x.oldestHeader(info)
@@ -218,10 +218,19 @@ func (s *Server) explainAbandoned(err error) error {
 	return err
 }
 
-// orNone replaces a nil slice with an empty one, so that it is encoded as [] instead of null.
-func orNone[T any](list []T) []T {
+// OrNone replaces a nil slice with an empty one, so that it is encoded as [] instead of null.
+func OrNone[T any](list []T) []T {
 	if list == nil {
 		return []T{}
 	}
 	return list
+}
+
+func (x *Exchange) ReplyOrFail(v any, err error) error {
+	if err != nil {
+		return err
+	}
+	st := x.s.status.Status()
+	x.statusHeaders(&st)
+	return x.ReplyValue(v)
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
-// problem is an error with the status, code and texts of an HTTP error response.
-type problem struct {
-	status int
-	code   string // stable, for programs
+// Problem is an error with the status, code and texts of an HTTP error response.
+type Problem struct {
+	Status int
+	Code   string // stable, for programs
 	reason command.Reason
-	text   string // the cause; the body of a plain-text response
-	hint   string // the suggested remedy
-	// hintInText appends the hint to a plain-text response, after the text that clients match.
-	hintInText bool
+	Text   string // the cause; the body of a plain-text response
+	Hint   string // the suggested remedy
+	// HintInText appends the hint to a plain-text response, after the text that clients match.
+	HintInText bool
 	// local marks a refusal that may concern only this node or its site, so that a client tries its
 	// next address.
 	local bool
@@ -30,7 +30,7 @@ type problem struct {
 	plan *command.Plan
 }
 
-func (p *problem) Error() string { return p.text }
+func (p *Problem) Error() string { return p.Text }
 
 // Error codes that this package adds to the codes of package command.
 const (
@@ -45,7 +45,7 @@ const (
 	codeNoDatacenter     = "no_datacenter"
 	codeInternal         = "internal"
 	codeForbidden        = "forbidden" // same as command.ErrForbidden
-	codeTooMany          = "too_many_requests"
+	CodeTooMany          = "too_many_requests"
 	codeTooManyConns     = "too_many_connections"
 )
 
@@ -159,100 +159,100 @@ var errorTable = map[string]errorRow{
 }
 
 // errInternal is the response to an unexpected failure. It hides the cause from the client.
-var errInternal = &problem{
-	status: nethttp.StatusInternalServerError, code: codeInternal,
-	text: "Internal error", hint: "check this node's log for the cause",
+var errInternal = &Problem{
+	Status: nethttp.StatusInternalServerError, Code: codeInternal,
+	Text: "Internal error", Hint: "check this node's log for the cause",
 }
 
-var errNoDatacenter = &problem{
-	status: nethttp.StatusInternalServerError, code: codeNoDatacenter,
-	text: "No path to datacenter", hint: "a cluster has only one datacenter; omit the datacenter, or use the cluster's own",
+var errNoDatacenter = &Problem{
+	Status: nethttp.StatusInternalServerError, Code: codeNoDatacenter,
+	Text: "No path to datacenter", Hint: "a cluster has only one datacenter; omit the datacenter, or use the cluster's own",
 }
 
-// badRequest returns a problem with status 400 and a generic hint. Use advise to set a more
+// BadRequest returns a problem with status 400 and a generic hint. Use advise to set a more
 // specific hint.
-func badRequest(text string) *problem {
-	return &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: text, hint: "see /v1/openapi.json for the format of each request"}
+func BadRequest(text string) *Problem {
+	return &Problem{Status: nethttp.StatusBadRequest, Code: codeBadRequest, Text: text, Hint: "see /v1/openapi.json for the format of each request"}
 }
 
-// forbidden returns a problem with status 403.
-func forbidden(text, hint string) *problem {
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: text, hint: hint}
+// Forbidden returns a problem with status 403.
+func Forbidden(text, hint string) *Problem {
+	return &Problem{Status: nethttp.StatusForbidden, Code: codeForbidden, Text: text, Hint: hint}
 }
 
-// tooLarge returns a problem with status 413, for a request or a part of one that exceeds a size
+// TooLarge returns a problem with status 413, for a request or a part of one that exceeds a size
 // limit.
-func tooLarge(text, hint string) *problem {
-	return &problem{status: nethttp.StatusRequestEntityTooLarge, code: codeTooLarge, text: text, hint: hint}
+func TooLarge(text, hint string) *Problem {
+	return &Problem{Status: nethttp.StatusRequestEntityTooLarge, Code: codeTooLarge, Text: text, Hint: hint}
 }
 
 // reworded returns the problem for e with a different text, such as the wording that Consul's
 // clients match.
-func reworded(e *command.Error, text string) *problem {
-	return &problem{status: errorTable[e.Code].status, code: e.Code, text: text, hint: e.Hint}
+func reworded(e *command.Error, text string) *Problem {
+	return &Problem{Status: errorTable[e.Code].status, Code: e.Code, Text: text, Hint: e.Hint}
 }
 
-// advise returns a copy of p with the given hint.
-func (p *problem) advise(hint string) *problem {
+// Advise returns a copy of p with the given hint.
+func (p *Problem) Advise(hint string) *Problem {
 	q := *p
-	q.hint = hint
+	q.Hint = hint
 	return &q
 }
 
 // because returns a copy of p with the given reason.
-func (p *problem) because(r command.Reason) *problem {
+func (p *Problem) because(r command.Reason) *Problem {
 	q := *p
 	q.reason = r
 	return &q
 }
 
 // asProblem returns the problem that err wraps, or the one for an error of package guard.
-func asProblem(err error) (*problem, bool) {
+func asProblem(err error) (*Problem, bool) {
 	if d, ok := errors.AsType[*guard.Denial](err); ok {
-		return &problem{status: nethttp.StatusForbidden, code: codeForbidden, reason: d.Reason, text: d.Text, hint: d.Hint, hintInText: true, local: d.Local}, true
+		return &Problem{Status: nethttp.StatusForbidden, Code: codeForbidden, reason: d.Reason, Text: d.Text, Hint: d.Hint, HintInText: true, local: d.Local}, true
 	}
 	if e, ok := errors.AsType[*guard.KeyTooLongError](err); ok {
-		return badRequest(e.Error()), true
+		return BadRequest(e.Error()), true
 	}
-	return errors.AsType[*problem](err)
+	return errors.AsType[*Problem](err)
 }
 
 // explain converts err to a problem. The second result is false for an unexpected error. The client
 // sees such an error only as an internal error, so the caller should log the cause.
-func explain(err error) (p *problem, known bool) {
+func explain(err error) (p *Problem, known bool) {
 	if p, ok := asProblem(err); ok {
 		return p, true
 	}
 	if e, ok := errors.AsType[*command.Error](err); ok {
 		if r, ok := errorTable[e.Code]; ok {
-			p = &problem{status: r.status, code: e.Code, reason: e.Reason, text: e.Error(), hint: e.Hint, local: r.local}
+			p = &Problem{Status: r.status, Code: e.Code, reason: e.Reason, Text: e.Error(), Hint: e.Hint, local: r.local}
 			if e.Code == command.ErrWrongCertificate.Code { // the error's own hint is for a node that tries to join
-				p.hint = "send the request to a node that has a voter's certificate"
+				p.Hint = "send the request to a node that has a voter's certificate"
 			}
 			switch {
 			case r.bare:
-				p.text = e.Message
+				p.Text = e.Message
 				if e.Code == command.ErrNoLeader.Code && e.Detail != "" {
-					p.hint = e.Detail + "; " + e.Hint
+					p.Hint = e.Detail + "; " + e.Hint
 				}
 			case e.Reason == command.ReasonLocksUndecided:
-				p.text, p.hint = e.Detail, "try again"
+				p.Text, p.Hint = e.Detail, "try again"
 			case e.Reason == command.ReasonLocksPaused: // not an overload
-				p.text, p.hint = e.Detail, command.LockPauseRemedy
+				p.Text, p.Hint = e.Detail, command.LockPauseRemedy
 			case e.Reason == command.ReasonOverShare:
-				p.text, p.hint = e.Detail, command.OverShareRemedy
+				p.Text, p.Hint = e.Detail, command.OverShareRemedy
 			case e.Reason == command.ReasonHourlyQuota:
-				p.hint = command.HourlyQuotaRemedy
+				p.Hint = command.HourlyQuotaRemedy
 			case r.detail && e.Detail != "":
-				p.text = e.Detail
+				p.Text = e.Detail
 			}
 			return p, true
 		}
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return &problem{
-			status: nethttp.StatusInternalServerError, code: codeCancelled,
-			text: "Request was cancelled", hint: "if the request was a write, it may or may not have happened",
+		return &Problem{
+			Status: nethttp.StatusInternalServerError, Code: codeCancelled,
+			Text: "Request was cancelled", Hint: "if the request was a write, it may or may not have happened",
 		}, true
 	}
 	return errInternal, false
@@ -266,13 +266,13 @@ func wantsJSON(h nethttp.Header) bool {
 
 // appendProblem appends the JSON form of p. withStatus adds the status, for an error inside a
 // response whose status line has already been sent.
-func appendProblem(b []byte, p *problem, withStatus bool) []byte {
+func appendProblem(b []byte, p *Problem, withStatus bool) []byte {
 	b = append(b, `{"error":`...)
-	b = jsonenc.AppendString(b, p.code)
+	b = jsonenc.AppendString(b, p.Code)
 	b = append(b, `,"message":`...)
-	b = jsonenc.AppendString(b, p.text)
+	b = jsonenc.AppendString(b, p.Text)
 	b = append(b, `,"hint":`...)
-	b = jsonenc.AppendString(b, p.hint)
+	b = jsonenc.AppendString(b, p.Hint)
 	if p.reason != "" {
 		b = jsonenc.AppendString(append(b, `,"reason":`...), string(p.reason))
 	}
@@ -285,12 +285,12 @@ func appendProblem(b []byte, p *problem, withStatus bool) []byte {
 	}
 	if withStatus {
 		b = append(b, `,"status":`...)
-		b = jsonenc.AppendUint(b, uint64(p.status))
+		b = jsonenc.AppendUint(b, uint64(p.Status))
 	}
 	return append(b, '}')
 }
 
 // refusedHere returns a denial after which a client can try its next address.
-func refusedHere(hint, format string, args ...any) *problem {
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, local: true, text: "Permission denied: " + fmt.Sprintf(format, args...), hint: hint}
+func refusedHere(hint, format string, args ...any) *Problem {
+	return &Problem{Status: nethttp.StatusForbidden, Code: codeForbidden, local: true, Text: "Permission denied: " + fmt.Sprintf(format, args...), Hint: hint}
 }

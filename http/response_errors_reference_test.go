@@ -137,7 +137,7 @@ type errorDoc struct{ code, status, message, remedy string }
 var ownErrorDocs = []errorDoc{
 	{codeBadRequest, "400", "names the invalid part of the request", "correct the request"},
 	{codeReplyTooLarge, "400", "Response is larger than the limit", "list a narrower prefix, or export the keys"},
-	{codeACLDisabled, "401", errACLDisabled.text, errACLDisabled.hint},
+	{codeACLDisabled, "401", errACLDisabled.Text, errACLDisabled.Hint},
 	{codeUnknownPath, "404", "Invalid path", "see /v1/openapi.json for all paths"},
 	{codeUnknownSite, "404", "No such site, or no such site policy", "list the sites with holdfast nodes"},
 	{codeMethodNotAllowed, "405", "method not allowed", "use one of the methods in the hint"},
@@ -147,8 +147,8 @@ var ownErrorDocs = []errorDoc{
 	{codeTooLarge, "413", "names what is too large", "stay within the [limits](limits.md)"},
 	{codeTooManyConns, "429, 503", "too many connections from one address (429) or in total (503)", "reuse connections, or try another node"},
 	{codeCancelled, "500", "Request was cancelled", "read the key before you retry a write"},
-	{codeNoDatacenter, "500", errNoDatacenter.text, errNoDatacenter.hint},
-	{codeInternal, "500", errInternal.text, errInternal.hint},
+	{codeNoDatacenter, "500", errNoDatacenter.Text, errNoDatacenter.Hint},
+	{codeInternal, "500", errInternal.Text, errInternal.Hint},
 }
 
 // writtenAfter lists the codes after which a write may have taken effect.
@@ -173,7 +173,7 @@ func TestReference_Errors(t *testing.T) {
 	rows := slices.Clone(ownErrorDocs)
 	for code, row := range errorTable {
 		p, _ := explain(command.DecodeError(command.EncodeError(&command.Error{Code: code})))
-		rows = append(rows, errorDoc{code, fmt.Sprint(row.status), p.text, cmp.Or(p.hint, "check the key or prefix")})
+		rows = append(rows, errorDoc{code, fmt.Sprint(row.status), p.Text, cmp.Or(p.Hint, "check the key or prefix")})
 	}
 	slices.SortFunc(rows, func(a, b errorDoc) int { return strings.Compare(a.code, b.code) })
 

@@ -11,8 +11,8 @@ import (
 // headerSetter is implemented by response writers that can set a header without using a map.
 type headerSetter interface{ SetHeader(name, value string) }
 
-// setHeader sets a response header. name must be in canonical form.
-func (x *exchange) setHeader(name, value string) {
+// SetHeader sets a response header. name must be in canonical form.
+func (x *Exchange) SetHeader(name, value string) {
 	if x.setter != nil {
 		x.setter.SetHeader(name, value)
 		return
@@ -22,28 +22,28 @@ func (x *exchange) setHeader(name, value string) {
 		x.headerValues = make([]string, 64)
 	}
 	x.headerValues[0] = value
-	x.w.Header()[name], x.headerValues = x.headerValues[:1:1], x.headerValues[1:]
+	x.Writer.Header()[name], x.headerValues = x.headerValues[:1:1], x.headerValues[1:]
 }
 
 // oldestHeader sets the header with the oldest revision in history.
-func (x *exchange) oldestHeader(info *command.ReadInfo) {
+func (x *Exchange) oldestHeader(info *command.ReadInfo) {
 	if info.Oldest > 0 {
-		x.setHeader("X-Holdfast-Oldest", strconv.FormatUint(info.Oldest, 10))
+		x.SetHeader("X-Holdfast-Oldest", strconv.FormatUint(info.Oldest, 10))
 	}
 }
 
 // clusterHeader sets the header with the cluster ID. Clients need it because a position in one
 // cluster's history is meaningless in another cluster.
-func (x *exchange) clusterHeader(id string) {
+func (x *Exchange) clusterHeader(id string) {
 	if id != "" {
-		x.setHeader("X-Holdfast-Cluster", id)
+		x.SetHeader("X-Holdfast-Cluster", id)
 	}
 }
 
-// readHeaders sets the headers that describe the index, source and staleness of a read, and returns
+// ReadHeaders sets the headers that describe the index, source and staleness of a read, and returns
 // the index as an entity tag. An index of 0, as for a failed read, omits X-Consul-Index. This is
 // the hot path, so all numbers share one string allocation.
-func (x *exchange) readHeaders(info *command.ReadInfo, index uint64) (tag string) {
+func (x *Exchange) ReadHeaders(info *command.ReadInfo, index uint64) (tag string) {
 	var scratch [80]byte
 	b := append(scratch[:0], '"')
 	b = jsonenc.AppendUint(b, index)
@@ -60,22 +60,22 @@ func (x *exchange) readHeaders(info *command.ReadInfo, index uint64) (tag string
 	all := string(b)
 
 	if index > 0 {
-		x.setHeader("X-Consul-Index", all[1:endIndex-1])
+		x.SetHeader("X-Consul-Index", all[1:endIndex-1])
 	}
-	x.setHeader("X-Consul-Knownleader", strconv.FormatBool(info.KnownLeader))
+	x.SetHeader("X-Consul-Knownleader", strconv.FormatBool(info.KnownLeader))
 	if info.WrongCluster {
-		x.setHeader("X-Holdfast-Wrong-Cluster", "true")
+		x.SetHeader("X-Holdfast-Wrong-Cluster", "true")
 	}
-	x.setHeader("X-Consul-Lastcontact", all[endIndex:endContact])
-	x.setHeader("X-Holdfast-Applied", all[endContact:endApplied])
-	x.setHeader("X-Holdfast-Node", info.Node)
-	x.setHeader("X-Holdfast-Site", info.Site)
+	x.SetHeader("X-Consul-Lastcontact", all[endIndex:endContact])
+	x.SetHeader("X-Holdfast-Applied", all[endContact:endApplied])
+	x.SetHeader("X-Holdfast-Node", info.Node)
+	x.SetHeader("X-Holdfast-Site", info.Site)
 	if info.StalenessKnown {
-		x.setHeader("X-Holdfast-Staleness", all[endApplied:])
+		x.SetHeader("X-Holdfast-Staleness", all[endApplied:])
 	} else {
-		x.setHeader("X-Holdfast-Staleness", "unknown")
+		x.SetHeader("X-Holdfast-Staleness", "unknown")
 		if !info.FreshAsOf.IsZero() {
-			x.setHeader("X-Holdfast-Fresh-As-Of", info.FreshAsOf.UTC().Format(time.RFC3339Nano))
+			x.SetHeader("X-Holdfast-Fresh-As-Of", info.FreshAsOf.UTC().Format(time.RFC3339Nano))
 		}
 	}
 	return all[:endIndex]
@@ -85,23 +85,23 @@ func milliseconds(d time.Duration) uint64 { return uint64(max(d, 0) / time.Milli
 
 // statusHeaders sets the read headers for a response that is based on the node's status rather than
 // on a view.
-func (x *exchange) statusHeaders(st *command.NodeStatus) {
-	x.setHeader("X-Consul-Knownleader", strconv.FormatBool(st.Leader != "" || st.LeaderID != ""))
-	x.setHeader("X-Consul-Lastcontact", strconv.FormatUint(milliseconds(st.LastContact), 10))
-	x.setHeader("X-Holdfast-Node", st.Name)
-	x.setHeader("X-Holdfast-Site", st.Site)
+func (x *Exchange) statusHeaders(st *command.NodeStatus) {
+	x.SetHeader("X-Consul-Knownleader", strconv.FormatBool(st.Leader != "" || st.LeaderID != ""))
+	x.SetHeader("X-Consul-Lastcontact", strconv.FormatUint(milliseconds(st.LastContact), 10))
+	x.SetHeader("X-Holdfast-Node", st.Name)
+	x.SetHeader("X-Holdfast-Site", st.Site)
 	x.edgeHeader()
-	x.setHeader("X-Holdfast-Applied", strconv.FormatUint(st.Revision, 10))
+	x.SetHeader("X-Holdfast-Applied", strconv.FormatUint(st.Revision, 10))
 }
 
 // edgeHeader marks the response of an edge.
-func (x *exchange) edgeHeader() {
-	if x.s.isEdge() {
-		x.setHeader("X-Holdfast-Edge", "true")
+func (x *Exchange) edgeHeader() {
+	if x.s.IsEdge() {
+		x.SetHeader("X-Holdfast-Edge", "true")
 	}
 }
 
-// indexHeader sends an index without the other headers of a read.
-func (x *exchange) indexHeader(index uint64) {
-	x.setHeader("X-Consul-Index", strconv.FormatUint(max(index, 1), 10))
+// IndexHeader sends an index without the other headers of a read.
+func (x *Exchange) IndexHeader(index uint64) {
+	x.SetHeader("X-Consul-Index", strconv.FormatUint(max(index, 1), 10))
 }

@@ -14,17 +14,17 @@ import (
 // list in the encoding of package compact. The methods in this file append either form to x.out.
 
 // chooseEncoding selects the compact encoding for the response's list if the client accepts it.
-func (x *exchange) chooseEncoding() {
-	x.compact = !x.q.has(paramPretty) && strings.HasPrefix(headerValue(x.r.Header, "Accept"), compact.ContentType+",")
+func (x *Exchange) chooseEncoding() {
+	x.compact = !x.Query.Has(ParamPretty) && strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.ContentType+",")
 }
 
-func (x *exchange) openList() {
+func (x *Exchange) openList() {
 	if !x.compact {
 		x.out = append(x.out, '[')
 	}
 }
 
-func (x *exchange) closeList() {
+func (x *Exchange) closeList() {
 	if x.compact {
 		x.out = compact.AppendEnd(x.out)
 	} else {
@@ -33,13 +33,13 @@ func (x *exchange) closeList() {
 }
 
 // separate prepares a list that has n items for the next one.
-func (x *exchange) separate(n uint64) {
+func (x *Exchange) separate(n uint64) {
 	if n > 0 && !x.compact {
 		x.out = append(x.out, ',')
 	}
 }
 
-func (x *exchange) addRecord(r *command.Record) {
+func (x *Exchange) addRecord(r *command.Record) {
 	if x.compact {
 		x.out = compact.AppendRecord(x.out, r)
 	} else {
@@ -47,7 +47,7 @@ func (x *exchange) addRecord(r *command.Record) {
 	}
 }
 
-func (x *exchange) addName(name string) {
+func (x *Exchange) addName(name string) {
 	if x.compact {
 		x.out = compact.AppendName(x.out, name)
 	} else {
@@ -55,7 +55,7 @@ func (x *exchange) addName(name string) {
 	}
 }
 
-func (x *exchange) addChange(c *compact.Change) {
+func (x *Exchange) addChange(c *compact.Change) {
 	if x.compact {
 		x.out = compact.AppendChange(x.out, c)
 	} else {
@@ -64,16 +64,16 @@ func (x *exchange) addChange(c *compact.Change) {
 }
 
 // listKind returns the content type of the response's list.
-func (x *exchange) listKind() []string {
+func (x *Exchange) listKind() []string {
 	if !x.compact {
 		return kindJSON
 	}
-	x.setHeader("Vary", "Accept") // A cache must not give this response to other clients.
+	x.SetHeader("Vary", "Accept") // A cache must not give this response to other clients.
 	return kindCompact
 }
 
 // replyList sends the buffered list with status 200.
-func (x *exchange) replyList() error {
+func (x *Exchange) replyList() error {
 	if x.compact {
 		return x.reply(nethttp.StatusOK, x.listKind())
 	}

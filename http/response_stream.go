@@ -21,17 +21,17 @@ func newPageSlots() *share.Semaphore {
 // time and proceeds at the client's pace, so slow clients cost little more than their connections.
 // If building a page fails, stream aborts the connection, which is the only way to signal that the
 // body is incomplete.
-func (x *exchange) stream(next func() error) error {
+func (x *Exchange) stream(next func() error) error {
 	if x.s.knowsCorruption() {
 		if err := x.tryPages(next); err != nil {
-			delete(x.w.Header(), "X-Consul-Index")
+			delete(x.Writer.Header(), "X-Consul-Index")
 			return x.s.explainAbandoned(err)
 		}
 	}
-	x.w.Header()["Content-Type"] = x.listKind()
+	x.Writer.Header()["Content-Type"] = x.listKind()
 	x.begin(nethttp.StatusOK)
-	if x.r.Context().Value(headKey{}) != nil {
-		x.w.WriteHeaderNow()
+	if x.Context().Value(headKey{}) != nil {
+		x.Writer.WriteHeaderNow()
 		return nil
 	}
 	x.indentReply()
@@ -46,7 +46,7 @@ func (x *exchange) stream(next func() error) error {
 		x.betweenPages()
 		x.read.from = x.read.to
 		if err := next(); err != nil {
-			x.log().Debug("streaming response was interrupted", "path", x.r.URL.Path, "error", err)
+			x.Log().Debug("streaming response was interrupted", "path", x.Request.URL.Path, "error", err)
 			panic(nethttp.ErrAbortHandler)
 		}
 	}
@@ -57,7 +57,7 @@ func (x *exchange) stream(next func() error) error {
 func (s *Server) knowsCorruption() bool { return len(s.status.ReplicaStatus().Damaged) > 0 }
 
 // tryPages builds and discards the pages after the one in x.out.
-func (x *exchange) tryPages(next func() error) error {
+func (x *Exchange) tryPages(next func() error) error {
 	first, position := slices.Clone(x.out), x.read.listing
 	for x.read.hasNextPage {
 		x.read.from = x.read.to
@@ -70,13 +70,13 @@ func (x *exchange) tryPages(next func() error) error {
 }
 
 // pageAt waits for a page slot, and then calls page with a view of the state at revision.
-func (x *exchange) pageAt(revision uint64, page func(command.View) error) error {
-	if err := x.s.pageSlots.Acquire(x.r.Context(), x.user, 1); err != nil {
+func (x *Exchange) pageAt(revision uint64, page func(command.View) error) error {
+	if err := x.s.pageSlots.Acquire(x.Context(), x.user, 1); err != nil {
 		return err
 	}
 	defer x.s.pageSlots.Release(x.user, 1)
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
-	_, err := x.store.Read(x.r.Context(), o, func(v command.View) error {
+	_, err := x.Store.Read(x.Context(), o, func(v command.View) error {
 		x.resetReply()
 		return page(pastView{View: v, revision: revision})
 	})

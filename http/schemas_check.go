@@ -21,10 +21,10 @@ const (
 
 // postSchemaCheck serves POST /v1/schema-check/PREFIX. It validates one page of stored keys, against the rules in
 // the body or, if it has none, against the stored schemas.
-func (s *Server) postSchemaCheck(x *exchange) error {
+func (s *Server) postSchemaCheck(x *Exchange) error {
 	schema, err := x.namedSchema()
 	if err == nil {
-		err = x.decodeSetting("Schema", decodeStrictly, &schema.SchemaRules)
+		err = x.DecodeSetting("Schema", DecodeStrictly, &schema.SchemaRules)
 	}
 	if err != nil {
 		return err
@@ -40,21 +40,21 @@ func (s *Server) postSchemaCheck(x *exchange) error {
 				return false
 			}
 		}
-		return strings.HasPrefix(key, prefix) && schemas.Covers(x.root()+key)
+		return strings.HasPrefix(key, prefix) && schemas.Covers(x.Root()+key)
 	}
-	page := command.SchemaCheck{Violations: []command.Violation{}, After: x.q.get(paramAfter)}
+	page := command.SchemaCheck{Violations: []command.Violation{}, After: x.Query.Get(ParamAfter)}
 	if page.After == "" { // Waiters come first, because their values may move to the keys at any time.
 		err = x.checkWaiters(&page, schemas, selects)
 	}
 	if err == nil {
 		err = x.checkKeys(&page, schemas, prefix, selects)
 	}
-	page.Partial = !x.mayReadTree(prefix)
-	return x.replyOrFail(page, err)
+	page.Partial = !x.MayReadTree(prefix)
+	return x.ReplyOrFail(page, err)
 }
 
 // schemasToCheck compiles the schema of a request, or returns the stored ones if it has no rules.
-func (x *exchange) schemasToCheck(schema command.Schema) (*valueschema.Set, error) {
+func (x *Exchange) schemasToCheck(schema command.Schema) (*valueschema.Set, error) {
 	if schema.Format+schema.KeyPattern+schema.Match == "" && schema.JSONSchema == nil {
 		return x.readSchemas(command.ReadConsistent)
 	}
@@ -68,8 +68,8 @@ func (x *exchange) schemasToCheck(schema command.Schema) (*valueschema.Set, erro
 
 // readValues returns the selected records of the next page under prefix, and the key after which to continue, if any.
 // It copies them, because validation may take too long to hold a view.
-func (x *exchange) readValues(mode command.ReadMode, prefix, after string, selects func(command.View, command.Record) bool) (values []command.KV, next string, err error) {
-	_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
+func (x *Exchange) readValues(mode command.ReadMode, prefix, after string, selects func(command.View, command.Record) bool) (values []command.KV, next string, err error) {
+	_, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
 		values, next = nil, ""
 		count, size := 0, 0
 		return v.Scan(prefix, after, func(rec command.Record) bool {
@@ -86,7 +86,7 @@ func (x *exchange) readValues(mode command.ReadMode, prefix, after string, selec
 }
 
 // checkKeys validates the selected keys that follow page.After, and advances it.
-func (x *exchange) checkKeys(page *command.SchemaCheck, schemas *valueschema.Set, prefix string, selects func(key string) bool) error {
+func (x *Exchange) checkKeys(page *command.SchemaCheck, schemas *valueschema.Set, prefix string, selects func(key string) bool) error {
 	records, next, err := x.readValues(command.ReadConsistent, prefix, page.After, func(_ command.View, rec command.Record) bool { return selects(rec.Key) })
 	if err != nil {
 		return err
@@ -109,14 +109,14 @@ func (x *exchange) checkKeys(page *command.SchemaCheck, schemas *valueschema.Set
 }
 
 // validateValue validates a value at the client's expense. The key is relative to the token's root.
-func (x *exchange) validateValue(schemas *valueschema.Set, key string, value []byte) error {
-	ctx := x.r.Context()
+func (x *Exchange) validateValue(schemas *valueschema.Set, key string, value []byte) error {
+	ctx := x.Context()
 	if x.guard != nil {
 		var author command.Author
-		x.identity().Sign(&author)
+		x.Identity().Sign(&author)
 		ctx = command.WithAuthor(ctx, &author)
 	}
-	err := schemas.Validate(ctx, x.root()+key, value)
+	err := schemas.Validate(ctx, x.Root()+key, value)
 	if v, ok := err.(*command.Violation); ok {
 		v.Key = key
 	}
@@ -124,20 +124,20 @@ func (x *exchange) validateValue(schemas *valueschema.Set, key string, value []b
 }
 
 // postValidate serves POST /v1/validate/PREFIX. It validates the values in the body, and stores nothing.
-func (s *Server) postValidate(x *exchange) error {
-	prefix := x.pathArg()
-	body, err := x.readBody(maxValidateBody, "Request is too large", "send fewer values at a time")
-	if err = cmp.Or(err, checkKey(prefix)); err != nil {
+func (s *Server) postValidate(x *Exchange) error {
+	prefix := x.PathArg()
+	body, err := x.ReadBody(maxValidateBody, "Request is too large", "send fewer values at a time")
+	if err = cmp.Or(err, CheckKey(prefix)); err != nil {
 		return err
 	}
 	var values []command.KV
-	if err := decodeStrictly(body, &values); err != nil {
-		return badRequest("Failed to parse body: " + err.Error())
+	if err := DecodeStrictly(body, &values); err != nil {
+		return BadRequest("Failed to parse body: " + err.Error())
 	}
 	for i := range values {
 		key := strings.TrimLeft(prefix+values[i].Key, "/")
-		if err = checkKey(key); err == nil && x.guard != nil {
-			err = x.guard.Need(acl.Read, acl.Key, x.root()+key)
+		if err = CheckKey(key); err == nil && x.guard != nil {
+			err = x.guard.Need(acl.Read, acl.Key, x.Root()+key)
 		}
 		if err != nil {
 			return err
@@ -145,20 +145,20 @@ func (s *Server) postValidate(x *exchange) error {
 		values[i].Key = key
 	}
 	hasSchemas, err := x.validateValues(prefix, values)
-	return x.replyOrFail(struct{ HasSchemas bool }{hasSchemas}, err)
+	return x.ReplyOrFail(struct{ HasSchemas bool }{hasSchemas}, err)
 }
 
 // validateValues returns the first violation among values, which it may modify, and reports whether a schema
 // may apply under prefix. The keys include the prefix, but not the token's root.
-func (x *exchange) validateValues(prefix string, values []command.KV) (hasSchemas bool, _ error) {
-	if x.s.isEdge() {
+func (x *Exchange) validateValues(prefix string, values []command.KV) (hasSchemas bool, _ error) {
+	if x.s.IsEdge() {
 		for i := range values {
-			values[i].Key = x.root() + values[i].Key
+			values[i].Key = x.Root() + values[i].Key
 		}
-		return x.s.cfg.Edge.ValidateValues(x.r.Context(), x.root()+prefix, values)
+		return x.s.cfg.Edge.ValidateValues(x.Context(), x.Root()+prefix, values)
 	}
 	schemas, err := x.readSchemas(command.ReadConsistent)
-	if err != nil || !schemas.MayCover(x.root()+prefix) {
+	if err != nil || !schemas.MayCover(x.Root()+prefix) {
 		return false, err
 	}
 	for _, kv := range values {
@@ -171,17 +171,17 @@ func (x *exchange) validateValues(prefix string, values []command.KV) (hasSchema
 
 // uploadMeetsSchemas reports whether a schema may apply to an upload. An edge saves the round trip for a small
 // body, which is validated as a whole in any case.
-func (x *exchange) uploadMeetsSchemas(prefix string) bool {
-	if x.s.isEdge() && !x.hasSmallBody() {
+func (x *Exchange) uploadMeetsSchemas(prefix string) bool {
+	if x.s.IsEdge() && !x.hasSmallBody() {
 		hasSchemas, err := x.validateValues(prefix, nil)
 		return hasSchemas || err != nil && !errors.Is(err, command.ErrNotOnEdge)
 	}
 	schemas, err := x.readSchemas(command.ReadStale)
-	return err != nil || schemas.MayCover(x.root()+prefix)
+	return err != nil || schemas.MayCover(x.Root()+prefix)
 }
 
 // validateUpload validates the records of a whole upload that needs several writes, before the first of them.
-func (x *exchange) validateUpload(prefix string, records []uploaded) error {
+func (x *Exchange) validateUpload(prefix string, records []uploaded) error {
 	var values []command.KV
 	size := 0
 	for _, r := range records {
@@ -200,7 +200,7 @@ func (x *exchange) validateUpload(prefix string, records []uploaded) error {
 
 // validateCopy validates the targets of a copy whose sources follow after, so that a copy in several steps
 // fails before it has written anything.
-func (x *exchange) validateCopy(req *command.CopyRequest, after string) error {
+func (x *Exchange) validateCopy(req *command.CopyRequest, after string) error {
 	hasSchemas, err := x.validateValues(req.To, nil)
 	for hasSchemas && err == nil && after != "" {
 		var values []command.KV
@@ -211,7 +211,7 @@ func (x *exchange) validateCopy(req *command.CopyRequest, after string) error {
 					return false
 				}
 			}
-			return x.mayRead(x.root() + req.To + rec.Key[len(req.From):]) // a violation reveals part of the schema
+			return x.MayRead(x.Root() + req.To + rec.Key[len(req.From):]) // a violation reveals part of the schema
 		})
 		if err != nil {
 			return err

@@ -20,7 +20,7 @@ type queuedValue struct{ key, value string }
 
 // checkWaiters adds the invalid values that wait in the queues of the selected locks to page. They were
 // accepted before their schema was set, and the state machine does not validate.
-func (x *exchange) checkWaiters(page *command.SchemaCheck, schemas *valueschema.Set, selects func(key string) bool) error {
+func (x *Exchange) checkWaiters(page *command.SchemaCheck, schemas *valueschema.Set, selects func(key string) bool) error {
 	queued, err := x.readQueuedValues(selects)
 	if err != nil {
 		return err
@@ -38,16 +38,16 @@ func (x *exchange) checkWaiters(page *command.SchemaCheck, schemas *valueschema.
 }
 
 // readQueuedValues returns the distinct values that wait for the selected keys, if the client may read those.
-func (x *exchange) readQueuedValues(selects func(key string) bool) (queued []queuedValue, err error) {
+func (x *Exchange) readQueuedValues(selects func(key string) bool) (queued []queuedValue, err error) {
 	seen, size := map[queuedValue]bool{}, 0
-	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		queues, ok := v.(queueView)
 		if !ok {
 			return command.ErrNotOnEdge
 		}
 		return queues.QueuedValues(func(full string, value []byte) {
-			key, ok := strings.CutPrefix(full, x.root())
-			if !ok || size > maxQueuedBytes || !selects(key) || !x.mayRead(full) {
+			key, ok := strings.CutPrefix(full, x.Root())
+			if !ok || size > maxQueuedBytes || !selects(key) || !x.MayRead(full) {
 				return
 			}
 			if q := (queuedValue{strings.Clone(key), string(value)}); !seen[q] {

@@ -210,6 +210,8 @@ type Server struct {
 	metrics   *metrics
 	traffic   traffic
 	engine    *gin.Engine
+	routes    []route
+	tasks     []func(context.Context) // see Go
 	server    *nethttp.Server
 	fast      *fastconn.Server // serves each connection until it needs net/http
 	// keyResponders holds the responders for /v1/kv by method. multiplexed counts the open
@@ -299,10 +301,9 @@ func New(cfg Config, n Node) *Server {
 			s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
 		}
 	}
-	s.metrics = newMetrics(&s.cfg, n, s.scrapeUsage)
-	handlers := map[string]fastconn.Handler{}
-	s.engine = s.newEngine(handlers)
-	s.fast = fastconn.New(s.fastConfig(handlers))
+	s.metrics = newMetrics(&s.cfg)
+	s.addMetrics()
+	s.fast = fastconn.New(s.fastConfig(s.registerCore()))
 	s.server = &nethttp.Server{
 		Handler:           s,
 		ReadHeaderTimeout: cfg.ReadHeaderTimeout,
@@ -334,11 +335,14 @@ func (s *Server) Serve(l net.Listener) error {
 	go s.watchLeader()
 	go s.watchAccess()
 	go s.sampleTraffic()
+	for _, task := range s.tasks {
+		go task(s.stopping)
+	}
 	if s.tokens != nil {
 		go s.initializeLoop()
 		go s.reportUsesLoop()
 		go s.sweepLoginsLoop()
-		if !s.isEdge() {
+		if !s.IsEdge() {
 			go s.sweepSessionsLoop()
 		}
 		if s.cfg.ACL.View != nil {
@@ -383,7 +387,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 	if s.cfg.Tracer != nil {
 		cfg.Fields = append(cfg.Fields, "Traceparent", "Tracestate")
 	}
-	for _, p := range []param{paramIndex, paramRecurse, paramKeys, paramAwait, paramJournaled} {
+	for _, p := range []Param{ParamIndex, ParamRecurse, ParamKeys, ParamAwait, ParamJournaled} {
 		cfg.UnsupportedParams = append(cfg.UnsupportedParams, paramNames[p])
 	}
 	return cfg

@@ -282,16 +282,16 @@ func forwardedAddress(text string) netip.Addr {
 
 // checkAccess rejects a request because of its client's address, its request rate or its Origin
 // header.
-func (x *exchange) checkAccess() *problem {
+func (x *Exchange) checkAccess() *Problem {
 	access := x.s.cfg.Access()
 	if p := x.checkAddress(access); p != nil {
 		return p
 	}
 	if access.Rate > 0 {
-		if address, local := access.clientAddress(x.r); !local {
+		if address, local := access.clientAddress(x.Request); !local {
 			if wait := x.s.clients.take(address, access.Rate, x.start); wait > 0 {
-				x.setHeader("Retry-After", fmt.Sprint(wait))
-				return &problem{status: nethttp.StatusTooManyRequests, code: codeTooMany, text: fmt.Sprintf("too many requests from %s", address), hint: fmt.Sprintf("--rate-per-address allows %g requests per second", access.Rate)}
+				x.SetHeader("Retry-After", fmt.Sprint(wait))
+				return &Problem{Status: nethttp.StatusTooManyRequests, Code: CodeTooMany, Text: fmt.Sprintf("too many requests from %s", address), Hint: fmt.Sprintf("--rate-per-address allows %g requests per second", access.Rate)}
 			}
 		}
 	}
@@ -299,35 +299,35 @@ func (x *exchange) checkAccess() *problem {
 }
 
 // checkAddress rejects a client whose address is not in an allowed range.
-func (x *exchange) checkAddress(access *Access) *problem {
+func (x *Exchange) checkAddress(access *Access) *Problem {
 	if len(access.Allow) == 0 {
 		return nil
 	}
-	address, local := access.clientAddress(x.r)
+	address, local := access.clientAddress(x.Request)
 	if local || within(access.Allow, address) {
 		return nil
 	}
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, local: true, text: fmt.Sprintf("%s is not allowed to use this node", address), hint: "add the address to the node's --allow-clients"}
+	return &Problem{Status: nethttp.StatusForbidden, Code: codeForbidden, local: true, Text: fmt.Sprintf("%s is not allowed to use this node", address), Hint: "add the address to the node's --allow-clients"}
 }
 
 // checkOrigin rejects writes from web pages other than this node's web UI. Any page can make a
 // browser send requests to the hosts that its user can reach, but the browser names the page in the
 // Origin header. The origin must match the Host header. To prevent DNS rebinding, it must also be
 // an IP address or a known name of this node.
-func (x *exchange) checkOrigin(access *Access) *problem {
-	origin := x.r.Header["Origin"]
-	if len(origin) == 0 || x.r.Method == nethttp.MethodGet || x.r.Method == nethttp.MethodOptions {
+func (x *Exchange) checkOrigin(access *Access) *Problem {
+	origin := x.Request.Header["Origin"]
+	if len(origin) == 0 || x.Request.Method == nethttp.MethodGet || x.Request.Method == nethttp.MethodOptions {
 		return nil
 	}
 	page, err := url.Parse(origin[0])
-	if err != nil || page.Host == "" || !strings.EqualFold(page.Host, x.r.Host) {
-		return forbidden(fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]),
+	if err != nil || page.Host == "" || !strings.EqualFold(page.Host, x.Request.Host) {
+		return Forbidden(fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]),
 			"use the node's own web UI, or a client other than a browser")
 	}
 	host := strings.ToLower(strings.TrimSuffix(page.Hostname(), "."))
 	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") || slices.Contains(access.Names, host) {
 		return nil
 	}
-	return forbidden(fmt.Sprintf("%s is not a known host name of this node", host),
+	return Forbidden(fmt.Sprintf("%s is not a known host name of this node", host),
 		"open the web UI at the node's IP address, or start the node with --http-names "+host)
 }

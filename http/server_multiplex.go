@@ -11,24 +11,24 @@ import (
 
 // getMultiplex serves GET /v1/multiplex. It upgrades the connection to a protocol that carries many
 // concurrent requests.
-func (s *Server) getMultiplex(x *exchange) error {
-	h := x.w.Header()
-	if headerValue(x.r.Header, "Upgrade") != multiplex.Protocol || proxied(x.r.Header) || s.stopping.Err() != nil {
+func (s *Server) getMultiplex(x *Exchange) error {
+	h := x.Writer.Header()
+	if headerValue(x.Request.Header, "Upgrade") != multiplex.Protocol || proxied(x.Request.Header) || s.stopping.Err() != nil {
 		h["Upgrade"] = []string{multiplex.Protocol}
-		return &problem{
-			status: nethttp.StatusUpgradeRequired, code: codeBadRequest,
-			text: "This endpoint requires a connection upgrade", hint: "it is meant for Holdfast's Go client; other clients use the ordinary endpoints",
+		return &Problem{
+			Status: nethttp.StatusUpgradeRequired, Code: codeBadRequest,
+			Text: "This endpoint requires a connection upgrade", Hint: "it is meant for Holdfast's Go client; other clients use the ordinary endpoints",
 		}
 	}
-	taker, ok := x.w.(nethttp.Hijacker)
+	taker, ok := x.Writer.(nethttp.Hijacker)
 	if !ok {
-		return badRequest("This connection cannot be upgraded")
+		return BadRequest("This connection cannot be upgraded")
 	}
 	ctx := s.requests
 	for _, key := range []any{tlsConnKey{}, connectionKey{}} {
-		ctx = context.WithValue(ctx, key, x.r.Context().Value(key))
+		ctx = context.WithValue(ctx, key, x.Context().Value(key))
 	}
-	base := x.r.Clone(ctx)
+	base := x.Request.Clone(ctx)
 	for _, name := range []string{"Connection", "Upgrade"} {
 		base.Header.Del(name)
 	}

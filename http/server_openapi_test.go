@@ -41,7 +41,7 @@ func readDescription(t *testing.T) (d description, raw []byte) {
 
 // isDerived reports whether rt is the dry run of another route, whose description and options apply to it.
 func isDerived(rt route) bool {
-	return !slices.ContainsFunc(routeTable, func(row route) bool { return row.path == rt.path })
+	return strings.HasPrefix(rt.path, planPath) && rt.path != planPath+"keys"
 }
 
 var pathParameter = regexp.MustCompile(`[*:]([a-z]+)`)
@@ -97,7 +97,7 @@ func TestOpenAPI_MatchesRoutes(t *testing.T) {
 				}
 			}
 			for p := range numParams {
-				if p != paramToken && rt.params.has(p) { // token is described once, as a global security scheme
+				if p != ParamToken && rt.Params.has(p) { // token is described once, as a global security scheme
 					exp = append(exp, paramNames[p])
 				}
 			}
@@ -177,7 +177,7 @@ func TestOpenAPI_IsServed(t *testing.T) {
 
 func TestParams_HaveUniqueNames(t *testing.T) {
 	for p, name := range paramNames {
-		if got, ok := paramsByName[name]; name == "" || !ok || got != param(p) {
+		if got, ok := paramsByName[name]; name == "" || !ok || got != Param(p) {
 			t.Errorf("%q, the name of parameter %d, is parsed as %d", name, p, got)
 		}
 	}

@@ -17,63 +17,63 @@ import (
 // keyPath is the path prefix of requests for keys.
 const keyPath = "/v1/kv/"
 
-// handlerFunc serves one request. It either sends a response and returns nil, or returns an error before
+// HandlerFunc serves one request. It either sends a response and returns nil, or returns an error before
 // it has sent anything. The server turns the error into a response.
-type handlerFunc func(*Server, *exchange) error
+type HandlerFunc func(*Exchange) error
 
 // route is one method of one path.
 type route struct {
 	method, path string
-	handle       handlerFunc
+	handle       HandlerFunc
 	// rule is the permission that the route requires.
-	rule rule
-	options
+	rule Rule
+	Options
 }
 
-// options holds the optional properties of a route.
-type options struct {
-	// params are the query parameters that the handler may see. The function routes adds paramsEverywhere.
-	params params
-	// tolerated are parameters that the route accepts without reading them.
-	tolerated params
+// Options holds the optional properties of a route.
+type Options struct {
+	// Params are the query parameters that the handler may see. The server adds paramsEverywhere.
+	Params Params
+	// Tolerated are parameters that the route accepts without reading them.
+	Tolerated Params
 	// rejected are the parameters that ask for a guarantee which the route does not implement. The
-	// function routes derives them.
-	rejected params
+	// server derives them.
+	rejected Params
 	// unscoped is set if the route belongs to no datacenter or namespace. It gets only its own params and
 	// rejects no option, because browsers and monitors add arbitrary parameters to such URLs.
 	unscoped bool
-	// readBarrier is set if the handler ignores the read options. The server then enforces them
+	// ReadBarrier is set if the handler ignores the read options. The server then enforces them
 	// before it calls the handler.
-	readBarrier bool
-	// idempotent says that a request can safely be repeated if it has an Idempotency-Key.
-	idempotent bool
+	ReadBarrier bool
+	// Idempotent says that a request can safely be repeated if it has an Idempotency-Key.
+	Idempotent bool
 	// conditional says that the route implements If-Match and If-None-Match.
 	conditional bool
-	// effects is set if the handler calls review. The route then also has a dry run.
-	effects checking
+	// Effects is set if the handler calls review. The route then also has a dry run.
+	Effects checking
 
 	// fast is set if fastconn may serve the route's requests.
 	fast bool
-	// edge is set if an edge serves the route. An edge rejects all other routes, because it lacks
+	// Edge is set if an edge serves the route. An edge rejects all other routes, because it lacks
 	// the state to respond truthfully.
-	edge bool
-	// needsACLs is set if the route responds with 401 while ACLs are off, and needsBackups if it
+	Edge bool
+	// NeedsACLs is set if the route responds with 401 while ACLs are off, and needsBackups if it
 	// responds with 404 without Config.Backups.
-	needsACLs, needsBackups bool
+	NeedsACLs, needsBackups bool
 
-	// audit is set if the audit log records the route's requests although its rule requires no write access.
-	audit bool
-	// routine is set for routes that a program calls every second. The audit log records only their
+	// Audit is set if the audit log records the route's requests although its rule requires no write access.
+	Audit bool
+	// Routine is set for routes that a program calls every second. The audit log records only their
 	// denied requests.
-	routine bool
-	// action is the message that is logged after a successful request. Every route with which an
+	Routine bool
+	// Action is the message that is logged after a successful request. Every route with which an
 	// operator changes the cluster has one.
-	action string
+	Action string
 }
 
-// loggedElsewhere is the action of a route that is logged, with more details, by its handler or by the
+// LoggedElsewhere is the action of a route that is logged, with more details, by its handler or by the
 // component that carries it out.
-const loggedElsewhere = "-"
+const LoggedElsewhere = "-"
 
 // base returns the part of the route's path before its trailing wildcard, and reports whether there
 // is such a wildcard.
@@ -83,285 +83,289 @@ func (rt *route) base() (path string, open bool) {
 }
 
 func (rt *route) hasDryRun() bool {
-	return rt.effects == checkedOnRequest || rt.effects == alwaysChecked
+	return rt.Effects == CheckedOnRequest || rt.Effects == AlwaysChecked
 }
 
 // The sets of parameters that routeTable uses, in addition to those of reads and waits.
 var (
-	paramsOfGetKey  = paramsOfReads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter, paramSession, paramHeld)
-	paramsOfPutKey  = paramsOfWaits | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict, paramTTL, paramIncr, paramMin, paramMax, paramRenew)
-	paramsOfGrants  = paramsOfWaits | set(paramCAS, paramStrict, paramForce)
-	paramsOfRestore = paramsOfWaits | set(paramIndex, paramForce, paramMaxSteps, paramStrict, paramAuthor, paramFirstRev, paramLastRev)
-	paramsOfUndo    = paramsOfRestore | paramsOfSelection | set(paramAt, paramRev, paramChange)
+	paramsOfGetKey  = ParamsOfReads | ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
+	paramsOfPutKey  = ParamsOfWaits | ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
+	paramsOfGrants  = ParamsOfWaits | ParamSet(ParamCAS, ParamStrict, ParamForce)
+	paramsOfRestore = ParamsOfWaits | ParamSet(ParamIndex, ParamForce, ParamMaxSteps, ParamStrict, ParamAuthor, ParamFirstRev, ParamLastRev)
+	paramsOfUndo    = paramsOfRestore | paramsOfSelection | ParamSet(ParamAt, ParamRev, ParamChange)
 	// Consul's clients send paramsOfConsulStatus to the status routes. Consul does not apply them there either.
-	paramsOfConsulStatus = set(paramConsistent, paramIndex)
+	paramsOfConsulStatus = ParamSet(ParamConsistent, ParamIndex)
 )
 
-// routeTable declares every route. A wildcard matches the rest of the path, including slashes. newEngine
-// also registers each such path without the wildcard, for the empty key or name.
-var routeTable = []route{
-	// Keys.
-	{"GET", "/v1/kv/*key", (*Server).getKey, ruleData, options{params: paramsOfGetKey, conditional: true, edge: true, fast: true}},
-	{"PUT", "/v1/kv/*key", (*Server).putKey, ruleData, options{params: paramsOfPutKey, conditional: true, idempotent: true, edge: true, fast: true}},
-	{"DELETE", "/v1/kv/*key", (*Server).deleteKey, ruleData, options{params: paramsOfWaits | set(paramCAS, paramRecurse, paramStrict), conditional: true, idempotent: true, tolerated: set(paramFlags), edge: true, fast: true, effects: checkedOnRequest}},
-	{"PUT", "/v1/txn", (*Server).putTxn, ruleData, options{params: paramsOfConsistency | paramsOfWaits, idempotent: true, edge: true, effects: checkedOnRequest}}, // a transaction does not block
-	{"POST", "/v1/journaled/*prefix", (*Server).postJournaled, ruleData, options{edge: true}},
-	{"PUT", "/v1/copy", (*Server).putCopy, ruleData, options{params: paramsOfWaits, edge: true, effects: alwaysChecked}},
-	{"PUT", "/v1/move", (*Server).putMove, ruleData, options{params: paramsOfWaits, edge: true, effects: alwaysChecked}},
-	{"POST", "/v1/plan/keys", asDryRun((*Server).planKeys), ruleData, options{edge: true, effects: onlyChecked}},
-	{"GET", "/v1/search/*prefix", (*Server).getSearch, ruleData, options{params: paramsOfReads | set(paramQ, paramIn, paramMatch, paramSeparator, paramRev, paramLimit, paramAfter, paramHeld), edge: true}},
-	{"GET", "/v1/bulk/*prefix", (*Server).getBulk, ruleData, options{params: paramsOfReads | set(paramRev, paramPartial, paramHeld), edge: true}},
-	{"PUT", "/v1/bulk/*prefix", (*Server).putBulk, ruleData, options{params: paramsOfWaits, edge: true, effects: alwaysChecked}},
-	{"GET", "/v1/history/*key", (*Server).getHistory, ruleData, options{params: paramsOfReads | set(paramFrom, paramTo, paramLimit, paramIn, paramRecurse), edge: true}},
-	{"GET", "/v1/changes/*prefix", (*Server).getChanges, ruleData, options{params: paramsOfReads | set(paramFrom, paramTo, paramLimit, paramStream, paramInit, paramHeld), edge: true}},
-	{"GET", "/v1/report/*prefix", (*Server).getReports, ruleData, options{edge: true}},
-	{"PUT", "/v1/report/*prefix", (*Server).putReport, ruleData, options{edge: true, routine: true}},
+// routeTable declares the routes of the core. Features add theirs with Handle.
+func (s *Server) routeTable() []route {
+	return []route{
+		// Keys.
+		{"GET", "/v1/kv/*key", s.getKey, RuleData, Options{Params: paramsOfGetKey, conditional: true, Edge: true, fast: true}},
+		{"PUT", "/v1/kv/*key", s.putKey, RuleData, Options{Params: paramsOfPutKey, conditional: true, Idempotent: true, Edge: true, fast: true}},
+		{"DELETE", "/v1/kv/*key", s.deleteKey, RuleData, Options{Params: ParamsOfWaits | ParamSet(ParamCAS, ParamRecurse, ParamStrict), conditional: true, Idempotent: true, Tolerated: ParamSet(ParamFlags), Edge: true, fast: true, Effects: CheckedOnRequest}},
+		{"PUT", "/v1/txn", s.putTxn, RuleData, Options{Params: ParamsOfConsistency | ParamsOfWaits, Idempotent: true, Edge: true, Effects: CheckedOnRequest}}, // a transaction does not block
+		{"POST", "/v1/journaled/*prefix", s.postJournaled, RuleData, Options{Edge: true}},
+		{"PUT", "/v1/copy", s.putCopy, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
+		{"PUT", "/v1/move", s.putMove, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
+		{"POST", "/v1/plan/keys", asDryRun(s.planKeys), RuleData, Options{Edge: true, Effects: onlyChecked}},
+		{"GET", "/v1/search/*prefix", s.getSearch, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamQ, ParamIn, ParamMatch, ParamSeparator, ParamRev, ParamLimit, ParamAfter, ParamHeld), Edge: true}},
+		{"GET", "/v1/bulk/*prefix", s.getBulk, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamRev, ParamPartial, ParamHeld), Edge: true}},
+		{"PUT", "/v1/bulk/*prefix", s.putBulk, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
+		{"GET", "/v1/history/*key", s.getHistory, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamIn, ParamRecurse), Edge: true}},
+		{"GET", "/v1/changes/*prefix", s.getChanges, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamStream, ParamInit, ParamHeld), Edge: true}},
+		{"GET", "/v1/report/*prefix", s.getReports, RuleData, Options{Edge: true}},
+		{"PUT", "/v1/report/*prefix", s.putReport, RuleData, Options{Edge: true, Routine: true}},
 
-	// Locks and sessions.
-	{"GET", "/v1/locks/*prefix", (*Server).getLocks, ruleData, options{params: paramsOfReads | set(paramHeld), edge: true}},
-	{"PUT", "/v1/lock/*key", (*Server).putLock, ruleData, options{params: set(paramSession, paramWait, paramKeep), edge: true}},
-	{"DELETE", "/v1/lock/*key", (*Server).deleteLock, ruleData, options{params: set(paramSession), edge: true}},
-	{"DELETE", "/v1/lock-queue/*key", (*Server).deleteWaiter, ruleData, options{params: set(paramSession), edge: true}},
-	{"PUT", "/v1/session/create", (*Server).createSession, ruleData, options{params: paramsOfWaits, idempotent: true, edge: true}},
-	{"PUT", "/v1/session/destroy/*id", (*Server).destroySession, ruleData, options{params: paramsOfWaits, idempotent: true, edge: true}}, // naturally idempotent, as are revoke and renew
-	{"PUT", "/v1/session/revoke/*id", (*Server).revokeSession, ruleData, options{params: paramsOfWaits | set(paramMatch), idempotent: true, edge: true}},
-	{"PUT", "/v1/session/renew/*id", (*Server).renewSession, ruleData, options{idempotent: true, edge: true}},
-	{"GET", "/v1/session/info/*id", (*Server).getSession, ruleData, options{params: paramsOfReads, edge: true}},
-	{"GET", "/v1/session/list", (*Server).getSessions, ruleData, options{params: paramsOfReads, edge: true}},
-	{"GET", "/v1/session/node/*name", (*Server).getNodeSessions, ruleData, options{params: paramsOfReads, edge: true}},
+		// Locks and sessions.
+		{"GET", "/v1/locks/*prefix", s.getLocks, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamHeld), Edge: true}},
+		{"PUT", "/v1/lock/*key", s.putLock, RuleData, Options{Params: ParamSet(ParamSession, ParamWait, ParamKeep), Edge: true}},
+		{"DELETE", "/v1/lock/*key", s.deleteLock, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
+		{"DELETE", "/v1/lock-queue/*key", s.deleteWaiter, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
+		{"PUT", "/v1/session/create", s.createSession, RuleData, Options{Params: ParamsOfWaits, Idempotent: true, Edge: true}},
+		{"PUT", "/v1/session/destroy/*id", s.destroySession, RuleData, Options{Params: ParamsOfWaits, Idempotent: true, Edge: true}}, // naturally idempotent, as are revoke and renew
+		{"PUT", "/v1/session/revoke/*id", s.revokeSession, RuleData, Options{Params: ParamsOfWaits | ParamSet(ParamMatch), Idempotent: true, Edge: true}},
+		{"PUT", "/v1/session/renew/*id", s.renewSession, RuleData, Options{Idempotent: true, Edge: true}},
+		{"GET", "/v1/session/info/*id", s.getSession, RuleData, Options{Params: ParamsOfReads, Edge: true}},
+		{"GET", "/v1/session/list", s.getSessions, RuleData, Options{Params: ParamsOfReads, Edge: true}},
+		{"GET", "/v1/session/node/*name", s.getNodeSessions, RuleData, Options{Params: ParamsOfReads, Edge: true}},
 
-	// Tokens, policies, roles and logins. The routes with ruleData check permissions in their
-	// handlers, because every token may read itself.
-	{"PUT", bootstrapPath, (*Server).bootstrapACL, ruleOpen, options{params: paramsOfWaits, needsACLs: true, audit: true, action: "bootstrapped ACLs"}},
-	{"GET", "/v1/acl/replication", (*Server).getACLReplication, ruleOpen, options{tolerated: paramsOfConsulStatus, edge: true, needsACLs: true}},
-	{"POST", "/v1/internal/acl/authorize", (*Server).authorizeAll, ruleData, options{params: set(paramAccessor, paramSite), edge: true, needsACLs: true}},
-	{"GET", "/v1/acl/token/*id", (*Server).getToken, ruleData, options{params: paramsOfReads, edge: true, needsACLs: true}},
-	{"PUT", "/v1/acl/token/*id", (*Server).putToken, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "created or updated an ACL token"}},
-	{"DELETE", "/v1/acl/token/*id", (*Server).deleteToken, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "deleted an ACL token"}},
-	{"GET", "/v1/acl/tokens", (*Server).getTokens, ruleACLRead, options{params: paramsOfReads | set(paramPolicy, paramRole, paramServiceName, paramAuthMethod), needsACLs: true}},
-	{"POST", loginPath, (*Server).postLogin, ruleOpen, options{edge: true, needsACLs: true, audit: true, action: loggedElsewhere}}, // too frequent for any log but the audit log
-	{"POST", logoutPath, (*Server).postLogout, ruleOpen, options{edge: true, needsACLs: true, audit: true, action: loggedElsewhere}},
-	{"GET", "/v1/acl/policy/*id", (*Server).getPolicy, ruleACLRead, options{params: paramsOfReads, needsACLs: true}},
-	{"PUT", "/v1/acl/policy/*id", (*Server).putPolicy, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "created or updated an ACL policy"}},
-	{"DELETE", "/v1/acl/policy/*id", (*Server).deletePolicy, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "deleted an ACL policy"}},
-	{"GET", "/v1/acl/policies", (*Server).getPolicies, ruleACLRead, options{params: paramsOfReads | set(paramPolicy), needsACLs: true}},
-	{"GET", "/v1/acl/role/*id", (*Server).getRole, ruleACLRead, options{params: paramsOfReads, needsACLs: true}},
-	{"PUT", "/v1/acl/role/*id", (*Server).putRole, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "created or updated an ACL role"}},
-	{"DELETE", "/v1/acl/role/*id", (*Server).deleteRole, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "deleted an ACL role"}},
-	{"GET", "/v1/acl/roles", (*Server).getRoles, ruleACLRead, options{params: paramsOfReads | set(paramPolicy), needsACLs: true}},
-	{"GET", "/v1/acl/auth-method/*name", (*Server).getAuthMethod, ruleACLRead, options{params: paramsOfReads, needsACLs: true}},
-	{"PUT", "/v1/acl/auth-method/*name", (*Server).putAuthMethod, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "created or updated an auth method"}},
-	{"DELETE", "/v1/acl/auth-method/*name", (*Server).deleteAuthMethod, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "deleted an auth method and its tokens"}},
-	{"GET", "/v1/acl/auth-methods", (*Server).getAuthMethods, ruleACLRead, options{params: paramsOfReads, needsACLs: true}},
-	{"GET", "/v1/acl/binding-rule/*id", (*Server).getBindingRule, ruleACLRead, options{params: paramsOfReads, needsACLs: true}},
-	{"PUT", "/v1/acl/binding-rule/*id", (*Server).putBindingRule, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "created or updated a binding rule"}},
-	{"DELETE", "/v1/acl/binding-rule/*id", (*Server).deleteBindingRule, ruleACLWrite, options{effects: checkedOnRequest, params: paramsOfGrants, needsACLs: true, action: "deleted a binding rule"}},
-	{"GET", "/v1/acl/binding-rules", (*Server).getBindingRules, ruleACLRead, options{params: paramsOfReads | set(paramAuthMethod), needsACLs: true}},
-	{"GET", aclModePath, settingsHandler(getACLMode), ruleToken, options{params: paramsOfConsistency, edge: true}},
-	{"PUT", aclModePath, (*Server).putACLMode, ruleACLWrite, options{effects: alwaysChecked, action: "changed the cluster's ACL mode"}},
+		// Tokens, policies, roles and logins. The routes with RuleData check permissions in their
+		// handlers, because every token may read itself.
+		{"PUT", bootstrapPath, s.bootstrapACL, RuleOpen, Options{Params: ParamsOfWaits, NeedsACLs: true, Audit: true, Action: "bootstrapped ACLs"}},
+		{"GET", "/v1/acl/replication", s.getACLReplication, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true, NeedsACLs: true}},
+		{"POST", "/v1/internal/acl/authorize", s.authorizeAll, RuleData, Options{Params: ParamSet(ParamAccessor, ParamSite), Edge: true, NeedsACLs: true}},
+		{"GET", "/v1/acl/token/*id", s.getToken, RuleData, Options{Params: ParamsOfReads, Edge: true, NeedsACLs: true}},
+		{"PUT", "/v1/acl/token/*id", s.putToken, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated an ACL token"}},
+		{"DELETE", "/v1/acl/token/*id", s.deleteToken, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted an ACL token"}},
+		{"GET", "/v1/acl/tokens", s.getTokens, RuleACLRead, Options{Params: ParamsOfReads | ParamSet(ParamPolicy, ParamRole, ParamServiceName, ParamAuthMethod), NeedsACLs: true}},
+		{"POST", loginPath, s.postLogin, RuleOpen, Options{Edge: true, NeedsACLs: true, Audit: true, Action: LoggedElsewhere}}, // too frequent for any log but the audit log
+		{"POST", logoutPath, s.postLogout, RuleOpen, Options{Edge: true, NeedsACLs: true, Audit: true, Action: LoggedElsewhere}},
+		{"GET", "/v1/acl/policy/*id", s.getPolicy, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
+		{"PUT", "/v1/acl/policy/*id", s.putPolicy, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated an ACL policy"}},
+		{"DELETE", "/v1/acl/policy/*id", s.deletePolicy, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted an ACL policy"}},
+		{"GET", "/v1/acl/policies", s.getPolicies, RuleACLRead, Options{Params: ParamsOfReads | ParamSet(ParamPolicy), NeedsACLs: true}},
+		{"GET", "/v1/acl/role/*id", s.getRole, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
+		{"PUT", "/v1/acl/role/*id", s.putRole, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated an ACL role"}},
+		{"DELETE", "/v1/acl/role/*id", s.deleteRole, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted an ACL role"}},
+		{"GET", "/v1/acl/roles", s.getRoles, RuleACLRead, Options{Params: ParamsOfReads | ParamSet(ParamPolicy), NeedsACLs: true}},
+		{"GET", "/v1/acl/auth-method/*name", s.getAuthMethod, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
+		{"PUT", "/v1/acl/auth-method/*name", s.putAuthMethod, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated an auth method"}},
+		{"DELETE", "/v1/acl/auth-method/*name", s.deleteAuthMethod, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted an auth method and its tokens"}},
+		{"GET", "/v1/acl/auth-methods", s.getAuthMethods, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
+		{"GET", "/v1/acl/binding-rule/*id", s.getBindingRule, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
+		{"PUT", "/v1/acl/binding-rule/*id", s.putBindingRule, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated a binding rule"}},
+		{"DELETE", "/v1/acl/binding-rule/*id", s.deleteBindingRule, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted a binding rule"}},
+		{"GET", "/v1/acl/binding-rules", s.getBindingRules, RuleACLRead, Options{Params: ParamsOfReads | ParamSet(ParamAuthMethod), NeedsACLs: true}},
+		{"GET", aclModePath, SettingsHandler(getACLMode), RuleToken, Options{Params: ParamsOfConsistency, Edge: true}},
+		{"PUT", aclModePath, s.putACLMode, RuleACLWrite, Options{Effects: AlwaysChecked, Action: "changed the cluster's ACL mode"}},
 
-	// Backups. Reading a journal requires acl:write because, like a snapshot file, it contains all
-	// data, including the tokens.
-	{"GET", "/v1/snapshot", (*Server).getSnapshot, ruleACLWrite, options{params: paramsOfConsistency, tolerated: set(paramIndex)}},
-	{"PUT", "/v1/snapshot", (*Server).putSnapshot, ruleACLWrite, options{effects: checkedOnRequest, action: loggedElsewhere}},
-	{"GET", "/v1/journal/changes", (*Server).getJournalChanges, ruleACLWrite, options{params: set(paramAfter), routine: true, needsBackups: true}},
-	{"GET", "/v1/journal/base", (*Server).getJournalBase, ruleACLWrite, options{params: set(paramRev, paramAfter), needsBackups: true}},
-	{"GET", "/v1/journals", (*Server).getJournals, ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true, needsBackups: true}},
-	{"PUT", "/v1/journal/state/*name", (*Server).ackJournal, ruleACLWrite, options{routine: true, needsBackups: true}},
-	{"DELETE", "/v1/journal/state/*name", (*Server).forgetJournal, ruleOperatorWrite, options{effects: alwaysChecked, needsBackups: true, action: loggedElsewhere}},
-	{"GET", "/v1/backup", (*Server).getBackup, ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true, needsBackups: true}},
-	{"PUT", "/v1/backup", (*Server).putBackup, ruleACLWrite, options{effects: alwaysChecked, params: set(paramStrict, paramCAS), idempotent: true, needsBackups: true, action: loggedElsewhere}},
-	{"DELETE", "/v1/backup", (*Server).deleteBackup, ruleACLWrite, options{effects: alwaysChecked, params: set(paramCAS), idempotent: true, needsBackups: true, action: loggedElsewhere}},
-	{"PUT", "/v1/backup/required/*prefix", (*Server).putJournalRequirement, ruleACLWrite, options{effects: alwaysChecked, params: set(paramCAS), needsBackups: true, action: loggedElsewhere}},
-	{"DELETE", "/v1/backup/required/*prefix", (*Server).deleteJournalRequirement, ruleACLWrite, options{effects: alwaysChecked, needsBackups: true, action: loggedElsewhere}},
-	{"DELETE", "/v1/backup/losses/*name", (*Server).acknowledgeLosses, ruleOperatorWrite, options{needsBackups: true, action: loggedElsewhere}},
-	{"GET", "/v1/revision", (*Server).getRevision, ruleToken, options{params: paramsOfConsistency | set(paramAt, paramIn), needsBackups: true}},
-	{"GET", "/v1/undo/*prefix", (*Server).undo, ruleData, options{params: paramsOfUndo | paramsOfConsistency, needsBackups: true}},
-	{"PUT", "/v1/undo/*prefix", (*Server).undo, ruleData, options{effects: alwaysChecked, params: paramsOfUndo, tolerated: paramsOfConsistency, needsBackups: true}},
-	{"POST", "/v1/restore/*prefix", (*Server).restorePrefix, ruleACLWrite, options{params: paramsOfRestore, needsBackups: true, action: loggedElsewhere}}, // only a preview, which is not logged
-	{"PUT", "/v1/restore/*prefix", (*Server).restorePrefix, ruleACLWrite, options{effects: alwaysChecked, params: paramsOfRestore, needsBackups: true, action: loggedElsewhere}},
+		// Backups. Reading a journal requires acl:write because, like a snapshot file, it contains all
+		// data, including the tokens.
+		{"GET", "/v1/snapshot", s.getSnapshot, RuleACLWrite, Options{Params: ParamsOfConsistency, Tolerated: ParamSet(ParamIndex)}},
+		{"PUT", "/v1/snapshot", s.putSnapshot, RuleACLWrite, Options{Effects: CheckedOnRequest, Action: LoggedElsewhere}},
+		{"GET", "/v1/journal/changes", s.getJournalChanges, RuleACLWrite, Options{Params: ParamSet(ParamAfter), Routine: true, needsBackups: true}},
+		{"GET", "/v1/journal/base", s.getJournalBase, RuleACLWrite, Options{Params: ParamSet(ParamRev, ParamAfter), needsBackups: true}},
+		{"GET", "/v1/journals", s.getJournals, RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true, needsBackups: true}},
+		{"PUT", "/v1/journal/state/*name", s.ackJournal, RuleACLWrite, Options{Routine: true, needsBackups: true}},
+		{"DELETE", "/v1/journal/state/*name", s.forgetJournal, RuleOperatorWrite, Options{Effects: AlwaysChecked, needsBackups: true, Action: LoggedElsewhere}},
+		{"GET", "/v1/backup", s.getBackup, RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true, needsBackups: true}},
+		{"PUT", "/v1/backup", s.putBackup, RuleACLWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamStrict, ParamCAS), Idempotent: true, needsBackups: true, Action: LoggedElsewhere}},
+		{"DELETE", "/v1/backup", s.deleteBackup, RuleACLWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamCAS), Idempotent: true, needsBackups: true, Action: LoggedElsewhere}},
+		{"PUT", "/v1/backup/required/*prefix", s.putJournalRequirement, RuleACLWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamCAS), needsBackups: true, Action: LoggedElsewhere}},
+		{"DELETE", "/v1/backup/required/*prefix", s.deleteJournalRequirement, RuleACLWrite, Options{Effects: AlwaysChecked, needsBackups: true, Action: LoggedElsewhere}},
+		{"DELETE", "/v1/backup/losses/*name", s.acknowledgeLosses, RuleOperatorWrite, Options{needsBackups: true, Action: LoggedElsewhere}},
+		{"GET", "/v1/revision", s.getRevision, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamAt, ParamIn), needsBackups: true}},
+		{"GET", "/v1/undo/*prefix", s.undo, RuleData, Options{Params: paramsOfUndo | ParamsOfConsistency, needsBackups: true}},
+		{"PUT", "/v1/undo/*prefix", s.undo, RuleData, Options{Effects: AlwaysChecked, Params: paramsOfUndo, Tolerated: ParamsOfConsistency, needsBackups: true}},
+		{"POST", "/v1/restore/*prefix", s.restorePrefix, RuleACLWrite, Options{Params: paramsOfRestore, needsBackups: true, Action: LoggedElsewhere}}, // only a preview, which is not logged
+		{"PUT", "/v1/restore/*prefix", s.restorePrefix, RuleACLWrite, Options{Effects: AlwaysChecked, Params: paramsOfRestore, needsBackups: true, Action: LoggedElsewhere}},
 
-	// Rollouts. The handlers also check the access to the source and to all possible targets.
-	{"GET", "/v1/rollouts", rolloutHandler(rollout.List, listRollouts), ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true}},
-	{"POST", "/v1/rollouts", rolloutHandler(rollout.Start, startRollout), ruleOperatorWrite, options{effects: alwaysChecked, action: loggedElsewhere}},
-	{"POST", "/v1/rollouts/plan", rolloutHandler(rollout.Plan, startRollout), ruleOperatorWrite, options{action: "planned a rollout"}},
-	{"GET", "/v1/rollouts/:id", rolloutHandler(rollout.Get, getRollout), ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true}},
-	{"DELETE", "/v1/rollouts/:id", rolloutHandler(rollout.Delete, controlRollout), ruleOperatorWrite, options{action: loggedElsewhere}},
-	{"PUT", "/v1/rollouts/:id/pause", rolloutHandler(command.RolloutPause, controlRollout), ruleOperatorWrite, options{action: loggedElsewhere}},
-	{"PUT", "/v1/rollouts/:id/resume", rolloutHandler(command.RolloutResume, controlRollout), ruleOperatorWrite, options{action: loggedElsewhere}},
-	{"PUT", "/v1/rollouts/:id/approve", rolloutHandler(command.RolloutApprove, controlRollout), ruleOperatorWrite, options{params: set(paramForce), action: "approved a wave of a rollout"}},
-	{"PUT", "/v1/rollouts/:id/rollback", rolloutHandler(command.RolloutRollBack, controlRollout), ruleOperatorWrite, options{params: set(paramForce), action: loggedElsewhere}},
+		// Rollouts. The handlers also check the access to the source and to all possible targets.
+		{"GET", "/v1/rollouts", rolloutHandler(rollout.List, listRollouts), RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
+		{"POST", "/v1/rollouts", rolloutHandler(rollout.Start, startRollout), RuleOperatorWrite, Options{Effects: AlwaysChecked, Action: LoggedElsewhere}},
+		{"POST", "/v1/rollouts/plan", rolloutHandler(rollout.Plan, startRollout), RuleOperatorWrite, Options{Action: "planned a rollout"}},
+		{"GET", "/v1/rollouts/:id", rolloutHandler(rollout.Get, getRollout), RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
+		{"DELETE", "/v1/rollouts/:id", rolloutHandler(rollout.Delete, controlRollout), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
+		{"PUT", "/v1/rollouts/:id/pause", rolloutHandler(command.RolloutPause, controlRollout), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
+		{"PUT", "/v1/rollouts/:id/resume", rolloutHandler(command.RolloutResume, controlRollout), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
+		{"PUT", "/v1/rollouts/:id/approve", rolloutHandler(command.RolloutApprove, controlRollout), RuleOperatorWrite, Options{Params: ParamSet(ParamForce), Action: "approved a wave of a rollout"}},
+		{"PUT", "/v1/rollouts/:id/rollback", rolloutHandler(command.RolloutRollBack, controlRollout), RuleOperatorWrite, Options{Params: ParamSet(ParamForce), Action: LoggedElsewhere}},
 
-	// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
-	// connect to any address that it names.
-	{"GET", jobsPath, jobHandler((*jobRequest).list), ruleOperatorRead, options{params: paramsOfConsistency | set(paramIn), readBarrier: true}},
-	{"POST", jobsPath, jobHandler((*jobRequest).create), ruleOperatorWrite, options{effects: alwaysChecked, action: loggedElsewhere}},
-	{"GET", "/v1/copies/*prefix", (*Server).getCopies, ruleData, options{params: paramsOfConsistency, readBarrier: true}},
-	{"POST", "/v1/ended-jobs", jobHandler((*jobRequest).remember), ruleOperatorWrite, options{action: "recorded a send that a client has run"}},
-	{"GET", "/v1/jobs/:id", jobHandler((*jobRequest).get), ruleOperatorRead, options{params: paramsOfConsistency, readBarrier: true}},
-	{"DELETE", "/v1/jobs/:id", jobHandler((*jobRequest).end), ruleOperatorWrite, options{effects: alwaysChecked, params: set(paramForce, paramStrict), action: loggedElsewhere}},
-	{"GET", "/v1/jobs/:id/results", jobHandler((*jobRequest).results), ruleOperatorRead, options{params: paramsOfConsistency | set(paramAfter), readBarrier: true}},
-	{"PUT", "/v1/jobs/:id/pause", jobHandler((*jobRequest).pause), ruleOperatorWrite, options{action: "paused a job"}},
-	{"PUT", "/v1/jobs/:id/resume", jobHandler((*jobRequest).resume), ruleOperatorWrite, options{action: loggedElsewhere}},
-	{"PUT", "/v1/jobs/:id/switch", jobHandler((*jobRequest).switchOver), ruleOperatorWrite, options{effects: alwaysChecked, params: set(paramForce, paramStrict), action: "started switching a mirror over to its target"}},
-	{"GET", "/v1/mirrors", (*Server).getMirrors, ruleOperatorRead, options{params: paramsOfConsistency}},
-	{"DELETE", "/v1/mirrors/*id", (*Server).deleteMirror, ruleOperatorWrite, options{effects: alwaysChecked, params: set(paramStrict), action: "detached a mirror; its keys are now writable"}},
-	{"POST", remotecopy.Path, (*Server).postRemoteCopy, ruleData, options{}},
+		// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
+		// connect to any address that it names.
+		{"GET", jobsPath, jobHandler((*jobRequest).list), RuleOperatorRead, Options{Params: ParamsOfConsistency | ParamSet(ParamIn), ReadBarrier: true}},
+		{"POST", jobsPath, jobHandler((*jobRequest).create), RuleOperatorWrite, Options{Effects: AlwaysChecked, Action: LoggedElsewhere}},
+		{"GET", "/v1/copies/*prefix", s.getCopies, RuleData, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
+		{"POST", "/v1/ended-jobs", jobHandler((*jobRequest).remember), RuleOperatorWrite, Options{Action: "recorded a send that a client has run"}},
+		{"GET", "/v1/jobs/:id", jobHandler((*jobRequest).get), RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
+		{"DELETE", "/v1/jobs/:id", jobHandler((*jobRequest).end), RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamForce, ParamStrict), Action: LoggedElsewhere}},
+		{"GET", "/v1/jobs/:id/results", jobHandler((*jobRequest).results), RuleOperatorRead, Options{Params: ParamsOfConsistency | ParamSet(ParamAfter), ReadBarrier: true}},
+		{"PUT", "/v1/jobs/:id/pause", jobHandler((*jobRequest).pause), RuleOperatorWrite, Options{Action: "paused a job"}},
+		{"PUT", "/v1/jobs/:id/resume", jobHandler((*jobRequest).resume), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
+		{"PUT", "/v1/jobs/:id/switch", jobHandler((*jobRequest).switchOver), RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamForce, ParamStrict), Action: "started switching a mirror over to its target"}},
+		{"GET", "/v1/mirrors", s.getMirrors, RuleOperatorRead, Options{Params: ParamsOfConsistency}},
+		{"DELETE", "/v1/mirrors/*id", s.deleteMirror, RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamStrict), Action: "detached a mirror; its keys are now writable"}},
+		{"POST", remotecopy.Path, s.postRemoteCopy, RuleData, Options{}},
 
-	// Status.
-	{"GET", "/v1/conditions", (*Server).getConditions, ruleToken, options{edge: true}},
-	{"GET", "/v1/status/leader", (*Server).getLeader, ruleOpen, options{tolerated: paramsOfConsulStatus, edge: true}},
-	{"GET", "/v1/status/peers", (*Server).getPeers, ruleOpen, options{tolerated: paramsOfConsulStatus, edge: true}},
-	{"GET", "/v1/agent/self", (*Server).getSelf, ruleAgentRead, options{tolerated: paramsOfConsulStatus, edge: true}},
-	{"GET", "/v1/agent/traffic", (*Server).getTraffic, ruleAgentRead, options{edge: true}},
-	{"GET", "/v1/agent/members", (*Server).getMembers, ruleToken, options{tolerated: paramsOfConsulStatus, edge: true}},
-	{"GET", "/v1/catalog/datacenters", (*Server).getDatacenters, ruleOpen, options{tolerated: paramsOfConsulStatus, edge: true}},
+		// Status.
+		{"GET", "/v1/conditions", s.getConditions, RuleToken, Options{Edge: true}},
+		{"GET", "/v1/status/leader", s.getLeader, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
+		{"GET", "/v1/status/peers", s.getPeers, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
+		{"GET", "/v1/agent/self", s.getSelf, RuleAgentRead, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
+		{"GET", "/v1/agent/traffic", s.getTraffic, RuleAgentRead, Options{Edge: true}},
+		{"GET", "/v1/agent/members", s.getMembers, RuleToken, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
+		{"GET", "/v1/catalog/datacenters", s.getDatacenters, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
 
-	// Cluster operations.
-	{"GET", "/v1/operator/raft/configuration", (*Server).getRaftConfiguration, ruleOperatorRead, options{params: paramsOfReads, readBarrier: true, edge: true}},
-	{"DELETE", "/v1/operator/raft/peer", (*Server).deleteRaftPeer, ruleOperatorWrite, options{params: set(paramID, paramAddress), action: "an operator removed a member"}},
-	{"POST", "/v1/operator/raft/transfer-leader", (*Server).transferLeader, ruleOperatorWrite, options{params: set(paramID), action: "an operator transferred leadership"}},
-	{"GET", "/v1/operator/lost-security", settingsHandler(getLostSecurity), ruleOperatorRead, options{params: paramsOfConsistency}},
-	{"DELETE", "/v1/operator/lost-security", (*Server).acknowledgeLostSecurity, ruleOperatorWrite, options{params: set(paramCAS), action: "acknowledged the lost security changes"}},
-	{"POST", "/v1/operator/lock-pause", (*Server).setLockPause, ruleOperatorWrite, options{action: "an operator changed the pause of locks"}},
-	{"POST", "/v1/operator/advance-revision", (*Server).advanceRevision, ruleOperatorWrite, options{params: set(paramAfter), action: "an operator advanced the revision"}},
-	{"POST", "/v1/operator/promote-site", (*Server).promoteSite, ruleOperatorWrite, options{params: set(paramSite, paramConfirm, paramForce), action: loggedElsewhere}},
-	{"GET", "/v1/operator/autopilot/configuration", settingsHandler(readAutopilot), ruleOperatorRead, options{params: paramsOfReads}},
-	{"PUT", "/v1/operator/autopilot/configuration", (*Server).putAutopilot, ruleOperatorWrite, options{params: set(paramCAS), idempotent: true, action: "changed the autopilot configuration"}},
-	{"GET", "/v1/operator/autopilot/health", (*Server).getAutopilotHealth, ruleOperatorRead, options{tolerated: paramsOfConsulStatus, edge: true}},
-	{"GET", "/v1/operator/autopilot/state", (*Server).getAutopilotState, ruleOperatorRead, options{tolerated: paramsOfConsulStatus}},
-	{"GET", "/v1/operator/tls", settingsHandler(readTLS), ruleOperatorRead, options{params: paramsOfConsistency, tolerated: set(paramIndex)}}, // an earlier release accepted it
-	{"PUT", "/v1/operator/tls", (*Server).putTLS, ruleOperatorWrite, options{effects: alwaysChecked, idempotent: true, action: "changed whether TLS between nodes is required"}},
-	{"GET", "/v1/operator/safeguards", settingsHandler(getSafeguards), ruleOperatorRead, options{params: paramsOfConsistency, edge: true}},
-	{"PUT", "/v1/operator/safeguards", (*Server).putSafeguards, ruleOperatorWrite, options{idempotent: true, action: "changed whether safeguards are enforced"}},
-	{"GET", readmissionsPath, settingsHandler(listReadmissions), ruleOperatorRead, options{params: paramsOfConsistency}},
-	{"PUT", readmissionsPath, lockoutHandler(putReadmission), ruleOperatorWrite, options{action: "readmitted a node or site"}},
-	{"DELETE", "/v1/operator/readmissions/*name", lockoutHandler(deleteReadmission), ruleOperatorWrite, options{action: "cancelled a readmission"}},
-	{"GET", lockoutsPath, settingsHandler(listLockouts), ruleOperatorRead, options{params: paramsOfConsistency}},
-	{"PUT", lockoutsPath, lockoutHandler(putLockout), ruleOperatorWrite, options{effects: alwaysChecked, action: "an operator added a lockout"}},
-	{"DELETE", "/v1/operator/lockouts/*name", lockoutHandler(deleteLockout), ruleOperatorWrite, options{action: "lifted a lockout"}},
-	{"GET", joinTokensPath, settingsHandler(listJoinTokens), ruleOperatorRead, options{params: paramsOfConsistency}},
-	{"PUT", joinTokensPath, lockoutHandler(putJoinToken), ruleOperatorWrite, options{action: loggedElsewhere}},
-	{"DELETE", "/v1/operator/join-tokens/*id", lockoutHandler(deleteJoinToken), ruleOperatorWrite, options{action: "revoked a join token"}},
+		// Cluster operations.
+		{"GET", "/v1/operator/raft/configuration", s.getRaftConfiguration, RuleOperatorRead, Options{Params: ParamsOfReads, ReadBarrier: true, Edge: true}},
+		{"DELETE", "/v1/operator/raft/peer", s.deleteRaftPeer, RuleOperatorWrite, Options{Params: ParamSet(ParamID, ParamAddress), Action: "an operator removed a member"}},
+		{"POST", "/v1/operator/raft/transfer-leader", s.transferLeader, RuleOperatorWrite, Options{Params: ParamSet(ParamID), Action: "an operator transferred leadership"}},
+		{"GET", "/v1/operator/lost-security", SettingsHandler(getLostSecurity), RuleOperatorRead, Options{Params: ParamsOfConsistency}},
+		{"DELETE", "/v1/operator/lost-security", s.acknowledgeLostSecurity, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Action: "acknowledged the lost security changes"}},
+		{"POST", "/v1/operator/lock-pause", s.setLockPause, RuleOperatorWrite, Options{Action: "an operator changed the pause of locks"}},
+		{"POST", "/v1/operator/advance-revision", s.advanceRevision, RuleOperatorWrite, Options{Params: ParamSet(ParamAfter), Action: "an operator advanced the revision"}},
+		{"POST", "/v1/operator/promote-site", s.promoteSite, RuleOperatorWrite, Options{Params: ParamSet(ParamSite, ParamConfirm, ParamForce), Action: LoggedElsewhere}},
+		{"GET", "/v1/operator/autopilot/configuration", SettingsHandler(readAutopilot), RuleOperatorRead, Options{Params: ParamsOfReads}},
+		{"PUT", "/v1/operator/autopilot/configuration", s.putAutopilot, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Idempotent: true, Action: "changed the autopilot configuration"}},
+		{"GET", "/v1/operator/autopilot/health", s.getAutopilotHealth, RuleOperatorRead, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
+		{"GET", "/v1/operator/autopilot/state", s.getAutopilotState, RuleOperatorRead, Options{Tolerated: paramsOfConsulStatus}},
+		{"GET", "/v1/operator/tls", SettingsHandler(readTLS), RuleOperatorRead, Options{Params: ParamsOfConsistency, Tolerated: ParamSet(ParamIndex)}}, // an earlier release accepted it
+		{"PUT", "/v1/operator/tls", s.putTLS, RuleOperatorWrite, Options{Effects: AlwaysChecked, Idempotent: true, Action: "changed whether TLS between nodes is required"}},
+		{"GET", "/v1/operator/safeguards", SettingsHandler(getSafeguards), RuleOperatorRead, Options{Params: ParamsOfConsistency, Edge: true}},
+		{"PUT", "/v1/operator/safeguards", s.putSafeguards, RuleOperatorWrite, Options{Idempotent: true, Action: "changed whether safeguards are enforced"}},
+		{"GET", readmissionsPath, SettingsHandler(listReadmissions), RuleOperatorRead, Options{Params: ParamsOfConsistency}},
+		{"PUT", readmissionsPath, lockoutHandler(putReadmission), RuleOperatorWrite, Options{Action: "readmitted a node or site"}},
+		{"DELETE", "/v1/operator/readmissions/*name", lockoutHandler(deleteReadmission), RuleOperatorWrite, Options{Action: "cancelled a readmission"}},
+		{"GET", lockoutsPath, SettingsHandler(listLockouts), RuleOperatorRead, Options{Params: ParamsOfConsistency}},
+		{"PUT", lockoutsPath, lockoutHandler(putLockout), RuleOperatorWrite, Options{Effects: AlwaysChecked, Action: "an operator added a lockout"}},
+		{"DELETE", "/v1/operator/lockouts/*name", lockoutHandler(deleteLockout), RuleOperatorWrite, Options{Action: "lifted a lockout"}},
+		{"GET", joinTokensPath, SettingsHandler(listJoinTokens), RuleOperatorRead, Options{Params: ParamsOfConsistency}},
+		{"PUT", joinTokensPath, lockoutHandler(putJoinToken), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
+		{"DELETE", "/v1/operator/join-tokens/*id", lockoutHandler(deleteJoinToken), RuleOperatorWrite, Options{Action: "revoked a join token"}},
 
-	// Schemas.
-	{"GET", schemasPath, (*Server).getSchemas, ruleData, options{params: paramsOfConsistency, readBarrier: true}},
-	{"PUT", "/v1/schemas/*prefix", (*Server).putSchema, ruleOperatorWrite, options{params: set(paramCAS, paramMatch), action: loggedElsewhere}},
-	{"DELETE", "/v1/schemas/*prefix", (*Server).deleteSchema, ruleOperatorWrite, options{params: set(paramCAS, paramMatch), action: loggedElsewhere}},
-	{"POST", "/v1/schema-check/*prefix", (*Server).postSchemaCheck, ruleData, options{params: set(paramMatch, paramAfter)}},
-	{"POST", "/v1/validate/*prefix", (*Server).postValidate, ruleData, options{edge: true}},
+		// Schemas.
+		{"GET", schemasPath, s.getSchemas, RuleData, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
+		{"PUT", "/v1/schemas/*prefix", s.putSchema, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS, ParamMatch), Action: LoggedElsewhere}},
+		{"DELETE", "/v1/schemas/*prefix", s.deleteSchema, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS, ParamMatch), Action: LoggedElsewhere}},
+		{"POST", "/v1/schema-check/*prefix", s.postSchemaCheck, RuleData, Options{Params: ParamSet(ParamMatch, ParamAfter)}},
+		{"POST", "/v1/validate/*prefix", s.postValidate, RuleData, Options{Edge: true}},
 
-	// Quotas and usage.
-	{"GET", "/v1/usage", (*Server).getUsage, ruleOperatorRead, options{edge: true}},
-	{"GET", quotasPath, (*Server).getQuotas, ruleData, options{params: paramsOfConsistency, readBarrier: true}},
-	{"PUT", "/v1/quotas/*prefix", (*Server).putQuota, ruleOperatorWrite, options{params: set(paramCAS), action: loggedElsewhere}},
-	{"DELETE", "/v1/quotas/*prefix", (*Server).deleteQuota, ruleOperatorWrite, options{params: set(paramCAS), action: loggedElsewhere}},
+		// Quotas and usage.
+		{"GET", "/v1/usage", s.getUsage, RuleOperatorRead, Options{Edge: true}},
+		{"GET", quotasPath, s.getQuotas, RuleData, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
+		{"PUT", "/v1/quotas/*prefix", s.putQuota, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Action: LoggedElsewhere}},
+		{"DELETE", "/v1/quotas/*prefix", s.deleteQuota, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Action: LoggedElsewhere}},
 
-	// Sites, replicas and edges.
-	{"GET", "/v1/sites", (*Server).getSites, ruleToken, options{params: paramsOfConsistency | set(paramIndex, paramWait), readBarrier: true, edge: true}},
-	{"GET", "/v1/sites/:name/applied", (*Server).getApplied, ruleToken, options{params: set(paramIndex, paramWait), edge: true}},
-	{"GET", "/v1/lag", (*Server).getLag, ruleToken, options{edge: true}},
-	{"GET", "/v1/replica/status", (*Server).getReplicaStatus, ruleAgentRead, options{edge: true}},
-	{"PUT", "/v1/replica/pause", (*Server).pauseReplica, ruleAgentWrite, options{idempotent: true, edge: true, action: loggedElsewhere}}, // naturally idempotent, as is resume
-	{"PUT", "/v1/replica/resume", (*Server).resumeReplica, ruleAgentWrite, options{idempotent: true, edge: true, action: loggedElsewhere}},
-	{"GET", "/v1/replicas", (*Server).getReplicas, ruleToken, options{params: paramsOfConsistency, readBarrier: true, edge: true}},
-	{"GET", edgesPath, (*Server).getEdges, ruleToken, options{params: paramsOfConsistency | set(paramSite, paramBehind), readBarrier: true, edge: true}},
-	{"GET", "/v1/edges/:name/status", (*Server).getEdgeStatus, ruleEdgeRead, options{}},
-	{"GET", "/v1/edges/:name/log", (*Server).getEdgeLog, ruleEdgeRead, options{params: set(paramLimit)}},
-	{"GET", "/v1/edges/:name/set-aside", (*Server).edgeSetAside, ruleACLWrite, options{}},
-	{"GET", "/v1/edges/:name/set-aside/:id", (*Server).edgeSetAside, ruleACLWrite, options{params: set(paramFrom)}},
-	{"PUT", "/v1/edges/:name/set-aside/:id/delete", (*Server).edgeSetAside, ruleACLWrite, options{action: "an operator deleted a file that an edge had set aside"}},
-	{"DELETE", "/v1/edges/*name", (*Server).deleteEdge, ruleOperatorWrite, options{action: "an operator removed an edge"}},
-	{"GET", "/v1/site-policies", (*Server).getSitePolicies, ruleToken, options{params: paramsOfConsistency, edge: true}},
-	{"PUT", "/v1/site-policies/*name", (*Server).putSitePolicy, ruleOperatorWrite, options{effects: alwaysChecked, params: set(paramForce, paramDryRun, paramCAS), action: loggedElsewhere}},
-	{"DELETE", "/v1/site-policies/*name", (*Server).deleteSitePolicy, ruleOperatorWrite, options{effects: alwaysChecked, params: set(paramForce, paramDryRun, paramCAS), action: loggedElsewhere}},
-	{"GET", "/v1/site-labels", (*Server).getSiteLabels, ruleToken, options{params: paramsOfConsistency, edge: true}},
-	{"PUT", "/v1/site-labels/*name", (*Server).putSiteLabels, ruleOperatorWrite, options{effects: alwaysChecked, action: loggedElsewhere}},
+		// Sites, replicas and edges.
+		{"GET", "/v1/sites", s.getSites, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamIndex, ParamWait), ReadBarrier: true, Edge: true}},
+		{"GET", "/v1/sites/:name/applied", s.getApplied, RuleToken, Options{Params: ParamSet(ParamIndex, ParamWait), Edge: true}},
+		{"GET", "/v1/lag", s.getLag, RuleToken, Options{Edge: true}},
+		{"GET", "/v1/replica/status", s.getReplicaStatus, RuleAgentRead, Options{Edge: true}},
+		{"PUT", "/v1/replica/pause", s.pauseReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}}, // naturally idempotent, as is resume
+		{"PUT", "/v1/replica/resume", s.resumeReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}},
+		{"GET", "/v1/replicas", s.getReplicas, RuleToken, Options{Params: ParamsOfConsistency, ReadBarrier: true, Edge: true}},
+		{"GET", edgesPath, s.getEdges, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamSite, ParamBehind), ReadBarrier: true, Edge: true}},
+		{"GET", "/v1/edges/:name/status", s.getEdgeStatus, RuleEdgeRead, Options{}},
+		{"GET", "/v1/edges/:name/log", s.getEdgeLog, RuleEdgeRead, Options{Params: ParamSet(ParamLimit)}},
+		{"GET", "/v1/edges/:name/set-aside", s.edgeSetAside, RuleACLWrite, Options{}},
+		{"GET", "/v1/edges/:name/set-aside/:id", s.edgeSetAside, RuleACLWrite, Options{Params: ParamSet(ParamFrom)}},
+		{"PUT", "/v1/edges/:name/set-aside/:id/delete", s.edgeSetAside, RuleACLWrite, Options{Action: "an operator deleted a file that an edge had set aside"}},
+		{"DELETE", "/v1/edges/*name", s.deleteEdge, RuleOperatorWrite, Options{Action: "an operator removed an edge"}},
+		{"GET", "/v1/site-policies", s.getSitePolicies, RuleToken, Options{Params: ParamsOfConsistency, Edge: true}},
+		{"PUT", "/v1/site-policies/*name", s.putSitePolicy, RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamForce, ParamDryRun, ParamCAS), Action: LoggedElsewhere}},
+		{"DELETE", "/v1/site-policies/*name", s.deleteSitePolicy, RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamForce, ParamDryRun, ParamCAS), Action: LoggedElsewhere}},
+		{"GET", "/v1/site-labels", s.getSiteLabels, RuleToken, Options{Params: ParamsOfConsistency, Edge: true}},
+		{"PUT", "/v1/site-labels/*name", s.putSiteLabels, RuleOperatorWrite, Options{Effects: AlwaysChecked, Action: LoggedElsewhere}},
 
-	// Multiplexing, probes and the web UI.
-	{"POST", "/v1/syntax/yaml", (*Server).postYAML, ruleToken, options{edge: true}},
-	{"GET", multiplex.Path, (*Server).getMultiplex, ruleOpen, options{edge: true}},
-	{"GET", "/v1/openapi.json", (*Server).getOpenAPI, ruleOpen, options{unscoped: true, edge: true}},
-	{"GET", "/healthz", (*Server).getHealth, ruleOpen, options{unscoped: true, edge: true}},
-	{"GET", "/readyz", (*Server).getReady, ruleOpen, options{params: set(paramStrict), unscoped: true, edge: true}},
-	{"GET", "/metrics", (*Server).getMetrics, ruleAgentRead, options{params: set(paramToken), unscoped: true, edge: true}},
-	{"GET", "/", (*Server).getRoot, ruleOpen, options{unscoped: true, edge: true}},
-	{"GET", "/ui/*file", (*Server).getUI, ruleOpen, options{unscoped: true, edge: true}},
+		// Multiplexing, probes and the web UI.
+		{"POST", "/v1/syntax/yaml", s.postYAML, RuleToken, Options{Edge: true}},
+		{"GET", multiplex.Path, s.getMultiplex, RuleOpen, Options{Edge: true}},
+		{"GET", "/v1/openapi.json", s.getOpenAPI, RuleOpen, Options{unscoped: true, Edge: true}},
+		{"GET", "/healthz", s.getHealth, RuleOpen, Options{unscoped: true, Edge: true}},
+		{"GET", "/readyz", s.getReady, RuleOpen, Options{Params: ParamSet(ParamStrict), unscoped: true, Edge: true}},
+		{"GET", "/metrics", s.getMetrics, RuleAgentRead, Options{Params: ParamSet(ParamToken), unscoped: true, Edge: true}},
+		{"GET", "/", s.getRoot, RuleOpen, Options{unscoped: true, Edge: true}},
+		{"GET", "/ui/*file", s.getUI, RuleOpen, Options{unscoped: true, Edge: true}},
+	}
 }
 
-// routes returns the rows of routeTable with their derived options.
-func routes() []route {
-	all := slices.Clone(routeTable)
-	for _, rt := range routeTable {
-		if rt.hasDryRun() {
-			all = append(all, dryRunOf(rt))
-		}
+// Handle adds a route, and its dry run if it has effects. Call it before Serve. A wildcard matches the rest
+// of the path, including slashes. Such a path is also served without the wildcard, for the empty key or name.
+func (s *Server) Handle(method, path string, handle HandlerFunc, rule Rule, o Options) {
+	rt := route{method, path, handle, rule, o}
+	s.register(rt)
+	if rt.hasDryRun() {
+		s.register(dryRunOf(rt))
 	}
-	for i := range all {
-		rt := &all[i]
-		if rt.unscoped {
-			continue
-		}
+}
+
+// register derives the remaining options of a route, and gives it to gin.
+func (s *Server) register(rt route) {
+	if !rt.unscoped {
 		checked := paramsCheckedOnWrites
 		if rt.method == nethttp.MethodGet {
 			checked = paramsCheckedOnReads
 		}
-		rt.params |= paramsEverywhere
-		rt.rejected = (paramsAlwaysChecked | checked) &^ (rt.params | rt.tolerated)
+		rt.Params |= paramsEverywhere
+		rt.rejected = (paramsAlwaysChecked | checked) &^ (rt.Params | rt.Tolerated)
 	}
-	return all
+	s.routes = append(s.routes, rt)
+	respond := s.responder(rt)
+	s.engine.Handle(rt.method, rt.path, handler(respond))
+	if rt.fast {
+		s.keyResponders[rt.method] = respond
+	}
+	if base, open := rt.base(); open {
+		rt.path = base
+		s.engine.Handle(rt.method, base, handler(s.responder(rt)))
+	}
 }
 
-// newEngine registers all routes with gin. It also adds the handlers of the routes that fastconn
-// serves to the given map, by method. Redirects are off, because a client that follows one may turn
-// its PUT into a GET.
-func (s *Server) newEngine(fast map[string]fastconn.Handler) *gin.Engine {
+// registerCore registers the routes of the core, and returns the handlers of those that fastconn serves, by
+// method. Redirects are off, because a client that follows one may turn its PUT into a GET.
+func (s *Server) registerCore() map[string]fastconn.Handler {
 	gin.SetMode(gin.ReleaseMode)
 	e := gin.New()
 	e.RedirectTrailingSlash = false
 	e.RedirectFixedPath = false
 	e.HandleMethodNotAllowed = true
-	s.keyResponders = map[string]responder{}
-	for _, rt := range routes() {
-		respond := s.responder(rt)
-		e.Handle(rt.method, rt.path, handler(respond))
-		if rt.fast {
-			s.keyResponders[rt.method] = respond
-			fast[rt.method] = func(w *fastconn.Response, r *nethttp.Request) bool { return respond(w, r) }
-		}
-		if base, open := rt.base(); open {
-			rt.path = base
-			e.Handle(rt.method, base, handler(s.responder(rt)))
-		}
+	s.engine, s.keyResponders = e, map[string]responder{}
+	for _, rt := range s.routeTable() {
+		s.Handle(rt.method, rt.path, rt.handle, rt.rule, rt.Options)
 	}
-	e.NoRoute(handler(s.responder(route{path: "none", handle: (*Server).noRoute, rule: ruleOpen, options: options{unscoped: true, edge: true}})))
-	e.NoMethod(handler(s.responder(route{path: "none", handle: (*Server).noMethod, rule: ruleOpen, options: options{unscoped: true, edge: true}})))
-	return e
+	e.NoRoute(handler(s.responder(route{path: "none", handle: s.noRoute, rule: RuleOpen, Options: Options{unscoped: true, Edge: true}})))
+	e.NoMethod(handler(s.responder(route{path: "none", handle: s.noMethod, rule: RuleOpen, Options: Options{unscoped: true, Edge: true}})))
+	fast := map[string]fastconn.Handler{}
+	for method, respond := range s.keyResponders {
+		fast[method] = func(w *fastconn.Response, r *nethttp.Request) bool { return respond(w, r) }
+	}
+	return fast
 }
 
-func (s *Server) noRoute(x *exchange) error {
-	text := "Invalid path: " + x.r.URL.Path
-	if !strings.HasPrefix(x.r.URL.Path, "/v1/") {
+func (s *Server) noRoute(x *Exchange) error {
+	text := "Invalid path: " + x.Request.URL.Path
+	if !strings.HasPrefix(x.Request.URL.Path, "/v1/") {
 		text += " (API paths start with /v1/)"
 	}
-	return &problem{
-		status: nethttp.StatusNotFound, code: codeUnknownPath,
-		text: text, hint: "see /v1/openapi.json for all paths",
+	return &Problem{
+		Status: nethttp.StatusNotFound, Code: codeUnknownPath,
+		Text: text, Hint: "see /v1/openapi.json for all paths",
 	}
 }
 
 // noMethod responds to OPTIONS, and rejects other methods that a path does not support. gin has
 // already put the supported methods in the Allow header.
-func (s *Server) noMethod(x *exchange) error {
-	h := x.w.Header()
+func (s *Server) noMethod(x *Exchange) error {
+	h := x.Writer.Header()
 	methods := strings.Split(strings.ReplaceAll(h.Get("Allow"), " ", ""), ",")
 	slices.Sort(methods)
 	h["Allow"] = []string{"OPTIONS," + strings.Join(methods, ",")}
-	if x.r.Method == nethttp.MethodOptions {
+	if x.Request.Method == nethttp.MethodOptions {
 		return x.replyEmpty(nethttp.StatusOK)
 	}
-	return &problem{
-		status: nethttp.StatusMethodNotAllowed, code: codeMethodNotAllowed,
-		text: "method " + x.r.Method + " not allowed", hint: "use one of " + strings.Join(methods, ", "),
+	return &Problem{
+		Status: nethttp.StatusMethodNotAllowed, Code: codeMethodNotAllowed,
+		Text: "method " + x.Request.Method + " not allowed", Hint: "use one of " + strings.Join(methods, ", "),
 	}
 }

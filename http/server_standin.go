@@ -128,7 +128,7 @@ func (s *StandIn) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 		fmt.Fprintf(w, "holdfast_condition{code=%q,severity=%q,site=%q,subject=%q} 1\n", c.Code, c.Severity, c.Site, c.Subject)
 		fmt.Fprintf(w, "holdfast_ready 0\nholdfast_disk_stalled_seconds %g\n", disk.Stalled.Seconds())
 		for _, state := range []command.DiskState{command.DiskStalled, command.DiskFailed} {
-			fmt.Fprintf(w, "holdfast_disk_%s %g\n", state, oneIf(state == disk.State))
+			fmt.Fprintf(w, "holdfast_disk_%s %g\n", state, OneIf(state == disk.State))
 		}
 	default:
 		w.Header().Set(headerError, command.ErrNotReady.Code)

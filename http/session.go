@@ -71,7 +71,7 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 }
 
 // createSession serves PUT /v1/session/create.
-func (s *Server) createSession(x *exchange) error {
+func (s *Server) createSession(x *Exchange) error {
 	session, err := x.readSession()
 	create := &command.SessionCreate{Session: session}
 	var c command.Command
@@ -83,10 +83,10 @@ func (s *Server) createSession(x *exchange) error {
 	}
 	create.Session.ID = s.sessionID(c)
 	fill(&create.Session.Node, s.nodeName())
-	if _, err := x.propose(c); err != nil {
+	if _, err := x.Propose(c); err != nil {
 		return err
 	}
-	return x.replyValue(struct{ ID string }{create.Session.ID})
+	return x.ReplyValue(struct{ ID string }{create.Session.ID})
 }
 
 // sessionID returns the ID for a new session. The ID has a counter and 90 random bits. The counter puts
@@ -116,15 +116,15 @@ func uuidOf(id command.UUID, version byte) string {
 }
 
 // readSession parses the optional body of a request to create a session.
-func (x *exchange) readSession() (command.Session, error) {
-	body, err := x.readBody(maxSessionBody, "Session is too large", "shorten the session's name or its list of checks")
+func (x *Exchange) readSession() (command.Session, error) {
+	body, err := x.ReadBody(maxSessionBody, "Session is too large", "shorten the session's name or its list of checks")
 	if err != nil {
 		return command.Session{}, err
 	}
 	var r sessionRequest
 	if len(body) > 0 {
 		if err := decode(body, &r); err != nil {
-			return command.Session{}, badRequest("Request decode failed: " + err.Error())
+			return command.Session{}, BadRequest("Request decode failed: " + err.Error())
 		}
 	}
 	return r.session(x.s.cfg.SessionTTLMin)
@@ -174,54 +174,54 @@ func (r *sessionRequest) session(ttlMin time.Duration) (command.Session, error) 
 
 // badSession returns the error for an invalid session. It uses status 500 because Consul does, and
 // clients match both the status and the text.
-func badSession(text, hint string) *problem {
-	return &problem{status: nethttp.StatusInternalServerError, code: codeBadRequest, text: text, hint: hint}
+func badSession(text, hint string) *Problem {
+	return &Problem{Status: nethttp.StatusInternalServerError, Code: codeBadRequest, Text: text, Hint: hint}
 }
 
 // sessionOf returns the session ID in the request path.
-func (x *exchange) sessionOf() (string, error) {
-	id := x.pathArg()
+func (x *Exchange) sessionOf() (string, error) {
+	id := x.PathArg()
 	switch {
 	case id == "":
-		return "", badRequest("Missing session").advise("add a session ID to the path; GET /v1/session/list lists the sessions")
+		return "", BadRequest("Missing session").Advise("add a session ID to the path; GET /v1/session/list lists the sessions")
 	case len(id) > maxSessionID:
-		return "", badRequest("Session id is too long (" + sizesOf(int64(len(id)), maxSessionID) + ")")
+		return "", BadRequest("Session id is too long (" + sizesOf(int64(len(id)), maxSessionID) + ")")
 	}
 	return id, nil
 }
 
 // destroySession serves PUT /v1/session/destroy/ID.
-func (s *Server) destroySession(x *exchange) error { return x.endSession(false) }
+func (s *Server) destroySession(x *Exchange) error { return x.endSession(false) }
 
 // revokeSession serves PUT /v1/session/revoke/ID. It is not a parameter of destroySession, so that an older node rejects it.
-func (s *Server) revokeSession(x *exchange) error { return x.endSession(true) }
+func (s *Server) revokeSession(x *Exchange) error { return x.endSession(true) }
 
-func (x *exchange) endSession(revoke bool) error {
+func (x *Exchange) endSession(revoke bool) error {
 	id, err := x.sessionOf()
 	if err != nil {
 		return err
 	}
-	queued := x.q.has(paramMatch)
-	if queued && x.q.get(paramMatch) != "queued" {
-		return badRequest("Invalid match: must be queued")
+	queued := x.Query.Has(ParamMatch)
+	if queued && x.Query.Get(ParamMatch) != "queued" {
+		return BadRequest("Invalid match: must be queued")
 	}
-	_, err = x.propose(&command.SessionDestroy{ID: id, Revoke: revoke, OnlyQueued: queued})
+	_, err = x.Propose(&command.SessionDestroy{ID: id, Revoke: revoke, OnlyQueued: queued})
 	if queued && needsUpgrade(err) {
-		_, err = x.propose(&command.SessionDestroy{ID: id, Revoke: revoke})
+		_, err = x.Propose(&command.SessionDestroy{ID: id, Revoke: revoke})
 	}
 	if err != nil {
 		return err
 	}
-	return x.replyValue(true)
+	return x.ReplyValue(true)
 }
 
 // renewSession serves PUT /v1/session/renew/ID.
-func (s *Server) renewSession(x *exchange) error {
+func (s *Server) renewSession(x *Exchange) error {
 	id, err := x.sessionOf()
 	if err != nil {
 		return err
 	}
-	session, err := x.store.RenewSession(x.r.Context(), id)
+	session, err := x.Store.RenewSession(x.Context(), id)
 	if errors.Is(err, command.ErrSessionNotFound) {
 		err = reworded(command.ErrSessionNotFound, "Session id '"+id+"' not found")
 	}
@@ -235,7 +235,7 @@ func (s *Server) renewSession(x *exchange) error {
 }
 
 // getSession serves GET /v1/session/info/ID.
-func (s *Server) getSession(x *exchange) error {
+func (s *Server) getSession(x *Exchange) error {
 	id, err := x.sessionOf()
 	if err == nil {
 		err = x.checkSessionIsHeld(id)
@@ -256,16 +256,16 @@ func (s *Server) getSession(x *exchange) error {
 }
 
 // getSessions serves GET /v1/session/list.
-func (s *Server) getSessions(x *exchange) error {
+func (s *Server) getSessions(x *Exchange) error {
 	x.edgeHeader()
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error { return v.Sessions(give) })
 }
 
 // getNodeSessions serves GET /v1/session/node/NAME.
-func (s *Server) getNodeSessions(x *exchange) error {
-	name := x.pathArg()
+func (s *Server) getNodeSessions(x *Exchange) error {
+	name := x.PathArg()
 	if name == "" {
-		return badRequest("Missing node name")
+		return BadRequest("Missing node name")
 	}
 	if err := x.checkNodeIsAtSite(name); err != nil {
 		return err
@@ -277,8 +277,8 @@ func (s *Server) getNodeSessions(x *exchange) error {
 
 // readSessions responds with the list of sessions that find yields, which may be empty. All session
 // reads use the same index, which is the last revision that created or removed a session.
-func (s *Server) readSessions(x *exchange, find func(v command.View, give func(command.Session) bool) error) error {
-	opts, err := x.readOptions()
+func (s *Server) readSessions(x *Exchange, find func(v command.View, give func(command.Session) bool) error) error {
+	opts, err := x.ReadOptions()
 	if err != nil {
 		return err
 	}
@@ -305,9 +305,9 @@ func (s *Server) readSessions(x *exchange, find func(v command.View, give func(c
 	}
 	info, err := x.block(command.Target{Kind: command.TargetSessions}, opts, evaluate, &index)
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	x.readHeaders(&info, max(index, 1))
+	x.ReadHeaders(&info, max(index, 1))
 	x.markHiddenSessions(find)
 	return x.replyJSON(nethttp.StatusOK)
 }

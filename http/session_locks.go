@@ -24,8 +24,8 @@ type heldLock struct {
 }
 
 // getLocks serves GET /v1/locks/PREFIX. It lists the holder and the waiters of each lock.
-func (s *Server) getLocks(x *exchange) error {
-	prefix := x.pathArg()
+func (s *Server) getLocks(x *Exchange) error {
+	prefix := x.PathArg()
 	opts, err := x.prefixReadOptions(prefix)
 	if err == nil {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
@@ -39,7 +39,7 @@ func (s *Server) getLocks(x *exchange) error {
 		// its waiters.
 		More, Partial bool
 	}
-	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
 		response.Locks, response.More = []heldLock{}, false
 		retained := false
 		add := func(key, session string) bool {
@@ -55,9 +55,9 @@ func (s *Server) getLocks(x *exchange) error {
 		return v.RetainedLocks(prefix, add)
 	})
 	if err == nil && len(response.Locks) > 0 {
-		waiting := x.store.Waiters(x.r.Context())
+		waiting := x.Store.Waiters(x.Context())
 		response.Partial = waiting.Partial
-		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		_, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 			for i, lock := range response.Locks {
 				response.Locks[i].Waiters = contenders(v, lock.Session, waiting.ByKey[lock.Key])
 			}
@@ -65,11 +65,11 @@ func (s *Server) getLocks(x *exchange) error {
 		})
 	}
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
-	x.readHeaders(&info, max(info.Revision, 1))
+	x.ReadHeaders(&info, max(info.Revision, 1))
 	x.markHiddenKeys(prefix, info.Revision)
-	return x.replyValue(&response)
+	return x.ReplyValue(&response)
 }
 
 // contenders filters the waiters of a lock. It removes the holder, duplicate sessions, and sessions
@@ -90,7 +90,7 @@ func contenders(v command.View, holder string, all []command.Waiter) []command.W
 
 // noteWaiter records that the client is waiting for the lock on key. The caller must call done when
 // the wait ends.
-func (x *exchange) noteWaiter(key, session string) (done func(linger time.Duration)) {
-	address, _ := x.s.cfg.Access().clientAddress(x.r)
-	return x.store.NoteWaiter(key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: kvjson.AddressText(address)})
+func (x *Exchange) noteWaiter(key, session string) (done func(linger time.Duration)) {
+	address, _ := x.s.cfg.Access().clientAddress(x.Request)
+	return x.Store.NoteWaiter(key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: kvjson.AddressText(address)})
 }

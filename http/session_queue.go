@@ -16,21 +16,21 @@ const smallLockValue = 4 << 10
 
 // putLock serves PUT /v1/lock/KEY. It acquires a lock in order of arrival, and responds with true
 // if the session holds it. After false, a client that waits repeats the request.
-func (s *Server) putLock(x *exchange) error {
+func (s *Server) putLock(x *Exchange) error {
 	key, session, err := x.lockParams()
 	if err != nil {
 		return err
 	}
 	c := &command.Lock{Key: key, Session: session}
-	wait, err := x.q.waiting()
+	wait, err := x.Query.waiting()
 	if c.Wait = wait > 0; err == nil {
-		c.Keep, err = x.q.boolean(paramKeep)
+		c.Keep, err = x.Query.Boolean(ParamKeep)
 	}
 	if err == nil {
 		c.Value, err = x.readValue(key)
 	}
 	if err == nil && c.Keep && len(c.Value) > 0 {
-		err = badRequest("Conflicting flags: keep preserves the key's value, so the request must have no body")
+		err = BadRequest("Conflicting flags: keep preserves the key's value, so the request must have no body")
 	}
 	if err != nil {
 		return err
@@ -44,75 +44,75 @@ func (s *Server) putLock(x *exchange) error {
 		c.Value = bytes.Clone(c.Value)
 		x.releaseBody()
 	}
-	w := lockWaiter{x: x, lock: c, wait: wait, root: x.root()}
+	w := lockWaiter{x: x, lock: c, wait: wait, root: x.Root()}
 	held, err := w.run()
 	if err != nil {
 		return namingSession(err, session)
 	}
-	return x.replyValue(held)
+	return x.ReplyValue(held)
 }
 
 // deleteLock serves DELETE /v1/lock/KEY. It releases the lock or leaves its queue, destroys the
 // session, and responds with true if the session held the lock.
-func (s *Server) deleteLock(x *exchange) error {
+func (s *Server) deleteLock(x *Exchange) error {
 	key, session, err := x.lockParams()
 	if err != nil {
 		return err
 	}
-	res, err := x.propose(&command.Unlock{Key: key, Session: session})
+	res, err := x.Propose(&command.Unlock{Key: key, Session: session})
 	if err != nil {
 		return err
 	}
-	return x.replyValue(res.OK)
+	return x.ReplyValue(res.OK)
 }
 
 // deleteWaiter serves DELETE /v1/lock-queue/KEY. It leaves the queue and keeps the session. It releases no lock, because
 // a delayed release could take the lock from the same session after it has acquired it again. It is a route of its
 // own because an older node would ignore a parameter of deleteLock, and destroy the session.
-func (s *Server) deleteWaiter(x *exchange) error {
+func (s *Server) deleteWaiter(x *Exchange) error {
 	key, session, err := x.lockParams()
 	if err != nil {
 		return err
 	}
-	res, err := x.propose(&command.Withdraw{Key: key, Session: session, Mode: command.WithdrawWaiter})
+	res, err := x.Propose(&command.Withdraw{Key: key, Session: session, Mode: command.WithdrawWaiter})
 	if err != nil {
 		return err
 	}
 	if res.OK {
-		return reworded(command.ErrKeyLocked, "The session holds the lock, so it cannot leave the queue").advise("release the lock with DELETE /v1/lock/KEY")
+		return reworded(command.ErrKeyLocked, "The session holds the lock, so it cannot leave the queue").Advise("release the lock with DELETE /v1/lock/KEY")
 	}
 	if left, ok := s.queued.LoadAndDelete([2]string{key, session}); ok {
 		close(left.(chan struct{}))
 	}
-	return x.replyValue(false)
+	return x.ReplyValue(false)
 }
 
 // lockParams returns the key and the session of a request to a lock's queue.
-func (x *exchange) lockParams() (key, session string, err error) {
-	key, session = x.pathKey(false), x.q.get(paramSession)
-	switch err := checkKey(key); {
+func (x *Exchange) lockParams() (key, session string, err error) {
+	key, session = x.pathKey(false), x.Query.Get(ParamSession)
+	switch err := CheckKey(key); {
 	case err != nil:
 		return "", "", err
 	case key == "":
 		return "", "", errMissingKey
 	case session == "":
-		return "", "", badRequest("missing session").advise("create a session first, and pass its ID as the session parameter")
+		return "", "", BadRequest("missing session").Advise("create a session first, and pass its ID as the session parameter")
 	case len(session) > maxSessionID:
-		return "", "", badRequest("Session id is too long (" + sizesOf(int64(len(session)), maxSessionID) + ")")
+		return "", "", BadRequest("Session id is too long (" + sizesOf(int64(len(session)), maxSessionID) + ")")
 	}
 	return key, session, x.checkQueuesSupported()
 }
 
 // checkQueuesSupported fails unless all members support lock queues. It returns the same error as an
 // unknown path, so that clients fall back as they do at an older node.
-func (x *exchange) checkQueuesSupported() error {
-	members, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, command.View.Members)
+func (x *Exchange) checkQueuesSupported() error {
+	members, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, command.View.Members)
 	for _, m := range members {
 		if m.Level < command.LevelQueues {
-			return &problem{
-				status: nethttp.StatusNotFound, code: codeUnknownPath,
-				text: fmt.Sprintf("Lock queues require protocol version %d, but %s supports only version %d", command.LevelQueues, m.Name, m.Level),
-				hint: "upgrade all members, or use the acquire and release parameters of PUT /v1/kv",
+			return &Problem{
+				Status: nethttp.StatusNotFound, Code: codeUnknownPath,
+				Text: fmt.Sprintf("Lock queues require protocol version %d, but %s supports only version %d", command.LevelQueues, m.Name, m.Level),
+				Hint: "upgrade all members, or use the acquire and release parameters of PUT /v1/kv",
 			}
 		}
 	}
@@ -127,8 +127,8 @@ type seenLock struct {
 }
 
 // lockRecord reads the lock on key, which need not exist.
-func (x *exchange) lockRecord(key string) (rec seenLock, err error) {
-	info, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+func (x *Exchange) lockRecord(key string) (rec seenLock, err error) {
+	info, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		found, err := v.Get(key)
 		rec = seenLock{holder: strings.Clone(found.Session), modified: found.ModifyRevision, restored: v.Restored()}
 		if errors.Is(err, command.ErrKeyNotFound) {

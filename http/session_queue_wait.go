@@ -21,7 +21,7 @@ const (
 // lockWaiter is one request for a lock. A fresh waiter (see command.LockFreshness) becomes the holder without
 // a claim, so the request reports false only after the log has shown that its session is not a fresh waiter.
 type lockWaiter struct {
-	x    *exchange
+	x    *Exchange
 	lock *command.Lock
 	wait time.Duration
 	root string // the token's root prefix
@@ -47,7 +47,7 @@ func (w *lockWaiter) run() (held bool, err error) {
 // attempt joins the queue or claims the lock, and then waits for the session's turn.
 func (w *lockWaiter) attempt() (held, again bool, err error) {
 	x, c := w.x, w.lock
-	changed, stop := x.store.Watch(command.Target{Kind: command.TargetHolder, Key: c.Session})
+	changed, stop := x.Store.Watch(command.Target{Kind: command.TargetHolder, Key: c.Session})
 	defer stop()
 	place, left := [2]string{c.Key, c.Session}, make(chan struct{})
 	x.s.queued.Store(place, left)
@@ -82,10 +82,10 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	case err != nil:
 		return false, false, err
 	case turn && res.Queued && !res.NeedsJournal && rec.restored <= res.Revision && needsNoClaim(began):
-		x.indexHeader(rec.revision)
+		x.IndexHeader(rec.revision)
 		return true, false, nil
 	case !turn && w.fresh && withdraws:
-		res, err := x.propose(w.withdrawal(command.WithdrawIfFresh))
+		res, err := x.Propose(w.withdrawal(command.WithdrawIfFresh))
 		if needsUpgrade(err) {
 			return false, true, nil // a node is too old, so wait until the session is no longer fresh
 		}
@@ -103,48 +103,48 @@ func (w *lockWaiter) hasLeft(err error) bool {
 // propose proposes the lock. Only the first command of a request joins the queue, so that a later one does
 // not bring back a session that has left.
 func (w *lockWaiter) propose() (command.Result, error) {
-	members, _, _ := readFrom(w.x, command.ReadOptions{Mode: command.ReadStale}, command.View.Members) // the leader checks too
+	members, _, _ := ReadFrom(w.x, command.ReadOptions{Mode: command.ReadStale}, command.View.Members) // the leader checks too
 	if w.lock.Wait && command.AllSupport(members, command.LevelFleets) {
 		c := *w.lock
 		c.Attended, c.Resume = true, w.unlist != nil
-		if res, err := w.x.propose(&c); !needsUpgrade(err) {
+		if res, err := w.x.Propose(&c); !needsUpgrade(err) {
 			return res, err
 		}
 	}
-	return w.x.propose(w.lock)
+	return w.x.Propose(w.lock)
 }
 
 // abandon withdraws a waiter whose request has failed. If that fails too, the session delays the others like
 // one whose node has crashed. It returns cause unless the handover came first, in which case the client must be
 // told that it holds the lock. A release would be unsafe, because another request may have told it so already.
 func (w *lockWaiter) abandon(cause error) (held bool, err error) {
-	x, ctx := w.x, context.WithoutCancel(w.x.r.Context())
+	x, ctx := w.x, context.WithoutCancel(w.x.Context())
 	var res command.Result
 	switch waited := w.unlist != nil; {
 	case waited && isForbidden(cause):
 		res, err = x.s.unguarded.Propose(x.s.stopping, command.WithRoot(w.withdrawal(command.WithdrawWaiter), w.root))
-	case x.r.Context().Err() != nil:
+	case x.Context().Err() != nil:
 		if w.fresh || w.leavesValue(ctx) {
-			_, _ = x.store.Propose(ctx, w.withdrawal(command.WithdrawIfFresh))
+			_, _ = x.Store.Propose(ctx, w.withdrawal(command.WithdrawIfFresh))
 		}
 	case errors.Is(cause, command.ErrNotJournaled), errors.Is(cause, command.ErrBusy), errors.Is(cause, command.ErrSessionNotFound):
 		// The leader withholds the lock until a journal has it, or because of a recovery.
 	case waited && w.fresh && x.s.knowsLeader():
 		ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
 		defer cancel()
-		res, err = x.store.Propose(ctx, w.withdrawal(command.WithdrawIfFresh))
+		res, err = x.Store.Propose(ctx, w.withdrawal(command.WithdrawIfFresh))
 	}
 	if err != nil || !res.OK {
 		return false, cause
 	}
-	x.indexHeader(res.Revision)
+	x.IndexHeader(res.Revision)
 	return res.Err == nil, res.Err
 }
 
 // isForbidden reports whether this node or the leader has denied a request.
 func isForbidden(err error) bool {
 	p, ok := asProblem(err)
-	return ok && p.code == codeForbidden || errors.Is(err, command.ErrForbidden)
+	return ok && p.Code == codeForbidden || errors.Is(err, command.ErrForbidden)
 }
 
 // needsUpgrade reports whether a command was rejected because a node is too old for it.

@@ -103,18 +103,18 @@ func (p *connectionPool) claim(c *countedConn, u share.User) bool {
 
 // claimConnection rejects the first request on a connection if its token has too many others. A small write may be a
 // renewal or a release, so it is served before the connection is closed.
-func (x *exchange) claimConnection() error {
-	c, _ := x.r.Context().Value(connectionKey{}).(*countedConn)
+func (x *Exchange) claimConnection() error {
+	c, _ := x.Context().Value(connectionKey{}).(*countedConn)
 	if c == nil || c.claimed.Load() || x.s.openConns.claim(c, x.user) {
 		return nil
 	}
 	x.closeConnAfter()
-	if size := x.r.ContentLength; x.r.Method == nethttp.MethodPut && size >= 0 && size <= share.LargestUrgent && !x.q.has(paramWait) && !x.q.has(paramAwait) {
+	if size := x.Request.ContentLength; x.Request.Method == nethttp.MethodPut && size >= 0 && size <= share.LargestUrgent && !x.Query.Has(ParamWait) && !x.Query.Has(ParamAwait) {
 		return nil
 	}
-	x.setHeader("Retry-After", "1")
-	return &problem{
-		status: nethttp.StatusTooManyRequests, code: codeTooManyConns,
-		text: "too many connections: " + command.OverShare + " at this node", hint: "close or reuse connections, or use another node",
+	x.SetHeader("Retry-After", "1")
+	return &Problem{
+		Status: nethttp.StatusTooManyRequests, Code: codeTooManyConns,
+		Text: "too many connections: " + command.OverShare + " at this node", Hint: "close or reuse connections, or use another node",
 	}
 }

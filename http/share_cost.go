@@ -28,24 +28,24 @@ func costOfWrite(c command.Command) (cost share.Cost) {
 }
 
 // openAccount charges the request to its token.
-func (x *exchange) openAccount(rt *route) error {
-	who := x.identity()
+func (x *Exchange) openAccount(rt *route) error {
+	who := x.Identity()
 	x.user = share.User{Owner: who.ID.Owner().Team(who.Root), Administrator: who.IsAdministrator()}
-	if x.account = x.s.cfg.Meter.Begin(who.OwnerInfo()); rt.rule == ruleData {
+	if x.account = x.s.cfg.Meter.Begin(who.OwnerInfo()); rt.rule == RuleData {
 		x.s.cfg.Meter.Priority.Arrive(teamOf(who), x.start)
 	}
 	return x.claimConnection()
 }
 
 // charge records the cost of a write or a whole response, unless it is ordinary.
-func (x *exchange) charge(cost share.Cost) {
+func (x *Exchange) charge(cost share.Cost) {
 	if x.account != nil && cost > ordinaryCost {
 		x.account.Charge(cost)
 	}
 }
 
 // chargePiece records the cost of a piece of a stream.
-func (x *exchange) chargePiece(size int) {
+func (x *Exchange) chargePiece(size int) {
 	if x.account != nil {
 		x.account.Charge(costOfPiece + costOfSentByte*share.Cost(size))
 	}

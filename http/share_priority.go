@@ -41,34 +41,34 @@ func (s *Server) giveWay(ctx context.Context, who *acl.Identity, c command.Comma
 }
 
 // beginLarge is share.Priority.BeginLarge for the request's client.
-func (x *exchange) beginLarge() (end func()) {
+func (x *Exchange) beginLarge() (end func()) {
 	if x.account == nil {
 		return func() {}
 	}
-	return x.s.cfg.Meter.Priority.BeginLarge(teamOf(x.identity()))
+	return x.s.cfg.Meter.Priority.BeginLarge(teamOf(x.Identity()))
 }
 
 // betweenPages notes that a large read is making progress, and gives way. A blocking query is exempt, because
 // it must not hear of a change late.
-func (x *exchange) betweenPages() (paused bool) {
-	if known, _ := x.q.index(); known > 0 || x.q.has(paramWait) {
+func (x *Exchange) betweenPages() (paused bool) {
+	if known, _ := x.Query.index(); known > 0 || x.Query.Has(ParamWait) {
 		return false
 	}
 	x.beginLarge()()
-	return x.s.giveWay(x.r.Context(), x.identity(), nil)
+	return x.s.giveWay(x.Context(), x.Identity(), nil)
 }
 
 // pausedAfterRead calls betweenPages if a read has built a large response. If it returns true, the
 // caller must read once more.
-func (x *exchange) pausedAfterRead() bool {
+func (x *Exchange) pausedAfterRead() bool {
 	return x.gathered+int64(len(x.out)) >= streamPiece && x.betweenPages()
 }
 
 // proposeShared gives way if c is large, and calls propose until the leader no longer holds the write back.
 // The function propose must check the token.
-func (x *exchange) proposeShared(ctx context.Context, c command.Command, propose func() (command.Result, error)) (command.Result, error) {
+func (x *Exchange) proposeShared(ctx context.Context, c command.Command, propose func() (command.Result, error)) (command.Result, error) {
 	if x.charge(costOfWrite(c)); share.IsLarge(c) {
-		if x.s.giveWay(ctx, x.identity(), c) && ctx.Err() != nil {
+		if x.s.giveWay(ctx, x.Identity(), c) && ctx.Err() != nil {
 			return command.Result{}, ctx.Err()
 		}
 		defer x.beginLarge()()
@@ -79,7 +79,7 @@ func (x *exchange) proposeShared(ctx context.Context, c command.Command, propose
 		if refusal == nil || !command.IsWriteDelayed(refusal) {
 			return res, err
 		}
-		x.s.cfg.Meter.Delay(x.identity().OwnerInfo())
+		x.s.cfg.Meter.Delay(x.Identity().OwnerInfo())
 		if began = cmp.Or(began, time.Now()); time.Since(began) > maxHoldBack || x.s.stopping.Err() != nil || !retry.Sleep(ctx, rand.N(rejectionDelay)) {
 			return command.Result{}, refusal
 		}
@@ -89,7 +89,7 @@ func (x *exchange) proposeShared(ctx context.Context, c command.Command, propose
 // meteredStore applies proposeShared for a handler that checks permissions without the guard.
 type meteredStore struct {
 	guard.Store
-	x *exchange
+	x *Exchange
 }
 
 // Propose implements guard.Store.

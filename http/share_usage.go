@@ -35,9 +35,9 @@ func (s *Server) registerResources() {
 }
 
 // getUsage serves GET /v1/usage.
-func (s *Server) getUsage(x *exchange) error {
+func (s *Server) getUsage(x *Exchange) error {
 	x.edgeHeader()
-	return x.replyOrFail(s.cfg.Usage.Usage(x.r.Context()))
+	return x.ReplyOrFail(s.cfg.Usage.Usage(x.Context()))
 }
 
 // scrapeUsage returns the usage for this node's metrics, as far as it is known soon.

@@ -17,10 +17,10 @@ import (
 // features they can use.
 const consulVersion = "1.22.0"
 
-func (s *Server) getLeader(x *exchange) error { return x.replyValue(s.status.Status().LeaderRaftAddr) }
+func (s *Server) getLeader(x *Exchange) error { return x.ReplyValue(s.status.Status().LeaderRaftAddr) }
 
-func (s *Server) getPeers(x *exchange) error {
-	return x.replyValue(orNone(s.status.Status().VoterRaftAddrs))
+func (s *Server) getPeers(x *Exchange) error {
+	return x.ReplyValue(OrNone(s.status.Status().VoterRaftAddrs))
 }
 
 // agentSelf is the response to GET /v1/agent/self. `consul lock` needs Config.NodeName, Vault needs
@@ -59,7 +59,7 @@ const (
 	memberFailed = 4
 )
 
-func (s *Server) getSelf(x *exchange) error {
+func (s *Server) getSelf(x *Exchange) error {
 	st := s.status.Status()
 	var v agentSelf
 	v.Config.Datacenter = s.cfg.Datacenter
@@ -94,12 +94,12 @@ func (s *Server) getSelf(x *exchange) error {
 		"holdfast-cluster": st.Cluster.ID,
 		"holdfast-http":    st.HTTPAddr,
 	}
-	return x.replyValue(&v)
+	return x.ReplyValue(&v)
 }
 
 // getMembers serves GET /v1/agent/members.
-func (s *Server) getMembers(x *exchange) error {
-	sites, _, err := s.status.Sites(x.r.Context())
+func (s *Server) getMembers(x *Exchange) error {
+	sites, _, err := s.status.Sites(x.Context())
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (s *Server) getMembers(x *exchange) error {
 			members = append(members, m)
 		}
 	}
-	return x.replyValue(members)
+	return x.ReplyValue(members)
 }
 
 // member describes a live server. Consul's tools use the tags to tell servers from clients and to
@@ -129,7 +129,7 @@ func (s *Server) member(name, id, site, address string, learner bool) agentMembe
 }
 
 // getDatacenters serves GET /v1/catalog/datacenters. The list always has one entry.
-func (s *Server) getDatacenters(x *exchange) error { return x.replyValue([]string{s.cfg.Datacenter}) }
+func (s *Server) getDatacenters(x *Exchange) error { return x.ReplyValue([]string{s.cfg.Datacenter}) }
 
 // splitAddress splits an address into host and port. The port is 0 if it is missing or not a
 // number.
@@ -144,18 +144,18 @@ func splitAddress(address string) (host string, port int) {
 	return host, port
 }
 
-func (s *Server) getSites(x *exchange) error {
+func (s *Server) getSites(x *Exchange) error {
 	var sites []command.Site
 	var revision uint64
 	look := func() (_ uint64, err error) {
-		sites, revision, err = s.status.Sites(x.r.Context())
+		sites, revision, err = s.status.Sites(x.Context())
 		if err == nil && x.knows(revision) && x.known > s.status.Status().Revision && x.neverIssued(x.known) {
 			x.known = 0
 		}
 		return revision, err
 	}
 	var err error
-	if x.known, err = x.q.index(); err == nil {
+	if x.known, err = x.Query.index(); err == nil {
 		err = x.untilNewIndex(command.Target{Kind: command.TargetMembers}, command.ReadStale, look)
 	}
 	if err != nil {
@@ -163,48 +163,50 @@ func (s *Server) getSites(x *exchange) error {
 	}
 	x.addSitePolicies(sites)
 	for i := range sites {
-		sites[i].Servers = orNone(sites[i].Servers)
+		sites[i].Servers = OrNone(sites[i].Servers)
 	}
 	st := s.status.Status()
 	x.statusHeaders(&st)
-	x.indexHeader(revision)
-	return x.replyValue(orNone(x.visibleSites(sites)))
+	x.IndexHeader(revision)
+	return x.ReplyValue(OrNone(x.visibleSites(sites)))
 }
 
-func (s *Server) getLag(x *exchange) error { return x.replyValue(s.status.LagHistory(x.r.Context())) }
+func (s *Server) getLag(x *Exchange) error {
+	return x.ReplyValue(s.status.LagHistory(x.Context()))
+}
 
-func (s *Server) getReplicaStatus(x *exchange) error {
+func (s *Server) getReplicaStatus(x *Exchange) error {
 	st := s.status.Status()
 	x.statusHeaders(&st)
 	rs := s.status.ReplicaStatus()
-	rs.Damaged = orNone(rs.Damaged)
-	return x.replyValue(x.visibleReplicaStatus(rs))
+	rs.Damaged = OrNone(rs.Damaged)
+	return x.ReplyValue(x.visibleReplicaStatus(rs))
 }
 
-func (s *Server) pauseReplica(x *exchange) error  { return s.controlReplica(x, s.operator.Pause) }
-func (s *Server) resumeReplica(x *exchange) error { return s.controlReplica(x, s.operator.Resume) }
+func (s *Server) pauseReplica(x *Exchange) error  { return s.controlReplica(x, s.operator.Pause) }
+func (s *Server) resumeReplica(x *Exchange) error { return s.controlReplica(x, s.operator.Resume) }
 
 // controlReplica runs action, which pauses or resumes replication, and responds with the resulting
 // replica status.
-func (s *Server) controlReplica(x *exchange, action func(context.Context) error) error {
+func (s *Server) controlReplica(x *Exchange, action func(context.Context) error) error {
 	wasRunning := s.status.ReplicaStatus().Running
-	if err := action(x.r.Context()); err != nil {
+	if err := action(x.Context()); err != nil {
 		return err
 	}
-	x.noteChange("replication running", wasRunning, s.status.ReplicaStatus().Running)
+	x.NoteChange("replication running", wasRunning, s.status.ReplicaStatus().Running)
 	return s.getReplicaStatus(x)
 }
 
 // getReplicas serves GET /v1/replicas.
-func (s *Server) getReplicas(x *exchange) error {
-	all, err := s.status.Replicas(x.r.Context())
+func (s *Server) getReplicas(x *Exchange) error {
+	all, err := s.status.Replicas(x.Context())
 	if err != nil {
 		return err
 	}
-	return x.replyValue(orNone(all))
+	return x.ReplyValue(OrNone(all))
 }
 
-func (s *Server) getOpenAPI(x *exchange) error {
+func (s *Server) getOpenAPI(x *Exchange) error {
 	if len(s.cfg.OpenAPI) == 0 {
 		return s.noRoute(x)
 	}
@@ -213,7 +215,7 @@ func (s *Server) getOpenAPI(x *exchange) error {
 }
 
 // getHealth serves GET /healthz, which succeeds whenever the process is running.
-func (s *Server) getHealth(x *exchange) error {
+func (s *Server) getHealth(x *Exchange) error {
 	x.out = append(x.out, "ok\n"...)
 	return x.reply(nethttp.StatusOK, kindText)
 }
@@ -221,25 +223,25 @@ func (s *Server) getHealth(x *exchange) error {
 // getReady serves GET /readyz. It fails with the reason if the node is not ready. A learner that
 // cannot reach the leader still serves stale reads, so it reports that problem only in a header,
 // unless the request has the strict parameter.
-func (s *Server) getReady(x *exchange) error {
+func (s *Server) getReady(x *Exchange) error {
 	if s.stopping.Err() != nil {
-		return &problem{
-			status: nethttp.StatusServiceUnavailable, code: command.ErrStopping.Code,
-			text: command.ErrStopping.Message, hint: command.ErrStopping.Hint,
+		return &Problem{
+			Status: nethttp.StatusServiceUnavailable, Code: command.ErrStopping.Code,
+			Text: command.ErrStopping.Message, Hint: command.ErrStopping.Hint,
 		}
 	}
 	st := s.status.Status()
 	if st.Degraded != "" {
-		x.setHeader("X-Holdfast-Degraded", strings.Join(strings.Fields(st.Degraded), " "))
+		x.SetHeader("X-Holdfast-Degraded", strings.Join(strings.Fields(st.Degraded), " "))
 	}
-	if !st.Ready || x.q.has(paramStrict) && (st.Degraded != "" || st.LeaderID == "") {
+	if !st.Ready || x.Query.Has(ParamStrict) && (st.Degraded != "" || st.LeaderID == "") {
 		why := cmp.Or(st.NotReadyBecause, st.Degraded, command.ErrNotReady.Message)
 		if st.Ready && st.Degraded == "" {
 			why = "no known leader"
 		}
-		return &problem{
-			status: nethttp.StatusServiceUnavailable, code: command.ErrNotReady.Code,
-			text: why, hint: command.ErrNotReady.Hint,
+		return &Problem{
+			Status: nethttp.StatusServiceUnavailable, Code: command.ErrNotReady.Code,
+			Text: why, Hint: command.ErrNotReady.Hint,
 		}
 	}
 	x.out = append(x.out, "ready\n"...)

@@ -29,20 +29,20 @@ func (noConditions) Conditions(context.Context) command.Conditions {
 func (noConditions) PassiveConditions(context.Context) []command.Condition { return nil }
 
 // getConditions serves GET /v1/conditions.
-func (s *Server) getConditions(x *exchange) error {
-	list := s.cfg.Conditions.Conditions(x.r.Context())
+func (s *Server) getConditions(x *Exchange) error {
+	list := s.cfg.Conditions.Conditions(x.Context())
 	list.Conditions = x.visibleConditions(list.Conditions)
 	st := s.status.Status()
 	x.statusHeaders(&st)
-	return x.replyValue(&list)
+	return x.ReplyValue(&list)
 }
 
 // visibleConditions returns all conditions, without the subjects and causes that other routes deny to the client.
-func (x *exchange) visibleConditions(all []command.Condition) []command.Condition {
+func (x *Exchange) visibleConditions(all []command.Condition) []command.Condition {
 	if x.guard == nil {
-		return orNone(all)
+		return OrNone(all)
 	}
-	who, everything := x.guard.Identity(), x.seesEverything()
+	who, everything := x.guard.Identity(), x.SeesEverything()
 	operator, agent := who.May(acl.Read, acl.Operator, ""), who.May(acl.Read, acl.Agent, x.s.status.Status().Name)
 	visible := make([]command.Condition, len(all))
 	for i, c := range all {
@@ -51,7 +51,7 @@ func (x *exchange) visibleConditions(all []command.Condition) []command.Conditio
 		switch {
 		case !kind.Private:
 			cause = cause || kind.Area == "quorum" || kind.Area == "links" || kind.Area == "versions" || condition.IsUnreachable(c) // as in /v1/sites
-		case x.root() != "":
+		case x.Root() != "":
 			subject, cause = false, false
 		case kind.Area == "limits": // the metrics name the same quotas and owners
 			subject = operator || agent
@@ -90,7 +90,7 @@ var (
 )
 
 // conditionCollector collects the conditions for one scrape, because their subjects depend on its token.
-type conditionCollector struct{ x *exchange }
+type conditionCollector struct{ x *Exchange }
 
 // Describe implements prometheus.Collector.
 func (conditionCollector) Describe(out chan<- *prometheus.Desc) { out <- conditionDesc }

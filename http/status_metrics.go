@@ -52,7 +52,6 @@ type MetricInfo struct {
 // DescribeMetrics lists every holdfast_ metric that a server can export if Config.Metrics is
 // others. It includes those that are absent from a scrape until they have a value.
 func DescribeMetrics(others []Metric) []MetricInfo {
-	typeName := map[bool]string{false: "gauge", true: "counter"}
 	all := []MetricInfo{
 		conditionMetric,
 		{requestSeconds.Name, "histogram", requestSeconds.Help, requestLabels},
@@ -60,16 +59,23 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 		{refusedConnections.Name, "counter", refusedConnections.Help, nil},
 		{quotaRejections.Name, "counter", quotaRejections.Help, nil},
 	}
-	for _, m := range slices.Concat(nodeMetrics, journalMetrics, edgeMetrics, quotaMetrics, usageMetrics) {
-		all = append(all, MetricInfo{"holdfast_" + m.name, typeName[m.kind == prometheus.CounterValue], m.help, m.labels})
-	}
+	all = append(all, Describe(nodeMetrics)...)
+
+	all = append(all, Describe(journalMetrics)...)
+
+	all = append(all, Describe(edgeMetrics)...)
+
+	all = append(all, Describe(quotaMetrics)...)
+
+	all = append(all, Describe(usageMetrics)...)
+
 	for _, m := range others {
-		all = append(all, MetricInfo{m.Name, typeName[m.Counter], m.Help, nil})
+		all = append(all, MetricInfo{m.Name, metricTypes[m.Counter], m.Help, nil})
 	}
 	return all
 }
 
-func newMetrics(cfg *Config, n StatusSource, usage func() command.Usage) *metrics {
+func newMetrics(cfg *Config) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(requestSeconds, requestLabels),
@@ -81,7 +87,6 @@ func newMetrics(cfg *Config, n StatusSource, usage func() command.Usage) *metric
 		prometheus.NewGaugeFunc(requestsInFlight, func() float64 { return float64(m.inFlight.Load()) }),
 		prometheus.NewCounterFunc(refusedConnections, func() float64 { return float64(m.refused.Load()) }),
 		prometheus.NewCounterFunc(quotaRejections, func() float64 { return float64(m.overQuota.Load()) }),
-		newNodeCollector(cfg, n, usage),
 	)
 	for _, o := range cfg.Metrics {
 		if o.Counter {
@@ -116,12 +121,12 @@ func (m *metrics) route(method, path string) func(status int, took time.Duration
 	}
 }
 
-func (s *Server) getMetrics(x *exchange) error {
+func (s *Server) getMetrics(x *Exchange) error {
 	x.extendWriteDeadline()
 	conditions := prometheus.NewRegistry()
 	conditions.MustRegister(conditionCollector{x})
 	// The conditions come last, because they reuse the survey behind the metrics of the edges.
-	promhttp.HandlerFor(prometheus.Gatherers{s.metrics.registry, conditions}, promhttp.HandlerOpts{}).ServeHTTP(x.w, x.r)
+	promhttp.HandlerFor(prometheus.Gatherers{s.metrics.registry, conditions}, promhttp.HandlerOpts{}).ServeHTTP(x.Writer, x.Request)
 	return nil
 }
 
@@ -138,37 +143,7 @@ type scrape struct {
 }
 
 // nodeMetric is a metric of the node.
-type nodeMetric struct {
-	name, help string // name omits the holdfast_ prefix
-	labels     []string
-	kind       prometheus.ValueType
-	// collect calls put for each sample, with its label values.
-	collect func(s *scrape, put func(value float64, labels ...string))
-}
-
-// gauge returns a gauge that always has one value.
-func gauge(name, help string, value func(*scrape) float64) nodeMetric {
-	return nodeMetric{name, help, nil, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) { put(value(s)) }}
-}
-
-// counter returns a metric that only increases.
-func counter(name, help string, value func(*scrape) uint64) nodeMetric {
-	return nodeMetric{name, help, nil, prometheus.CounterValue, func(s *scrape, put func(float64, ...string)) { put(float64(value(s))) }}
-}
-
-// flag returns a gauge whose value is 1 or 0.
-func flag(name, help string, value func(*scrape) bool) nodeMetric {
-	return gauge(name, help, func(s *scrape) float64 { return oneIf(value(s)) })
-}
-
-// optional returns a gauge that is omitted while its value is negative.
-func optional(name, help string, value func(*scrape) float64) nodeMetric {
-	return nodeMetric{name, help, nil, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
-		if v := value(s); v >= 0 {
-			put(v)
-		}
-	}}
-}
+type nodeMetric = MetricOf[*scrape]
 
 // lastCatchUp returns a gauge about the replica's last catch-up, labeled with the kind of catch-up.
 func lastCatchUp(name, help string, value func(command.CatchUp) float64) nodeMetric {
@@ -196,44 +171,44 @@ var nodeMetrics = []nodeMetric{
 		func(s *scrape, put func(float64, ...string)) {
 			put(1, s.node.Name, s.node.ID, s.node.Site, s.node.Cluster.ID, s.node.Version)
 		}},
-	flag("raft_leader", "1 if this node is the leader.", func(s *scrape) bool { return s.node.State == "Leader" }),
-	flag("raft_known_leader", "1 if this node knows of a leader.", func(s *scrape) bool { return s.node.Leader != "" || s.node.LeaderID != "" }),
-	flag("ready", "1 if this node is ready to serve requests, as reported by /readyz.", func(s *scrape) bool { return s.node.Ready }),
-	flag("degraded", "1 while this node cannot commit writes or read the current state.", func(s *scrape) bool { return s.node.Degraded != "" }),
+	Flag("raft_leader", "1 if this node is the leader.", func(s *scrape) bool { return s.node.State == "Leader" }),
+	Flag("raft_known_leader", "1 if this node knows of a leader.", func(s *scrape) bool { return s.node.Leader != "" || s.node.LeaderID != "" }),
+	Flag("ready", "1 if this node is ready to serve requests, as reported by /readyz.", func(s *scrape) bool { return s.node.Ready }),
+	Flag("degraded", "1 while this node cannot commit writes or read the current state.", func(s *scrape) bool { return s.node.Degraded != "" }),
 	{"link_faulty", "1 for each link to or from this node that fails to carry full-size messages.", []string{"from", "to"}, prometheus.GaugeValue,
 		func(s *scrape, put func(float64, ...string)) {
 			for _, l := range s.node.FaultyLinks {
 				put(1, l.From, l.To)
 			}
 		}},
-	optional("start_time_seconds", "Time at which this node started (Unix time).", func(s *scrape) float64 {
+	OptionalGauge("start_time_seconds", "Time at which this node started (Unix time).", func(s *scrape) float64 {
 		if s.node.Started.IsZero() {
 			return -1
 		}
 		return float64(s.node.Started.UnixMilli()) / 1000
 	}),
-	gauge("time_seconds", "This node's wall clock (Unix time).", func(*scrape) float64 { return float64(time.Now().UnixMilli()) / 1000 }),
-	gauge("revision", "Latest revision that this node has applied.", func(s *scrape) float64 { return float64(s.node.Revision) }),
-	gauge("raft_term", "Current Raft term.", func(s *scrape) float64 { return float64(s.node.Term) }),
-	gauge("raft_last_index", "Raft index of the last entry in the log.", func(s *scrape) float64 { return float64(s.node.LastIndex) }),
-	gauge("raft_commit_index", "Highest Raft index known to be committed.", func(s *scrape) float64 { return float64(s.node.CommitIndex) }),
-	gauge("raft_applied_index", "Raft index of the last entry that the state machine applied.", func(s *scrape) float64 { return float64(s.node.AppliedIndex) }),
-	gauge("raft_last_contact_seconds", "Time since this node last heard from the leader, or 0 on the leader.", func(s *scrape) float64 { return s.node.LastContact.Seconds() }),
-	gauge("raft_voters", "Number of voters in the latest Raft configuration, including dead ones.", func(s *scrape) float64 { return float64(len(s.node.VoterRaftAddrs)) }),
-	counter("raft_leader_changes_total", "Leader changes that this node has seen since it started.", func(s *scrape) uint64 { return s.node.LeaderChanges }),
-	counter("raft_elections_forced_total", "Elections that this node started early because the voters detected that the leader had failed.", func(s *scrape) uint64 { return s.node.ElectionsForced }),
+	Gauge("time_seconds", "This node's wall clock (Unix time).", func(*scrape) float64 { return float64(time.Now().UnixMilli()) / 1000 }),
+	Gauge("revision", "Latest revision that this node has applied.", func(s *scrape) float64 { return float64(s.node.Revision) }),
+	Gauge("raft_term", "Current Raft term.", func(s *scrape) float64 { return float64(s.node.Term) }),
+	Gauge("raft_last_index", "Raft index of the last entry in the log.", func(s *scrape) float64 { return float64(s.node.LastIndex) }),
+	Gauge("raft_commit_index", "Highest Raft index known to be committed.", func(s *scrape) float64 { return float64(s.node.CommitIndex) }),
+	Gauge("raft_applied_index", "Raft index of the last entry that the state machine applied.", func(s *scrape) float64 { return float64(s.node.AppliedIndex) }),
+	Gauge("raft_last_contact_seconds", "Time since this node last heard from the leader, or 0 on the leader.", func(s *scrape) float64 { return s.node.LastContact.Seconds() }),
+	Gauge("raft_voters", "Number of voters in the latest Raft configuration, including dead ones.", func(s *scrape) float64 { return float64(len(s.node.VoterRaftAddrs)) }),
+	Counter("raft_leader_changes_total", "Leader changes that this node has seen since it started.", func(s *scrape) uint64 { return s.node.LeaderChanges }),
+	Counter("raft_elections_forced_total", "Elections that this node started early because the voters detected that the leader had failed.", func(s *scrape) uint64 { return s.node.ElectionsForced }),
 
-	flag("replica_running", "1 while replication to this node is running.", func(s *scrape) bool { return s.replica.Running }),
+	Flag("replica_running", "1 while replication to this node is running.", func(s *scrape) bool { return s.replica.Running }),
 	{"replica_status", "1 for the current mode and status of this replica.", []string{"mode", "status"}, prometheus.GaugeValue,
 		func(s *scrape, put func(float64, ...string)) { put(1, s.replica.Mode, s.replica.Status) }},
-	gauge("replica_failed_requests", "Number of consecutive failed attempts to obtain a freshness proof.", func(s *scrape) float64 { return float64(s.replica.FailedRequests) }),
-	optional("replica_staleness_seconds", "Upper bound on the age of the data that this node serves. Absent while unknown.", func(s *scrape) float64 { return float64(s.replica.Staleness) / 1000 }),
-	optional("replica_last_success_seconds", "Time since this node last obtained a freshness proof. Absent if it never has.", func(s *scrape) float64 { return float64(s.replica.SecondsSinceLastSuccess) }),
+	Gauge("replica_failed_requests", "Number of consecutive failed attempts to obtain a freshness proof.", func(s *scrape) float64 { return float64(s.replica.FailedRequests) }),
+	OptionalGauge("replica_staleness_seconds", "Upper bound on the age of the data that this node serves. Absent while unknown.", func(s *scrape) float64 { return float64(s.replica.Staleness) / 1000 }),
+	OptionalGauge("replica_last_success_seconds", "Time since this node last obtained a freshness proof. Absent if it never has.", func(s *scrape) float64 { return float64(s.replica.SecondsSinceLastSuccess) }),
 	lastCatchUp("replica_last_catch_up_records", "Records transferred the last time that this node caught up.", func(c command.CatchUp) float64 { return float64(c.Records) }),
 	lastCatchUp("replica_last_catch_up_bytes", "Bytes transferred the last time that this node caught up.", func(c command.CatchUp) float64 { return float64(c.Bytes) }),
 	lastCatchUp("replica_last_catch_up_seconds", "Time that this node took the last time that it caught up.", func(c command.CatchUp) float64 { return c.Seconds }),
-	flag("replica_diverged", "1 while this replica is known to have diverged from the leader.", func(s *scrape) bool { return s.replica.Diverged > 0 }),
-	gauge("damaged_ranges", "Number of corrupt ranges of stored data that have not been repaired yet.", func(s *scrape) float64 { return float64(len(s.replica.Damaged)) }),
+	Flag("replica_diverged", "1 while this replica is known to have diverged from the leader.", func(s *scrape) bool { return s.replica.Diverged > 0 }),
+	Gauge("damaged_ranges", "Number of corrupt ranges of stored data that have not been repaired yet.", func(s *scrape) float64 { return float64(len(s.replica.Damaged)) }),
 
 	perLearner("learner_lag_entries", "Number of Raft log entries that the learner is behind. Leader only.", func(r command.Replica) float64 { return float64(r.Lag.Entries) }),
 	perLearner("learner_lag_bytes", "Approximate size of the Raft log entries that the learner is behind. Leader only.", func(r command.Replica) float64 { return float64(r.Lag.Bytes) }),
@@ -248,54 +223,42 @@ var nodeMetrics = []nodeMetric{
 		}},
 }
 
-// nodeCollector collects the metrics of the node, the journals and the edges. It queries the node once per scrape.
-type nodeCollector struct {
-	metrics []nodeMetric
-	backups Backups // may be nil
-	edges   edgeCounter
-	quotas  func() ([]command.Quota, error)
-	usage   func() command.Usage
-	node    StatusSource
-	descs   []*prometheus.Desc // parallel to metrics
-}
-
-func newNodeCollector(cfg *Config, n StatusSource, usage func() command.Usage) *nodeCollector {
-	c := &nodeCollector{
-		node: n, backups: cfg.Backups, edges: edgeCounter{registry: cfg.Edges}, quotas: cfg.Quotas, usage: usage,
-		metrics: slices.Concat(nodeMetrics, journalMetrics, edgeMetrics, quotaMetrics, usageMetrics),
-	}
-	for _, m := range c.metrics {
-		c.descs = append(c.descs, prometheus.NewDesc("holdfast_"+m.name, m.help, m.labels, nil))
-	}
-	return c
-}
-
-// Describe implements prometheus.Collector.
-func (c *nodeCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range c.descs {
-		out <- d
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
-	s := &scrape{node: c.node.Status(), replica: c.node.ReplicaStatus(), usage: c.usage()}
-	quotas, _ := c.quotas() // other metrics report a state that cannot be read
-	s.quotas = exportedQuotas(quotas)
-	if s.node.State == "Leader" {
+// scrapeNode reads the values of nodeMetrics.
+func (s *Server) scrapeNode() *scrape {
+	now := &scrape{node: s.status.Status(), replica: s.status.ReplicaStatus()}
+	if now.node.State == "Leader" {
 		// On the leader this call is local. It fails only if leadership was just lost.
-		s.learners, _ = c.node.Replicas(context.Background())
-		s.edges = c.edges.get()
-		if c.backups != nil {
+		now.learners, _ = s.status.Replicas(context.Background())
+	}
+	return now
+}
+
+// addMetrics exports the metrics of the node.
+func (s *Server) addMetrics() {
+	AddMetrics(s, s.scrapeNode, nodeMetrics)
+
+	AddMetrics(s, func() *scrape {
+		quotas, _ := s.cfg.Quotas() // other metrics report a state that cannot be read
+		return &scrape{quotas: exportedQuotas(quotas), usage: s.scrapeUsage()}
+	}, slices.Concat(quotaMetrics, usageMetrics))
+
+	edges := &edgeCounter{registry: s.cfg.Edges}
+	AddMetrics(s, func() *scrape {
+		now := &scrape{node: s.Status(), replica: s.status.ReplicaStatus()}
+		if now.node.State == "Leader" {
+			now.edges = edges.get()
+		}
+		return now
+	}, edgeMetrics)
+
+	AddMetrics(s, func() *scrape {
+		now := &scrape{}
+		if s.Status().State == "Leader" && s.cfg.Backups != nil {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
-			s.journals, _ = c.backups.Journals(ctx)
-			s.backup, _ = c.backups.Backup(ctx)
+			now.journals, _ = s.cfg.Backups.Journals(ctx)
+			now.backup, _ = s.cfg.Backups.Backup(ctx)
 		}
-	}
-	for i, m := range c.metrics {
-		m.collect(s, func(value float64, labels ...string) {
-			out <- prometheus.MustNewConstMetric(c.descs[i], m.kind, value, labels...)
-		})
-	}
+		return now
+	}, journalMetrics)
 }

@@ -46,18 +46,18 @@ type traffic struct {
 // recorder returns the function that counts a finished request of a route. Only requests for keys
 // and transactions are timed, and only if they did not ask to wait. The duration of the others
 // depends on what the client asked for, and says little about the node.
-func (t *traffic) recorder(rt route) func(x *exchange, took time.Duration) {
+func (t *traffic) recorder(rt route) func(x *Exchange, took time.Duration) {
 	if !strings.HasPrefix(rt.path, "/v1/") {
-		return func(*exchange, time.Duration) {}
+		return func(*Exchange, time.Duration) {}
 	}
 	timed := strings.HasPrefix(rt.path, keyPath) || rt.path == "/v1/txn"
-	return func(x *exchange, took time.Duration) {
+	return func(x *Exchange, took time.Duration) {
 		t.requests.Add(1)
 		// Canceled requests and writes over a quota also get such a status, but the node has not failed.
-		if x.finalStatus() >= nethttp.StatusInternalServerError && !x.overQuota && x.r.Context().Err() == nil {
+		if x.finalStatus() >= nethttp.StatusInternalServerError && !x.overQuota && x.Context().Err() == nil {
 			t.errors.Add(1)
 		}
-		if index, _ := x.q.index(); timed && index == 0 && !x.awaitsReplication() {
+		if index, _ := x.Query.index(); timed && index == 0 && !x.awaitsReplication() {
 			t.addLatency(took)
 		}
 	}
@@ -107,8 +107,8 @@ func (s *Server) sampleTraffic() {
 }
 
 // getTraffic serves GET /v1/agent/traffic.
-func (s *Server) getTraffic(x *exchange) error {
-	return x.replyValue(struct {
+func (s *Server) getTraffic(x *Exchange) error {
+	return x.ReplyValue(struct {
 		Node    string
 		Samples []trafficSample
 	}{s.status.Status().Name, s.traffic.history()})

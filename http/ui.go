@@ -46,41 +46,41 @@ var uiFiles = sync.OnceValue(func() map[string]uiFile {
 })
 
 // getRoot redirects browsers to the web UI. Other clients get the 404 that they expect.
-func (s *Server) getRoot(x *exchange) error {
-	x.setHeader("Vary", "Accept")
-	if strings.Contains(headerValue(x.r.Header, "Accept"), "text/html") {
+func (s *Server) getRoot(x *Exchange) error {
+	x.SetHeader("Vary", "Accept")
+	if strings.Contains(headerValue(x.Request.Header, "Accept"), "text/html") {
 		return s.redirectUI(x)
 	}
 	return s.noRoute(x)
 }
 
-func (s *Server) redirectUI(x *exchange) error {
-	x.setHeader("Location", "/ui/")
+func (s *Server) redirectUI(x *Exchange) error {
+	x.SetHeader("Location", "/ui/")
 	return x.replyEmpty(nethttp.StatusFound)
 }
 
 // getUI serves the files of the web UI.
-func (s *Server) getUI(x *exchange) error {
-	if x.r.URL.Path == "/ui" {
+func (s *Server) getUI(x *Exchange) error {
+	if x.Request.URL.Path == "/ui" {
 		return s.redirectUI(x)
 	}
-	name := cmp.Or(strings.TrimPrefix(x.r.URL.Path, "/ui/"), "index.html")
+	name := cmp.Or(strings.TrimPrefix(x.Request.URL.Path, "/ui/"), "index.html")
 	part, found := uiFiles()[name]
 	if !found {
 		return s.noRoute(x)
 	}
-	h := x.w.Header()
+	h := x.Writer.Header()
 	h["Content-Security-Policy"] = []string{uiPolicy}
 	h["X-Content-Type-Options"] = []string{"nosniff"}
 	h["Referrer-Policy"] = []string{"no-referrer"}
 	h["Cache-Control"] = []string{"no-cache"}
 	h["Vary"] = []string{"Accept-Encoding"}
 	h["Etag"] = []string{part.tag}
-	if headerValue(x.r.Header, ifNoneMatch) == part.tag {
+	if headerValue(x.Request.Header, ifNoneMatch) == part.tag {
 		return x.replyEmpty(nethttp.StatusNotModified)
 	}
 	content := part.plain
-	if accepted := headerValue(x.r.Header, "Accept-Encoding"); strings.Contains(accepted, "gzip") && !strings.Contains(accepted, "q=0") {
+	if accepted := headerValue(x.Request.Header, "Accept-Encoding"); strings.Contains(accepted, "gzip") && !strings.Contains(accepted, "q=0") {
 		content, h["Content-Encoding"] = part.gzipped, []string{"gzip"}
 	}
 	x.out = append(x.out, content...)

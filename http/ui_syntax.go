@@ -14,14 +14,14 @@ import (
 
 // postYAML serves POST /v1/syntax/yaml. It reports the first syntax error in the body, and stores
 // nothing. The web UI uses it to check a value before saving, because browsers have no YAML parser.
-func (s *Server) postYAML(x *exchange) error {
-	text, err := x.readBody(command.DefaultMaxValue, "Text is too large to be checked", "validate it with another tool")
+func (s *Server) postYAML(x *Exchange) error {
+	text, err := x.ReadBody(command.DefaultMaxValue, "Text is too large to be checked", "validate it with another tool")
 	if err != nil {
 		return err
 	}
-	s.giveWay(x.r.Context(), x.identity(), nil)
+	s.giveWay(x.Context(), x.Identity(), nil)
 	// Limit concurrent parses, because a syntax tree is many times larger than its text.
-	if err := s.pageSlots.Acquire(x.r.Context(), x.user, 1); err != nil {
+	if err := s.pageSlots.Acquire(x.Context(), x.user, 1); err != nil {
 		return err
 	}
 	problem := func() string {
@@ -29,7 +29,7 @@ func (s *Server) postYAML(x *exchange) error {
 		defer x.beginLarge()()
 		return yamlProblem(text)
 	}()
-	return x.replyValue(struct{ Problem string }{problem})
+	return x.ReplyValue(struct{ Problem string }{problem})
 }
 
 // yamlProblem returns the first error in a stream of YAML documents, or "" if there is none.

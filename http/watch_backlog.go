@@ -20,7 +20,7 @@ const (
 
 // awaitBacklog waits if a result may be from the middle of the node's backlog, but not beyond the deadline.
 // It discards the reply of such a result.
-func (x *exchange) awaitBacklog(o command.ReadOptions, info command.ReadInfo, index uint64, deadline time.Time) (holdOutcome, error) {
+func (x *Exchange) awaitBacklog(o command.ReadOptions, info command.ReadInfo, index uint64, deadline time.Time) (holdOutcome, error) {
 	if x.s.cfg.HoldBack == nil {
 		return notHeld, nil
 	}
@@ -42,8 +42,8 @@ func (x *exchange) awaitBacklog(o command.ReadOptions, info command.ReadInfo, in
 
 // skipBacklog takes the result of a blocking query for keys. If that may be from the middle of the node's
 // backlog, it waits for the rest and reads again.
-func (x *exchange) skipBacklog(o command.ReadOptions, info command.ReadInfo, evaluate func(command.View) error) (command.ReadInfo, error) {
-	known, err := x.q.index()
+func (x *Exchange) skipBacklog(o command.ReadOptions, info command.ReadInfo, evaluate func(command.View) error) (command.ReadInfo, error) {
+	known, err := x.Query.index()
 	if err != nil || known == 0 || x.read.index <= known {
 		return info, err
 	}
@@ -51,5 +51,5 @@ func (x *exchange) skipBacklog(o command.ReadOptions, info command.ReadInfo, eva
 		return info, err
 	}
 	x.known = 0
-	return x.store.Read(x.r.Context(), o, evaluate)
+	return x.Store.Read(x.Context(), o, evaluate)
 }

@@ -35,8 +35,8 @@ type pending struct {
 // The function may skip building a result if x.knows reports that the client has already seen its
 // index. Each attempt is a separate Read with the options o, so a response after a wait has the
 // same consistency as any other.
-func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
-	if x.known, err = x.q.index(); err != nil {
+func (x *Exchange) block(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
+	if x.known, err = x.Query.index(); err != nil {
 		return info, err
 	}
 	if x.known == 0 {
@@ -50,7 +50,7 @@ func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 
 // blockRead is the blocking part of block. It is a separate function so that non-blocking reads do
 // not allocate its closures.
-func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
+func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
 	err = x.untilNewIndex(t, o.Mode, func() (uint64, error) {
 		lost := false
 		info, err = x.readTarget(t, o, func(v command.View) error {
@@ -73,7 +73,7 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 			//     happens when a snapshot file is restored. The restore may have changed the data
 			//     without raising its index.
 			x.known = 0
-			info, err = x.store.Read(x.r.Context(), o, evaluate)
+			info, err = x.Store.Read(x.Context(), o, evaluate)
 		}
 		return *index, err
 	})
@@ -84,8 +84,8 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 // happens after the cluster was rebuilt from a snapshot file or its disks were rolled back. It uses
 // a consistent read, so a node that is merely lagging catches up first. Without a leader it returns
 // false.
-func (x *exchange) neverIssued(index uint64) (never bool) {
-	ctx, cancel := context.WithCancel(x.r.Context())
+func (x *Exchange) neverIssued(index uint64) (never bool) {
+	ctx, cancel := context.WithCancel(x.Context())
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
 	if over := x.pending.deadline; !over.IsZero() {
@@ -93,7 +93,7 @@ func (x *exchange) neverIssued(index uint64) (never bool) {
 		ctx, stopTimer = context.WithDeadline(ctx, over)
 		defer stopTimer()
 	}
-	_, err := x.store.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err := x.Store.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		never = index > v.Revision()
 		return nil
 	})
@@ -102,14 +102,14 @@ func (x *exchange) neverIssued(index uint64) (never bool) {
 
 // knows reports whether the request is a blocking query whose client has already seen index, so
 // that the query must keep waiting.
-func (x *exchange) knows(index uint64) bool { return x.known > 0 && max(index, 1) <= x.known }
+func (x *Exchange) knows(index uint64) bool { return x.known > 0 && max(index, 1) <= x.known }
 
 // untilNewIndex repeats a read until it returns an index that the client has not seen. It repeats
 // the read after each change of the watched data t, and one last time when the wait ends or the
 // server stops. If the mode needs a leader, it also repeats the read when the leader is lost, so that
 // the query fails instead of waiting.
-func (x *exchange) untilNewIndex(t command.Target, mode command.ReadMode, read func() (index uint64, err error)) error {
-	wait, err := x.q.waiting()
+func (x *Exchange) untilNewIndex(t command.Target, mode command.ReadMode, read func() (index uint64, err error)) error {
+	wait, err := x.Query.waiting()
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (x *exchange) untilNewIndex(t command.Target, mode command.ReadMode, read f
 
 // readAndSleep calls read once and, if the index is not new, sleeps until something may have
 // changed. It reports whether to read again.
-func (x *exchange) readAndSleep(t command.Target, mode command.ReadMode, read func() (uint64, error)) (again bool, err error) {
+func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read func() (uint64, error)) (again bool, err error) {
 	stopping := x.s.stopping.Err() != nil
 	if stopping || time.Until(x.pending.deadline) <= 0 {
 		x.known = 0 // respond with any index
@@ -131,7 +131,7 @@ func (x *exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	if stopping && mode != command.ReadStale && !x.s.knowsLeader() {
 		return false, command.ErrStopping // a read would wait for a leader in vain
 	}
-	changed, stop := x.store.Watch(t)
+	changed, stop := x.Store.Watch(t)
 	defer stop()
 	var leaderless <-chan struct{}
 	if mode == command.ReadConsistent {
@@ -144,7 +144,7 @@ func (x *exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 		return false, err
 	}
 	if x.read.locked {
-		defer x.noteWaiter(x.read.key, x.q.get(paramSession))(0)
+		defer x.noteWaiter(x.read.key, x.Query.Get(ParamSession))(0)
 	}
 	x.resetReply()
 	x.out = nil // free the buffer, because thousands of queries may be asleep
@@ -160,7 +160,7 @@ func (x *exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 // sleep blocks until the target changes, the leader is lost, the wait ends or the server stops. It
 // returns an error if the token is revoked or the request is canceled. If the request waits for a
 // write, it also returns an error when the token no longer allows that write.
-func (x *exchange) sleep(changed, leaderless <-chan struct{}, write command.Command) error {
+func (x *Exchange) sleep(changed, leaderless <-chan struct{}, write command.Command) error {
 	over := time.NewTimer(time.Until(x.pending.deadline))
 	defer over.Stop()
 	for {
@@ -169,7 +169,7 @@ func (x *exchange) sleep(changed, leaderless <-chan struct{}, write command.Comm
 			return err
 		}
 		if write != nil && x.guard != nil {
-			if err := x.guard.MayPropose(x.r.Context(), write); isForbidden(err) {
+			if err := x.guard.MayPropose(x.Context(), write); isForbidden(err) {
 				token.stop()
 				return err
 			}
@@ -183,8 +183,8 @@ func (x *exchange) sleep(changed, leaderless <-chan struct{}, write command.Comm
 		case <-token.changed:
 			token.stop()
 			continue
-		case <-x.r.Context().Done():
-			err = x.r.Context().Err()
+		case <-x.Context().Done():
+			err = x.Context().Err()
 		}
 		token.stop()
 		return err

@@ -28,7 +28,7 @@ const (
 // feedRequest serves GET /v1/changes/PREFIX as a stream of server-sent events. Package feed describes them.
 type feedRequest struct {
 	feed.Cursor
-	x      *exchange
+	x      *Exchange
 	prefix string
 	// listing is set while the feed sends the initial listing, which is the state at the position
 	// Pos. The field listed holds the last key sent.
@@ -49,8 +49,8 @@ type feedRequest struct {
 var feedBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 4<<10); return &b }}
 
 // wantsFeed reports whether the client asked for a stream.
-func (x *exchange) wantsFeed() bool {
-	return x.q.has(paramStream) || strings.Contains(headerValue(x.r.Header, "Accept"), "text/event-stream")
+func (x *Exchange) wantsFeed() bool {
+	return x.Query.Has(ParamStream) || strings.Contains(headerValue(x.Request.Header, "Accept"), "text/event-stream")
 }
 
 var (
@@ -62,8 +62,8 @@ var (
 
 // getFeed streams the changes under prefix until the client disconnects, the server stops, the next
 // change has been compacted, or an edge no longer holds the keys.
-func (s *Server) getFeed(x *exchange, prefix string) error {
-	f := &feedRequest{Cursor: feed.Cursor{FullPrefix: x.root() + prefix}, x: x, prefix: prefix}
+func (s *Server) getFeed(x *Exchange, prefix string) error {
+	f := &feedRequest{Cursor: feed.Cursor{FullPrefix: x.Root() + prefix}, x: x, prefix: prefix}
 	opts, err := x.prefixReadOptions(prefix)
 	var placed bool
 	if err == nil {
@@ -76,7 +76,7 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	defer func() { f.stopWatching() }()
 	var applied uint64
 	var reused bool // the client may have seen its position in a history that was lost
-	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
 		applied, reused = v.Revision(), f.resumed && f.Pos.Revision > 0 && f.Pos.Revision < v.Advanced()
 		x.clusterHeader(v.Cluster().ID)
 		if !placed {
@@ -90,19 +90,19 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 		err = x.discountReplay(&info, opts, prefix, f.Pos.WholeRevision())
 	}
 	if err != nil {
-		return x.failRead(&info, err)
+		return x.FailRead(&info, err)
 	}
 	f.History = info.History
-	x.readHeaders(&info, max(applied, 1))
+	x.ReadHeaders(&info, max(applied, 1))
 	x.oldestHeader(&info)
-	h := x.w.Header()
+	h := x.Writer.Header()
 	h["Content-Type"], h["Cache-Control"] = kindEvents, headNoStore
 	// A proxy may buffer or rewrite a stream whose type it does not know.
-	if f.Compact = strings.HasPrefix(headerValue(x.r.Header, "Accept"), compact.StreamType+",") && !proxied(x.r.Header); f.Compact {
+	if f.Compact = strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.StreamType+",") && !proxied(x.Request.Header); f.Compact {
 		h["Content-Type"] = kindCompactEvents
 	}
 	h["X-Accel-Buffering"] = headNo // tells proxies not to buffer events
-	x.w.WriteHeader(nethttp.StatusOK)
+	x.Writer.WriteHeader(nethttp.StatusOK)
 	x.out = nil // the pooled buffer may be large
 	if reused {
 		_ = f.send(feed.AppendCompacted(nil, &info, true)) // the client may be gone
@@ -111,7 +111,7 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	s.feeds.Join(&f.Cursor, applied)
 	defer s.feeds.Leave(&f.Cursor)
 	if err := f.run(); err != nil {
-		x.log().Debug("change stream was interrupted", "prefix", prefix, "error", err)
+		x.Log().Debug("change stream was interrupted", "prefix", prefix, "error", err)
 		panic(nethttp.ErrAbortHandler)
 	}
 	f.reportReplacement()
@@ -124,7 +124,7 @@ func (f *feedRequest) reportReplacement() {
 	if f.x.s.stopping.Err() == nil {
 		return
 	}
-	info, err := f.x.store.Read(f.x.s.stopping, command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
+	info, err := f.x.Store.Read(f.x.s.stopping, command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
 	if replacesHistory(err) {
 		_ = f.send(feed.AppendCompacted(nil, &info, true)) // the client may be gone
 	}
@@ -148,22 +148,22 @@ func (f *feedRequest) checkNextEvent(v command.View) (err error) {
 // reports whether the request has either. If it has neither, the feed starts at the current
 // revision.
 func (f *feedRequest) parseStart() (placed bool, err error) {
-	q := &f.x.q
-	if q.has(paramTo) || q.has(paramLimit) {
-		return false, badRequest("Invalid to or limit: they cannot be used with a stream")
+	q := &f.x.Query
+	if q.Has(ParamTo) || q.Has(ParamLimit) {
+		return false, BadRequest("Invalid to or limit: they cannot be used with a stream")
 	}
-	from, err := q.positiveNumber(paramFrom)
+	from, err := q.PositiveNumber(ParamFrom)
 	if err != nil {
 		return false, err
 	}
-	if id := headerValue(f.x.r.Header, "Last-Event-Id"); id != "" {
+	if id := headerValue(f.x.Request.Header, "Last-Event-Id"); id != "" {
 		f.resumed = true
 		return true, f.resume(id)
 	}
-	f.listing = q.has(paramInit)
+	f.listing = q.Has(ParamInit)
 	switch {
 	case from > 0 && f.listing:
-		return false, badRequest("Cannot specify ?from with ?init, which starts from the current state")
+		return false, BadRequest("Cannot specify ?from with ?init, which starts from the current state")
 	case from > 0:
 		f.Pos = command.EndOf(from - 1)
 		return true, nil
@@ -173,7 +173,7 @@ func (f *feedRequest) parseStart() (placed bool, err error) {
 
 // resume positions the feed after the event with the given ID.
 func (f *feedRequest) resume(id string) (err error) {
-	wrong := badRequest("Invalid Last-Event-ID: " + strconv.Quote(id) + " is not an event ID")
+	wrong := BadRequest("Invalid Last-Event-ID: " + strconv.Quote(id) + " is not an event ID")
 	revision, key, listing := strings.Cut(id, "@")
 	revision, k, inside := strings.Cut(revision, ".")
 	n, err := strconv.ParseUint(revision, 10, 64)
@@ -213,8 +213,8 @@ func (f *feedRequest) rightsComments(before, now *acl.Authorizer) (text string) 
 // run sends events until the feed ends. If it returns an error, the caller must abort the
 // connection.
 func (f *feedRequest) run() error {
-	s, ctx := f.x.s, f.x.r.Context()
-	who := f.x.identity()
+	s, ctx := f.x.s, f.x.Context()
+	who := f.x.Identity()
 	// Send the position first, so that a client that is disconnected before the first event knows
 	// where to resume.
 	if f.send(f.heartbeat(nil)) != nil {
@@ -243,7 +243,7 @@ func (f *feedRequest) run() error {
 		if b, err = f.withinSubset(b, err); err == nil {
 			b = f.appendDelay(b, caughtUp)
 		}
-		if now := f.x.identity(); now != who {
+		if now := f.x.Identity(); now != who {
 			if note := f.rightsComments(who.Authorizer, now.Authorizer); note != "" && f.send([]byte(note)) != nil {
 				return nil
 			}
@@ -353,7 +353,7 @@ func (f *feedRequest) send(b []byte) error {
 		return err
 	}
 	// A failed flush cancels the request's context.
-	_ = nethttp.NewResponseController(f.x.w).Flush()
+	_ = nethttp.NewResponseController(f.x.Writer).Flush()
 	f.x.chargePiece(len(b))
 	return nil
 }
@@ -375,7 +375,7 @@ func (f *feedRequest) gather(b []byte) (out []byte, caughtUp bool, err error) {
 	if f.listing {
 		return f.gatherList(b)
 	}
-	out, covered, err := f.x.s.feeds.Collect(&f.Cursor, b, f.x.root(), f.x.mayRead)
+	out, covered, err := f.x.s.feeds.Collect(&f.Cursor, b, f.x.Root(), f.x.MayRead)
 	if covered || err != nil && !replacesHistory(err) {
 		return out, len(out) == 0, err
 	}
@@ -446,14 +446,14 @@ func replacesHistory(err error) bool {
 // returns a compacted event and command.ErrCompacted instead.
 func (f *feedRequest) read(b []byte, o command.ReadOptions, fn func([]byte, command.View) ([]byte, error)) ([]byte, error) {
 	s := f.x.s
-	ctx, cancel := context.WithCancel(f.x.r.Context())
+	ctx, cancel := context.WithCancel(f.x.Context())
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
 	o.Mode = command.ReadStale
 	var out []byte
 	var after, applied uint64
 	lost := false
-	info, err := f.x.store.Read(ctx, o, func(v command.View) (err error) {
+	info, err := f.x.Store.Read(ctx, o, func(v command.View) (err error) {
 		after, applied = f.Pos.WholeRevision(), v.Revision()
 		lost = f.Pos.Revision < v.Restored() || v.Given(f.Pos.Revision) != nil
 		out, err = fn(b[:0], v)

@@ -37,18 +37,18 @@ type consulLock struct {
 }
 
 // findLock returns the lock or semaphore that a read of t would monitor, or nil.
-func (x *exchange) findLock(t command.Target) *consulLock {
+func (x *Exchange) findLock(t command.Target) *consulLock {
 	if t.Kind != command.TargetKey && t.Kind != command.TargetPrefix {
 		return nil
 	}
 	var l consulLock
 	var err error
-	l.info, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-		if revision, ok := x.s.unappliedLocks.Load(x.root() + keyOfLock(t)); ok && revision.(uint64) > v.Revision() {
+	l.info, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		if revision, ok := x.s.unappliedLocks.Load(x.Root() + keyOfLock(t)); ok && revision.(uint64) > v.Revision() {
 			l.checks, l.limit = nil, cutOffAfter
 			return nil
 		}
-		l.checks, l.limit = checksOfLock(v, t, x.q.get(paramSession)), 0
+		l.checks, l.limit = checksOfLock(v, t, x.Query.Get(ParamSession)), 0
 		for _, op := range l.checks {
 			if op.Verb == command.VerbCheckSession {
 				s, _ := v.Session(op.Session) // an unknown TTL gets the shortest limit
@@ -77,14 +77,14 @@ func keyOfLock(t command.Target) string {
 
 // afterConsulLock follows a put. It remembers a lock that the replica does not show yet, and slows down a
 // semaphore's client, which repeats a refused write without a pause.
-func (x *exchange) afterConsulLock(put *command.Put, res command.Result) {
+func (x *Exchange) afterConsulLock(put *command.Put, res command.Result) {
 	const maxBackoff = 100 * time.Millisecond
 	switch {
 	case put.Flags != command.ConsulLockFlags && put.Flags != command.ConsulSemaphoreFlags:
 	case !res.OK && put.Mode == command.PutCAS:
-		retry.Sleep(x.r.Context(), rand.N(maxBackoff))
+		retry.Sleep(x.Context(), rand.N(maxBackoff))
 	case res.OK && res.Revision > x.s.status.Status().Revision:
-		s, key, revision := x.s, strings.Clone(x.root()+x.pathKey(false)), res.Revision
+		s, key, revision := x.s, strings.Clone(x.Root()+x.pathKey(false)), res.Revision
 		s.unappliedLocks.Store(key, revision)
 		s.mayBeStale.Store(true)
 		time.AfterFunc(unappliedLockMemory, func() { s.unappliedLocks.CompareAndDelete(key, revision) })
@@ -111,19 +111,19 @@ func checksOfLock(v command.View, t command.Target, reader string) []command.Txn
 }
 
 // confirmLock returns nil if the leader confirms that l is current.
-func (x *exchange) confirmLock(l *consulLock) error {
+func (x *Exchange) confirmLock(l *consulLock) error {
 	st := x.s.status.Status()
 	if st.Leader == "" {
 		return command.ErrNoLeader
 	} else if l.checks == nil {
 		return errLockChanged
 	}
-	ctx, cancel := context.WithTimeout(x.r.Context(), lockCheckEvery+2*st.RoundTrip)
+	ctx, cancel := context.WithTimeout(x.Context(), lockCheckEvery+2*st.RoundTrip)
 	defer cancel()
 	if secret := x.secret(); secret != "" { // attachProof skips reads
 		ctx = command.WithProof(ctx, command.Proof{Secret: secret, Checked: x.guard != nil})
 	}
-	switch res, err := x.store.Propose(ctx, &command.Txn{Ops: l.checks}); {
+	switch res, err := x.Store.Propose(ctx, &command.Txn{Ops: l.checks}); {
 	case err != nil:
 		return command.ErrBehind.With("the leader has not confirmed the lock: %v", err)
 	case !res.OK:
@@ -133,7 +133,7 @@ func (x *exchange) confirmLock(l *consulLock) error {
 }
 
 // sleepWhileHeld is like sleep for a consistent query. If t is a lock, it fails once that may be lost.
-func (x *exchange) sleepWhileHeld(t command.Target, changed, leaderless <-chan struct{}) error {
+func (x *Exchange) sleepWhileHeld(t command.Target, changed, leaderless <-chan struct{}) error {
 	for confirmed, wasLock := time.Now(), false; ; wasLock = true {
 		due := make(chan struct{})
 		timer := time.AfterFunc(lockCheckEvery, func() { close(due) })
@@ -163,9 +163,9 @@ func (x *exchange) sleepWhileHeld(t command.Target, changed, leaderless <-chan s
 }
 
 // readTarget is like Store.Read. A consistent read of a lock does not wait for a replica that is too stale.
-func (x *exchange) readTarget(t command.Target, o command.ReadOptions, evaluate func(command.View) error) (command.ReadInfo, error) {
+func (x *Exchange) readTarget(t command.Target, o command.ReadOptions, evaluate func(command.View) error) (command.ReadInfo, error) {
 	if o.Mode != command.ReadConsistent || o.Confirmed {
-		return x.store.Read(x.r.Context(), o, evaluate)
+		return x.Store.Read(x.Context(), o, evaluate)
 	}
 	mayBeStale := x.s.mayBeStale.Load()
 	if mayBeStale {
@@ -176,8 +176,8 @@ func (x *exchange) readTarget(t command.Target, o command.ReadOptions, evaluate 
 			o.Confirmed = t.Kind == command.TargetKey // a semaphore may have new contenders
 		}
 	}
-	info, err := x.store.Read(x.r.Context(), o, evaluate)
-	if failed := errors.Is(err, command.ErrBehind) || errors.Is(err, command.ErrNoLeader); failed && x.q.has(paramIndex) || err == nil && mayBeStale && !o.Confirmed {
+	info, err := x.Store.Read(x.Context(), o, evaluate)
+	if failed := errors.Is(err, command.ErrBehind) || errors.Is(err, command.ErrNoLeader); failed && x.Query.Has(ParamIndex) || err == nil && mayBeStale && !o.Confirmed {
 		x.s.mayBeStale.Store(failed)
 	}
 	return info, err

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
-// proposeAndReply proposes a write, and responds with true or false depending on whether its
+// ProposeAndReply proposes a write, and responds with true or false depending on whether its
 // condition held. session is the ID of the session that the write uses, if any.
-func (x *exchange) proposeAndReply(c command.Command, session string) error {
+func (x *Exchange) ProposeAndReply(c command.Command, session string) error {
 	c, err := x.idempotent(c)
 	var forOwner command.Command // nil lets the value be collected during a long wait
 	if !x.awaitsReplication() {
@@ -21,7 +21,7 @@ func (x *exchange) proposeAndReply(c command.Command, session string) error {
 	}
 	var res command.Result
 	if err == nil {
-		res, err = x.propose(c)
+		res, err = x.Propose(c)
 	}
 	if forOwner != nil && errors.Is(err, command.ErrMirrored) {
 		res.OK, err = true, x.forward(forOwner, err)
@@ -29,7 +29,7 @@ func (x *exchange) proposeAndReply(c command.Command, session string) error {
 	if err != nil {
 		return namingSession(err, session)
 	}
-	if !res.OK && x.q.has(paramAcquire) {
+	if !res.OK && x.Query.Has(ParamAcquire) {
 		x.noteWaiter(x.pathKey(false), session)(waiterLinger)
 	}
 	if put, ok := forOwner.(*command.Put); ok {
@@ -42,29 +42,29 @@ func (x *exchange) proposeAndReply(c command.Command, session string) error {
 // awaitsReplication reports whether the write must wait for sites or journals. Such a write is not
 // forwarded to the owner of a mirror, because the owner cannot wait for this cluster's sites and
 // journals.
-func (x *exchange) awaitsReplication() bool {
-	return x.q.has(paramJournaled) || x.q.has(paramAwait) && x.q.get(paramAwait) != "none"
+func (x *Exchange) awaitsReplication() bool {
+	return x.Query.Has(ParamJournaled) || x.Query.Has(ParamAwait) && x.Query.Get(ParamAwait) != "none"
 }
 
 // statusOf returns the HTTP status for a write. The argument is false if the write's condition
 // failed. Consul's clients expect 200 even then, and read the outcome from the body. Requests with
 // a conditional header or the strict parameter get an error status instead.
-func (x *exchange) statusOf(happened bool) int {
+func (x *Exchange) statusOf(happened bool) int {
 	switch {
 	case happened:
 		return nethttp.StatusOK
 	case x.preconditioned():
 		return nethttp.StatusPreconditionFailed
-	case x.q.has(paramStrict):
+	case x.Query.Has(ParamStrict):
 		return nethttp.StatusConflict
 	}
 	return nethttp.StatusOK
 }
 
-// propose proposes a write and sets a response header to its revision. Unless the request opts out,
+// Propose proposes a write and sets a response header to its revision. Unless the request opts out,
 // it then waits until reads at this node show the write. It also waits until the write has reached
 // the sites and journals that the request names.
-func (x *exchange) propose(c command.Command) (command.Result, error) {
+func (x *Exchange) Propose(c command.Command) (command.Result, error) {
 	w, err := x.parseWaits()
 	if err != nil {
 		return command.Result{}, err
@@ -84,13 +84,13 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 	if err != nil {
 		return res, err
 	}
-	if !w.sites.none && !x.store.AwaitWrite(x.r.Context(), res) {
-		x.setHeader("X-Holdfast-Await", "behind")
+	if !w.sites.none && !x.Store.AwaitWrite(x.Context(), res) {
+		x.SetHeader("X-Holdfast-Await", "behind")
 	}
 	if res.Err != nil {
 		return res, res.Err
 	}
-	x.indexHeader(res.Revision)
+	x.IndexHeader(res.Revision)
 	x.awaitInHeaders(w, res.Revision)
 	return res, nil
 }
@@ -105,7 +105,7 @@ func (w waits) wanted() bool { return w.sites.wanted || w.journals.need > 0 }
 
 // parseWaits parses the await and journaled parameters. It fails for an unknown site or journal, so
 // call it before writing anything.
-func (x *exchange) parseWaits() (w waits, err error) {
+func (x *Exchange) parseWaits() (w waits, err error) {
 	if w.sites, err = x.parseAwait(); err == nil {
 		w.journals, err = x.parseJournaled()
 	}
@@ -113,7 +113,7 @@ func (x *exchange) parseWaits() (w waits, err error) {
 }
 
 // await waits until the sites and journals have a revision. The write is already committed, so a timeout is not an error.
-func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
+func (x *Exchange) await(w waits, revision uint64) (a command.Awaited) {
 	if !w.wanted() {
 		return a
 	}
@@ -126,7 +126,7 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 	}
 	if w.sites.wanted {
 		a.ExcludedSites = w.sites.excluded.list()
-		if p, err := x.s.awaitSites(x.r.Context(), w.sites.sites, revision, w.sites.wait); err != nil {
+		if p, err := x.s.awaitSites(x.Context(), w.sites.sites, revision, w.sites.wait); err != nil {
 			a.Await = command.AwaitTimeout
 			p.noteMissing(&a, revision)
 		} else {
@@ -138,26 +138,26 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 }
 
 // awaitInHeaders is await for a response that has not begun, and reports the outcome in its headers.
-func (x *exchange) awaitInHeaders(w waits, revision uint64) {
+func (x *Exchange) awaitInHeaders(w waits, revision uint64) {
 	a := x.await(w, revision)
 	if a.ExcludedKeys != "" {
-		x.setHeader("X-Holdfast-Excluded-Keys", a.ExcludedKeys)
+		x.SetHeader("X-Holdfast-Excluded-Keys", a.ExcludedKeys)
 	}
 	if a.UncheckedSites != "" {
-		x.setHeader("X-Holdfast-Unchecked-Sites", a.UncheckedSites)
+		x.SetHeader("X-Holdfast-Unchecked-Sites", a.UncheckedSites)
 	}
 	if a.EmptySites != "" {
-		x.setHeader("X-Holdfast-Empty-Sites", a.EmptySites)
+		x.SetHeader("X-Holdfast-Empty-Sites", a.EmptySites)
 	}
 	if a.ExcludedSites != "" {
-		x.setHeader("X-Holdfast-Excluded-Sites", a.ExcludedSites)
+		x.SetHeader("X-Holdfast-Excluded-Sites", a.ExcludedSites)
 	}
 	if a.Await == command.AwaitTimeout {
-		x.setHeader("X-Holdfast-Await", command.AwaitTimeout)
+		x.SetHeader("X-Holdfast-Await", command.AwaitTimeout)
 		x.missingHeaders(a)
 	}
 	if j := w.journals; j.need > 0 {
-		h := x.w.Header()
+		h := x.Writer.Header()
 		h["X-Holdfast-Journaled"] = []string{a.Journaled}
 		if have := len(strings.FieldsFunc(a.Journaled, func(r rune) bool { return r == ',' })); have < j.need {
 			h["X-Holdfast-Journal-Timeout"] = []string{fmt.Sprintf("%v; the write is committed, and is on the disks of %d of the %d required journals", j.wait, have, j.need)}
@@ -167,7 +167,7 @@ func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 
 // acquire takes n units of a resource that a write needs. It returns the error busy if they do not
 // become available in time, and otherwise a function that the caller must call to release them.
-func (x *exchange) acquire(resource *share.Semaphore, n int64, busy error) (release func(), err error) {
+func (x *Exchange) acquire(resource *share.Semaphore, n int64, busy error) (release func(), err error) {
 	if err := x.waitFor(resource, n, x.s.cfg.WriteTimeout, busy); err != nil {
 		return nil, err
 	}

@@ -13,14 +13,14 @@ import (
 // changes.
 const headerReason = "X-Holdfast-Reason"
 
-// author returns the client address, token and reason to record for the request's writes. who is
+// Author returns the client address, token and reason to record for the request's writes. who is
 // nil if ACLs are off.
-func (x *exchange) author(who *acl.Identity) (command.Author, error) {
-	a := command.Author{Reason: strings.TrimSpace(headerValue(x.r.Header, headerReason))}
+func (x *Exchange) Author(who *acl.Identity) (command.Author, error) {
+	a := command.Author{Reason: strings.TrimSpace(headerValue(x.Request.Header, headerReason))}
 	if err := command.CheckReason(a.Reason); err != nil {
-		return a, badRequest("Invalid " + headerReason + ": " + err.Error()).advise("use a short single-line reason, such as a ticket number")
+		return a, BadRequest("Invalid " + headerReason + ": " + err.Error()).Advise("use a short single-line reason, such as a ticket number")
 	}
-	a.Address, _ = x.s.cfg.Access().clientAddress(x.r)
+	a.Address, _ = x.s.cfg.Access().clientAddress(x.Request)
 	if who != nil {
 		who.Sign(&a)
 	}
@@ -31,12 +31,12 @@ func (x *exchange) author(who *acl.Identity) (command.Author, error) {
 // and the request has a reason header. With ACLs, the guard records the author.
 type storeWithReason struct {
 	guard.Store
-	x *exchange
+	x *Exchange
 }
 
 // Propose implements guard.Store.
 func (n *storeWithReason) Propose(ctx context.Context, c command.Command) (command.Result, error) {
-	a, err := n.x.author(nil)
+	a, err := n.x.Author(nil)
 	if err != nil {
 		return command.Result{}, err
 	}

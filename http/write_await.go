@@ -61,10 +61,10 @@ type awaitedSites struct {
 
 // parseAwait parses the await parameter. It fails for a selector that matches no site, so
 // that the error is reported before anything is written.
-func (x *exchange) parseAwait() (a awaitedSites, err error) {
-	v := x.q.get(paramAwait)
+func (x *Exchange) parseAwait() (a awaitedSites, err error) {
+	v := x.Query.Get(ParamAwait)
 	a.none = v == "none"
-	if a.wanted = x.q.has(paramAwait) && !a.none; !a.wanted {
+	if a.wanted = x.Query.Has(ParamAwait) && !a.none; !a.wanted {
 		return a, nil
 	}
 	if a.wait, err = x.siteWait(); err != nil {
@@ -80,16 +80,16 @@ func (x *exchange) parseAwait() (a awaitedSites, err error) {
 		return a, err
 	}
 	if !ok || a.sites == nil {
-		return a, badRequest("Invalid await: " + strconv.Quote(v) + " must be none, all or site:NAME").
-			advise("NAME may be a pattern, a label or a list, as in site:shop-*,region=north,east")
+		return a, BadRequest("Invalid await: " + strconv.Quote(v) + " must be none, all or site:NAME").
+			Advise("NAME may be a pattern, a label or a list, as in site:shop-*,region=north,east")
 	}
 	a.excluded = x.newExcludedSites(a.sites)
-	return a, x.s.checkSitesExist(x.r.Context(), a.sites)
+	return a, x.s.checkSitesExist(x.Context(), a.sites)
 }
 
 // siteWait returns how long the request may wait for sites or journals.
-func (x *exchange) siteWait() (time.Duration, error) {
-	wait, err := x.q.waiting()
+func (x *Exchange) siteWait() (time.Duration, error) {
+	wait, err := x.Query.waiting()
 	fill(&wait, defaultAwait)
 	return wait, err
 }
@@ -110,9 +110,9 @@ func (s *Server) checkSitesExist(ctx context.Context, set siteSet) error {
 
 // getApplied serves GET /v1/sites/NAME/applied. It waits until all nodes of the sites have applied
 // a revision.
-func (s *Server) getApplied(x *exchange) error {
-	name := strings.TrimSuffix(strings.TrimPrefix(x.r.URL.Path, "/v1/sites/"), "/applied")
-	index, err := x.q.index()
+func (s *Server) getApplied(x *Exchange) error {
+	name := strings.TrimSuffix(strings.TrimPrefix(x.Request.URL.Path, "/v1/sites/"), "/applied")
+	index, err := x.Query.index()
 	var wait time.Duration
 	if err == nil {
 		wait, err = x.siteWait()
@@ -122,13 +122,13 @@ func (s *Server) getApplied(x *exchange) error {
 		set, err = parseSiteSet(name)
 	}
 	if err == nil && set == nil {
-		err = badRequest("Invalid site: " + strconv.Quote(name) + " contains an empty name")
+		err = BadRequest("Invalid site: " + strconv.Quote(name) + " contains an empty name")
 	}
 	if err != nil {
 		return err
 	}
 	var p siteProgress
-	err = x.whileAuthorized(x.r.Context(), func(ctx context.Context) (err error) {
+	err = x.whileAuthorized(x.Context(), func(ctx context.Context) (err error) {
 		p, err = s.awaitSites(ctx, set, index, wait)
 		return err
 	})
@@ -140,7 +140,7 @@ func (s *Server) getApplied(x *exchange) error {
 		x.missingHeaders(a)
 		return err
 	}
-	return x.replyValue(struct {
+	return x.ReplyValue(struct {
 		Site    string
 		Applied uint64
 		Servers map[string]uint64
@@ -148,13 +148,13 @@ func (s *Server) getApplied(x *exchange) error {
 }
 
 // missingHeaders sets the headers that name and count the sites that lack a revision.
-func (x *exchange) missingHeaders(a command.Awaited) {
+func (x *Exchange) missingHeaders(a command.Awaited) {
 	if a.MissingCount > 0 {
-		x.setHeader("X-Holdfast-Missing-Sites", a.MissingSites)
-		x.setHeader("X-Holdfast-Missing-Count", strconv.Itoa(a.MissingCount))
+		x.SetHeader("X-Holdfast-Missing-Sites", a.MissingSites)
+		x.SetHeader("X-Holdfast-Missing-Count", strconv.Itoa(a.MissingCount))
 	}
 	if a.ClonedEdges != "" {
-		x.setHeader("X-Holdfast-Cloned-Edges", a.ClonedEdges)
+		x.SetHeader("X-Holdfast-Cloned-Edges", a.ClonedEdges)
 	}
 }
 
@@ -249,9 +249,9 @@ func (p siteProgress) unmatched(set siteSet) siteSet {
 // checkMatches returns an error if a selector in set matches none of the sites.
 func (p siteProgress) checkMatches(set siteSet) error {
 	if rest := p.unmatched(set); len(rest) > 0 {
-		return &problem{
-			status: nethttp.StatusNotFound, code: codeUnknownSite,
-			text: "No such site: " + strconv.Quote(rest[0]), hint: "list the sites with holdfast nodes",
+		return &Problem{
+			Status: nethttp.StatusNotFound, Code: codeUnknownSite,
+			Text: "No such site: " + strconv.Quote(rest[0]), Hint: "list the sites with holdfast nodes",
 		}
 	}
 	return nil

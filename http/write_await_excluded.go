@@ -30,11 +30,11 @@ type excludedSites struct {
 
 // newExcludedSites returns an excludedSites for the sites in set. An edge knows only the policy of its
 // own site, and a node that cannot read its state knows none, which must not fail the write.
-func (x *exchange) newExcludedSites(set siteSet) *excludedSites {
+func (x *Exchange) newExcludedSites(set siteSet) *excludedSites {
 	ownSite := x.s.status.Status().Site
-	e, _, _ := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (*excludedSites, error) {
+	e, _, _ := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (*excludedSites, error) {
 		policies, err := command.ReadSitePolicies(v)
-		if err != nil || len(policies) == 0 && !x.s.isEdge() {
+		if err != nil || len(policies) == 0 && !x.s.IsEdge() {
 			return nil, err
 		}
 		labels, err := command.ReadSiteLabels(v)
@@ -42,7 +42,7 @@ func (x *exchange) newExcludedSites(set siteSet) *excludedSites {
 			return nil, err
 		}
 		sites, err := sitesWithEdges(v)
-		e := &excludedSites{root: x.root(), subsets: map[string]command.Subset{}}
+		e := &excludedSites{root: x.Root(), subsets: map[string]command.Subset{}}
 		for site := range sites {
 			if site != v.Cluster().HomeSite && set.has(site, labels[site]) {
 				e.subsets[site] = policies.Select(site, labels[site]).Subset(site)
@@ -50,7 +50,7 @@ func (x *exchange) newExcludedSites(set siteSet) *excludedSites {
 		}
 		e.checked = maps.Clone(e.subsets)
 		e.held = command.NewSubset(slices.Concat(slices.Collect(maps.Values(e.subsets))...)...)
-		if x.s.isEdge() {
+		if x.s.IsEdge() {
 			e.known = []string{ownSite, v.Cluster().HomeSite}
 		}
 		return e, err
@@ -120,8 +120,8 @@ func (e *excludedSites) list() string {
 }
 
 // emptySites returns the value of command.Awaited.EmptySites after a wait that ended with progress p.
-func (x *exchange) emptySites(set siteSet, p siteProgress) string {
-	labels, _, _ := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
+func (x *Exchange) emptySites(set siteSet, p siteProgress) string {
+	labels, _, _ := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
 	return joinFirst(slices.DeleteFunc(labels.Names(), func(site string) bool {
 		_, hasNodes := p.bySite[site]
 		return hasNodes || !set.has(site, labels[site])

@@ -15,17 +15,17 @@ import (
 //
 // A retry is recognized by a hash of c, so c must not yet contain anything that differs between
 // nodes or attempts. The caller may fill in such fields afterwards.
-func (x *exchange) idempotent(c command.Command) (command.Command, error) {
-	keys := x.r.Header[headerIdempotencyKey]
+func (x *Exchange) idempotent(c command.Command) (command.Command, error) {
+	keys := x.Request.Header[headerIdempotencyKey]
 	if len(keys) == 0 {
 		return c, nil
 	}
 	if len(keys) > 1 {
-		return nil, badRequest("Invalid Idempotency-Key: the header must be given only once")
+		return nil, BadRequest("Invalid Idempotency-Key: the header must be given only once")
 	}
 	key := keys[0]
 	if key == "" || len(key) > command.MaxOnceKey || !printable(key) {
-		return nil, badRequest("Invalid Idempotency-Key: it must be 1 to " + strconv.Itoa(command.MaxOnceKey) + " printable ASCII characters")
+		return nil, BadRequest("Invalid Idempotency-Key: it must be 1 to " + strconv.Itoa(command.MaxOnceKey) + " printable ASCII characters")
 	}
 	key, err := x.storedIdempotencyKey(key, c)
 	if err != nil {
@@ -50,14 +50,14 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 // retry throughout an upgrade, this old name is used until all members are upgraded, and afterwards
 // if a result is still stored under it. A node that cannot read its state returns an error, because a
 // retry under the wrong name would be applied again.
-func (x *exchange) storedIdempotencyKey(key string, c command.Command) (string, error) {
+func (x *Exchange) storedIdempotencyKey(key string, c command.Command) (string, error) {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
 	_, isSession := c.(*command.SessionCreate)
-	if who := x.identity(); who != nil && (who.PerSite || isSession && who.DependsOnSite()) && !who.IsForOneSite() {
+	if who := x.Identity(); who != nil && (who.PerSite || isSession && who.DependsOnSite()) && !who.IsForOneSite() {
 		return scoped(who.Secret) + idempotencySuffix(x.s.status.Status().Site), nil
 	}
 	stored, token := key, ""
-	if root := x.root(); root != "" {
+	if root := x.Root(); root != "" {
 		stored = scoped(root)
 	}
 	if secret := x.secret(); secret != "" {
@@ -68,7 +68,7 @@ func (x *exchange) storedIdempotencyKey(key string, c command.Command) (string, 
 		return stored, nil
 	}
 	keepsOldName := true
-	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
+	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 		if !x.s.scopesByToken.Load() {
 			members, err := v.Members()
 			if len(members) == 0 || !command.AllSupport(members, command.LevelSites) {

@@ -18,8 +18,8 @@ type awaitedJournals struct {
 // parseJournaled parses the journaled parameter. A,B means both journals, and 2:A,B,C means any two
 // of the three. It fails for an unknown journal, so that the error is reported before anything is
 // written.
-func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
-	if !x.q.has(paramJournaled) {
+func (x *Exchange) parseJournaled() (a awaitedJournals, err error) {
+	if !x.Query.Has(ParamJournaled) {
 		return a, nil
 	}
 	if err := x.s.notOnEdge("waiting for a journal"); err != nil {
@@ -28,8 +28,8 @@ func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 	if x.s.cfg.Backups == nil {
 		return a, command.ErrUnknownJournal
 	}
-	if a.names, a.need = command.ParseJournaled(x.q.get(paramJournaled)); a.need == 0 {
-		return a, badRequest("Invalid journaled: " + strconv.Quote(x.q.get(paramJournaled))).advise("use vault,offsite to wait for both journals, or 2:a,b,c to wait for any two of three")
+	if a.names, a.need = command.ParseJournaled(x.Query.Get(ParamJournaled)); a.need == 0 {
+		return a, BadRequest("Invalid journaled: " + strconv.Quote(x.Query.Get(ParamJournaled))).Advise("use vault,offsite to wait for both journals, or 2:a,b,c to wait for any two of three")
 	}
 	if a.wait, err = x.siteWait(); err != nil {
 		return a, err
@@ -38,8 +38,8 @@ func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 }
 
 // awaitJournals waits for the journals, and returns the names of those that have the revision on disk.
-func (x *exchange) awaitJournals(a awaitedJournals, revision uint64) []string {
-	ctx, cancel := context.WithCancel(x.r.Context())
+func (x *Exchange) awaitJournals(a awaitedJournals, revision uint64) []string {
+	ctx, cancel := context.WithCancel(x.Context())
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
 	return x.s.cfg.Backups.AwaitJournals(ctx, a.names, a.need, revision, a.wait)

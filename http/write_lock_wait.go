@@ -17,9 +17,9 @@ const (
 )
 
 // proposeWhenDecidable proposes c, and repeats that for a limited time while the leader cannot decide on its locks.
-func (x *exchange) proposeWhenDecidable(c command.Command) (command.Result, error) {
+func (x *Exchange) proposeWhenDecidable(c command.Command) (command.Result, error) {
 	for {
-		res, err := x.store.Propose(x.r.Context(), c)
+		res, err := x.Store.Propose(x.Context(), c)
 		if err == nil || time.Since(x.start) >= lockWait(c, err) || x.s.stopping.Err() != nil {
 			return res, err
 		}

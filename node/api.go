@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
@@ -180,7 +181,7 @@ func (n *Node) State() State { return n.parts.State }
 
 // HomeTime returns the time on the leader's clock.
 func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {
-	return core.QueryLeader(ctx, &n.stack.Router, core.MethodTime, core.HostTime)
+	return core.QueryLeader(ctx, &n.stack.Router, peerproto.MethodTime, core.HostTime)
 }
 
 // DroppedNodes returns the value of command.ReplicaStatus.DroppedNodes.

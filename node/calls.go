@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
@@ -29,9 +30,9 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 	}
 	var err error
 	switch method {
-	case core.MethodOnBehalf:
+	case peerproto.MethodOnBehalf:
 		ctx, method, req, err = core.UnwrapCall(ctx, req)
-	case core.MethodForEdge:
+	case peerproto.MethodForEdge:
 		ctx, method, req, err = core.UnwrapForEdge(ctx, req)
 	}
 	if err != nil {
@@ -59,12 +60,12 @@ func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, er
 }
 
 // voterOnlyMethods lists the methods that a peer with a learner's certificate may not call.
-var voterOnlyMethods = []uint8{core.MethodPromise, core.MethodFetch, core.MethodHandover, core.MethodRemove, core.MethodRemoveEdge, core.MethodAssessLeader, core.MethodReserveTerm, core.MethodPromote, core.MethodClaim, core.MethodTraceEntry, core.MethodRestart, core.MethodOfferLineage}
+var voterOnlyMethods = []uint8{peerproto.MethodPromise, peerproto.MethodFetch, peerproto.MethodHandover, peerproto.MethodRemove, peerproto.MethodRemoveEdge, peerproto.MethodAssessLeader, peerproto.MethodReserveTerm, peerproto.MethodPromote, peerproto.MethodClaim, peerproto.MethodTraceEntry, peerproto.MethodRestart, peerproto.MethodOfferLineage}
 
 // answer authorizes a request and routes it to the component that serves its method.
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
 	if from.MayOnlyLearn && slices.Contains(voterOnlyMethods, method) {
-		if method == core.MethodPromote || method == core.MethodClaim {
+		if method == peerproto.MethodPromote || method == peerproto.MethodClaim {
 			return nil, command.ErrLearnersCertificate(from.Name)
 		}
 		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate", from.Name)
@@ -72,33 +73,33 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	if err := n.stack.Authorizer.AuthorizeCall(ctx, from, method, req); err != nil {
 		return nil, err
 	}
-	if method == core.MethodPing || method == core.MethodJoin || method == core.MethodCheckTokens {
+	if method == peerproto.MethodPing || method == peerproto.MethodJoin || method == peerproto.MethodCheckTokens {
 		n.stack.Peers.NoteIfDropped(from)
 	}
 	switch method {
-	case core.MethodPropose:
+	case peerproto.MethodPropose:
 		return n.stack.Writes.AnswerPropose(ctx, from, req)
-	case core.MethodProposeTraced:
+	case peerproto.MethodProposeTraced:
 		return n.stack.Writes.AnswerProposeTraced(ctx, from, req)
-	case core.MethodTraceEntry:
+	case peerproto.MethodTraceEntry:
 		return n.stack.Tracer.AnswerTraceEntry(ctx, req)
-	case core.MethodTerm:
+	case peerproto.MethodTerm:
 		return n.stack.Reads.AnswerTerm(), nil
-	case core.MethodReadIndex, core.MethodLeaseIndex:
-		return n.stack.Reads.AnswerIndex(ctx, from.ID, method == core.MethodLeaseIndex)
-	case core.MethodProbe:
+	case peerproto.MethodReadIndex, peerproto.MethodLeaseIndex:
+		return n.stack.Reads.AnswerIndex(ctx, from.ID, method == peerproto.MethodLeaseIndex)
+	case peerproto.MethodProbe:
 		return core.Serve(req, func(r core.Report) ([]byte, error) { return n.stack.Prober.AnswerProbe(ctx, from.ID, r) })
-	case core.MethodCompactProbe:
+	case peerproto.MethodCompactProbe:
 		return n.stack.Prober.AnswerCompactProbe(ctx, from.ID, req)
-	case core.MethodReportHealth:
+	case peerproto.MethodReportHealth:
 		return nil, n.stack.HealthReports.Receive(from.ID, req)
-	case core.MethodHello:
+	case peerproto.MethodHello:
 		return core.Serve(req, func(c membership.Candidate) ([]byte, error) { return json.Marshal(n.stack.Joiner.Hello(c)) })
-	case core.MethodPromise:
+	case peerproto.MethodPromise:
 		return core.Serve(req, func(p membership.Promise) ([]byte, error) { return nil, n.stack.Joiner.Accept(p) })
-	case core.MethodJoin:
+	case peerproto.MethodJoin:
 		return n.stack.Roster.AnswerJoin(ctx, from, req)
-	case core.MethodPing:
+	case peerproto.MethodPing:
 		var q core.Inquiry
 		if len(req) > 0 {
 			if err := json.Unmarshal(req, &q); err != nil {
@@ -106,116 +107,119 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 			}
 		}
 		return json.Marshal(n.stack.Peers.AnswerPing(ctx, from, q))
-	case core.MethodSites:
+	case peerproto.MethodSites:
 		sites, revision, err := n.stack.Reporter.LeaderSites()
 		return core.EncodeResult(status.SitesAnswer{Sites: condition.SitesWithoutHealth(sites), Revision: revision}, err)
-	case core.MethodFetch:
+	case peerproto.MethodFetch:
 		return nil, n.stack.Transfers.Fetch(ctx, from.ID, string(req) == replica.JournalsCanWaitFlag)
-	case core.MethodOfferLineage:
+	case peerproto.MethodOfferLineage:
 		return n.stack.Verifier.AnswerOffer(from.ID, req)
-	case core.MethodLineage:
+	case peerproto.MethodLineage:
 		return n.stack.Verifier.AnswerLineage(req)
-	case core.MethodDecided:
+	case peerproto.MethodDecided:
 		return n.stack.Writes.AnswerDecided(ctx, req)
-	case core.MethodRenew:
+	case peerproto.MethodRenew:
 		return n.stack.Sessions.AnswerRenew(ctx, req)
-	case core.MethodReplicas:
+	case peerproto.MethodReplicas:
 		return core.EncodeResult(n.stack.Reporter.LeaderReplicas())
-	case core.MethodLag:
+	case peerproto.MethodLag:
 		return json.Marshal(n.stack.Reporter.LagLog.History())
-	case core.MethodTime:
+	case peerproto.MethodTime:
 		return core.EncodeResult(core.HostTime())
-	case core.MethodUsage:
+	case peerproto.MethodUsage:
 		return json.Marshal(n.env.Cfg.Meter.Report(n.env.Cfg.Self.Name))
-	case core.MethodAllUsage:
+	case peerproto.MethodAllUsage:
 		return core.AnswerWith(ctx, req, n.stack.Reporter.GatherUsage)
-	case core.MethodRestoring:
+	case peerproto.MethodRestoring:
 		return n.stack.Restorer.AnswerRestoring(ctx, req)
-	case core.MethodWaiters:
+	case peerproto.MethodWaiters:
 		return json.Marshal(n.stack.Sessions.LockWaiters.List(n.env.Cfg.Clock.Monotonic()))
-	case core.MethodAllWaiters:
+	case peerproto.MethodAllWaiters:
 		return json.Marshal(n.stack.Sessions.GatherWaiters(ctx))
-	case core.MethodHealth:
+	case peerproto.MethodHealth:
 		return core.EncodeResult(n.stack.Health.LeaderHealth())
-	case core.MethodConditions:
+	case peerproto.MethodConditions:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, passive bool) ([]command.Condition, error) {
 			return n.answerConditions(ctx, from, passive)
 		})
-	case core.MethodHandover:
+	case peerproto.MethodHandover:
 		return n.stack.Handover.AnswerHandover(ctx, req)
-	case core.MethodRemove:
+	case peerproto.MethodRemove:
 		return n.stack.Roster.AnswerRemove(ctx, req)
-	case core.MethodAssessLeader:
+	case peerproto.MethodAssessLeader:
 		return core.AnswerWith(ctx, req, func(_ context.Context, f failover.LeaderView) (failover.LeaderView, error) {
 			return n.stack.Detector.AnswerAssessLeader(from.ID, f)
 		})
-	case core.MethodReserveTerm:
+	case peerproto.MethodReserveTerm:
 		return core.Serve(req, func(f failover.LeaderView) ([]byte, error) { return n.stack.Detector.AnswerReserveTerm(from.ID, f) })
-	case core.MethodPromotionStatus:
+	case peerproto.MethodPromotionStatus:
 		return json.Marshal(n.stack.Promotion.PromotionStatus(ctx))
-	case core.MethodPromote:
+	case peerproto.MethodPromote:
 		return core.Serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.stack.Promotion.AcceptPromotion(p) })
-	case core.MethodClaim:
+	case peerproto.MethodClaim:
 		return core.Serve(req, func(c membership.Claim) ([]byte, error) { return nil, n.stack.Promotion.AnswerClaim(c) })
-	case core.MethodOrigins:
+	case peerproto.MethodOrigins:
 		return json.Marshal(n.stack.Promotion.Origins())
-	case core.MethodBuild:
+	case peerproto.MethodBuild:
 		return n.stack.Restorer.AnswerBuild(ctx, req)
-	case core.MethodRestart:
+	case peerproto.MethodRestart:
 		return nil, n.stack.Watchdog.AnswerRestart(ctx, from.ID)
-	case core.MethodClaimTask:
+	case peerproto.MethodClaimTask:
 		return core.AnswerWith(ctx, req, func(_ context.Context, c request.TaskClaim) (bool, error) {
 			return n.stack.Tasks.GrantLease(from.ID, c)
 		})
-	case core.MethodAdmission:
+	case peerproto.MethodAdmission:
 		return n.stack.Lockouts.AnswerAdmission(ctx, from, req)
-	case core.MethodReadmission:
+	case peerproto.MethodReadmission:
 		return n.stack.Lockouts.AnswerReadmission(ctx, from, req)
-	case core.MethodRegisterEdge:
+	case peerproto.MethodRegisterEdge:
 		return n.stack.Edges.AnswerRegister(ctx, from, req)
-	case core.MethodRemoveEdge:
+	case peerproto.MethodRemoveEdge:
 		return n.stack.Edges.AnswerRemove(ctx, req)
-	case core.MethodEdgeReports:
+	case peerproto.MethodEdgeReports:
 		return core.Serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.stack.Survey.Local(sites)) })
-	case core.MethodDeflatedReports:
+	case peerproto.MethodDeflatedReports:
 		return core.Serve(req, n.stack.Survey.AnswerCompressed)
-	case core.MethodAllEdgeReports:
+	case peerproto.MethodAllEdgeReports:
 		return core.AnswerWith(ctx, req, n.stack.Survey.Gather)
-	case core.MethodInspectEdge:
+	case peerproto.MethodInspectEdge:
 		return core.AnswerWith(ctx, req, n.stack.Edges.AnswerInspect)
-	case core.MethodSendReports:
+	case peerproto.MethodSendReports:
 		return core.AnswerWith(ctx, req, n.stack.SiteReports.ReceiverFor(from))
-	case core.MethodListReports:
+	case peerproto.MethodListReports:
 		return core.AnswerWith(ctx, req, n.stack.SiteReports.AnswerListReports)
-	case core.MethodLogin:
+	case peerproto.MethodLogin:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
 			return n.stack.Authorizer.AnswerLogin(ctx, from, l)
 		})
-	case core.MethodCheckTokens:
+	case peerproto.MethodCheckTokens:
 		return n.stack.Authorizer.AnswerCheckTokens(from, req)
-	case core.MethodReadRollouts, core.MethodChangeRollout:
+	case peerproto.MethodReadRollouts, peerproto.MethodChangeRollout:
 		return n.stack.Rollouts.AnswerRollouts(ctx, from, req)
-	case core.MethodJobs:
+	case peerproto.MethodJobs:
 		return n.stack.Tasks.AnswerJobs(ctx, req)
-	case core.MethodTasks:
+	case peerproto.MethodTasks:
 		return core.AnswerWith(ctx, req, n.stack.Tasks.ListTasks)
-	case core.MethodAckJournal:
+	case peerproto.MethodAckJournal:
 		return core.AnswerWith(ctx, req, n.stack.Acks.AnswerAck)
-	case core.MethodAwaitJournals:
+	case peerproto.MethodAwaitJournals:
 		return core.AnswerWith(ctx, req, n.stack.Journals.AwaitAcks)
-	case core.MethodRequired:
+	case peerproto.MethodRequired:
 		return core.AnswerWith(ctx, req, n.stack.Journals.RequirementsAt)
-	case core.MethodWitness:
+	case peerproto.MethodWitness:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
 			return struct{}{}, n.stack.Rollbacks.ReportWitness(ctx, n.stack.Rollbacks.LimitTrust(from, w))
 		})
-	case core.MethodJournals:
+	case peerproto.MethodJournals:
 		return core.AnswerWith(ctx, req, n.stack.Journals.ListJournals)
-	case core.MethodTail:
+	case peerproto.MethodTail:
 		return core.AnswerWith(ctx, req, func(_ context.Context, t storage.CommittedTail) (storage.TailPage, error) {
 			return n.stack.LocalLog.AnswerTail(t)
 		})
 	default:
+		if serve := n.handlers[method]; serve != nil {
+			return serve(ctx, from, req)
+		}
 		return nil, fmt.Errorf("this version of holdfast %s %d", command.UnsupportedMethod, method)
 	}
 }

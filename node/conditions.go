@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -24,12 +25,12 @@ func (n *Node) AskConditions(ctx context.Context, passive bool) (list command.Co
 	ctx, cancel := context.WithTimeout(ctx, n.stack.Cluster.RemoteTimeout(conditionsTimeout, 2))
 	defer cancel()
 	list.Conditions, err = core.CallJSON[[]command.Condition](leader, passive, func(req []byte) ([]byte, error) {
-		return n.stack.Router.CallLeader(ctx, leader, core.MethodConditions, req)
+		return n.stack.Router.CallLeader(ctx, leader, peerproto.MethodConditions, req)
 	})
 	return list, err
 }
 
-// answerConditions serves core.MethodConditions.
+// answerConditions serves peerproto.MethodConditions.
 func (n *Node) answerConditions(ctx context.Context, from command.Hello, passive bool) ([]command.Condition, error) {
 	if n.env.Cfg.Conditions == nil || !n.stack.Cluster.IsLeader() {
 		return nil, command.ErrNotLeader

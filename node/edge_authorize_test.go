@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 func asEdge(t *testing.T, name, site string) context.Context {
@@ -206,9 +206,9 @@ func TestCall_RejectsMalformedRequestsForEdges(t *testing.T) {
 		c := newCluster(t, nil)
 		for req, want := range map[string]error{
 			"": command.ErrInvalidCommand, "\x05a": command.ErrInvalidCommand, "\x01a\x01b": command.ErrInvalidCommand,
-			"\x01a\x01b" + string(rune(core.MethodRemove)): command.ErrNotOnEdge,
+			"\x01a\x01b" + string(rune(peerproto.MethodRemove)): command.ErrNotOnEdge,
 		} {
-			if err := c.leader().asLearner(c.followers()[0], core.MethodForEdge, []byte(req)); !errors.Is(err, want) {
+			if err := c.leader().asLearner(c.followers()[0], peerproto.MethodForEdge, []byte(req)); !errors.Is(err, want) {
 				t.Errorf("%q: %v, want %v", req, err, want)
 			}
 		}

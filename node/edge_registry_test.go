@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 func edgeRecord(name, site string) command.EdgeRecord {
@@ -64,7 +64,7 @@ func TestRegisterEdge_WritesOnlyChanges(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		learner, r := c.add("e1", "east", command.RoleLearner), edgeRecord("till", "shop")
-		if err := c.leader().asLearner(learner, core.MethodRegisterEdge, node.MustEncode(r)); err != nil {
+		if err := c.leader().asLearner(learner, peerproto.MethodRegisterEdge, node.MustEncode(r)); err != nil {
 			t.Fatal(err)
 		}
 		before := c.leader().state.Revision()
@@ -123,7 +123,7 @@ func TestRegisterEdge_RejectsConflictsAndMalformedRecords(t *testing.T) {
 type oldPeers struct{ node.Transport }
 
 func (o oldPeers) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
-	if method == core.MethodRegisterEdge || method == core.MethodForEdge {
+	if method == peerproto.MethodRegisterEdge || method == peerproto.MethodForEdge {
 		method = 255
 	}
 	return o.Transport.Call(ctx, to, method, req)
@@ -189,7 +189,7 @@ func TestRemoveEdge_BarsTheIDAndFreesTheName(t *testing.T) {
 		if err := at.n.Load().RemoveEdge(t.Context(), "till"); !errors.Is(err, command.ErrForbidden) {
 			t.Errorf("without a token: %v", err)
 		}
-		if err := c.leader().asLearner(at, core.MethodRemoveEdge, []byte(`{"name":"till"}`)); !errors.Is(err, command.ErrWrongCertificate) {
+		if err := c.leader().asLearner(at, peerproto.MethodRemoveEdge, []byte(`{"name":"till"}`)); !errors.Is(err, command.ErrWrongCertificate) {
 			t.Errorf("with a learner's certificate: %v", err)
 		}
 		for _, want := range []error{nil, command.ErrNoTarget} {

@@ -16,9 +16,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -218,7 +218,7 @@ type garbled struct {
 
 func (g garbled) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
 	answer, err := g.Transport.Call(ctx, to, method, req)
-	if method == core.MethodPropose && err == nil && g.left.Add(-1) >= 0 {
+	if method == peerproto.MethodPropose && err == nil && g.left.Add(-1) >= 0 {
 		return []byte{0xff}, nil
 	}
 	return answer, err
@@ -247,7 +247,7 @@ func TestPropose_ResendsALostWriteWhileOtherWritesAreApplied(t *testing.T) {
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
 		var lose atomic.Bool
 		m.wrapTransport = func(tr node.Transport) node.Transport {
-			return mute{tr, core.MethodPropose, func() (request, answer bool) { return lose.Swap(false), false }}
+			return mute{tr, peerproto.MethodPropose, func() (request, answer bool) { return lose.Swap(false), false }}
 		}
 		m.start()
 		m.waitJoined()
@@ -278,7 +278,7 @@ type lossy struct {
 }
 
 func (l lossy) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
-	if method == core.MethodPromise && to == l.to && l.left.Add(-1) >= 0 {
+	if method == peerproto.MethodPromise && to == l.to && l.left.Add(-1) >= 0 {
 		return nil, errors.New("connection lost")
 	}
 	return l.Transport.Call(ctx, to, method, req)
@@ -401,7 +401,7 @@ func TestCall_KeepsMalformedProposalOutOfLog(t *testing.T) {
 		leader := c.leader()
 		last := leader.n.Load().Raft().LastIndex()
 		for _, req := range [][]byte{{}, {99, 0}, proposal(99, 0), proposal(command.Append(nil, &command.Put{})...), proposal(append(command.Append(nil, &command.Term{}), 1)...)} {
-			if _, err := leader.n.Load().Call(t.Context(), command.Hello{}, core.MethodPropose, req); !errors.Is(err, command.ErrInvalidCommand) {
+			if _, err := leader.n.Load().Call(t.Context(), command.Hello{}, peerproto.MethodPropose, req); !errors.Is(err, command.ErrInvalidCommand) {
 				t.Errorf("%v: %v", req, err)
 			}
 		}

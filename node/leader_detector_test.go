@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // fakeWatch is a transport whose Watch method delivers only the liveness reports that the test
@@ -195,7 +194,7 @@ func TestReserveTerm_GrantsOnlyOneCandidateWithAnUpToDateLog(t *testing.T) {
 		good := node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40}
 		yields := func(from *member, f node.LeaderView) bool {
 			t.Helper()
-			answer, err := voter.ask(t, core.MethodReserveTerm, from, f)
+			answer, err := voter.ask(t, peerproto.MethodReserveTerm, from, f)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -227,7 +226,7 @@ func TestReserveTerm_GrantsOnlyOneCandidateWithAnUpToDateLog(t *testing.T) {
 		if yields(leader, good) {
 			t.Error("it left the term to a second one")
 		}
-		if _, err := voter.ask(t, core.MethodReserveTerm, learner, good); err == nil {
+		if _, err := voter.ask(t, peerproto.MethodReserveTerm, learner, good); err == nil {
 			t.Error("a learner was answered")
 		}
 	})
@@ -243,7 +242,7 @@ func TestMayStand_ExcludesReservingTheTermForAnotherVoter(t *testing.T) {
 		yields := func(voter, to *member) bool {
 			t.Helper()
 			watches[voter].say(t, peerproto.Liveness{Refused: true})
-			answer, err := voter.ask(t, core.MethodReserveTerm, to, node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40})
+			answer, err := voter.ask(t, peerproto.MethodReserveTerm, to, node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -274,10 +273,10 @@ func TestFailureDetector_ExcludesLearners(t *testing.T) {
 		term := leader.term()
 		watches[followers[0]].say(t, peerproto.Liveness{Refused: true})
 		found := node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40}
-		if _, err := followers[0].ask(t, core.MethodAssessLeader, learner, found); err == nil {
+		if _, err := followers[0].ask(t, peerproto.MethodAssessLeader, learner, found); err == nil {
 			t.Error("a voter took in what a learner finds")
 		}
-		answer, err := learner.ask(t, core.MethodAssessLeader, followers[0], found)
+		answer, err := learner.ask(t, peerproto.MethodAssessLeader, followers[0], found)
 		var theirs node.LeaderView
 		if err := errors.Join(err, json.Unmarshal(answer, &theirs)); err != nil || theirs.Leaderless || theirs.Eligible {
 			t.Errorf("asked, a learner finds %+v, %v", theirs, err)

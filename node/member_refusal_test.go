@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -81,7 +81,7 @@ func TestJoin_ForwardingMemberHidesItsOwnRejection(t *testing.T) {
 type learnerCertificateTransport struct{ node.Transport }
 
 func (l learnerCertificateTransport) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
-	if method == core.MethodJoin {
+	if method == peerproto.MethodJoin {
 		return nil, command.ErrWrongCertificate
 	}
 	return l.Transport.Call(ctx, to, method, req)

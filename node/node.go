@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -17,11 +18,14 @@ type Node struct {
 	started  chan struct{} // closed by Start; calls from other nodes wait for it
 	stopOnce sync.Once
 	stack    status.Layer // the top layer, which contains all others
+
+	tasks    []func(context.Context) // see Go
+	handlers map[uint8]CallHandler   // see Handle
 }
 
 // assemble builds the components of a node and connects them.
 func assemble(cfg Config, p Parts) *Node {
-	n := &Node{env: core.NewEnv(cfg), parts: p, started: make(chan struct{})}
+	n := &Node{env: core.NewEnv(cfg), parts: p, started: make(chan struct{}), handlers: map[uint8]CallHandler{}}
 	n.api = apiOf(&n.stack)
 	n.stack.Assemble(n.env, p, core.Callbacks{AdmitWrite: n.stack.Gate.AdmitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.Tracer.Applied})
 	p.FSM.Observe(n.applied)
@@ -35,6 +39,9 @@ func (n *Node) Start() {
 	n.stack.Raft.ObserveLeader(n.leaderChanged)
 	n.stack.Raft.RaftLog.SetHooks(n.stack.Raft.MayWriteLater, n.stack.Shortcuts.WithholdEntry)
 	close(n.started)
+	for _, task := range n.tasks {
+		n.env.Spawn(func() { task(n.env.Ctx) })
+	}
 	n.env.Spawn(n.stack.SiteReports.SendLoop)
 	if n.env.ReadOnly != nil {
 		n.env.Spawn(n.stack.Disk.Run) // it finds the leader, to which writes are forwarded

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // healthy waits until Health, called on m, reports all members as healthy, and returns that result.
@@ -339,7 +339,7 @@ func TestRemovePeer_RetriesAfterBrokenConnection(t *testing.T) {
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
 		var calls atomic.Int64
 		m.wrapTransport = func(tr node.Transport) node.Transport {
-			return mute{tr, core.MethodRemove, func() (request, answer bool) { n := calls.Add(1); return n == 1, n == 2 }}
+			return mute{tr, peerproto.MethodRemove, func() (request, answer bool) { n := calls.Add(1); return n == 1, n == 2 }}
 		}
 		m.start()
 		m.waitJoined()
@@ -374,7 +374,7 @@ type lateVoter struct {
 
 func (l lateVoter) Ask(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
 	answer, err := l.Transport.Ask(ctx, to, method, req)
-	if voter := l.voter.Load(); voter != nil && *voter == to && method == core.MethodTerm && err == nil && l.left.Add(-1) >= 0 {
+	if voter := l.voter.Load(); voter != nil && *voter == to && method == peerproto.MethodTerm && err == nil && l.left.Add(-1) >= 0 {
 		return l.late(slices.Clone(answer))
 	}
 	return answer, err
@@ -433,7 +433,7 @@ func TestQuery_RetriesAfterLostResponse(t *testing.T) {
 		e := c.prepare("e1", "east", command.RoleLearner, nil)
 		var lose atomic.Bool
 		e.wrapTransport = func(tr node.Transport) node.Transport {
-			for _, method := range []uint8{core.MethodHealth, core.MethodReplicas, core.MethodJournals, core.MethodTasks, core.MethodAckJournal} {
+			for _, method := range []uint8{peerproto.MethodHealth, peerproto.MethodReplicas, peerproto.MethodJournals, peerproto.MethodTasks, peerproto.MethodAckJournal} {
 				tr = mute{tr, method, func() (request, answer bool) { return false, lose.Swap(false) }}
 			}
 			return tr

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // askedVoters is a transport that counts MethodTerm requests, and never returns a response from the
@@ -20,7 +20,7 @@ type askedVoters struct {
 }
 
 func (a askedVoters) Ask(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
-	if method == core.MethodTerm {
+	if method == peerproto.MethodTerm {
 		a.asked.Add(1)
 		if _, silent := a.silent.Load(to); silent {
 			<-ctx.Done()

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // storm sends writes through all nodes while leaders fail. Each write creates a unique key if it is
@@ -235,7 +235,7 @@ func TestPropose_AppliesOnceAfterBrokenConnection(t *testing.T) {
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
 		var calls atomic.Int64
 		m.wrapTransport = func(tr node.Transport) node.Transport {
-			return mute{tr, core.MethodPropose, func() (request, answer bool) { n := calls.Add(1); return n%5 == 1, n%5 == 2 }}
+			return mute{tr, peerproto.MethodPropose, func() (request, answer bool) { n := calls.Add(1); return n%5 == 1, n%5 == 2 }}
 		}
 		m.start()
 		m.waitJoined()

@@ -183,6 +183,7 @@ func (r *edgeRun) newEdge() error {
 		Access: r.clientAccess(), ACL: r.acl(func() (command.View, error) { return r.replica.View() }), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI,
 		Metrics: slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, apiEdge{r.edge, r})
+	r.addFeatures()
 	return nil
 }
 

@@ -471,6 +471,7 @@ func (r *nodeRun) newNode() (err error) {
 		Meter: r.nodeConfig.Meter, Usage: n, Conditions: r.monitor, Strict: r.cfg.Strict,
 		Access: r.clientAccess(), ACL: r.acl(r.state.View), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), rolloutMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, front)
+	r.addFeatures()
 	return nil
 }
 

@@ -10,13 +10,13 @@ import (
 
 // Restrictions returns the conditions of the restrictions that an upgrade or a recovery may have lifted.
 func Restrictions(status command.ACLStatus, lost command.LostSecurity) []command.Condition {
-	var l list
+	var l condition.List
 	if status.Assumed {
-		l.add(condition.ACLsAssumedOff, condition.Cluster, "")
+		l.Add(condition.ACLsAssumedOff, condition.Cluster, "")
 	}
-	l.addFor(status.DenyingNodes, condition.ACLModesDiffer, condition.Cluster, "the cluster's ACL mode is allow, so clients need a token only at %s")
+	l.AddFor(status.DenyingNodes, condition.ACLModesDiffer, condition.Cluster, "the cluster's ACL mode is allow, so clients need a token only at %s")
 	if status.LostMode != "" {
-		l.add(condition.ACLModeLost, condition.Cluster, "the nodes that had the mode %s keep it, but the others are in the mode %s", status.LostMode, status.Mode)
+		l.Add(condition.ACLModeLost, condition.Cluster, "the nodes that had the mode %s keep it, but the others are in the mode %s", status.LostMode, status.Mode)
 	}
 	var records []string
 	for _, r := range lost.Records {
@@ -25,23 +25,23 @@ func Restrictions(status command.ACLStatus, lost command.LostSecurity) []command
 	if lost.Truncated {
 		records = append(records, "records that the leader has logged")
 	}
-	l.addFor(records, condition.SecurityChangesLost, condition.Cluster, "%s")
+	l.AddFor(records, condition.SecurityChangesLost, condition.Cluster, "%s")
 	for _, site := range lost.KeyLimited {
-		l.add(condition.SitePolicyLost, condition.Site(site), "")
+		l.Add(condition.SitePolicyLost, condition.Site(site), "")
 	}
 	return l
 }
 
 // SitePolicies returns the conditions of the site policies that do not select the intended keys.
 func SitePolicies(policies command.SitePolicies, f health.Facts) []command.Condition {
-	var l list
+	var l condition.List
 	var misused []string
 	for _, p := range policies {
 		if slices.ContainsFunc(slices.Concat(p.Prefixes, p.WritePrefixes), misusesPlaceholder) {
 			misused = append(misused, p.Site)
 		}
 	}
-	l.addFor(misused, condition.PlaceholderMisused, condition.Named("site policies"), "%s")
+	l.AddFor(misused, condition.PlaceholderMisused, condition.Named("site policies"), "%s")
 	skip := map[string]bool{}
 	for _, s := range f.Sites {
 		skip[s.Name] = s.Home
@@ -52,7 +52,7 @@ func SitePolicies(policies command.SitePolicies, f health.Facts) []command.Condi
 		}
 		skip[e.Site] = true
 		if p := policies.Select(e.Site, e.Labels); p != nil && p.NoKeys && p.Site != e.Site {
-			l.add(condition.SiteWithoutKeys, condition.Site(e.Site), "the site falls under the policy %q", p.Site)
+			l.Add(condition.SiteWithoutKeys, condition.Site(e.Site), "the site falls under the policy %q", p.Site)
 		}
 	}
 	return l

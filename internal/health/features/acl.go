@@ -38,9 +38,9 @@ type scanBasis struct {
 func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) ([]command.Condition, error) {
 	policies, policiesErr := acl.Policies(v)
 	rules, rulesErr := acl.BindingRules(v, "")
-	var l list
+	var l condition.List
 	if acl.AnonymousManages(v) {
-		l.add(condition.AnonymousManagement, condition.Cluster, "")
+		l.Add(condition.AnonymousManagement, condition.Cluster, "")
 	}
 	var literal, selectors, missing []string
 	for _, p := range policies {
@@ -67,11 +67,11 @@ func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) (
 			rejecting = append(rejecting, e.Name)
 		}
 	}
-	l.addFor(literal, condition.PlaceholderLiteral, condition.Named("ACL policies"), "an earlier version stored %s")
-	l.addFor(selectors, condition.PlaceholderLiteral, condition.Named("binding rules"), "it is in the selector of %s")
-	l.addFor(missing, condition.BindingMissing, condition.Named("binding rules"), "%s")
-	l.addFor(rejecting, condition.PlaceholderUnsupported, condition.Named("edges"), "%s")
-	l.addFor(slices.Sorted(maps.Keys(acl.UnscopedLogins(v))), condition.AuthMethodUnscoped, condition.Named("auth methods"), "%s")
+	l.AddFor(literal, condition.PlaceholderLiteral, condition.Named("ACL policies"), "an earlier version stored %s")
+	l.AddFor(selectors, condition.PlaceholderLiteral, condition.Named("binding rules"), "it is in the selector of %s")
+	l.AddFor(missing, condition.BindingMissing, condition.Named("binding rules"), "%s")
+	l.AddFor(rejecting, condition.PlaceholderUnsupported, condition.Named("edges"), "%s")
+	l.AddFor(slices.Sorted(maps.Keys(acl.UnscopedLogins(v))), condition.AuthMethodUnscoped, condition.Named("auth methods"), "%s")
 	return l, cmp.Or(policiesErr, rulesErr, tokensErr)
 }
 
@@ -87,7 +87,7 @@ func bindsNothing(v command.View, b *acl.BindingRule) bool {
 }
 
 // addTokens adds the conditions of the tokens. It returns the sites of each token that an older edge may reject.
-func (a *ACLs) addTokens(l *list, v command.View, older []command.Edge, now time.Time) (perSite [][]string, err error) {
+func (a *ACLs) addTokens(l *condition.List, v command.View, older []command.Edge, now time.Time) (perSite [][]string, err error) {
 	methods, err := acl.AuthMethods(v)
 	if err != nil {
 		return nil, err
@@ -119,8 +119,8 @@ func (a *ACLs) addTokens(l *list, v command.View, older []command.Edge, now time
 		}
 		a.suspects = append(a.suspects, strings.Clone(t.Secret))
 	}
-	l.addFor(literal, condition.PlaceholderLiteral, condition.Named("tokens"), "all sites share the root prefix of %s")
-	l.addFor(unscoped, condition.TokenUnscoped, condition.Named("tokens"), "%s")
+	l.AddFor(literal, condition.PlaceholderLiteral, condition.Named("tokens"), "all sites share the root prefix of %s")
+	l.AddFor(unscoped, condition.TokenUnscoped, condition.Named("tokens"), "%s")
 	return perSite, nil
 }
 

@@ -31,33 +31,33 @@ type Backups struct {
 
 // Conditions returns the conditions of the backup and the journals.
 func (b *Backups) Conditions() []command.Condition {
-	var l list
+	var l condition.List
 	b.addJournals(&l)
 	b.addLosses(&l)
 	backup := condition.Named(command.BackupJournal)
 	if len(b.Unshared) > 0 {
-		l.add(condition.BackupUnshared, backup, "%s", command.DescribeUnshared(b.Unshared))
+		l.Add(condition.BackupUnshared, backup, "%s", command.DescribeUnshared(b.Unshared))
 	}
-	l.addFor(b.UnrecordedMoves, condition.BackupMoveUnrecorded, backup, command.DescribeUnrecordedMove("%s"))
+	l.AddFor(b.UnrecordedMoves, condition.BackupMoveUnrecorded, backup, command.DescribeUnrecordedMove("%s"))
 	c := b.Check
 	if c == nil {
 		if b.Settings != nil && b.expectedFor(command.BackupJournal) > firstCheckTime {
-			l.add(condition.BackupNotChecked, backup, "the backup's writer has not reported a check since it started or the leader changed")
+			l.Add(condition.BackupNotChecked, backup, "the backup's writer has not reported a check since it started or the leader changed")
 		}
 		return l
 	}
 	// A writer's error also fails the trial restore, and is the better cause. A mere lag explains nothing.
 	failing := slices.ContainsFunc(b.Journals, func(j command.Journal) bool { return j.Name == backup.Name && j.Problem != "" && b.trouble(j) != "" })
 	if c.Problem != "" && !failing {
-		l.add(condition.BackupCheckFailed, backup, "%s", c.Problem)
+		l.Add(condition.BackupCheckFailed, backup, "%s", c.Problem)
 	} else if age := b.Now.Sub(c.Time); age > maxCheckAge {
-		l.add(condition.BackupNotChecked, backup, "the backup has not been checked for %s", units.Span(age))
+		l.Add(condition.BackupNotChecked, backup, "the backup has not been checked for %s", units.Span(age))
 	}
 	if !c.UnencryptedUntil.IsZero() {
-		l.add(condition.BackupUnencrypted, backup, "%s", command.DescribeUnencrypted(c.UnencryptedUntil))
+		l.Add(condition.BackupUnencrypted, backup, "%s", command.DescribeUnencrypted(c.UnencryptedUntil))
 	}
 	if c.LacksKey {
-		l.add(condition.BackupKeyMissing, backup, "")
+		l.Add(condition.BackupKeyMissing, backup, "")
 	}
 	return l
 }
@@ -92,40 +92,40 @@ func (b *Backups) trouble(j command.Journal) string {
 	return ""
 }
 
-func (b *Backups) addJournals(l *list) {
+func (b *Backups) addJournals(l *condition.List) {
 	missing := command.UnmetRequirements(b.Required, b.Journals)
 	working := slices.DeleteFunc(slices.Clone(b.Journals), func(j command.Journal) bool { return b.trouble(j) != "" })
 	var needed []string
 	for _, r := range command.UnmetRequirements(b.Required, working) {
 		if slices.Contains(missing, r) {
-			l.add(condition.RequiredJournalMissing, ofPrefix(r.Prefix), "the prefix requires %s", r.Journaled)
+			l.Add(condition.RequiredJournalMissing, condition.OfPrefix(r.Prefix), "the prefix requires %s", r.Journaled)
 		}
 		names, _ := command.ParseJournaled(r.Journaled)
 		needed = append(needed, names...)
 	}
 	for _, j := range b.Journals {
 		if cause := b.trouble(j); cause != "" && slices.Contains(needed, j.Name) {
-			l.add(condition.RequiredJournalFailing, condition.Named(j.Name), "%s", cause)
+			l.Add(condition.RequiredJournalFailing, condition.Named(j.Name), "%s", cause)
 		} else if cause != "" {
-			l.add(condition.JournalFailing, condition.Named(j.Name), "%s", cause)
+			l.Add(condition.JournalFailing, condition.Named(j.Name), "%s", cause)
 		}
 		if j.Outdated {
-			l.add(condition.JournalWriterOutdated, condition.Named(j.Name), "")
+			l.Add(condition.JournalWriterOutdated, condition.Named(j.Name), "")
 		}
 	}
 }
 
-func (b *Backups) addLosses(l *list) {
+func (b *Backups) addLosses(l *condition.List) {
 	lost := map[string]command.Coverage{}
 	for _, loss := range b.Losses {
 		name := cmp.Or(loss.Name, loss.Source)
 		lost[name] = append(lost[name], loss.Interval)
 	}
 	for name, intervals := range lost {
-		l.add(condition.CoverageLost, condition.Named(name), "lost backup coverage: %s", intervals.Describe())
+		l.Add(condition.CoverageLost, condition.Named(name), "lost backup coverage: %s", intervals.Describe())
 	}
 	for _, loss := range b.Unrecovered {
-		l.add(condition.WritesUnrecovered, condition.Named(loss.Label()), "it has writes up to revision %d; %s", loss.Last.Revision, b.howToRecover(loss))
+		l.Add(condition.WritesUnrecovered, condition.Named(loss.Label()), "it has writes up to revision %d; %s", loss.Last.Revision, b.howToRecover(loss))
 	}
 }
 

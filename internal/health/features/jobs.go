@@ -16,19 +16,19 @@ const (
 
 // Jobs returns the conditions of sends, mirrors and comparisons.
 func Jobs(all []command.Job) []command.Condition {
-	var l list
+	var l condition.List
 	for _, j := range all {
 		switch job := condition.Named(j.ID); {
 		case j.State == command.JobFailed:
-			l.add(condition.JobTroubled, job, "the %s job has failed: %s", j.Kind, j.Problem)
+			l.Add(condition.JobTroubled, job, "the %s job has failed: %s", j.Kind, j.Problem)
 		case j.State == command.JobWaiting:
-			l.add(condition.JobTroubled, job, "the %s job cannot continue: %s", j.Kind, j.Problem)
+			l.Add(condition.JobTroubled, job, "the %s job cannot continue: %s", j.Kind, j.Problem)
 		case j.Problem != "":
-			l.add(condition.JobTroubled, job, "%s", j.Problem)
+			l.Add(condition.JobTroubled, job, "%s", j.Problem)
 		case j.Lag != nil && j.Lag.Seconds > maxMirrorLag.Seconds():
-			l.add(condition.JobTroubled, job, "the mirror's target is up to %v behind", time.Duration(j.Lag.Seconds)*time.Second)
+			l.Add(condition.JobTroubled, job, "the mirror's target is up to %v behind", time.Duration(j.Lag.Seconds)*time.Second)
 		case j.State == command.JobPaused && j.Kind == command.JobMirror:
-			l.add(condition.MirrorPaused, job, "")
+			l.Add(condition.MirrorPaused, job, "")
 		}
 	}
 	return l
@@ -36,7 +36,7 @@ func Jobs(all []command.Job) []command.Condition {
 
 // Rollouts returns the conditions of the rollouts that need an operator.
 func Rollouts(all []rollout.Summary) []command.Condition {
-	var l list
+	var l condition.List
 	for _, r := range all {
 		var kind *condition.Kind
 		switch {
@@ -51,7 +51,7 @@ func Rollouts(all []rollout.Summary) []command.Condition {
 		default:
 			continue
 		}
-		l.add(kind, condition.Named(r.ID), "%s", cmp.Or(r.Reason, string(r.State)))
+		l.Add(kind, condition.Named(r.ID), "%s", cmp.Or(r.Reason, string(r.State)))
 	}
 	return l
 }

@@ -58,7 +58,7 @@ func namesOf(peers []peer, match func(peer) bool) (names []string) {
 
 // Conditions compares the nodes with each other, and with the cluster's settings.
 func (t Trust) Conditions() []command.Condition {
-	var l list
+	var l condition.List
 	var members []peer
 	versions, usesTLS := map[string]bool{}, false
 	for _, site := range t.Sites {
@@ -69,7 +69,7 @@ func (t Trust) Conditions() []command.Condition {
 			members, versions[s.Version] = append(members, p), true
 			usesTLS = usesTLS || p.reported && !p.plain
 		}
-		l.addSafeguards(members[len(members)-len(site.Servers):], site.Policy)
+		addSafeguards(&l, members[len(members)-len(site.Servers):], site.Policy)
 	}
 	all := slices.Clip(members)
 	for _, e := range t.Edges.Edges {
@@ -80,33 +80,33 @@ func (t Trust) Conditions() []command.Condition {
 	}
 	for _, p := range all {
 		if p.plain && usesTLS {
-			l.add(condition.TLSUnused, p.node, "")
+			l.Add(condition.TLSUnused, p.node, "")
 		}
 		for _, name := range p.WithRetiredCA {
-			l.add(condition.CARetired, condition.Node(name, ""), "the node cannot connect to %s", p.node.Name)
+			l.Add(condition.CARetired, condition.Node(name, ""), "the node cannot connect to %s", p.node.Name)
 		}
 	}
 	for _, lockout := range t.Lockouts {
 		trusting := namesOf(members, func(p peer) bool { return slices.ContainsFunc(p.Authorities, lockout.Exposes) })
-		l.addFor(trusting, condition.LockoutIneffective, condition.Named(lockout.Name()), "the secret is trusted by %s")
+		l.AddFor(trusting, condition.LockoutIneffective, condition.Named(lockout.Name()), "the secret is trusted by %s")
 	}
 	expired := map[string][]string{}
 	for _, n := range t.Expired {
 		expired[n.Site] = append(expired[n.Site], n.Site+"/"+n.Name)
 	}
 	for site, names := range expired {
-		l.addFor(names, condition.ReadmissionNeeded, condition.Site(site), "%s")
+		l.AddFor(names, condition.ReadmissionNeeded, condition.Site(site), "%s")
 	}
 	t.addRotation(&l, members, all)
-	l.addLifetimes(members, all)
+	addLifetimes(&l, members, all)
 	return l
 }
 
 // addSafeguards compares the members of one site. Sites may differ on purpose, because each has its own network.
-func (l *list) addSafeguards(site []peer, policy *command.SitePolicy) {
+func addSafeguards(l *condition.List, site []peer, policy *command.SitePolicy) {
 	for _, p := range site {
 		if name, err := url.Parse(p.Name); err == nil && strings.HasPrefix(name.Path, "/voter/") && policy.RestrictsMembers() {
-			l.add(condition.SiteUnconfined, p.node, "the site policy %q would not confine an intruder on its host", policy.Site)
+			l.Add(condition.SiteUnconfined, p.node, "the site policy %q would not confine an intruder on its host", policy.Site)
 		}
 		var lacking []string
 		for _, flag := range slices.Sorted(maps.Keys(p.safeguards)) {
@@ -114,13 +114,13 @@ func (l *list) addSafeguards(site []peer, policy *command.SitePolicy) {
 				lacking = append(lacking, "without --"+flag+", unlike "+others[0])
 			}
 		}
-		l.addFor(lacking, condition.SafeguardsDiffer, p.node, "the node runs %s")
+		l.AddFor(lacking, condition.SafeguardsDiffer, p.node, "the node runs %s")
 	}
 }
 
 // addRotation finds the nodes that the removal of an old cluster secret could cut off. A node without a
 // report is among them.
-func (t Trust) addRotation(l *list, members, all []peer) {
+func (t Trust) addRotation(l *condition.List, members, all []peer) {
 	i := slices.IndexFunc(members, func(p peer) bool { return p.Lifetime != "" && len(p.Authorities) > 1 })
 	if i < 0 || t.Leading < reportTime && slices.ContainsFunc(members, func(p peer) bool { return !p.reported }) {
 		return
@@ -128,25 +128,25 @@ func (t Trust) addRotation(l *list, members, all []peer) {
 	pending := namesOf(all, func(p peer) bool {
 		return slices.Index(p.Authorities, members[i].Authorities[0]) != 0
 	})
-	if l.addFor(pending, condition.RotationPending, condition.Cluster, "%s"); pending == nil && (!t.HasEdges || len(t.Edges.Edges) > 0) {
-		l.add(condition.RotationReady, condition.Cluster, "")
+	if l.AddFor(pending, condition.RotationPending, condition.Cluster, "%s"); pending == nil && (!t.HasEdges || len(t.Edges.Edges) > 0) {
+		l.Add(condition.RotationReady, condition.Cluster, "")
 	}
 }
 
-func (l *list) addLifetimes(members, all []peer) {
+func addLifetimes(l *condition.List, members, all []peer) {
 	var each []string
 	for _, p := range members {
 		if p.Lifetime != "" {
-			each = append(each, p.Lifetime+" on "+some(namesOf(members, func(o peer) bool { return o.Lifetime == p.Lifetime })))
+			each = append(each, p.Lifetime+" on "+condition.Some(namesOf(members, func(o peer) bool { return o.Lifetime == p.Lifetime })))
 		}
 	}
 	if each = slices.Compact(slices.Sorted(slices.Values(each))); len(each) > 1 {
-		l.add(condition.LifetimesDiffer, condition.Cluster, "%s", strings.Join(each, "; "))
+		l.Add(condition.LifetimesDiffer, condition.Cluster, "%s", strings.Join(each, "; "))
 	}
 	unset := namesOf(members, func(p peer) bool { return p.DefaultLifetime })
 	if unset != nil && slices.ContainsFunc(all, func(p peer) bool { return p.remote || p.IssuesForHTTPS }) {
 		const days = int(command.DefaultCertLifetime / (24 * time.Hour))
-		l.add(condition.LifetimeShort, condition.Cluster, "the lifetime is not set on %s, so clients fail once their site has been cut off for %d days (%d with an earlier release)",
-			some(unset), days-days/command.EarlyRenewals, days/3)
+		l.Add(condition.LifetimeShort, condition.Cluster, "the lifetime is not set on %s, so clients fail once their site has been cut off for %d days (%d with an earlier release)",
+			condition.Some(unset), days-days/command.EarlyRenewals, days/3)
 	}
 }

@@ -14,28 +14,28 @@ const fullAt = 0.95
 
 // DataSize returns the condition of a store that has reached its limit. A limit of 0 means none.
 func DataSize(size, limit uint64) []command.Condition {
-	var l list
+	var l condition.List
 	if limit > 0 && size >= limit {
-		l.add(condition.DataFull, condition.Cluster, "it holds %s of %s", units.Bytes(size), units.Bytes(limit))
+		l.Add(condition.DataFull, condition.Cluster, "it holds %s of %s", units.Bytes(size), units.Bytes(limit))
 	}
 	return l
 }
 
 // Quotas returns the conditions of the quotas.
 func Quotas(all []command.Quota) []command.Condition {
-	var l list
+	var l condition.List
 	var literal []string
 	for _, q := range all {
 		if !q.PerSite && command.MentionsSite(q.Prefix) {
 			literal = append(literal, q.Prefix)
 		}
 		if q.Used() >= fullAt {
-			l.add(condition.QuotaFull, ofPrefix(q.Prefix), "%s", describeUse(q))
+			l.Add(condition.QuotaFull, condition.OfPrefix(q.Prefix), "%s", describeUse(q))
 		} else if q.Used() >= command.ScarceAt {
-			l.add(condition.QuotaNearlyFull, ofPrefix(q.Prefix), "%s", describeUse(q))
+			l.Add(condition.QuotaNearlyFull, condition.OfPrefix(q.Prefix), "%s", describeUse(q))
 		}
 	}
-	l.addFor(literal, condition.PlaceholderLiteral, condition.Named("quotas"), "it limits no site in %s")
+	l.AddFor(literal, condition.PlaceholderLiteral, condition.Named("quotas"), "it limits no site in %s")
 	return l
 }
 
@@ -52,14 +52,14 @@ func describeUse(q command.Quota) string {
 
 // Usage returns the conditions of the shared resources that are running short, as the node self counts them.
 func Usage(self condition.Subject, u command.Usage) []command.Condition {
-	var l list
+	var l condition.List
 	for _, r := range u.Resources {
 		if r.Ratio() < command.ScarceAt {
 			continue
 		}
 		kind, subject := condition.ResourceNearlyFull, condition.Named(r.Name)
 		if prefix, ok := strings.CutPrefix(r.Name, command.HourlyQuota); ok {
-			kind, subject = condition.HourlyQuotaNearlyFull, ofPrefix(prefix)
+			kind, subject = condition.HourlyQuotaNearlyFull, condition.OfPrefix(prefix)
 		} else if r.Name == command.ResourceHistory.String() {
 			kind = condition.HistoryNearlyFull
 		} else if r.Node != "" {
@@ -69,7 +69,7 @@ func Usage(self condition.Subject, u command.Usage) []command.Condition {
 		if len(r.Owners) > 0 {
 			user = ", and its largest user is " + r.Owners[0].String()
 		}
-		l.add(kind, subject, "the resource %s is %d%% used%s", r.Name, int(100*r.Ratio()), user)
+		l.Add(kind, subject, "the resource %s is %d%% used%s", r.Name, int(100*r.Ratio()), user)
 	}
 	return l
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -13,7 +14,7 @@ func TestPauser_EndsTransfersAndWaitingRequests(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		syncing, err := l.Pauser.Syncing()
 		coretest.Must(t, err)
-		done := coretest.Go(func() error { return forward(t.Context(), l, core.MethodHealth) })
+		done := coretest.Go(func() error { return forward(t.Context(), l, peerproto.MethodHealth) })
 		coretest.Must(t, l.Pauser.Pause(t.Context()))
 		coretest.Is(t, syncing.Err(), context.Canceled)
 		coretest.Is(t, <-done, command.ErrPaused)

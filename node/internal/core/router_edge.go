@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -18,18 +19,18 @@ import (
 // rejects the outer method, so it cannot mistake the request for one of the member's own.
 
 // forEdgeMethods lists the methods that a member may call for an edge.
-var forEdgeMethods = []uint8{MethodPropose, MethodProposeTraced, MethodRenew}
+var forEdgeMethods = []uint8{peerproto.MethodPropose, peerproto.MethodProposeTraced, peerproto.MethodRenew}
 
 // callForEdge sends a request to the leader on behalf of an edge, with the client's credentials if
 // ctx has any.
 func (rt *Router) callForEdge(ctx context.Context, leader string, edge *command.EdgeOrigin, method uint8, req []byte) ([]byte, error) {
 	wrapped := bytesutil.AppendText(bytesutil.AppendText(nil, edge.Node), edge.Site)
 	if proof := command.ProofOf(ctx); proof != nil {
-		wrapped = appendProof(append(wrapped, MethodOnBehalf), method, proof)
+		wrapped = appendProof(append(wrapped, peerproto.MethodOnBehalf), method, proof)
 	} else {
 		wrapped = append(wrapped, method)
 	}
-	answer, err := rt.transport.Call(ctx, leader, MethodForEdge, bytesutil.AppendLarge(wrapped, req))
+	answer, err := rt.transport.Call(ctx, leader, peerproto.MethodForEdge, bytesutil.AppendLarge(wrapped, req))
 	return answer, rt.ExplainEdgeCall(leader, err)
 }
 
@@ -45,7 +46,7 @@ func UnwrapForEdge(ctx context.Context, wrapped []byte) (_ context.Context, meth
 		}
 		*name, req = string(req[n:][:size]), req[n:][size:]
 	}
-	if method, req = req[0], req[1:]; method == MethodOnBehalf {
+	if method, req = req[0], req[1:]; method == peerproto.MethodOnBehalf {
 		if ctx, method, req, err = UnwrapCall(ctx, req); err != nil {
 			return ctx, 0, nil, err
 		}

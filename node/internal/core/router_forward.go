@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -22,7 +23,7 @@ const (
 )
 
 // onBehalfMethods lists the methods that may be wrapped.
-var onBehalfMethods = []uint8{MethodPropose, MethodProposeTraced, MethodRenew, MethodHandover, MethodRemove, MethodRemoveEdge, MethodAdmission, MethodAckJournal, MethodChangeRollout}
+var onBehalfMethods = []uint8{peerproto.MethodPropose, peerproto.MethodProposeTraced, peerproto.MethodRenew, peerproto.MethodHandover, peerproto.MethodRemove, peerproto.MethodRemoveEdge, peerproto.MethodAdmission, peerproto.MethodAckJournal, peerproto.MethodChangeRollout}
 
 // CallMember sends a request to another member. If ctx has a client's credentials and the method is
 // in onBehalfMethods, the request includes them. Likewise, it names the edge in ctx if the method is
@@ -44,7 +45,7 @@ func (rt *Router) CallMember(ctx context.Context, id string, method uint8, req [
 		}
 	}
 	wrapped := appendProof(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, proof)
-	return rt.call(ctx, id, MethodOnBehalf, bytesutil.AppendLarge(wrapped, req))
+	return rt.call(ctx, id, peerproto.MethodOnBehalf, bytesutil.AppendLarge(wrapped, req))
 }
 
 // appendProof appends the part of a MethodOnBehalf request that precedes the wrapped request.

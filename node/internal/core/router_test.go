@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -18,38 +19,40 @@ func forward(ctx context.Context, l *core.Layer, method uint8) error {
 func TestRouter_WaitsALimitedTimeForALeader(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		n.Follow("")
-		n.Transport.Respond(core.MethodRemove, nil)
+		n.Transport.Respond(peerproto.MethodRemove, nil)
 		began := time.Now()
-		coretest.Is(t, forward(t.Context(), l, core.MethodRemove), command.ErrNoLeader)
+		coretest.Is(t, forward(t.Context(), l, peerproto.MethodRemove), command.ErrNoLeader)
 		coretest.Equal(t, "wait", time.Since(began).Round(time.Second), n.Cfg.Wait)
 
-		done := coretest.Go(func() error { return forward(t.Context(), l, core.MethodRemove) })
+		done := coretest.Go(func() error { return forward(t.Context(), l, peerproto.MethodRemove) })
 		n.Follow("n3")
 		coretest.Must(t, <-done)
-		coretest.Equal(t, "receivers", n.Transport.Sent(core.MethodRemove), []string{"n3"})
+		coretest.Equal(t, "receivers", n.Transport.Sent(peerproto.MethodRemove), []string{"n3"})
 	})
 }
 
 func TestRouter_RepeatsOnlyIdempotentRequestsAfterALostResponse(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
-		n.Transport.Respond(core.MethodRemove, command.ErrOutcomeUnknown)
-		coretest.Is(t, forward(t.Context(), l, core.MethodRemove), command.ErrOutcomeUnknown)
-		coretest.Equal(t, "attempts", len(n.Transport.Sent(core.MethodRemove)), 1)
+		n.Transport.Respond(peerproto.MethodRemove, command.ErrOutcomeUnknown)
+		coretest.Is(t, forward(t.Context(), l, peerproto.MethodRemove), command.ErrOutcomeUnknown)
+		coretest.Equal(t, "attempts", len(n.Transport.Sent(peerproto.MethodRemove)), 1)
 
-		n.Transport.Respond(core.MethodHealth, command.ErrOutcomeUnknown)
-		done := coretest.Go(func() error { return forward(t.Context(), l, core.MethodHealth) })
-		n.Transport.Respond(core.MethodHealth, nil)
+		n.Transport.Respond(peerproto.MethodHealth, command.ErrOutcomeUnknown)
+		done := coretest.Go(func() error { return forward(t.Context(), l, peerproto.MethodHealth) })
+		n.Transport.Respond(peerproto.MethodHealth, nil)
 		coretest.Must(t, <-done)
 	}, coretest.AsLearner)
 }
 
 func TestRouter_AbandonsACallWhenAnotherLeaderIsKnown(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
-		n.Transport.Handle(core.MethodReadIndex, func(ctx context.Context, to string, req []byte) ([]byte, error) {
+		n.Transport.Handle(peerproto.MethodReadIndex, func(ctx context.Context, to string, req []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})
-		done := coretest.Go(func() error { return coretest.Err(l.Router.CallLeader(t.Context(), "n2", core.MethodReadIndex, nil)) })
+		done := coretest.Go(func() error {
+			return coretest.Err(l.Router.CallLeader(t.Context(), "n2", peerproto.MethodReadIndex, nil))
+		})
 		l.Router.FollowLeader("n2")
 		coretest.Advance(time.Second)
 		coretest.Equal(t, "calls ended under the same leader", len(done), 0)
@@ -64,25 +67,25 @@ func TestRouter_AddsCredentialsIfALeaderThatSeemsOldDemandsThem(t *testing.T) {
 		old.Level = command.LevelSites - 1
 		n.SetMember(old)
 		ctx := command.WithProof(t.Context(), command.Proof{Secret: "secret"})
-		n.Transport.Respond(core.MethodRemove, nil)
-		coretest.Must(t, forward(ctx, l, core.MethodRemove))
+		n.Transport.Respond(peerproto.MethodRemove, nil)
+		coretest.Must(t, forward(ctx, l, peerproto.MethodRemove))
 
-		n.Transport.Respond(core.MethodRemove, command.ErrForbidden)
-		n.Transport.Respond(core.MethodOnBehalf, nil)
-		coretest.Must(t, forward(ctx, l, core.MethodRemove))
-		coretest.Equal(t, "requests with credentials", len(n.Transport.Sent(core.MethodOnBehalf)), 1)
+		n.Transport.Respond(peerproto.MethodRemove, command.ErrForbidden)
+		n.Transport.Respond(peerproto.MethodOnBehalf, nil)
+		coretest.Must(t, forward(ctx, l, peerproto.MethodRemove))
+		coretest.Equal(t, "requests with credentials", len(n.Transport.Sent(peerproto.MethodOnBehalf)), 1)
 	}, coretest.AsLearner)
 }
 
 func TestRouter_ForwardsTheEdgeAndTheCredentialsIntact(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		edge, proof := command.EdgeOrigin{Node: "e1", Site: "shop"}, command.Proof{Secret: "secret", Restore: true, Operator: true}
-		n.Transport.Handle(core.MethodForEdge, func(ctx context.Context, to string, req []byte) ([]byte, error) { return req, nil })
-		wrapped, err := l.Router.CallMember(command.WithEdge(command.WithProof(t.Context(), proof), edge), "n2", core.MethodRenew, []byte("id"))
+		n.Transport.Handle(peerproto.MethodForEdge, func(ctx context.Context, to string, req []byte) ([]byte, error) { return req, nil })
+		wrapped, err := l.Router.CallMember(command.WithEdge(command.WithProof(t.Context(), proof), edge), "n2", peerproto.MethodRenew, []byte("id"))
 		coretest.Must(t, err)
 		ctx, method, req, err := core.UnwrapForEdge(t.Context(), wrapped)
 		coretest.Must(t, err)
-		coretest.Equal(t, "request", []any{command.EdgeIn(ctx), command.ProofOf(ctx), method, string(req)}, []any{&edge, &proof, core.MethodRenew, "id"})
+		coretest.Equal(t, "request", []any{command.EdgeIn(ctx), command.ProofOf(ctx), method, string(req)}, []any{&edge, &proof, peerproto.MethodRenew, "id"})
 		for size := range len(wrapped) - len(req) {
 			_, _, _, err := core.UnwrapForEdge(t.Context(), wrapped[:size])
 			coretest.Is(t, err, command.ErrInvalidCommand)
@@ -91,7 +94,7 @@ func TestRouter_ForwardsTheEdgeAndTheCredentialsIntact(t *testing.T) {
 }
 
 func TestUnwrapForEdge_RejectsTheMethodsOfOperators(t *testing.T) {
-	for _, call := range [][]byte{{core.MethodRemove}, {core.MethodOnBehalf, core.MethodRemove, 0, 0}} {
+	for _, call := range [][]byte{{peerproto.MethodRemove}, {peerproto.MethodOnBehalf, peerproto.MethodRemove, 0, 0}} {
 		_, _, _, err := core.UnwrapForEdge(t.Context(), append([]byte("\x02e1\x04shop"), call...))
 		coretest.Is(t, err, command.ErrNotOnEdge)
 	}
@@ -101,16 +104,16 @@ func TestRouter_ForwardsOnlyPlainWritesOfADetachedLearner(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		n.Facts.Fenced.Store(new(error(command.ErrFenced)))
 		n.Facts.NewLeader.Store(&core.NewLeader{LeaderInTerm: core.LeaderInTerm{ID: "w1"}, Addr: "w1.test:8300"})
-		n.Transport.Respond(core.MethodPropose, nil)
+		n.Transport.Respond(peerproto.MethodPropose, nil)
 		send := func(c command.Command) error {
 			ctx, _ := l.Router.WithDetachedWrite(t.Context(), c)
-			return forward(ctx, l, core.MethodPropose)
+			return forward(ctx, l, peerproto.MethodPropose)
 		}
 		coretest.Is(t, send(&command.Put{Key: "k"}), command.ErrFenced) // the new leader has yet to hear of the lost writes
 		n.Facts.LossSettled.Store(true)
 		coretest.Must(t, send(&command.Put{Key: "k"}))
 		coretest.Is(t, send(&command.Put{Key: "k", Mode: command.PutAcquire, Session: "s"}), command.ErrFenced)
 		coretest.Is(t, send(&command.SessionCreate{}), command.ErrFenced)
-		coretest.Equal(t, "receivers", n.Transport.Sent(core.MethodPropose), []string{"w1.test:8300"})
+		coretest.Equal(t, "receivers", n.Transport.Sent(peerproto.MethodPropose), []string{"w1.test:8300"})
 	}, coretest.AsLearner)
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // Traffic records, for each member, its last request to this node and the number of state transfers
@@ -45,8 +46,8 @@ func (t *Traffic) Prune(gone func(id string) bool) { PruneMap(&t.mu, t.byID, gon
 // requestNames maps request methods to the names that operators see in command.Replica.LastRequest.
 // Other methods are not recorded.
 var requestNames = map[uint8]string{
-	MethodPropose: "write", MethodProposeTraced: "write", MethodDecided: "write", MethodReadIndex: "read", MethodLeaseIndex: "read", MethodProbe: "probe",
-	MethodCompactProbe: "probe", MethodJoin: "join", MethodRenew: "renew", MethodLineage: "compare",
+	peerproto.MethodPropose: "write", peerproto.MethodProposeTraced: "write", peerproto.MethodDecided: "write", peerproto.MethodReadIndex: "read", peerproto.MethodLeaseIndex: "read", peerproto.MethodProbe: "probe",
+	peerproto.MethodCompactProbe: "probe", peerproto.MethodJoin: "join", peerproto.MethodRenew: "renew", peerproto.MethodLineage: "compare",
 }
 
 // transferCounter wraps the writer of an outgoing state transfer, and counts the transfer for its

@@ -325,7 +325,7 @@ func (fd *FailureDetector) pollVoters(mine LeaderView, others []string, need int
 	ctx, cancel := context.WithTimeout(fd.Ctx, silentBeats*fd.Beat())
 	defer cancel()
 	answers := core.FanOut(others, func(id string) pollResponse {
-		view, err := core.AskMember[LeaderView](ctx, fd.transport, id, core.MethodAssessLeader, mine)
+		view, err := core.AskMember[LeaderView](ctx, fd.transport, id, peerproto.MethodAssessLeader, mine)
 		return pollResponse{id, view, err}
 	})
 	found = map[string]LeaderView{fd.ID: mine}

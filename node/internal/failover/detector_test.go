@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -52,13 +51,13 @@ func TestFailureDetector_RecognizesEachKindOfFailure(t *testing.T) {
 func TestFailureDetector_ForcesOneElectionOnceAMajorityAgrees(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		tell := watchN2(n, l)
-		n.Transport.Respond(core.MethodAssessLeader, LeaderView{Term: 2})
-		n.Transport.Respond(core.MethodReserveTerm, []byte{1})
+		n.Transport.Respond(peerproto.MethodAssessLeader, LeaderView{Term: 2})
+		n.Transport.Respond(peerproto.MethodReserveTerm, []byte{1})
 		tell(peerproto.Liveness{Refused: true})
 		coretest.Advance(5 * time.Second)
 		coretest.Equal(t, "elections while n3 sees the leader", len(n.Transport.Did("InjectTimeoutNow")), 0)
 
-		n.Transport.Respond(core.MethodAssessLeader, leaderless(l))
+		n.Transport.Respond(peerproto.MethodAssessLeader, leaderless(l))
 		coretest.Advance(5 * time.Second)
 		coretest.Equal(t, "elections", len(n.Transport.Did("InjectTimeoutNow")), 1)
 	})
@@ -67,11 +66,11 @@ func TestFailureDetector_ForcesOneElectionOnceAMajorityAgrees(t *testing.T) {
 func TestFailureDetector_ForcesNoElectionWithoutAReservation(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		tell := watchN2(n, l)
-		n.Transport.Respond(core.MethodAssessLeader, leaderless(l))
-		n.Transport.Respond(core.MethodReserveTerm, []byte{0})
+		n.Transport.Respond(peerproto.MethodAssessLeader, leaderless(l))
+		n.Transport.Respond(peerproto.MethodReserveTerm, []byte{0})
 		tell(peerproto.Liveness{Refused: true})
 		coretest.Advance(5 * time.Second)
-		coretest.Says(t, n.Transport.Sent(core.MethodReserveTerm), "n3")
+		coretest.Says(t, n.Transport.Sent(peerproto.MethodReserveTerm), "n3")
 		coretest.Equal(t, "elections", len(n.Transport.Did("InjectTimeoutNow")), 0)
 		coretest.Equal(t, "the term is free for n3", reserves(t, l, "n3", leaderless(l)), true)
 	})
@@ -79,7 +78,7 @@ func TestFailureDetector_ForcesNoElectionWithoutAReservation(t *testing.T) {
 
 func TestFailureDetector_EntersALaterLeaderlessTerm(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Transport.Respond(core.MethodAssessLeader, LeaderView{Term: 7, Leaderless: true})
+		n.Transport.Respond(peerproto.MethodAssessLeader, LeaderView{Term: 7, Leaderless: true})
 		watchN2(n, l)(peerproto.Liveness{Refused: true})
 		coretest.Equal(t, "source of the term", n.Transport.Did("InjectTerm"), []string{"n3"})
 	})
@@ -91,7 +90,7 @@ func TestFailureDetector_IgnoresLateReportAboutFormerLeader(t *testing.T) {
 		n.Follow("n3")
 		coretest.Advance(0)
 		tell(peerproto.Liveness{Refused: true})
-		coretest.Equal(t, "polled voters", n.Transport.Sent(core.MethodAssessLeader), nil)
+		coretest.Equal(t, "polled voters", n.Transport.Sent(peerproto.MethodAssessLeader), nil)
 	})
 }
 

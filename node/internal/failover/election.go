@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -124,7 +125,7 @@ func (fd *FailureDetector) forceElection(mine LeaderView, why string, others []s
 	ctx, cancel := context.WithTimeout(fd.Ctx, silentBeats*fd.Beat())
 	defer cancel()
 	answers := core.FanOut(others, func(id string) bool {
-		answer, err := fd.transport.Call(ctx, id, core.MethodReserveTerm, bytesutil.MustJSON(mine))
+		answer, err := fd.transport.Call(ctx, id, peerproto.MethodReserveTerm, bytesutil.MustJSON(mine))
 		return err == nil && len(answer) == 1 && answer[0] == 1
 	})
 	yielded := 1

@@ -222,7 +222,7 @@ func (lw *LinkWatcher) connectToVoters(voters []string) {
 		lw.Spawn(func() {
 			ctx, cancel := context.WithTimeout(lw.Ctx, lw.cluster.RemoteTimeout(lw.Cfg.RoundTimeout, 4))
 			defer cancel()
-			_, _ = lw.transport.Call(ctx, id, core.MethodTerm, nil) // called only to open the connection
+			_, _ = lw.transport.Call(ctx, id, peerproto.MethodTerm, nil) // called only to open the connection
 		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
@@ -314,7 +315,7 @@ func (wd *Watchdog) unblockMember(id string, step int) {
 		wd.transport.CloseStreamsTo(id)
 	case 2:
 		log.Warn("replication to a reachable member is stalled; asking it to restart")
-		_, err = wd.transport.Call(wd.Ctx, id, core.MethodRestart, nil)
+		_, err = wd.transport.Call(wd.Ctx, id, peerproto.MethodRestart, nil)
 	default:
 		if !wd.mayYield(id) {
 			wd.transport.CloseStreamsTo(id)

@@ -33,9 +33,9 @@ func TestWatchdog_ReconnectsAndThenRestartsStalledMember(t *testing.T) {
 		coretest.Equal(t, "early steps", l.Watchdog.Steps.Load(), 0)
 		replicate(n, time.Second, stuck)
 		coretest.Equal(t, "reconnected", n.Transport.Did("CloseStreamsTo"), []string{"n3"})
-		coretest.Equal(t, "restarted early", n.Transport.Sent(core.MethodRestart), nil)
+		coretest.Equal(t, "restarted early", n.Transport.Sent(peerproto.MethodRestart), nil)
 		replicate(n, 4*time.Second, stuck)
-		coretest.Equal(t, "restarted", n.Transport.Sent(core.MethodRestart), []string{"n3"})
+		coretest.Equal(t, "restarted", n.Transport.Sent(peerproto.MethodRestart), []string{"n3"})
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -84,7 +85,7 @@ func (er *EdgeRegistry) inquireAt(ctx context.Context, id string, q memberInquir
 	}
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(er.survey.transport, inspectTimeout))
 	defer cancel()
-	result, err := core.AskMember[command.EdgeInspection](ctx, er.survey.transport, id, core.MethodInspectEdge, q)
+	result, err := core.AskMember[command.EdgeInspection](ctx, er.survey.transport, id, peerproto.MethodInspectEdge, q)
 	if _, coded := errors.AsType[*command.Error](err); err != nil && (!coded || errors.Is(err, command.ErrOutcomeUnknown)) {
 		err = command.ErrEdgeUnreachable.With("%s, which is on the way to %s, did not respond", command.NameOfID(id), q.Name)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
@@ -48,7 +49,7 @@ func (er *EdgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) 
 	}
 	r.Barred, r.Replaced, r.Clone = nil, nil, command.EdgeClone{}
 	return er.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.CallOn(ctx, leader, core.MethodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
+		_, err := er.router.CallOn(ctx, leader, peerproto.MethodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
 			return nil, er.register(ctx, er.Self(), r)
 		})
 		return core.RetryIfLost(er.router.ExplainEdgeCall(leader, err))
@@ -261,7 +262,7 @@ type edgeRemoval struct {
 func (er *EdgeRegistry) RemoveEdge(ctx context.Context, name string) error {
 	r := edgeRemoval{Name: name}
 	return er.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.CallOn(ctx, leader, core.MethodRemoveEdge, bytesutil.MustJSON(r), er.AnswerRemove)
+		_, err := er.router.CallOn(ctx, leader, peerproto.MethodRemoveEdge, bytesutil.MustJSON(r), er.AnswerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
 		return core.RetryIfLost(er.router.ExplainEdgeCall(leader, err))
 	})

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -79,9 +79,9 @@ func TestRemoveEdge_SucceedsAfterALostResponse(t *testing.T) {
 		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
 		follower, remote := coretest.New[Layer](t)
 		follower.Follow("n2")
-		follower.Transport.Handle(core.MethodRemoveEdge, func(ctx context.Context, _ string, req []byte) ([]byte, error) {
+		follower.Transport.Handle(peerproto.MethodRemoveEdge, func(ctx context.Context, _ string, req []byte) ([]byte, error) {
 			response, err := l.Edges.AnswerRemove(ctx, req)
-			if len(follower.Transport.Sent(core.MethodRemoveEdge)) == 1 {
+			if len(follower.Transport.Sent(peerproto.MethodRemoveEdge)) == 1 {
 				return nil, command.ErrOutcomeUnknown
 			}
 			return response, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
@@ -73,7 +74,7 @@ func (sr *SiteReports) PutReport(ctx context.Context, e sitereport.Entry, ttl ti
 
 // SendReports passes the reports of this node, or of an edge that it feeds, to the leader.
 func (sr *SiteReports) SendReports(ctx context.Context, m sitereport.Message) (sitereport.Response, error) {
-	return core.AskLeader(ctx, sr.router, core.MethodSendReports, m, sr.ReceiverFor(sr.Self()))
+	return core.AskLeader(ctx, sr.router, peerproto.MethodSendReports, m, sr.ReceiverFor(sr.Self()))
 }
 
 // ReceiverFor returns the function that serves MethodSendReports for a peer.
@@ -92,7 +93,7 @@ func (sr *SiteReports) ReceiverFor(from command.Hello) func(context.Context, sit
 
 // ListReports asks the leader for the reports about the prefixes that begin with prefix, ordered by site.
 func (sr *SiteReports) ListReports(ctx context.Context, prefix string) ([]command.SiteReport, error) {
-	return core.AskLeader(ctx, sr.router, core.MethodListReports, prefix, sr.AnswerListReports)
+	return core.AskLeader(ctx, sr.router, peerproto.MethodListReports, prefix, sr.AnswerListReports)
 }
 
 // AnswerListReports serves MethodListReports.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -119,7 +120,7 @@ func (es *EdgeSurvey) Collect(ctx context.Context, sites string) (edgeReports, e
 			return es.Gather(es.Ctx, sites)
 		}
 		// The leader may have to finish another survey before it starts this one.
-		all, ok := es.ask(leader.ID, core.MethodAllEdgeReports, sites, 3*core.SurveyTimeout)
+		all, ok := es.ask(leader.ID, peerproto.MethodAllEdgeReports, sites, 3*core.SurveyTimeout)
 		if !ok {
 			return es.Gather(es.Ctx, sites)
 		}
@@ -141,9 +142,9 @@ func (es *EdgeSurvey) Gather(ctx context.Context, sites string) (edgeReports, er
 		began := time.Now()
 		responses := core.FanOut(feeders, func(m command.Member) edgeReports {
 			if !es.pauser.Paused() && !es.transport.Link(m.ID).Paused {
-				method := core.MethodEdgeReports
+				method := peerproto.MethodEdgeReports
 				if m.Site != es.Cfg.Self.Site && m.Level >= command.LevelFleets {
-					method = core.MethodDeflatedReports
+					method = peerproto.MethodDeflatedReports
 				}
 				if reports, ok := es.ask(m.ID, method, sites, core.SurveyTimeout); ok {
 					return reports
@@ -206,7 +207,7 @@ func (es *EdgeSurvey) ask(id string, method uint8, sites string, timeout time.Du
 		defer cancel()
 		reports, err := core.CallJSON[edgeReports](id, sites, func(req []byte) ([]byte, error) {
 			b, err := es.transport.Call(ctx, id, method, req)
-			if err == nil && method == core.MethodDeflatedReports {
+			if err == nil && method == peerproto.MethodDeflatedReports {
 				return bytesutil.Inflate(b, maxEdgeReports)
 			}
 			return b, err

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 // feed makes n2 give a report about an edge, while n3 is unreachable.
 func feed(n *coretest.Node, r command.EdgeReport) {
-	n.Transport.Handle(core.MethodEdgeReports, func(_ context.Context, to string, _ []byte) ([]byte, error) {
+	n.Transport.Handle(peerproto.MethodEdgeReports, func(_ context.Context, to string, _ []byte) ([]byte, error) {
 		if to != "n2" {
 			return nil, coretest.ErrUnreachable
 		}
@@ -34,7 +35,7 @@ func TestEdgeSurvey_AsksTheMembersIfTheLeaderIsUnreachable(t *testing.T) {
 		n.Follow("n3")
 		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel})
 		all := survey(t, l)
-		coretest.Equal(t, "asked for all reports", n.Transport.Sent(core.MethodAllEdgeReports), []string{"n3"})
+		coretest.Equal(t, "asked for all reports", n.Transport.Sent(peerproto.MethodAllEdgeReports), []string{"n3"})
 		coretest.Equal(t, "state", all.Edges[0].State, command.EdgeLevel)
 		coretest.Equal(t, "silent members", all.Silent, []string{"n3"})
 	})
@@ -46,10 +47,10 @@ func TestEdgeSurvey_SkipsRemoteMemberThatJustReportedNoEdges(t *testing.T) {
 		n.SetMember(coretest.Learner("l1", "east"))
 		n.Report("l1", func(r *core.Report) { r.NoEdges = true })
 		survey(t, l)
-		coretest.Equal(t, "asked", n.Transport.Sent(core.MethodDeflatedReports), nil)
+		coretest.Equal(t, "asked", n.Transport.Sent(peerproto.MethodDeflatedReports), nil)
 		coretest.Advance(2 * core.ReportGrace)
 		survey(t, l)
-		coretest.Equal(t, "asked once the report is old", n.Transport.Sent(core.MethodDeflatedReports), []string{"l1"})
+		coretest.Equal(t, "asked once the report is old", n.Transport.Sent(peerproto.MethodDeflatedReports), []string{"l1"})
 	})
 }
 
@@ -72,7 +73,7 @@ func TestInspectEdge_SaysWhyTheEdgeIsOutOfReach(t *testing.T) {
 		coretest.Is(t, inspect(), command.ErrUnknownEdge)
 		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
 		coretest.Says(t, inspect(), "unless to a member that did not respond")
-		n.Transport.Respond(core.MethodEdgeReports, edgeReports{})
+		n.Transport.Respond(peerproto.MethodEdgeReports, edgeReports{})
 		coretest.Says(t, inspect(), "has not connected")
 		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel})
 		coretest.Says(t, inspect(), "on the way to e1, did not respond")

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -61,7 +62,7 @@ type Handover struct {
 // It returns command.ErrNoTarget if the member may not lead, is not caught up, or did not take
 // over, and command.ErrNoLeader if no leader was found.
 func (ho *Handover) TransferLeader(ctx context.Context, to string) error {
-	_, err := ho.router.AtLeader(ctx, core.MethodHandover, []byte(to), ho.AnswerHandover)
+	_, err := ho.router.AtLeader(ctx, peerproto.MethodHandover, []byte(to), ho.AnswerHandover)
 	return err
 }
 

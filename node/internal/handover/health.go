@@ -11,6 +11,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
@@ -38,7 +39,7 @@ type HealthSource interface {
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
 // leader was found.
 func (hm *HealthMonitor) Health(ctx context.Context) (command.Health, error) {
-	return core.QueryLeader(ctx, hm.router, core.MethodHealth, hm.LeaderHealth)
+	return core.QueryLeader(ctx, hm.router, peerproto.MethodHealth, hm.LeaderHealth)
 }
 
 // LocalHealth is like [HealthMonitor.Health], but uses only this node's Raft configuration and omits the

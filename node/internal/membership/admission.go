@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -57,7 +58,7 @@ func (ro *Roster) handleJoin(ctx context.Context, j join) (joined, error) {
 			return joined{}, command.ErrNoLeader
 		}
 		j.Hops++
-		answer, err := core.AskMember[joined](ctx, ro.transport, leader, core.MethodJoin, j)
+		answer, err := core.AskMember[joined](ctx, ro.transport, leader, peerproto.MethodJoin, j)
 		if errors.As(err, new(interface{ OfPeer() bool })) {
 			// The handshake between this node and the leader was rejected. Hide that error, or the
 			// joining node would conclude that it was rejected itself, and exit.
@@ -146,7 +147,7 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 			continue
 		}
 		short, cancel := context.WithTimeout(ctx, time.Second+4*ro.transport.RoundTrip(old.ID))
-		there, err := core.Ask[core.Pong](short, ro.transport, old.RaftAddr, core.MethodPing, nil)
+		there, err := core.Ask[core.Pong](short, ro.transport, old.RaftAddr, peerproto.MethodPing, nil)
 		cancel()
 		alive := err == nil && there.ID == old.ID && there.Incarnation != j.Incarnation
 		if old.ID == ro.ID || alive {

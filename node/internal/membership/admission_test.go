@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -20,7 +21,7 @@ func (h localHealth) LeaderHealth() (command.Health, error) { return h.l.Health.
 // manage prepares the leader to change the members. All of them respond, except for those that are down.
 func manage(n *coretest.Node, l *Layer, down ...string) {
 	l.Roster.raft, l.Roster.health, l.Lockouts.health = n.Raft, localHealth{l}, localHealth{l}
-	n.Transport.Handle(core.MethodTerm, func(_ context.Context, to string, _ []byte) ([]byte, error) {
+	n.Transport.Handle(peerproto.MethodTerm, func(_ context.Context, to string, _ []byte) ([]byte, error) {
 		if slices.Contains(down, to) {
 			return nil, coretest.ErrUnreachable
 		}
@@ -73,9 +74,9 @@ func TestJoin_ReplacesOnlyADeadMemberOfTheSameName(t *testing.T) {
 		manage(n, l, "n3")
 		successor := coretest.Voter("n3")
 		successor.ID = "n3-b"
-		n.Transport.Respond(core.MethodPing, core.Pong{ID: "n3", Incarnation: "old"})
+		n.Transport.Respond(peerproto.MethodPing, core.Pong{ID: "n3", Incarnation: "old"})
 		coretest.Is(t, requestJoin(n, l, successor), command.ErrNameInUse)
-		n.Transport.Respond(core.MethodPing, coretest.ErrUnreachable)
+		n.Transport.Respond(peerproto.MethodPing, coretest.ErrUnreachable)
 		coretest.Must(t, requestJoin(n, l, successor))
 		coretest.Equal(t, "servers", serverIDs(l), []string{"n1", "n2", "n3-b"})
 		coretest.Is(t, requestJoin(n, l, coretest.Voter("n3")), command.ErrRemoved)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -29,7 +30,7 @@ func DataKept(ctx context.Context, cfg core.Config, t core.Caller) error {
 		if addr == cfg.Self.RaftAddr {
 			return errors.New("no other member is known")
 		}
-		p, err := core.Ask[core.Pong](ctx, t, addr, core.MethodPing, core.Inquiry{Without: cfg.Self.Name})
+		p, err := core.Ask[core.Pong](ctx, t, addr, peerproto.MethodPing, core.Inquiry{Without: cfg.Self.Name})
 		switch {
 		case err != nil:
 		case p.Kept == nil && p.Leader == "", p.Kept != nil && !*p.Kept: // older versions do not set Kept
@@ -107,6 +108,6 @@ func (pe *Peers) hasData(ctx context.Context, id string) bool {
 	if id == pe.ID {
 		return !pe.disk.ProbeDisk().Down()
 	}
-	p, err := core.AskMember[core.Pong](ctx, pe.transport, id, core.MethodPing, core.Inquiry{Disk: true})
+	p, err := core.AskMember[core.Pong](ctx, pe.transport, id, peerproto.MethodPing, core.Inquiry{Disk: true})
 	return err == nil && !p.Disk.Down() && (p.Disk != "" || p.Leader != "") // older versions do not set Disk
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -125,7 +126,7 @@ const greetTimeout = 2 * time.Second
 func greet(ctx context.Context, t core.Caller, addr string, me Candidate) (Candidate, error) {
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(t, greetTimeout))
 	defer cancel()
-	return core.Ask[Candidate](ctx, t, addr, core.MethodHello, me)
+	return core.Ask[Candidate](ctx, t, addr, peerproto.MethodHello, me)
 }
 
 // discover finds a cluster to join, or forms one with the other candidates.
@@ -246,7 +247,7 @@ func (jn *Joiner) formCluster(ctx context.Context, id string, candidates map[str
 		if m.ID == jn.ID {
 			continue
 		}
-		if _, err := jn.transport.Call(ctx, m.ID, core.MethodPromise, req); err != nil {
+		if _, err := jn.transport.Call(ctx, m.ID, peerproto.MethodPromise, req); err != nil {
 			return fmt.Errorf("%s did not agree to form the cluster: %v", m.Name, err) // not %w, so that the error never counts as permanent
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -231,7 +232,7 @@ func (jn *Joiner) isKnownMember() bool {
 // KnownAddresses.
 func (jn *Joiner) announce(ctx context.Context) error {
 	if leader := jn.cluster.LeaderID(); leader != "" {
-		_, err := jn.transport.Call(ctx, leader, core.MethodJoin, bytesutil.MustJSON(joinRequest(&jn.Cfg, jn.state.Revision() > 0)))
+		_, err := jn.transport.Call(ctx, leader, peerproto.MethodJoin, bytesutil.MustJSON(joinRequest(&jn.Cfg, jn.state.Revision() > 0)))
 		jn.report(leader, err)
 		return err
 	}
@@ -294,12 +295,12 @@ func (jn *Joiner) KnownAddresses() []string {
 // disk does not list the current voters. The leader therefore names itself in joined.RefusedBy, and
 // askToJoin then connects to it.
 func (jn *Joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
-	answer, err := core.Ask[joined](ctx, jn.transport, addr, core.MethodJoin, joinRequest(&jn.Cfg, jn.state.Revision() > 0))
+	answer, err := core.Ask[joined](ctx, jn.transport, addr, peerproto.MethodJoin, joinRequest(&jn.Cfg, jn.state.Revision() > 0))
 	jn.report(addr, err)
 	if by := answer.RefusedBy; err == nil && by != nil {
 		// Call by address first, because an old disk may not know the leader's address.
-		if _, err = jn.transport.CallAddr(ctx, by.RaftAddr, core.MethodTerm, nil); err == nil {
-			_, err = jn.transport.Call(ctx, by.ID, core.MethodTerm, nil)
+		if _, err = jn.transport.CallAddr(ctx, by.RaftAddr, peerproto.MethodTerm, nil); err == nil {
+			_, err = jn.transport.Call(ctx, by.ID, peerproto.MethodTerm, nil)
 		}
 	}
 	return answer, err

@@ -5,19 +5,19 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 func TestJoiner_MemberWithoutALeaderExitsOnlyIfItWasRemoved(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Follow("")
-		n.Transport.Respond(core.MethodJoin, command.ErrWrongCluster)
+		n.Transport.Respond(peerproto.MethodJoin, command.ErrWrongCluster)
 		n.Spawn(l.Joiner.Run)
 		coretest.Advance(10 * time.Second)
-		coretest.Says(t, n.Transport.Sent(core.MethodJoin), "n2.test:8300 n3.test:8300")
+		coretest.Says(t, n.Transport.Sent(peerproto.MethodJoin), "n2.test:8300 n3.test:8300")
 		coretest.Must(t, n.Failure())
-		n.Transport.Respond(core.MethodJoin, command.ErrRemoved)
+		n.Transport.Respond(peerproto.MethodJoin, command.ErrRemoved)
 		coretest.Advance(3 * time.Second)
 		coretest.Is(t, n.Failure(), command.ErrRemoved)
 	})
@@ -26,7 +26,7 @@ func TestJoiner_MemberWithoutALeaderExitsOnlyIfItWasRemoved(t *testing.T) {
 func TestJoiner_DroppedLearnerKeepsServingIfItsNameIsTaken(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Apply(&command.MemberRemove{ID: n.ID})
-		n.Transport.Respond(core.MethodJoin, command.ErrNameInUse)
+		n.Transport.Respond(peerproto.MethodJoin, command.ErrNameInUse)
 		n.Spawn(l.Joiner.Run)
 		coretest.Advance(3 * time.Second)
 		coretest.Must(t, n.Failure())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
@@ -74,7 +75,7 @@ func (lo *Lockouts) AskAdmission(ctx context.Context, c AdmissionChange) (comman
 	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelSites { // the leader would report an unknown method
 		return command.LockoutResult{}, errIgnoresLockouts(m)
 	}
-	return core.AskLeader(ctx, lo.router, core.MethodAdmission, c, lo.changeAdmission)
+	return core.AskLeader(ctx, lo.router, peerproto.MethodAdmission, c, lo.changeAdmission)
 }
 
 func errIgnoresLockouts(m command.Member) error {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -71,7 +72,7 @@ func TestPeers_ListsADroppedNodeWhileItKeepsCalling(t *testing.T) {
 
 func TestPeers_DoesNotCountTheAskingVoterAsHavingData(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Transport.Respond(core.MethodPing, core.Pong{Disk: command.DiskOK})
+		n.Transport.Respond(peerproto.MethodPing, core.Pong{Disk: command.DiskOK})
 		coretest.Equal(t, "with n1 and n2", l.Peers.majorityHasData(n.Ctx, "n3"), true)
 		n.Disk.Status.Set(command.Disk{State: command.DiskFailed})
 		coretest.Equal(t, "with only n2", l.Peers.majorityHasData(n.Ctx, "n3"), false)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -48,7 +49,7 @@ func preflightOne(ctx context.Context, t core.Caller, addr string, me Candidate,
 	if addr == me.Member.RaftAddr {
 		return false, nil
 	}
-	peer, err := core.Ask[Candidate](ctx, t, addr, core.MethodHello, me)
+	peer, err := core.Ask[Candidate](ctx, t, addr, peerproto.MethodHello, me)
 	if err != nil {
 		return false, err
 	}
@@ -58,7 +59,7 @@ func preflightOne(ctx context.Context, t core.Caller, addr string, me Candidate,
 	if !peer.formed() {
 		return false, nil
 	}
-	_, err = core.Ask[joined](ctx, t, addr, core.MethodJoin, check)
+	_, err = core.Ask[joined](ctx, t, addr, peerproto.MethodJoin, check)
 	return err == nil, err
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
@@ -50,7 +51,7 @@ func (lo *Lockouts) askReadmission(ctx context.Context, c readmissionChange) (co
 	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelFleets {
 		return command.Readmission{}, command.ErrCommandLevel.With("the leader %s runs version %s, which cannot readmit nodes", m.Name, m.Version)
 	}
-	return core.AskLeader(ctx, lo.router, core.MethodReadmission, c, lo.changeReadmission)
+	return core.AskLeader(ctx, lo.router, peerproto.MethodReadmission, c, lo.changeReadmission)
 }
 
 // AnswerReadmission serves MethodReadmission, which only voters and spares may send.

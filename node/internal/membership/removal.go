@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -22,7 +23,7 @@ import (
 func (ro *Roster) RemovePeer(ctx context.Context, id, address string) error {
 	r := removal{ID: id, Address: address}
 	return ro.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := ro.router.CallOn(ctx, leader, core.MethodRemove, bytesutil.MustJSON(r), ro.AnswerRemove)
+		_, err := ro.router.CallOn(ctx, leader, peerproto.MethodRemove, bytesutil.MustJSON(r), ro.AnswerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
 		return core.RetryIfLost(err)
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -92,7 +93,7 @@ func (pm *Promotion) sendClaim(c Claim) error {
 	}
 	answers := core.FanOut(members, func(m command.Member) (err error) {
 		if m.ID != pm.ID {
-			_, err = pm.transport.Call(ctx, m.ID, core.MethodClaim, bytesutil.MustJSON(c))
+			_, err = pm.transport.Call(ctx, m.ID, peerproto.MethodClaim, bytesutil.MustJSON(c))
 		}
 		return err
 	})

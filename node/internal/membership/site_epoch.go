@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -106,7 +107,7 @@ func (pm *Promotion) isSuperseded(ctx context.Context, members []command.Member)
 		if m.ID == pm.ID {
 			return false
 		}
-		_, err := pm.transport.CallAddr(ctx, m.RaftAddr, core.MethodPing, nil)
+		_, err := pm.transport.CallAddr(ctx, m.RaftAddr, peerproto.MethodPing, nil)
 		var refusal interface{ OfPeer() bool }
 		refused := errors.As(err, &refusal) && !refusal.OfPeer()
 		// A learner's report of a later epoch is unconfirmed, but accept it anyway. Abandoning the
@@ -232,7 +233,7 @@ func (pm *Promotion) takeTail(ctx context.Context, p command.Promotion) error {
 
 // sourceTail fetches one page of the source's log, starting at the given index.
 func (pm *Promotion) sourceTail(ctx context.Context, p command.Promotion, from uint64) (storage.TailPage, error) {
-	return core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: from})
+	return core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, peerproto.MethodTail, storage.CommittedTail{From: from})
 }
 
 var errSourceConflicts = errors.New("its log lacks entries that this node knows to be committed; stop that member, and promote the site again")

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -137,7 +138,7 @@ func (pm *Promotion) sendPromotion(ctx context.Context, plan command.PromotionPl
 	if seed.ID == pm.ID {
 		return pm.AcceptPromotion(request)
 	}
-	_, err := pm.transport.Call(ctx, seed.ID, core.MethodPromote, bytesutil.MustJSON(request))
+	_, err := pm.transport.Call(ctx, seed.ID, peerproto.MethodPromote, bytesutil.MustJSON(request))
 	return err
 }
 
@@ -227,7 +228,7 @@ func (pm *Promotion) promotionStatusOf(ctx context.Context, m command.Member) co
 	}
 	s := command.Standing{ID: m.ID, Name: m.Name, Site: m.Site, Address: m.RaftAddr, Role: m.Role}
 	s.Voter = pm.cluster.IsVoter(m.ID)
-	answer, err := pm.transport.Call(ctx, m.ID, core.MethodPromotionStatus, nil)
+	answer, err := pm.transport.Call(ctx, m.ID, peerproto.MethodPromotionStatus, nil)
 	var response command.Standing
 	if err != nil || json.Unmarshal(answer, &response) != nil || response.ID != m.ID {
 		return s
@@ -285,7 +286,7 @@ func (pm *Promotion) reaches(ctx context.Context) (reached []string) {
 	}
 	answers := core.FanOut(voters, func(id string) string {
 		if id != pm.ID {
-			if _, err := pm.transport.Call(ctx, id, core.MethodPing, nil); err != nil {
+			if _, err := pm.transport.Call(ctx, id, peerproto.MethodPing, nil); err != nil {
 				return ""
 			}
 		}

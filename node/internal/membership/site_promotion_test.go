@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -27,7 +28,7 @@ func TestChooseSeed_NamesEveryIneligibleLearner(t *testing.T) {
 func TestPromoteSite_RejectsAReachableHomeSiteEvenWithForce(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Follow("")
-		n.Transport.Respond(core.MethodPing, core.Pong{})
+		n.Transport.Respond(peerproto.MethodPing, core.Pong{})
 		coretest.Is(t, coretest.Err(l.Promotion.PromoteSite(n.Ctx, "east", "", true)), command.ErrHomeReachable)
 	}, coretest.AsLearner)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -38,7 +39,7 @@ func FindOutages(ctx context.Context, t core.Caller, addr string) (command.Outag
 }
 
 func originsAt(ctx context.Context, t core.Caller, addr string) (o core.Origins, _ error) {
-	b, err := t.CallAddr(ctx, addr, core.MethodOrigins, nil)
+	b, err := t.CallAddr(ctx, addr, peerproto.MethodOrigins, nil)
 	if err != nil {
 		return o, err
 	}
@@ -50,7 +51,7 @@ func originsAt(ctx context.Context, t core.Caller, addr string) (o core.Origins,
 
 // DiffersAt reports whether the member at addr is known to have another lineage at a revision.
 func DiffersAt(ctx context.Context, t core.Caller, addr string, revision uint64, own command.Lineage) (bool, error) {
-	theirs, err := t.CallAddr(ctx, addr, core.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
+	theirs, err := t.CallAddr(ctx, addr, peerproto.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
 	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) {
 		return false, nil
 	}
@@ -76,7 +77,7 @@ func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fo
 		}
 		var theirs []byte
 		if err == nil {
-			theirs, err = t.CallAddr(ctx, addr, core.MethodLineage, binary.BigEndian.AppendUint64(nil, probe))
+			theirs, err = t.CallAddr(ctx, addr, peerproto.MethodLineage, binary.BigEndian.AppendUint64(nil, probe))
 		}
 		switch {
 		case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway), errors.Is(err, command.ErrCorrupt):

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -119,7 +120,7 @@ func (vf *Verifier) checkHistory(ctx context.Context, leader string) error {
 // writtenInOutage reports whether a revision was made at a time when, according to a member, the cluster
 // committed nothing.
 func (vf *Verifier) writtenInOutage(ctx context.Context, member string, revision uint64, wall time.Time) (bool, error) {
-	theirs, err := core.AskMember[core.Origins](ctx, vf.transport, member, core.MethodOrigins, nil)
+	theirs, err := core.AskMember[core.Origins](ctx, vf.transport, member, peerproto.MethodOrigins, nil)
 	return theirs.Outages.LostAfter(revision, wall.UnixNano()) > 0, err
 }
 
@@ -157,12 +158,12 @@ func (vf *Verifier) OfferLineages() {
 func (vf *Verifier) offerLineage(learner string) {
 	ctx, cancel := context.WithTimeout(vf.Ctx, appendHold)
 	defer cancel()
-	revision, err := vf.transport.Call(ctx, learner, core.MethodOfferLineage, nil)
+	revision, err := vf.transport.Call(ctx, learner, peerproto.MethodOfferLineage, nil)
 	if err != nil || len(revision) == 0 {
 		return
 	}
 	if lineage, err := vf.AnswerLineage(revision); err == nil {
-		_, _ = vf.transport.Call(ctx, learner, core.MethodOfferLineage, lineage) // the next offer is the retry
+		_, _ = vf.transport.Call(ctx, learner, peerproto.MethodOfferLineage, lineage) // the next offer is the retry
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -23,8 +24,8 @@ func TestBeforeAppend_RefusesEntriesUntilTheLeaderHasTheLearnersRevision(t *test
 func TestBeforeAppend_RecognizesALostWriteByItsTimeAfterCompaction(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		revision, now := n.Put("k", "lost"), time.Now()
-		n.Transport.Respond(core.MethodLineage, command.ErrCompacted)
-		n.Transport.Respond(core.MethodOrigins, core.Origins{Outages: command.Outages{
+		n.Transport.Respond(peerproto.MethodLineage, command.ErrCompacted)
+		n.Transport.Respond(peerproto.MethodOrigins, core.Origins{Outages: command.Outages{
 			{Revision: revision - 1, From: now.Add(-time.Hour).UnixNano(), Until: now.Add(time.Hour).UnixNano()},
 		}})
 		coretest.Is(t, l.Verifier.BeforeAppend("n2", n.Raft.CurrentTerm()), command.ErrAhead)

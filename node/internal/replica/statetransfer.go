@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -84,7 +85,7 @@ func (tr *StateTransfer) ServeTransfer(ctx context.Context, from command.Hello, 
 // transfer, which is a small delta.
 func (tr *StateTransfer) OfferTransfer(ctx context.Context, to string) error {
 	defer tr.logKeeper.ExtendLog()()
-	_, err := tr.transport.Call(ctx, to, core.MethodFetch, tr.shortcuts.fetchRequest(to))
+	_, err := tr.transport.Call(ctx, to, peerproto.MethodFetch, tr.shortcuts.fetchRequest(to))
 	if err != nil && ctx.Err() == nil {
 		tr.shortcuts.fail()
 	}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -96,7 +97,7 @@ func (vf *Verifier) compareOnce(ctx context.Context, leader string) error {
 		}
 		revision, lineage := view.Revision(), view.Lineage()
 		view.Close()
-		theirs, err := vf.transport.Call(ctx, leader, core.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
+		theirs, err := vf.transport.Call(ctx, leader, peerproto.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
 		switch {
 		case err == nil && len(theirs) == len(lineage) && command.Lineage(theirs) != lineage:
 			return command.ErrDiverged.With("at revision %d", revision) // the next probe determines which node is right
@@ -261,7 +262,7 @@ func (vf *Verifier) findFirst(ctx context.Context, d *core.Divergence, leader st
 		}
 	}
 	if !exact {
-		theirs, err := core.AskMember[core.Origins](ctx, vf.transport, leader, core.MethodOrigins, nil)
+		theirs, err := core.AskMember[core.Origins](ctx, vf.transport, leader, peerproto.MethodOrigins, nil)
 		if err != nil {
 			return err
 		}
@@ -283,7 +284,7 @@ func (vf *Verifier) compareAt(ctx context.Context, leader string, revision uint6
 	} else if err != nil {
 		return core.Unknown, err
 	}
-	theirs, err := vf.transport.Call(ctx, leader, core.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
+	theirs, err := vf.transport.Call(ctx, leader, peerproto.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
 	switch {
 	case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
 		return core.Unknown, nil

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -13,8 +14,8 @@ import (
 // newPeer returns a node with the same history as n, which responds to all requests of n for lineages and state transfers.
 func newPeer(t *testing.T, n *coretest.Node) (*coretest.Node, *Layer) {
 	peer, l := coretest.New[Layer](t, func(p *coretest.Node) { p.Cfg.Self = n.Cfg.Self })
-	n.Transport.Handle(core.MethodLineage, func(ctx context.Context, to string, req []byte) ([]byte, error) { return l.Verifier.AnswerLineage(req) })
-	n.Transport.Respond(core.MethodOrigins, core.Origins{})
+	n.Transport.Handle(peerproto.MethodLineage, func(ctx context.Context, to string, req []byte) ([]byte, error) { return l.Verifier.AnswerLineage(req) })
+	n.Transport.Respond(peerproto.MethodOrigins, core.Origins{})
 	n.Transport.OnFetch.Set(func(ctx context.Context, to string, req []byte) ([]byte, error) {
 		var b bytes.Buffer
 		err := l.Transfers.ServeTransfer(ctx, n.Self(), req, &b)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -270,11 +271,11 @@ func (az *Authorizer) withdrawsOwnWaiter(site string, c command.Command) bool {
 func (az *Authorizer) AuthorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
 	var f command.Forwarded
 	switch method {
-	case core.MethodRenew:
+	case peerproto.MethodRenew:
 		f.Action, f.Command = command.ActionRenew, &command.SessionDestroy{ID: string(req)}
-	case core.MethodHandover, core.MethodRemove, core.MethodRemoveEdge, core.MethodReadmission, core.MethodAdmission:
+	case peerproto.MethodHandover, peerproto.MethodRemove, peerproto.MethodRemoveEdge, peerproto.MethodReadmission, peerproto.MethodAdmission:
 		f.Action = command.ActionOperate
-	case core.MethodAckJournal:
+	case peerproto.MethodAckJournal:
 		var ack struct{ Name string }
 		if json.Unmarshal(req, &ack) == nil && ack.Name == command.BackupJournal {
 			if !az.tasks.hasHeldTask(from.ID, command.BackupJournal) {

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Login passes a login or a logout to Config.Login on the leader, and returns its response.
 func (az *Authorizer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return core.AskLeader(ctx, az.router, core.MethodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	return core.AskLeader(ctx, az.router, peerproto.MethodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
 		return az.AnswerLogin(ctx, az.Self(), l)
 	})
 }
@@ -62,7 +63,7 @@ func (az *Authorizer) AnswerCheckTokens(from command.Hello, req []byte) ([]byte,
 		// The caller takes no part in Raft, so the leader may have joined after its last entry.
 		ctx, cancel := context.WithTimeout(az.Ctx, TokenCheckTimeout)
 		defer cancel()
-		return az.transport.Call(ctx, leader, core.MethodCheckTokens, req)
+		return az.transport.Call(ctx, leader, peerproto.MethodCheckTokens, req)
 	}
 	if _, err := az.LeaderRules(); err != nil {
 		return nil, err

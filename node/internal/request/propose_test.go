@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -18,27 +18,27 @@ func forwarded(id command.ID, c command.Command) []byte {
 func TestProposer_LearnsTheOutcomeFromTheLogIfTheResponseIsLost(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		connect(n, l)
-		n.Transport.Handle(core.MethodPropose, func(ctx context.Context, to string, req []byte) ([]byte, error) {
+		n.Transport.Handle(peerproto.MethodPropose, func(ctx context.Context, to string, req []byte) ([]byte, error) {
 			n.Raft.Commit(command.AppendEncoded(command.NewEntry(0), req[8:]))
 			return nil, command.ErrOutcomeUnknown
 		})
 		coretest.Must(t, propose(t.Context(), l, &command.Put{Key: "k"}))
-		coretest.Equal(t, "attempts", n.Transport.Sent(core.MethodPropose), []string{"n2"})
+		coretest.Equal(t, "attempts", n.Transport.Sent(peerproto.MethodPropose), []string{"n2"})
 	}, coretest.AsLearner)
 }
 
 func TestProposer_RepeatsAWriteOnlyOnceItCanNoLongerBeApplied(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		connect(n, l)
-		n.Transport.Respond(core.MethodPropose, command.ErrOutcomeUnknown)
+		n.Transport.Respond(peerproto.MethodPropose, command.ErrOutcomeUnknown)
 		done := coretest.Go(func() error { return propose(t.Context(), l, &command.Put{Key: "k"}) })
-		n.Transport.Respond(core.MethodPropose, command.AppendResult(nil, command.Result{OK: true}))
+		n.Transport.Respond(peerproto.MethodPropose, command.AppendResult(nil, command.Result{OK: true}))
 		n.Follow("n3")
 		coretest.Advance(time.Second)
-		coretest.Equal(t, "attempts before the new term's entry", n.Transport.Sent(core.MethodPropose), []string{"n2"})
+		coretest.Equal(t, "attempts before the new term's entry", n.Transport.Sent(peerproto.MethodPropose), []string{"n2"})
 		n.Apply(&command.Term{})
 		coretest.Must(t, <-done)
-		coretest.Equal(t, "attempts", n.Transport.Sent(core.MethodPropose), []string{"n2", "n3"})
+		coretest.Equal(t, "attempts", n.Transport.Sent(peerproto.MethodPropose), []string{"n2", "n3"})
 	}, coretest.AsLearner)
 }
 

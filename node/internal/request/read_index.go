@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
@@ -175,7 +176,7 @@ func (rd *Reader) gatherTerms(ctx context.Context, c *LeadershipProof, voters []
 // AskTerm asks a voter for its term. It returns nil if the response comes from the intended voter,
 // in this cluster and epoch, and has the given term.
 func (rd *Reader) AskTerm(ctx context.Context, id string, term uint64) error {
-	answer, err := rd.transport.Ask(ctx, id, core.MethodTerm, nil)
+	answer, err := rd.transport.Ask(ctx, id, peerproto.MethodTerm, nil)
 	if err != nil {
 		return err
 	}
@@ -236,9 +237,9 @@ func (rd *Reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 		case leader == rd.ID:
 			p, err = rd.LocalIndex(ctx, lease)
 		case lease:
-			p, err = rd.leaseAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(core.MethodLeaseIndex) })
+			p, err = rd.leaseAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(peerproto.MethodLeaseIndex) })
 		default:
-			p, err = rd.readAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(core.MethodReadIndex) })
+			p, err = rd.readAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(peerproto.MethodReadIndex) })
 		}
 		return core.RetryIfLost(err)
 	})
@@ -303,14 +304,14 @@ func (rd *Reader) RemoteIndex(parent context.Context, method uint8, req []byte) 
 		return ReadIndex{}, nil, err
 	}
 	if had > p.Index {
-		if method == core.MethodReadIndex {
+		if method == peerproto.MethodReadIndex {
 			// The leader's commit index covers every entry that was ever committed.
 			why := fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", rd.Cfg.Self.Name, had, p.Index)
 			return ReadIndex{}, nil, rd.fence.MarkAhead(why)
 		}
 		// This node has applied more than the returned index. With a lease, the response may have
 		// come from a leader that was just replaced, so ask again without a lease.
-		p, _, err = rd.RemoteIndex(parent, core.MethodReadIndex, nil)
+		p, _, err = rd.RemoteIndex(parent, peerproto.MethodReadIndex, nil)
 		return p, rest, err
 	}
 	p.Leader = leader

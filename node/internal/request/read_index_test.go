@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 // inTerms has the given members respond with their terms. All others are unreachable.
 func inTerms(n *coretest.Node, terms map[string]uint64) {
-	n.Transport.Handle(core.MethodTerm, func(ctx context.Context, to string, req []byte) ([]byte, error) {
+	n.Transport.Handle(peerproto.MethodTerm, func(ctx context.Context, to string, req []byte) ([]byte, error) {
 		if term, ok := terms[to]; ok {
 			return append(numbers(term), termAnswerTail(coretest.ClusterID, 1, to)...), nil
 		}
@@ -35,7 +35,7 @@ func TestReader_NeedsAMajorityOfVotersInItsOwnTerm(t *testing.T) {
 func TestReader_IgnoresAConfirmationByAnotherNodeAtAVotersAddress(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		for _, tail := range []string{termAnswerTail("other", 1, "n2"), termAnswerTail(coretest.ClusterID, 2, "n2"), termAnswerTail(coretest.ClusterID, 1, "n9")} {
-			n.Transport.Respond(core.MethodTerm, append(numbers(1), tail...))
+			n.Transport.Respond(peerproto.MethodTerm, append(numbers(1), tail...))
 			coretest.Says(t, l.Reads.AskTerm(t.Context(), "n2", 1), "another node, cluster or epoch")
 		}
 	})
@@ -60,7 +60,7 @@ func TestReader_ReusesARoundOnlyWithinTheLease(t *testing.T) {
 func TestReader_DatesARemoteIndexFromItsRequest(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		const age = 50 * time.Millisecond
-		n.Transport.Handle(core.MethodLeaseIndex, func(ctx context.Context, to string, req []byte) ([]byte, error) {
+		n.Transport.Handle(peerproto.MethodLeaseIndex, func(ctx context.Context, to string, req []byte) ([]byte, error) {
 			time.Sleep(time.Second / 2)
 			return numbers(100, 2, uint64(age)), nil
 		})
@@ -74,11 +74,11 @@ func TestReader_DatesARemoteIndexFromItsRequest(t *testing.T) {
 func TestReader_TakesOnlyAConfirmedIndexAsProofOfARollback(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		applied := n.Raft.AppliedIndex()
-		n.Transport.Respond(core.MethodLeaseIndex, numbers(applied-1, 2, 0))
-		n.Transport.Respond(core.MethodReadIndex, numbers(applied, 2, 0))
+		n.Transport.Respond(peerproto.MethodLeaseIndex, numbers(applied-1, 2, 0))
+		n.Transport.Respond(peerproto.MethodReadIndex, numbers(applied, 2, 0))
 		coretest.Must(t, coretest.Err(l.Reads.ReadIndex(t.Context(), true)))
 		coretest.Must(t, n.Facts.FencedOff())
-		n.Transport.Respond(core.MethodReadIndex, numbers(applied-1, 2, 0))
+		n.Transport.Respond(peerproto.MethodReadIndex, numbers(applied-1, 2, 0))
 		coretest.Is(t, coretest.Err(l.Reads.ReadIndex(t.Context(), true)), command.ErrAhead)
 		coretest.Is(t, n.Facts.FencedOff(), command.ErrAhead)
 	}, coretest.AsLearner)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
@@ -62,7 +63,7 @@ func (pr *Proposer) ask(ctx context.Context, w *pending.Write, leader string) {
 	for _, v := range []uint64{w.Term, w.ID.Run, w.ID.Seq} {
 		req = binary.BigEndian.AppendUint64(req, v)
 	}
-	answer, err := pr.transport.Call(ctx, leader, core.MethodDecided, req)
+	answer, err := pr.transport.Call(ctx, leader, peerproto.MethodDecided, req)
 	if err == nil && len(answer) == 8 {
 		pr.PendingWrites.DecidedBy(w, binary.BigEndian.Uint64(answer))
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -72,7 +73,7 @@ func (tk *TaskLeases) Claim(ctx context.Context, task string, report []byte) (he
 		tk.noteHeld(task, false, tk.Cfg.Clock.Monotonic())
 		return false, nil
 	}
-	held, err = core.AskLeader(ctx, tk.router, core.MethodClaimTask, TaskClaim{task, tk.holds(task), report}, func(_ context.Context, c TaskClaim) (bool, error) {
+	held, err = core.AskLeader(ctx, tk.router, peerproto.MethodClaimTask, TaskClaim{task, tk.holds(task), report}, func(_ context.Context, c TaskClaim) (bool, error) {
 		return tk.GrantLease(tk.ID, c)
 	})
 	if err == nil {
@@ -104,7 +105,7 @@ func (tk *TaskLeases) noteHeld(task string, held bool, now time.Duration) {
 
 // TaskLeases implements node.Node.TaskLeases.
 func (tk *TaskLeases) TaskLeases(ctx context.Context) ([]command.TaskLease, error) {
-	return core.AskLeader(ctx, tk.router, core.MethodTasks, struct{}{}, tk.ListTasks)
+	return core.AskLeader(ctx, tk.router, peerproto.MethodTasks, struct{}{}, tk.ListTasks)
 }
 
 // withLeases removes long-expired leases and calls fn while holding mu. It returns
@@ -188,7 +189,7 @@ func (tk *TaskLeases) ListTasks(context.Context, struct{}) (all []command.TaskLe
 // AskJobs passes a request to the Config.Jobs function of the member with the given ID, which may
 // be this node, and returns the response.
 func (tk *TaskLeases) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
-	return tk.router.CallOn(ctx, member, core.MethodJobs, question, tk.AnswerJobs)
+	return tk.router.CallOn(ctx, member, peerproto.MethodJobs, question, tk.AnswerJobs)
 }
 
 // AnswerJobs serves MethodJobs.

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -81,10 +82,10 @@ func endSpan(span trace.Span, err error) {
 // forward sends a proposal to the leader, within a "forward" span if the write is traced.
 func (wt *WriteTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
 	if !wt.traced(ctx) || wt.state.Level() < command.LevelTraces {
-		return wt.router.CallMember(ctx, leader, core.MethodPropose, req)
+		return wt.router.CallMember(ctx, leader, peerproto.MethodPropose, req)
 	}
 	_, span := wt.Cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
-	answer, err := wt.router.CallMember(ctx, leader, core.MethodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
+	answer, err := wt.router.CallMember(ctx, leader, peerproto.MethodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
 	endSpan(span, err)
 	return answer, err
 }
@@ -119,7 +120,7 @@ func (wt *WriteTracer) announceTrace(parent trace.SpanContext, index uint64) {
 			ctx, cancel := context.WithTimeout(context.Background(), wt.Cfg.Wait)
 			defer cancel()
 			// An unreachable member simply records no span.
-			_, _ = wt.router.CallOn(ctx, m.ID, core.MethodTraceEntry, req, wt.AnswerTraceEntry)
+			_, _ = wt.router.CallOn(ctx, m.ID, peerproto.MethodTraceEntry, req, wt.AnswerTraceEntry)
 		}()
 	}
 }

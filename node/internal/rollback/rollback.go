@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
@@ -57,14 +58,14 @@ func (rb *Detector) ReportWitness(ctx context.Context, w command.Witness) error 
 	if rb.state.Level() < command.LevelFleets {
 		return nil
 	}
-	_, err := core.AskLeader(ctx, rb.router, core.MethodWitness, w, rb.answerWitness)
+	_, err := core.AskLeader(ctx, rb.router, peerproto.MethodWitness, w, rb.answerWitness)
 	return err
 }
 
 // WitnessAt returns a function like node.Node.ReportWitness that calls the member at addr.
 func WitnessAt(t core.Caller, addr string) func(context.Context, command.Witness) error {
 	return func(ctx context.Context, w command.Witness) error {
-		_, err := t.CallAddr(ctx, addr, core.MethodWitness, bytesutil.MustJSON(w))
+		_, err := t.CallAddr(ctx, addr, peerproto.MethodWitness, bytesutil.MustJSON(w))
 		return err
 	}
 }

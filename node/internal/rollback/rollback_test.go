@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -100,7 +101,7 @@ func TestDetector_DelaysLocksUntilEveryLearnerHasReported(t *testing.T) {
 func TestDetector_DoesNotDelayLocksAfterAnOrdinaryFailover(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.SetMember(coretest.Learner("l1", "east"))
-		n.Transport.Respond(core.MethodPing, core.Pong{Settled: true})
+		n.Transport.Respond(peerproto.MethodPing, core.Pong{Settled: true})
 		coretest.Equal(t, "may grant", l.Rollbacks.hearWitnesses(n.Ctx), true)
 	})
 }

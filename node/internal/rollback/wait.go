@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
@@ -64,7 +65,7 @@ func (rb *Detector) anotherVoterIsSettled() bool {
 	defer cancel()
 	others, _ := rb.cluster.Voters()
 	settled := core.FanOut(others, func(id string) bool {
-		p, err := core.AskMember[core.Pong](ctx, rb.transport, id, core.MethodPing, core.Inquiry{})
+		p, err := core.AskMember[core.Pong](ctx, rb.transport, id, peerproto.MethodPing, core.Inquiry{})
 		return err == nil && p.Settled
 	})
 	return slices.ContainsFunc(others, func(string) bool { return <-settled })

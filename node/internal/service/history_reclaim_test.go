@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -60,11 +61,11 @@ func TestCompactor_DropsChunksOnceTheirNodeRunsNoRestore(t *testing.T) {
 		n.Apply(&command.Stage{ID: id, Data: []byte{1}})
 		n.Spawn(l.Compactor.ReclaimLoop)
 		for _, response := range []any{true, coretest.ErrUnreachable} {
-			n.Transport.Respond(core.MethodRestoring, response)
+			n.Transport.Respond(peerproto.MethodRestoring, response)
 			coretest.Advance(stagedPeriod)
 			coretest.Equal(t, "staged", stagedID(t, n), id)
 		}
-		n.Transport.Respond(core.MethodRestoring, false)
+		n.Transport.Respond(peerproto.MethodRestoring, false)
 		coretest.Advance(stagedPeriod)
 		coretest.Equal(t, "staged after the node's restart", stagedID(t, n), "")
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -148,7 +149,7 @@ func (rs *Restorer) isAbandoned(id string) bool {
 	defer cancel()
 	for _, m := range rs.state.Members() {
 		if strings.HasPrefix(id, restorePrefix(m.ID)) {
-			running, err := rs.router.CallOn(ctx, m.ID, core.MethodRestoring, nil, rs.AnswerRestoring)
+			running, err := rs.router.CallOn(ctx, m.ID, peerproto.MethodRestoring, nil, rs.AnswerRestoring)
 			return err == nil && string(running) == "false"
 		}
 	}
@@ -288,7 +289,7 @@ func (rs *Restorer) awaitBuilt(ctx context.Context, id string, req []byte, silen
 	heard := time.Now()
 	for {
 		short, cancel := context.WithDeadline(ctx, heard.Add(buildPollTimeout+silence))
-		answer, err := rs.router.CallOn(short, id, core.MethodBuild, req, rs.AnswerBuild)
+		answer, err := rs.router.CallOn(short, id, peerproto.MethodBuild, req, rs.AnswerBuild)
 		cancel()
 		if err == nil {
 			if len(answer) == 1 && answer[0] == 1 {

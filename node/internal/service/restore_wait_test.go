@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 	"github.com/holdfast-db/holdfast/node/internal/request"
@@ -43,9 +44,9 @@ func TestRestore_NeedsSpaceOnAMajorityOfTheVoters(t *testing.T) {
 		n.SetMember(coretest.Learner("l1", "east"))
 		n.Follow("n2")
 		n.Disk.Status.Set(command.Disk{State: command.DiskFull})
-		n.Transport.Respond(core.MethodBuild, []byte{1})
+		n.Transport.Respond(peerproto.MethodBuild, []byte{1})
 		coretest.Must(t, l.Restorer.buildEverywhere(n.Ctx, &buildRequest{}))
-		n.Transport.Handle(core.MethodBuild, func(_ context.Context, to string, _ []byte) ([]byte, error) {
+		n.Transport.Handle(peerproto.MethodBuild, func(_ context.Context, to string, _ []byte) ([]byte, error) {
 			if to == "n3" {
 				return nil, command.ErrDiskFull
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -84,9 +85,9 @@ func (ro *Rollouts) ServeRollouts(ctx context.Context, q rollout.Request) ([]com
 	if level := ro.state.Level(); level != 0 && level < command.LevelFleets {
 		return nil, command.ErrCommandLevel.With("rollouts require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
 	}
-	method := core.MethodReadRollouts
+	method := peerproto.MethodReadRollouts
 	if q.Changes() {
-		method = core.MethodChangeRollout
+		method = peerproto.MethodChangeRollout
 	}
 	return core.AskLeader(ctx, ro.router, method, q, ro.serve)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
@@ -80,14 +81,14 @@ func (ss *Sessions) RenewSession(ctx context.Context, id string) (command.Sessio
 	err := ss.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
 		if leader == ss.ID {
 			if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
-				if err := ss.authorizer.AuthorizeCall(ctx, ss.Self(), core.MethodRenew, []byte(id)); err != nil {
+				if err := ss.authorizer.AuthorizeCall(ctx, ss.Self(), peerproto.MethodRenew, []byte(id)); err != nil {
 					return err
 				}
 			}
 			session, err = ss.renew(ctx, id)
 			return err
 		}
-		answer, err := ss.router.CallMember(ctx, leader, core.MethodRenew, []byte(id))
+		answer, err := ss.router.CallMember(ctx, leader, peerproto.MethodRenew, []byte(id))
 		if err == nil {
 			session, err = decodeSession(answer)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -97,7 +98,7 @@ func (ss *Sessions) NoteWaiter(key string, w command.Waiter) (done func(linger t
 // only this node's waiters and is marked as partial.
 func (ss *Sessions) Waiters(ctx context.Context) command.Waiters {
 	var all command.Waiters
-	if !ss.router.AskLeaderBriefly(ctx, core.MethodAllWaiters, &all) {
+	if !ss.router.AskLeaderBriefly(ctx, peerproto.MethodAllWaiters, &all) {
 		all = ss.GatherWaiters(ctx)
 	}
 	for _, of := range all.ByKey {
@@ -125,7 +126,7 @@ func (ss *Sessions) GatherWaiters(ctx context.Context) command.Waiters {
 		if id := string(s.ID); id != ss.ID && !ss.transport.Link(id).Paused {
 			asking.Go(func() {
 				var err error
-				if answers[i], err = core.AskMember[command.Waiters](ctx, ss.transport, id, core.MethodWaiters, nil); err != nil {
+				if answers[i], err = core.AskMember[command.Waiters](ctx, ss.transport, id, peerproto.MethodWaiters, nil); err != nil {
 					answers[i].Partial = true
 				}
 			})

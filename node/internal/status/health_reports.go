@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -76,7 +77,7 @@ func (hr *HealthReports) send(ctx context.Context, h command.NodeHealth) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(hr.transport, healthTimeout))
 	defer cancel()
-	if _, err := hr.transport.Call(ctx, d.leader, core.MethodReportHealth, bytesutil.MustJSON(d.report)); err != nil {
+	if _, err := hr.transport.Call(ctx, d.leader, peerproto.MethodReportHealth, bytesutil.MustJSON(d.report)); err != nil {
 		return false
 	}
 	hr.sent = d

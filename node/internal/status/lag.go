@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -75,7 +75,7 @@ func (re *Reporter) RecordLag(ctx context.Context, own func() int64) {
 // responds.
 func (re *Reporter) LagHistory(ctx context.Context) command.LagHistory {
 	var h command.LagHistory
-	if re.router.AskLeaderBriefly(ctx, core.MethodLag, &h) {
+	if re.router.AskLeaderBriefly(ctx, peerproto.MethodLag, &h) {
 		return h
 	}
 	return re.LagLog.History()

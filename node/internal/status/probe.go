@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
@@ -76,13 +77,13 @@ func (pb *Prober) send(ctx context.Context, r core.Report) (p request.ReadIndex,
 			return p, rest, err
 		}
 	}
-	return pb.reads.RemoteIndex(ctx, core.MethodProbe, bytesutil.MustJSON(r))
+	return pb.reads.RemoteIndex(ctx, peerproto.MethodProbe, bytesutil.MustJSON(r))
 }
 
 // sendCompact is like send, but uses MethodCompactProbe. If the response replaces a heartbeat,
 // sendCompact passes that on to Raft.
 func (pb *Prober) sendCompact(ctx context.Context, r core.Report) (p request.ReadIndex, rest []byte, err error) {
-	if p, rest, err = pb.reads.RemoteIndex(ctx, core.MethodCompactProbe, r.EncodeCompact()); err != nil || len(rest) == 0 {
+	if p, rest, err = pb.reads.RemoteIndex(ctx, peerproto.MethodCompactProbe, r.EncodeCompact()); err != nil || len(rest) == 0 {
 		return p, rest, err
 	}
 	if rest[0] == replacesHeartbeat && pb.cluster.State() == raft.Follower && pb.cluster.CurrentTerm() == p.LeaderTerm {

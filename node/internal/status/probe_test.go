@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 	"github.com/holdfast-db/holdfast/node/internal/request"
@@ -26,7 +27,7 @@ type olderLeader struct {
 func (l *olderLeader) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "n1", "n1" }
 
 func (l *olderLeader) RemoteIndex(_ context.Context, method uint8, _ []byte) (request.ReadIndex, []byte, error) {
-	if l.called = append(l.called, method); method != core.MethodProbe {
+	if l.called = append(l.called, method); method != peerproto.MethodProbe {
 		return request.ReadIndex{}, nil, command.DecodeError(command.EncodeError(errors.New("unsupported method")))
 	}
 	return request.ReadIndex{Index: 7}, nil, nil
@@ -45,9 +46,9 @@ func TestProber_SendsJSONToOlderOrNearbyLeader(t *testing.T) {
 		leader command.Member
 		want   []uint8
 	}{
-		"older":      {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges - 1}, []uint8{core.MethodProbe}},
-		"downgraded": {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges}, []uint8{core.MethodCompactProbe, core.MethodProbe}},
-		"same site":  {command.Member{ID: "n1", Site: "east", Level: command.LevelEdges}, []uint8{core.MethodProbe}},
+		"older":      {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges - 1}, []uint8{peerproto.MethodProbe}},
+		"downgraded": {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges}, []uint8{peerproto.MethodCompactProbe, peerproto.MethodProbe}},
+		"same site":  {command.Member{ID: "n1", Site: "east", Level: command.LevelEdges}, []uint8{peerproto.MethodProbe}},
 	} {
 		l := &olderLeader{}
 		pb := Prober{Env: coretest.Env(core.Config{Self: command.Member{Site: "east"}}), cluster: &coretest.Layer(coretest.Env(core.Config{}), core.Parts{State: oneMember{record: c.leader}}, l).Cluster, reads: l}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -19,7 +20,7 @@ import (
 // Replicas returns the leader's view of each learner. It returns command.ErrNoLeader if no leader
 // was found, and command.ErrPaused if this node is paused.
 func (re *Reporter) Replicas(ctx context.Context) ([]command.Replica, error) {
-	return core.QueryLeader(ctx, re.router, core.MethodReplicas, re.LeaderReplicas)
+	return core.QueryLeader(ctx, re.router, peerproto.MethodReplicas, re.LeaderReplicas)
 }
 
 // LeaderReplicas returns the status of all non-voters. It returns command.ErrNotLeader on any node but

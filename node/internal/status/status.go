@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -183,7 +184,7 @@ func (re *Reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 		short, cancel := context.WithTimeout(ctx, re.cluster.RemoteTimeout(time.Second, 2))
 		defer cancel()
 		var a SitesAnswer
-		if b, err := re.transport.Call(short, leader, core.MethodSites, nil); err == nil && json.Unmarshal(b, &a) == nil {
+		if b, err := re.transport.Call(short, leader, peerproto.MethodSites, nil); err == nil && json.Unmarshal(b, &a) == nil {
 			return a.Sites, a.Revision, nil
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/request"
@@ -51,7 +52,7 @@ func (tc *TokenChecker) CheckTokens(ctx context.Context, req []byte, search bool
 	defer cancel()
 	askNext := func(addresses []string) ([]byte, error) {
 		turn := tc.turn.Load()
-		answer, err := tc.transport.CallNewestEpoch(ctx, addresses[turn%uint64(len(addresses))], core.MethodCheckTokens, req)
+		answer, err := tc.transport.CallNewestEpoch(ctx, addresses[turn%uint64(len(addresses))], peerproto.MethodCheckTokens, req)
 		if err != nil {
 			tc.turn.CompareAndSwap(turn, turn+1)
 		}
@@ -61,7 +62,7 @@ func (tc *TokenChecker) CheckTokens(ctx context.Context, req []byte, search bool
 		return askNext(addresses)
 	}
 	for _, id := range tc.possibleLeaders() {
-		if answer, err := tc.router.CallMember(ctx, id, core.MethodCheckTokens, req); !errors.Is(err, command.ErrNotLeader) {
+		if answer, err := tc.router.CallMember(ctx, id, peerproto.MethodCheckTokens, req); !errors.Is(err, command.ErrNotLeader) {
 			return answer, err
 		}
 	}

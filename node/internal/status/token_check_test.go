@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -14,9 +14,9 @@ func TestCheckTokens_PausedLearnerAsksTheLastHeardVoterFirst(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Transport.Links.Set("n2", command.Link{LastContact: time.Now().Add(-time.Second)})
 		n.Transport.Links.Set("n3", command.Link{LastContact: time.Now()})
-		n.Transport.Respond(core.MethodCheckTokens, command.ErrNotLeader)
+		n.Transport.Respond(peerproto.MethodCheckTokens, command.ErrNotLeader)
 		coretest.Is(t, coretest.Err(l.Tokens.CheckTokens(n.Ctx, nil, false)), command.ErrNoLeader)
-		coretest.Equal(t, "asked", n.Transport.Sent(core.MethodCheckTokens), []string{"n3", "n2"})
+		coretest.Equal(t, "asked", n.Transport.Sent(peerproto.MethodCheckTokens), []string{"n3", "n2"})
 	}, coretest.AsLearner, func(n *coretest.Node) { coretest.Must(t, n.Identity.SetPaused(true)) })
 }
 
@@ -28,6 +28,6 @@ func TestCheckTokens_SearchesTheVotersInTurnButNoLearner(t *testing.T) {
 		for range 3 {
 			coretest.Is(t, coretest.Err(l.Tokens.CheckTokens(n.Ctx, nil, true)), coretest.ErrUnreachable)
 		}
-		coretest.Equal(t, "asked", n.Transport.Sent(core.MethodCheckTokens), []string{"n2.test:8300", "n3.test:8300", "n2.test:8300"})
+		coretest.Equal(t, "asked", n.Transport.Sent(peerproto.MethodCheckTokens), []string{"n2.test:8300", "n3.test:8300", "n2.test:8300"})
 	}, coretest.AsLearner)
 }

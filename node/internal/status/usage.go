@@ -6,12 +6,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Usage reports who uses the shared resources of the cluster and of all members.
 func (re *Reporter) Usage(ctx context.Context) (command.Usage, error) {
-	return core.AskLeader(ctx, re.router, core.MethodAllUsage, struct{}{}, re.GatherUsage)
+	return core.AskLeader(ctx, re.router, peerproto.MethodAllUsage, struct{}{}, re.GatherUsage)
 }
 
 // LocalUsage reports who uses this node and, on the leader, the resources of the whole cluster.
@@ -41,7 +42,7 @@ func (re *Reporter) GatherUsage(ctx context.Context, _ struct{}) (command.Usage,
 		if m.ID == re.ID {
 			return own
 		}
-		u, err := core.AskMember[command.Usage](ctx, re.transport, m.ID, core.MethodUsage, nil)
+		u, err := core.AskMember[command.Usage](ctx, re.transport, m.ID, peerproto.MethodUsage, nil)
 		if err != nil {
 			u.Missing = []string{m.Name}
 		}

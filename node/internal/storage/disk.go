@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -271,7 +272,7 @@ func (dm *DiskMonitor) findLeader() {
 	ctx, cancel := context.WithTimeout(dm.Ctx, findLeaderPeriod+dm.transport.RoundTrip(""))
 	defer cancel()
 	answers := core.FanOut(others, func(id string) (p core.Pong) {
-		if b, err := dm.transport.Call(ctx, id, core.MethodPing, nil); err == nil {
+		if b, err := dm.transport.Call(ctx, id, peerproto.MethodPing, nil); err == nil {
 			_ = json.Unmarshal(b, &p) // an unreadable response names no leader
 		}
 		return p

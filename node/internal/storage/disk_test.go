@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -27,7 +28,7 @@ func TestDiskMonitor_ReplacesALeaderWhoseDiskHangsWithoutRaft(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Report("n3")
 		n.Transport.OnTimeoutNow.Set(func(string) error { return nil })
-		n.Transport.Respond(core.MethodPing, core.Pong{Leader: "n3", Term: 2})
+		n.Transport.Respond(peerproto.MethodPing, core.Pong{Leader: "n3", Term: 2})
 		n.Spawn(l.Disk.Run)
 		setDisk(n, command.DiskStalled)
 		coretest.Equal(t, "voters asked to lead", n.Transport.Did("TimeoutNow"), []string{"n3"})

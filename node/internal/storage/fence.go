@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -310,7 +311,7 @@ func (fc *Fence) announceFork() {
 			}
 			fc.transport.Disconnect(m.ID) // only a new connection has a handshake
 			ctx, cancel := context.WithTimeout(fc.Ctx, announceRetryDelay)
-			_, err := fc.transport.CallAddr(ctx, m.RaftAddr, core.MethodPing, nil)
+			_, err := fc.transport.CallAddr(ctx, m.RaftAddr, peerproto.MethodPing, nil)
 			cancel()
 			var refused interface{ OfPeer() bool }
 			notified[m.ID] = err == nil || errors.As(err, &refused)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -39,7 +40,7 @@ func (fc *Fence) ReportDetached(ctx context.Context, r core.Report) error {
 		addr = all[fc.reportTurn.Add(1)%uint64(len(all))]
 	}
 	var p core.Pong
-	if b, err := fc.transport.CallNewestEpoch(ctx, addr, core.MethodPing, req); err != nil || json.Unmarshal(b, &p) != nil || p.LeaderAddr == "" {
+	if b, err := fc.transport.CallNewestEpoch(ctx, addr, peerproto.MethodPing, req); err != nil || json.Unmarshal(b, &p) != nil || p.LeaderAddr == "" {
 		fc.Facts.NewLeader.Store(nil)
 	} else {
 		fc.Facts.NewLeader.Store(&core.NewLeader{LeaderInTerm: core.LeaderInTerm{ID: p.Leader, Term: p.Term}, Addr: p.LeaderAddr})

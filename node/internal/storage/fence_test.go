@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -73,7 +74,7 @@ func TestFence_ReportsUnappliedLocksUntilTheNewLeaderHasHeard(t *testing.T) {
 		coretest.Equal(t, "settled while unheard", n.Facts.LossSettled.Load(), false)
 
 		var locks []string
-		n.Transport.Handle(core.MethodWitness, func(ctx context.Context, to string, req []byte) ([]byte, error) {
+		n.Transport.Handle(peerproto.MethodWitness, func(ctx context.Context, to string, req []byte) ([]byte, error) {
 			var w command.Witness
 			err := json.Unmarshal(req, &w)
 			for _, lock := range w.Locks {
@@ -104,7 +105,7 @@ func TestFence_KeepsTheNewLeaderOutOfADetachedLearnersView(t *testing.T) {
 		n.SetMember(coretest.Learner("w1", "west"))
 		l.Fence.Newer(promoteWest(n))
 		coretest.Equal(t, "addresses", l.Fence.NewHomeAddresses(), []string{"w1.test:8300"})
-		n.Transport.Respond(core.MethodPing, core.Pong{Leader: "w2", Term: 9, LeaderAddr: "w2.test:8300"})
+		n.Transport.Respond(peerproto.MethodPing, core.Pong{Leader: "w2", Term: 9, LeaderAddr: "w2.test:8300"})
 		coretest.Is(t, l.Fence.ReportDetached(t.Context(), core.Report{}), command.ErrNoLeader)
 		coretest.Equal(t, "new leader", n.Facts.NewLeader.Load().ID, "w2")
 		l.Disk.findLeader()

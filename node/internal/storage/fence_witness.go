@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -70,7 +71,7 @@ func (fc *Fence) reportTo(addr string, common uint64) (failed error) {
 		if w.Restrictions.Mode == "" && w.Records == nil {
 			w.Locks = append(w.Locks, fc.unappliedLocks()...)
 		}
-		_, err := fc.transport.CallNewestEpoch(ctx, addr, core.MethodWitness, bytesutil.MustJSON(w))
+		_, err := fc.transport.CallNewestEpoch(ctx, addr, peerproto.MethodWitness, bytesutil.MustJSON(w))
 		failed = errors.Join(failed, err)
 		return err
 	})

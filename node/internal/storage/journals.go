@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -169,7 +170,7 @@ func (jr *JournalTracker) AwaitJournals(ctx context.Context, names []string, nee
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // leave time for the last response to arrive
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
-		got, err := core.AskLeader(ctx, jr.router, core.MethodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.AwaitAcks)
+		got, err := core.AskLeader(ctx, jr.router, peerproto.MethodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.AwaitAcks)
 		if err != nil && core.AwaitRetry(ctx) != nil {
 			break
 		}
@@ -231,7 +232,7 @@ func (jr *JournalTracker) awaitRunning(ctx context.Context, all []command.Journa
 
 // Journals returns the leader's view of each journal.
 func (jr *JournalTracker) Journals(ctx context.Context) ([]command.Journal, error) {
-	return core.AskLeader(ctx, jr.router, core.MethodJournals, struct{}{}, jr.ListJournals)
+	return core.AskLeader(ctx, jr.router, peerproto.MethodJournals, struct{}{}, jr.ListJournals)
 }
 
 // ListJournals serves MethodJournals on the leader.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -87,13 +87,13 @@ func TestJournalTracker_DoesNotWaitForASilentJournal(t *testing.T) {
 
 func TestJournalTracker_AsksTheLeaderForRequirementsWhileBehind(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Transport.Respond(core.MethodRequired, []command.JournalRequirement{{Prefix: "safe/", Journaled: "j", Wait: "1s"}})
+		n.Transport.Respond(peerproto.MethodRequired, []command.JournalRequirement{{Prefix: "safe/", Journaled: "j", Wait: "1s"}})
 		await := func(key string) error {
 			return l.Journals.AwaitRequired(t.Context(), &command.Put{Key: key}, n.Store.Revision()+1)
 		}
 		coretest.Must(t, await("other"))
 		coretest.Is(t, await("safe/k"), command.ErrNotJournaled)
-		n.Transport.Respond(core.MethodAwaitJournals, []string{"j"})
+		n.Transport.Respond(peerproto.MethodAwaitJournals, []string{"j"})
 		coretest.Must(t, await("safe/k"))
 	}, coretest.AsLearner)
 }

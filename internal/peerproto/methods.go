@@ -1,4 +1,4 @@
-package core
+package peerproto
 
 // These are the methods that nodes call on each other. The numbers are part of the wire protocol.
 // Each comment has the form "request -> response".

@@ -1,0 +1,24 @@
+package http_test
+
+import "github.com/holdfast-db/holdfast/http"
+
+// The tests of this package cover the whole API, so their servers have all features.
+func init() {
+	http.AddFeatures = func(s *http.Server, n http.Node) {
+		// Teams.
+
+		// Security.
+
+		// Edges.
+
+		// Schemas.
+
+		// Backup.
+
+		// Copying.
+
+		// Rollouts.
+
+		// Recovery.
+	}
+}

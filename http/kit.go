@@ -1,0 +1,43 @@
+package http
+
+import (
+	"context"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
+	"github.com/holdfast-db/holdfast/internal/acl"
+)
+
+// Store gives access to keys, sessions and settings.
+type Store = guard.Store
+
+// Go adds a background task. Serve starts it, and its context ends when Shutdown begins.
+func (s *Server) Go(task func(context.Context)) { s.tasks = append(s.tasks, task) }
+
+// Unguarded returns the store without ACL checks. A handler that uses it must filter what it reveals.
+func (s *Server) Unguarded() Store { return s.unguarded }
+
+// Status returns the status of this node.
+func (s *Server) Status() command.NodeStatus { return s.status.Status() }
+
+// Context returns the context of the request.
+func (x *Exchange) Context() context.Context { return x.Request.Context() }
+
+// Need returns an error unless the client has a permission, or ACLs are off. The name of a key includes the token's root.
+func (x *Exchange) Need(access acl.Access, resource acl.Resource, name string) error {
+	if x.guard == nil {
+		return nil
+	}
+	return x.guard.Need(access, resource, name)
+}
+
+// NeedTree is like Need for all names with a prefix.
+func (x *Exchange) NeedTree(access acl.Access, resource acl.Resource, prefix string) error {
+	if x.guard == nil {
+		return nil
+	}
+	return x.guard.NeedTree(access, resource, prefix)
+}
+
+// NoteObject names the object of the request in the audit log.
+func (x *Exchange) NoteObject(id, name string) { x.object = &auditObject{ID: id, Name: name} }
