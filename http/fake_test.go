@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 )
 
 // fakeNode is a single-member Node that stores keys in a map. Each function field that is set
@@ -73,6 +74,8 @@ type fakeNode struct {
 	author      []byte           // author of the last proposal
 	awaited     []command.Result // recorded by AwaitWrite, which fails while behind is set
 	behind      bool
+
+	rollouts func(context.Context, rollout.Request) ([]command.Rollout, error)
 }
 
 func newFakeNode() *fakeNode {

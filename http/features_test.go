@@ -1,6 +1,9 @@
 package http_test
 
-import "github.com/holdfast-db/holdfast/http"
+import (
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
+)
 
 // The tests of this package cover the whole API, so their servers have all features.
 func init() {
@@ -18,6 +21,9 @@ func init() {
 		// Copying.
 
 		// Rollouts.
+		leader, _ := n.(rollouts.Leader)
+		reports, _ := n.(rollouts.Reporter)
+		rollouts.AddRoutes(s, leader, reports)
 
 		// Recovery.
 	}

@@ -4,10 +4,27 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 )
+
+const rolloutsPath = "/v1/rollouts"
+
+func (*fakeNode) PutReport(context.Context, sitereport.Entry, time.Duration) (bool, error) {
+	return false, nil
+}
+
+func (*fakeNode) ListReports(context.Context, string) ([]command.SiteReport, error) { return nil, nil }
+
+func (n *fakeNode) ServeRollouts(ctx context.Context, q rollout.Request) ([]command.Rollout, error) {
+	if n.rollouts == nil {
+		return nil, command.ErrRolloutNotFound
+	}
+	return n.rollouts(ctx, q)
+}
 
 type oneRollout struct{ changes int }
 
@@ -24,7 +41,7 @@ func TestRollouts_NeedAccessToTheSourceAndAllTargets(t *testing.T) {
 	const source, targets = ` key_prefix "vault/" { policy = "read" }`, ` key_prefix "shops/" { policy = "write" }`
 	for rules, want := range map[string]int{source + targets: 3, source: 0, targets: 0, source + targets + ` key "shops/9/a" { policy = "read" }`: 0} {
 		s, leader := newGuarded(t), &oneRollout{}
-		s.cfg.Rollouts = leader
+		s.n.rollouts = leader.ServeRollouts
 		token, _ := s.token(`operator = "write"` + rules)
 		ask(t, s, "POST", rolloutsPath, `{"From":"vault/","To":"shops/{site}/"}`, "X-Consul-Token", token)
 		var shown strings.Builder

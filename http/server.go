@@ -128,10 +128,6 @@ type Config struct {
 
 	// Edges serves the routes that list and remove edges. If it is nil, the cluster has no edges.
 	Edges EdgeRegistry
-	// Rollouts serves the routes for rollouts. If it is nil, they do not exist.
-	Rollouts Rollouts
-	// Reports serves the routes for reports. If it is nil, no report is delivered.
-	Reports SiteReports
 	// HoldBack, which may be nil, keeps waiting clients from seeing the middle of a backlog.
 	HoldBack HoldBackFunc
 	// Edge is set if the node is an edge, and is nil on members.
@@ -176,9 +172,6 @@ func (c *Config) fill() {
 	fill(&c.Meter, &share.Meter{})
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
-	}
-	if c.Reports == nil {
-		c.Reports = noReports{}
 	}
 	if c.Edges == nil {
 		c.Edges = noEdges{}

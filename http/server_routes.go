@@ -7,10 +7,8 @@ import (
 
 	"github.com/gin-gonic/gin"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
-	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
@@ -114,8 +112,6 @@ func (s *Server) routeTable() []route {
 		{"PUT", "/v1/bulk/*prefix", s.putBulk, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
 		{"GET", "/v1/history/*key", s.getHistory, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamIn, ParamRecurse), Edge: true}},
 		{"GET", "/v1/changes/*prefix", s.getChanges, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamStream, ParamInit, ParamHeld), Edge: true}},
-		{"GET", "/v1/report/*prefix", s.getReports, RuleData, Options{Edge: true}},
-		{"PUT", "/v1/report/*prefix", s.putReport, RuleData, Options{Edge: true, Routine: true}},
 
 		// Locks and sessions.
 		{"GET", "/v1/locks/*prefix", s.getLocks, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamHeld), Edge: true}},
@@ -180,17 +176,6 @@ func (s *Server) routeTable() []route {
 		{"PUT", "/v1/undo/*prefix", s.undo, RuleData, Options{Effects: AlwaysChecked, Params: paramsOfUndo, Tolerated: ParamsOfConsistency, needsBackups: true}},
 		{"POST", "/v1/restore/*prefix", s.restorePrefix, RuleACLWrite, Options{Params: paramsOfRestore, needsBackups: true, Action: LoggedElsewhere}}, // only a preview, which is not logged
 		{"PUT", "/v1/restore/*prefix", s.restorePrefix, RuleACLWrite, Options{Effects: AlwaysChecked, Params: paramsOfRestore, needsBackups: true, Action: LoggedElsewhere}},
-
-		// Rollouts. The handlers also check the access to the source and to all possible targets.
-		{"GET", "/v1/rollouts", rolloutHandler(rollout.List, listRollouts), RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
-		{"POST", "/v1/rollouts", rolloutHandler(rollout.Start, startRollout), RuleOperatorWrite, Options{Effects: AlwaysChecked, Action: LoggedElsewhere}},
-		{"POST", "/v1/rollouts/plan", rolloutHandler(rollout.Plan, startRollout), RuleOperatorWrite, Options{Action: "planned a rollout"}},
-		{"GET", "/v1/rollouts/:id", rolloutHandler(rollout.Get, getRollout), RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
-		{"DELETE", "/v1/rollouts/:id", rolloutHandler(rollout.Delete, controlRollout), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
-		{"PUT", "/v1/rollouts/:id/pause", rolloutHandler(command.RolloutPause, controlRollout), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
-		{"PUT", "/v1/rollouts/:id/resume", rolloutHandler(command.RolloutResume, controlRollout), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
-		{"PUT", "/v1/rollouts/:id/approve", rolloutHandler(command.RolloutApprove, controlRollout), RuleOperatorWrite, Options{Params: ParamSet(ParamForce), Action: "approved a wave of a rollout"}},
-		{"PUT", "/v1/rollouts/:id/rollback", rolloutHandler(command.RolloutRollBack, controlRollout), RuleOperatorWrite, Options{Params: ParamSet(ParamForce), Action: LoggedElsewhere}},
 
 		// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
 		// connect to any address that it names.

@@ -37,7 +37,6 @@ type api struct {
 	*request.TaskLeases
 	*failover.FailureDetector
 	*fleet.EdgeRegistry
-	*fleet.SiteReports
 	*membership.Joiner
 	*membership.Lockouts
 	*membership.Peers
@@ -45,7 +44,6 @@ type api struct {
 	*membership.Roster
 	*service.JournalAcks
 	*service.Restorer
-	*service.Rollouts
 	*service.Sessions
 	*status.Prober
 	*status.Reporter
@@ -60,9 +58,9 @@ func apiOf(l *status.Layer) api {
 		StateTransfer: &l.Transfers, Verifier: &l.Verifier,
 		Authorizer: &l.Authorizer, Proposer: &l.Writes, Reader: &l.Reads, TaskLeases: &l.Tasks,
 		FailureDetector: &l.Detector,
-		EdgeRegistry:    &l.Edges, SiteReports: &l.SiteReports,
-		Joiner: &l.Joiner, Lockouts: &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
-		JournalAcks: &l.Acks, Restorer: &l.Restorer, Rollouts: &l.Rollouts, Sessions: &l.Sessions,
+		EdgeRegistry:    &l.Edges,
+		Joiner:          &l.Joiner, Lockouts: &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
+		JournalAcks: &l.Acks, Restorer: &l.Restorer, Sessions: &l.Sessions,
 		Prober: &l.Prober, Reporter: &l.Reporter, TokenChecker: &l.Tokens,
 	}
 }
@@ -198,4 +196,9 @@ func (n *Node) FencedNodes() (names []string) { return n.stack.Rollbacks.FencedN
 // ReportHealth keeps the leader informed of the result of own, until ctx is done.
 func (n *Node) ReportHealth(ctx context.Context, own func() command.NodeHealth) {
 	n.stack.HealthReports.Run(ctx, own)
+}
+
+// SurveyEdges is like Edges, but selects by no label.
+func (n *Node) SurveyEdges(ctx context.Context, sites string) (command.Edges, error) {
+	return n.stack.Survey.Edges(ctx, sites)
 }

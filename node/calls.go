@@ -184,18 +184,12 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return core.AnswerWith(ctx, req, n.stack.Survey.Gather)
 	case peerproto.MethodInspectEdge:
 		return core.AnswerWith(ctx, req, n.stack.Edges.AnswerInspect)
-	case peerproto.MethodSendReports:
-		return core.AnswerWith(ctx, req, n.stack.SiteReports.ReceiverFor(from))
-	case peerproto.MethodListReports:
-		return core.AnswerWith(ctx, req, n.stack.SiteReports.AnswerListReports)
 	case peerproto.MethodLogin:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
 			return n.stack.Authorizer.AnswerLogin(ctx, from, l)
 		})
 	case peerproto.MethodCheckTokens:
 		return n.stack.Authorizer.AnswerCheckTokens(from, req)
-	case peerproto.MethodReadRollouts, peerproto.MethodChangeRollout:
-		return n.stack.Rollouts.AnswerRollouts(ctx, from, req)
 	case peerproto.MethodJobs:
 		return n.stack.Tasks.AnswerJobs(ctx, req)
 	case peerproto.MethodTasks:

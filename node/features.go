@@ -32,3 +32,6 @@ func AskLeader[Q, A any](ctx context.Context, n *Node, method uint8, q Q, local 
 
 // AsCaller identifies this node as the sender of a call that it serves itself.
 func (n *Node) AsCaller() command.Hello { return n.env.Self() }
+
+// Tenure identifies one term in which this node leads.
+type Tenure = core.ClusterTime

@@ -42,7 +42,6 @@ func (n *Node) Start() {
 	for _, task := range n.tasks {
 		n.env.Spawn(func() { task(n.env.Ctx) })
 	}
-	n.env.Spawn(n.stack.SiteReports.SendLoop)
 	if n.env.ReadOnly != nil {
 		n.env.Spawn(n.stack.Disk.Run) // it finds the leader, to which writes are forwarded
 		n.env.Spawn(n.stack.Fence.RunReadOnly)
@@ -67,7 +66,6 @@ func (n *Node) Start() {
 		n.stack.LogKeeper.TrimLoop,
 		n.stack.Reporter.WarnLoop,
 		n.stack.Events.Run,
-		n.stack.SiteReports.SweepLoop,
 		n.stack.Repairer.Run,
 		func() { n.stack.Transfers.BackfillLoop(n.stack.Availability.Results) },
 		func() { n.stack.Transfers.ReleaseLoop(n.stack.Availability.Results) },
@@ -78,7 +76,6 @@ func (n *Node) Start() {
 		n.stack.Sessions.RunQueues,
 		n.stack.Timekeeper.Run,
 		n.stack.Expirer.Run,
-		n.stack.Rollouts.Run,
 		n.stack.Shares.PurgeLoop,
 		func() { n.stack.Shares.Ledger.Run(n.env.Ctx) },
 	} {

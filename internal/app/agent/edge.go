@@ -178,10 +178,24 @@ func (r *edgeRun) newEdge() error {
 	})
 	r.monitor = &health.Monitor{Node: apiEdge{r.edge, r}, Ask: r.askUpstream}
 	r.api = http.New(http.Config{
-		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Edges: r.edge, Edge: r.edge, Conditions: r.monitor, Logins: r.edge, Reports: r.edge, HoldBack: r.edge.HoldBack,
-		Access: r.clientAccess(), ACL: r.acl(func() (command.View, error) { return r.replica.View() }), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI,
-		Metrics: slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
+		Datacenter:    cfg.Datacenter,
+		Version:       cfg.Version,
+		MaxValue:      int64(cfg.MaxValue),
+		Tracer:        r.host.Tracer,
+		SessionTTLMin: cfg.SessionTTLMin,
+		OnceRetention: cfg.OnceRetention,
+		OnceBytes:     cfg.OnceBytes,
+		Edges:         r.edge,
+		Edge:          r.edge,
+		Conditions:    r.monitor,
+		Logins:        r.edge,
+		HoldBack:      r.edge.HoldBack,
+		Access:        r.clientAccess(),
+		ACL:           r.acl(func() (command.View, error) { return r.replica.View() }),
+		Audit:         auditLog(cfg.AuditLog),
+		OpenAPI:       docs.OpenAPI,
+		Metrics:       slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics(), r.clockMetrics()),
+		Log:           r.log.Named("http"),
 	}, apiEdge{r.edge, r})
 	r.addFeatures()
 	return nil

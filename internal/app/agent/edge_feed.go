@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/transport"
@@ -12,6 +13,7 @@ import (
 // feedingMember is a member as the server that feeds edges sees it.
 type feedingMember struct {
 	apiNode
+	*rollouts.Reports
 	monitor *health.Monitor
 }
 

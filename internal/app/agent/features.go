@@ -1,5 +1,10 @@
 package agent
 
+import (
+	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
+)
+
 // addFeatures adds the features to a member, after its core is built and before it starts.
 func (r *nodeRun) addFeatures() {
 	// Teams.
@@ -15,6 +20,8 @@ func (r *nodeRun) addFeatures() {
 	// Copying.
 
 	// Rollouts.
+	reports := rollouts.Add(r.node, r.api, r.monitor, r.node.SurveyEdges, r.log)
+	r.edges = edge.NewMemberServer(feedingMember{r.front, reports, r.monitor}, r.log.Named("edges"))
 
 	// Recovery.
 }
@@ -34,6 +41,7 @@ func (r *edgeRun) addFeatures() {
 	// Copying.
 
 	// Rollouts.
+	rollouts.AddRoutes(r.api, nil, r.edge)
 
 	// Recovery.
 }

@@ -28,9 +28,6 @@ func (r *nodeRun) healthChecks() []health.Check {
 			all, err := r.jobs.ListWith(ctx, command.ReadStale)
 			return features.Jobs(all), err
 		}},
-		{Name: "rollouts", Run: func(context.Context, health.Facts) ([]command.Condition, error) {
-			return features.Rollouts(r.node.RolloutSummaries()), nil
-		}},
 		{Name: "quotas", Run: func(context.Context, health.Facts) ([]command.Condition, error) {
 			all, err := r.state.Quotas()
 			return append(features.Quotas(all), features.DataSize(r.state.DataBytes(), r.cfg.MaxDataSize)...), err

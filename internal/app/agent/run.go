@@ -304,10 +304,22 @@ func (r *nodeRun) configureNode() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader, Strict: cfg.Strict,
-		OnceBytes: cfg.OnceBytes, SessionBytes: cfg.SessionBytes, Meter: &share.Meter{},
-		OwnCA: cfg.TLS.Mode == TLSAuto, TrustedCAs: r.certificates.caFingerprints, RepeatDeletions: acl.RepeatDeletions, CheckSeed: r.checkVoterTLS,
-		MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.memberProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
-		Conditions: r.leaderConditions, Rejected: r.rejections.Note,
+		OnceBytes: cfg.OnceBytes, SessionBytes: cfg.SessionBytes,
+		Meter:           &share.Meter{},
+		OwnCA:           cfg.TLS.Mode == TLSAuto,
+		TrustedCAs:      r.certificates.caFingerprints,
+		RepeatDeletions: acl.RepeatDeletions,
+		CheckSeed:       r.checkVoterTLS,
+		MayVote:         r.certificates.mayVote(r.cfg.Node),
+		Authorize:       r.authorize,
+		Login:           r.serveLogin,
+		CheckTokens:     checkTokens,
+		Problem:         r.memberProblem,
+		Jobs:            r.handleJobsCall,
+		JournalAcked:    r.journalAcked,
+		Edges:           edgeFeed{r},
+		Conditions:      r.leaderConditions,
+		Rejected:        r.rejections.Note,
 		SetAside: func(ctx context.Context, after uint64) error {
 			// A voter must not wait for a leader, whose election may depend on its repair.
 			return r.startup.setAside(ctx, r.state, after, !cfg.Role.MayVote(), r.node.ReportWitness)
@@ -464,12 +476,33 @@ func (r *nodeRun) newNode() (err error) {
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.monitor = &health.Monitor{Node: front, Ask: n.AskConditions, Checks: r.healthChecks()}
-	r.edges = edge.NewMemberServer(feedingMember{front, r.monitor}, r.log.Named("edges"))
 	r.api = http.New(http.Config{
-		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Rollouts: n, Lockouts: n, Logins: n, Edges: monitoredEdges{front, r.monitor}, Reports: n, HoldBack: front.replica.HoldBack, Quotas: r.state.Quotas, Dial: r.host.Dial,
-		Meter: r.nodeConfig.Meter, Usage: n, Conditions: r.monitor, Strict: r.cfg.Strict,
-		Access: r.clientAccess(), ACL: r.acl(r.state.View), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), rolloutMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
+		Datacenter:    cfg.Datacenter,
+		Version:       cfg.Version,
+		MaxValue:      int64(cfg.MaxValue),
+		Tracer:        r.host.Tracer,
+		SessionTTLMin: cfg.SessionTTLMin,
+		OnceRetention: cfg.OnceRetention,
+		OnceBytes:     cfg.OnceBytes,
+		Backups:       r.backups,
+		Changes:       r.backups,
+		Jobs:          r.jobs,
+		Lockouts:      n,
+		Logins:        n,
+		Edges:         monitoredEdges{front, r.monitor},
+		HoldBack:      front.replica.HoldBack,
+		Quotas:        r.state.Quotas,
+		Dial:          r.host.Dial,
+		Meter:         r.nodeConfig.Meter,
+		Usage:         n,
+		Conditions:    r.monitor,
+		Strict:        r.cfg.Strict,
+		Access:        r.clientAccess(),
+		ACL:           r.acl(r.state.View),
+		Audit:         auditLog(cfg.AuditLog),
+		OpenAPI:       docs.OpenAPI,
+		Metrics:       slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()),
+		Log:           r.log.Named("http"),
 	}, front)
 	r.addFeatures()
 	return nil

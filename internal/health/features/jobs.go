@@ -1,18 +1,13 @@
 package features
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
-	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 )
 
-const (
-	maxMirrorLag   = 5 * time.Minute
-	maxRolloutWait = 30 * time.Minute
-)
+const maxMirrorLag = 5 * time.Minute
 
 // Jobs returns the conditions of sends, mirrors and comparisons.
 func Jobs(all []command.Job) []command.Condition {
@@ -30,28 +25,6 @@ func Jobs(all []command.Job) []command.Condition {
 		case j.State == command.JobPaused && j.Kind == command.JobMirror:
 			l.Add(condition.MirrorPaused, job, "")
 		}
-	}
-	return l
-}
-
-// Rollouts returns the conditions of the rollouts that need an operator.
-func Rollouts(all []rollout.Summary) []command.Condition {
-	var l condition.List
-	for _, r := range all {
-		var kind *condition.Kind
-		switch {
-		case r.Halted && !r.Resolved:
-			kind = condition.RolloutHalted
-		case r.Failing > 0:
-			kind = condition.RolloutFailing
-		case r.State == command.RolloutPaused, r.State == command.RolloutRollingBack, r.State == command.RolloutComplete && r.Reason != "":
-			kind = condition.RolloutWaiting
-		case r.Waiting > maxRolloutWait:
-			kind = condition.RolloutStalled
-		default:
-			continue
-		}
-		l.Add(kind, condition.Named(r.ID), "%s", cmp.Or(r.Reason, string(r.State)))
 	}
 	return l
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
-	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 	"github.com/holdfast-db/holdfast/internal/health"
 )
 
@@ -83,10 +82,6 @@ func TestRules_NameTheirSubject(t *testing.T) {
 	job := func(p command.JobProgress) []command.Condition {
 		return Jobs([]command.Job{{JobSpec: command.JobSpec{ID: "j", Kind: command.JobMirror}, JobProgress: p}})
 	}
-	roll := func(r command.Rollout, failing int, waiting time.Duration) []command.Condition {
-		r.ID = "r"
-		return Rollouts([]rollout.Summary{{Rollout: r, Failing: failing, Waiting: waiting}})
-	}
 	quota := func(prefix string, keys uint64) []command.Condition {
 		q := command.Quota{Prefix: prefix}
 		q.Keys, q.MaxKeys = keys, 100
@@ -109,12 +104,6 @@ func TestRules_NameTheirSubject(t *testing.T) {
 		{job(command.JobProgress{Problem: "stalled"}), "job_troubled:j"},
 		{job(command.JobProgress{Lag: &command.MirrorLag{Seconds: 301}}), "job_troubled:j"},
 		{job(command.JobProgress{State: command.JobPaused}), "mirror_paused:j"},
-		{roll(command.Rollout{State: command.RolloutRunning, Reason: "baking"}, 0, time.Minute), ""},
-		{roll(command.Rollout{State: command.RolloutRunning}, 0, time.Hour), "rollout_stalled:r"},
-		{roll(command.Rollout{State: command.RolloutRollingBack, Halted: true}, 0, 0), "rollout_halted:r"},
-		{roll(command.Rollout{State: command.RolloutRolledBack, Halted: true, Resolved: true}, 0, 0), ""},
-		{roll(command.Rollout{State: command.RolloutPaused}, 0, 0), "rollout_waiting:r"},
-		{roll(command.Rollout{State: command.RolloutComplete, Reason: "failing"}, 1, 0), "rollout_failing:r"},
 		{quota("a/", 79), ""},
 		{quota("a/", 80), "quota_nearly_full:a/"},
 		{quota("a/", 95), "quota_full:a/"},

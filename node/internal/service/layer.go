@@ -1,5 +1,5 @@
 // Package service runs the leader's own work: it starts each term, expires sessions and keys, compacts history,
-// runs rollouts and restores snapshot files.
+// and restores snapshot files.
 package service
 
 import (
@@ -16,7 +16,6 @@ type Layer struct {
 	Restorer   Restorer    // restores snapshot files
 	Compactor  Compactor   // drops old history
 	Acks       JournalAcks // receives the journals' acknowledgements
-	Rollouts   Rollouts    // gives versions to sites in waves
 	Leadership LeaderLoop  // starts and stops the leader's work
 }
 
@@ -41,10 +40,6 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		guard: &l.Guard, gate: &l.Gate, journals: &l.Journals, disk: &l.Disk, restorer: &l.Restorer,
 	}
 	l.Acks = JournalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.Writes, rollbacks: &l.Rollbacks}
-	l.Rollouts = Rollouts{
-		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, guard: &l.Guard, journals: &l.Journals, health: &l.Health,
-		authorizer: &l.Authorizer, writes: &l.Writes, survey: &l.Survey, reports: &l.SiteReports,
-	}
 	l.Leadership = LeaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
 		reports: &l.Reports, verifier: &l.Verifier, reads: &l.Reads, raft: &l.Raft, handover: &l.Handover,

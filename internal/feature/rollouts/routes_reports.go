@@ -1,4 +1,4 @@
-package http
+package rollouts
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
@@ -22,56 +23,47 @@ const (
 	maxReportTTL = 24 * time.Hour
 )
 
-// SiteReports passes the reports of programs to the leader, and lists those of all sites. It checks no token.
-type SiteReports interface {
+// Reporter passes the reports of programs to the leader, and lists those of all sites. It checks no token.
+type Reporter interface {
 	// PutReport is as sitereport.Outbox.Put.
 	PutReport(ctx context.Context, e sitereport.Entry, ttl time.Duration) (delivered bool, _ error)
 	// ListReports returns the reports about the prefixes that begin with prefix.
 	ListReports(ctx context.Context, prefix string) ([]command.SiteReport, error)
 }
 
-// noReports is the SiteReports of a server whose Config has none.
-type noReports struct{}
-
-func (noReports) PutReport(context.Context, sitereport.Entry, time.Duration) (bool, error) {
-	return false, nil
-}
-
-func (noReports) ListReports(context.Context, string) ([]command.SiteReport, error) { return nil, nil }
-
 // putReport serves PUT /v1/report/PREFIX.
-func (s *Server) putReport(x *Exchange) error {
+func (a api) putReport(x *http.Exchange) error {
 	prefix := x.PathArg()
 	e := sitereport.Entry{Prefix: x.Root() + prefix}
-	if err := cmp.Or(CheckKey(prefix), CheckKey(e.Prefix), x.BeginListing(prefix)); err != nil {
+	if err := cmp.Or(http.CheckKey(prefix), http.CheckKey(e.Prefix), x.BeginListing(prefix)); err != nil {
 		return err
 	}
-	if x.guard != nil {
-		if err := x.guard.NeedTree(acl.Read, acl.Key, e.Prefix); err != nil {
+	if who := x.Identity(); who != nil {
+		if err := x.NeedTree(acl.Read, acl.Key, e.Prefix); err != nil {
 			return err
 		}
 		// The tokens of a team share their reports, so that a new token continues those of the old one.
 		e.Owner = "root " + x.Root()
-		if who := x.guard.Identity(); who.Root == "" || who.PerSite {
+		if who.Root == "" || who.PerSite {
 			e.Owner = strconv.FormatUint(uint64(who.ID.Owner()), 16)
 		}
 	}
-	if err := x.DecodeSetting("Report", DecodeStrictly, &e.Report); err != nil {
+	if err := x.DecodeSetting("Report", http.DecodeStrictly, &e.Report); err != nil {
 		return err
 	}
 	ttl, err := normalizeReport(&e.Report)
 	if err != nil {
 		return err
 	}
-	info, err := x.checkReportedIndex(e.Index)
+	info, err := checkReportedIndex(x, e.Index)
 	if err != nil {
 		return err
 	}
 	e.Revision = info.Revision
-	delivered, err := s.cfg.Reports.PutReport(x.Context(), e, ttl)
+	delivered, err := a.reports.PutReport(x.Context(), e, ttl)
 	if errors.Is(err, sitereport.ErrFull) {
-		return &Problem{
-			Status: nethttp.StatusTooManyRequests, Code: CodeTooMany, Text: "The report was not stored: " + err.Error(),
+		return &http.Problem{
+			Status: nethttp.StatusTooManyRequests, Code: http.CodeTooMany, Text: "The report was not stored: " + err.Error(),
 			Hint: "give each program a constant Name and a TTL, so that the reports of stopped programs make room",
 		}
 	}
@@ -82,15 +74,15 @@ func (s *Server) putReport(x *Exchange) error {
 func normalizeReport(r *command.Report) (ttl time.Duration, err error) {
 	switch {
 	case r.Index == 0:
-		return 0, BadRequest("Invalid report: it has no Index").Advise("set Index to the X-Consul-Index of the read of the prefix")
+		return 0, http.BadRequest("Invalid report: it has no Index").Advise("set Index to the X-Consul-Index of the read of the prefix")
 	case r.State != command.SiteApplied && r.State != command.SiteFailed && r.State != command.SiteSilent:
-		return 0, BadRequest(fmt.Sprintf("Invalid report: State must be %q, %q or %q, not %.40q", command.SiteApplied, command.SiteFailed, command.SiteSilent, r.State))
+		return 0, http.BadRequest(fmt.Sprintf("Invalid report: State must be %q, %q or %q, not %.40q", command.SiteApplied, command.SiteFailed, command.SiteSilent, r.State))
 	case len(r.Name) > sitereport.MaxName || strings.ContainsFunc(r.Name, termsafe.IsControl):
-		return 0, BadRequest(fmt.Sprintf("Invalid report: Name must have at most %d bytes, and no control characters", sitereport.MaxName))
+		return 0, http.BadRequest(fmt.Sprintf("Invalid report: Name must have at most %d bytes, and no control characters", sitereport.MaxName))
 	}
 	if r.TTL != "" {
 		if ttl, err = time.ParseDuration(r.TTL); err != nil || ttl < minReportTTL || ttl > maxReportTTL {
-			return 0, BadRequest(fmt.Sprintf("Invalid report: the TTL %.40q is not a duration from 1s to 24h", r.TTL))
+			return 0, http.BadRequest(fmt.Sprintf("Invalid report: the TTL %.40q is not a duration from 1s to 24h", r.TTL))
 		}
 		r.TTL = ttl.String()
 	}
@@ -102,34 +94,36 @@ func normalizeReport(r *command.Report) (ttl time.Duration, err error) {
 
 // checkReportedIndex returns an error unless the cluster supports reports and has issued index. It needs
 // the leader only if this node has not reached the index, which the program may have read at another.
-func (x *Exchange) checkReportedIndex(index uint64) (command.ReadInfo, error) {
+func checkReportedIndex(x *http.Exchange, index uint64) (command.ReadInfo, error) {
 	check := func(v command.View) error { return cmp.Or(checkReportSupport(v), v.Given(index)) }
 	info, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, check)
 	if err == nil && index > info.Revision {
 		info, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, check)
 	}
 	if err == nil && index > info.Revision {
-		err = BadRequest(fmt.Sprintf("Invalid report: Index is %d, but the cluster is only at revision %d", index, info.Revision)).
+		err = http.BadRequest(fmt.Sprintf("Invalid report: Index is %d, but the cluster is only at revision %d", index, info.Revision)).
 			Advise("read the prefix again, and report the X-Consul-Index of that read")
 	}
 	return info, err
 }
 
-func checkReportSupport(v command.View) error { return CheckSupport(v, command.LevelFleets, "reports") }
+func checkReportSupport(v command.View) error {
+	return http.CheckSupport(v, command.LevelFleets, "reports")
+}
 
 // getReports serves GET /v1/report/PREFIX.
-func (s *Server) getReports(x *Exchange) error {
+func (a api) getReports(x *http.Exchange) error {
 	prefix := x.PathArg()
-	if err := cmp.Or(CheckKey(prefix), x.BeginListing(prefix)); err != nil {
+	if err := cmp.Or(http.CheckKey(prefix), x.BeginListing(prefix)); err != nil {
 		return err
 	}
-	if x.guard != nil && !x.guard.Identity().MayUnder(acl.Read, x.Root()+prefix) {
-		return x.guard.NeedTree(acl.Read, acl.Key, x.Root()+prefix)
+	if who := x.Identity(); who != nil && !who.MayUnder(acl.Read, x.Root()+prefix) {
+		return x.NeedTree(acl.Read, acl.Key, x.Root()+prefix)
 	}
 	if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, checkReportSupport); err != nil {
 		return err
 	}
-	all, err := s.cfg.Reports.ListReports(x.Context(), x.Root()+prefix)
+	all, err := a.reports.ListReports(x.Context(), x.Root()+prefix)
 	visible := []command.SiteReport{}
 	for _, r := range all {
 		var inside bool
