@@ -123,6 +123,9 @@ func tryTokens(t *testing.T, method, path string) {
 	}
 	served("no token", "", false)
 	right, weak := rulesFor(t, method, path)
+	if area == "rollouts" { // they also need access to their keys
+		right += ` key_prefix "" { policy = "write" }`
+	}
 	if weak != "" {
 		secret, _ := s.token(weak)
 		served("too weak a token", secret, false)

@@ -368,7 +368,7 @@ func (m *member) tryStart(ctx context.Context) (err error) {
 	if m.wrapLog != nil {
 		entries = m.wrapLog(entries)
 	}
-	identity := node.Identity(identityParts{m.disk})
+	identity := node.Identity(m.disk)
 	if m.wrapIdentity != nil {
 		identity = m.wrapIdentity(identity)
 	}
@@ -399,16 +399,6 @@ func (s stateParts) ReceiveTransfer(ctx context.Context, r io.Reader) (command.C
 	stats, err := s.State.ReceiveTransfer(ctx, r)
 	return command.CatchUp{Kind: stats.Kind, Records: stats.Records}, err
 }
-
-type identityParts struct{ *datadir.Dir }
-
-func (i identityParts) Cluster() (string, uint64) {
-	id := i.Identity()
-	return id.ClusterID, id.Epoch
-}
-func (i identityParts) Promotion() *command.Promotion { return i.Identity().Promotion }
-func (i identityParts) Forks() []command.Fork         { return i.Identity().Forks }
-func (i identityParts) Paused() bool                  { return i.Identity().Paused }
 
 func (m *member) stop() {
 	if !m.running {

@@ -183,3 +183,18 @@ func writeIdentity(dir string, id Identity, step func(string) error) error {
 	}
 	return err
 }
+
+// Cluster returns the ID and the epoch of the node's cluster.
+func (d *Dir) Cluster() (id string, epoch uint64) {
+	v := d.Identity()
+	return v.ClusterID, v.Epoch
+}
+
+// Promotion returns Identity.Promotion.
+func (d *Dir) Promotion() *command.Promotion { return d.Identity().Promotion }
+
+// Forks returns Identity.Forks.
+func (d *Dir) Forks() []command.Fork { return d.Identity().Forks }
+
+// Paused returns Identity.Paused.
+func (d *Dir) Paused() bool { return d.Identity().Paused }

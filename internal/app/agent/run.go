@@ -455,7 +455,7 @@ func (r *nodeRun) openState() (err error) {
 func (r *nodeRun) newNode() (err error) {
 	parts := node.Parts{
 		State: stateParts{r.state}, FSM: fsm.New(r.state, func(err error) { r.failed <- withRestartHint(err) }),
-		Snapshots: r.state.Snapshots(), Identity: identityParts{r.dir}, Transport: r.transport, Disk: r.disk, Failed: r.failed,
+		Snapshots: r.state.Snapshots(), Identity: r.dir, Transport: r.transport, Disk: r.disk, Failed: r.failed,
 	}
 	var n *node.Node
 	if r.readOnly != nil {
@@ -703,25 +703,13 @@ func logHoldsState(logs *raftlog.Logs, applied uint64) bool {
 	return applied > 0
 }
 
-// stateParts and identityParts adapt the store's types to the interfaces of package node.
+// stateParts adapts the store to the interfaces of package node.
 type stateParts struct{ *store.State }
 
 func (s stateParts) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
 	stats, err := s.State.ReceiveTransfer(ctx, r)
 	return command.CatchUp{Kind: stats.Kind, Records: stats.Records, Bytes: stats.Bytes, Seconds: stats.Elapsed.Seconds()}, err
 }
-
-type identityParts struct{ *datadir.Dir }
-
-func (i identityParts) Cluster() (id string, epoch uint64) {
-	v := i.Identity()
-	return v.ClusterID, v.Epoch
-}
-
-func (i identityParts) Promotion() *command.Promotion { return i.Identity().Promotion }
-func (i identityParts) Forks() []command.Fork         { return i.Identity().Forks }
-
-func (i identityParts) Paused() bool { return i.Identity().Paused }
 
 // identify reads the node's identity from its data directory, or creates a new identity if the
 // directory is empty. It writes nothing, except to complete an interrupted reset of an outdated
