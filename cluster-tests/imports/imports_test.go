@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -13,20 +14,6 @@ import (
 )
 
 const module = "github.com/holdfast-db/holdfast/"
-
-// rule lists the packages that one package may import.
-type rule struct {
-	pkg string   // directory relative to the module's root
-	may []string // packages of this module that it may import
-	why string
-}
-
-// importMap lists what each package may import. Test files may import more, because a test of node
-// builds the real storage, for example. They may not import the packages in nobodyImports.
-var importMap = slices.Concat(sharedImports, storeImports, nodeImports, httpImports, toolsImports, cliImports)
-
-// nobodyImports lists the packages that no file may import, including tests.
-var nobodyImports = []string{"cluster-tests", "cluster-tests/sim", "cmd/holdfast"}
 
 // home restricts a third-party module to some of our packages, and those below them.
 type home struct {
@@ -64,13 +51,11 @@ var homes = []home{
 		"the binary must not contain a checker"},
 }
 
-// checkFile returns the violations of the import map in one source file. src is passed to go/parser,
-// which reads the file itself if src is nil.
+// checkFile returns the forbidden imports of one source file. src is passed to go/parser, which reads the file
+// itself if src is nil. Tests may import more, because a test of node builds the real storage, for example.
 func checkFile(pkg, file string, src any) []string {
-	i := slices.IndexFunc(importMap, func(r rule) bool { return r.pkg == pkg })
-	test := strings.HasSuffix(file, "_test.go")
-	if i < 0 && !test {
-		return []string{fmt.Sprintf("%s: package %q has no line in the import map; say in importMap what it may import and why", file, pkg)}
+	if strings.HasSuffix(file, "_test.go") {
+		return nil
 	}
 	parsed, err := parser.ParseFile(token.NewFileSet(), file, src, parser.ImportsOnly)
 	if err != nil {
@@ -82,21 +67,12 @@ func checkFile(pkg, file string, src any) []string {
 		if err != nil {
 			return []string{file + ": " + err.Error()}
 		}
-		if path == strings.TrimSuffix(module, "/") {
-			broken = append(broken, fmt.Sprintf("%s imports the module's root, which holds no package", file))
-			continue
+		if ours, isOurs := strings.CutPrefix(path, module); isOurs && brokenRule(pkg, ours) != "" {
+			broken = append(broken, fmt.Sprintf("%s imports %s, but %s", file, ours, brokenRule(pkg, ours)))
 		}
-		ours, isOurs := strings.CutPrefix(path, module)
-		switch {
-		case isOurs && slices.Contains(nobodyImports, ours):
-			broken = append(broken, fmt.Sprintf("%s imports %s, which nobody may", file, ours))
-		case isOurs && !test && !slices.Contains(importMap[i].may, ours):
-			broken = append(broken, fmt.Sprintf("%s imports %s: %s may import %q only (%s)", file, ours, pkg, importMap[i].may, importMap[i].why))
-		case !isOurs && !test:
-			for _, h := range homes {
-				if (path == h.module || strings.HasPrefix(path, h.module+"/")) && !slices.ContainsFunc(h.in, func(in string) bool { return pkg == in || strings.HasPrefix(pkg, in+"/") }) {
-					broken = append(broken, fmt.Sprintf("%s imports %s, which belongs to %q (%s)", file, path, h.in, h.why))
-				}
+		for _, h := range homes {
+			if under(path, h.module) && !under(pkg, h.in...) {
+				broken = append(broken, fmt.Sprintf("%s imports %s, which belongs to %q (%s)", file, path, h.in, h.why))
 			}
 		}
 	}
@@ -134,78 +110,48 @@ func sources(t *testing.T) map[string][]string {
 	return found
 }
 
-func TestImports_FollowTheMap(t *testing.T) {
-	found := sources(t)
-	for pkg, files := range found {
+func TestImports_FollowTheRules(t *testing.T) {
+	for pkg, files := range sources(t) {
 		for _, file := range files {
 			for _, b := range checkFile(pkg, file, nil) {
 				t.Error(b)
 			}
 		}
 	}
-	for _, r := range importMap {
-		if len(found[r.pkg]) == 0 {
-			t.Errorf("the import map has a line for %q, which holds no Go file", r.pkg)
-		}
-	}
 }
 
-func TestImportMap_IsCompleteAndAcyclic(t *testing.T) {
-	seen := map[string]bool{}
-	for _, r := range importMap {
-		if seen[r.pkg] {
-			t.Errorf("%s stands in the map twice", r.pkg)
-		}
-		if r.why == "" {
-			t.Errorf("%s: no reason is given", r.pkg)
-		}
-		seen[r.pkg] = true
+func TestCoreExample_LinksOnlyTheCore(t *testing.T) {
+	out, err := exec.Command("go", "list", "-test", "-deps", "../core").Output()
+	if err != nil || !slices.Contains(strings.Fields(string(out)), module+"http") {
+		t.Fatalf("%v: %s", err, out)
 	}
-	// Remove the packages whose imports have all been removed. Any that remain are on or above a cycle or an unknown package.
-	removed, left := map[string]bool{}, slices.Clone(importMap)
-	for range importMap {
-		left = slices.DeleteFunc(left, func(r rule) bool {
-			removed[r.pkg] = !slices.ContainsFunc(r.may, func(m string) bool { return !removed[m] })
-			return removed[r.pkg]
-		})
-	}
-	for _, r := range left {
-		t.Errorf("%s may import a package that is not in the map, or is part of a cycle", r.pkg)
+	for path := range strings.FieldsSeq(string(out)) {
+		if pkg, isOurs := strings.CutPrefix(path, module); isOurs && (ringOf(pkg) == features || ringOf(pkg) == program) {
+			t.Errorf("the example links %s", pkg)
+		}
 	}
 }
 
 func TestCheckFile_ReportsForbiddenImports(t *testing.T) {
-	const command, store = `"` + module + `command"`, `"` + module + `store"`
 	for _, c := range []struct {
-		name, pkg, file, imports string
-		want                     string // part of the complaint; empty: none
+		pkg, imports string
+		allowed      bool
 	}{
-		{"what the map allows", "fsm", "fsm.go", command + ";" + store, ""},
-		{"the standard library", "command", "x.go", `"time"`, ""},
-		{"against the map", "http", "server.go", store, "http may import"},
-		{"an alias does not hide it", "http", "server.go", "s " + store, "http may import"},
-		{"nor does a blank import", "transport", "x.go", "_ " + store, "transport may import"},
-		{"the centre imports nothing", "command", "x.go", store, "command may import"},
-		{"a test may build real parts", "node", "node_test.go", store, ""},
-		{"but not whole clusters", "node", "node_test.go", `"` + module + `cluster-tests"`, "which nobody may"},
-		{"nobody imports the program", "client", "x.go", `"` + module + `cmd/holdfast"`, "which nobody may"},
-		{"a package without a line", "util", "x.go", `"time"`, "no line in the import map"},
-		{"a folder below a known one", "store/inner", "x.go", `"time"`, "no line in the import map"},
-		{"a package that does not exist yet", "node", "x.go", `"` + module + `util"`, "node may import"},
-		{"bbolt outside store", "node", "x.go", `"go.etcd.io/bbolt"`, "belongs to"},
-		{"a package of gin outside http", "cmd/holdfast", "x.go", `"github.com/gin-gonic/gin/binding"`, "belongs to"},
-		{"raft-boltdb with its major version", "fsm", "x.go", `"github.com/hashicorp/raft-boltdb/v2"`, "belongs to"},
-		{"raft itself where it is run", "node", "x.go", `"github.com/hashicorp/raft"`, ""},
-		{"a file that does not parse", "node", "x.go", `"unterminated`, "x.go"},
+		{"fsm", module + "store", true},
+		{"internal/feature/backup", module + "http", true},
+		{"internal/app/agent", module + "internal/feature/backup", true},
+		{"node", "github.com/hashicorp/raft", true},
+		{"http", module + "internal/feature/backup", false},
+		{"internal/feature/backup", module + "internal/app/agent", false},
+		{"cmd/holdfast", module + "internal/testutil/simnet", false},
+		{"http", module + "store", false},
+		{"command", module + "internal/acl", false},
+		{"internal/app/cli/kvcmd", module + "internal/app/cli/aclcmd", false},
+		{"internal/feature/backup", "github.com/spf13/cobra", false},
+		{"fsm", "github.com/hashicorp/raft-boltdb/v2", false},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			got := strings.Join(checkFile(c.pkg, c.file, "package p\nimport ("+c.imports+")\n"), "\n")
-			if c.want == "" && got != "" {
-				t.Errorf("complains without cause: %s", got)
-			}
-			if !strings.Contains(got, c.want) {
-				t.Errorf("got %q, want a complaint with %q", got, c.want)
-			}
-		})
+		if got := checkFile(c.pkg, "x.go", "package p\nimport _ "+strconv.Quote(c.imports)); (got == nil) != c.allowed {
+			t.Errorf("%s importing %s: %q", c.pkg, c.imports, got)
+		}
 	}
 }
