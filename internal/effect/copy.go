@@ -2,6 +2,7 @@ package effect
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -31,6 +32,9 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 			Perpetuate(&p, key)
 		}
 		name := key[len(req.From):]
+		if r.Move && req.From != "" && !strings.HasSuffix(req.From, "/") && name != "" && name[0] != '/' {
+			p.Note(command.EffectMassDelete, fmt.Sprintf("the prefix %q also matches keys outside %q, which are moved", req.From, req.From+"/"), key)
+		}
 		renamed.add(name)
 		if movedAway := r.Move && req.Recurse && strings.HasPrefix(req.To+name, req.From); req.Overwrite && !movedAway {
 			var old command.Record

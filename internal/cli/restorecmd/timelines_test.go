@@ -97,8 +97,8 @@ func TestRestore_KeepsTheSiblingsOfAKey(t *testing.T) {
 	runRemedy(t, message)
 	clitest.WantOnStderr(t, 1, `also matches "job10"`, "restore", "--from", file, "--prefix=job1", "--yes")
 	clitest.WantOnStderr(t, 1, `also matches "job10"`, "undo", "job1", "--from", file, "--force", "--yes")
-	clitest.WantOnStderr(t, 1, `also matches "job10"`, "kv", "mv", "--recurse", "job1", "done", "--yes")
-	clitest.WantOnStderr(t, 1, `also matches "job10"`, "kv", "delete", "--recurse", "job1", "--yes")
+	clitest.WantOnStderr(t, 1, "--allow mass-delete", "kv", "mv", "--recurse", "job1", "done", "--yes")
+	clitest.WantOnStderr(t, 1, "--allow mass-delete", "kv", "delete", "--recurse", "job1", "--yes")
 	if s.State("job1") != want || s.State("job2") != clitest.AbsentKey || s.State("job10").Value != "new" || s.State("job11").Value != "new" {
 		t.Errorf("wrong keys after %q", message)
 	}
