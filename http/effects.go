@@ -52,7 +52,10 @@ func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, a
 		return err
 	}
 	plan := command.Plan{Effects: []command.Effect{}}
-	if err := find(&plan); err != nil || len(plan.Effects) == 0 && x.effects != onlyChecked {
+	if err = find(&plan); plan.Unchecked != "" {
+		x.SetHeader("X-Holdfast-Unchecked", "true")
+	}
+	if err != nil || len(plan.Effects) == 0 && x.effects != onlyChecked {
 		return err
 	}
 	readSetting := func(v command.View) error {

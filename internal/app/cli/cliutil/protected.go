@@ -93,9 +93,6 @@ func (k *protectedFile) mayBeValue(path string) bool {
 	return k.common && (k.telltale == nil || !k.telltale.MatchString(filepath.Base(path)))
 }
 
-// IsProtected reports whether a file with these contents is guarded against replacement and deletion.
-func IsProtected(contents []byte) bool { return recognize(contents) != nil }
-
 // StrayKind names the kind of a file that is probably not meant to become a key, or returns "".
 func StrayKind(path string, contents []byte) string {
 	if kind := recognize(contents); kind != nil && !kind.mayBeValue(path) {

@@ -19,6 +19,9 @@ func (m *Manager) Effects(ctx context.Context, p *command.Plan, by command.Autho
 	if err := Complete(&spec); err != nil || spec.Kind == command.JobCompare {
 		return err
 	}
+	if err := m.mayChange(ctx, spec.ID); err != nil { // before this node connects to any address
+		return err
+	}
 	r := &record{Spec: spec, Author: by}
 	var credentials []command.Credentials
 	for _, e := range endpoints(&spec) {
