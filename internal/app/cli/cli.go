@@ -2,7 +2,7 @@
 // the handling of flags that applies to every command.
 //
 // Each group of commands is a package below this one: doctor, and those whose names end in "cmd". Only
-// three groups import another: kvcmd includes the subcommands of filescmd, restorecmd builds on
+// two groups import another: restorecmd builds on
 // backupcmd, and doctor reads the settings of agentcmd. The groups share these packages, each of which
 // imports only those listed before it:
 //

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/devcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/doctor"
 	"github.com/holdfast-db/holdfast/internal/app/cli/execcmd"
+	"github.com/holdfast-db/holdfast/internal/app/cli/filescmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/initcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/jobscmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/kvcmd"
@@ -61,7 +62,8 @@ HOLDFAST_TOKEN.`,
 		execcmd.NewCommand(),
 		initcmd.NewCommand(),
 		jobscmd.NewCopyCommand(), jobscmd.NewMigrateCommand(),
-		kvcmd.NewCommand(), kvcmd.NewTxnCommand(),
+		kvcmd.NewCommand(filescmd.NewSyncCommand(), filescmd.NewPullCommand(), filescmd.NewLoadCommand(), filescmd.NewRenderCommand()),
+		kvcmd.NewTxnCommand(),
 		lockcmd.NewCommand(), lockcmd.NewSessionCommand(),
 		operatorcmd.NewCommand(), operatorcmd.NewRejoinCommand(),
 		quotacmd.NewCommand(),

@@ -3,6 +3,7 @@ package agentcmd
 import (
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -20,7 +21,7 @@ func (c *Config) checkEdgeSecret(flags *pflag.FlagSet) error {
 	if validating, _ := flags.GetBool("validate"); !validating || !c.TLS.HasSecret() {
 		return nil
 	}
-	return problem.New("remove --tls-secret-file and "+SecretVariable+", and give the edge a token from holdfast operator join-token --role edge",
+	return problem.New("remove --tls-secret-file and "+nodeflags.SecretVariable+", and give the edge a token from holdfast operator join-token --role edge",
 		"an edge must not have the cluster secret, because a thief could use it to act as a voter")
 }
 

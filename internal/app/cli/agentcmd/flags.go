@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -45,7 +46,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.requiredHost, "require-host", "", "host `name` that must resolve to this host when the node first starts")
 	})
 	cliutil.InSection(flags, "TLS flags", func(fs *pflag.FlagSet) {
-		AddTLSFlags(fs, &f.tlsMode, &f.TLS)
+		nodeflags.AddTLSFlags(fs, &f.tlsMode, &f.TLS)
 		fs.BoolVar(&f.requireTLS, "require-tls", false, "reject settings that let other hosts connect without TLS, and an empty --client-ca, --allow-clients or --allow-nodes")
 		fs.DurationVar(&f.TLS.Lifetime, "tls-cert-lifetime", pki.Lifetime, "lifetime of the certificates that this node issues with the cluster secret; they are renewed after two thirds of it")
 		fs.StringVar(&f.TLS.ClientCAFile, "client-ca", "", "`file` with the CA certificates that verify clients; makes --https require a client certificate (mTLS)")
@@ -113,7 +114,7 @@ var Reloadable = []string{
 // Details holds the limits and trade-offs of the settings, by flag. The reference shows them after
 // the flag's help.
 var Details = map[string]string{
-	"tls-secret-file": "Alternatively, put the secret in " + SecretVariable + ". No flag takes the secret itself, because other " +
+	"tls-secret-file": "Alternatively, put the secret in " + nodeflags.SecretVariable + ". No flag takes the secret itself, because other " +
 		"users of the host can see command lines.",
 	"node": "The name is fixed for the data directory. The cluster rejects the name of a running node, but a new node " +
 		"can take over the name of a dead one.",

@@ -1,54 +1,17 @@
 package agentcmd
 
 import (
-	"os"
-
-	"github.com/spf13/pflag"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// SecretVariable names the environment variable that holds the cluster secret if no file does.
-// There is no flag for the secret, because other users on the host can see command lines.
-const SecretVariable = "HOLDFAST_TLS_SECRET"
-
-// AddTLSFlags adds the flags that select the source of a node's certificate.
-func AddTLSFlags(fs *pflag.FlagSet, mode *string, t *agent.TLS) {
-	fs.StringVar(mode, "tls", string(agent.TLSOff), "TLS `mode`: auto (the cluster issues the certificates), files (you provide them) or off")
-	fs.StringVar(&t.SecretFile, "tls-secret-file", "", "`file` with the cluster secret, for voters and spares with --tls auto")
-	fs.StringVar(&t.JoinToken, "join-token", "", "join `token` with which a new node that lacks the cluster secret gets its certificate, for --tls auto")
-	fs.StringVar(&t.CertFile, "tls-cert", "", "`file` with this node's certificate, for --tls files")
-	fs.StringVar(&t.KeyFile, "tls-key", "", "`file` with this node's private key, for --tls files")
-	fs.StringVar(&t.CAFile, "tls-ca", "", "`file` with the CA certificates that verify other nodes, for --tls files")
-}
-
-// CheckTLSFlags validates the flags of AddTLSFlags, and completes t.
-func CheckTLSFlags(mode string, t *agent.TLS) error {
-	t.Mode, t.Secret = agent.TLSMode(mode), os.Getenv(SecretVariable)
-	files := t.CertFile != "" || t.KeyFile != "" || t.CAFile != ""
-	auto := t.SecretFile != "" || t.JoinToken != ""
-	switch {
-	case t.Mode != agent.TLSOff && t.Mode != agent.TLSAuto && t.Mode != agent.TLSFiles:
-		return problem.New("use auto, files or off", "--tls %q is not valid", mode)
-	case t.Mode == agent.TLSOff && (files || auto):
-		return problem.New("add --tls auto, or --tls files", "a certificate, secret or join token is set, but TLS is off")
-	case t.Mode == agent.TLSAuto && files:
-		return problem.New("use --tls files", "--tls auto does not use certificate files")
-	case t.Mode == agent.TLSFiles && auto:
-		return problem.New("use --tls auto", "--tls files does not use a cluster secret or a join token")
-	case t.Mode == agent.TLSFiles && (t.CertFile == "" || t.KeyFile == "" || t.CAFile == ""):
-		return problem.New("set all three", "--tls files needs --tls-cert, --tls-key and --tls-ca")
-	}
-	return nil
-}
-
 // checkTLS validates all of the agent's TLS settings.
 func (c *Config) checkTLS(mode string) error {
 	t := &c.TLS
-	if err := CheckTLSFlags(mode, t); err != nil {
+	if err := nodeflags.CheckTLSFlags(mode, t); err != nil {
 		return err
 	}
 	switch {
@@ -57,7 +20,7 @@ func (c *Config) checkTLS(mode string) error {
 	case t.ClientCAFile != "" && c.HTTPS == "":
 		return problem.New("add --https", "--client-ca applies only to the HTTPS port, which is not set")
 	case t.Mode == agent.TLSAuto && c.BootstrapExpect > 0 && t.SecretFile == "" && t.Secret == "":
-		return problem.New("create one with holdfast operator tls-secret, and copy it to every voter", "the first voters need the cluster secret, in --tls-secret-file or %s", SecretVariable)
+		return problem.New("create one with holdfast operator tls-secret, and copy it to every voter", "the first voters need the cluster secret, in --tls-secret-file or %s", nodeflags.SecretVariable)
 	case t.Lifetime != pki.Lifetime && (t.Mode != agent.TLSAuto || t.SecretFile == "" && t.Secret == ""):
 		return problem.New("set it on the voters, with --tls auto", "--tls-cert-lifetime applies only to a node that issues certificates with the cluster secret")
 	}

@@ -5,10 +5,12 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 )
 
 func TestCommand_ChecksTheClusterSecretAndTheLifetime(t *testing.T) {
-	t.Setenv(SecretVariable, "")
+	t.Setenv(nodeflags.SecretVariable, "")
 	const secret, rejected = " --tls-secret-file secret", "must not have the cluster secret"
 	for flags, want := range map[string]string{
 		"--role edge --validate" + secret:    rejected,

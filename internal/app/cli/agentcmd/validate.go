@@ -16,15 +16,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
-
-// CheckName returns an error unless the value of the given flag matches command.NamePattern.
-func CheckName(flag, value string) error {
-	return require(command.NamePattern.MatchString(value), "use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
-		"--%s %q is not a valid name", flag, value)
-}
 
 // check validates the flags and returns the resulting configuration.
 func (f agentFlags) check() (Config, error) {
@@ -41,7 +36,7 @@ func (f agentFlags) check() (Config, error) {
 		if name.value == "" {
 			return c, problem.New(fmt.Sprintf("set it with --%s or %s", name.flag, cliutil.EnvName(name.flag)), "the name of the %s is missing", name.flag)
 		}
-		if err := CheckName(name.flag, name.value); err != nil {
+		if err := nodeflags.CheckName(name.flag, name.value); err != nil {
 			return c, err
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -102,7 +102,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	n, err := parseNode(string(role), cmp.Or(f.edge, f.learner))
 	wanted, policyErr := f.wantedPolicy()
 	dir := filepath.Join(f.out, n.Name)
-	if err := cmp.Or(err, policyErr, agentcmd.CheckName("site", f.site), checkDataDir(f.dataDir),
+	if err := cmp.Or(err, policyErr, nodeflags.CheckName("site", f.site), checkDataDir(f.dataDir),
 		checkUnused(dir, "choose another name, or get a new join token with "+f.renewCommand(n.Name))); err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (f *addFlags) renewToken(cmd *cobra.Command) error {
 	if len(cliutil.GivenFlags(cmd, "site", "prefix", "write-prefix", "data-dir")) > 0 {
 		return problem.New("run "+f.renewCommand(f.renew), "--renew does not change a node's site, prefixes or data directory")
 	}
-	if err := agentcmd.CheckName("renew", f.renew); err != nil {
+	if err := nodeflags.CheckName("renew", f.renew); err != nil {
 		return err
 	}
 	dir := filepath.Join(f.out, f.renew)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -66,7 +66,7 @@ func (f *initFlags) run(w io.Writer) error {
 	}
 	dir, dirErr := filepath.Abs(f.out)
 	voters, err := parseVoters(f.voters)
-	if err := cmp.Or(dirErr, err, agentcmd.CheckName("site", f.site), checkDataDir(f.dataDir),
+	if err := cmp.Or(dirErr, err, nodeflags.CheckName("site", f.site), checkDataDir(f.dataDir),
 		checkUnused(dir, "choose another --out for a new cluster, or add a node with holdfast init add")); err != nil {
 		return err
 	}

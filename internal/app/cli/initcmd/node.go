@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -63,7 +63,7 @@ func parseNode(flag, value string) (node, error) {
 	if slices.Contains([]string{adminFile, caFile, secretFile}, strings.ToLower(name)) {
 		return invalid("choose another name", "has the name of a file in the cluster's directory")
 	}
-	return n, agentcmd.CheckName(flag, name)
+	return n, nodeflags.CheckName(flag, name)
 }
 
 // parseVoters parses the --voter flags, and checks that the nodes can form a cluster.

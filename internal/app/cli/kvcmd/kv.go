@@ -18,18 +18,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
-	"github.com/holdfast-db/holdfast/internal/app/cli/filescmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// NewCommand returns the command "holdfast kv".
-func NewCommand() *cobra.Command {
+// NewCommand returns the command "holdfast kv", with more subcommands from other packages.
+func NewCommand(more ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: "kv", Short: "Read and write keys"}
+	cmd.AddCommand(more...)
 	return cliutil.Group(cmd, newKVGet(), newKVPut(), newKVEdit(), newKVDelete(), newKVIncr(), newKVRenew(), newKVCopy(), newKVMove(),
-		newKVList(), newKVTree(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport(),
-		filescmd.NewSyncCommand(), filescmd.NewPullCommand(), filescmd.NewLoadCommand(), filescmd.NewRenderCommand())
+		newKVList(), newKVTree(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport())
 }
 
 func newKVGet() *cobra.Command {

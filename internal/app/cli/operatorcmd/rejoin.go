@@ -17,8 +17,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
-	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -78,7 +78,7 @@ To review the saved changes and apply them, run "holdfast backup journal recover
 			case join == "":
 				return problem.New("specify the peer address of a member of the new home site", "--join is missing")
 			}
-			if err := agentcmd.CheckTLSFlags(tlsMode, &secure); err != nil {
+			if err := nodeflags.CheckTLSFlags(tlsMode, &secure); err != nil {
 				return err
 			}
 			done, err := datadir.FinishEmpty(dir)
@@ -107,7 +107,7 @@ To review the saved changes and apply them, run "holdfast backup journal recover
 	fs.StringVar(&dir, "data-dir", "", "data directory of the stopped node")
 	fs.StringVar(&join, "join", "", "peer address of a member of the new home site")
 	fs.StringVar(&out, "out", "", "file for the unreplicated changes (default: set-aside-... in the data directory)")
-	agentcmd.AddTLSFlags(fs, &tlsMode, &secure)
+	nodeflags.AddTLSFlags(fs, &tlsMode, &secure)
 	fs.BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }

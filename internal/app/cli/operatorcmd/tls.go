@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -138,11 +138,11 @@ func printSecret(cmd *cobra.Command, secret string) error {
 type secretFlags struct{ file string }
 
 func (f *secretFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.file, "tls-secret-file", "", "file with the cluster secret (default: the value of "+agentcmd.SecretVariable+")")
+	cmd.Flags().StringVar(&f.file, "tls-secret-file", "", "file with the cluster secret (default: the value of "+nodeflags.SecretVariable+")")
 }
 
 func (f *secretFlags) loadCAs() (pki.Authorities, error) {
-	b := []byte(os.Getenv(agentcmd.SecretVariable))
+	b := []byte(os.Getenv(nodeflags.SecretVariable))
 	if f.file != "" {
 		var err error
 		if b, err = os.ReadFile(f.file); err != nil {
@@ -150,7 +150,7 @@ func (f *secretFlags) loadCAs() (pki.Authorities, error) {
 		}
 	}
 	if len(b) == 0 {
-		return nil, problem.New("set --tls-secret-file or "+agentcmd.SecretVariable+" on a voter's host", "the cluster secret is missing")
+		return nil, problem.New("set --tls-secret-file or "+nodeflags.SecretVariable+" on a voter's host", "the cluster secret is missing")
 	}
 	list, err := pki.ParseSecrets(b)
 	if err != nil {

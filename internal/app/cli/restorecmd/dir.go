@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
+	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -62,9 +62,9 @@ func (f *undoFlags) checkTarget() (err error) {
 	if t.Node == "" || t.Site == "" {
 		return problem.New("give the values that holdfast agent will be started with", "--data-dir needs --node and --site")
 	}
-	err = cmp.Or(agentcmd.CheckName("node", t.Node), agentcmd.CheckName("site", t.Site))
+	err = cmp.Or(nodeflags.CheckName("node", t.Node), nodeflags.CheckName("site", t.Site))
 	if err == nil && t.Datacenter != "" {
-		err = agentcmd.CheckName("datacenter", t.Datacenter)
+		err = nodeflags.CheckName("datacenter", t.Datacenter)
 	}
 	if err == nil {
 		t.Dir, err = filepath.Abs(t.Dir)
