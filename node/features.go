@@ -4,13 +4,35 @@ import (
 	"context"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// This file has the ways in which a feature extends a node. Go and Handle must be called before Start.
+// This file has the ways in which a feature extends a node. Go, Handle and Steps must be called before Start.
 
 // Go adds a background task, whose context ends when the node stops.
 func (n *Node) Go(task func(context.Context)) { n.tasks = append(n.tasks, task) }
+
+// Steps returns the places of the features in the leader's admission of writes, for a feature to fill its own.
+func (n *Node) Steps() *Steps { return &n.stack.Gate.Steps }
+
+type (
+	// Steps holds the steps that features add to the admission of writes.
+	Steps = request.Steps
+	// Write is a write that the leader is about to add to the log.
+	Write = groupcommit.Write
+	// Hold is a step's reservation for a write in flight.
+	Hold = request.Hold
+	// SettingsCache holds a value that is derived from the cluster's settings.
+	SettingsCache[T any] = core.SettingsCache[T]
+)
+
+// Refuse returns the error of a step that refuses a write for good. The sender gets err as command.Result.Err.
+func Refuse(err error) error { return request.Refuse(err) }
+
+// HasResultOf reports whether a write with the given idempotency key has already been applied.
+func (n *Node) HasResultOf(onceKey string) bool { return core.HasResultOf(n.parts.State, onceKey) }
 
 // CallHandler serves a call from another node, which has passed the checks that all calls share.
 type CallHandler func(ctx context.Context, from command.Hello, req []byte) ([]byte, error)

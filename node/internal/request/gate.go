@@ -45,6 +45,7 @@ type WriteGate struct {
 	journals  *storage.JournalTracker
 	witnesses *WitnessGate
 
+	Steps   Steps
 	Deletes DeleteBudget
 	heavy   *share.Semaphore // of size 1, held by the large write whose turn it is
 
@@ -55,8 +56,8 @@ type WriteGate struct {
 	schemaVersion atomic.Uint64
 }
 
-// submit commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.
-func (wg *WriteGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+// submitUnlessPaused commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.
+func (wg *WriteGate) submitUnlessPaused(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	wg.revokeIfForeign(&w)
 	for {
 		if !wg.restoring.Load() || !mayChangeLocks(w) {
