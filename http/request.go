@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
@@ -75,7 +76,7 @@ type Exchange struct {
 	memory bodyMemory
 
 	// user and account are zero unless the request has a valid token.
-	user    share.User
+	user    fair.User
 	account *share.Account
 
 	read keyRead
@@ -239,7 +240,7 @@ func (x *Exchange) release() {
 	x.s, x.Store, x.guard, x.Writer, x.setter, x.Request = nil, nil, nil, nil, nil, nil
 	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
 	x.ownGuard, x.changes = tokenGuard{}, nil
-	x.user, x.account, x.unenforced = share.User{}, nil, false
+	x.user, x.account, x.unenforced = fair.User{}, nil, false
 	x.read.clear()
 	x.compact = false
 	x.known, x.pending, x.indenter, x.lateStatus, x.overQuota = 0, pending{}, nil, 0, false

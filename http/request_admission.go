@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // A write holds its body in memory, in up to three copies, until the leader has decided it. These
@@ -47,16 +47,16 @@ var (
 // A small body that has already arrived completely queues for the short pool instead. That way,
 // clients that stall in the middle of large values cannot hold up ordinary writes.
 type admission struct {
-	shared, reserved, short, waiting, uploads *share.Semaphore
+	shared, reserved, short, waiting, uploads *fair.Semaphore
 	reservedBytes                             int64
 }
 
 func newAdmission(maxValue int64) admission {
 	size := max(minReservedBodyBytes, 2*maxValue)
 	return admission{
-		shared: share.NewSemaphore(sharedBodyBytes, 0), waiting: share.NewSemaphore(waitingBodyBytes, 0),
-		reserved: share.NewSemaphore(size, 0), reservedBytes: size, short: share.NewSemaphore(shortBodyBytes, 0),
-		uploads: share.NewSemaphore(maxUploads, maxUploads),
+		shared: fair.NewSemaphore(sharedBodyBytes, 0), waiting: fair.NewSemaphore(waitingBodyBytes, 0),
+		reserved: fair.NewSemaphore(size, 0), reservedBytes: size, short: fair.NewSemaphore(shortBodyBytes, 0),
+		uploads: fair.NewSemaphore(maxUploads, maxUploads),
 	}
 }
 
@@ -64,7 +64,7 @@ func newAdmission(maxValue int64) admission {
 // fields shared and reserved is positive.
 type bodyMemory struct {
 	shared, reserved int64
-	pool             *share.Semaphore // the semaphore that reserved was taken from
+	pool             *fair.Semaphore // the semaphore that reserved was taken from
 	waited           bool
 }
 
@@ -113,7 +113,7 @@ func (x *Exchange) releaseBody() {
 // waitFor acquires n units of sem. It returns the error busy if that takes longer than the timeout, or
 // command.ErrStopping if the server stops first. A token that is being slowed down waits for its own
 // earlier requests, so it gets more time.
-func (x *Exchange) waitFor(sem *share.Semaphore, n int64, timeout time.Duration, busy error) error {
+func (x *Exchange) waitFor(sem *fair.Semaphore, n int64, timeout time.Duration, busy error) error {
 	if sem.TryAcquire(x.user, n) {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -100,7 +100,7 @@ func TestAdmission_BoundsBodiesOfStalledWrites(t *testing.T) {
 			close(commit)
 			want(t, <-small, nethttp.StatusOK, "true")
 			synctest.Wait()
-			if a := s.admission; !a.shared.TryAcquire(share.User{}, sharedBodyBytes) || !a.reserved.TryAcquire(share.User{}, a.reservedBytes) || !a.short.TryAcquire(share.User{}, shortBodyBytes) || !a.waiting.TryAcquire(share.User{}, waitingBodyBytes) {
+			if a := s.admission; !a.shared.TryAcquire(fair.User{}, sharedBodyBytes) || !a.reserved.TryAcquire(fair.User{}, a.reservedBytes) || !a.short.TryAcquire(fair.User{}, shortBodyBytes) || !a.waiting.TryAcquire(fair.User{}, waitingBodyBytes) {
 				t.Errorf("%s: memory was not released", name)
 			}
 		})

@@ -6,14 +6,14 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // newPageSlots returns the semaphore that limits how many pages of large responses are built at
 // once. It leaves half of the CPUs free for other work, such as the heartbeats that keep the leader
 // elected.
-func newPageSlots() *share.Semaphore {
-	return share.NewSemaphore(int64(max(1, runtime.GOMAXPROCS(0)/2)), 0)
+func newPageSlots() *fair.Semaphore {
+	return fair.NewSemaphore(int64(max(1, runtime.GOMAXPROCS(0)/2)), 0)
 }
 
 // stream sends a large list whose first page is in x.out. While x.read.hasNextPage is set,

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
@@ -214,10 +215,10 @@ type Server struct {
 
 	barriers       barriers
 	feeds          *feed.Hub
-	pageSlots      *share.Semaphore // see newPageSlots
+	pageSlots      *fair.Semaphore // see newPageSlots
 	schemas        valueschema.Cache
-	responseMemory *share.Semaphore // bytes of large transaction results not yet sent
-	copies         *share.Semaphore // steps of copies and moves in progress
+	responseMemory *fair.Semaphore // bytes of large transaction results not yet sent
+	copies         *fair.Semaphore // steps of copies and moves in progress
 	admission      admission
 	limiter        *connlimit.Limiter
 	clients        clients
@@ -279,8 +280,8 @@ func New(cfg Config, n Node) *Server {
 	s.connections, s.disconnect = context.WithCancel(context.Background())
 	s.barriers.timeout, s.cancelGrace = barrierTimeout, cancelGrace
 	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
-	s.feeds, s.pageSlots, s.responseMemory = feed.NewHub(s.stopping, n), newPageSlots(), share.NewSemaphore(maxResponseMemory, 0)
-	s.copies = share.NewSemaphore(maxCopies, maxCopies)
+	s.feeds, s.pageSlots, s.responseMemory = feed.NewHub(s.stopping, n), newPageSlots(), fair.NewSemaphore(maxResponseMemory, 0)
+	s.copies = fair.NewSemaphore(maxCopies, maxCopies)
 	s.nodeName = sync.OnceValue(func() string { return n.Status().Name })
 	s.admission = newAdmission(cfg.MaxValue)
 	s.openConns.capacity = s.connectionCapacity

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
@@ -21,8 +22,8 @@ type connectionPool struct {
 	capacity func() int64
 
 	mu        sync.Mutex
-	open      share.Pool[command.Owner] // guarded by mu
-	unclaimed list.List                 // of *countedConn, oldest first; guarded by mu
+	open      fair.Pool[command.Owner] // guarded by mu
+	unclaimed list.List                // of *countedConn, oldest first; guarded by mu
 }
 
 // connectionCapacity returns the number of clients that the node can serve at once.
@@ -32,7 +33,7 @@ func (s *Server) connectionCapacity() int64 {
 }
 
 // InUse implements share.Holdings.
-func (p *connectionPool) InUse() (held share.Pool[command.Owner], capacity int64) {
+func (p *connectionPool) InUse() (held fair.Pool[command.Owner], capacity int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	held.Merge(&p.open, 1)
@@ -85,7 +86,7 @@ func (p *connectionPool) evict() {
 }
 
 // claim makes u the owner of c, unless u has used up its share. Connections without a token give way first.
-func (p *connectionPool) claim(c *countedConn, u share.User) bool {
+func (p *connectionPool) claim(c *countedConn, u fair.User) bool {
 	capacity := p.capacity()
 	p.mu.Lock()
 	defer p.mu.Unlock()

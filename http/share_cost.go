@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
@@ -30,7 +31,7 @@ func costOfWrite(c command.Command) (cost share.Cost) {
 // openAccount charges the request to its token.
 func (x *Exchange) openAccount(rt *route) error {
 	who := x.Identity()
-	x.user = share.User{Owner: who.ID.Owner().Team(who.Root), Administrator: who.IsAdministrator()}
+	x.user = fair.User{Owner: who.ID.Owner().Team(who.Root), Administrator: who.IsAdministrator()}
 	if x.account = x.s.cfg.Meter.Begin(who.OwnerInfo()); rt.rule == RuleData {
 		x.s.cfg.Meter.Priority.Arrive(teamOf(who), x.start)
 	}

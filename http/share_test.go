@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 func TestConnections_OfOneTokenLeaveRoomForOthers(t *testing.T) {
@@ -57,7 +57,7 @@ func TestConnections_WithoutATokenGiveWayFirst(t *testing.T) {
 		p := connectionPool{capacity: func() int64 { return 20 }}
 		for i := range 33 {
 			end, _ := net.Pipe()
-			if c := p.add(end, nil); i >= 30 && !p.claim(c, share.User{Owner: 1}) {
+			if c := p.add(end, nil); i >= 30 && !p.claim(c, fair.User{Owner: 1}) {
 				t.Error("a small owner was rejected")
 			}
 		}

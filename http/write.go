@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // ProposeAndReply proposes a write, and responds with true or false depending on whether its
@@ -167,7 +167,7 @@ func (x *Exchange) awaitInHeaders(w waits, revision uint64) {
 
 // acquire takes n units of a resource that a write needs. It returns the error busy if they do not
 // become available in time, and otherwise a function that the caller must call to release them.
-func (x *Exchange) acquire(resource *share.Semaphore, n int64, busy error) (release func(), err error) {
+func (x *Exchange) acquire(resource *fair.Semaphore, n int64, busy error) (release func(), err error) {
 	if err := x.waitFor(resource, n, x.s.cfg.WriteTimeout, busy); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
@@ -21,12 +22,12 @@ const ProtectedHistory = 5 * time.Minute
 type count struct {
 	// stored is the revision at which held was last counted from scratch, or 0 if that must be done.
 	stored, reached uint64
-	held            [command.ResourceWrites]share.Pool[command.Owner]
+	held            [command.ResourceWrites]fair.Pool[command.Owner]
 	// history covers Retention.Age, and protected at most ProtectedHistory. undoable is its part that changes keys.
 	history, protected, undoable window[command.Owner]
 	hourly                       window[string]
 	// tokens holds the size of each owner's tokens, and names describes the owners that have any or use anything.
-	tokens share.Pool[command.Owner]
+	tokens fair.Pool[command.Owner]
 	names  map[command.Owner]command.OwnerInfo
 	// changed lists the owners whose root has changed since the ledger last copied the teams.
 	changed []command.Owner
@@ -47,7 +48,7 @@ func (n *count) catchUp(ctx context.Context, state State, quotas *Quotas) (err e
 	for target := state.Revision(); n.reached < min(target, state.Revision()) || n.stored == 0 && target > 0; {
 		if n.stored == 0 {
 			clear(n.held[:])
-			n.tokens = share.Pool[command.Owner]{}
+			n.tokens = fair.Pool[command.Owner]{}
 			if n.stored, err = state.StoredCharges(add); err != nil {
 				return err
 			}
@@ -107,7 +108,7 @@ func (n *count) addToken(t *command.StoredToken, size int64) {
 func (n *count) teamOf(o command.Owner) command.Owner { return o.Team(n.names[o].Root) }
 
 // byTeam returns the amounts in p by team.
-func (n *count) byTeam(p *share.Pool[command.Owner]) (teams share.Pool[command.Owner]) {
+func (n *count) byTeam(p *fair.Pool[command.Owner]) (teams fair.Pool[command.Owner]) {
 	for owner, used := range p.All() {
 		teams.Add(n.teamOf(owner), used)
 	}
@@ -115,10 +116,10 @@ func (n *count) byTeam(p *share.Pool[command.Owner]) (teams share.Pool[command.O
 }
 
 // report completes r with the largest teams in p, and with their members.
-func (n *count) report(r command.ResourceUsage, p *share.Pool[command.Owner]) command.ResourceUsage {
+func (n *count) report(r command.ResourceUsage, p *fair.Pool[command.Owner]) command.ResourceUsage {
 	teams := n.byTeam(p)
 	return share.Report(r, &teams, func(team command.Owner) command.OwnerUsage {
-		var own share.Pool[command.Owner]
+		var own fair.Pool[command.Owner]
 		for owner, used := range p.All() {
 			if n.teamOf(owner) == team {
 				own.Add(owner, used)
@@ -143,7 +144,7 @@ func (n *count) forget(now command.Stamp, oldest uint64) {
 		return
 	}
 	for o := range n.names {
-		if n.history.Of(o) == 0 && n.tokens.Of(o) == 0 && !slices.ContainsFunc(n.held[:], func(p share.Pool[command.Owner]) bool { return p.Of(o) != 0 }) {
+		if n.history.Of(o) == 0 && n.tokens.Of(o) == 0 && !slices.ContainsFunc(n.held[:], func(p fair.Pool[command.Owner]) bool { return p.Of(o) != 0 }) {
 			delete(n.names, o)
 			n.changed = append(n.changed, o)
 		}

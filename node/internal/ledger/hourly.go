@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // Quotas holds the limits on the bytes that are written per hour.
@@ -62,7 +62,7 @@ func (q *Quotas) limitOf(prefix string) int64 {
 }
 
 // Add charges n bytes that are written to key to each quota that contains it.
-func (q *Quotas) Add(to *share.Pool[string], key string, n int) {
+func (q *Quotas) Add(to *fair.Pool[string], key string, n int) {
 	for prefix := range q.containing(key) {
 		to.Add(prefix, int64(n))
 	}

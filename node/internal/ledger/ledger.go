@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -40,9 +40,9 @@ type Config struct {
 
 // Claim is an estimate of what one write will use.
 type Claim struct {
-	share.User
+	fair.User
 	Amounts
-	Hourly share.Pool[string]
+	Hourly fair.Pool[string]
 	// Team may be 0. Reserve then looks it up, but does not know a token that is newer than the last refresh.
 	Team command.Owner
 }
@@ -60,8 +60,8 @@ const (
 
 // balance holds amounts by resource, and by the prefix of an hourly quota. Its history is the protected part.
 type balance struct {
-	owners, teams [command.NumResources]share.Pool[command.Owner]
-	hourly        share.Pool[string]
+	owners, teams [command.NumResources]fair.Pool[command.Owner]
+	hourly        fair.Pool[string]
 }
 
 func (b *balance) add(c *Claim, sign int64) {
@@ -91,7 +91,7 @@ type Ledger struct {
 	// counted is the last result of count. claimed holds the estimates of the writes that it may lack, and
 	// settled those of them that have finished.
 	counted, claimed, settled balance
-	undoable                  share.Pool[command.Owner]       // count.undoable by team
+	undoable                  fair.Pool[command.Owner]        // count.undoable by team
 	teams                     map[command.Owner]command.Owner // of the owners that have a root
 	refreshed                 time.Time
 	unread                    int64 // bytes written since then
@@ -201,7 +201,7 @@ func (l *Ledger) exceeds(c *Claim, r command.Resource) (used int64, exceeds bool
 	}
 	used, small := l.counted.teams[r].Of(c.Team)+l.claimed.teams[r].Of(c.Team), capacity/smallShare
 	spared := l.counted.owners[r].Of(c.Owner)+l.claimed.owners[r].Of(c.Owner)+n <= small && float64(total) < float64(capacity)*(1+command.ScarceAt)/2
-	return used, used+n > max(share.Limit(capacity, total), small) && !spared
+	return used, used+n > max(fair.Limit(capacity, total), small) && !spared
 }
 
 // displaces reports whether a team with the given amount of recent history is among the largest, and a much
@@ -242,7 +242,7 @@ const maxHourlyListed = 100
 
 // Report returns the current use of all resources, and of the fullest hourly quotas.
 func (l *Ledger) Report(ctx context.Context) (all []command.ResourceUsage, err error) {
-	add := func(r command.Resource, p *share.Pool[command.Owner]) {
+	add := func(r command.Resource, p *fair.Pool[command.Owner]) {
 		all = append(all, l.count.report(command.ResourceUsage{Name: r.String(), Unit: "bytes", Capacity: l.cfg.Capacity[r]}, p))
 	}
 	err = l.read(ctx, func() {

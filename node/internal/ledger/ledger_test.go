@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // fakeState has one charge in each revision.
@@ -69,7 +69,7 @@ func (l *testLedger) want(t *testing.T, c *Claim, admitted bool) {
 
 func TestLedger_CountsAWriteOnceFromItsAdmission(t *testing.T) {
 	l := newTestLedger()
-	claim := func(n int64) *Claim { return &Claim{User: share.User{Owner: 1}, Amounts: Amounts{n}} }
+	claim := func(n int64) *Claim { return &Claim{User: fair.User{Owner: 1}, Amounts: Amounts{n}} }
 	l.charges = make([]command.Charge, 1)
 	first := claim(500)
 	l.want(t, first, true)
@@ -79,7 +79,7 @@ func TestLedger_CountsAWriteOnceFromItsAdmission(t *testing.T) {
 	l.Settle(first)
 	l.want(t, claim(500), false)
 	l.want(t, claim(300), true)
-	l.want(t, &Claim{User: share.User{Owner: 2, Administrator: true}, Amounts: Amounts{500}}, true)
+	l.want(t, &Claim{User: fair.User{Owner: 2, Administrator: true}, Amounts: Amounts{500}}, true)
 }
 
 func TestLedger_IsStaleUntilARefreshHasFinished(t *testing.T) {
@@ -110,7 +110,7 @@ func BenchmarkAccounting(b *testing.B) {
 	l := newTestLedger()
 	change := command.Charge{Resource: command.ResourceHistory, Author: (&command.Author{Accessor: command.UUID{15: 1}}).Encode(), Key: "k", Bytes: 300}
 	for b.Loop() {
-		c := Claim{User: share.User{Owner: 1}, Amounts: Amounts{command.ResourceWrites: 4096}}
+		c := Claim{User: fair.User{Owner: 1}, Amounts: Amounts{command.ResourceWrites: 4096}}
 		if _, refusal := l.Reserve(&c, &l.quotas); refusal != nil {
 			b.Fatal(refusal)
 		}

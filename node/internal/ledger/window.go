@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // windowParts is the least number of steps in which a window forgets its contents.
@@ -13,14 +13,14 @@ const windowParts = 64
 
 // window adds up the charges of recent revisions.
 type window[K comparable] struct {
-	share.Pool[K]
+	fair.Pool[K]
 	length time.Duration
 	size   int64 // the total at which compaction begins, or 0 if it does not matter
 	parts  []*part[K]
 }
 
 type part[K comparable] struct {
-	share.Pool[K]
+	fair.Pool[K]
 	first, last command.Stamp
 	revision    uint64 // the last one
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -47,7 +47,7 @@ type WriteGate struct {
 
 	Steps   Steps
 	Deletes DeleteBudget
-	heavy   *share.Semaphore // of size 1, held by the large write whose turn it is
+	heavy   *fair.Semaphore // of size 1, held by the large write whose turn it is
 
 	restricting chan struct{} // semaphore of size 1; see submitInTurn
 	restoring   atomic.Bool   // see submitRestore
@@ -102,7 +102,7 @@ func (wg *WriteGate) submitByCost(ctx context.Context, w groupcommit.Write) (com
 		turn, cancel = context.WithDeadline(ctx, w.Expires)
 		defer cancel()
 	}
-	user := share.UserOf(w.Author)
+	user := fair.UserOf(w.Author)
 	if wg.heavy.Acquire(turn, user, 1) != nil {
 		return command.Result{}, errNoTurn
 	}

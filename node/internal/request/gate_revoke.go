@@ -2,7 +2,7 @@ package request
 
 import (
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -11,12 +11,12 @@ import (
 // tell the difference. A session without a lock-delay has opted out.
 func (wg *WriteGate) revokeIfForeign(w *groupcommit.Write) {
 	destroy, ok := w.Command.(*command.SessionDestroy)
-	caller := share.UserOf(w.Author).Owner
+	caller := fair.UserOf(w.Author).Owner
 	if !ok || destroy.Revoke || caller == 0 || w.Once != "" || wg.state.Level() < command.LevelFleets {
 		return
 	}
 	s, creator, err := wg.state.SessionWithCreator(destroy.ID) // the state machine reports an unreadable session
-	if owner := share.UserOf(creator).Owner; err != nil || owner == 0 || owner == caller || s.LockDelay == 0 || s.Lifetime() == 0 {
+	if owner := fair.UserOf(creator).Owner; err != nil || owner == 0 || owner == caller || s.LockDelay == 0 || s.Lifetime() == 0 {
 		return
 	}
 	if p, _, err := command.DecodeProposal(w.Encoded); err == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -69,7 +69,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &treeState{view: treeView{keys: row.keys, bytes: row.bytes}}
-			gate := WriteGate{state: s, disk: roomyDisk{}, heavy: share.NewSemaphore(1, 0)}
+			gate := WriteGate{state: s, disk: roomyDisk{}, heavy: fair.NewSemaphore(1, 0)}
 			gate.group = groupcommit.New(groupcommit.Config{Apply: applied, MaxInFlight: 1, Stamp: func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) }})
 			gate.group.Lead(1)
 			ask := func() error {
@@ -83,7 +83,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 			if err := ask(); !errors.Is(err, row.alone) || s.flushed != row.flushed {
 				t.Errorf("%s: %v, %d flushes", name, err, s.flushed)
 			}
-			_ = gate.heavy.Acquire(t.Context(), share.User{}, 1)
+			_ = gate.heavy.Acquire(t.Context(), fair.User{}, 1)
 			if err := ask(); !errors.Is(err, row.busy) {
 				t.Errorf("%s beside another: %v", name, err)
 			}

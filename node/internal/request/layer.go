@@ -10,6 +10,7 @@
 package request
 
 import (
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
@@ -44,7 +45,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.Gate = WriteGate{
 		Env: e, state: p.State, group: l.Group, cluster: &l.Cluster, guard: &l.Guard,
-		disk: &l.Disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
+		disk: &l.Disk, heavy: fair.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
 		journals: &l.Journals, witnesses: &l.Witnesses,
 	}
 	l.Shares = ShareGate{Env: e, state: p.State, cluster: &l.Cluster, gate: &l.Gate, small: share.NewPacer(), large: share.NewPacer()}

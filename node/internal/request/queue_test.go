@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -50,8 +50,8 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			quorum, entries := make(chan struct{}), 0
 			state := neverApplied{&treeState{view: treeView{keys: largeTree}}}
-			gate := &WriteGate{state: state, disk: roomyDisk{}, heavy: share.NewSemaphore(1, 0)}
-			gate.heavy.TryAcquire(share.User{}, 1)
+			gate := &WriteGate{state: state, disk: roomyDisk{}, heavy: fair.NewSemaphore(1, 0)}
+			gate.heavy.TryAcquire(fair.User{}, 1)
 			gate.group = groupcommit.New(groupcommit.Config{
 				Apply:       func([]byte) raft.ApplyFuture { <-quorum; entries++; return oneResult{} },
 				Stamp:       func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) },

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
@@ -81,7 +82,7 @@ func (sg *ShareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 		if sg.refresh(ctx); core.HasResultOf(sg.state, w.Once) {
 			claim = ledger.Claim{}
 		} else if sg.gate.everyPut(w.Command, keepsOrGivesUp) {
-			claim.Hourly = share.Pool[string]{}
+			claim.Hourly = fair.Pool[string]{}
 		}
 		if displaces, refusal = sg.Ledger.Reserve(&claim, quotas); refusal != nil {
 			return command.Result{Err: refusal}, nil
@@ -117,7 +118,7 @@ func (sg *ShareGate) refresh(ctx context.Context) {
 
 // estimate returns what w will use if it succeeds.
 func (sg *ShareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledger.Claim {
-	claim, size := ledger.Claim{User: share.UserOf(w.Author)}, int64(len(w.Encoded))
+	claim, size := ledger.Claim{User: fair.UserOf(w.Author)}, int64(len(w.Encoded))
 	claim.Amounts[command.ResourceWrites] = max(size, groupcommit.MaxQueuedBytes/groupcommit.MaxQueuedWrites)
 	if w.Author != nil {
 		claim.Team, claim.Amounts[command.ResourceHistory] = w.Author.Team, size

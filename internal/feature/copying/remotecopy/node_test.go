@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -117,7 +117,7 @@ func (n *testNode) want(pairs string) {
 }
 
 func (n *testNode) under(prefix string, except ...string) *Cluster {
-	s := &Server{Node: n, MaxValue: command.DefaultMaxValue, CheckKey: func(string) error { return nil }, Slots: share.NewSemaphore(1, 0)}
+	s := &Server{Node: n, MaxValue: command.DefaultMaxValue, CheckKey: func(string) error { return nil }, Slots: fair.NewSemaphore(1, 0)}
 	return &Cluster{Scope: command.Scope{Prefix: prefix, Except: except}, Call: func(ctx context.Context, sent *Request) (_ *Reply, err error) {
 		r, got := &Request{}, &Reply{}
 		if r.Items, err = n.carry(Encode(sent, sent.Items), r); err != nil {

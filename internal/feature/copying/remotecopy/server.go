@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
 // MaxExcept is the maximum number of prefixes that a scope may exclude.
@@ -40,7 +40,7 @@ type Server struct {
 	// Schemas, if set, lets the server reject single items that violate a schema, instead of their batch.
 	Schemas *valueschema.Cache
 	// Slots is a semaphore that limits the number of concurrent page reads.
-	Slots *share.Semaphore
+	Slots *fair.Semaphore
 	// Log, if set, records destructive writes and changes of ownership.
 	Log hclog.Logger
 }

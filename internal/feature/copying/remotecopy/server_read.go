@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -92,7 +92,7 @@ func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err
 	if err := c.viewAt(ctx, o, at, func(command.View) error { return nil }); err != nil {
 		return page, err
 	}
-	user := share.UserOf(&c.Author)
+	user := fair.UserOf(&c.Author)
 	if err := c.Slots.Acquire(ctx, user, 1); err != nil {
 		return page, err
 	}

@@ -17,7 +17,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // A Cache validates this many values at a time, in all and for one schema. The second limit leaves room for
@@ -30,13 +30,13 @@ var errNoTurn = command.ErrBusy.With("timed out waiting for values to be validat
 type Cache struct {
 	mu     sync.Mutex
 	byName map[string]*entry
-	turns  *share.Semaphore
+	turns  *fair.Semaphore
 }
 
 // Set is an immutable set of schemas. It stays valid after the view that it was read from is closed.
 type Set struct {
 	entries []*entry
-	turns   *share.Semaphore
+	turns   *fair.Semaphore
 	valid   map[checkedValue]bool // nil unless the set is from Remembering
 }
 
@@ -58,7 +58,7 @@ type entry struct {
 	command.Schema
 	stored []byte
 	rules  func() (*rules, error)
-	turns  *share.Semaphore
+	turns  *fair.Semaphore
 }
 
 // Read returns the schemas in r. Keys are matched in full, without regard to a token's root.
@@ -93,20 +93,20 @@ func (c *Cache) Compile(s command.Schema) (*Set, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	set := c.newSet()
-	set.entries = []*entry{{Schema: s, rules: func() (*rules, error) { return r, nil }, turns: share.NewSemaphore(turnsPerSchema, spareTurns)}}
+	set.entries = []*entry{{Schema: s, rules: func() (*rules, error) { return r, nil }, turns: fair.NewSemaphore(turnsPerSchema, spareTurns)}}
 	return set, nil
 }
 
 // newSet returns an empty set. The caller holds c.mu.
 func (c *Cache) newSet() *Set {
 	if c.turns == nil {
-		c.turns = share.NewSemaphore(turnsInAll, spareTurns)
+		c.turns = fair.NewSemaphore(turnsInAll, spareTurns)
 	}
 	return &Set{turns: c.turns}
 }
 
 func newEntry(s command.Setting) *entry {
-	e := &entry{stored: bytes.Clone(s.Value), turns: share.NewSemaphore(turnsPerSchema, spareTurns)}
+	e := &entry{stored: bytes.Clone(s.Value), turns: fair.NewSemaphore(turnsPerSchema, spareTurns)}
 	e.Match, e.Prefix, _ = strings.Cut(strings.Clone(s.Name[len(command.SettingsOfSchemas):]), "/")
 	e.ModifyIndex = s.ModifyRevision
 	err := json.Unmarshal(e.stored, &e.SchemaRules)
@@ -220,7 +220,7 @@ func (s *Set) each(ctx context.Context, key string, check func(*rules) *command.
 
 // inTurn calls fn once the author in ctx has a turn both at the schema and in the cache.
 func (s *Set) inTurn(ctx context.Context, e *entry, fn func()) error {
-	user := share.UserOf(command.AuthorIn(ctx))
+	user := fair.UserOf(command.AuthorIn(ctx))
 	if ctx.Err() != nil || e.turns.Acquire(ctx, user, 1) != nil {
 		return errNoTurn
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 func compiled(format, schema string) (*Set, error) {
@@ -150,8 +150,8 @@ func TestValidate_AppliesEverySchemaOfAKey(t *testing.T) {
 func TestValidate_DoesNotWaitForABusyNeighbor(t *testing.T) {
 	set, _ := new(Cache).Read(stored{"/a": `{"Format":"int"}`, "/b": `{"Format":"int"}`})
 	busy, other := set.entries[0], set.entries[1]
-	for busy.turns.TryAcquire(share.User{}, 1) {
-		set.turns.TryAcquire(share.User{}, 1)
+	for busy.turns.TryAcquire(fair.User{}, 1) {
+		set.turns.TryAcquire(fair.User{}, 1)
 	}
 	expect(t, "another schema", set.Validate(t.Context(), other.Prefix, []byte("1")), "")
 	token := command.WithAuthor(t.Context(), &command.Author{Accessor: command.UUID{0: 1, 15: 1}})

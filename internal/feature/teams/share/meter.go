@@ -1,3 +1,7 @@
+// Package share measures and paces the work of the tokens and login subjects that share a cluster.
+//
+// [Priority] pauses large work that holds up other teams, and a [Pacer] rations scarce history. A [Meter]
+// records the requests of each owner at one node.
 package share
 
 import (
@@ -8,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // Cost measures work for reports.
@@ -42,7 +47,7 @@ type resource struct {
 // Holdings is a resource of a node, or a part of one.
 type Holdings interface {
 	// InUse returns a copy of the amounts that are taken, and the capacity.
-	InUse() (held Pool[command.Owner], capacity int64)
+	InUse() (held fair.Pool[command.Owner], capacity int64)
 }
 
 // Account holds the recent use that one owner has made of a node.
@@ -141,7 +146,7 @@ func (m *Meter) Sample(now time.Time) {
 
 type holding struct {
 	command.ResourceUsage
-	held Pool[command.Owner]
+	held fair.Pool[command.Owner]
 }
 
 func (m *Meter) holdings() (all []holding) {
@@ -219,4 +224,22 @@ func Combine(reports ...command.Usage) command.Usage {
 	slices.SortStableFunc(all.Resources, func(a, b command.ResourceUsage) int { return cmp.Compare(a.Node, b.Node) })
 	slices.Sort(all.Missing)
 	return all
+}
+
+// maxListed is the number of owners that a report lists for one resource.
+const maxListed = 10
+
+// Report completes r with the total and the largest users of p.
+func Report(r command.ResourceUsage, p *fair.Pool[command.Owner], describe func(command.Owner) command.OwnerUsage) command.ResourceUsage {
+	used := maps.Collect(p.All())
+	owners := slices.SortedFunc(maps.Keys(used), func(a, b command.Owner) int {
+		return cmp.Or(cmp.Compare(used[b], used[a]), cmp.Compare(a, b))
+	})
+	r.Used, r.Owners = p.Total(), []command.OwnerUsage{}
+	for _, o := range owners[:min(len(owners), maxListed)] {
+		u := describe(o)
+		u.Used = used[o]
+		r.Owners = append(r.Owners, u)
+	}
+	return r
 }

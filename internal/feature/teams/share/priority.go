@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -34,8 +35,8 @@ const (
 type Priority struct {
 	mu      sync.Mutex
 	workers map[command.Owner]*worker
-	writing Pool[command.Owner] // small writes in progress
-	usual   time.Duration       // about the median time of a small write beside no large work
+	writing fair.Pool[command.Owner] // small writes in progress
+	usual   time.Duration            // about the median time of a small write beside no large work
 }
 
 // worker is a team that is doing large work.

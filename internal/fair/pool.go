@@ -1,15 +1,12 @@
-// Package share divides shared resources among the tokens and login subjects that use them.
+// Package fair keeps one client from using up a bounded resource.
 //
 // One rule, [Limit], applies to everything that can be held. A [Pool] counts what each owner holds, and
-// a [Semaphore] makes owners wait for it. [Priority] pauses large work that holds up other teams, and a [Pacer]
-// rations scarce history. A [Meter] records the requests of each owner at one node.
-package share
+// a [Semaphore] makes owners wait for it. Without ACLs there are no owners, and only the capacity applies.
+package fair
 
 import (
-	"cmp"
 	"iter"
 	"maps"
-	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -81,21 +78,4 @@ func (p *Pool[K]) All() iter.Seq2[K, int64] { return maps.All(p.used) }
 // Allows reports whether k stays within the Limit if it takes n more.
 func (p *Pool[K]) Allows(k K, n, capacity int64) bool {
 	return p.used[k]+n <= Limit(capacity, p.total+n)
-}
-
-// maxListed is the number of owners that a report lists for one resource.
-const maxListed = 10
-
-// Report completes r with the total and the largest users of p.
-func Report(r command.ResourceUsage, p *Pool[command.Owner], describe func(command.Owner) command.OwnerUsage) command.ResourceUsage {
-	owners := slices.SortedFunc(maps.Keys(p.used), func(a, b command.Owner) int {
-		return cmp.Or(cmp.Compare(p.used[b], p.used[a]), cmp.Compare(a, b))
-	})
-	r.Used, r.Owners = p.total, []command.OwnerUsage{}
-	for _, o := range owners[:min(len(owners), maxListed)] {
-		u := describe(o)
-		u.Used = p.used[o]
-		r.Owners = append(r.Owners, u)
-	}
-	return r
 }

@@ -1,4 +1,4 @@
-package share
+package fair
 
 import (
 	"container/list"
