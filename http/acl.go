@@ -80,7 +80,7 @@ func (x *Exchange) decodeACLBody(what string, into any) error {
 		return BadRequest(what + " decoding failed: null where an object is expected")
 	}
 	var r struct{ Description string }
-	if decode(body, &r) == nil && len(r.Description) > maxDescription {
+	if Decode(body, &r) == nil && len(r.Description) > maxDescription {
 		return TooLarge(what+": Description is too long ("+sizesOf(int64(len(r.Description)), maxDescription)+")", "shorten the description")
 	}
 	return nil

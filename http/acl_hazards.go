@@ -13,8 +13,8 @@ const (
 	hintUnconfirmed = "correct the change, or repeat it without the strict parameter"
 )
 
-// unconfirmed is the response to a likely mistake in a request with the strict parameter.
-func unconfirmed(warning string) error {
+// Unconfirmed is the response to a likely mistake in a request with the strict parameter.
+func Unconfirmed(warning string) error {
 	return &Problem{Status: nethttp.StatusConflict, Code: codeUnconfirmed, Text: warning, Hint: hintUnconfirmed}
 }
 
@@ -37,7 +37,7 @@ func (x *Exchange) changeGrants(change func(v command.View) (*command.SettingsCh
 			return c, err
 		}
 		if warning = strings.Join(x.s.tokens.Review(v, c), "; "); warning != "" && strict {
-			return nil, unconfirmed(warning)
+			return nil, Unconfirmed(warning)
 		}
 		return c, nil
 	})

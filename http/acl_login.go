@@ -110,10 +110,10 @@ func invalidLogin(l command.Login) string {
 
 // postLogout serves POST /v1/acl/logout, which deletes the request's own token.
 func (s *Server) postLogout(x *Exchange) error {
-	if x.secret() == "" {
+	if x.Secret() == "" {
 		return command.ErrForbidden.With("%v: send the token that is to be deleted", acl.ErrNotFound).Because(command.ReasonLoginDenied)
 	}
-	if _, err := x.passLogin(command.Login{Logout: x.secret()}); err != nil {
+	if _, err := x.passLogin(command.Login{Logout: x.Secret()}); err != nil {
 		return err
 	}
 	// The token must stop working at this node before the client is told that it has.

@@ -46,9 +46,9 @@ func (a *ACL) flags() command.ACLMode {
 	return command.ACLAllow
 }
 
-// aclMode returns the mode that the node enforces now. It is empty if the node has no flags, and cannot
+// ACLMode returns the mode that the node enforces now. It is empty if the node has no flags, and cannot
 // tell whether the cluster enforces its tokens. The node then serves only requests with a valid token.
-func (s *Server) aclMode() command.ACLMode {
+func (s *Server) ACLMode() command.ACLMode {
 	if s.cfg.ACL == nil || s.cfg.ACL.View == nil {
 		return s.cfg.ACL.flags()
 	}
@@ -146,7 +146,7 @@ func (s *Server) defaultAccess(v command.View) acl.Access {
 }
 
 // checksTokens reports whether the node authorizes requests by their tokens.
-func (s *Server) checksTokens() bool { return s.aclMode() != command.ACLOff }
+func (s *Server) checksTokens() bool { return s.ACLMode() != command.ACLOff }
 
 // unknownModeError returns the error for a request without a valid token while the mode is unknown.
 func (s *Server) unknownModeError() error {
@@ -159,7 +159,7 @@ func (s *Server) unknownModeError() error {
 
 // guardRequest puts the store behind the checks that the node's mode requires.
 func (x *Exchange) guardRequest(rt *route) error {
-	mode := x.s.aclMode()
+	mode := x.s.ACLMode()
 	// Setting the mode needs a management token even while ACLs are off, so that it cannot lock out the operator.
 	setsMode := changePath(rt.path) == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
 	if x.unenforced = mode == command.ACLOff && !setsMode; x.unenforced {

@@ -34,7 +34,7 @@ func (s *Server) recordACLModeLoop() {
 	for seen := uint64(0); ; {
 		changed := s.status.SettingsChanged()
 		ctx, cancel := context.WithTimeout(s.stopping, aclModeTimeout)
-		s.aclMode() // logs a change, even if no request arrives
+		s.ACLMode() // logs a change, even if no request arrives
 		if last := s.enforcement.cached.Load(); last != nil && last.mode == "" {
 			s.askLeaderAboutTokens(ctx)
 		}

@@ -348,7 +348,7 @@ func (s *Server) getToken(x *Exchange) error {
 		if err != nil {
 			return nil, err
 		}
-		return x.replyToken(v, t, x.secret())
+		return x.replyToken(v, t, x.Secret())
 	})
 }
 

@@ -16,8 +16,8 @@ type auditChange struct {
 	To   any    `json:"to"`
 }
 
-// auditing reports whether the node writes an audit log.
-func (x *Exchange) auditing() bool { return x.s.cfg.Audit != nil }
+// Auditing reports whether the node writes an audit log.
+func (x *Exchange) Auditing() bool { return x.s.cfg.Audit != nil }
 
 // NoteChange adds a change to the request's audit entry. The values must not contain secrets.
 func (x *Exchange) NoteChange(what string, from, to any) {
@@ -82,7 +82,7 @@ type auditedMember struct {
 // the result contains only id and address.
 func (x *Exchange) memberForAudit(id, address string) auditedMember {
 	found := auditedMember{ID: id, Address: address}
-	if !x.auditing() {
+	if !x.Auditing() {
 		return found
 	}
 	health, _ := x.s.status.LocalHealth()

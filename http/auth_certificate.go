@@ -65,7 +65,7 @@ const certLookupTimeout = 2 * time.Second
 // a token, because the mapping may be new. It runs before the request is denied or its results are
 // filtered. If the leader does not respond, the client remains anonymous.
 func (g *tokenGuard) lookUpCertificate(rt *route) error {
-	if g.Identity().Accessor != acl.Anonymous || g.x.secret() != "" {
+	if g.Identity().Accessor != acl.Anonymous || g.x.Secret() != "" {
 		return nil
 	}
 	names := certifiedNames(g.x.Context())

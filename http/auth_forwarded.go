@@ -20,7 +20,7 @@ func (x *Exchange) attachProof(rt *route) {
 	if x.Request.Method == nethttp.MethodGet || rt.rule == RuleOpen {
 		return
 	}
-	secret := x.secret()
+	secret := x.Secret()
 	// Without a secret, a write of keys or sessions needs no command.Proof. The leader treats a
 	// write that has none as anonymous.
 	if secret == "" && rt.rule == RuleData {
@@ -35,7 +35,7 @@ func (x *Exchange) attachProof(rt *route) {
 // command.ErrForbidden unless the client's token allows the request. Otherwise it returns the
 // author to record, with the token fields taken from the leader's own state.
 func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
-	mode := s.aclMode()
+	mode := s.ACLMode()
 	if mode == command.ACLOff || needsNoToken(f) || s.isFirstBootstrap(ctx, f) {
 		return f.Author, nil
 	}

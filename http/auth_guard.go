@@ -146,8 +146,8 @@ func (g *tokenGuard) satisfies(r Rule) error {
 	return g.Need(need.access, need.resource, name)
 }
 
-// secret returns the secret of the request's token, or "" if there is none.
-func (x *Exchange) secret() string {
+// Secret returns the secret of the request's token, or "" if there is none.
+func (x *Exchange) Secret() string {
 	secret, _ := cutSite(x.presentedSecret())
 	return secret
 }
@@ -176,7 +176,7 @@ func (g *tokenGuard) Identify() error {
 	if g.current() {
 		return nil
 	}
-	ctx, secret := g.x.Context(), g.x.secret()
+	ctx, secret := g.x.Context(), g.x.Secret()
 	var names []string
 	if secret == "" {
 		names = certifiedNames(ctx)
@@ -357,7 +357,7 @@ func (g *tokenGuard) Read(ctx context.Context, o command.ReadOptions, fn func(co
 		info, err = g.Guard.Read(ctx, o, fn)
 	}
 	if errors.Is(err, command.ErrCorrupt) && !g.x.SeesEverything() {
-		err = command.ErrCorrupt.With("%s", redactedProblem) // the details name the affected keys
+		err = command.ErrCorrupt.With("%s", RedactedProblem) // the details name the affected keys
 	}
 	return info, g.x.VisibleSubsetError(err)
 }

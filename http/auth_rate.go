@@ -132,6 +132,6 @@ const rejectionDelay = 250 * time.Millisecond
 // almost as much as serving it, so a client that retries at once would otherwise slow down all others.
 // The delay is random, so that such clients do not return together.
 func (x *Exchange) delayRejection() {
-	x.releaseBody()
+	x.ReleaseBody()
 	retry.Sleep(x.Context(), rejectionDelay/2+rand.N(rejectionDelay))
 }

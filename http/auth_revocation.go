@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// reauthorize returns an error if the request may no longer use its route, because its token was revoked or
+// Reauthorize returns an error if the request may no longer use its route, because its token was revoked or
 // ACLs were turned on. It follows each transfer whose duration the client controls.
-func (x *Exchange) reauthorize() error {
+func (x *Exchange) Reauthorize() error {
 	switch {
 	case x.guard != nil:
 		return x.guard.Identify()
@@ -75,7 +75,7 @@ type authorizedBody struct{ x *Exchange }
 
 func (b authorizedBody) Read(p []byte) (int, error) {
 	x := b.x
-	if err := x.reauthorize(); err != nil {
+	if err := x.Reauthorize(); err != nil {
 		return 0, err
 	}
 	var revoked error
@@ -94,7 +94,7 @@ func (b authorizedBody) Read(p []byte) (int, error) {
 	if revoked != nil {
 		return 0, revoked
 	}
-	if err := x.reauthorize(); err != nil {
+	if err := x.Reauthorize(); err != nil {
 		return 0, err
 	}
 	return n, err

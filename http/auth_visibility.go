@@ -139,12 +139,12 @@ func (x *Exchange) SeesEverything() bool {
 	return x.guard == nil || x.Root() == "" && (x.MayReadTree("") || x.guard.Identity().May(acl.Write, acl.ACL, ""))
 }
 
-// redactedProblem replaces a diagnostic message that may name keys.
-const redactedProblem = "details are hidden because the token may not read all affected keys"
+// RedactedProblem replaces a diagnostic message that may name keys.
+const RedactedProblem = "details are hidden because the token may not read all affected keys"
 
 func RedactProblem(text *string) {
 	if *text != "" {
-		*text = redactedProblem
+		*text = RedactedProblem
 	}
 }
 
@@ -183,7 +183,7 @@ func (x *Exchange) visibleReplicaStatus(s command.ReplicaStatus) command.Replica
 	}
 	s.Lineage, s.Damaged, s.WithheldKeys = hidden, slices.Clone(s.Damaged), ""
 	for i, d := range s.Damaged {
-		s.Damaged[i] = command.Corruption{Table: d.Table, From: hidden, To: hidden, Problem: redactedProblem, Found: d.Found}
+		s.Damaged[i] = command.Corruption{Table: d.Table, From: hidden, To: hidden, Problem: RedactedProblem, Found: d.Found}
 	}
 	if s.Edge != nil {
 		edge := *s.Edge
@@ -284,7 +284,7 @@ func (x *Exchange) visibleJob(job command.Job) command.Job {
 	for i := range job.To {
 		job.To[i].Prefix = hidden
 	}
-	job.Keys, job.Except, job.Reason, job.Counts, job.Notes = nil, nil, "", command.JobCounts{}, []string{redactedProblem}
+	job.Keys, job.Except, job.Reason, job.Counts, job.Notes = nil, nil, "", command.JobCounts{}, []string{RedactedProblem}
 	RedactProblem(&job.Problem)
 	if job.Lag != nil {
 		job.Lag = &command.MirrorLag{Revision: job.Lag.Revision, Changes: -1, Seconds: job.Lag.Seconds}

@@ -57,7 +57,7 @@ func (s *Server) getJournalChanges(x *Exchange) error {
 	page, err := s.cfg.Backups.JournalChanges(x.Context(), after)
 	// The call may have blocked, so check the token again.
 	if err == nil {
-		err = x.reauthorize()
+		err = x.Reauthorize()
 	}
 	if err != nil {
 		return err
@@ -118,7 +118,7 @@ func (s *Server) ackJournal(x *Exchange) error {
 	)
 	name, err := x.namedJournal()
 	if err == nil {
-		err = x.DecodeSetting("Acknowledgement", decode, &ack)
+		err = x.DecodeSetting("Acknowledgement", Decode, &ack)
 	}
 	ack.Token = ""
 	if who := x.Identity(); who != nil && who.Token != nil && who.AuthMethod == "" && who.Accessor != acl.Anonymous {
@@ -133,7 +133,7 @@ func (s *Server) ackJournal(x *Exchange) error {
 func (s *Server) forgetJournal(x *Exchange) error {
 	name, err := x.namedJournal()
 	if err == nil {
-		err = x.knowsJournals([]string{name})
+		err = x.KnowsJournals([]string{name})
 	}
 	if err != nil {
 		return err
@@ -184,7 +184,7 @@ func (x *Exchange) removalEffects(p *command.Plan, name string) error {
 	return nil
 }
 
-func (x *Exchange) knowsJournals(names []string) error {
+func (x *Exchange) KnowsJournals(names []string) error {
 	knows := func(v command.View) error { return command.KnowsJournals(v, names) }
 	_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, knows)
 	// A new journal may not have reached this replica yet.
@@ -225,7 +225,7 @@ func (s *Server) putBackup(x *Exchange) error {
 	case strict && err != nil:
 		return err
 	case strict && warning != "":
-		return unconfirmed(warning)
+		return Unconfirmed(warning)
 	case warning != "":
 		x.Log().Warn("the backup settings may be a mistake", "because", warning)
 	}

@@ -64,7 +64,7 @@ func (x *Exchange) changeJournalRequirement(prefix string, r *command.JournalReq
 		case err != nil:
 			return nil, err
 		case r == nil && !exists:
-			return nil, reworded(command.ErrKeyNotFound, "That prefix requires no journal").Advise("list the prefixes with holdfast backup status")
+			return nil, Reworded(command.ErrKeyNotFound, "That prefix requires no journal").Advise("list the prefixes with holdfast backup status")
 		case r == nil:
 			all = slices.Delete(all, i, i+1)
 		case exists:

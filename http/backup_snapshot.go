@@ -49,7 +49,7 @@ func (s *Server) getSnapshot(x *Exchange) error {
 type streamWriter struct{ x *Exchange }
 
 func (w streamWriter) Write(b []byte) (int, error) {
-	if err := w.x.reauthorize(); err != nil {
+	if err := w.x.Reauthorize(); err != nil {
 		return 0, err
 	}
 	w.x.extendWriteDeadline()
@@ -59,7 +59,7 @@ func (w streamWriter) Write(b []byte) (int, error) {
 // putSnapshot serves PUT /v1/snapshot. The snapshot file in the body replaces the whole state on
 // all nodes.
 func (s *Server) putSnapshot(x *Exchange) error {
-	body := &snapshotBody{x: x}
+	body := &LargeBody{x: x}
 	before := s.status.Status().Revision
 	revision, err := x.restoreReviewed(body)
 	if err == nil {
@@ -68,7 +68,7 @@ func (s *Server) putSnapshot(x *Exchange) error {
 		x.IndexHeader(revision)
 		return x.replyEmpty(nethttp.StatusOK)
 	}
-	body.discardRest()
+	body.DiscardRest()
 	return err
 }
 
@@ -89,8 +89,8 @@ func (x *Exchange) restoreReviewed(file io.Reader) (revision uint64, err error) 
 			}
 			file, checked, release = spooled, io.NewSectionReader(spooled, 0, spooled.Size()), done
 		}
-		found, err := backups.SnapshotEffects(x.Context(), checked, x.s.aclMode())
-		p.Merge(x.visibleEffects(found))
+		found, err := backups.SnapshotEffects(x.Context(), checked, x.s.ACLMode())
+		p.Merge(x.VisibleEffects(found))
 		return err
 	}); err != nil {
 		return 0, err
@@ -98,8 +98,8 @@ func (x *Exchange) restoreReviewed(file io.Reader) (revision uint64, err error) 
 	return x.Store.Restore(x.Context(), file)
 }
 
-// visibleEffects removes the examples from the effects of a restore, unless the token may read everything.
-func (x *Exchange) visibleEffects(p command.Plan) command.Plan {
+// VisibleEffects removes the examples from the effects of a restore, unless the token may read everything.
+func (x *Exchange) VisibleEffects(p command.Plan) command.Plan {
 	if !x.SeesEverything() {
 		for i := range p.Effects {
 			p.Effects[i].Examples = nil
@@ -108,14 +108,14 @@ func (x *Exchange) visibleEffects(p command.Plan) command.Plan {
 	return p
 }
 
-// snapshotBody reads a large request body. The client may pause for up to BodyTimeout between
+// LargeBody reads a large request body. The client may pause for up to BodyTimeout between
 // reads.
-type snapshotBody struct {
+type LargeBody struct {
 	x                      *Exchange
 	started, ended, broken bool
 }
 
-func (r *snapshotBody) Read(b []byte) (int, error) {
+func (r *LargeBody) Read(b []byte) (int, error) {
 	r.started = true
 	if !r.ended {
 		r.x.extendReadDeadline(r.x.s.cfg.BodyTimeout)
@@ -134,8 +134,8 @@ func (r *snapshotBody) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// discardRest applies discardBody to the part of the body that has not been read.
-func (r *snapshotBody) discardRest() {
+// DiscardRest applies discardBody to the part of the body that has not been read.
+func (r *LargeBody) DiscardRest() {
 	switch {
 	case r.ended:
 	case r.broken:

@@ -45,7 +45,7 @@ func (x *Exchange) ParseTime(p Param) (time.Time, error) {
 func (s *Server) getRevision(x *Exchange) error {
 	at, wrong := x.ParseTime(ParamAt)
 	o, err := x.ReadOptions()
-	inBackup, badIn := x.inBackup()
+	inBackup, badIn := x.InBackup()
 	if err = cmp.Or(wrong, err, badIn); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ type undoRun struct {
 	req   undo.Request
 	plan  command.UndoPlan
 	sum   command.UndoSummary
-	waits waits
+	waits Waits
 	// oldest is the oldest revision in this node's history.
 	oldest uint64
 	// cutShort is set if the request gives no start of its range, and history has been compacted.
@@ -101,7 +101,7 @@ func (u *undoRun) begin() (err error) {
 			return err
 		}
 	}
-	index, err := x.Query.index()
+	index, err := x.Query.Index()
 	if err = cmp.Or(err, CheckKey(u.req.Prefix)); err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (u *undoRun) begin() (err error) {
 			u.req.Who, u.req.Login = g.Identity().ID, g.Identity().AuthMethod != ""
 		}
 	}
-	if u.waits, err = x.parseWaits(); err != nil {
+	if u.waits, err = x.ParseWaits(); err != nil {
 		return err
 	}
 	u.waits.sites.excluded.add(u.req.Prefix, true)
@@ -182,7 +182,7 @@ func (u *undoRun) fromCluster(ctx context.Context) error {
 }
 
 // selects reports whether the request selects changes by author or range.
-func (u *undoRun) selects() bool { return u.x.Query.given&paramsOfSelection != 0 }
+func (u *undoRun) selects() bool { return u.x.Query.given&ParamsOfSelection != 0 }
 
 func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err error) {
 	x, r := u.x, &u.req
@@ -338,7 +338,7 @@ func (u *undoRun) findUntil(ctx context.Context) error {
 // and PUT executes it. The body is normally a snapshot file. If the request selects changes by
 // author or range, the body is a list of changes, which older nodes reject.
 func (s *Server) restorePrefix(x *Exchange) error {
-	u, body := &undoRun{x: x, plan: command.UndoPlan{Source: "archive"}}, &snapshotBody{x: x}
+	u, body := &undoRun{x: x, plan: command.UndoPlan{Source: "archive"}}, &LargeBody{x: x}
 	err := u.begin()
 	switch {
 	case err != nil:
@@ -349,10 +349,10 @@ func (s *Server) restorePrefix(x *Exchange) error {
 		if u.req.Apply {
 			review = u.review
 		}
-		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.Context(), body, u.req.Prefix, s.aclMode(), review, &u.plan)
+		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.Context(), body, u.req.Prefix, s.ACLMode(), review, &u.plan)
 		err = u.run(x.Context())
 	}
-	body.discardRest()
+	body.DiscardRest()
 	return u.end(err)
 }
 
@@ -415,7 +415,7 @@ func (u *undoRun) guardCompactedPlan() error {
 	}
 	u.plan.Warning = fmt.Sprintf("revision %d is no longer in history, so keys that were deleted after the plan may be recreated", r.Index)
 	if strict && r.Apply {
-		return unconfirmed(u.plan.Warning)
+		return Unconfirmed(u.plan.Warning)
 	} else if r.Apply {
 		u.x.Log().Warn("an undo follows an outdated plan", "because", u.plan.Warning)
 	}
@@ -425,7 +425,7 @@ func (u *undoRun) guardCompactedPlan() error {
 // review checks the effects of an uploaded file and, if the earlier state is an ancestor of the current one, those that history shows.
 func (u *undoRun) review(ofFile command.Plan, ancestor bool) error {
 	return u.x.Review(func(p *command.Plan) error {
-		if p.Merge(u.x.visibleEffects(ofFile)); !ancestor {
+		if p.Merge(u.x.VisibleEffects(ofFile)); !ancestor {
 			return nil
 		}
 		r := u.req
@@ -497,7 +497,7 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 func (u *undoRun) awaitReplication() error {
 	info, err := u.x.Store.Read(u.x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 	if err == nil {
-		u.sum.Awaited = u.x.await(u.waits, max(info.Revision, u.sum.Index))
+		u.sum.Awaited = u.x.Await(u.waits, max(info.Revision, u.sum.Index))
 	}
 	return err
 }
@@ -565,7 +565,7 @@ func (u *undoRun) end(err error) error {
 	if u.req.Apply && err == nil { // an earlier run may have made some of the writes
 		_, err = u.x.awaitRequired(u.req.Prefix)
 	}
-	if u.req.Apply && err == nil && u.waits.wanted() && u.awaitReplication() != nil {
+	if u.req.Apply && err == nil && u.waits.Wanted() && u.awaitReplication() != nil {
 		u.sum.Await = command.AwaitTimeout
 	}
 	if err != nil && !u.x.Writer.Written() {

@@ -123,7 +123,7 @@ func TestInspectEdge_NeedsAgentReadOnTheEdgeAndHidesKeys(t *testing.T) {
 			t.Errorf("%s: %s", path, w.Body)
 		}
 	}
-	get("shop.a/status", agent, 200, redactedProblem)
+	get("shop.a/status", agent, 200, RedactedProblem)
 	get("shop.a/status", reader, 200, "secret/key")
 	get("shop.a/log", agent, 403, "may not read all keys")
 	get("shop.a/log?limit=1", reader, 200, `{"Lines":["last"]}`)

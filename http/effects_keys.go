@@ -63,9 +63,9 @@ func (x *Exchange) CopyEffects(p *command.Plan, from, to string, move bool, exce
 	return err
 }
 
-// reviewCopy reviews all remaining steps of a copy or a move. The next step has the given operations, and was planned
+// ReviewCopy reviews all remaining steps of a copy or a move. The next step has the given operations, and was planned
 // with a consistent read.
-func (x *Exchange) reviewCopy(req command.CopyRequest, move bool, step []command.TxnOp) error {
+func (x *Exchange) ReviewCopy(req command.CopyRequest, move bool, step []command.TxnOp) error {
 	return x.Review(func(p *command.Plan) error {
 		renaming, err := x.renaming(command.ReadStale, x.Root()+req.From, x.Root()+req.To, move)
 		if err = cmp.Or(x.MayPropose(&command.Txn{Ops: step}), err); err != nil {
@@ -123,7 +123,7 @@ func (x *Exchange) findInView(p *command.Plan, mode command.ReadMode, find func(
 }
 
 func (x *Exchange) caller() (c effect.Caller, err error) {
-	if c.Mode, c.Token = x.s.aclMode(), x.Identity(); c.Token != nil {
+	if c.Mode, c.Token = x.s.ACLMode(), x.Identity(); c.Token != nil {
 		if c.Anonymous, err = x.s.tokens.Resolve(x.Context(), "", nil); errors.Is(err, acl.ErrNotFound) {
 			err = nil
 		}

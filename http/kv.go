@@ -82,7 +82,7 @@ func (s *Server) getKey(x *Exchange) error {
 		return err
 	}
 	if key == "" && !listing {
-		return errMissingKey
+		return ErrMissingKey
 	}
 	opts, err := x.ReadOptions()
 	if err == nil {
@@ -235,7 +235,7 @@ func (s *Server) putKey(x *Exchange) error {
 	put := &command.Put{Key: x.pathKey(false)}
 	err := CheckKey(put.Key)
 	if err == nil && put.Key == "" {
-		err = errMissingKey
+		err = ErrMissingKey
 	}
 	if err == nil {
 		err = x.putParams(put)
@@ -311,7 +311,7 @@ func (s *Server) deleteKey(x *Exchange) error {
 	case recurse:
 		return x.reviewAndDelete(&command.DeleteTree{Prefix: key})
 	case key == "":
-		return errMissingKey
+		return ErrMissingKey
 	default:
 		return x.reviewAndDelete(&command.Delete{Key: key, CAS: cas, Index: index})
 	}

@@ -45,7 +45,7 @@ const (
 // progress.
 func (s *Server) putBulk(x *Exchange) error {
 	prefix := x.PathArg()
-	waits, err := x.parseWaits()
+	waits, err := x.ParseWaits()
 	_, asked, badAllow := x.allowedEffects()
 	if err = cmp.Or(CheckKey(prefix), err, badAllow); err == nil {
 		err = x.waitFor(s.admission.uploads, 1, admissionTimeout, errNoUploadSlot)
@@ -126,7 +126,7 @@ func (x *Exchange) hasSmallBody() bool {
 // upload is the state of one PUT /v1/bulk request.
 type upload struct {
 	x      *Exchange
-	waits  waits
+	waits  Waits
 	ctx    context.Context // for the writes
 	cancel context.CancelFunc
 	window int // the maximum length of inFlight
@@ -256,9 +256,9 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 		p, err := rr.next()
 		if err == nil {
 			if p.Key == "" {
-				err = errMissingKey.Advise("add a key to the record")
+				err = ErrMissingKey.Advise("add a key to the record")
 			} else {
-				p.Key = up.x.keyOf(prefix + p.Key)
+				p.Key = up.x.KeyOf(prefix + p.Key)
 				if err = checkPair(&p, cfg.MaxValue); err == nil && up.x.guard != nil {
 					// The guard checks this again, but an error here can name the record.
 					err = up.x.guard.Need(acl.Write, acl.Key, up.x.Root()+p.Key)
@@ -615,8 +615,8 @@ func (up *upload) finish(failure error) {
 		_ = up.x.Store.AwaitWrite(up.ctx, up.newest)
 	}
 	b := up.line()
-	if failure == nil && up.waits.wanted() {
-		b = appendFieldsOf(b, up.x.await(up.waits, up.newest.Revision))
+	if failure == nil && up.waits.Wanted() {
+		b = appendFieldsOf(b, up.x.Await(up.waits, up.newest.Revision))
 	}
 	if up.notes != (command.ImportNotes{}) {
 		b = appendFieldsOf(b, up.notes)

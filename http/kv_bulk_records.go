@@ -114,7 +114,7 @@ func (rr *recordReader) next() (p pair, err error) {
 		return p, nil
 	}
 	p.Value = noValue
-	if err := decode(object, &p); err != nil {
+	if err := Decode(object, &p); err != nil {
 		return pair{}, BadRequest("cannot decode the record: " + err.Error())
 	}
 	if !p.hasValue() {

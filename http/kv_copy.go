@@ -43,18 +43,18 @@ func (x *Exchange) copyKeys(move bool) error {
 	// An empty prefix stands for the top level, which a forgotten field must not select.
 	var given struct{ From, To *string }
 	if json.Unmarshal(body, &given) != nil || given.From == nil || given.To == nil {
-		return errMissingKey.Advise("set both From and To")
+		return ErrMissingKey.Advise("set both From and To")
 	}
-	x.releaseBody()
+	x.ReleaseBody()
 	if err := x.checkCopy(&req.CopyRequest); err != nil {
 		return err
 	}
-	w, err := x.parseWaits()
+	w, err := x.ParseWaits()
 	if err != nil {
 		return err
 	}
 	if req.Recurse {
-		release, err := x.acquire(x.s.copies, 1, errNoCopyTurn)
+		release, err := x.Acquire(x.s.copies, 1, errNoCopyTurn)
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func (x *Exchange) copyKeys(move bool) error {
 			}
 		}
 		if attempt == 1 && (req.After == "" || x.effects == onlyChecked) {
-			if err := x.reviewCopy(req.CopyRequest, move, step.Ops); err != nil {
+			if err := x.ReviewCopy(req.CopyRequest, move, step.Ops); err != nil {
 				return err
 			}
 		}
@@ -108,10 +108,10 @@ func (x *Exchange) replyStep(req *keycopy.Request, res command.CopyResult) error
 
 // commitStep commits a step and sets the index of its result. If a key has changed since the plan,
 // it returns the reason why the transaction failed.
-func (x *Exchange) commitStep(step *keycopy.Step, w waits) (failure string, err error) {
+func (x *Exchange) commitStep(step *keycopy.Step, w Waits) (failure string, err error) {
 	if len(step.Ops) == 0 {
 		x.IndexHeader(step.Result.Index)
-		x.awaitInHeaders(w, step.Result.Index)
+		x.AwaitInHeaders(w, step.Result.Index)
 		return "", nil
 	}
 	res, err := x.Propose(&command.Txn{Ops: step.Ops})
@@ -135,7 +135,7 @@ func (x *Exchange) checkCopy(req *command.CopyRequest) error {
 	if req.Recurse {
 		req.From = strings.TrimLeft(req.From, "/")
 	} else {
-		req.From = x.keyOf(req.From)
+		req.From = x.KeyOf(req.From)
 	}
 	req.To = strings.TrimLeft(req.To, "/")
 	isFolder := func(prefix string) bool { return prefix == "" || strings.HasSuffix(prefix, "/") }
@@ -145,7 +145,7 @@ func (x *Exchange) checkCopy(req *command.CopyRequest) error {
 	case req.From == req.To:
 		return BadRequest("Invalid request: the source and the target are the same").Advise("set From and To to different keys")
 	case !req.Recurse && (req.From == "" || req.To == ""):
-		return errMissingKey.Advise("set both From and To")
+		return ErrMissingKey.Advise("set both From and To")
 	case !req.Recurse && (req.InSteps || req.After != ""), req.After != "" && !strings.HasPrefix(req.After, req.From):
 		return BadRequest("Invalid request: InSteps and After only apply with Recurse, and After must start with From")
 	case req.Progress != "" && req.After == "":

@@ -105,7 +105,7 @@ func (s *Server) getHistory(x *Exchange) error {
 	key := x.pathKey(false)
 	err := CheckKey(key)
 	if err == nil && key == "" {
-		err = errMissingKey
+		err = ErrMissingKey
 	}
 	var opts command.ReadOptions
 	if err == nil {
@@ -115,7 +115,7 @@ func (s *Server) getHistory(x *Exchange) error {
 	if err == nil {
 		c, err = x.readChanges(historyLimit)
 	}
-	inBackup, badIn := x.inBackup()
+	inBackup, badIn := x.InBackup()
 	if err = cmp.Or(err, badIn); err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
 
-// inBackup reports whether the request has the parameter in=backup.
-func (x *Exchange) inBackup() (bool, error) {
+// InBackup reports whether the request has the parameter in=backup.
+func (x *Exchange) InBackup() (bool, error) {
 	switch {
 	case !x.Query.Has(ParamIn):
 		return false, nil
@@ -70,7 +70,7 @@ func (s *Server) getHistoryOfBackup(x *Exchange, key string, opts command.ReadOp
 // that existed at the revision in the parameter "to", in key order.
 func (s *Server) getPrefixOfBackup(x *Exchange) error {
 	prefix, root := x.PathArg(), x.Root()
-	_, badIn := x.inBackup()
+	_, badIn := x.InBackup()
 	opts, badOptions := x.ReadOptions()
 	c, err := x.readChanges(changesLimit)
 	if err = cmp.Or(err, badIn, badOptions, CheckKey(prefix)); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-var errMissingKey = BadRequest("Missing key name").Advise("add a key to the path, as in /v1/kv/app/colour, or list everything with ?keys or ?recurse")
+var ErrMissingKey = BadRequest("Missing key name").Advise("add a key to the path, as in /v1/kv/app/colour, or list everything with ?keys or ?recurse")
 
 // PathArg returns the decoded part of the path after the route's fixed prefix, without leading
 // slashes. It is a key, a name or an ID, depending on the route.
@@ -22,13 +22,13 @@ func (x *Exchange) pathKey(many bool) string {
 	if many {
 		return x.PathArg()
 	}
-	return x.keyOf(strings.TrimPrefix(x.Request.URL.Path[len(x.base):], "/"))
+	return x.KeyOf(strings.TrimPrefix(x.Request.URL.Path[len(x.base):], "/"))
 }
 
-// keyOf returns the key that name refers to, which is normally name without leading slashes. The
+// KeyOf returns the key that name refers to, which is normally name without leading slashes. The
 // first release allowed transactions and imports to create keys with a leading slash. While such a
 // key exists, its exact name still refers to it.
-func (x *Exchange) keyOf(name string) string {
+func (x *Exchange) KeyOf(name string) string {
 	key := strings.TrimLeft(name, "/")
 	if key == name {
 		return key

@@ -87,7 +87,7 @@ func (t *txn) add(index int, e *txnElement) error {
 		return err
 	}
 	if kv.Verb != command.VerbGetTree.String() && kv.Verb != command.VerbDeleteTree.String() {
-		kv.Key = t.x.keyOf(kv.Key)
+		kv.Key = t.x.KeyOf(kv.Key)
 	}
 	if err := CheckKey(kv.Key); err != nil {
 		return err
@@ -155,7 +155,7 @@ func (t *txn) write() error {
 	if err == nil {
 		res, err = x.Propose(c)
 	}
-	x.releaseBody() // the client may be slow to read the response
+	x.ReleaseBody() // the client may be slow to read the response
 	switch {
 	case err != nil:
 		return err
@@ -208,16 +208,16 @@ func (t *txn) reserve() (release func(), err error) {
 		// A local read error is ignored, because the transaction may still succeed on the leader.
 		return func() {}, nil
 	}
-	return x.acquire(x.s.responseMemory, min(size, command.MaxAnswer), errNoResponseMemory)
+	return x.Acquire(x.s.responseMemory, min(size, command.MaxAnswer), errNoResponseMemory)
 }
 
 // read evaluates a read-only transaction on this node, without a log entry.
 func (t *txn) read() error {
 	x := t.x
 	opts, err := x.ReadOptions()
-	var w waits
+	var w Waits
 	if err == nil {
-		w, err = x.parseWaits()
+		w, err = x.ParseWaits()
 	}
 	if err == nil {
 		err = x.BeginListing(t.trees()...)
@@ -225,12 +225,12 @@ func (t *txn) read() error {
 	if err != nil {
 		return err
 	}
-	x.releaseBody() // a read may wait for minutes, and must not hold up writes
+	x.ReleaseBody() // a read may wait for minutes, and must not hold up writes
 	return t.readWith(opts, w)
 }
 
 // readWith evaluates a read-only transaction with the given consistency, and sends the response.
-func (t *txn) readWith(opts command.ReadOptions, w waits) error {
+func (t *txn) readWith(opts command.ReadOptions, w Waits) error {
 	x := t.x
 	var revision uint64
 	var inDoubt bool
@@ -262,7 +262,7 @@ func (t *txn) readWith(opts command.ReadOptions, w waits) error {
 		x.markHiddenKeys(prefix, revision)
 	}
 	// Wait until the sites and journals have the state that was read.
-	x.awaitInHeaders(w, revision)
+	x.AwaitInHeaders(w, revision)
 	if len(t.errors) > 0 {
 		return t.appendErrors()
 	}

@@ -51,7 +51,7 @@ func FuzzScanPair_AgreesWithEncodingJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, object []byte) {
 		got, ok := scanPair(object)
 		var want pair
-		if err := decode(object, &want); ok && (err != nil || !reflect.DeepEqual(got, want)) {
+		if err := Decode(object, &want); ok && (err != nil || !reflect.DeepEqual(got, want)) {
 			t.Errorf("%q was scanned as %+v, but encoding/json returns %+v, %v", object, got, want, err)
 		}
 	})

@@ -68,7 +68,7 @@ func (x *Exchange) decodeAdmission(into any) error {
 	}
 	// The usual cause is an unset variable in a script.
 	var given struct{ Node json.RawMessage }
-	if decode(body, &given) == nil && (string(given.Node) == `""` || string(given.Node) == "null") {
+	if Decode(body, &given) == nil && (string(given.Node) == `""` || string(given.Node) == "null") {
 		return BadRequest("Invalid Node: it is empty, which would select the whole site").Advise("name a node, or omit the field")
 	}
 	return nil

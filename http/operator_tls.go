@@ -26,7 +26,7 @@ func (s *Server) putTLS(x *Exchange) error {
 		return err
 	}
 	var setting tlsSetting
-	if err := decode(body, &setting); err != nil {
+	if err := Decode(body, &setting); err != nil {
 		return BadRequest("TLS setting decoding failed: " + err.Error())
 	}
 	if setting.Nodes != command.TLSRequired && setting.Nodes != command.TLSOptional {

@@ -73,7 +73,7 @@ func (s *Server) putQuota(x *Exchange) error {
 
 // deleteQuota serves DELETE /v1/quotas/PREFIX.
 func (s *Server) deleteQuota(x *Exchange) error {
-	missing := reworded(command.ErrKeyNotFound, "No quota has that prefix").Advise("list the quotas with holdfast quota list")
+	missing := Reworded(command.ErrKeyNotFound, "No quota has that prefix").Advise("list the quotas with holdfast quota list")
 	return x.changeQuota(command.QuotaLimits{}, "removed", missing)
 }
 
@@ -107,7 +107,7 @@ func (x *Exchange) changeQuota(limits command.QuotaLimits, described string, imp
 		c.CAS = &revision
 	}
 	x.object = &auditObject{ID: prefix, Name: described}
-	if x.auditing() {
+	if x.Auditing() {
 		x.NoteChange("quota", x.quotaForAudit(prefix), limitsForAudit(limits))
 	}
 	switch res, err := x.Propose(c); {

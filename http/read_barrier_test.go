@@ -178,7 +178,7 @@ func TestReadBarrier_AllowsRejectionAndCancelWithoutLeader(t *testing.T) {
 
 	c := takeTurns(t, address)
 	c.send("GET /v1/kv/?consistent HTTP/1.1\r\nHost: h\r\n\r\n")
-	c.want(errMissingKey.Text)
+	c.want(ErrMissingKey.Text)
 
 	s.barriers.slow.Store(false)
 	c = takeTurns(t, address)

@@ -59,7 +59,7 @@ func (s *Server) postRemoteCopy(x *Exchange) error {
 	}
 	var r remotecopy.Request
 	if r.Items, err = remotecopy.Decode(body, &r); err != nil {
-		return BadRequest("Invalid transfer: " + clientError(err).Error())
+		return BadRequest("Invalid transfer: " + ClientError(err).Error())
 	}
 	reply, err := x.serveRemoteCopy(&r)
 	if err != nil {

@@ -101,7 +101,7 @@ func (r *jobRequest) changeState(change func(ctx context.Context, id string) (co
 
 // jobForAudit returns the job before a change. If the job cannot be read, the change itself reports the error.
 func (r *jobRequest) jobForAudit() (job command.Job) {
-	if r.x.auditing() {
+	if r.x.Auditing() {
 		job, _ = r.jobs.Get(r.ctx, r.id)
 	}
 	return job

@@ -87,7 +87,7 @@ func (x *Exchange) checkNeedsNoJournal(c command.Command, rejection error) error
 		all, _, err := command.ReadJournalRequirements(v)
 		for _, r := range all {
 			if r.AppliesTo(c) {
-				return reworded(command.ErrMirrored, rejection.Error()+"; the write is not forwarded, because its prefix requires journals in this cluster")
+				return Reworded(command.ErrMirrored, rejection.Error()+"; the write is not forwarded, because its prefix requires journals in this cluster")
 			}
 		}
 		return err
@@ -98,13 +98,13 @@ func (x *Exchange) checkNeedsNoJournal(c command.Command, rejection error) error
 func (x *Exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once string) error {
 	link, err := x.s.ownerLink(m.Owner)
 	if err != nil {
-		return reworded(command.ErrMirrored, "the key is mirrored, and the write was not forwarded to its owner: "+err.Error())
+		return Reworded(command.ErrMirrored, "the key is mirrored, and the write was not forwarded to its owner: "+err.Error())
 	}
 	ctx, cancel := context.WithTimeout(x.Context(), forwardTimeout)
 	defer cancel()
 	u := url.URL{Path: keyPath + m.Owner.Prefix + w.Key[len(m.Prefix):], RawQuery: fmt.Sprint("flags=", w.Flags)}
 	res, err := link.Do(ctx, w.method, u.RequestURI(), map[string]string{
-		"Accept": "application/json", "Idempotency-Key": once, "X-Consul-Token": x.secret(), headerReason: headerValue(x.Request.Header, headerReason),
+		"Accept": "application/json", "Idempotency-Key": once, "X-Consul-Token": x.Secret(), headerReason: headerValue(x.Request.Header, headerReason),
 	}, w.Value)
 	if err == nil {
 		defer res.Body.Close()
@@ -116,7 +116,7 @@ func (x *Exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once strin
 			return err
 		}
 	}
-	return reworded(command.ErrOutcomeUnknown, "the write was forwarded to the key's owner, and may or may not have happened: "+err.Error())
+	return Reworded(command.ErrOutcomeUnknown, "the write was forwarded to the key's owner, and may or may not have happened: "+err.Error())
 }
 
 // maxOwnerLinks limits the size of the ownerLinks cache. Without a limit, the cache would keep a

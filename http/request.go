@@ -232,7 +232,7 @@ func (x *Exchange) recoverPanic(p any) bool {
 
 // release resets the exchange and returns it to the pool.
 func (x *Exchange) release() {
-	x.releaseBody()
+	x.ReleaseBody()
 	x.resetReply()
 	if cap(x.out) > maxPooledBuffer {
 		x.out = make([]byte, 0, initialBuffer)

@@ -99,8 +99,8 @@ func (x *Exchange) admitBody(received, size, whole int64) error {
 	return nil
 }
 
-// releaseBody returns the memory that admitBody has granted. It may be called more than once.
-func (x *Exchange) releaseBody() {
+// ReleaseBody returns the memory that admitBody has granted. It may be called more than once.
+func (x *Exchange) ReleaseBody() {
 	switch m := x.memory; {
 	case m.shared > 0:
 		x.s.admission.shared.Release(x.user, m.shared)

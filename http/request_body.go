@@ -52,7 +52,7 @@ func (x *Exchange) ReadBody(limit int64, text, hint string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return body, x.reauthorize()
+	return body, x.Reauthorize()
 }
 
 // readLimitedBody reads the whole body. If the body exceeds limit bytes, it returns the result of
@@ -125,7 +125,7 @@ func (x *Exchange) admitRest(received, size, whole int64) error {
 	waited := x.memory.waited
 	err := x.admitBody(received, size, whole)
 	if err != nil {
-		x.releaseBody()
+		x.ReleaseBody()
 		x.discardBody(true)
 	} else if x.memory.waited != waited {
 		x.extendReadDeadline(x.s.cfg.BodyTimeout) // the wait was not the sender's fault

@@ -24,14 +24,14 @@ func seemsUTF16(b []byte) bool {
 	return len(b) >= 2 && (string(b[:2]) == "\xff\xfe" || string(b[:2]) == "\xfe\xff" || (b[0] == 0) != (b[1] == 0))
 }
 
-// decode decodes exactly one JSON value. It matches field names case-insensitively and ignores
+// Decode decodes exactly one JSON value. It matches field names case-insensitively and ignores
 // unknown fields. Its errors are suitable for the client.
-func decode(body []byte, into any) error {
+func Decode(body []byte, into any) error {
 	body = bytes.TrimPrefix(body, byteOrderMark)
 	if err := checkText(body); err != nil {
 		return err
 	}
-	return clientError(json.Unmarshal(body, into))
+	return ClientError(json.Unmarshal(body, into))
 }
 
 // DecodeStrictly is like decode but rejects unknown and repeated fields.
@@ -43,7 +43,7 @@ func DecodeStrictly(body []byte, into any) error {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(into); err != nil {
-		return clientError(err)
+		return ClientError(err)
 	}
 	if _, err := dec.Token(); err != io.EOF {
 		return errors.New("unexpected data after the JSON value")
@@ -121,8 +121,8 @@ func escaped16(b []byte) (r rune, ok bool) {
 	return rune(n), err == nil
 }
 
-// clientError rewrites an error from encoding/json so that it does not mention Go types.
-func clientError(err error) error {
+// ClientError rewrites an error from encoding/json so that it does not mention Go types.
+func ClientError(err error) error {
 	var kind *json.UnmarshalTypeError
 	var syntax *json.SyntaxError
 	switch {

@@ -22,7 +22,7 @@ var (
 	paramsAlwaysChecked = ParamSet(
 		ParamCAS, ParamAcquire, ParamRelease, ParamAwait, ParamJournaled, ParamRev, ParamAt, ParamChange, ParamFrom, ParamTo,
 		ParamLimit, ParamAfter, ParamStream, ParamInit, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew,
-	) | paramsOfSelection | paramsUnimplemented
+	) | ParamsOfSelection | paramsUnimplemented
 	// paramsCheckedOnReads are rejected only on GET. Consul's clients also send these parameters
 	// with writes, where they can be ignored because writes are linearizable and are never blocking
 	// queries.
@@ -33,8 +33,8 @@ var (
 )
 
 var (
-	// paramsOfSelection choose the changes that an undo reverts.
-	paramsOfSelection = ParamSet(ParamAuthor, ParamFirstRev, ParamLastRev, ParamSince, ParamUntil)
+	// ParamsOfSelection choose the changes that an undo reverts.
+	ParamsOfSelection = ParamSet(ParamAuthor, ParamFirstRev, ParamLastRev, ParamSince, ParamUntil)
 	// ParamsOfWaits make a write wait for sites or journals.
 	ParamsOfWaits = ParamSet(ParamAwait, ParamJournaled, ParamWait)
 	// ParamsOfConsistency are the parameters of a read that does not block.
@@ -118,7 +118,7 @@ func (x *Exchange) readBarrier() error {
 // whole store. It returns at once if the store's revision is above the request's index parameter.
 // Otherwise it returns when the watched data t changes or the wait time is over.
 func (x *Exchange) awaitIndex(t command.Target, o command.ReadOptions) error {
-	index, err := x.Query.index()
+	index, err := x.Query.Index()
 	if err != nil || index == 0 || x.Query.Has(ParamRev) {
 		return err
 	}

@@ -287,9 +287,9 @@ func (q *Query) PositiveNumber(p Param) (uint64, error) {
 // maxWait is the upper limit of the wait parameter.
 const maxWait = 10 * time.Minute
 
-// index parses the index parameter, which is the last index that the client has seen. It returns 0
+// Index parses the index parameter, which is the last index that the client has seen. It returns 0
 // if the parameter is absent.
-func (q *Query) index() (index uint64, err error) {
+func (q *Query) Index() (index uint64, err error) {
 	if v := q.Get(ParamIndex); v != "" {
 		if index, err = strconv.ParseUint(v, 10, 64); err != nil {
 			return 0, BadRequest("Invalid index").Advise("use the X-Consul-Index of an earlier response")
@@ -301,7 +301,7 @@ func (q *Query) index() (index uint64, err error) {
 // waiting parses the wait parameter and limits it to maxWait. It returns 0 if the parameter is
 // absent or negative. It also validates the index parameter, so that every read checks both.
 func (q *Query) waiting() (wait time.Duration, err error) {
-	if _, err := q.index(); err != nil {
+	if _, err := q.Index(); err != nil {
 		return 0, err
 	}
 	if v := q.Get(ParamWait); v != "" {

@@ -186,9 +186,9 @@ func TooLarge(text, hint string) *Problem {
 	return &Problem{Status: nethttp.StatusRequestEntityTooLarge, Code: codeTooLarge, Text: text, Hint: hint}
 }
 
-// reworded returns the problem for e with a different text, such as the wording that Consul's
+// Reworded returns the problem for e with a different text, such as the wording that Consul's
 // clients match.
-func reworded(e *command.Error, text string) *Problem {
+func Reworded(e *command.Error, text string) *Problem {
 	return &Problem{Status: errorTable[e.Code].status, Code: e.Code, Text: text, Hint: e.Hint}
 }
 

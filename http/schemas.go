@@ -97,7 +97,7 @@ func (x *Exchange) changeSchema(schema command.Schema, change command.SettingCha
 	case err != nil:
 		return err
 	case change.Index == 0 && change.Delete:
-		return reworded(command.ErrKeyNotFound, "No schema has that prefix and glob").Advise("list the schemas with holdfast schema list")
+		return Reworded(command.ErrKeyNotFound, "No schema has that prefix and glob").Advise("list the schemas with holdfast schema list")
 	case change.Index == 0 && len(all) >= command.MaxSchemas:
 		return BadRequest(fmt.Sprintf("Invalid schema: the cluster has %d schemas, which is the limit", command.MaxSchemas)).Advise("remove a schema first")
 	}

@@ -90,7 +90,7 @@ var (
 	paramsOfPutKey  = ParamsOfWaits | ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
 	paramsOfGrants  = ParamsOfWaits | ParamSet(ParamCAS, ParamStrict, ParamForce)
 	paramsOfRestore = ParamsOfWaits | ParamSet(ParamIndex, ParamForce, ParamMaxSteps, ParamStrict, ParamAuthor, ParamFirstRev, ParamLastRev)
-	paramsOfUndo    = paramsOfRestore | paramsOfSelection | ParamSet(ParamAt, ParamRev, ParamChange)
+	paramsOfUndo    = paramsOfRestore | ParamsOfSelection | ParamSet(ParamAt, ParamRev, ParamChange)
 	// Consul's clients send paramsOfConsulStatus to the status routes. Consul does not apply them there either.
 	paramsOfConsulStatus = ParamSet(ParamConsistent, ParamIndex)
 )

@@ -123,7 +123,7 @@ func (x *Exchange) readSession() (command.Session, error) {
 	}
 	var r sessionRequest
 	if len(body) > 0 {
-		if err := decode(body, &r); err != nil {
+		if err := Decode(body, &r); err != nil {
 			return command.Session{}, BadRequest("Request decode failed: " + err.Error())
 		}
 	}
@@ -223,7 +223,7 @@ func (s *Server) renewSession(x *Exchange) error {
 	}
 	session, err := x.Store.RenewSession(x.Context(), id)
 	if errors.Is(err, command.ErrSessionNotFound) {
-		err = reworded(command.ErrSessionNotFound, "Session id '"+id+"' not found")
+		err = Reworded(command.ErrSessionNotFound, "Session id '"+id+"' not found")
 	}
 	if err != nil {
 		return err

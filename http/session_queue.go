@@ -42,7 +42,7 @@ func (s *Server) putLock(x *Exchange) error {
 	}
 	if len(c.Value) <= smallLockValue {
 		c.Value = bytes.Clone(c.Value)
-		x.releaseBody()
+		x.ReleaseBody()
 	}
 	w := lockWaiter{x: x, lock: c, wait: wait, root: x.Root()}
 	held, err := w.run()
@@ -79,7 +79,7 @@ func (s *Server) deleteWaiter(x *Exchange) error {
 		return err
 	}
 	if res.OK {
-		return reworded(command.ErrKeyLocked, "The session holds the lock, so it cannot leave the queue").Advise("release the lock with DELETE /v1/lock/KEY")
+		return Reworded(command.ErrKeyLocked, "The session holds the lock, so it cannot leave the queue").Advise("release the lock with DELETE /v1/lock/KEY")
 	}
 	if left, ok := s.queued.LoadAndDelete([2]string{key, session}); ok {
 		close(left.(chan struct{}))
@@ -94,7 +94,7 @@ func (x *Exchange) lockParams() (key, session string, err error) {
 	case err != nil:
 		return "", "", err
 	case key == "":
-		return "", "", errMissingKey
+		return "", "", ErrMissingKey
 	case session == "":
 		return "", "", BadRequest("missing session").Advise("create a session first, and pass its ID as the session parameter")
 	case len(session) > maxSessionID:
@@ -144,7 +144,7 @@ func (x *Exchange) lockRecord(key string) (rec seenLock, err error) {
 // returns other errors unchanged.
 func namingSession(err error, session string) error {
 	if errors.Is(err, command.ErrInvalidSession) {
-		return reworded(command.ErrInvalidSession, command.ErrInvalidSession.Message+" "+strconv.Quote(session))
+		return Reworded(command.ErrInvalidSession, command.ErrInvalidSession.Message+" "+strconv.Quote(session))
 	}
 	return err
 }

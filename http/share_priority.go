@@ -51,7 +51,7 @@ func (x *Exchange) beginLarge() (end func()) {
 // betweenPages notes that a large read is making progress, and gives way. A blocking query is exempt, because
 // it must not hear of a change late.
 func (x *Exchange) betweenPages() (paused bool) {
-	if known, _ := x.Query.index(); known > 0 || x.Query.Has(ParamWait) {
+	if known, _ := x.Query.Index(); known > 0 || x.Query.Has(ParamWait) {
 		return false
 	}
 	x.beginLarge()()

@@ -155,7 +155,7 @@ func (s *Server) getSites(x *Exchange) error {
 		return revision, err
 	}
 	var err error
-	if x.known, err = x.Query.index(); err == nil {
+	if x.known, err = x.Query.Index(); err == nil {
 		err = x.untilNewIndex(command.Target{Kind: command.TargetMembers}, command.ReadStale, look)
 	}
 	if err != nil {

@@ -57,7 +57,7 @@ func (t *traffic) recorder(rt route) func(x *Exchange, took time.Duration) {
 		if x.finalStatus() >= nethttp.StatusInternalServerError && !x.overQuota && x.Context().Err() == nil {
 			t.errors.Add(1)
 		}
-		if index, _ := x.Query.index(); timed && index == 0 && !x.awaitsReplication() {
+		if index, _ := x.Query.Index(); timed && index == 0 && !x.awaitsReplication() {
 			t.addLatency(took)
 		}
 	}

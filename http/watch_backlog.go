@@ -43,7 +43,7 @@ func (x *Exchange) awaitBacklog(o command.ReadOptions, info command.ReadInfo, in
 // skipBacklog takes the result of a blocking query for keys. If that may be from the middle of the node's
 // backlog, it waits for the rest and reads again.
 func (x *Exchange) skipBacklog(o command.ReadOptions, info command.ReadInfo, evaluate func(command.View) error) (command.ReadInfo, error) {
-	known, err := x.Query.index()
+	known, err := x.Query.Index()
 	if err != nil || known == 0 || x.read.index <= known {
 		return info, err
 	}

@@ -36,7 +36,7 @@ type pending struct {
 // index. Each attempt is a separate Read with the options o, so a response after a wait has the
 // same consistency as any other.
 func (x *Exchange) block(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
-	if x.known, err = x.Query.index(); err != nil {
+	if x.known, err = x.Query.Index(); err != nil {
 		return info, err
 	}
 	if x.known == 0 {

@@ -120,7 +120,7 @@ func (x *Exchange) confirmLock(l *consulLock) error {
 	}
 	ctx, cancel := context.WithTimeout(x.Context(), lockCheckEvery+2*st.RoundTrip)
 	defer cancel()
-	if secret := x.secret(); secret != "" { // attachProof skips reads
+	if secret := x.Secret(); secret != "" { // attachProof skips reads
 		ctx = command.WithProof(ctx, command.Proof{Secret: secret, Checked: x.guard != nil})
 	}
 	switch res, err := x.Store.Propose(ctx, &command.Txn{Ops: l.checks}); {

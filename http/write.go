@@ -65,21 +65,21 @@ func (x *Exchange) statusOf(happened bool) int {
 // it then waits until reads at this node show the write. It also waits until the write has reached
 // the sites and journals that the request names.
 func (x *Exchange) Propose(c command.Command) (command.Result, error) {
-	w, err := x.parseWaits()
+	w, err := x.ParseWaits()
 	if err != nil {
 		return command.Result{}, err
 	}
 	w.sites.excluded.addCommand(c)
 	var changes []auditChange
-	if x.auditing() {
+	if x.Auditing() {
 		changes = x.settingChanges(c)
 	}
 	res, err := x.proposeWhenDecidable(c)
 	if err == nil && res.OK {
 		x.changes = append(x.changes, changes...)
 	}
-	if w.wanted() {
-		x.releaseBody() // the wait may take minutes, and does not need the body
+	if w.Wanted() {
+		x.ReleaseBody() // the wait may take minutes, and does not need the body
 	}
 	if err != nil {
 		return res, err
@@ -91,30 +91,30 @@ func (x *Exchange) Propose(c command.Command) (command.Result, error) {
 		return res, res.Err
 	}
 	x.IndexHeader(res.Revision)
-	x.awaitInHeaders(w, res.Revision)
+	x.AwaitInHeaders(w, res.Revision)
 	return res, nil
 }
 
-// waits are the sites and journals that must have a write before the node responds.
-type waits struct {
+// Waits are the sites and journals that must have a write before the node responds.
+type Waits struct {
 	sites    awaitedSites
 	journals awaitedJournals
 }
 
-func (w waits) wanted() bool { return w.sites.wanted || w.journals.need > 0 }
+func (w Waits) Wanted() bool { return w.sites.wanted || w.journals.need > 0 }
 
-// parseWaits parses the await and journaled parameters. It fails for an unknown site or journal, so
+// ParseWaits parses the await and journaled parameters. It fails for an unknown site or journal, so
 // call it before writing anything.
-func (x *Exchange) parseWaits() (w waits, err error) {
+func (x *Exchange) ParseWaits() (w Waits, err error) {
 	if w.sites, err = x.parseAwait(); err == nil {
 		w.journals, err = x.parseJournaled()
 	}
 	return w, err
 }
 
-// await waits until the sites and journals have a revision. The write is already committed, so a timeout is not an error.
-func (x *Exchange) await(w waits, revision uint64) (a command.Awaited) {
-	if !w.wanted() {
+// Await waits until the sites and journals have a revision. The write is already committed, so a timeout is not an error.
+func (x *Exchange) Await(w Waits, revision uint64) (a command.Awaited) {
+	if !w.Wanted() {
 		return a
 	}
 	a.Await = command.AwaitDone
@@ -137,9 +137,9 @@ func (x *Exchange) await(w waits, revision uint64) (a command.Awaited) {
 	return a
 }
 
-// awaitInHeaders is await for a response that has not begun, and reports the outcome in its headers.
-func (x *Exchange) awaitInHeaders(w waits, revision uint64) {
-	a := x.await(w, revision)
+// AwaitInHeaders is await for a response that has not begun, and reports the outcome in its headers.
+func (x *Exchange) AwaitInHeaders(w Waits, revision uint64) {
+	a := x.Await(w, revision)
 	if a.ExcludedKeys != "" {
 		x.SetHeader("X-Holdfast-Excluded-Keys", a.ExcludedKeys)
 	}
@@ -165,9 +165,9 @@ func (x *Exchange) awaitInHeaders(w waits, revision uint64) {
 	}
 }
 
-// acquire takes n units of a resource that a write needs. It returns the error busy if they do not
+// Acquire takes n units of a resource that a write needs. It returns the error busy if they do not
 // become available in time, and otherwise a function that the caller must call to release them.
-func (x *Exchange) acquire(resource *fair.Semaphore, n int64, busy error) (release func(), err error) {
+func (x *Exchange) Acquire(resource *fair.Semaphore, n int64, busy error) (release func(), err error) {
 	if err := x.waitFor(resource, n, x.s.cfg.WriteTimeout, busy); err != nil {
 		return nil, err
 	}

@@ -112,7 +112,7 @@ func (s *Server) checkSitesExist(ctx context.Context, set siteSet) error {
 // a revision.
 func (s *Server) getApplied(x *Exchange) error {
 	name := strings.TrimSuffix(strings.TrimPrefix(x.Request.URL.Path, "/v1/sites/"), "/applied")
-	index, err := x.Query.index()
+	index, err := x.Query.Index()
 	var wait time.Duration
 	if err == nil {
 		wait, err = x.siteWait()

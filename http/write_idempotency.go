@@ -60,7 +60,7 @@ func (x *Exchange) storedIdempotencyKey(key string, c command.Command) (string, 
 	if root := x.Root(); root != "" {
 		stored = scoped(root)
 	}
-	if secret := x.secret(); secret != "" {
+	if secret := x.Secret(); secret != "" {
 		token = acl.Hash(secret)
 	} else if x.guard != nil && x.guard.Identity().Accessor != acl.Anonymous { // a client certificate
 		token = x.guard.Identity().Accessor

@@ -34,7 +34,7 @@ func (x *Exchange) parseJournaled() (a awaitedJournals, err error) {
 	if a.wait, err = x.siteWait(); err != nil {
 		return a, err
 	}
-	return a, x.knowsJournals(a.names)
+	return a, x.KnowsJournals(a.names)
 }
 
 // awaitJournals waits for the journals, and returns the names of those that have the revision on disk.
