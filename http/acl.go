@@ -19,13 +19,13 @@ import (
 
 const (
 	codeACLDisabled = "acl_disabled"
-	codeChanged     = "changed"
+	CodeChanged     = "changed"
 	bootstrapPath   = "/v1/acl/bootstrap"
 	selfPath        = "/v1/acl/token/self"
 )
 
-// errACLDisabled has the text that Consul's clients match to detect that ACLs are off.
-var errACLDisabled = &Problem{
+// ErrACLDisabled has the text that Consul's clients match to detect that ACLs are off.
+var ErrACLDisabled = &Problem{
 	Status: nethttp.StatusUnauthorized, Code: codeACLDisabled, Text: "ACL support disabled", Hint: "start a voter with --acl to enable ACLs",
 }
 
@@ -41,7 +41,7 @@ type link struct {
 
 var uuidForm = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
 
-func newUUID() string {
+func NewUUID() string {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // never fails
 	return uuidOf(id, 4)
@@ -53,7 +53,7 @@ func newUUID() string {
 func uuidOrNew(what, given string) (string, error) {
 	switch {
 	case given == "":
-		return newUUID(), nil
+		return NewUUID(), nil
 	case !uuidForm.MatchString(given):
 		return "", BadRequest("Invalid " + what + ": it is not a UUID")
 	}
@@ -81,7 +81,7 @@ func (x *Exchange) decodeACLBody(what string, into any) error {
 	}
 	var r struct{ Description string }
 	if Decode(body, &r) == nil && len(r.Description) > maxDescription {
-		return TooLarge(what+": Description is too long ("+sizesOf(int64(len(r.Description)), maxDescription)+")", "shorten the description")
+		return TooLarge(what+": Description is too long ("+SizesOf(int64(len(r.Description)), maxDescription)+")", "shorten the description")
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func notFound(what string, err error) error {
 		return err
 	}
 	return Forbidden("Requested "+what+" does not exist: "+acl.ErrNotFound.Error(),
-		"list what exists with holdfast acl token list, policy list or role list").because(command.ReasonNoSuchRecord)
+		"list what exists with holdfast acl token list, policy list or role list").Because(command.ReasonNoSuchRecord)
 }
 
 // maxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
@@ -119,7 +119,7 @@ func (x *Exchange) deleteACL(change func(v command.View) (*command.SettingsChang
 }
 
 func errChanged() error {
-	return &Problem{Status: nethttp.StatusConflict, Code: codeChanged, Text: "The object was modified after the given index", Hint: "read it again and retry the change"}
+	return &Problem{Status: nethttp.StatusConflict, Code: CodeChanged, Text: "The object was modified after the given index", Hint: "read it again and retry the change"}
 }
 
 // checkTokenSupport returns an error if any member runs a version that cannot apply ACL changes.
@@ -132,7 +132,7 @@ func checkTokenSupport(v command.View) error {
 func (x *Exchange) replyACL(find func(v command.View) (any, error)) error {
 	opts, err := x.ReadOptions()
 	if err == nil {
-		err = x.awaitIndex(command.Target{Kind: command.TargetAnySetting}, opts)
+		err = x.AwaitIndex(command.Target{Kind: command.TargetAnySetting}, opts)
 	}
 	if err != nil {
 		return err
@@ -185,7 +185,7 @@ func (s *Server) bootstrapACL(x *Exchange) error {
 				"to bootstrap again, run holdfast acl reset on a voter's host")
 		}
 		if err == nil && before == 0 && !s.cfg.ACL.flags().Enforces() { // this node only follows the voters' flags
-			err = errACLDisabled
+			err = ErrACLDisabled
 		}
 		c := acl.Bootstrap(before, t)
 		if err == nil && before == 0 {
@@ -250,12 +250,12 @@ func (x *Exchange) identityAtAskedSite(who *acl.Identity) (at *acl.Identity, sit
 	case !command.NamePattern.MatchString(site):
 		return nil, "", false, BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site))
 	case site != here: // an edge has its policies with its own site filled in
-		if err := x.s.notOnEdge("checking a token at another site"); err != nil {
+		if err := x.s.NotOnEdge("checking a token at another site"); err != nil {
 			return nil, "", false, err
 		}
 	}
 	if at, err = who.At(site); err == nil {
-		valid, err = x.s.isValidAt(x.Context(), who.Token, site)
+		valid, err = x.s.IsValidAt(x.Context(), who.Token, site)
 	}
 	return at, site, valid, err
 }
@@ -276,7 +276,7 @@ func (s *Server) authorizeAll(x *Exchange) error {
 		if accessor == acl.Anonymous { // Any client could ask the same by omitting its token.
 			callerRoot = who.Root
 		} else {
-			err = cmp.Or(x.guard.Need(acl.Read, acl.ACL, ""), s.notOnEdge("checking another token"))
+			err = cmp.Or(x.guard.Need(acl.Read, acl.ACL, ""), s.NotOnEdge("checking another token"))
 		}
 		if err == nil {
 			_, err = x.Store.Read(x.Context(), command.ReadOptions{}, func(v command.View) (err error) {
@@ -355,7 +355,7 @@ func resolveLinks[T any](v command.View, what string, links []link, byID, byName
 		one, err := find(v, name)
 		if errors.Is(err, acl.ErrNotFound) {
 			reason := map[string]command.Reason{"policy": command.ReasonNoSuchPolicy, "role": command.ReasonNoSuchRole}[what]
-			return nil, BadRequest(fmt.Sprintf("No such ACL %s: %q", what, cmp.Or(l.Name, l.ID))).because(reason)
+			return nil, BadRequest(fmt.Sprintf("No such ACL %s: %q", what, cmp.Or(l.Name, l.ID))).Because(reason)
 		}
 		if err != nil {
 			return nil, err

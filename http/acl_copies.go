@@ -15,7 +15,7 @@ func (x *Exchange) findExposures(asked []authorization) error {
 	if len(asked) == 0 || asked[0].CopyTo == nil {
 		return nil
 	}
-	if err := x.s.notOnEdge("checking other tokens"); err != nil {
+	if err := x.s.NotOnEdge("checking other tokens"); err != nil {
 		return err
 	}
 	who, seesRules := x.guard.Identity(), x.guard.Need(acl.Read, acl.ACL, "") == nil

@@ -27,7 +27,7 @@ func (a *ACL) hasInitialToken() bool { return a != nil && a.Initial != nil }
 // bootstrapToken returns a management token whose secret has the given hash.
 func bootstrapToken(hash string) *acl.Token {
 	return &acl.Token{
-		Secret: hash, Accessor: newUUID(), Description: "Bootstrap Token (Global Management)",
+		Secret: hash, Accessor: NewUUID(), Description: "Bootstrap Token (Global Management)",
 		Policies: []string{acl.ManagementPolicy}, Created: time.Now().UTC(),
 	}
 }

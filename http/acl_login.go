@@ -44,7 +44,7 @@ func (s *Server) postLogin(x *Exchange) error {
 	if why := invalidLogin(l); why != "" {
 		return BadRequest("Invalid login: " + why)
 	}
-	if err := checkScope(r.Namespace, r.Partition); err != nil {
+	if err := CheckScope(r.Namespace, r.Partition); err != nil {
 		return err
 	}
 	if named != "" && !command.NamePattern.MatchString(named) {
@@ -82,7 +82,7 @@ func (s *Server) postLogin(x *Exchange) error {
 		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
 		if errors.Is(err, command.ErrTooManyRequests) {
 			x.SetHeader("Retry-After", "1")
-			x.delayRejection()
+			x.DelayRejection()
 		}
 		return err
 	}
@@ -117,7 +117,7 @@ func (s *Server) postLogout(x *Exchange) error {
 		return err
 	}
 	// The token must stop working at this node before the client is told that it has.
-	if x.s.readTokens(x.Context(), true, func(command.View) error { return nil }) != nil {
+	if x.s.ReadTokens(x.Context(), true, func(command.View) error { return nil }) != nil {
 		x.SetHeader("X-Holdfast-Await", "behind")
 	}
 	return x.ReplyValue(true)
@@ -143,7 +143,7 @@ func (x *Exchange) passLogin(l command.Login) (*tokenReply, error) {
 // ServeLogin is called on the leader for each login and logout, whichever node has received it. It
 // trusts nothing in l but the site, and returns the JSON form of the token that it has created or deleted.
 func (s *Server) ServeLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	if !s.checksTokens() {
+	if !s.ChecksTokens() {
 		return nil, command.ErrNotReady.With("the leader does not enforce ACLs")
 	}
 	serve := s.logIn
@@ -164,7 +164,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		return nil, command.ErrForbidden.With("%s", why).Because(command.ReasonLoginDenied)
 	}
 	var m *acl.AuthMethod
-	err := s.readTokens(ctx, true, func(v command.View) (err error) {
+	err := s.ReadTokens(ctx, true, func(v command.View) (err error) {
 		m, err = acl.AuthMethodByName(v, l.AuthMethod)
 		return err
 	})
@@ -186,7 +186,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 	if err != nil {
 		return nil, err
 	}
-	secret, term := newUUID(), s.status.Status().Term
+	secret, term := NewUUID(), s.status.Status().Term
 	unbound := newLoginToken(m, claims, l, secret)
 	if err := s.admitLogin(&unbound); err != nil {
 		return nil, err
@@ -197,7 +197,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		version uint64
 		refused bool
 	)
-	err = s.readTokens(ctx, false, func(v command.View) (err error) {
+	err = s.ReadTokens(ctx, false, func(v command.View) (err error) {
 		t = unbound
 		if version, err = grant(v, m, claims, &t); err != nil {
 			return err
@@ -230,7 +230,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 func newLoginToken(m *acl.AuthMethod, claims *login.Claims, l command.Login, secret string) acl.Token {
 	now := time.Now().UTC()
 	t := acl.Token{
-		Secret: acl.Hash(secret), Accessor: newUUID(), Description: command.LoginDescription, Local: m.TokenLocality != "global",
+		Secret: acl.Hash(secret), Accessor: NewUUID(), Description: command.LoginDescription, Local: m.TokenLocality != "global",
 		Created: now, Expires: now.Add(cmp.Or(m.MaxTokenTTL, defaultLoginTTL)), AuthMethod: m.Name, Workload: claims.Workload(),
 	}
 	if claims.Subject != "" {
@@ -303,7 +303,7 @@ func (s *Server) storeLogin(ctx context.Context, t *acl.Token, version uint64) e
 	}
 	t.Revisions = acl.Revisions{Create: res.Revision, Modify: res.Revision}
 	var current uint64
-	if err := s.readTokens(ctx, true, func(v command.View) (err error) {
+	if err := s.ReadTokens(ctx, true, func(v command.View) (err error) {
 		current, err = acl.MethodVersion(v, t.AuthMethod)
 		return err
 	}); err != nil {
@@ -319,7 +319,7 @@ func (s *Server) storeLogin(ctx context.Context, t *acl.Token, version uint64) e
 func (s *Server) logOut(ctx context.Context, l command.Login) (*tokenReply, error) {
 	for range maxACLAttempts {
 		var t *acl.Token
-		err := s.readTokens(ctx, true, func(v command.View) (err error) {
+		err := s.ReadTokens(ctx, true, func(v command.View) (err error) {
 			t, err = acl.TokenBySecret(v, acl.Hash(l.Logout))
 			return err
 		})
@@ -342,7 +342,7 @@ func (s *Server) logOut(ctx context.Context, l command.Login) (*tokenReply, erro
 // sweepLoginsLoop calls sweepLogins periodically while this node leads, until the server stops.
 func (s *Server) sweepLoginsLoop() {
 	for retry.Sleep(s.stopping, loginSweepInterval) {
-		if !s.checksTokens() || s.status.Status().State != "Leader" {
+		if !s.ChecksTokens() || s.status.Status().State != "Leader" {
 			continue
 		}
 		if err := s.sweepLogins(s.stopping, time.Now()); err != nil {
@@ -355,7 +355,7 @@ func (s *Server) sweepLoginsLoop() {
 func (s *Server) sweepLogins(ctx context.Context, now time.Time) error {
 	for more := true; more; {
 		var c *command.SettingsChange
-		err := s.readTokens(ctx, false, func(v command.View) (err error) {
+		err := s.ReadTokens(ctx, false, func(v command.View) (err error) {
 			c, more, err = acl.SweepLogins(v, now)
 			return err
 		})

@@ -58,7 +58,7 @@ func (s *loginServer) loginAs(namespace string) (token tokenReply, w *httptest.R
 
 // stored returns the number of settings with the given prefix.
 func (s *loginServer) stored(prefix string) (n int) {
-	_ = s.readTokens(s.t.Context(), false, func(v command.View) error {
+	_ = s.ReadTokens(s.t.Context(), false, func(v command.View) error {
 		n = 0
 		return v.Settings(prefix, "", func(command.Setting) bool { n++; return true })
 	})
@@ -149,7 +149,7 @@ func TestLogin_TokensLeaveNothingBehind(t *testing.T) {
 
 func TestLogin_WithholdsTheTokenIfTheMethodHasChanged(t *testing.T) {
 	s := newLoginServer(t)
-	token := &acl.Token{Secret: acl.Hash("s"), Accessor: newUUID(), AuthMethod: "k8s"}
+	token := &acl.Token{Secret: acl.Hash("s"), Accessor: NewUUID(), AuthMethod: "k8s"}
 	if err := s.storeLogin(t.Context(), token, 1); err != errMethodChanged || s.stored("acl/token/"+token.Secret) > 0 {
 		t.Errorf("got %v", err)
 	}
@@ -189,7 +189,7 @@ func TestDeleteAuthMethod_DeletesMoreTokensThanOneChangeHolds(t *testing.T) {
 	s := newLoginServer(t)
 	all := &command.SettingsChange{}
 	for range 1100 {
-		all.Changes = append(all.Changes, acl.PutToken(nil, &acl.Token{Secret: acl.Hash(newUUID()), Accessor: newUUID(), AuthMethod: "k8s"}).Changes...)
+		all.Changes = append(all.Changes, acl.PutToken(nil, &acl.Token{Secret: acl.Hash(NewUUID()), Accessor: NewUUID(), AuthMethod: "k8s"}).Changes...)
 	}
 	if _, err := s.unguarded.Propose(t.Context(), all); err != nil {
 		t.Fatal(err)

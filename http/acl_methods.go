@@ -82,8 +82,8 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 		return invalid(`TokenLocality must be "local" or "global"`)
 	case m.TokenScope != "" && m.TokenScope != command.TokenScopeSite:
 		return invalid("TokenScope must be %q or %q", command.TokenScopeCluster, command.TokenScopeSite)
-	case m.TokenRateLimit != 0 && m.TokenRateLimit < minTokenRate:
-		return invalid("TokenRateLimit must be 0, or at least %g requests per second", minTokenRate)
+	case m.TokenRateLimit != 0 && m.TokenRateLimit < MinTokenRate:
+		return invalid("TokenRateLimit must be 0, or at least %g requests per second", MinTokenRate)
 	}
 	config, err := login.ParseConfig(r.Config)
 	if err != nil {
@@ -95,7 +95,7 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 	if m.Config, err = json.Marshal(config); err != nil {
 		return nil, nil, err
 	}
-	return m, config, checkScope(r.Namespace, r.Partition)
+	return m, config, CheckScope(r.Namespace, r.Partition)
 }
 
 // missing is like notFound404, with a hint that names the command which lists such objects.
@@ -297,7 +297,7 @@ func (s *Server) putBindingRule(x *Exchange) error {
 	}
 	b := &acl.BindingRule{ID: id, AuthMethod: r.AuthMethod, Description: r.Description, Selector: r.Selector, BindType: r.BindType, BindName: r.BindName}
 	b.PerSite = command.HasSitePlaceholder(b.BindName)
-	fill(&b.ID, newUUID())
+	fill(&b.ID, NewUUID())
 	x.object = &auditObject{b.ID, b.BindName}
 	at, err := x.changeGrants(func(v command.View) (*command.SettingsChange, error) {
 		if id != "" {

@@ -145,8 +145,8 @@ func (s *Server) defaultAccess(v command.View) acl.Access {
 	return acl.Deny
 }
 
-// checksTokens reports whether the node authorizes requests by their tokens.
-func (s *Server) checksTokens() bool { return s.ACLMode() != command.ACLOff }
+// ChecksTokens reports whether the node authorizes requests by their tokens.
+func (s *Server) ChecksTokens() bool { return s.ACLMode() != command.ACLOff }
 
 // unknownModeError returns the error for a request without a valid token while the mode is unknown.
 func (s *Server) unknownModeError() error {
@@ -187,7 +187,7 @@ func getACLMode(v command.View) (command.ACLStatus, error) { return acl.Status(v
 // putACLMode serves PUT /v1/acl/mode.
 func (s *Server) putACLMode(x *Exchange) error {
 	if s.tokens == nil {
-		return errACLDisabled
+		return ErrACLDisabled
 	}
 	var wanted aclModeSetting
 	if err := x.decodeACLBody("ACL mode", &wanted); err != nil {
@@ -197,7 +197,7 @@ func (s *Server) putACLMode(x *Exchange) error {
 		return BadRequest(`Mode must be "off", "allow" or "deny"`)
 	}
 	self := s.status.Status().Name
-	edges, edgesErr := x.listEdges(allSites)
+	edges, edgesErr := x.listEdges(AllSites)
 	_, err := x.changeACL(x.Store, func(v command.View) (*command.SettingsChange, error) {
 		setting, at, err := command.ReadACLSetting(v)
 		members, membersErr := v.Members()
@@ -210,7 +210,7 @@ func (s *Server) putACLMode(x *Exchange) error {
 		setting = setting.WithFlags(members, self, s.cfg.ACL.flags())
 		if names := setting.StricterThan(wanted.Mode); len(names) > 0 {
 			return nil, &Problem{
-				Status: nethttp.StatusConflict, Code: codeChanged, HintInText: true,
+				Status: nethttp.StatusConflict, Code: CodeChanged, HintInText: true,
 				Text: fmt.Sprintf("The flags of %s are stricter than the mode %s", strings.Join(names, ", "), wanted.Mode),
 				Hint: "first restart these nodes without --acl; the cluster keeps its mode in the meantime",
 			}

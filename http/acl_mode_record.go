@@ -61,7 +61,7 @@ func (s *Server) askLeaderAboutTokens(ctx context.Context) {
 	if s.enforcement.ofLeader.Load() != 0 || leads() {
 		return
 	}
-	_, err := s.unguarded.RenewSession(command.WithProof(ctx, command.Proof{Secret: newUUID()}), newUUID())
+	_, err := s.unguarded.RenewSession(command.WithProof(ctx, command.Proof{Secret: NewUUID()}), NewUUID())
 	switch {
 	case command.ReasonOf(err) == command.ReasonUnknownToken:
 		s.enforcement.ofLeader.Store(leaderChecksTokens)

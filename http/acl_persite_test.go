@@ -83,10 +83,10 @@ func TestSitePlaceholder_GivesEachSiteItsOwnRootAndIdempotencyKeys(t *testing.T)
 
 func TestSitePlaceholder_StaysLiteralInRecordsOfEarlierVersions(t *testing.T) {
 	s := newGuarded(t)
-	policy := &acl.Policy{ID: newUUID(), Name: "old", Rules: shopRules}
+	policy := &acl.Policy{ID: NewUUID(), Name: "old", Rules: shopRules}
 	s.n.apply(acl.PutPolicy(nil, policy))
-	s.n.apply(acl.PutToken(nil, &acl.Token{Secret: acl.Hash("plain"), Accessor: newUUID(), Policies: []string{policy.ID}}))
-	s.n.apply(acl.PutToken(nil, &acl.Token{Secret: acl.Hash("rooted"), Accessor: newUUID(), Policies: []string{policy.ID}, Root: "shops/{site}/"}))
+	s.n.apply(acl.PutToken(nil, &acl.Token{Secret: acl.Hash("plain"), Accessor: NewUUID(), Policies: []string{policy.ID}}))
+	s.n.apply(acl.PutToken(nil, &acl.Token{Secret: acl.Hash("rooted"), Accessor: NewUUID(), Policies: []string{policy.ID}, Root: "shops/{site}/"}))
 	want(t, ask(t, s, "PUT", "/v1/kv/a", "v", "X-Consul-Token", "rooted"), 200, "true")
 	want(t, ask(t, s, "GET", "/v1/kv/shops/{site}/a?raw", nil, "X-Consul-Token", "plain"), 200, "v")
 	if w := ask(t, s, "PUT", "/v1/kv/shops/home/a", "v", "X-Consul-Token", "plain"); w.Code != 403 {
@@ -105,7 +105,7 @@ func TestSitePlaceholder_IsRejectedIfMisspelledOrUnsupported(t *testing.T) {
 	s := newGuarded(t)
 	put := func(prefix string) string {
 		rules := `key_prefix "` + prefix + `" { policy = "read" }`
-		body, _ := json.Marshal(map[string]string{"Name": newUUID(), "Rules": rules})
+		body, _ := json.Marshal(map[string]string{"Name": NewUUID(), "Rules": rules})
 		return ask(t, s, "PUT", "/v1/acl/policy", string(body), "X-Consul-Token", s.root).Body.String()
 	}
 	root := func(prefix string) string {

@@ -27,7 +27,7 @@ func checkACLName(what, name string) error {
 // rejects a request whose body and path contain different IDs. The argument id comes from the path,
 // and the argument given from the body.
 func checkIDAndScope(what, id, given, namespace, partition string) error {
-	switch err := checkScope(namespace, partition); {
+	switch err := CheckScope(namespace, partition); {
 	case err != nil:
 		return err
 	case id != "" && given != "" && !strings.EqualFold(id, given):
@@ -143,7 +143,7 @@ func (s *Server) putPolicy(x *Exchange) error {
 		return err
 	}
 	p := &acl.Policy{ID: id, Name: r.Name, Description: r.Description, Rules: r.Rules, Datacenters: r.Datacenters, PerSite: acl.UsesSite(rules)}
-	fill(&p.ID, newUUID())
+	fill(&p.ID, NewUUID())
 	x.object = &auditObject{p.ID, p.Name}
 	var wasLiteral bool
 	var renamed []string
@@ -272,7 +272,7 @@ func (s *Server) putRole(x *Exchange) error {
 		ID: id, Name: r.Name, Description: r.Description,
 		Identities: identitiesOf(map[string]json.RawMessage{"ServiceIdentities": r.ServiceIdentities, "NodeIdentities": r.NodeIdentities, "TemplatedPolicies": r.TemplatedPolicies}),
 	}
-	fill(&role.ID, newUUID())
+	fill(&role.ID, NewUUID())
 	x.object = &auditObject{role.ID, role.Name}
 	var policies map[string]string
 	at, err := x.changeGrants(func(v command.View) (_ *command.SettingsChange, err error) {

@@ -404,7 +404,7 @@ func TestTokenClone_NeedsNoBody(t *testing.T) {
 // readers. It must not be all zeros either, because the leader treats that value as a missing ID.
 func TestPutToken_RejectsAccessorEqualToSecretOrZero(t *testing.T) {
 	s := newGuarded(t)
-	id := newUUID()
+	id := NewUUID()
 	for _, body := range []string{`{"AccessorID": "` + id + `", "SecretID": "` + id + `"}`, `{"AccessorID": "00000000-0000-0000-0000-000000000000"}`} {
 		if w := ask(t, s, "PUT", "/v1/acl/token", body, "X-Consul-Token", s.root); w.Code != 400 {
 			t.Errorf("%s: %d", body, w.Code)

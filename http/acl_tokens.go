@@ -150,7 +150,7 @@ func (r *tokenRequest) applySites(v command.View, t *acl.Token) error {
 
 // apply validates the request and copies its fields into t.
 func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err error) {
-	if err := checkScope(r.Namespace, r.Partition); err != nil {
+	if err := CheckScope(r.Namespace, r.Partition); err != nil {
 		return err
 	}
 	if r.Rules != "" {
@@ -267,7 +267,7 @@ const useReportInterval = time.Minute
 // reportUsesLoop calls reportUses periodically until the server stops.
 func (s *Server) reportUsesLoop() {
 	for retry.Sleep(s.stopping, useReportInterval) {
-		if !s.checksTokens() {
+		if !s.ChecksTokens() {
 			continue
 		}
 		if err := s.reportUses(s.stopping); err != nil {
@@ -311,10 +311,10 @@ func (x *Exchange) replyToken(v command.View, t *acl.Token, secret string) (any,
 	return &r, errors.Join(err, r.addLastUse(v))
 }
 
-// bySecretHash is a prefix for looking up a token by the SHA-256 hash of its secret. GET
+// BySecretHash is a prefix for looking up a token by the SHA-256 hash of its secret. GET
 // /v1/acl/token accepts the prefix and the hash in place of an accessor ID. This lets an operator
 // identify a leaked secret without using it.
-const bySecretHash = "sha256:"
+const BySecretHash = "sha256:"
 
 // unexpiredToken looks up a token by calling the function find with id. It reports an expired token
 // as not found, although the token may still be stored.
@@ -335,11 +335,11 @@ func (s *Server) getToken(x *Exchange) error {
 	own := accessor == "self" || accessor == x.guard.Identity().Accessor
 	if own {
 		accessor = x.guard.Identity().Accessor
-	} else if err := cmp.Or(x.guard.Need(acl.Read, acl.ACL, ""), s.notOnEdge("reading another token")); err != nil {
+	} else if err := cmp.Or(x.guard.Need(acl.Read, acl.ACL, ""), s.NotOnEdge("reading another token")); err != nil {
 		return err
 	}
 	find := acl.TokenByAccessor
-	id, byHash := strings.CutPrefix(accessor, bySecretHash)
+	id, byHash := strings.CutPrefix(accessor, BySecretHash)
 	if byHash {
 		find = acl.TokenBySecret
 	}
@@ -507,7 +507,7 @@ func (s *Server) rootWarnings(ctx context.Context, t *acl.Token) []string {
 	if !t.PerSite || t.IsForOneSite() {
 		return nil
 	}
-	all, err := s.cfg.Edges.Edges(ctx, allSites)
+	all, err := s.cfg.Edges.Edges(ctx, AllSites)
 	if err != nil {
 		return []string{"cannot check for older edges, which reject a token with {site} in its root prefix: " + err.Error()}
 	}

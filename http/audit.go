@@ -98,7 +98,7 @@ func (s *Server) writeAudit(entry any) {
 
 // pathOfSuccess is like loggablePath for a successful request, whose path can reveal only the hash of a secret.
 func (x *Exchange) pathOfSuccess() string {
-	if strings.Contains(strings.ToLower(x.Request.URL.Path), "/"+bySecretHash) {
+	if strings.Contains(strings.ToLower(x.Request.URL.Path), "/"+BySecretHash) {
 		return x.loggablePath()
 	}
 	return x.Request.URL.Path
@@ -113,7 +113,7 @@ func (x *Exchange) loggablePath() string {
 	if !ok || named == "" || named == "self" {
 		return x.Request.URL.Path
 	}
-	if x.s.readTokens(x.Context(), false, func(v command.View) error {
+	if x.s.ReadTokens(x.Context(), false, func(v command.View) error {
 		_, err := acl.TokenByAccessor(v, strings.TrimSuffix(strings.ToLower(named), "/clone"))
 		return err
 	}) != nil {

@@ -30,7 +30,7 @@ func TestClientCertificate_IsLookedUpOnLeaderBeforeDenial(t *testing.T) {
 			if newest {
 				asked++
 			}
-			return s.readTokens(ctx, newest, fn)
+			return s.ReadTokens(ctx, newest, fn)
 		}
 		w := httptest.NewRecorder()
 		s.ServeHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), tlsConnKey{}, certifiedAs("deploy")), "GET", keyPath+key, nil))

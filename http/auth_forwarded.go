@@ -143,7 +143,7 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 	// A client certificate cannot be forwarded. By binding the certificate's token to a site, the
 	// operator trusts the nodes of that site to have verified the certificate.
 	if len(who.Certificates) > 0 && len(who.Sites) > 0 {
-		if valid, err := s.isValidAt(ctx, who.Token, f.Site); valid || err != nil {
+		if valid, err := s.IsValidAt(ctx, who.Token, f.Site); valid || err != nil {
 			return who, err
 		}
 	}
@@ -154,7 +154,7 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 // mayForward returns an error unless the client's token allows a forwarded request. It repeats the
 // checks that the forwarding node should have made.
 func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.Forwarded) error {
-	if valid, err := s.isValidAt(ctx, who.Token, f.Site); err != nil {
+	if valid, err := s.IsValidAt(ctx, who.Token, f.Site); err != nil {
 		return err
 	} else if !valid {
 		return command.ErrForbidden.With("token with AccessorID '%s' is not valid at site %s", who.Accessor, f.Site)

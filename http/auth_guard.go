@@ -225,7 +225,7 @@ func (g *tokenGuard) Identify() error {
 // stillAllowed reports whether a long-running request may continue. It also refreshes the client's
 // permissions.
 func (x *Exchange) stillAllowed() bool {
-	if x.guard == nil && x.s.checksTokens() {
+	if x.guard == nil && x.s.ChecksTokens() {
 		return false
 	}
 	return x.checkAddress(x.s.cfg.Access()) == nil && (x.guard == nil || x.guard.Identify() == nil)
@@ -253,7 +253,7 @@ func (g *tokenGuard) checkBindings(t *acl.Token) error {
 	}
 	if len(t.Sites) > 0 {
 		site := g.x.s.status.Status().Site
-		if valid, err := g.x.s.isValidAt(g.x.Context(), t, site); err != nil {
+		if valid, err := g.x.s.IsValidAt(g.x.Context(), t, site); err != nil {
 			return err
 		} else if !valid {
 			return reject("at site "+site, t.Sites)
@@ -267,13 +267,13 @@ func (g *tokenGuard) checkBindings(t *acl.Token) error {
 	return nil
 }
 
-// isValidAt reports whether a token may be used at a site. It reads the site's labels only if they
+// IsValidAt reports whether a token may be used at a site. It reads the site's labels only if they
 // can make a difference.
-func (s *Server) isValidAt(ctx context.Context, t *acl.Token, site string) (valid bool, err error) {
+func (s *Server) IsValidAt(ctx context.Context, t *acl.Token, site string) (valid bool, err error) {
 	if valid = t.ValidAt(site, nil); valid || !slices.ContainsFunc(t.Sites, command.SelectsByLabel) {
 		return valid, nil
 	}
-	err = s.readTokens(ctx, false, func(v command.View) error {
+	err = s.ReadTokens(ctx, false, func(v command.View) error {
 		labels, err := s.tokens.Labels(v, site)
 		valid = err == nil && t.ValidAt(site, labels)
 		return err
@@ -314,9 +314,9 @@ func (x *Exchange) watchToken() (tokenWatch, error) {
 	return tokenWatch{either, func() { cancel(); stop() }}, nil
 }
 
-// readTokens calls fn with a view in which to look up tokens. The read is consistent if newest is
+// ReadTokens calls fn with a view in which to look up tokens. The read is consistent if newest is
 // set, and otherwise stale.
-func (s *Server) readTokens(ctx context.Context, newest bool, fn func(command.View) error) error {
+func (s *Server) ReadTokens(ctx context.Context, newest bool, fn func(command.View) error) error {
 	o := command.ReadOptions{Mode: command.ReadStale}
 	if newest {
 		o.Mode = command.ReadConsistent

@@ -14,12 +14,12 @@ const (
 	leaderlessLookupWait = time.Second
 )
 
-// lookUpTokens implements acl.Resolver.Read. It is like readTokens, but a learner or an edge soon gives
+// lookUpTokens implements acl.Resolver.Read. It is like ReadTokens, but a learner or an edge soon gives
 // up on the leader. Being cut off or behind is normal there, and most requests need no leader. So
 // does a member whose disk has failed, because it cannot catch up.
 func (s *Server) lookUpTokens(ctx context.Context, newest bool, fn func(command.View) error) error {
 	if !newest {
-		return s.readTokens(ctx, false, fn)
+		return s.ReadTokens(ctx, false, fn)
 	}
 	status := s.status.Status()
 	if status.State != "Learner" && status.Disk.State != command.DiskFailed {
@@ -27,7 +27,7 @@ func (s *Server) lookUpTokens(ctx context.Context, newest bool, fn func(command.
 		if err := s.initialize(ctx); err != nil {
 			return err
 		}
-		return s.readTokens(ctx, true, fn)
+		return s.ReadTokens(ctx, true, fn)
 	}
 	wait := lookupWait
 	if status.LeaderID == "" {
@@ -35,7 +35,7 @@ func (s *Server) lookUpTokens(ctx context.Context, newest bool, fn func(command.
 	}
 	short, cancel := context.WithTimeout(ctx, wait+4*status.RoundTrip)
 	defer cancel()
-	err := s.readTokens(short, true, fn)
+	err := s.ReadTokens(short, true, fn)
 	if err != nil && short.Err() != nil && ctx.Err() == nil {
 		return command.ErrNoLeader.With("this node is cut off from the leader, or behind it")
 	}

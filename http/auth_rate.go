@@ -42,9 +42,9 @@ func (b *bucket) take(rate float64, now time.Time) (wait int) {
 	return 0
 }
 
-// minTokenRate is the lowest rate limit of a token. At that rate, a bucket fills in bucketLife.
+// MinTokenRate is the lowest rate limit of a token. At that rate, a bucket fills in bucketLife.
 const (
-	minTokenRate = 0.01
+	MinTokenRate = 0.01
 	bucketLife   = 100 * time.Second
 )
 
@@ -94,8 +94,8 @@ func checkRateLimit(v command.View, rate float64) error {
 	if rate == 0 {
 		return nil
 	}
-	if rate < minTokenRate {
-		return BadRequest(fmt.Sprintf("Invalid RateLimit: it must be at least %g requests per second", minTokenRate)).Advise("use 0 for no limit")
+	if rate < MinTokenRate {
+		return BadRequest(fmt.Sprintf("Invalid RateLimit: it must be at least %g requests per second", MinTokenRate)).Advise("use 0 for no limit")
 	}
 	return CheckSupport(v, command.LevelQuotas, "rate limits")
 }
@@ -116,7 +116,7 @@ func (x *Exchange) checkTokenRate() error {
 	if wait == 0 {
 		return nil
 	}
-	x.delayRejection()
+	x.DelayRejection()
 	x.SetHeader("Retry-After", strconv.Itoa(wait))
 	return &Problem{
 		Status: nethttp.StatusTooManyRequests, Code: CodeTooMany,
@@ -125,13 +125,13 @@ func (x *Exchange) checkTokenRate() error {
 	}
 }
 
-// rejectionDelay is the average time for which delayRejection waits.
+// rejectionDelay is the average time for which DelayRejection waits.
 const rejectionDelay = 250 * time.Millisecond
 
-// delayRejection holds back the response to a client that is over a limit. Rejecting a request costs
+// DelayRejection holds back the response to a client that is over a limit. Rejecting a request costs
 // almost as much as serving it, so a client that retries at once would otherwise slow down all others.
 // The delay is random, so that such clients do not return together.
-func (x *Exchange) delayRejection() {
+func (x *Exchange) DelayRejection() {
 	x.ReleaseBody()
 	retry.Sleep(x.Context(), rejectionDelay/2+rand.N(rejectionDelay))
 }

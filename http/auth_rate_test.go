@@ -25,7 +25,7 @@ func TestTokenRate_LimitsOnlyItsTokenAndSparesRenewals(t *testing.T) {
 		if w := ask(t, s, "PUT", "/v1/kv/k?renew", nil, "X-Consul-Token", token.SecretID); w.Code == 429 {
 			t.Error("the renewal of a key was limited")
 		}
-		if w := ask(t, s, "PUT", "/v1/session/renew/"+newUUID(), nil, "X-Consul-Token", token.SecretID); w.Code != 200 {
+		if w := ask(t, s, "PUT", "/v1/session/renew/"+NewUUID(), nil, "X-Consul-Token", token.SecretID); w.Code != 200 {
 			t.Errorf("a renewal got %d %s", w.Code, w.Body)
 		}
 		time.Sleep(10 * time.Second)

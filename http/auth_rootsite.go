@@ -140,7 +140,7 @@ func (x *Exchange) describeSite() {
 		}
 	}
 	// An incomplete list only keeps the client from learning its site.
-	_ = x.s.readTokens(x.Context(), false, func(v command.View) error {
+	_ = x.s.ReadTokens(x.Context(), false, func(v command.View) error {
 		if !x.s.IsEdge() { // A member would have to decode the edges of all sites.
 			members, err := v.Members()
 			for _, m := range members {
@@ -164,7 +164,7 @@ func (x *Exchange) checkNamedSite(named string) error {
 	}
 	if site := x.s.status.Status().Site; named != site {
 		return refusedHere("send the request to a node at the client's own site", "%s %.80q, and this node is at site %s", command.UsesKeysOfSite, named, site).
-			because(command.ReasonOtherSite)
+			Because(command.ReasonOtherSite)
 	}
 	return nil
 }

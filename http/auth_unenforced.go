@@ -20,7 +20,7 @@ type untilEnforced struct {
 
 // errIfEnforcing returns the error for such a request, or nil if ACLs are still off.
 func (s *Server) errIfEnforcing() error {
-	if s.checksTokens() {
+	if s.ChecksTokens() {
 		return command.ErrNotReady.With("it has begun to enforce ACLs, so repeat the request")
 	}
 	return nil
@@ -81,7 +81,7 @@ func (u *untilEnforced) RenewSession(ctx context.Context, id string) (command.Se
 // Waiters implements guard.Store.
 func (u *untilEnforced) Waiters(ctx context.Context) command.Waiters {
 	all := u.store.Waiters(ctx)
-	if u.s.checksTokens() {
+	if u.s.ChecksTokens() {
 		all.ByKey = nil
 	}
 	return all

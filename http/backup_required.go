@@ -131,7 +131,7 @@ func (x *Exchange) awaitRequired(prefix string) (required bool, err error) {
 	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		members, membersErr := v.Members()
-		onEdge := x.s.notOnEdge("reading the requirements") != nil
+		onEdge := x.s.NotOnEdge("reading the requirements") != nil
 		if len(all) > 0 || onEdge && command.AllSupport(members, command.LevelFleets) {
 			barrier = command.JournalBarrier(prefix, v.Revision())
 		}

@@ -13,8 +13,8 @@ const edgesPath = "/v1/edges"
 
 func (s *Server) IsEdge() bool { return s.cfg.Edge != nil }
 
-// notOnEdge returns command.ErrNotOnEdge if this node is an edge. The argument names the request.
-func (s *Server) notOnEdge(request string) error {
+// NotOnEdge returns command.ErrNotOnEdge if this node is an edge. The argument names the request.
+func (s *Server) NotOnEdge(request string) error {
 	if s.IsEdge() {
 		return command.ErrNotOnEdge.With("%s needs a voter or a learner", request)
 	}
@@ -40,7 +40,7 @@ func (s *Server) getEdges(x *Exchange) error {
 	if err != nil {
 		return err
 	}
-	sites, err := parseSelector(cmp.Or(x.Query.Get(ParamSite), allSites))
+	sites, err := parseSelector(cmp.Or(x.Query.Get(ParamSite), AllSites))
 	if err != nil {
 		return err
 	}

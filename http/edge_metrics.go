@@ -124,7 +124,7 @@ func (c *edgeCounter) count(done chan<- struct{}) {
 	defer close(done)
 	ctx, cancel := context.WithTimeout(context.Background(), edgeCountsTimeout)
 	defer cancel()
-	if all, err := c.registry.Edges(ctx, allSites); err == nil {
+	if all, err := c.registry.Edges(ctx, AllSites); err == nil {
 		counts := countEdges(all.Edges)
 		c.mu.Lock()
 		defer c.mu.Unlock()

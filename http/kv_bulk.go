@@ -320,7 +320,7 @@ func checkPair(p *pair, maxValue int64) error {
 		return err
 	}
 	if int64(len(p.Value)) > maxValue {
-		return valueTooLarge(p.Key, sizesOf(int64(len(p.Value)), maxValue))
+		return valueTooLarge(p.Key, SizesOf(int64(len(p.Value)), maxValue))
 	}
 	if !defaultScope(p.Namespace) {
 		return foreignScope("namespace", p.Namespace)
@@ -643,7 +643,7 @@ func (s *Server) getBulk(x *Exchange) error {
 		past, err = x.pastRevision(&opts)
 	}
 	if err == nil {
-		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
+		err = x.AwaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {
 		return err

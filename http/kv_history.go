@@ -188,7 +188,7 @@ func (s *Server) getChanges(x *Exchange) error {
 		err = BadRequest("Invalid from: give the first index to return, which must be 1 or more")
 	}
 	if err == nil {
-		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
+		err = x.AwaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {
 		return err

@@ -74,7 +74,7 @@ func (s *Server) getSearch(x *Exchange) error {
 	revision, badRevision := x.pastRevision(&opts)
 	wanted, badSearch := x.readSearch()
 	if err = cmp.Or(err, badRevision, badSearch); err == nil {
-		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: x.PathArg()}, opts)
+		err = x.AwaitIndex(command.Target{Kind: command.TargetPrefix, Key: x.PathArg()}, opts)
 	}
 	if err != nil {
 		return err
@@ -150,7 +150,7 @@ func compilePattern(text, match string) (*regexp.Regexp, error) {
 	case !known:
 		return nil, BadRequest("Invalid match: must be text, case or regexp")
 	case len(text) > maxPattern:
-		return nil, BadRequest("Invalid q: it is too long (" + sizesOf(int64(len(text)), maxPattern) + ")").Advise("search for a shorter text")
+		return nil, BadRequest("Invalid q: it is too long (" + SizesOf(int64(len(text)), maxPattern) + ")").Advise("search for a shorter text")
 	case text == "":
 		return nil, nil
 	}

@@ -83,7 +83,7 @@ func (t *txn) add(index int, e *txnElement) error {
 	if kv == nil {
 		return nil
 	}
-	if err := checkScope(kv.Namespace, kv.Partition); err != nil {
+	if err := CheckScope(kv.Namespace, kv.Partition); err != nil {
 		return err
 	}
 	if kv.Verb != command.VerbGetTree.String() && kv.Verb != command.VerbDeleteTree.String() {
@@ -99,7 +99,7 @@ func (t *txn) add(index int, e *txnElement) error {
 			return BadRequest("Failed to parse body: value of operation " + strconv.Itoa(index) + ": " + err.Error())
 		}
 		if limit := t.x.s.cfg.MaxValue; int64(len(op.Value)) > limit {
-			return valueTooLarge(kv.Key, sizesOf(int64(len(op.Value)), limit))
+			return valueTooLarge(kv.Key, SizesOf(int64(len(op.Value)), limit))
 		}
 	}
 	var known bool

@@ -99,11 +99,11 @@ func readAutopilot(v command.View) (*autopilot, error) {
 	return &a, err
 }
 
-// maxSettingBody is the maximum request body for a setting, in bytes.
-const maxSettingBody = 64 << 10
+// MaxSettingBody is the maximum request body for a setting, in bytes.
+const MaxSettingBody = 64 << 10
 
 func (s *Server) putAutopilot(x *Exchange) error {
-	body, err := x.ReadBody(maxSettingBody, "Autopilot configuration is too large", "send only the documented fields")
+	body, err := x.ReadBody(MaxSettingBody, "Autopilot configuration is too large", "send only the documented fields")
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func (x *Exchange) eachNode(p *command.Plan, visit func(site, name, id string, u
 			visit(site.Name, m.Name, m.ID, m.TLS == command.TLSUsed)
 		}
 	}
-	edges, edgesErr := x.listEdges(allSites)
+	edges, edgesErr := x.listEdges(AllSites)
 	for _, e := range edges {
 		visit(e.Site, e.Name, e.ID, e.TLS)
 	}

@@ -59,7 +59,7 @@ func listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
 }
 
 func (x *Exchange) decodeAdmission(into any) error {
-	body, err := x.ReadBody(maxSettingBody, "request is too large", "send only the documented fields")
+	body, err := x.ReadBody(MaxSettingBody, "request is too large", "send only the documented fields")
 	if err != nil {
 		return err
 	}

@@ -165,7 +165,7 @@ func TestAutopilotConfiguration_IsValidatedAndStored(t *testing.T) {
 			t.Errorf("%s: %d %s", body, w.Code, w.Body)
 		}
 	}
-	if w := ask(t, s, "PUT", path, strings.Repeat(" ", maxSettingBody+1)); w.Code != 413 {
+	if w := ask(t, s, "PUT", path, strings.Repeat(" ", MaxSettingBody+1)); w.Code != 413 {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	var broken firstRead

@@ -21,7 +21,7 @@ func readTLS(v command.View) (tlsSetting, error) {
 }
 
 func (s *Server) putTLS(x *Exchange) error {
-	body, err := x.ReadBody(maxSettingBody, "TLS setting is too large", `send {"Nodes": "required"}`)
+	body, err := x.ReadBody(MaxSettingBody, "TLS setting is too large", `send {"Nodes": "required"}`)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ var kindRemoteCopy = []string{remotecopy.ContentType}
 // call to that server is authorized with the current permissions of the given author's token.
 func (s *Server) CopyServer(a command.Author) *remotecopy.Server {
 	t := &remotecopy.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: CheckKey, Schemas: &s.schemas, Slots: s.pageSlots, Log: s.log}
-	if s.checksTokens() {
+	if s.ChecksTokens() {
 		t.Anonymous = func(v command.View) (*acl.Identity, error) { return s.tokens.ByAccessor(v, acl.Anonymous) }
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {
 			who, err := s.tokens.ResolveAccessor(ctx, a.Accessor)

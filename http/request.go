@@ -190,7 +190,7 @@ func (x *Exchange) serve(rt *route) error {
 		return err
 	}
 	if !rt.Edge && x.s.IsEdge() {
-		return x.s.notOnEdge(rt.method + " " + x.base)
+		return x.s.NotOnEdge(rt.method + " " + x.base)
 	}
 	x.attachProof(rt)
 	if !rt.unscoped {
@@ -203,8 +203,8 @@ func (x *Exchange) serve(rt *route) error {
 		}
 	}
 	switch {
-	case rt.NeedsACLs && !x.s.checksTokens():
-		return errACLDisabled
+	case rt.NeedsACLs && !x.s.ChecksTokens():
+		return ErrACLDisabled
 	case rt.needsBackups && x.s.cfg.Backups == nil:
 		return x.s.noRoute(x)
 	}

@@ -62,7 +62,7 @@ func (x *Exchange) readLimitedBody(limit int64, reject func(sizes string) error)
 	declared := x.Request.ContentLength
 	if declared > limit {
 		x.discardBody(false)
-		return nil, reject(sizesOf(declared, limit))
+		return nil, reject(SizesOf(declared, limit))
 	}
 	if declared == 0 {
 		return nil, nil
@@ -145,8 +145,8 @@ func (x *Exchange) discardBody(started bool) {
 	}
 }
 
-// sizesOf formats a size and the limit that it exceeds, for an error message.
-func sizesOf(size, limit int64) string {
+// SizesOf formats a size and the limit that it exceeds, for an error message.
+func SizesOf(size, limit int64) string {
 	return strconv.FormatInt(size, 10) + " > " + strconv.FormatInt(limit, 10) + " bytes"
 }
 

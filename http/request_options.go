@@ -114,10 +114,10 @@ func (x *Exchange) readBarrier() error {
 	return err
 }
 
-// awaitIndex implements blocking queries for a route whose X-Consul-Index is the revision of the
+// AwaitIndex implements blocking queries for a route whose X-Consul-Index is the revision of the
 // whole store. It returns at once if the store's revision is above the request's index parameter.
 // Otherwise it returns when the watched data t changes or the wait time is over.
-func (x *Exchange) awaitIndex(t command.Target, o command.ReadOptions) error {
+func (x *Exchange) AwaitIndex(t command.Target, o command.ReadOptions) error {
 	index, err := x.Query.Index()
 	if err != nil || index == 0 || x.Query.Has(ParamRev) {
 		return err

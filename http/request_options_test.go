@@ -308,7 +308,7 @@ func optionAsker(t *testing.T, rt route) func(option string) *httptest.ResponseR
 	}
 	s.cfg.Backups = stubBackups{}
 	s.n.snapshotFile = func(func(uint64) io.Writer) error { return nil }
-	target := strings.NewReplacer("*key", "a", "*prefix", "a", "*id", newUUID(), ":id", "j", "*name", "n1", ":name", "home").Replace(rt.path)
+	target := strings.NewReplacer("*key", "a", "*prefix", "a", "*id", NewUUID(), ":id", "j", "*name", "n1", ":name", "home").Replace(rt.path)
 	body := cmp.Or(map[string]string{
 		"/v1/txn":                 `[{"KV": {"Verb": "set", "Key": "a"}}]`,
 		"/v1/copy":                `{"From": "a", "To": "b"}`,

@@ -337,8 +337,8 @@ func (q *Query) scope(datacenter string, h nethttp.Header) error {
 // defaultScope reports whether name is the default namespace or partition. Holdfast has no others.
 func defaultScope(name string) bool { return name == "" || name == "default" }
 
-// checkScope rejects the Namespace and Partition fields of a request body unless both are the default.
-func checkScope(namespace, partition string) error {
+// CheckScope rejects the Namespace and Partition fields of a request body unless both are the default.
+func CheckScope(namespace, partition string) error {
 	switch {
 	case !defaultScope(namespace):
 		return foreignScope("Namespace", namespace)

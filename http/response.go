@@ -181,7 +181,7 @@ func (x *Exchange) fail(err error) {
 		x.Log().Debug("request failed", "method", x.Request.Method, "path", x.loggablePath(), "error", err)
 	}
 	if x.countQuotaRejection(p); x.overQuota || p.Code == command.ErrOnceFull.Code && x.account != nil {
-		x.delayRejection()
+		x.DelayRejection()
 	}
 	x.resetReply()
 	x.indenter = nil

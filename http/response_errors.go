@@ -199,8 +199,8 @@ func (p *Problem) Advise(hint string) *Problem {
 	return &q
 }
 
-// because returns a copy of p with the given reason.
-func (p *Problem) because(r command.Reason) *Problem {
+// Because returns a copy of p with the given reason.
+func (p *Problem) Because(r command.Reason) *Problem {
 	q := *p
 	q.reason = r
 	return &q

@@ -140,7 +140,7 @@ const accessPeriod = time.Second
 func (s *Server) watchAccess() {
 	last := s.cfg.Access()
 	for retry.Sleep(s.stopping, accessPeriod) {
-		if s.checksTokens() {
+		if s.ChecksTokens() {
 			s.openConns.evict()
 		}
 		if now := s.cfg.Access(); now != last {

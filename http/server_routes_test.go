@@ -81,7 +81,7 @@ func tryTokens(t *testing.T, method, path string) {
 	if strings.HasPrefix(path, "/v1/undo") {
 		s.cfg.Backups = struct{ Backups }{} // the token is checked before Backups is called
 	}
-	id := newUUID()
+	id := NewUUID()
 	put(s.n, "first", "v")
 	put(s.n, "planted", "v")
 	hold(s.n, "planted", id)

@@ -137,7 +137,7 @@ func (r *sessionRequest) session(ttlMin time.Duration) (command.Session, error) 
 	if r.LockDelay != nil {
 		v.LockDelay = time.Duration(*r.LockDelay)
 	}
-	if err := checkScope(r.Namespace, r.Partition); err != nil {
+	if err := CheckScope(r.Namespace, r.Partition); err != nil {
 		return v, err
 	}
 	fill(&v.Behavior, command.BehaviorRelease)
@@ -185,7 +185,7 @@ func (x *Exchange) sessionOf() (string, error) {
 	case id == "":
 		return "", BadRequest("Missing session").Advise("add a session ID to the path; GET /v1/session/list lists the sessions")
 	case len(id) > maxSessionID:
-		return "", BadRequest("Session id is too long (" + sizesOf(int64(len(id)), maxSessionID) + ")")
+		return "", BadRequest("Session id is too long (" + SizesOf(int64(len(id)), maxSessionID) + ")")
 	}
 	return id, nil
 }

@@ -28,7 +28,7 @@ func (s *Server) getLocks(x *Exchange) error {
 	prefix := x.PathArg()
 	opts, err := x.prefixReadOptions(prefix)
 	if err == nil {
-		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
+		err = x.AwaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {
 		return err

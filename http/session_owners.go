@@ -33,7 +33,7 @@ func (s *Server) sweepSessionsLoop() {
 // sweepSessions is one round of sweepSessionsLoop. It takes and returns the times at which sessions were first listed.
 func (s *Server) sweepSessions(ctx context.Context, since map[string]time.Time, now time.Time) map[string]time.Time {
 	var orphans []string
-	if !s.checksTokens() || s.readTokens(ctx, false, func(v command.View) (err error) {
+	if !s.ChecksTokens() || s.ReadTokens(ctx, false, func(v command.View) (err error) {
 		orphans, err = s.findOrphans(v)
 		return err
 	}) != nil {
@@ -45,7 +45,7 @@ func (s *Server) sweepSessions(ctx context.Context, since map[string]time.Time, 
 			continue
 		}
 		var idle bool
-		if s.readTokens(ctx, true, func(v command.View) error { idle = isIdle(v, id); return nil }) == nil && idle {
+		if s.ReadTokens(ctx, true, func(v command.View) error { idle = isIdle(v, id); return nil }) == nil && idle {
 			if res, err := s.unguarded.Propose(ctx, &command.SessionDestroy{ID: id, Revoke: true}); err == nil && res.OK {
 				ended++
 			}

@@ -98,7 +98,7 @@ func (x *Exchange) lockParams() (key, session string, err error) {
 	case session == "":
 		return "", "", BadRequest("missing session").Advise("create a session first, and pass its ID as the session parameter")
 	case len(session) > maxSessionID:
-		return "", "", BadRequest("Session id is too long (" + sizesOf(int64(len(session)), maxSessionID) + ")")
+		return "", "", BadRequest("Session id is too long (" + SizesOf(int64(len(session)), maxSessionID) + ")")
 	}
 	return key, session, x.checkQueuesSupported()
 }

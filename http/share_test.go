@@ -40,7 +40,7 @@ func TestConnections_OfOneTokenLeaveRoomForOthers(t *testing.T) {
 	s.n.renew = func(string) (command.Session, error) { return command.Session{}, nil }
 	end, _ := net.Pipe()
 	conn, w := s.openConns.add(end, nil), httptest.NewRecorder()
-	s.ServeHTTP(w, httptest.NewRequestWithContext(withConn(t.Context(), conn), "PUT", "/v1/session/renew/"+newUUID()+"?token="+greedy, nil))
+	s.ServeHTTP(w, httptest.NewRequestWithContext(withConn(t.Context(), conn), "PUT", "/v1/session/renew/"+NewUUID()+"?token="+greedy, nil))
 	if w.Code != 200 || w.Header().Get("Connection") != "close" {
 		t.Errorf("a renewal got %d %v", w.Code, w.Header())
 	}
@@ -72,7 +72,7 @@ func TestLogin_CountsTowardTheRateOfItsSubject(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGuarded(t)
 		logIn := func(subject string) error {
-			return s.admitLogin(&acl.Token{Accessor: newUUID(), RateGroup: subject, RateLimit: 1})
+			return s.admitLogin(&acl.Token{Accessor: NewUUID(), RateGroup: subject, RateLimit: 1})
 		}
 		if first, second, other := logIn("a"), logIn("a"), logIn("b"); first != nil || other != nil || !errors.Is(second, command.ErrTooManyRequests) {
 			t.Error(first, second, other)
@@ -124,8 +124,8 @@ func TestSweepSessions_EndsOnlyIdleSessionsWhoseOwnerIsLongGone(t *testing.T) {
 	_, valid := s.token(`session_prefix "" { policy = "write" }`)
 	_, stripped := s.token(`key "k" { policy = "read" }`)
 	store := &ownedSessions{Store: s.unguarded, sessions: []command.Session{
-		{ID: "valid", Name: valid}, {ID: "earlier login", Name: newUUID()[:24] + valid[24:]}, {ID: "unknown"}, {ID: "holder", Name: newUUID()},
-		{ID: "renewed", Name: newUUID(), TTL: "1h"}, {ID: "stripped", Name: stripped}, {ID: "deleted", Name: newUUID()},
+		{ID: "valid", Name: valid}, {ID: "earlier login", Name: NewUUID()[:24] + valid[24:]}, {ID: "unknown"}, {ID: "holder", Name: NewUUID()},
+		{ID: "renewed", Name: NewUUID(), TTL: "1h"}, {ID: "stripped", Name: stripped}, {ID: "deleted", Name: NewUUID()},
 	}}
 	s.unguarded = store
 	now := time.Now()

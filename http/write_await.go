@@ -27,8 +27,8 @@ const (
 	maxEdgeQueries = 4
 	// maxMissingSites is the maximum number of sites that a response names as lacking a write.
 	maxMissingSites = 20
-	// allSites is the pattern that matches every site.
-	allSites = "*"
+	// AllSites is the pattern that matches every site.
+	AllSites = "*"
 )
 
 // siteSet holds site selectors, and has the sites that any of them matches.
@@ -71,7 +71,7 @@ func (x *Exchange) parseAwait() (a awaitedSites, err error) {
 		return a, err
 	}
 	if v == "all" {
-		a.sites = siteSet{allSites}
+		a.sites = siteSet{AllSites}
 		a.excluded = x.newExcludedSites(a.sites)
 		return a, nil
 	}
@@ -301,7 +301,7 @@ func (s *Server) addDropped(ctx context.Context, set siteSet, nodes []string, p 
 func (s *Server) addEdges(ctx context.Context, set siteSet, p siteProgress) error {
 	queries := set
 	if len(set) > maxEdgeQueries {
-		queries = siteSet{allSites}
+		queries = siteSet{AllSites}
 	}
 	for _, pattern := range queries {
 		all, err := s.cfg.Edges.Edges(ctx, pattern)

@@ -22,7 +22,7 @@ func (x *Exchange) parseJournaled() (a awaitedJournals, err error) {
 	if !x.Query.Has(ParamJournaled) {
 		return a, nil
 	}
-	if err := x.s.notOnEdge("waiting for a journal"); err != nil {
+	if err := x.s.NotOnEdge("waiting for a journal"); err != nil {
 		return a, err
 	}
 	if x.s.cfg.Backups == nil {

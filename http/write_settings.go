@@ -76,7 +76,7 @@ func (x *Exchange) PutSetting(name string, value []byte, revision uint64) error 
 }
 
 func (x *Exchange) DecodeSetting(what string, decode func([]byte, any) error, into any) error {
-	body, err := x.ReadBody(maxSettingBody, what+" is too large", "shorten it")
+	body, err := x.ReadBody(MaxSettingBody, what+" is too large", "shorten it")
 	if err != nil {
 		return err
 	}
