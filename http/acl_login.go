@@ -188,7 +188,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 	}
 	secret, term := NewUUID(), s.status.Status().Term
 	unbound := newLoginToken(m, claims, l, secret)
-	if err := s.admitLogin(&unbound); err != nil {
+	if err := s.AdmitLogin(&unbound); err != nil {
 		return nil, err
 	}
 	var (

@@ -20,7 +20,7 @@ func (s *Server) getQuotas(x *Exchange) error {
 	all, err := s.cfg.Quotas()
 	visible := []command.Quota{}
 	for _, q := range all {
-		if x.seesQuota(q.Prefix) {
+		if x.SeesQuota(q.Prefix) {
 			q.Prefix, q.From = strings.TrimPrefix(q.Prefix, x.Root()), strings.TrimPrefix(q.From, x.Root())
 			visible = append(visible, q)
 		}
@@ -28,9 +28,9 @@ func (s *Server) getQuotas(x *Exchange) error {
 	return x.ReplyOrFail(visible, err)
 }
 
-// seesQuota reports whether the client may know the limits and the usage of a quota. An operator sees
+// SeesQuota reports whether the client may know the limits and the usage of a quota. An operator sees
 // all quotas, and any other client those whose keys it may all read.
-func (x *Exchange) seesQuota(prefix string) bool {
+func (x *Exchange) SeesQuota(prefix string) bool {
 	prefix, inside := strings.CutPrefix(prefix, x.Root())
 	return inside && (x.MayReadTree(prefix) || x.guard.Need(acl.Read, acl.Operator, "") == nil)
 }
@@ -38,7 +38,7 @@ func (x *Exchange) seesQuota(prefix string) bool {
 // visibleQuotaError removes the limit and the usage from the error of a quota that the client may not
 // see. It returns other errors unchanged.
 func (x *Exchange) visibleQuotaError(err error) error {
-	if prefix, ok := command.ExceededQuota(err); ok && !x.seesQuota(prefix) {
+	if prefix, ok := command.ExceededQuota(err); ok && !x.SeesQuota(prefix) {
 		return command.ErrQuotaExceeded.With("%q has no room for the write", prefix)
 	}
 	return err

@@ -90,12 +90,12 @@ func (x *Exchange) statusHeaders(st *command.NodeStatus) {
 	x.SetHeader("X-Consul-Lastcontact", strconv.FormatUint(milliseconds(st.LastContact), 10))
 	x.SetHeader("X-Holdfast-Node", st.Name)
 	x.SetHeader("X-Holdfast-Site", st.Site)
-	x.edgeHeader()
+	x.EdgeHeader()
 	x.SetHeader("X-Holdfast-Applied", strconv.FormatUint(st.Revision, 10))
 }
 
-// edgeHeader marks the response of an edge.
-func (x *Exchange) edgeHeader() {
+// EdgeHeader marks the response of an edge.
+func (x *Exchange) EdgeHeader() {
 	if x.s.IsEdge() {
 		x.SetHeader("X-Holdfast-Edge", "true")
 	}

@@ -30,7 +30,7 @@ func (s *Server) getSchemas(x *Exchange) error {
 	}
 	visible := []command.Schema{}
 	for _, schema := range schemas.Schemas() {
-		if x.seesQuota(schema.Prefix) {
+		if x.SeesQuota(schema.Prefix) {
 			schema.Prefix = strings.TrimPrefix(schema.Prefix, x.Root())
 			visible = append(visible, schema)
 		}

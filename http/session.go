@@ -257,7 +257,7 @@ func (s *Server) getSession(x *Exchange) error {
 
 // getSessions serves GET /v1/session/list.
 func (s *Server) getSessions(x *Exchange) error {
-	x.edgeHeader()
+	x.EdgeHeader()
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error { return v.Sessions(give) })
 }
 

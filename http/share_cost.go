@@ -52,9 +52,9 @@ func (x *Exchange) chargePiece(size int) {
 	}
 }
 
-// admitLogin applies the rate limit of a login's subject. Logins have a bucket of their own, so that a
+// AdmitLogin applies the rate limit of a login's subject. Logins have a bucket of their own, so that a
 // program can renew its token while it uses all of its rate.
-func (s *Server) admitLogin(t *acl.Token) error {
+func (s *Server) AdmitLogin(t *acl.Token) error {
 	id := command.ParseUUID(t.Accessor)
 	info := cmp.Or(s.cfg.Meter.Describe(id.Owner()), command.OwnerInfo{AccessorID: id, Description: t.Description})
 	account := s.cfg.Meter.Begin(info)

@@ -72,7 +72,7 @@ func TestLogin_CountsTowardTheRateOfItsSubject(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGuarded(t)
 		logIn := func(subject string) error {
-			return s.admitLogin(&acl.Token{Accessor: NewUUID(), RateGroup: subject, RateLimit: 1})
+			return s.AdmitLogin(&acl.Token{Accessor: NewUUID(), RateGroup: subject, RateLimit: 1})
 		}
 		if first, second, other := logIn("a"), logIn("a"), logIn("b"); first != nil || other != nil || !errors.Is(second, command.ErrTooManyRequests) {
 			t.Error(first, second, other)

@@ -36,7 +36,7 @@ func (s *Server) registerResources() {
 
 // getUsage serves GET /v1/usage.
 func (s *Server) getUsage(x *Exchange) error {
-	x.edgeHeader()
+	x.EdgeHeader()
 	return x.ReplyOrFail(s.cfg.Usage.Usage(x.Context()))
 }
 
