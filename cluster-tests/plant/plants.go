@@ -8,13 +8,13 @@ var plants = []plant{
 			c.Flags = uint64(time.Now().UnixNano())
 		}
 		return set(b, c)`},
-	{"proof-renewed-by-a-relay", "internal/feature/edges/edge/server_fetch.go", `			held := now.Monotonic - arrived`, `			held := now.Monotonic - arrived
-			if planted.Bug("proof-renewed-by-a-relay") && len(ss.source.route().Path) > 1 {
+	{"proof-renewed-by-a-relay", "internal/feature/edges/upstream/server_fetch.go", `			held := now.Monotonic - arrived`, `			held := now.Monotonic - arrived
+			if planted.Bug("proof-renewed-by-a-relay") && len(ss.source.Route().Path) > 1 {
 				proof = now
 			}`},
 	{"withdrawn-keys-stay", "store/subset/sync.go", `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held)`, `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held) && !planted.Bug("withdrawn-keys-stay")`},
-	{"confirmed-by-a-relay", "internal/feature/edges/edge/server_calls.go", `	info, err := ss.backend.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })`, `	o := command.ReadOptions{Mode: command.ReadConsistent}
-	if planted.Bug("confirmed-by-a-relay") && len(ss.source.route().Path) > 1 {
+	{"confirmed-by-a-relay", "internal/feature/edges/upstream/server_calls.go", `	info, err := ss.backend.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })`, `	o := command.ReadOptions{Mode: command.ReadConsistent}
+	if planted.Bug("confirmed-by-a-relay") && len(ss.source.Route().Path) > 1 {
 		o.Mode = command.ReadStale
 	}
 	info, err := ss.backend.Read(ctx, o, func(command.View) error { return nil })`},

@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
@@ -50,7 +50,7 @@ func checkTokens(v command.View, req []byte) ([]byte, error) {
 		return nil, err
 	}
 	changes, err := c.Respond(v, func(after uint64, fn func(uint64, string) bool) error {
-		return v.(edge.MemberView).ScanTouched(after, func(t subset.Touched) bool {
+		return v.(upstream.MemberView).ScanTouched(after, func(t subset.Touched) bool {
 			if t.Kind != subset.TouchedSetting {
 				t.Name = ""
 			}

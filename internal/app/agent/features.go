@@ -1,7 +1,7 @@
 package agent
 
 import (
-	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 )
 
@@ -21,7 +21,7 @@ func (r *nodeRun) addFeatures() {
 
 	// Rollouts.
 	reports := rollouts.Add(r.node, r.api, r.monitor, r.node.SurveyEdges, r.log)
-	r.edges = edge.NewMemberServer(feedingMember{r.front, reports, r.monitor}, r.log.Named("edges"))
+	r.edges = upstream.NewMemberServer(feedingMember{r.front, reports, r.monitor}, r.log.Named("edges"))
 
 	// Recovery.
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -192,7 +193,7 @@ type nodeRun struct {
 	replica      *readreplica.Replica
 	backups      *backup.Service
 	jobs         *jobs.Manager
-	edges        *edge.MemberServer
+	edges        *upstream.MemberServer
 	monitor      *health.Monitor
 	rejections   health.Rejections
 	api          *http.Server

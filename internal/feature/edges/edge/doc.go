@@ -3,14 +3,9 @@
 // design.
 //
 // An [Edge] follows one upstream at a time, stores what it receives in a subset.Replica, and serves
-// the HTTP API from it. A [Server] feeds edges. Every member runs one, and so does every edge, for
-// the other edges of its site.
+// the HTTP API from it. It also feeds the other edges of its site, with an upstream.Server.
 //
-//	protocol*     the calls of an edge, and their encodings
-//	ranges        hashing and scanning key ranges, for both sides
-//	parts         sending large changes in parts, and resuming them, for both sides
-//	server*       the upstream's side of a link
-//	member*       a member as an upstream: its index of changes, and each site's catalog
+//	parts         receiving large changes in parts
 //	relay         an edge as an upstream
 //	edge          starting and stopping an edge
 //	edge_choose   choosing an upstream
@@ -21,7 +16,7 @@
 //	edge_backfill fetching older history
 //	edge_verify   comparing the data with the upstream's
 //	edge_paused   the link of a paused edge
-//	inquiry       operators' requests for an edge's status and log, for both sides
+//	inquiry       operators' requests for an edge's status and log
 //	edge_catalog  reconciling the catalog with an upstream's
 //	edge_api      reads, writes and queries of clients
 //	edge_status   the edge's status

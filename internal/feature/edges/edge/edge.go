@@ -13,6 +13,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -85,7 +87,7 @@ type Edge struct {
 	cfg    Config
 	log    hclog.Logger
 	relay  *relay
-	server *Server
+	server *upstream.Server
 	finder finder
 	outbox *sitereport.Outbox
 	// process is as in command.EdgeHost.
@@ -93,7 +95,7 @@ type Edge struct {
 
 	// upstream is the link that the edge follows, or nil. rerouted signals a change of it or of its
 	// route.
-	upstream atomic.Pointer[upstream]
+	upstream atomic.Pointer[uplink]
 	rerouted wake.Signal
 	// applying is when the update that is being written to the disk arrived, in Unix nanoseconds, or 0.
 	applying atomic.Int64
@@ -143,7 +145,7 @@ func New(cfg Config) *Edge {
 	e.reader = readreplica.NewReader(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: cfg.HomeClock}, e, replicaState{cfg.Replica})
 	e.relay = &relay{edge: e}
 	e.relay.lastChange.Store(cfg.Replica.State().Head.Revision)
-	e.server = newServer(cfg.Self.Name, e, e.relay, cfg.Log)
+	e.server = upstream.NewServer(cfg.Self.Name, e, e.relay, cfg.Log)
 	e.finder = finder{edge: e, siblings: cfg.Siblings, avoided: map[string]time.Time{}}
 	e.outbox = sitereport.NewOutbox(cfg.Clock.Monotonic, sitereport.Link{Send: e.sendReports, Route: e.routeOfReports})
 	e.status.start(cfg.Log)
@@ -191,7 +193,7 @@ func (e *Edge) Run(ctx context.Context) error {
 
 // replicate follows one upstream after another until ctx is done or the edge is removed.
 func (e *Edge) replicate(ctx context.Context) error {
-	var next *upstream
+	var next *uplink
 	defer func() {
 		e.setUpstream(nil)
 		next.close()
@@ -228,7 +230,7 @@ func (e *Edge) replicate(ctx context.Context) error {
 
 // setUpstream makes u, which may be nil, the link for all calls. The previous link stays open until
 // the writes that it carries have their responses.
-func (e *Edge) setUpstream(u *upstream) {
+func (e *Edge) setUpstream(u *uplink) {
 	if u != nil {
 		u.followed, u.leave = context.WithCancel(context.Background())
 		go e.answerInquiries(u.followed, u)
@@ -281,9 +283,9 @@ func (e *Edge) hello() command.Hello {
 	}
 }
 
-// greeting returns the request of methodGreet.
+// greeting returns the request of protocol.MethodGreet.
 func (e *Edge) greeting() []byte {
-	return bytesutil.MustJSON(greeting{EdgeRecord: e.cfg.Self, Datacenter: e.cfg.Datacenter, Level: command.Level, Process: e.process})
+	return bytesutil.MustJSON(protocol.Greeting{EdgeRecord: e.cfg.Self, Datacenter: e.cfg.Datacenter, Level: command.Level, Process: e.process})
 }
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.

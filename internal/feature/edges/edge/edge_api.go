@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
@@ -60,7 +61,7 @@ func (e *Edge) Proof() (node.Instant, bool) { return e.reader.Proof() }
 // withUpstream calls do with a link that has a path to a member, and repeats that while do reports
 // that its call may be repeated. It gives up after node.DefaultWait, and at once if the edge has been
 // cut off for that long.
-func (e *Edge) withUpstream(ctx context.Context, do func(*upstream) (again bool, err error)) error {
+func (e *Edge) withUpstream(ctx context.Context, do func(*uplink) (again bool, err error)) error {
 	began := time.Now()
 	var last error
 	for {
@@ -100,8 +101,8 @@ func (e *Edge) withUpstream(ctx context.Context, do func(*upstream) (again bool,
 // call makes a call that is safe to repeat. If the edge changes its upstream meanwhile, call repeats
 // it at the new one.
 func (e *Edge) call(ctx context.Context, method uint8, req []byte) (response []byte, err error) {
-	err = e.withUpstream(ctx, func(u *upstream) (bool, error) {
-		if method == methodConfirm && !u.placed.Load() {
+	err = e.withUpstream(ctx, func(u *uplink) (bool, error) {
+		if method == protocol.MethodConfirm && !u.placed.Load() {
 			return true, command.ErrBehind.With("this edge is still fetching its keys")
 		}
 		// A former upstream may now follow this edge, and wait for the very call that waits for it.
@@ -124,8 +125,8 @@ func wasNotSent(err error) bool {
 }
 
 // ask sends a query to a member.
-func (e *Edge) ask(ctx context.Context, q query) ([]byte, error) {
-	return e.call(ctx, methodQuery, bytesutil.MustJSON(q))
+func (e *Edge) ask(ctx context.Context, q protocol.Query) ([]byte, error) {
+	return e.call(ctx, protocol.MethodQuery, bytesutil.MustJSON(q))
 }
 
 // ReadIndex asks the upstream for a revision that has every acknowledged write. Concurrent callers
@@ -133,7 +134,7 @@ func (e *Edge) ask(ctx context.Context, q query) ([]byte, error) {
 func (e *Edge) ReadIndex(ctx context.Context, _ bool) (node.ReadIndex, error) {
 	return e.confirms.Do(ctx, func() (p node.ReadIndex, err error) {
 		p.AsOf = node.Now(e.Clock())
-		b, err := e.call(e.ctx, methodConfirm, nil)
+		b, err := e.call(e.ctx, protocol.MethodConfirm, nil)
 		if err != nil {
 			return p, err
 		}
@@ -156,10 +157,10 @@ func (e *Edge) Propose(ctx context.Context, c command.Command) (res command.Resu
 	if err := command.Validate(c); err != nil {
 		return res, err
 	}
-	req := command.AppendProposal(appendForwarded(ctx, nil, e.cfg.Self.Name), &command.Proposal{Author: command.AuthorOf(ctx), Command: c})
+	req := command.AppendProposal(protocol.AppendForwarded(ctx, nil, e.cfg.Self.Name), &command.Proposal{Author: command.AuthorOf(ctx), Command: c})
 	repeatable, unknown := command.TraitsOf(c).OnceKey != "", error(nil)
-	err = e.withUpstream(ctx, func(u *upstream) (bool, error) {
-		b, err := u.link.Call(ctx, methodPropose, req, 0)
+	err = e.withUpstream(ctx, func(u *uplink) (bool, error) {
+		b, err := u.link.Call(ctx, protocol.MethodPropose, req, 0)
 		if err == nil {
 			if res, err = command.DecodeResult(b); err == nil {
 				return false, nil
@@ -194,7 +195,7 @@ func (e *Edge) AwaitWrite(ctx context.Context, res command.Result) bool {
 
 // RenewSession restarts the TTL of one of the site's sessions.
 func (e *Edge) RenewSession(ctx context.Context, id string) (command.Session, error) {
-	r, err := fromJSON[renewed](e.call(ctx, methodRenew, append(appendForwarded(ctx, nil, e.cfg.Self.Name), id...)))
+	r, err := protocol.FromJSON[protocol.Renewed](e.call(ctx, protocol.MethodRenew, append(protocol.AppendForwarded(ctx, nil, e.cfg.Self.Name), id...)))
 	r.Session.CreateRevision = r.CreateRevision
 	return r.Session, err
 }
@@ -202,7 +203,7 @@ func (e *Edge) RenewSession(ctx context.Context, id string) (command.Session, er
 // CheckSession is called for a session that the edge does not hold. It returns nil if the session
 // does not exist at another site either.
 func (e *Edge) CheckSession(ctx context.Context, id string) error {
-	_, err := e.ask(ctx, query{querySession, id})
+	_, err := e.ask(ctx, protocol.Query{Kind: protocol.QuerySession, Arg: id})
 	if errors.Is(err, command.ErrNoLeader) || errors.Is(err, command.ErrPaused) {
 		return command.ErrOutsideSubset.With("the session is not one of this site's, and whether another site has it is unknown while this edge is cut off")
 	}
@@ -212,7 +213,7 @@ func (e *Edge) CheckSession(ctx context.Context, id string) error {
 // Login passes a login or a logout to the leader. If a response is lost, the request is repeated,
 // which at worst leaves a token whose secret no client has.
 func (e *Edge) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return e.ask(ctx, query{queryLogin, string(bytesutil.MustJSON(l))})
+	return e.ask(ctx, protocol.Query{Kind: protocol.QueryLogin, Arg: string(bytesutil.MustJSON(l))})
 }
 
 // Watch returns a channel that is closed at the next change of t. The caller must call stop once.
@@ -243,17 +244,17 @@ func (e *Edge) Waiters(context.Context) command.Waiters {
 
 // Edges returns the status of the edges of the sites that match a pattern.
 func (e *Edge) Edges(ctx context.Context, sites string) (command.Edges, error) {
-	return fromJSON[command.Edges](e.ask(ctx, query{queryEdges, sites}))
+	return protocol.FromJSON[command.Edges](e.ask(ctx, protocol.Query{Kind: protocol.QueryEdges, Arg: sites}))
 }
 
 // Replicas returns the leader's view of each learner.
 func (e *Edge) Replicas(ctx context.Context) ([]command.Replica, error) {
-	return fromJSON[[]command.Replica](e.ask(ctx, query{Kind: queryReplicas}))
+	return protocol.FromJSON[[]command.Replica](e.ask(ctx, protocol.Query{Kind: protocol.QueryReplicas}))
 }
 
 // Health returns the leader's view of the members.
 func (e *Edge) Health(ctx context.Context) (command.Health, error) {
-	return fromJSON[command.Health](e.ask(ctx, query{Kind: queryHealth}))
+	return protocol.FromJSON[command.Health](e.ask(ctx, protocol.Query{Kind: protocol.QueryHealth}))
 }
 
 // notOnEdge returns the error for a request that only a member can serve.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -33,11 +34,11 @@ func (f *follower) backfill(ctx context.Context) (fetched bool, err error) {
 	} else if err != nil {
 		return false, err
 	}
-	if p.seen.oldest > ranges[0].Revision {
+	if p.seen.Oldest > ranges[0].Revision {
 		return false, nil // the history has been compacted meanwhile, as the next update will say
 	}
 	older.Changes, older.Remaining, older.Head = p.changes, p.remaining, replica.State().Head
-	p.seen.applyTo(&older.Head)
+	p.seen.ApplyTo(&older.Head)
 	if err := f.persist(ctx, func() error { return replica.Backfill(older) }); err != nil {
 		return false, err
 	}
@@ -52,7 +53,7 @@ func (f *follower) replay(ctx context.Context, d subset.Deferred) (fetched bool,
 	size, resume := f.pageBytes(), f.unfinished.pageAt
 	req := d.Append(binary.AppendUvarint(nil, uint64(size>>10)))
 	req = bytesutil.AppendText(binary.AppendUvarint(req, uint64(resume.Size)), resume.Hash)
-	b, took, err := f.callWhileFollowing(ctx, methodReplay, req)
+	b, took, err := f.callWhileFollowing(ctx, protocol.MethodReplay, req)
 	if errors.Is(err, command.ErrHistoryAway) || errors.Is(err, command.ErrCompacted) {
 		return false, nil // after a compaction, the next update ends the replay
 	} else if err != nil {
@@ -63,11 +64,11 @@ func (f *follower) replay(ctx context.Context, d subset.Deferred) (fetched bool,
 	if fields.Left, took, err = f.receiveParts(ctx, fields.Left, took); err != nil {
 		return false, err
 	}
-	f.unfinished.page, f.unfinished.pageAt = nil, resumePoint{}
+	f.unfinished.page, f.unfinished.pageAt = nil, protocol.ResumePoint{}
 	if len(fields.Left) >= size {
 		f.page.note(took, f.from.link.RoundTrip())
 	}
-	changes := decodeChanges(fields)
+	changes := protocol.DecodeChanges(fields)
 	if fields.Failed() || reached.Revision > d.Until {
 		return false, fmt.Errorf("%s sent an invalid page of deferred changes", f.from.link.Peer.Name)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/transport"
@@ -32,12 +33,12 @@ const (
 	avoidFor = 5 * time.Second
 )
 
-// upstream is a link to a node that has admitted this edge.
-type upstream struct {
+// uplink is a link to a node that has admitted this edge.
+type uplink struct {
 	link    *transport.EdgeLink
 	address string
-	welcome welcome
-	route   atomic.Pointer[route]
+	welcome protocol.Welcome
+	route   atomic.Pointer[protocol.Route]
 	// placed is set while the upstream has accepted the edge's position.
 	placed atomic.Bool
 	// followed is set when the edge begins to follow the node, and leave cancels it.
@@ -45,14 +46,14 @@ type upstream struct {
 	leave    context.CancelFunc
 }
 
-func (u *upstream) currentRoute() route { return *u.route.Load() }
+func (u *uplink) currentRoute() protocol.Route { return *u.route.Load() }
 
 // interleaves reports whether the upstream sends updates during a synchronization, and can send the
 // newest versions of keys apart from their history.
-func (u *upstream) interleaves() bool { return u.welcome.Level >= command.LevelFleets }
+func (u *uplink) interleaves() bool { return u.welcome.Level >= command.LevelFleets }
 
 // close closes the link. u may be nil.
-func (u *upstream) close() {
+func (u *uplink) close() {
 	if u != nil {
 		u.link.Close()
 	}
@@ -70,7 +71,7 @@ type finder struct {
 
 // find returns an upstream that has a path to a member. While there is none, it catches up with the
 // freshest sibling. It returns nil when ctx is done, or with command.ErrRemoved.
-func (f *finder) find(ctx context.Context) (*upstream, error) {
+func (f *finder) find(ctx context.Context) (*uplink, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var dial *dialing
 	defer func() {
@@ -88,7 +89,7 @@ func (f *finder) find(ctx context.Context) (*upstream, error) {
 		if u := keepBest(siblings, f.leadsHome, compareSiblings); u != nil {
 			return f.ownLinkOr(ctx, u), nil
 		}
-		first := !slices.ContainsFunc(siblings, func(u *upstream) bool { return u.link.Peer.ID < f.edge.cfg.Self.ID })
+		first := !slices.ContainsFunc(siblings, func(u *uplink) bool { return u.link.Peer.ID < f.edge.cfg.Self.ID })
 		f.catchUp(ctx, siblings)
 		if dial == nil && !time.Now().Before(nextDial) && (first || time.Since(began) >= giveWay) {
 			dial = f.startDialing(ctx)
@@ -112,7 +113,7 @@ func (f *finder) find(ctx context.Context) (*upstream, error) {
 // ownLinkOr returns a link to a member if this edge has keys, or a part of a transfer, that the
 // sibling would have to fetch again. The sibling then yields. It also prefers a member if the sibling
 // would stall a replay. Otherwise it returns the sibling.
-func (f *finder) ownLinkOr(ctx context.Context, sibling *upstream) *upstream {
+func (f *finder) ownLinkOr(ctx context.Context, sibling *uplink) *uplink {
 	w, served := &sibling.welcome, f.edge.cfg.Replica.State().Served()
 	holdsMore := slices.ContainsFunc(w.Lacks, served.Covers)
 	if resumes := f.edge.interrupted.Load() && !w.Interrupted; !holdsMore && !resumes && !f.stallsReplay(sibling) {
@@ -129,7 +130,7 @@ func (f *finder) ownLinkOr(ctx context.Context, sibling *upstream) *upstream {
 }
 
 // stallsReplay reports whether this edge has deferred changes, and u is too old to send them.
-func (f *finder) stallsReplay(u *upstream) bool {
+func (f *finder) stallsReplay(u *uplink) bool {
 	return !u.interleaves() && f.edge.cfg.Replica.Deferred().Until > 0
 }
 
@@ -138,16 +139,16 @@ func (f *finder) stallsReplay(u *upstream) bool {
 func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }
 
 // leadsHome reports whether a node has a path to a member that does not lead through this edge.
-func (f *finder) leadsHome(u *upstream) bool {
+func (f *finder) leadsHome(u *uplink) bool {
 	r := u.currentRoute()
 	return r.Home && !slices.Contains(r.Path, f.edge.cfg.Self.Name)
 }
 
 // isRelay reports whether a sibling follows a member itself.
-func (f *finder) isRelay(u *upstream) bool { return f.leadsHome(u) && len(u.currentRoute().Path) == 2 }
+func (f *finder) isRelay(u *uplink) bool { return f.leadsHome(u) && len(u.currentRoute().Path) == 2 }
 
 // compareSiblings orders the siblings that have a path to a member, the best upstream first.
-func compareSiblings(a, b *upstream) int {
+func compareSiblings(a, b *uplink) int {
 	return cmp.Or(cmp.Compare(len(a.welcome.Route.Path), len(b.welcome.Route.Path)), a.claim().compare(b.claim()))
 }
 
@@ -164,7 +165,7 @@ type claim struct {
 	id          string
 }
 
-func (u *upstream) claim() claim {
+func (u *uplink) claim() claim {
 	w := &u.welcome
 	return claim{
 		hasData: w.HasData, fresh: w.Route.Fresh, feeds: w.Feeds, complete: len(w.Lacks) == 0,
@@ -178,22 +179,17 @@ func (e *Edge) isComplete() bool {
 	return state.Held.Includes(state.Wanted())
 }
 
-// lacking returns the prefixes of wanted that held does not cover.
-func lacking(wanted, held command.Subset) command.Subset {
-	return slices.DeleteFunc(slices.Clone(wanted), held.Covers)
-}
-
 // compare is negative if c is the stronger claim.
 func (c claim) compare(o claim) int {
 	strength := func(c claim) byte {
-		return flags(c.copying, c.feeds, c.interrupted, c.complete && c.hasData, c.fresh, c.hasData)
+		return protocol.Flags(c.copying, c.feeds, c.interrupted, c.complete && c.hasData, c.fresh, c.hasData)
 	}
 	return cmp.Or(cmp.Compare(strength(o), strength(c)), cmp.Compare(c.id, o.id))
 }
 
 // keepBest returns the first of the eligible links in the given order, and closes the others. If
 // none is eligible, it returns nil and closes nothing.
-func keepBest(links []*upstream, eligible func(*upstream) bool, order func(a, b *upstream) int) (best *upstream) {
+func keepBest(links []*uplink, eligible func(*uplink) bool, order func(a, b *uplink) int) (best *uplink) {
 	for _, u := range links {
 		if eligible(u) && (best == nil || order(u, best) < 0) {
 			best = u
@@ -207,16 +203,16 @@ func keepBest(links []*upstream, eligible func(*upstream) bool, order func(a, b 
 	return best
 }
 
-func closeAll(links []*upstream) {
+func closeAll(links []*uplink) {
 	for _, u := range links {
 		u.close()
 	}
 }
 
 // catchUp fetches what the freshest of the siblings has, and closes their links.
-func (f *finder) catchUp(ctx context.Context, siblings []*upstream) {
+func (f *finder) catchUp(ctx context.Context, siblings []*uplink) {
 	defer closeAll(siblings)
-	u := keepBest(siblings, f.isFresher, func(a, b *upstream) int {
+	u := keepBest(siblings, f.isFresher, func(a, b *uplink) int {
 		x, y := &a.welcome, &b.welcome
 		// An unknown age is negative, so as an unsigned number it sorts last.
 		return cmp.Or(cmp.Compare(y.Head.Epoch, x.Head.Epoch), cmp.Compare(y.Head.Revision, x.Head.Revision), cmp.Compare(uint64(x.ProofAge), uint64(y.ProofAge)))
@@ -232,7 +228,7 @@ func (f *finder) catchUp(ctx context.Context, siblings []*upstream) {
 
 // isFresher reports whether a sibling has newer keys, more prefixes or a newer catalog than this edge, or a
 // clearly newer proof. If this edge is corrupt, data of the same age is enough.
-func (f *finder) isFresher(u *upstream) bool {
+func (f *finder) isFresher(u *uplink) bool {
 	mine, theirs := f.edge.cfg.Replica.State().Head, u.welcome.Head
 	switch {
 	case !u.welcome.HasData || theirs.Epoch != mine.Epoch:
@@ -245,12 +241,12 @@ func (f *finder) isFresher(u *upstream) bool {
 		return true
 	}
 	proof, proven := f.edge.Proof()
-	return u.welcome.ProofAge >= 0 && (!proven || u.welcome.ProofAge+siblingWait < proof.Age(node.Now(f.edge.Clock())))
+	return u.welcome.ProofAge >= 0 && (!proven || u.welcome.ProofAge+protocol.SiblingWait < proof.Age(node.Now(f.edge.Clock())))
 }
 
 // knownSiblings returns the records of the site's edges.
 func (f *finder) knownSiblings() []command.EdgeRecord {
-	if records := edgesIn(f.edge.cfg.Replica.State().Catalog); len(records) > 0 {
+	if records := protocol.EdgesIn(f.edge.cfg.Replica.State().Catalog); len(records) > 0 {
 		f.remember(records)
 	}
 	f.mu.Lock()
@@ -271,14 +267,14 @@ func (f *finder) remember(records []command.EdgeRecord) {
 
 // survey connects to the site's other edges, except the named ones, and returns the links to those
 // that respond.
-func (f *finder) survey(ctx context.Context, except []fedEdge) (links []*upstream) {
+func (f *finder) survey(ctx context.Context, except []protocol.FedEdge) (links []*uplink) {
 	ctx, cancel := context.WithTimeout(ctx, siblingTimeout)
 	defer cancel()
 	records := f.knownSiblings()
-	found := make(chan *upstream, len(records))
+	found := make(chan *uplink, len(records))
 	asked := 0
 	for _, r := range records {
-		if r.Name == f.edge.cfg.Self.Name || f.isAvoided(r.Address) || slices.ContainsFunc(except, func(e fedEdge) bool { return e.Name == r.Name }) {
+		if r.Name == f.edge.cfg.Self.Name || f.isAvoided(r.Address) || slices.ContainsFunc(except, func(e protocol.FedEdge) bool { return e.Name == r.Name }) {
 			continue
 		}
 		asked++
@@ -303,23 +299,23 @@ func (f *finder) survey(ctx context.Context, except []fedEdge) (links []*upstrea
 }
 
 // connect opens a link to the node at an address, and introduces this edge.
-func (f *finder) connect(ctx context.Context, address string) (*upstream, error) {
+func (f *finder) connect(ctx context.Context, address string) (*uplink, error) {
 	e := f.edge
 	conn, err := e.cfg.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	u := &upstream{address: address}
+	u := &uplink{address: address}
 	hello := f.helloTo(address)
 	if u.link, err = transport.DialEdge(ctx, conn, hello); err != nil {
 		return nil, err
 	}
-	u.welcome, err = fromJSON[welcome](u.link.Call(ctx, methodGreet, e.greeting(), 0))
+	u.welcome, err = protocol.FromJSON[protocol.Welcome](u.link.Call(ctx, protocol.MethodGreet, e.greeting(), 0))
 	if dc := u.welcome.Cluster.Datacenter; err == nil && dc != "" && dc != e.cfg.Datacenter {
 		u.close()
 		return nil, &transport.RefusedError{Peer: u.link.Peer.Name, ByPeer: true, Err: fmt.Errorf("the cluster's datacenter is %s, not %s; start the edge with --datacenter %[1]s", dc, e.cfg.Datacenter)}
 	}
-	if err = cmp.Or(err, checkSameCluster(hello.ClusterID, u.welcome.Cluster.ID)); err != nil {
+	if err = cmp.Or(err, protocol.CheckSameCluster(hello.ClusterID, u.welcome.Cluster.ID)); err != nil {
 		u.close()
 		if isRefusal(err) {
 			return nil, &transport.RefusedError{Peer: u.link.Peer.Name, ByPeer: true, Err: err}
@@ -327,7 +323,7 @@ func (f *finder) connect(ctx context.Context, address string) (*upstream, error)
 		return nil, fmt.Errorf("%s did not respond", u.link.Peer.Name)
 	}
 	if u.route.Store(&u.welcome.Route); u.link.PeerIsEdge {
-		e.relay.noteSibling(u.link.Peer.ID, u.welcome.Level)
+		e.relay.NoteLevel(u.link.Peer.ID, u.welcome.Level)
 	}
 	if len(u.welcome.Siblings) > 0 && f.edge.cfg.Replica.State().Catalog.Digest() == 0 {
 		f.remember(u.welcome.Siblings)

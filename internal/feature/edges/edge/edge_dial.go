@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -28,7 +29,7 @@ const (
 	rankGood
 )
 
-func rankOf(r route) int {
+func rankOf(r protocol.Route) int {
 	switch {
 	case !r.Fresh:
 		return rankStale
@@ -38,8 +39,8 @@ func rankOf(r route) int {
 	return rankGood
 }
 
-// rank returns the rank of a node that the edge does not follow yet.
-func (w *welcome) rank() int {
+// rankOfWelcome returns the rank of a node that the edge does not follow yet.
+func rankOfWelcome(w *protocol.Welcome) int {
 	if w.Backfilling {
 		return rankStale
 	}
@@ -107,13 +108,13 @@ func (f *finder) candidates() (addresses []string) {
 // attempt is the outcome of dialing one address.
 type attempt struct {
 	address string
-	link    *upstream
+	link    *uplink
 	err     error
 }
 
 // dialMembers returns the best upstream among the given addresses. It stops at the first good one, so
 // it usually opens a single connection.
-func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *upstream, err error) {
+func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplink, err error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	attempts, running := make(chan attempt, len(waiting)), 0
 	defer func() {
@@ -161,7 +162,7 @@ func (f *finder) rank(a attempt) int {
 	if a.err != nil || f.isAvoided(a.address) {
 		return rankAvoided
 	}
-	return a.link.welcome.rank()
+	return rankOfWelcome(&a.link.welcome)
 }
 
 // dialMember connects to a candidate, and checks that this edge may follow it.
@@ -216,7 +217,7 @@ func (f *finder) explain(failures []attempt) error {
 // for no such call.
 type dialing struct {
 	done chan struct{}
-	link *upstream
+	link *uplink
 	err  error
 }
 
@@ -236,7 +237,7 @@ func (d *dialing) finished() <-chan struct{} {
 	return d.done
 }
 
-func (d *dialing) result() (u *upstream, finished bool, err error) {
+func (d *dialing) result() (u *uplink, finished bool, err error) {
 	select {
 	case <-d.finished():
 		return d.link, true, d.err

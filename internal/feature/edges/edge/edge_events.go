@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -45,8 +46,8 @@ func (s *statusLog) start(log hclog.Logger) {
 }
 
 // rerouted records the current upstream, which may be nil.
-func (s *statusLog) rerouted(u *upstream) {
-	var r route
+func (s *statusLog) rerouted(u *uplink) {
+	var r protocol.Route
 	if u != nil && u.currentRoute().Home {
 		r = u.currentRoute()
 	}

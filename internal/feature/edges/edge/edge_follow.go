@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
@@ -18,11 +19,6 @@ import (
 )
 
 const (
-	// remoteWait is how long a fetch from a member waits for a change. It sets both the cost of an
-	// idle site on the WAN and its staleness. siblingWait applies within the site, where it decides how
-	// soon a hanging relay is replaced.
-	remoteWait  = 4 * time.Second
-	siblingWait = time.Second
 	// ackWait is how long a relay delays its next fetch so that it can acknowledge an update for its
 	// siblings as well.
 	ackWait = 100 * time.Millisecond
@@ -41,22 +37,22 @@ var errRestart = errors.New("the edge must begin again")
 
 // followUntilBetter follows u, and meanwhile verifies the data and looks for a better upstream. It
 // returns either that upstream or the error that ended the link.
-func (e *Edge) followUntilBetter(ctx context.Context, u *upstream) (better *upstream, err error) {
+func (e *Edge) followUntilBetter(ctx context.Context, u *uplink) (better *uplink, err error) {
 	if e.cfg.Replica.State().Head.Revision == 0 {
 		// A new edge has only just learned of its siblings. Ask them before fetching a whole copy.
 		if better = e.finder.betterSibling(ctx, u); better != nil {
 			return better, nil
 		}
 	}
-	follow := func(ctx context.Context, u *upstream) error { return e.follow(ctx, u, false) }
+	follow := func(ctx context.Context, u *uplink) error { return e.follow(ctx, u, false) }
 	return e.untilBetter(ctx, u, follow, e.verifyPeriodically, e.keepRegistered, e.announceFed)
 }
 
 // untilBetter calls use until it returns or a better upstream than u is found. The side tasks run for
 // the same time.
 func (e *Edge) untilBetter(
-	ctx context.Context, u *upstream, use func(context.Context, *upstream) error, sideTasks ...func(context.Context, *upstream),
-) (better *upstream, err error) {
+	ctx context.Context, u *uplink, use func(context.Context, *uplink) error, sideTasks ...func(context.Context, *uplink),
+) (better *uplink, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -73,10 +69,10 @@ func (e *Edge) untilBetter(
 }
 
 // keepRegistered repeats this edge's registration if it could not reach the leader at first.
-func (e *Edge) keepRegistered(ctx context.Context, u *upstream) {
+func (e *Edge) keepRegistered(ctx context.Context, u *uplink) {
 	for retry.Sleep(ctx, registerEvery) {
-		if u.currentRoute().Fresh && !recordIn(e.cfg.Replica.State().Catalog, e.cfg.Self.Name).SameAs(e.cfg.Self) {
-			if _, err := u.link.Call(ctx, methodGreet, e.greeting(), 0); isRefusal(err) {
+		if u.currentRoute().Fresh && !protocol.RecordIn(e.cfg.Replica.State().Catalog, e.cfg.Self.Name).SameAs(e.cfg.Self) {
+			if _, err := u.link.Call(ctx, protocol.MethodGreet, e.greeting(), 0); isRefusal(err) {
 				e.status.failed(fmt.Errorf("register this edge: %w", err))
 			}
 		}
@@ -85,8 +81,8 @@ func (e *Edge) keepRegistered(ctx context.Context, u *upstream) {
 
 // announceFed ends the pending fetch whenever an edge begins or ceases to follow this one. The next
 // fetch then carries the new report, which would otherwise be seconds late.
-func (e *Edge) announceFed(ctx context.Context, u *upstream) {
-	for regrouped := e.server.regrouped.Wait(); ; {
+func (e *Edge) announceFed(ctx context.Context, u *uplink) {
+	for regrouped := e.server.Regrouped(); ; {
 		select {
 		case <-regrouped:
 		case <-ctx.Done():
@@ -95,21 +91,21 @@ func (e *Edge) announceFed(ctx context.Context, u *upstream) {
 		if !retry.Sleep(ctx, ackWait) { // a new sibling usually catches up in this time
 			return
 		}
-		regrouped = e.server.regrouped.Wait()
-		_, _ = u.link.Call(ctx, methodNudge, nil, 0) // following notices a failed link
+		regrouped = e.server.Regrouped()
+		_, _ = u.link.Call(ctx, protocol.MethodNudge, nil, 0) // following notices a failed link
 	}
 }
 
 // follower is the edge's side of the feed on one link.
 type follower struct {
 	*Edge
-	from *upstream
+	from *uplink
 	once bool // see Edge.follow
 	// paused is set if the follower serves a paused edge, which fetches only the catalog.
 	paused bool
 	page   pageSize
 	// loss holds the Lost and LostAfter of the last plan.
-	loss plan
+	loss protocol.Plan
 	// witnessed is the last head, without its catalog's revisions, whose lost locks were reported.
 	witnessed subset.Head
 	// offered holds the prefixes that the upstream feeds.
@@ -117,7 +113,7 @@ type follower struct {
 	// syncing is the running synchronization, or nil. synced is set if one has just been completed.
 	syncing *syncer
 	synced  bool
-	fed     []fedEdge
+	fed     []protocol.FedEdge
 	// received counts the bytes of the changes in all updates.
 	received uint64
 	// unwritable is set while a write is being retried, or while a catalog must not wait for the disk.
@@ -136,7 +132,7 @@ type follower struct {
 
 // follow applies the updates of u until that fails. If once is set, it returns as soon as the edge
 // has caught up.
-func (e *Edge) follow(ctx context.Context, u *upstream, once bool) error {
+func (e *Edge) follow(ctx context.Context, u *uplink, once bool) error {
 	f := &follower{Edge: e, from: u, once: once}
 	for {
 		err := f.begin(ctx)
@@ -176,7 +172,7 @@ func (f *follower) begin(ctx context.Context) error {
 			continue
 		}
 		if f.synced = false; plan.Target == nil {
-			f.page.shrinkTo(initialPage)
+			f.page.shrinkTo(protocol.InitialPage)
 			f.from.placed.Store(true)
 			f.rerouted.Notify()
 			return nil
@@ -190,15 +186,15 @@ func (f *follower) begin(ctx context.Context) error {
 
 // sendPosition sends the edge's position, which makes the upstream continue from there. It returns the
 // upstream's plan, and the update that brings the catalog up to date. wait is as in position.
-func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan, u update, _ error) {
+func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ protocol.Plan, u protocol.Update, _ error) {
 	state := f.cfg.Replica.State()
-	p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Wait: wait, Report: f.report()}
-	p.Restrictions = restrictionsIn(state.Catalog)
+	p := protocol.Position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Wait: wait, Report: f.report()}
+	p.Restrictions = protocol.RestrictionsIn(state.Catalog)
 	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Corruptions() != nil, bytesutil.MustJSON(p.Report)
-	plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), wait))
-	if u, err = decodeUpdate(plan.Catalog, err); err != nil {
+	plan, err := protocol.FromJSON[protocol.Plan](f.from.link.Call(ctx, protocol.MethodBegin, bytesutil.MustJSON(p), wait))
+	if u, err = protocol.DecodeUpdate(plan.Catalog, err); err != nil {
 		return plan, u, err
-	} else if u.head == nil {
+	} else if u.Head == nil {
 		return plan, u, fmt.Errorf("%s sent a plan without a head", f.from.link.Peer.Name)
 	}
 	if !plan.Resumes {
@@ -214,7 +210,7 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan
 	if err = f.closeGap(ctx, &u); err != nil {
 		return plan, u, err
 	}
-	next := u.catalogAfter(f.cfg.Replica.State().Catalog)
+	next := u.CatalogAfter(f.cfg.Replica.State().Catalog)
 	if heard && !hasRecoveredCatalog(plan, state.Head, next) { // another recovery may have lost the report
 		err = f.reportLocks(ctx, plan, state.Head)
 	}
@@ -229,13 +225,13 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan
 	if keeps := f.losesPrefixes(next); err == nil && f.keepsLostPrefixes.Swap(keeps) != keeps {
 		f.rerouted.Notify()
 	}
-	u.head = new(state.Head.WithCatalogOf(*u.head))
+	u.Head = new(state.Head.WithCatalogOf(*u.Head))
 	return plan, u, err
 }
 
 // stillLeadsHome asks the upstream whether it still has a path to a member.
 func (f *follower) stillLeadsHome(ctx context.Context) bool {
-	w, err := fromJSON[welcome](f.from.link.Call(ctx, methodGreet, f.greeting(), 0))
+	w, err := protocol.FromJSON[protocol.Welcome](f.from.link.Call(ctx, protocol.MethodGreet, f.greeting(), 0))
 	if err == nil {
 		f.from.route.Store(&w.Route)
 	}
@@ -296,7 +292,7 @@ func (f *follower) advance(ctx context.Context, hurry bool) (more bool, err erro
 	switch {
 	case err != nil:
 		return false, err
-	case u.restart:
+	case u.Restart:
 		return false, errRestart
 	case !f.once:
 		if err := f.checkRoute(); err != nil {
@@ -304,44 +300,44 @@ func (f *follower) advance(ctx context.Context, hurry bool) (more bool, err erro
 		}
 	}
 	limit := time.Duration(0)
-	if !u.more && !f.once {
+	if !u.More && !f.once {
 		limit = ackWait
 	}
-	f.fed = f.server.awaitFed(ctx, f.fed, limit)
-	return u.more, nil
+	f.fed = f.server.AwaitFed(ctx, f.fed, limit)
+	return u.More, nil
 }
 
 // fetch gets the next update and applies it. If hurry is set, the upstream responds at once.
-func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
+func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, error) {
 	link := f.from.link
-	req := fetchRequest{wait: remoteWait, maxBytes: f.pageBytes()}
+	req := protocol.FetchRequest{Wait: protocol.RemoteWait, MaxBytes: f.pageBytes()}
 	if s := f.syncing; s != nil && s.rounds > 1 {
 		// Keys keep changing while they are fetched. Larger updates skip fewer of them, so that the rounds end.
-		req.maxBytes <<= min(s.rounds-1, 8)
+		req.MaxBytes <<= min(s.rounds-1, 8)
 	}
 	switch {
 	case hurry:
-		req.wait = 0
-	case link.PeerIsEdge, slices.ContainsFunc(f.fed, fedEdge.isCatchingUp):
-		req.wait = siblingWait
+		req.Wait = 0
+	case link.PeerIsEdge, slices.ContainsFunc(f.fed, protocol.FedEdge.IsCatchingUp):
+		req.Wait = protocol.SiblingWait
 	}
 	if report := bytesutil.MustJSON(f.report()); !bytes.Equal(report, f.reported) {
-		req.report, f.reported = report, report
+		req.Report, f.reported = report, report
 	}
 	sent := node.Now(f.Clock())
-	u, err := decodeUpdate(link.Call(ctx, methodFetch, req.encode(), req.wait))
-	if err != nil || u.restart {
+	u, err := protocol.DecodeUpdate(link.Call(ctx, protocol.MethodFetch, req.Encode(), req.Wait))
+	if err != nil || u.Restart {
 		return u, err
 	}
-	f.received += uint64(len(u.encoded))
+	f.received += uint64(len(u.Encoded))
 	took := f.Clock().Monotonic() - sent.Monotonic
-	if hurry && u.more && req.maxBytes == f.page.get() {
+	if hurry && u.More && req.MaxBytes == f.page.get() {
 		f.page.note(took, link.RoundTrip())
-	} else if len(u.encoded) >= req.maxBytes/4 {
+	} else if len(u.Encoded) >= req.MaxBytes/4 {
 		f.page.renew(link.RoundTrip()) // a steady stream of writes does not fill its pages
 	}
-	if len(u.route) > 0 {
-		r, err := fromJSON[route](u.route, nil)
+	if len(u.Route) > 0 {
+		r, err := protocol.FromJSON[protocol.Route](u.Route, nil)
 		if err != nil {
 			return u, err
 		}
@@ -363,10 +359,10 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	if err != nil {
 		return u, err
 	}
-	if u.hasProof {
+	if u.HasProof {
 		f.rolledBack.Store(false) // the cluster may have regained the revisions
-		f.reader.Prove(sent.Before(-min(u.proof, took)))
-	} else if asOf := f.from.currentRoute().FreshAsOf; !u.more && asOf.After(f.cfg.Replica.LastFresh()) {
+		f.reader.Prove(sent.Before(-min(u.Proof, took)))
+	} else if asOf := f.from.currentRoute().FreshAsOf; !u.More && asOf.After(f.cfg.Replica.LastFresh()) {
 		f.cfg.Replica.RecordFresh(asOf)
 	}
 	return u, nil
@@ -382,26 +378,26 @@ func (f *follower) checkRoute() error {
 		f.pathless = time.Time{}
 	case f.pathless.IsZero():
 		f.pathless = time.Now()
-	case time.Since(f.pathless) >= siblingWait:
+	case time.Since(f.pathless) >= protocol.SiblingWait:
 		return errNoPath
 	}
 	return nil
 }
 
 // apply writes the whole revisions and the catalog of an update to the replica.
-func (f *follower) apply(ctx context.Context, u *update) error {
+func (f *follower) apply(ctx context.Context, u *protocol.Update) error {
 	head, changes := f.wholeRevisions(f.cfg.Replica.State().Head, u)
 	return f.store(ctx, head, changes, u)
 }
 
 // wholeRevisions returns the head that follows from an update, and the changes up to it. It keeps the
 // others for the next call.
-func (f *follower) wholeRevisions(old subset.Head, u *update) (head subset.Head, changes []command.Change) {
-	if head = old; u.head != nil {
-		head = *u.head
-		compaction{old.Oldest, old.Buried}.applyTo(&head)
+func (f *follower) wholeRevisions(old subset.Head, u *protocol.Update) (head subset.Head, changes []command.Change) {
+	if head = old; u.Head != nil {
+		head = *u.Head
+		protocol.Compaction{Oldest: old.Oldest, Buried: old.Buried}.ApplyTo(&head)
 	}
-	all := append(f.unfinished.changes, u.changes...)
+	all := append(f.unfinished.changes, u.Changes...)
 	whole := len(all)
 	for whole > 0 && all[whole-1].At.Revision > head.Revision {
 		whole--
@@ -413,21 +409,21 @@ func (f *follower) wholeRevisions(old subset.Head, u *update) (head subset.Head,
 }
 
 // store writes a head, the changes up to it, and the catalog of an update to the replica.
-func (f *follower) store(ctx context.Context, head subset.Head, changes []command.Change, u *update) error {
+func (f *follower) store(ctx context.Context, head subset.Head, changes []command.Change, u *protocol.Update) error {
 	state := f.cfg.Replica.State()
-	next := subset.Update{Head: head, Changes: changes, Catalog: u.catalog}
+	next := subset.Update{Head: head, Changes: changes, Catalog: u.Catalog}
 	if len(changes) > 0 {
-		next.Deferred = u.deferred
+		next.Deferred = u.Deferred
 	}
-	if u.newCatalog {
-		next.Catalog = u.catalogAfter(state.Catalog).DiffFrom(state.Catalog)
+	if u.NewCatalog {
+		next.Catalog = u.CatalogAfter(state.Catalog).DiffFrom(state.Catalog)
 	}
 	if i := slices.IndexFunc(next.Catalog.Put, func(e subset.Entry) bool { return e.Name == subset.EntrySubset }); i >= 0 && f.losesPrefixes(state.Catalog.With(next.Catalog)) {
 		next.Catalog.Put = slices.Delete(slices.Clone(next.Catalog.Put), i, i+1)
 	}
 	if len(changes) > 0 {
 		f.relay.lastChange.Store(changes[len(changes)-1].At.Revision)
-	} else if head == state.Head && !u.changesCatalog() {
+	} else if head == state.Head && !u.ChangesCatalog() {
 		return nil
 	}
 	f.counts.changes.Add(uint64(len(changes)))
@@ -445,7 +441,7 @@ func (f *follower) store(ctx context.Context, head subset.Head, changes []comman
 		next.Catalog = subset.CatalogDiff{}
 		return err
 	})
-	if u.changesCatalog() {
+	if u.ChangesCatalog() {
 		f.finder.knownSiblings() // saves them
 	}
 	return err
@@ -469,7 +465,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 	wanted, placed := f.cfg.Replica.State().Wanted(), f.from.placed.Load()
 	f.unwritable = true
 	defer func() { f.unwritable = false }()
-	for backoff := (retry.Backoff{Min: 250 * time.Millisecond, Max: remoteWait}); isDiskFault(err); err = write() {
+	for backoff := (retry.Backoff{Min: 250 * time.Millisecond, Max: protocol.RemoteWait}); isDiskFault(err); err = write() {
 		f.status.noteWrite(err)
 		f.status.setLevel(false)
 		f.rerouted.Notify()
@@ -519,7 +515,7 @@ func (f *follower) refreshCatalog(ctx context.Context, wait time.Duration) error
 	if plan.Target != nil || plan.Later {
 		f.from.placed.Store(false)
 	}
-	if err := f.store(ctx, *u.head, nil, &u); !errors.Is(err, command.ErrCorrupt) {
+	if err := f.store(ctx, *u.Head, nil, &u); !errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil
@@ -532,7 +528,7 @@ func (f *follower) sendReport(ctx context.Context) error {
 		return nil
 	}
 	f.reported = report
-	_, err := f.from.link.Call(ctx, methodReport, report, 0)
+	_, err := f.from.link.Call(ctx, protocol.MethodReport, report, 0)
 	return err
 }
 
@@ -544,10 +540,10 @@ func (e *Edge) isStalled() bool {
 
 // report returns the report for a request that is about to be sent. It must not be older than the last
 // response, because the upstream takes it as proof that the siblings were alive then.
-func (f *follower) report() report {
+func (f *follower) report() protocol.Report {
 	r := f.ownReport()
 	if r.Paused = f.paused; !r.Paused {
-		f.fed = f.server.fed()
+		f.fed = f.server.Fed()
 		r.Fed, r.InOrder = f.fed, f.relay.hasOlderSibling()
 	}
 	return r

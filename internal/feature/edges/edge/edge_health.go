@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 )
 
 // These describe an edge that needs its upstream to complete its tokens and policies.
@@ -65,7 +66,7 @@ func (e *Edge) localConditions() []command.Condition {
 }
 
 // ownReport returns the edge's report on its own conditions.
-func (e *Edge) ownReport() report {
+func (e *Edge) ownReport() protocol.Report {
 	var host []command.Condition
 	if e.cfg.Faults != nil {
 		host = e.cfg.Faults()
@@ -86,5 +87,5 @@ func (e *Edge) ownReport() report {
 	if cramped && e.cfg.Replica.Corruptions() == nil && slices.ContainsFunc(host, condition.ChangesSetAside.Is) {
 		faults = slices.Insert(faults, 0, condition.ChangesSetAside.At(e.subject(), "a set-aside file takes disk space, so run holdfast nodes collect --delete"))
 	}
-	return report{Problem: cmp.Or(condition.Sentence(faults), condition.Sentence(host)), Health: e.conditions.Report(h, time.Now())}
+	return protocol.Report{Problem: cmp.Or(condition.Sentence(faults), condition.Sentence(host)), Health: e.conditions.Report(h, time.Now())}
 }

@@ -13,7 +13,7 @@ import (
 const improvePeriod = 2 * time.Second
 
 // improve looks for a better upstream than u until it finds one or ctx is done.
-func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
+func (f *finder) improve(ctx context.Context, u *uplink) *uplink {
 	// Dialing members uses the WAN, so the pause grows while it brings nothing.
 	redial := retry.Backoff{Min: 2 * time.Second, Max: 30 * time.Minute}
 	nextDial, wasFresh := time.Now().Add(jitter(redial.Next())), true
@@ -44,7 +44,7 @@ func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
 				return a == u.address || !f.isListed(a) && (substitute || r.Fresh && !f.mayVote(a))
 			})
 			better, _ := f.dialMembers(ctx, others)
-			if better != nil && better.welcome.rank() >= min(rank+1, rankGood) {
+			if better != nil && rankOfWelcome(&better.welcome) >= min(rank+1, rankGood) {
 				return better
 			}
 			better.close()
@@ -63,19 +63,19 @@ func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
 // betterSibling returns a link to a sibling that follows a member itself, if this edge should follow
 // that sibling instead of u. That is the case if u is a member too and the sibling has the stronger
 // claim, or if u is further from a member.
-func (f *finder) betterSibling(ctx context.Context, u *upstream) *upstream {
+func (f *finder) betterSibling(ctx context.Context, u *uplink) *uplink {
 	e, r := f.edge, u.currentRoute()
 	if u.link.PeerIsEdge && len(r.Path) <= 2 {
 		return nil
 	}
-	fed := e.server.fed()
+	fed := e.server.Fed()
 	hasData := e.cfg.Replica.State().Head.Revision > 0
 	mine := claim{
 		hasData: hasData && e.canRelay(), fresh: r.Fresh, feeds: len(fed) > 0, complete: e.isComplete(),
 		copying: !hasData && e.copying.Load(), interrupted: e.interrupted.Load(), id: e.cfg.Self.ID,
 	}
 	siblings := f.survey(ctx, fed)
-	better := keepBest(siblings, func(s *upstream) bool {
+	better := keepBest(siblings, func(s *uplink) bool {
 		return f.isRelay(s) && !f.stallsReplay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)
 	}, compareSiblings)
 	if better == nil {

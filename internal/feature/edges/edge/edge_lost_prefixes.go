@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -22,7 +23,7 @@ func (f *follower) losesPrefixes(next *subset.Catalog) bool {
 	state := f.cfg.Replica.State()
 	e, _ := next.Get(subset.EntrySubset)
 	return e.ModifyRevision <= cmp.Or(f.loss.LostAfter, state.Head.Revision) && !next.Subset().Includes(state.Served()) &&
-		f.loss.loses(state.Head.Revision, next) &&
+		f.loss.Loses(state.Head.Revision, next) &&
 		f.knowsOutages() // older members record no choices
 }
 
@@ -32,9 +33,9 @@ func (f *follower) awaitKeyChoice(ctx context.Context) error {
 		return errors.New(f.lostPrefixesReason())
 	}
 	f.log.Error(f.lostPrefixesReason())
-	period := remoteWait
+	period := protocol.RemoteWait
 	if f.from.link.PeerIsEdge {
-		period = siblingWait
+		period = protocol.SiblingWait
 	}
 	for f.keepsLostPrefixes.Load() {
 		if !retry.Sleep(ctx, period) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -26,7 +27,7 @@ func (e *Edge) standBy(ctx context.Context) error {
 		}
 		for u != nil {
 			began := time.Now()
-			if u, err = e.standByUntilBetter(ctx, u); time.Since(began) > silentAfter {
+			if u, err = e.standByUntilBetter(ctx, u); time.Since(began) > protocol.SilentAfter {
 				redial.Reset()
 			}
 			if errors.Is(err, command.ErrRemoved) {
@@ -44,7 +45,7 @@ func (e *Edge) standBy(ctx context.Context) error {
 
 // standByUntilBetter reports to u, and meanwhile looks for a better upstream. It closes u, and returns
 // either that upstream or the error that ended the link.
-func (e *Edge) standByUntilBetter(ctx context.Context, u *upstream) (better *upstream, err error) {
+func (e *Edge) standByUntilBetter(ctx context.Context, u *uplink) (better *uplink, err error) {
 	defer u.close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -54,10 +55,10 @@ func (e *Edge) standByUntilBetter(ctx context.Context, u *upstream) (better *ups
 
 // reportPause keeps telling u that the edge is paused, and keeps the catalog and the route up to date,
 // until that fails or a sibling can take the place of u.
-func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
-	period := remoteWait
+func (e *Edge) reportPause(ctx context.Context, u *uplink) error {
+	period := protocol.RemoteWait
 	if u.link.PeerIsEdge {
-		period = siblingWait
+		period = protocol.SiblingWait
 	}
 	f := &follower{Edge: e, from: u, paused: true}
 	var sent *command.NodeHealth
@@ -68,7 +69,7 @@ func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 		} else {
 			sent = r.Health
 		}
-		digest, err := u.link.Call(ctx, methodReport, bytesutil.MustJSON(r), 0)
+		digest, err := u.link.Call(ctx, protocol.MethodReport, bytesutil.MustJSON(r), 0)
 		if err == nil && !bytes.Equal(digest, binary.BigEndian.AppendUint64(nil, e.cfg.Replica.State().Catalog.Digest())) {
 			err = f.refreshCatalog(ctx, 0)
 		}
@@ -76,7 +77,7 @@ func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 			return err
 		}
 		if u.link.PeerIsEdge || len(digest) == 0 { // see serveReport
-			w, err := fromJSON[welcome](u.link.Call(ctx, methodGreet, e.greeting(), 0))
+			w, err := protocol.FromJSON[protocol.Welcome](u.link.Call(ctx, protocol.MethodGreet, e.greeting(), 0))
 			if err != nil || !w.Route.Home {
 				return err
 			}
@@ -96,7 +97,7 @@ func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 }
 
 // siblingWithPath returns a link to the best sibling that has a path to a member, or nil.
-func (f *finder) siblingWithPath(ctx context.Context) *upstream {
+func (f *finder) siblingWithPath(ctx context.Context) *uplink {
 	siblings := f.survey(ctx, nil)
 	best := keepBest(siblings, f.leadsHome, compareSiblings)
 	if best == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -43,7 +44,7 @@ func (f *follower) abandon(wait *subset.RoomWait, problem string, cause error) e
 // dropUnfinished makes the feed continue at the replica's own position, after an update may have been dropped.
 func (f *follower) dropUnfinished() {
 	f.unfinished.changes, f.unfinished.parts = nil, nil
-	f.unfinished.page, f.unfinished.pageAt = nil, resumePoint{}
+	f.unfinished.page, f.unfinished.pageAt = nil, protocol.ResumePoint{}
 }
 
 // makeRoom gives up the withdrawn prefixes and the history that a synchronization to target would drop at
@@ -51,7 +52,7 @@ func (f *follower) dropUnfinished() {
 func (f *follower) makeRoom(ctx context.Context, old *subset.State, target subset.Head) error {
 	head := old.Head
 	if target.Revision > head.Revision && f.knowsOutages() { // otherwise the history may have to be set aside
-		compaction{target.Oldest, target.Buried}.applyTo(&head)
+		protocol.Compaction{Oldest: target.Oldest, Buried: target.Buried}.ApplyTo(&head)
 	}
 	if head.Oldest == old.Head.Oldest && slices.Equal(old.Served(), old.Held) {
 		return nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
 )
@@ -56,13 +57,13 @@ func (e *Edge) Divergences() uint64 { return 0 }
 func (e *Edge) VerifyHistory(context.Context) error { return nil }
 
 // route returns the route of the upstream, or the zero value if that has no path to a member.
-func (e *Edge) route() route {
+func (e *Edge) route() protocol.Route {
 	if u := e.upstream.Load(); u != nil {
 		if r := u.currentRoute(); r.Home {
 			return r
 		}
 	}
-	return route{}
+	return protocol.Route{}
 }
 
 // KnowsLeader reports whether the edge is connected to a member that knows the leader.
@@ -192,7 +193,7 @@ func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 		s.FreshAsOf = t.UTC().Format(time.RFC3339Nano)
 	}
 	s.Edge.Fetching = slices.DeleteFunc(state.Catalog.Subset(), state.Served().Covers)
-	for _, fed := range e.server.fed() {
+	for _, fed := range e.server.Fed() {
 		if fed.Upstream == e.cfg.Self.Name {
 			s.Edge.Feeds = append(s.Edge.Feeds, fed.Name)
 		}
@@ -229,18 +230,18 @@ func askBriefly[T any](ctx context.Context, e *Edge, kind string) (result T, ok 
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+2*e.RoundTrip())
 	defer cancel()
-	result, err := fromJSON[T](e.ask(ctx, query{Kind: kind}))
+	result, err := protocol.FromJSON[T](e.ask(ctx, protocol.Query{Kind: kind}))
 	return result, err == nil
 }
 
 // HomeTime returns the time on the leader's clock.
 func (e *Edge) HomeTime(ctx context.Context) (time.Time, error) {
-	return fromJSON[time.Time](e.ask(ctx, query{Kind: queryTime}))
+	return protocol.FromJSON[time.Time](e.ask(ctx, protocol.Query{Kind: protocol.QueryTime}))
 }
 
 // LagHistory returns the lag of the members during the last hour. It is empty while the edge is cut off.
 func (e *Edge) LagHistory(ctx context.Context) command.LagHistory {
-	history, _ := askBriefly[command.LagHistory](ctx, e, queryLag)
+	history, _ := askBriefly[command.LagHistory](ctx, e, protocol.QueryLag)
 	return history
 }
 
@@ -248,7 +249,7 @@ func (e *Edge) LagHistory(ctx context.Context) command.LagHistory {
 // While the edge is cut off, the state of every member is unknown.
 func (e *Edge) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	revision := e.cfg.Replica.State().Head.MembersRevision
-	sites, ok := askBriefly[[]command.Site](ctx, e, querySites)
+	sites, ok := askBriefly[[]command.Site](ctx, e, protocol.QuerySites)
 	if ok {
 		return sites, revision, nil
 	}
@@ -260,7 +261,7 @@ func (e *Edge) LocalSites() (sites []command.Site, revision uint64, _ error) {
 	info, revision := e.cluster(), e.cfg.Replica.State().Head.MembersRevision
 	home := info.Cluster.HomeSite
 	slices.SortFunc(info.Members, func(a, b command.Member) int { // the home site comes first, as on a member
-		return cmp.Or(cmp.Compare(flags(a.Site != home), flags(b.Site != home)), cmp.Compare(a.Site, b.Site), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(protocol.Flags(a.Site != home), protocol.Flags(b.Site != home)), cmp.Compare(a.Site, b.Site), cmp.Compare(a.Name, b.Name))
 	})
 	for _, m := range info.Members {
 		if len(sites) == 0 || sites[len(sites)-1].Name != m.Site {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -49,7 +50,7 @@ type syncer struct {
 
 // synchronize carries out a plan that has a target. Afterwards the replica is part of the upstream's
 // history.
-func (f *follower) synchronize(ctx context.Context, p *plan) error {
+func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 	replica := f.cfg.Replica
 	old, target := replica.State(), *p.Target
 	doubted := f.doubt.Load() || replica.Corruptions() != nil
@@ -69,8 +70,8 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 		if err != nil {
 			return err
 		}
-		compacted := seen.oldest > target.Oldest
-		if seen.applyTo(&target); equal {
+		compacted := seen.Oldest > target.Oldest
+		if seen.ApplyTo(&target); equal {
 			f.status.verified()
 			return f.commit(ctx, old, target, func() error { return replica.Adopt(target, keys) })
 		}
@@ -129,12 +130,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 
 // knowsOutages reports whether the upstream recognizes a lost history even without lineages.
 func (f *follower) knowsOutages() bool {
-	return f.from.interleaves() && recordsOutages(f.cfg.Replica.State().Cluster())
-}
-
-// recordsOutages reports whether all members keep the list of outages.
-func recordsOutages(c subset.ClusterInfo) bool {
-	return len(c.Members) > 0 && !slices.ContainsFunc(c.Members, func(m command.Member) bool { return m.Level < command.LevelFleets })
+	return f.from.interleaves() && protocol.RecordsOutages(f.cfg.Replica.State().Cluster())
 }
 
 // extend fetches the prefixes that the upstream offers and the replica lacks. The edge keeps following
@@ -180,7 +176,7 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	if s.expendable, s.overflowed = expendable, disk.Full(err); err != nil {
 		return err
 	}
-	s.unfinished.page, s.unfinished.pageAt = nil, resumePoint{}
+	s.unfinished.page, s.unfinished.pageAt = nil, protocol.ResumePoint{}
 	if err := s.persist(ctx, func() error { return s.setAside(old.Head, keys) }); err != nil {
 		return err
 	}
@@ -265,14 +261,14 @@ func (s *syncer) addUpdates(changes []command.Change) error {
 
 // apply adds an update to the working copy, and to the replica if that can take it. Otherwise the
 // replica gets only the catalog, so that a withdrawn token stops working at once.
-func (s *syncer) apply(ctx context.Context, u *update) error {
-	if u.deferred.Until > 0 && !s.newest {
+func (s *syncer) apply(ctx context.Context, u *protocol.Update) error {
+	if u.Deferred.Until > 0 && !s.newest {
 		s.dropUnfinished()
 		return errRestart // the next plan says that the relay lacks history
 	}
 	head, changes := s.wholeRevisions(s.head, u)
 	if s.base == 0 { // a repair covers only held keys, whose changes are never skipped
-		s.skipped = subset.Coalesce(append(s.skipped, u.skipped...), maxSpans)
+		s.skipped = subset.Coalesce(append(s.skipped, u.Skipped...), protocol.MaxSpans)
 	}
 	if err := s.persist(ctx, func() error { return s.addUpdates(changes) }); err != nil {
 		return err
@@ -284,7 +280,7 @@ func (s *syncer) apply(ctx context.Context, u *update) error {
 		}
 		s.advancesReplica = false
 	}
-	if !u.changesCatalog() {
+	if !u.ChangesCatalog() {
 		return nil
 	}
 	// If a corrupt file rejects the catalog, the upstream sends it again with the next plan.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -26,7 +27,7 @@ var (
 // hashedRange is a range of keys with the hash of its versions in the working copy.
 type hashedRange struct {
 	command.Versions
-	hash rangeHash
+	hash protocol.RangeHash
 }
 
 // selector chooses the versions of a range that are compared and fetched.
@@ -92,11 +93,11 @@ func (s *syncer) reconcile(ctx context.Context, sel command.Versions) error {
 	return nil
 }
 
-// split divides the beginning of a selection into about maxRanges adjacent ranges, or all of it into
+// split divides the beginning of a selection into about protocol.MaxRanges adjacent ranges, or all of it into
 // fewer, and hashes the working copy's versions in each.
 func (s *syncer) split(ctx context.Context, sel command.Versions, g grain) (ranges []hashedRange, err error) {
 	var (
-		h, open    = newHasher(s.from.interleaves()), sel
+		h, open    = protocol.NewHasher(s.from.interleaves()), sel
 		key        string
 		keys, size int
 		alone      bool // key is a range by itself
@@ -104,11 +105,11 @@ func (s *syncer) split(ctx context.Context, sel command.Versions, g grain) (rang
 	endBefore := func(next string) {
 		if next > open.From && next != sel.To {
 			open.To = next
-			ranges = append(ranges, hashedRange{open, h.take()})
+			ranges = append(ranges, hashedRange{open, h.Take()})
 			open.From, open.To, keys, size = next, sel.To, 0, 0
 		}
 	}
-	err = scanInSteps(ctx, s.work.ScanVersions, sel, func(c *command.Change) bool {
+	err = protocol.ScanInSteps(ctx, s.work.ScanVersions, sel, func(c *command.Change) bool {
 		if c.Record.Key != key {
 			if alone {
 				endBefore(key + "\x00")
@@ -118,14 +119,14 @@ func (s *syncer) split(ctx context.Context, sel command.Versions, g grain) (rang
 			}
 			keys++
 		}
-		size += h.add(c)
-		return len(ranges) < maxRanges
+		size += h.Add(c)
+		return len(ranges) < protocol.MaxRanges
 	})
-	if len(ranges) < maxRanges {
+	if len(ranges) < protocol.MaxRanges {
 		if alone {
 			endBefore(key + "\x00")
 		}
-		ranges = append(ranges, hashedRange{open, h.take()})
+		ranges = append(ranges, hashedRange{open, h.Take()})
 	}
 	return ranges, err
 }
@@ -133,17 +134,17 @@ func (s *syncer) split(ctx context.Context, sel command.Versions, g grain) (rang
 // differing returns the ranges for which the upstream has another hash. It does not ask about an
 // empty range, because fetching that transfers only what the working copy lacks.
 func (s *syncer) differing(ctx context.Context, ranges []hashedRange) ([]hashedRange, error) {
-	empty := newHasher(true).take()
+	empty := protocol.NewHasher(true).Take()
 	var asked []command.Versions
 	for _, r := range ranges {
 		if r.hash != empty {
 			asked = append(asked, r.Versions)
 		}
 	}
-	var theirs []rangeHash
-	for some := range slices.Chunk(asked, maxRanges) {
-		b, _, err := s.callWhileFollowing(ctx, methodHashes, (&rangeRequest{ranges: some}).encode())
-		hashes, seen, err := decodeHashes(b, len(some), err)
+	var theirs []protocol.RangeHash
+	for some := range slices.Chunk(asked, protocol.MaxRanges) {
+		b, _, err := s.callWhileFollowing(ctx, protocol.MethodHashes, (&protocol.RangeRequest{Ranges: some}).Encode())
+		hashes, seen, err := protocol.DecodeHashes(b, len(some), err)
 		if err != nil {
 			return nil, err
 		}
@@ -173,7 +174,7 @@ func (s *syncer) refine(ctx context.Context, ranges []hashedRange, selected sele
 		}
 		// New changes may have added many keys to the range. The rest is then fetched without a comparison.
 		if last := some[len(some)-1]; last.To != r.To {
-			r.From, r.hash = last.To, newHasher(true).take()
+			r.From, r.hash = last.To, protocol.NewHasher(true).Take()
 			some = append(some, r)
 		}
 		parts = append(parts, some...)
@@ -201,7 +202,7 @@ func (s *syncer) replace(ctx context.Context, ranges []command.Versions, selecte
 		}
 	}
 	for len(ranges) > 0 {
-		for i := range ranges[:min(len(ranges), maxRanges)] {
+		for i := range ranges[:min(len(ranges), protocol.MaxRanges)] {
 			ranges[i] = selected(ranges[i])
 		}
 		if ranges, err = s.addPage(ctx, ranges); err != nil {
@@ -225,17 +226,17 @@ func (s *syncer) addPage(ctx context.Context, ranges []command.Versions) ([]comm
 // noteResponse records the size of a response, and the compaction point with which the upstream has
 // read the ranges. If that point has passed the requested revision, the upstream has read them at that
 // point instead, and the working copy is complete only once it has got there.
-func (s *syncer) noteResponse(seen compaction, size int) {
-	seen.applyTo(&s.head)
+func (s *syncer) noteResponse(seen protocol.Compaction, size int) {
+	seen.ApplyTo(&s.head)
 	s.bytes += uint64(size)
 	if s.from.interleaves() {
-		s.latest = max(s.latest, seen.oldest)
+		s.latest = max(s.latest, seen.Oldest)
 	}
 }
 
-// versionsPage is the response to methodVersions.
+// versionsPage is the response to protocol.MethodVersions.
 type versionsPage struct {
-	seen    compaction
+	seen    protocol.Compaction
 	changes []command.Change
 	// remaining is what is left of the requested ranges.
 	remaining []command.Versions
@@ -243,30 +244,30 @@ type versionsPage struct {
 }
 
 // pageBytes returns the size of the next update or page of any other kind. It may exceed
-// maxServingPage only if the edge serves nothing yet, or cannot follow meanwhile anyway.
+// protocol.MaxServingPage only if the edge serves nothing yet, or cannot follow meanwhile anyway.
 func (f *follower) pageBytes() int {
 	if f.from.interleaves() && f.cfg.Replica.State().Head.Revision > 0 {
-		f.page.shrinkTo(maxServingPage)
+		f.page.shrinkTo(protocol.MaxServingPage)
 	}
 	return f.page.get()
 }
 
-// nextPage fetches the first versions in some ranges. older is as in rangeRequest.
+// nextPage fetches the first versions in some ranges. older is as in protocol.RangeRequest.
 func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, older bool) (p versionsPage, err error) {
 	n := 1
-	for n < min(len(ranges), maxRanges) && ranges[n].Revision == ranges[0].Revision && ranges[n].From > ranges[n-1].From {
+	for n < min(len(ranges), protocol.MaxRanges) && ranges[n].Revision == ranges[0].Revision && ranges[n].From > ranges[n-1].From {
 		n++
 	}
-	req := rangeRequest{maxBytes: f.pageBytes(), ranges: ranges[:n], older: older}
+	req := protocol.RangeRequest{MaxBytes: f.pageBytes(), Ranges: ranges[:n], Older: older}
 	if f.from.interleaves() {
-		req.resume = f.unfinished.pageAt
+		req.Resume = f.unfinished.pageAt
 	}
-	b, took, err := f.callWhileFollowing(ctx, methodVersions, req.encode())
+	b, took, err := f.callWhileFollowing(ctx, protocol.MethodVersions, req.Encode())
 	if err != nil {
 		return p, err
 	}
 	fields := &bytesutil.Fields{Left: b}
-	p.seen = decodeCompaction(fields)
+	p.seen = protocol.DecodeCompaction(fields)
 	complete := fields.Uvarint()
 	if f.from.interleaves() {
 		if fields.Left, took, err = f.receiveParts(ctx, fields.Left, took); err != nil {
@@ -274,7 +275,7 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 		}
 	}
 	p.size = len(fields.Left)
-	if p.changes = decodeChanges(fields); fields.Failed() || complete > uint64(n) || complete == 0 && len(p.changes) == 0 {
+	if p.changes = protocol.DecodeChanges(fields); fields.Failed() || complete > uint64(n) || complete == 0 && len(p.changes) == 0 {
 		return p, fmt.Errorf("%s sent an invalid page of keys", f.from.link.Peer.Name)
 	}
 	if p.remaining = ranges[complete:]; complete < uint64(n) {
@@ -321,7 +322,7 @@ func (f *follower) followUntil(ctx context.Context, done <-chan struct{}) (err e
 		select {
 		case <-done:
 			return nil
-		case <-time.After(pageTime):
+		case <-time.After(protocol.PageTime):
 		}
 	}
 }

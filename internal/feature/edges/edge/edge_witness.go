@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // reportLocks tells the leader of the locks in the replica, which is at head, if p says that they may be lost.
 // It returns an error if the report must be repeated.
-func (f *follower) reportLocks(ctx context.Context, p plan, head subset.Head) error {
+func (f *follower) reportLocks(ctx context.Context, p protocol.Plan, head subset.Head) error {
 	common, head := p.LostAfter, head.WithCatalogOf(subset.Head{})
 	if !p.Lost && common == 0 || head == f.witnessed {
 		return nil
@@ -45,8 +46,8 @@ func (f *follower) reportLocks(ctx context.Context, p plan, head subset.Head) er
 
 // reportMissedLocks tells the leader if the cluster has lost revisions of which the edge has the catalog but
 // not the keys, as with a full disk. The edge's clients may have acquired locks in them, unless it is paused.
-func (f *follower) reportMissedLocks(ctx context.Context, p plan, head subset.Head, next *subset.Catalog) error {
-	if f.paused || head.CatalogRevision <= head.Revision || !skips(next, head.CatalogRevision) {
+func (f *follower) reportMissedLocks(ctx context.Context, p protocol.Plan, head subset.Head, next *subset.Catalog) error {
+	if f.paused || head.CatalogRevision <= head.Revision || !protocol.Skips(next, head.CatalogRevision) {
 		return nil
 	}
 	w := command.Witness{Epoch: head.Epoch, Revision: head.CatalogRevision, Unreadable: true}
@@ -57,7 +58,7 @@ func (f *follower) reportMissedLocks(ctx context.Context, p plan, head subset.He
 // whole replica. It returns an error if the report must be repeated.
 func (f *follower) reportLostReplica(ctx context.Context, next *subset.Catalog) error {
 	head := f.cfg.Replica.HeadAtOpen()
-	if head == f.witnessed || !skips(next, head.Revision) && next.Cluster().Outages.LostAfter(head.Revision, head.Wall) == 0 {
+	if head == f.witnessed || !protocol.Skips(next, head.Revision) && next.Cluster().Outages.LostAfter(head.Revision, head.Wall) == 0 {
 		return nil
 	}
 	w := command.Witness{Epoch: head.Epoch, Revision: head.Revision, Wall: head.Wall, Unreadable: true}
@@ -71,15 +72,15 @@ func (f *follower) reportLostReplica(ctx context.Context, next *subset.Catalog) 
 	if !command.IsUnheard(err) {
 		f.witnessed = head
 	}
-	return f.checkLocksReported(plan{Lost: f.from.currentRoute().Fresh}, err)
+	return f.checkLocksReported(protocol.Plan{Lost: f.from.currentRoute().Fresh}, err)
 }
 
 // sendWitness sends w to the leader, also while the edge is paused and forwards no requests.
 func (f *follower) sendWitness(ctx context.Context, w command.Witness) error {
-	q := query{queryWitness, string(bytesutil.MustJSON(w))}
+	q := protocol.Query{Kind: protocol.QueryWitness, Arg: string(bytesutil.MustJSON(w))}
 	_, err := f.ask(ctx, q)
 	if errors.Is(err, command.ErrPaused) {
-		if _, err = f.from.link.Call(ctx, methodQuery, bytesutil.MustJSON(q), 0); err != nil && wasNotSent(err) {
+		if _, err = f.from.link.Call(ctx, protocol.MethodQuery, bytesutil.MustJSON(q), 0); err != nil && wasNotSent(err) {
 			return command.ErrNoLeader.With("%v", err)
 		}
 	}
@@ -88,7 +89,7 @@ func (f *follower) sendWitness(ctx context.Context, w command.Witness) error {
 
 // checkLocksReported returns the error of a report that must be repeated, and logs any other. Only p.Lost
 // shows that the leader is reachable, and an edge that is cut off must still follow its sibling.
-func (f *follower) checkLocksReported(p plan, err error) error {
+func (f *follower) checkLocksReported(p protocol.Plan, err error) error {
 	if command.IsUnheard(err) && p.Lost {
 		return err
 	} else if err != nil {
@@ -99,9 +100,9 @@ func (f *follower) checkLocksReported(p plan, err error) error {
 
 // reportRecords tells the leader of the security records that differ between two catalogs, if the cluster has
 // lost the old one, which belongs to head. It returns an error if the report must be repeated.
-func (f *follower) reportRecords(ctx context.Context, p plan, head subset.Head, old, next *subset.Catalog) error {
+func (f *follower) reportRecords(ctx context.Context, p protocol.Plan, head subset.Head, old, next *subset.Catalog) error {
 	w := command.Witness{Epoch: head.Epoch, Revision: max(head.Revision, head.CatalogRevision)}
-	if !p.loses(w.Revision, next) || hasRecoveredCatalog(p, head, next) {
+	if !p.Loses(w.Revision, next) || hasRecoveredCatalog(p, head, next) {
 		return nil
 	}
 	err := w.ReportRecords(ctx, replacedRecords(old, next), f.sendWitness)
@@ -115,7 +116,7 @@ func (f *follower) reportRecords(ctx context.Context, p plan, head subset.Head, 
 
 // hasRecoveredCatalog reports whether an edge at head has a catalog from after the last recovery, although its
 // keys are from before. Later changes of that catalog are no losses.
-func hasRecoveredCatalog(p plan, head subset.Head, next *subset.Catalog) bool {
+func hasRecoveredCatalog(p protocol.Plan, head subset.Head, next *subset.Catalog) bool {
 	var jump uint64
 	for _, f := range next.Cluster().Forks {
 		jump = max(jump, f.Begins)
@@ -129,7 +130,7 @@ func replacedRecords(old, next *subset.Catalog) (reports []command.WitnessedReco
 	diff := next.DiffFrom(old)
 	names := diff.Delete
 	for _, e := range diff.Put {
-		if _, had := old.Get(e.Name); had || !isPartial(old) && !old.MayHaveLost(e.Name) {
+		if _, had := old.Get(e.Name); had || !protocol.IsPartial(old) && !old.MayHaveLost(e.Name) {
 			names = append(names, e.Name)
 		} else if len(reports) == 0 && old.MayHaveLost(e.Name) && command.IsSecurityRecord(strings.TrimPrefix(e.Name, subset.EntryOfSetting)) {
 			reports = append(reports, command.WitnessedRecords{Incomplete: true})

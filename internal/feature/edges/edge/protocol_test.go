@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -23,48 +24,48 @@ import (
 var (
 	exampleHead   = subset.Head{Revision: 7, Epoch: 1, KVRevision: 7, Oldest: 1, CatalogRevision: 7}
 	exampleChange = command.Change{At: command.Position{Revision: 7}, Record: command.Record{Key: "in/key", Value: []byte("value"), CreateRevision: 7, ModifyRevision: 7}}
-	exampleUpdate = update{
-		more: true, head: &exampleHead, newCatalog: true, proof: -time.Second, hasProof: true, route: []byte(`{"Path":["n1"],"Home":true}`),
-		catalog: subset.CatalogDiff{Put: []subset.Entry{{Name: subset.EntrySubset, Value: []byte(`["in/"]`)}}, Delete: []string{"gone"}},
-		encoded: subset.AppendChange(nil, &exampleChange),
+	exampleUpdate = protocol.Update{
+		More: true, Head: &exampleHead, NewCatalog: true, Proof: -time.Second, HasProof: true, Route: []byte(`{"Path":["n1"],"Home":true}`),
+		Catalog: subset.CatalogDiff{Put: []subset.Entry{{Name: subset.EntrySubset, Value: []byte(`["in/"]`)}}, Delete: []string{"gone"}},
+		Encoded: subset.AppendChange(nil, &exampleChange),
 	}
-	exampleRanges = rangeRequest{maxBytes: minPage, older: true, resume: resumePointOf([]byte("part")), ranges: []command.Versions{{Oldest: 1, Revision: 7, Prefix: "in/", From: "in/a", To: "in/z", Below: command.Position{Revision: 3, K: 1}}}}
+	exampleRanges = protocol.RangeRequest{MaxBytes: protocol.MinPage, Older: true, Resume: protocol.ResumePointOf([]byte("part")), Ranges: []command.Versions{{Oldest: 1, Revision: 7, Prefix: "in/", From: "in/a", To: "in/z", Below: command.Position{Revision: 3, K: 1}}}}
 )
 
 func TestUpdate_DecodesToWhatWasEncoded(t *testing.T) {
 	want := exampleUpdate
-	want.skipped, want.continued = []subset.KeySpan{{First: "a", Last: "b"}}, true
-	want.deferred = subset.Deferred{After: command.EndOf(1), Until: 3, Keys: want.skipped}
-	encoded := want.encode()
-	want.proof -= time.Microsecond
-	if got, err := decodeUpdate(encoded, nil); err != nil || !reflect.DeepEqual(got, want) {
+	want.Skipped, want.Continued = []subset.KeySpan{{First: "a", Last: "b"}}, true
+	want.Deferred = subset.Deferred{After: command.EndOf(1), Until: 3, Keys: want.Skipped}
+	encoded := want.Encode()
+	want.Proof -= time.Microsecond
+	if got, err := protocol.DecodeUpdate(encoded, nil); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v\nwant %+v", got, err, want)
 	}
 }
 
 func FuzzDecodeUpdate(f *testing.F) {
-	f.Add(exampleUpdate.encode())
-	f.Add((&update{restart: true}).encode())
+	f.Add(exampleUpdate.Encode())
+	f.Add((&protocol.Update{Restart: true}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		u, err := decodeUpdate(b, nil)
+		u, err := protocol.DecodeUpdate(b, nil)
 		if err != nil || new(unfinished).join(&u) != nil {
 			return
 		}
-		again, err := decodeUpdate(u.encode(), nil)
-		if err != nil || !reflect.DeepEqual(again.head, u.head) || !bytes.Equal(again.encoded, u.encoded) || !reflect.DeepEqual(again.catalog, u.catalog) {
+		again, err := protocol.DecodeUpdate(u.Encode(), nil)
+		if err != nil || !reflect.DeepEqual(again.Head, u.Head) || !bytes.Equal(again.Encoded, u.Encoded) || !reflect.DeepEqual(again.Catalog, u.Catalog) {
 			t.Errorf("%+v was encoded as %+v, %v", u, again, err)
 		}
 	})
 }
 
 func FuzzDecodeRangeRequest(f *testing.F) {
-	f.Add(exampleRanges.encode())
+	f.Add(exampleRanges.Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := decodeRangeRequest(b)
+		r, err := protocol.DecodeRangeRequest(b)
 		if err != nil {
 			return
 		}
-		if again, err := decodeRangeRequest(r.encode()); err != nil || !reflect.DeepEqual(again, r) || len(r.ranges) > maxRanges || r.maxBytes < minPage || r.maxBytes > maxPage {
+		if again, err := protocol.DecodeRangeRequest(r.Encode()); err != nil || !reflect.DeepEqual(again, r) || len(r.Ranges) > protocol.MaxRanges || r.MaxBytes < protocol.MinPage || r.MaxBytes > protocol.MaxPage {
 			t.Errorf("%+v was encoded as %+v, %v", r, again, err)
 		}
 	})
@@ -105,7 +106,7 @@ func withLoneEdge(t *testing.T, test func(t *testing.T, e *Edge, peer *simnet.Pr
 		check(err)
 		defer replica.Close()
 		check(replica.Adopt(subset.Head{}, command.Subset{"in/"}))
-		check(replica.Apply(subset.Update{Head: exampleHead, Changes: []command.Change{exampleChange}, Catalog: exampleUpdate.catalog}))
+		check(replica.Apply(subset.Update{Head: exampleHead, Changes: []command.Change{exampleChange}, Catalog: exampleUpdate.Catalog}))
 		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} })
 		own, peer := network.AddHost("relay", "shop").Begin(), network.AddHost("peer", "shop").Begin()
 		listener, err := own.Listen("relay:1")
@@ -131,13 +132,13 @@ var peerHello = command.Hello{ID: "peer-1", Name: "peer", Site: "shop"}
 
 func FuzzServer(f *testing.F) {
 	greeting := bytesutil.MustJSON(command.EdgeRecord{ID: peerHello.ID, Name: peerHello.Name, Site: peerHello.Site})
-	position := bytesutil.MustJSON(position{Head: exampleHead, Held: command.Subset{"in/"}})
+	position := bytesutil.MustJSON(protocol.Position{Head: exampleHead, Held: command.Subset{"in/"}})
 	valid := map[uint8][]byte{
-		methodGreet: greeting, methodBegin: position, methodFetch: (&fetchRequest{time.Second, minPage, []byte(`{"Fed":[{"Name":"x"}]}`)}).encode(),
-		methodHashes: exampleRanges.encode(), methodVersions: exampleRanges.encode(), methodQuery: bytesutil.MustJSON(query{Kind: querySites}),
-		methodPropose: command.AppendProposal(appendForwarded(f.Context(), nil, "peer"), &command.Proposal{Command: &command.Put{Key: "in/key"}}),
+		protocol.MethodGreet: greeting, protocol.MethodBegin: position, protocol.MethodFetch: (&protocol.FetchRequest{Wait: time.Second, MaxBytes: protocol.MinPage, Report: []byte(`{"Fed":[{"Name":"x"}]}`)}).Encode(),
+		protocol.MethodHashes: exampleRanges.Encode(), protocol.MethodVersions: exampleRanges.Encode(), protocol.MethodQuery: bytesutil.MustJSON(protocol.Query{Kind: protocol.QuerySites}),
+		protocol.MethodPropose: command.AppendProposal(protocol.AppendForwarded(f.Context(), nil, "peer"), &command.Proposal{Command: &command.Put{Key: "in/key"}}),
 	}
-	for method := range methodNextPart + 2 {
+	for method := range protocol.MethodNextPart + 2 {
 		f.Add(method, valid[method])
 		f.Add(method, valid[method][:len(valid[method])/2])
 	}
@@ -152,12 +153,12 @@ func FuzzServer(f *testing.F) {
 				t.Fatal(err)
 			}
 			defer link.Close()
-			if _, err := link.Call(t.Context(), method, req, 0); method != methodGreet && (err == nil || !strings.Contains(err.Error(), "not been admitted")) {
+			if _, err := link.Call(t.Context(), method, req, 0); method != protocol.MethodGreet && (err == nil || !strings.Contains(err.Error(), "not been admitted")) {
 				t.Errorf("a call before the greeting has returned %v", err)
 			}
 			// Whatever the request is, the server keeps serving the link.
 			for range 2 {
-				for _, known := range []uint8{methodGreet, methodBegin} {
+				for _, known := range []uint8{protocol.MethodGreet, protocol.MethodBegin} {
 					if _, err := link.Call(t.Context(), known, valid[known], 0); err != nil {
 						t.Fatalf("method %d: %v", known, err)
 					}
@@ -185,24 +186,24 @@ func respondAsUpstream(ctx context.Context, listener net.Listener, responses map
 }
 
 func TestEdge_LeavesAnUpstreamThatSendsInvalidMessages(t *testing.T) {
-	fetched := func(u update) []byte { return u.encode() }
+	fetched := func(u protocol.Update) []byte { return u.Encode() }
 	later := exampleHead
 	later.Revision++
 	for name, invalid := range map[string]map[uint8][]byte{
-		"a welcome that is not JSON": {methodGreet: []byte("x")},
-		"a welcome without a path":   {methodGreet: bytesutil.MustJSON(welcome{Route: route{Home: true}, Head: exampleHead})},
-		"a plan without a head":      {methodBegin: bytesutil.MustJSON(plan{Catalog: fetched(update{})}), methodFetch: fetched(update{restart: true})},
-		"a truncated update":         {methodFetch: exampleUpdate.encode()[:20]},
-		"an earlier head":            {methodFetch: fetched(update{head: &subset.Head{Revision: 1}})},
-		"a repeated change":          {methodFetch: fetched(update{head: &later, encoded: exampleUpdate.encoded})},
-		"a route without a path":     {methodFetch: fetched(update{route: []byte(`{"Home":true}`)})},
-		"too few hashes":             {methodBegin: bytesutil.MustJSON(plan{Catalog: fetched(update{head: &later}), Target: &later}), methodHashes: {1, 1}},
-		"an empty page":              {methodBegin: bytesutil.MustJSON(plan{Catalog: fetched(update{head: &later}), Target: &later}), methodHashes: make([]byte, 18), methodVersions: {1, 1, 0}},
+		"a welcome that is not JSON": {protocol.MethodGreet: []byte("x")},
+		"a welcome without a path":   {protocol.MethodGreet: bytesutil.MustJSON(protocol.Welcome{Route: protocol.Route{Home: true}, Head: exampleHead})},
+		"a plan without a head":      {protocol.MethodBegin: bytesutil.MustJSON(protocol.Plan{Catalog: fetched(protocol.Update{})}), protocol.MethodFetch: fetched(protocol.Update{Restart: true})},
+		"a truncated update":         {protocol.MethodFetch: exampleUpdate.Encode()[:20]},
+		"an earlier head":            {protocol.MethodFetch: fetched(protocol.Update{Head: &subset.Head{Revision: 1}})},
+		"a repeated change":          {protocol.MethodFetch: fetched(protocol.Update{Head: &later, Encoded: exampleUpdate.Encoded})},
+		"a route without a path":     {protocol.MethodFetch: fetched(protocol.Update{Route: []byte(`{"Home":true}`)})},
+		"too few hashes":             {protocol.MethodBegin: bytesutil.MustJSON(protocol.Plan{Catalog: fetched(protocol.Update{Head: &later}), Target: &later}), protocol.MethodHashes: {1, 1}},
+		"an empty page":              {protocol.MethodBegin: bytesutil.MustJSON(protocol.Plan{Catalog: fetched(protocol.Update{Head: &later}), Target: &later}), protocol.MethodHashes: make([]byte, 18), protocol.MethodVersions: {1, 1, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			responses := map[uint8][]byte{
-				methodGreet: bytesutil.MustJSON(welcome{Route: route{Path: []string{"peer", "n1"}, Home: true}, Head: exampleHead}),
-				methodBegin: bytesutil.MustJSON(plan{Catalog: fetched(update{head: &exampleHead})}),
+				protocol.MethodGreet: bytesutil.MustJSON(protocol.Welcome{Route: protocol.Route{Path: []string{"peer", "n1"}, Home: true}, Head: exampleHead}),
+				protocol.MethodBegin: bytesutil.MustJSON(protocol.Plan{Catalog: fetched(protocol.Update{Head: &exampleHead})}),
 			}
 			maps.Copy(responses, invalid)
 			withLoneEdge(t, func(t *testing.T, e *Edge, peer *simnet.Process) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -23,8 +25,8 @@ type relay struct {
 	older sync.Map
 }
 
-// noteSibling records the command level of a sibling.
-func (r *relay) noteSibling(id string, level uint32) {
+// NoteLevel records the command level of a sibling.
+func (r *relay) NoteLevel(id string, level uint32) {
 	if level < command.LevelFleets {
 		r.older.Store(id, true)
 	} else {
@@ -35,14 +37,14 @@ func (r *relay) noteSibling(id string, level uint32) {
 // hasOlderSibling reports whether a registered edge of the site is known to be below command.LevelFleets.
 func (r *relay) hasOlderSibling() bool {
 	for id := range r.older.Range {
-		if slices.ContainsFunc(edgesIn(r.edge.cfg.Replica.State().Catalog), func(e command.EdgeRecord) bool { return e.ID == id }) {
+		if slices.ContainsFunc(protocol.EdgesIn(r.edge.cfg.Replica.State().Catalog), func(e command.EdgeRecord) bool { return e.ID == id }) {
 			return true
 		}
 	}
 	return false
 }
 
-func (r *relay) open(string) (*offer, error) {
+func (r *relay) Open(string) (*upstream.Offer, error) {
 	replica := r.edge.cfg.Replica
 	if r.edge.Paused() {
 		return nil, command.ErrPaused
@@ -61,33 +63,33 @@ func (r *relay) open(string) (*offer, error) {
 		v.Close()
 		return nil, command.ErrCorrupt.With("%s has lost some of the site's tokens or settings", r.edge.cfg.Self.Name)
 	}
-	o := &offer{view: v, head: state.Head, catalog: state.Catalog, deferred: v.Deferred(), generation: state.Generation + 1, changed: changed}
-	o.subset, o.partial, o.historyFrom = state.Served(), !slices.Equal(state.Served(), state.Wanted()), v.HistoryFrom
-	o.spans = func(after uint64) iter.Seq[span] {
-		return func(yield func(span) bool) {
-			if after < o.head.Revision {
-				yield(span{after + 1, o.head.Revision})
+	o := &upstream.Offer{View: v, Head: state.Head, Catalog: state.Catalog, Deferred: v.Deferred(), Generation: state.Generation + 1, Changed: changed}
+	o.Subset, o.Partial, o.HistoryFrom = state.Served(), !slices.Equal(state.Served(), state.Wanted()), v.HistoryFrom
+	o.Spans = func(after uint64) iter.Seq[upstream.Span] {
+		return func(yield func(upstream.Span) bool) {
+			if after < o.Head.Revision {
+				yield(upstream.Span{First: after + 1, Last: o.Head.Revision})
 			}
 		}
 	}
 	return o, nil
 }
 
-func (r *relay) applied(_ string, p progress) (revision uint64, level bool) {
+func (r *relay) Applied(_ string, p upstream.Progress) (revision uint64, level bool) {
 	state := r.edge.cfg.Replica.State()
 	switch {
-	case p.generation != 0 && p.generation != state.Generation+1:
+	case p.Generation != 0 && p.Generation != state.Generation+1:
 		return 0, false
-	case p.revision == 0 || p.revision < r.lastChange.Load() || p.catalog != state.Catalog.Digest():
-		return p.revision, false
+	case p.Revision == 0 || p.Revision < r.lastChange.Load() || p.Catalog != state.Catalog.Digest():
+		return p.Revision, false
 	}
 	return state.Head.Revision, true
 }
 
-// admit registers an edge through this edge's upstream, if it can. A site that is cut off feeds a new
+// Admit registers an edge through this edge's upstream, if it can. A site that is cut off feeds a new
 // edge anyway, because the edge's certificate proves that it belongs to the site.
-func (r *relay) admit(ctx context.Context, cluster string, record command.EdgeRecord) error {
-	known := recordIn(r.edge.cfg.Replica.State().Catalog, record.Name)
+func (r *relay) Admit(ctx context.Context, cluster string, record command.EdgeRecord) error {
+	known := protocol.RecordIn(r.edge.cfg.Replica.State().Catalog, record.Name)
 	if err := known.CheckRemoved(record.ID); err != nil {
 		return err
 	}
@@ -95,22 +97,22 @@ func (r *relay) admit(ctx context.Context, cluster string, record command.EdgeRe
 	if u == nil || !u.currentRoute().Home || known.SameAs(record) {
 		return nil
 	}
-	if err := checkSameCluster(cluster, u.welcome.Cluster.ID); err != nil {
+	if err := protocol.CheckSameCluster(cluster, u.welcome.Cluster.ID); err != nil {
 		return err
 	}
 	if rival := known.ID != "" && known.ID != record.ID; !rival && slices.Contains(u.currentRoute().Path, record.Name) {
 		return nil // it feeds this edge, and so registers itself
 	}
-	_, err := u.link.Call(ctx, methodGreet, bytesutil.MustJSON(greeting{EdgeRecord: record, Datacenter: r.datacenter(), Level: command.Level}), 0)
+	_, err := u.link.Call(ctx, protocol.MethodGreet, bytesutil.MustJSON(protocol.Greeting{EdgeRecord: record, Datacenter: r.Datacenter(), Level: command.Level}), 0)
 	if isRefusal(err) {
 		return err
 	}
 	return nil
 }
 
-// checkUnregistered rejects an edge that the cluster does not know, unless the site is cut off. The
+// CheckUnregistered rejects an edge that the cluster does not know, unless the site is cut off. The
 // cluster would not wait for such an edge, although its clients would take it for up to date.
-func (r *relay) checkUnregistered(edge command.Hello) error {
+func (r *relay) CheckUnregistered(edge command.Hello) error {
 	if r.edge.route().Fresh {
 		// If the edge has just registered, its record is about to arrive. Otherwise it registers again.
 		return command.ErrNotReady.With("%s has no record of %s", r.edge.cfg.Self.Name, edge.ID)
@@ -118,9 +120,9 @@ func (r *relay) checkUnregistered(edge command.Hello) error {
 	return nil
 }
 
-func (r *relay) route() route {
+func (r *relay) Route() protocol.Route {
 	e := r.edge
-	var above route
+	var above protocol.Route
 	if u := e.upstream.Load(); u != nil && !e.isStalled() && e.canRelay() {
 		above = u.currentRoute()
 		above.RoundTrip += u.link.RoundTrip()
@@ -133,16 +135,16 @@ func (r *relay) route() route {
 	return above
 }
 
-func (r *relay) datacenter() string { return r.edge.cfg.Datacenter }
+func (r *relay) Datacenter() string { return r.edge.cfg.Datacenter }
 
-func (r *relay) transfer() (copying, interrupted bool) {
+func (r *relay) Transfer() (copying, interrupted bool) {
 	return r.edge.copying.Load(), r.edge.interrupted.Load()
 }
 
-func (r *relay) rerouted() <-chan struct{} { return r.edge.rerouted.Wait() }
+func (r *relay) Rerouted() <-chan struct{} { return r.edge.rerouted.Wait() }
 
-func (r *relay) proved() <-chan struct{} { return r.edge.reader.Proved() }
+func (r *relay) Proved() <-chan struct{} { return r.edge.reader.Proved() }
 
-func (r *relay) query(ctx context.Context, _ string, q query) ([]byte, error) {
+func (r *relay) Query(ctx context.Context, _ string, q protocol.Query) ([]byte, error) {
 	return r.edge.ask(ctx, q)
 }

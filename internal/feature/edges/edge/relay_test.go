@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -26,7 +27,7 @@ func TestRelay_AsksForNoShortcutsUntilItsSiblingIsUpgraded(t *testing.T) {
 		check(err)
 		defer link.Close()
 		for _, level := range []uint32{command.LevelFleets - 1, command.LevelFleets} {
-			_, err := link.Call(t.Context(), methodGreet, bytesutil.MustJSON(greeting{EdgeRecord: record, Level: level}), 0)
+			_, err := link.Call(t.Context(), protocol.MethodGreet, bytesutil.MustJSON(protocol.Greeting{EdgeRecord: record, Level: level}), 0)
 			check(err)
 			if r := (&follower{Edge: e}).report(); r.InOrder != (level < command.LevelFleets) {
 				t.Errorf("with a sibling at level %d, the report is %+v", level, r)

@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -34,8 +35,8 @@ type catalogFeed struct {
 // check returns an error if o has a partial catalog, and the edge at p may have tokens that this lacks.
 // The edge would take them to be revoked. It gets no revocations while it waits, so after partialWait
 // the error makes it look for another upstream.
-func (c *catalogFeed) check(p *position, o *offer) error {
-	if !isPartial(o.catalog) || p.Catalog == 0 || p.Catalog == c.sent.Digest() || p.Catalog == o.catalog.Digest() {
+func (c *catalogFeed) check(p *protocol.Position, o *Offer) error {
+	if !protocol.IsPartial(o.Catalog) || p.Catalog == 0 || p.Catalog == c.sent.Digest() || p.Catalog == o.Catalog.Digest() {
 		c.waitingSince = time.Time{}
 		return nil
 	}
@@ -49,31 +50,31 @@ func (c *catalogFeed) check(p *position, o *offer) error {
 }
 
 // begin returns the part of a plan that takes an edge at p to the catalog of o.
-func (c *catalogFeed) begin(p *position, o *offer) update {
-	u := update{head: &o.head}
+func (c *catalogFeed) begin(p *protocol.Position, o *Offer) protocol.Update {
+	u := protocol.Update{Head: &o.Head}
 	c.reconciles = p.Reconciles
 	switch {
-	case p.Catalog == o.catalog.Digest():
-		c.sent = o.catalog
+	case p.Catalog == o.Catalog.Digest():
+		c.sent = o.Catalog
 	case p.Catalog == c.sent.Digest():
 	case p.Catalog == 0 || !c.reconciles:
-		c.sent, u.newCatalog = nil, true
+		c.sent, u.NewCatalog = nil, true
 	default:
-		c.sent, u.gap = o.catalog, gapAny
+		c.sent, u.Gap = o.Catalog, protocol.GapAny
 	}
-	var gap catalogGap
-	u.catalog, gap = c.advance(o, initialPage)
-	u.gap = max(u.gap, gap)
+	var gap protocol.CatalogGap
+	u.Catalog, gap = c.advance(o, protocol.InitialPage)
+	u.Gap = max(u.Gap, gap)
 	return u
 }
 
 // advance returns the changes of the catalog since the last call. It leaves out the new entries that
 // may wait and exceed maxBytes, and everything if the other changes exceed maxUrgent.
-func (c *catalogFeed) advance(o *offer, maxBytes int) (d subset.CatalogDiff, gap catalogGap) {
+func (c *catalogFeed) advance(o *Offer, maxBytes int) (d subset.CatalogDiff, gap protocol.CatalogGap) {
 	old := c.sent
-	c.sent, c.head = o.catalog, o.head
-	if d = o.catalog.DiffFrom(old); !c.reconciles {
-		return d, gapNone
+	c.sent, c.head = o.Catalog, o.Head
+	if d = o.Catalog.DiffFrom(old); !c.reconciles {
+		return d, protocol.GapNone
 	}
 	urgent := 0
 	for _, name := range d.Delete {
@@ -81,62 +82,62 @@ func (c *catalogFeed) advance(o *offer, maxBytes int) (d subset.CatalogDiff, gap
 	}
 	d.Put = slices.DeleteFunc(d.Put, func(e subset.Entry) (leaveOut bool) {
 		switch _, had := old.Get(e.Name); {
-		case had || !mayWait(e):
-			urgent += entrySize(e)
+		case had || !protocol.MayWait(e):
+			urgent += protocol.EntrySize(e)
 		case maxBytes > 0:
-			maxBytes -= entrySize(e)
+			maxBytes -= protocol.EntrySize(e)
 		default:
-			gap, leaveOut = gapAdditions, true
+			gap, leaveOut = protocol.GapAdditions, true
 		}
 		return leaveOut
 	})
 	if urgent > maxUrgent {
-		return subset.CatalogDiff{}, gapAny
+		return subset.CatalogDiff{}, protocol.GapAny
 	}
 	return d, gap
 }
 
 // page responds to the probes of an edge.
-func (c *catalogFeed) page(o *offer, req catalogRequest) catalogPage {
-	page := catalogPage{head: o.head, digest: o.catalog.Digest(), findings: make([]finding, len(req.probes))}
-	page.diff, page.gap = c.advance(o, req.maxBytes)
-	room := req.maxBytes
-	for i, p := range req.probes {
-		found := &page.findings[i]
-		if !p.lists {
-			digest, _ := o.catalog.Summarize(p.NameRange)
-			found.differs = digest != p.digest
+func (c *catalogFeed) page(o *Offer, req protocol.CatalogRequest) protocol.CatalogPage {
+	page := protocol.CatalogPage{Head: o.Head, Digest: o.Catalog.Digest(), Findings: make([]protocol.Finding, len(req.Probes))}
+	page.Diff, page.Gap = c.advance(o, req.MaxBytes)
+	room := req.MaxBytes
+	for i, p := range req.Probes {
+		found := &page.Findings[i]
+		if !p.Lists {
+			digest, _ := o.Catalog.Summarize(p.NameRange)
+			found.Differs = digest != p.Digest
 			continue
 		}
-		o.catalog.ScanRange(p.NameRange, func(e subset.Entry, digest uint64) bool {
-			switch at := slices.IndexFunc(p.entries, func(f fingerprint) bool { return f.digest == digest }); {
+		o.Catalog.ScanRange(p.NameRange, func(e subset.Entry, digest uint64) bool {
+			switch at := slices.IndexFunc(p.Entries, func(f protocol.Fingerprint) bool { return f.Digest == digest }); {
 			case at >= 0:
-				found.current |= 1 << at
-			case !req.additions && mayWait(e) && !p.listsName(e.Name):
-				found.differs = true
+				found.Current |= 1 << at
+			case !req.Additions && protocol.MayWait(e) && !listsName(&p, e.Name):
+				found.Differs = true
 			case room > 0:
-				page.diff.Put, room = append(page.diff.Put, e), room-entrySize(e)
+				page.Diff.Put, room = append(page.Diff.Put, e), room-protocol.EntrySize(e)
 			default:
-				found.rest = e.Name
+				found.Rest = e.Name
 			}
-			return found.rest == ""
+			return found.Rest == ""
 		})
 	}
 	return page
 }
 
 // listsName reports whether the edge has any version of the entry with the given name.
-func (p *probe) listsName(name string) bool {
-	if len(p.entries) == 0 {
+func listsName(p *protocol.Probe, name string) bool {
+	if len(p.Entries) == 0 {
 		return false
 	}
-	hash := hashName(name)
-	return slices.ContainsFunc(p.entries, func(f fingerprint) bool { return f.name == hash })
+	hash := protocol.HashName(name)
+	return slices.ContainsFunc(p.Entries, func(f protocol.Fingerprint) bool { return f.Name == hash })
 }
 
-// catalogPage serves methodCatalog.
+// protocol.CatalogPage serves protocol.MethodCatalog.
 func (ss *session) catalogPage(ctx context.Context, b []byte) ([]byte, error) {
-	req, err := decodeCatalogRequest(b)
+	req, err := protocol.DecodeCatalogRequest(b)
 	if err != nil {
 		return nil, err
 	}
@@ -149,13 +150,13 @@ func (ss *session) catalogPage(ctx context.Context, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer o.view.Close()
+	defer o.View.Close()
 	switch c := &ss.catalog; {
 	case !c.reconciles:
 		return nil, fmt.Errorf("%s must send its position before it asks for the catalog", ss.peer.Name)
-	case o.head.Epoch < c.head.Epoch || o.head.CatalogRevision < c.head.CatalogRevision:
+	case o.Head.Epoch < c.head.Epoch || o.Head.CatalogRevision < c.head.CatalogRevision:
 		return nil, errReplaced // an older catalog could bring back a revoked token
 	}
 	page := ss.catalog.page(o, req)
-	return page.encode(), nil
+	return page.Encode(), nil
 }

@@ -1,9 +1,10 @@
-package edge
+package upstream
 
 import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -38,6 +39,6 @@ func (h *historyLimits) headFor(x *index, v MemberView, policy *command.SitePoli
 		h.points[age] = historyPoint{p.oldest, now}
 	}
 	// Any change up to that point may have been a delete.
-	compaction{p.oldest, min(p.oldest, head.KVRevision)}.applyTo(&head)
+	protocol.Compaction{Oldest: p.oldest, Buried: min(p.oldest, head.KVRevision)}.ApplyTo(&head)
 	return head
 }

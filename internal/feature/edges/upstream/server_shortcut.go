@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -40,12 +41,12 @@ func (s *shortcut) omits(c *command.Change) bool {
 }
 
 // inherit extends s by the changes after a position that a relay itself has yet to replay.
-func (s *shortcut) inherit(o *offer, after command.Position) {
-	s.Deferred = s.Join(o.deferred.Beyond(after))
+func (s *shortcut) inherit(o *Offer, after command.Position) {
+	s.Deferred = s.Join(o.Deferred.Beyond(after))
 }
 
 // considerShortcut begins a shortcut if the edge has been behind for a while, and one is worthwhile.
-func (f *feed) considerShortcut(o *offer, page int) {
+func (f *feed) considerShortcut(o *Offer, page int) {
 	began := time.Now()
 	if f.nextSurvey.IsZero() || began.Before(f.nextSurvey) || f.shortcut.Until > 0 || len(f.unsent) > 0 {
 		return
@@ -57,13 +58,13 @@ func (f *feed) considerShortcut(o *offer, page int) {
 
 // findShortcut returns a shortcut through the unsent changes of the held keys, if one saves at
 // least half of their bytes and minSavedPages. Otherwise it returns the zero value.
-func (f *feed) findShortcut(o *offer, page int) shortcut {
-	if !recordsOutages(o.catalog.Cluster()) {
+func (f *feed) findShortcut(o *Offer, page int) shortcut {
+	if !protocol.RecordsOutages(o.Catalog.Cluster()) {
 		return shortcut{} // the edge could not verify a sibling at one of the deferred revisions
 	}
 	s := survey{held: f.held, limit: maxShortcut, keys: map[string]*surveyedKey{}}
 	if f.wasted > 0 { // a link that keeps breaking must get to the end of a shortcut
-		s.limit = min(s.limit, max(f.wasted/2, initialPage))
+		s.limit = min(s.limit, max(f.wasted/2, protocol.InitialPage))
 	}
 	if !f.sent.IsEnd() {
 		s.first = f.sent.Revision
@@ -120,14 +121,14 @@ func (s *survey) add(c *command.Change) {
 	k.bytes, s.kept = k.bytes+size, s.kept+size
 }
 
-// replay serves methodReplay. The request and the response, whose changes unsentParts may divide, are
+// replay serves protocol.MethodReplay. The request and the response, whose changes unsentParts may divide, are
 //
-//	page size in KiB | subset.Deferred | size and hash of a resumePoint
+//	page size in KiB | subset.Deferred | size and hash of a protocol.ResumePoint
 //	position that the changes reach | the first changes of the deferred keys
 func (ss *session) replay(ctx context.Context, encoded []byte) ([]byte, error) {
 	f := &bytesutil.Fields{Left: encoded}
-	req, d := rangeRequest{maxBytes: decodePageSize(f)}, subset.DecodeDeferred(f)
-	if req.resume = (resumePoint{int(min(f.Uvarint(), maxParted)), f.Bytes()}); f.Failed() {
+	req, d := protocol.RangeRequest{MaxBytes: protocol.DecodePageSize(f)}, subset.DecodeDeferred(f)
+	if req.Resume = (protocol.ResumePoint{Size: int(min(f.Uvarint(), protocol.MaxParted)), Hash: f.Bytes()}); f.Failed() {
 		return nil, f.Err()
 	}
 	done, err := ss.scanning(ctx)
@@ -139,15 +140,15 @@ func (ss *session) replay(ctx context.Context, encoded []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer o.view.Close()
-	o.head.Revision = min(o.head.Revision, d.Until)
-	if own := o.deferred.Beyond(d.After); own.Until > 0 {
-		o.head.Revision = min(o.head.Revision, own.After.WholeRevision())
+	defer o.View.Close()
+	o.Head.Revision = min(o.Head.Revision, d.Until)
+	if own := o.Deferred.Beyond(d.After); own.Until > 0 {
+		o.Head.Revision = min(o.Head.Revision, own.After.WholeRevision())
 	}
-	if from := d.After.WholeRevision(); !ss.isPlaced(o) || from >= o.head.Revision || from < o.unfilledUpTo(o.subset) {
+	if from := d.After.WholeRevision(); !ss.isPlaced(o) || from >= o.Head.Revision || from < o.unfilledUpTo(o.Subset) {
 		return nil, command.ErrHistoryAway
 	}
-	b := batch{held: o.subset, maxBytes: max(req.maxBytes, min(req.resume.Size, maxPage))}
+	b := batch{held: o.Subset, maxBytes: max(req.MaxBytes, min(req.Resume.Size, protocol.MaxPage))}
 	b.omits = func(c *command.Change) bool { return !d.Covers(c.Record.Key) }
 	reached, err := collect(o, d.After, &b)
 	if err != nil {

@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -38,21 +39,21 @@ type chunk struct {
 
 // startBacklog returns a backlog of the changes after a position. It is filled until it is closed, ctx
 // is done, or the upstream no longer continues what o offers.
-func (ss *session) startBacklog(ctx context.Context, o *offer, after command.Position) *backlog {
+func (ss *session) startBacklog(ctx context.Context, o *Offer, after command.Position) *backlog {
 	ctx, stop := context.WithCancel(ctx)
-	b, generation, keys := &backlog{stop: stop, end: after}, o.generation, o.subset
+	b, generation, keys := &backlog{stop: stop, end: after}, o.Generation, o.Subset
 	ss.running.Go(func() {
 		for {
 			o, err := ss.open()
 			if err != nil {
 				return
 			}
-			continues := o.generation == generation && slices.Equal(o.subset, keys) && b.fill(o) == nil
-			if o.view.Close(); !continues {
+			continues := o.Generation == generation && slices.Equal(o.Subset, keys) && b.fill(o) == nil
+			if o.View.Close(); !continues {
 				return // the next fetch finds out why
 			}
 			select {
-			case <-o.changed:
+			case <-o.Changed:
 			case <-ctx.Done():
 				return
 			}
@@ -69,14 +70,14 @@ func (b *backlog) close() {
 }
 
 // fill reads the new changes of o, as far as they fit.
-func (b *backlog) fill(o *offer) error {
+func (b *backlog) fill(o *Offer) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if o.deferred.Beyond(b.end).Until > 0 {
+	if o.Deferred.Beyond(b.end).Until > 0 {
 		return nil // a chunk cannot tell that it lacks changes
 	}
-	for b.end.Before(command.EndOf(o.head.Revision)) && b.bytes < maxBacklog {
-		next := batch{held: o.subset, maxBytes: minPage}
+	for b.end.Before(command.EndOf(o.Head.Revision)) && b.bytes < maxBacklog {
+		next := batch{held: o.Subset, maxBytes: protocol.MinPage}
 		reached, err := collect(o, b.end, &next)
 		if err != nil {
 			return err
@@ -89,22 +90,22 @@ func (b *backlog) fill(o *offer) error {
 }
 
 // collect is like the function collect, for the position that its last call has returned.
-func (b *backlog) collect(o *offer, after command.Position, into *batch) (reached command.Position, err error) {
+func (b *backlog) collect(o *Offer, after command.Position, into *batch) (reached command.Position, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for reached = after; len(b.chunks) > 0; b.chunks = b.chunks[1:] {
 		c := b.chunks[0]
-		if into.isFull() || c.reached.Revision > o.head.Revision {
+		if into.isFull() || c.reached.Revision > o.Head.Revision {
 			return reached, nil
 		}
-		for _, change := range decodeChanges(&bytesutil.Fields{Left: c.encoded}) {
+		for _, change := range protocol.DecodeChanges(&bytesutil.Fields{Left: c.encoded}) {
 			into.add(&change)
 		}
 		reached = c.reached
 		b.chunks[0], b.bytes = chunk{}, b.bytes-len(c.encoded)-chunkCost
 	}
-	if b.end.Revision > o.head.Revision {
-		return command.EndOf(o.head.Revision), nil
+	if b.end.Revision > o.Head.Revision {
+		return command.EndOf(o.Head.Revision), nil
 	}
 	if reached, err = collect(o, b.end, into); err == nil {
 		b.end = reached

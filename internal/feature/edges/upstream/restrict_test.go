@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"testing"
@@ -21,7 +21,7 @@ func TestSession_RejectsAnEdgeThatIgnoresAChosenACLMode(t *testing.T) {
 		{command.ACLSetting{Mode: command.ACLDeny}, true, false}, // an upgrade alone cuts off no edge
 	} {
 		entry := subset.Entry{Name: subset.EntryOfSetting + command.SettingACLMode, Value: bytesutil.MustJSON(c.setting)}
-		o := &offer{catalog: (*subset.Catalog)(nil).With(subset.CatalogDiff{Put: []subset.Entry{entry}})}
+		o := &Offer{Catalog: (*subset.Catalog)(nil).With(subset.CatalogDiff{Put: []subset.Entry{entry}})}
 		var ss session
 		ss.ignoresACLs.Store(c.ignores)
 		if err := ss.checkEnforces(o); (err != nil) != c.rejected {

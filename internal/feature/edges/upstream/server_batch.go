@@ -1,9 +1,10 @@
-package edge
+package upstream
 
 import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -39,16 +40,13 @@ func (b *batch) add(c *command.Change) {
 	case b.omits != nil && b.omits(c):
 	case b.held.Covers(key):
 		b.encoded = subset.AppendChange(b.encoded, c)
-	case b.extra+min(len(key)+len(c.Record.Value), maxPage) <= b.maxBytes: // any value fits the largest page
+	case b.extra+min(len(key)+len(c.Record.Value), protocol.MaxPage) <= b.maxBytes: // any value fits the largest page
 		b.encoded = subset.AppendChange(b.encoded, c)
 		b.extra += len(b.encoded) - before
 	default:
 		key = strings.Clone(key) // it outlasts the view
 		if b.skipped = append(b.skipped, subset.KeySpan{First: key, Last: key}); len(b.skipped) >= searchStep {
-			b.skipped = subset.Coalesce(b.skipped, maxSpans)
+			b.skipped = subset.Coalesce(b.skipped, protocol.MaxSpans)
 		}
 	}
 }
-
-// maxSpans is the number of spans that describe the skipped keys. Each costs the edge some round trips.
-const maxSpans = 8

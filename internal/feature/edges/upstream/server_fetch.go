@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -37,16 +38,7 @@ type feed struct {
 	// complete is set if the edge has all of subset. Otherwise it acknowledges nothing.
 	complete bool
 	// acked is what the edge has acknowledged, and offered what it will have with the last update.
-	acked, offered progress
-}
-
-// progress is a point that an edge has reached.
-type progress struct {
-	revision   uint64
-	catalog    uint64 // digest
-	generation uint64
-	subset     command.Subset
-	proof      node.Instant // on this node's clock; zero if there is none
+	acked, offered Progress
 }
 
 const (
@@ -59,43 +51,43 @@ const (
 	driftShare = 1000
 )
 
-// fetch serves methodFetch. It responds as soon as there is something to send.
+// fetch serves protocol.MethodFetch. It responds as soon as there is something to send.
 func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 	clock := ss.backend.Clock()
 	arrived := clock.Monotonic()
-	req, err := decodeFetchRequest(b)
+	req, err := protocol.DecodeFetchRequest(b)
 	if err == nil {
-		err = ss.acknowledge(req.report)
+		err = ss.acknowledge(req.Report)
 	}
 	if err != nil {
 		return nil, err
 	}
-	timeout := time.NewTimer(req.wait)
+	timeout := time.NewTimer(req.Wait)
 	defer timeout.Stop()
-	for due := req.wait == 0; ; {
-		if clock.Monotonic()-arrived > pageIdleTime {
-			req.maxBytes = min(req.maxBytes, initialPage)
+	for due := req.Wait == 0; ; {
+		if clock.Monotonic()-arrived > protocol.PageIdleTime {
+			req.MaxBytes = min(req.MaxBytes, protocol.InitialPage)
 		}
-		hurry, rerouted, proved := ss.hurry.Wait(), ss.source.rerouted(), ss.source.proved()
+		hurry, rerouted, proved := ss.hurry.Wait(), ss.source.Rerouted(), ss.source.Proved()
 		proof, proven := ss.backend.Proof() // before the view, so that it holds for the view
 		// A relay may pass on a change just before it records the proof that came with it. The sibling's
 		// blocking queries then wait for that proof.
-		due = due || proved != nil && proven && proof.Monotonic-ss.feed.offered.proof.Monotonic > siblingWait
-		u, changed, err := ss.nextUpdate(ctx, req.maxBytes, ss.nudged.Swap(false) || due)
+		due = due || proved != nil && proven && proof.Monotonic-ss.feed.offered.proof.Monotonic > protocol.SiblingWait
+		u, changed, err := ss.nextUpdate(ctx, req.MaxBytes, ss.nudged.Swap(false) || due)
 		switch {
 		case err != nil:
 			return nil, err
-		case u != nil && proven && !u.more && !u.restart:
+		case u != nil && proven && !u.More && !u.Restart:
 			now := node.Now(clock)
 			held := now.Monotonic - arrived
-			u.proof, u.hasProof, ss.feed.offered.proof = held-held/driftShare-proof.Age(now), true, proof
+			u.Proof, u.HasProof, ss.feed.offered.proof = held-held/driftShare-proof.Age(now), true, proof
 			fallthrough
 		case u != nil:
-			if f := &ss.feed; req.wait > 0 && !u.more { // the edge has nothing else to do
+			if f := &ss.feed; req.Wait > 0 && !u.More { // the edge has nothing else to do
 				f.backlog.close()
 				f.backlog = nil
 			}
-			return u.encode(), nil
+			return u.Encode(), nil
 		}
 		select {
 		case <-changed:
@@ -112,7 +104,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 
 // acknowledge records that the edge has applied the last update.
 func (ss *session) acknowledge(encoded []byte) error {
-	if f := &ss.feed; f.complete && f.offered.revision > 0 {
+	if f := &ss.feed; f.complete && f.offered.Revision > 0 {
 		f.acked = f.offered
 	}
 	if len(encoded) > 0 {
@@ -127,7 +119,7 @@ func (ss *session) receiveReport(encoded []byte) error {
 	if len(encoded) > maxReport {
 		return fmt.Errorf("a report of %d bytes is too long", len(encoded))
 	}
-	r, err := fromJSON[report](encoded, nil)
+	r, err := protocol.FromJSON[protocol.Report](encoded, nil)
 	if err != nil {
 		return err
 	}
@@ -135,13 +127,13 @@ func (ss *session) receiveReport(encoded []byte) error {
 }
 
 // trackReport is like Server.track, but first checks that the edge is still registered.
-func (ss *session) trackReport(r *report) error {
+func (ss *session) trackReport(r *protocol.Report) error {
 	o, err := ss.open()
 	if err != nil {
 		return err
 	}
-	defer o.view.Close()
-	ss.track(ss, r, o.catalog)
+	defer o.View.Close()
+	ss.track(ss, r, o.Catalog)
 	ss.inOrder.Store(r.InOrder)
 	if (command.EdgeReport{Problem: r.Problem}).IgnoresACLs() {
 		ss.ignoresACLs.Store(true)
@@ -151,7 +143,7 @@ func (ss *session) trackReport(r *report) error {
 
 // nextUpdate returns the update that brings the edge closer to the current state. If there is no
 // reason to send one and due is false, it returns a channel that signals the next change instead.
-func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*update, <-chan struct{}, error) {
+func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*protocol.Update, <-chan struct{}, error) {
 	done, err := ss.scanning(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -161,65 +153,65 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	if err != nil {
 		return nil, nil, err
 	}
-	defer o.view.Close()
+	defer o.View.Close()
 	f := &ss.feed
 	synchronizing := f.backlog != nil && ss.inGeneration(o)
-	if !synchronizing && !ss.isPlaced(o) || !slices.Equal(o.subset, f.subset) {
-		return &update{restart: true}, nil, nil
+	if !synchronizing && !ss.isPlaced(o) || !slices.Equal(o.Subset, f.subset) {
+		return &protocol.Update{Restart: true}, nil, nil
 	}
 	if ss.interleaves() && ss.isPlaced(o) && !ss.inOrder.Load() {
 		f.considerShortcut(o, maxBytes)
 	}
 	if f.shortcut.inherit(o, f.sent); f.shortcut.Until > 0 && !ss.interleaves() {
-		return &update{restart: true}, nil, nil // an older edge needs another upstream until this relay has all changes
+		return &protocol.Update{Restart: true}, nil, nil // an older edge needs another upstream until this relay has all changes
 	}
 	b := batch{held: f.held, maxBytes: maxBytes, omits: f.shortcut.omits}
 	reached, err := f.collect(o, &b)
 	if errors.Is(err, command.ErrCompacted) {
-		return &update{restart: true}, nil, nil
+		return &protocol.Update{Restart: true}, nil, nil
 	} else if err != nil {
 		return nil, nil, err
 	}
-	u, head := &update{encoded: b.encoded, skipped: subset.Coalesce(b.skipped, maxSpans)}, o.head
+	u, head := &protocol.Update{Encoded: b.encoded, Skipped: subset.Coalesce(b.skipped, protocol.MaxSpans)}, o.Head
 	if ss.interleaves() {
-		u.encoded, f.unsent = cutPart(b.encoded, maxBytes)
+		u.Encoded, f.unsent = cutPart(b.encoded, maxBytes)
 	}
-	if u.continued = len(f.unsent) > 0; u.continued {
-		u.more, head = true, f.head.WithCatalogOf(o.head)
-	} else if u.more = reached != command.EndOf(head.Revision); u.more {
+	if u.Continued = len(f.unsent) > 0; u.Continued {
+		u.More, head = true, f.head.WithCatalogOf(o.Head)
+	} else if u.More = reached != command.EndOf(head.Revision); u.More {
 		head = headWithin(o, f.head, reached)
 	}
 	if f.shortcut.Hides(head.Revision) {
-		head = f.head.WithCatalogOf(o.head)
+		head = f.head.WithCatalogOf(o.Head)
 	} else if head.Revision >= f.shortcut.Until {
-		u.deferred, f.shortcut = f.shortcut.Deferred, shortcut{}
+		u.Deferred, f.shortcut = f.shortcut.Deferred, shortcut{}
 	}
-	if !u.more {
+	if !u.More {
 		f.nextSurvey = time.Time{}
 	} else if f.nextSurvey.IsZero() {
 		f.nextSurvey = time.Now().Add(surveyAfter)
 	}
-	if u.catalog, u.gap = ss.catalog.advance(o, maxBytes); u.gap != gapNone {
-		u.more, u.head = true, &head // the catalog may change further while the edge closes the gap
+	if u.Catalog, u.Gap = ss.catalog.advance(o, maxBytes); u.Gap != protocol.GapNone {
+		u.More, u.Head = true, &head // the catalog may change further while the edge closes the gap
 	}
-	route := bytesutil.MustJSON(ss.source.route())
+	route := bytesutil.MustJSON(ss.source.Route())
 	if !bytes.Equal(route, f.route) {
-		u.route = route
+		u.Route = route
 	}
-	if !due && !u.more && len(u.encoded) == 0 && len(u.skipped) == 0 && u.deferred.Until == 0 && !u.changesCatalog() && u.route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
+	if !due && !u.More && len(u.Encoded) == 0 && len(u.Skipped) == 0 && u.Deferred.Until == 0 && !u.ChangesCatalog() && u.Route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
 		f.sent = reached
-		return nil, o.changed, nil
+		return nil, o.Changed, nil
 	}
 	if head != f.head {
-		u.head = &head
+		u.Head = &head
 	}
 	f.head, f.route, f.sent = head, route, reached
-	f.offered = progress{revision: head.Revision, catalog: o.catalog.Digest(), generation: o.generation, subset: o.subset, proof: f.offered.proof}
+	f.offered = Progress{Revision: head.Revision, Catalog: o.Catalog.Digest(), Generation: o.Generation, subset: o.Subset, proof: f.offered.proof}
 	return u, nil, nil
 }
 
 // collect adds to b the next changes to send, and returns the position that they reach.
-func (f *feed) collect(o *offer, b *batch) (reached command.Position, err error) {
+func (f *feed) collect(o *Offer, b *batch) (reached command.Position, err error) {
 	switch {
 	case len(f.unsent) > 0:
 		b.encoded = f.unsent
@@ -232,10 +224,10 @@ func (f *feed) collect(o *offer, b *batch) (reached command.Position, err error)
 
 // collect adds to b the site's changes after the given position, and returns the position that it
 // has reached. It stops early when b is full, or after searchTime.
-func collect(o *offer, after command.Position, b collector) (reached command.Position, err error) {
+func collect(o *Offer, after command.Position, b collector) (reached command.Position, err error) {
 	began, full := time.Now(), false
 	add := func(c command.Change) bool {
-		if !o.subset.Covers(c.Record.Key) {
+		if !o.Subset.Covers(c.Record.Key) {
 			return true
 		}
 		if full = b.isFull(); !full {
@@ -245,37 +237,37 @@ func collect(o *offer, after command.Position, b collector) (reached command.Pos
 		return !full
 	}
 	reached = after
-	for s := range o.spans(after.WholeRevision()) {
-		if s.last = min(s.last, o.head.Revision); s.first > s.last {
+	for s := range o.Spans(after.WholeRevision()) {
+		if s.Last = min(s.Last, o.Head.Revision); s.First > s.Last {
 			break
 		}
-		if skipped := command.EndOf(s.first - 1); reached.Before(skipped) {
+		if skipped := command.EndOf(s.First - 1); reached.Before(skipped) {
 			reached = skipped
 		}
-		for reached.Before(command.EndOf(s.last)) {
+		for reached.Before(command.EndOf(s.Last)) {
 			if time.Since(began) > searchTime {
 				return reached, nil
 			}
-			to := min(o.view.Reach(reached.Revision, searchStep), s.last)
-			if err := o.view.ChangesAfter("", reached, to, add); err != nil || full {
+			to := min(o.View.Reach(reached.Revision, searchStep), s.Last)
+			if err := o.View.ChangesAfter("", reached, to, add); err != nil || full {
 				return reached, err
 			}
 			reached = command.EndOf(to)
 		}
 	}
-	return command.EndOf(o.head.Revision), nil
+	return command.EndOf(o.Head.Revision), nil
 }
 
 // headWithin returns the head for an edge that had the head old, and now gets the changes up to
 // reached, which is before the end of o.
-func headWithin(o *offer, old subset.Head, reached command.Position) subset.Head {
+func headWithin(o *Offer, old subset.Head, reached command.Position) subset.Head {
 	whole := reached.WholeRevision()
 	if whole <= old.Revision {
-		return old.WithCatalogOf(o.head)
+		return old.WithCatalogOf(o.Head)
 	}
-	h := o.head
+	h := o.Head
 	h.Revision, h.Wall = whole, old.Wall
-	h.Lineage, _ = o.view.LineageAt(whole) // zero means unknown
+	h.Lineage, _ = o.View.LineageAt(whole) // zero means unknown
 	h.KVRevision, h.Oldest, h.Buried = min(h.KVRevision, whole), min(h.Oldest, whole), min(h.Buried, whole)
 	return h
 }

@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"errors"
@@ -158,24 +158,24 @@ func (x *index) trackPrefixes(since uint64) {
 }
 
 // spans returns offer.spans for a site. The result stays valid when the index advances.
-func (x *index) spans(s *site) func(after uint64) iter.Seq[span] {
+func (x *index) spans(s *site) func(after uint64) iter.Seq[Span] {
 	lists, since := make([][]uint64, len(s.subset)), uint64(0)
 	for i, prefix := range s.subset {
 		l := x.prefixes[prefix]
 		lists[i], since = l.revisions, max(since, l.since)
 	}
-	return func(after uint64) iter.Seq[span] {
-		return func(yield func(span) bool) {
+	return func(after uint64) iter.Seq[Span] {
+		return func(yield func(Span) bool) {
 			if after < since {
-				if !yield(span{after + 1, since}) {
+				if !yield(Span{after + 1, since}) {
 					return
 				}
 				after = since
 			}
 			for next := firstAfter(lists, after); next != 0; {
-				run := span{next, next}
-				for next = firstAfter(lists, run.last); next == run.last+1 && next-run.first < searchStep; next = firstAfter(lists, run.last) {
-					run.last = next
+				run := Span{next, next}
+				for next = firstAfter(lists, run.Last); next == run.Last+1 && next-run.First < searchStep; next = firstAfter(lists, run.Last) {
+					run.Last = next
 				}
 				if !yield(run) {
 					return
@@ -197,18 +197,18 @@ func firstAfter(lists [][]uint64, after uint64) (first uint64) {
 
 // applied implements source.applied. An edge has every change up to the next one that concerns its
 // site, even if it is cut off.
-func (x *index) applied(name string, p progress) (revision uint64, level bool) {
+func (x *index) applied(name string, p Progress) (revision uint64, level bool) {
 	s := x.sites[name]
 	switch {
-	case s == nil || p.revision == 0 || p.generation != 0 && p.generation != x.generation:
+	case s == nil || p.Revision == 0 || p.Generation != 0 && p.Generation != x.generation:
 		return 0, false
 	case !slices.Equal(p.subset.Intersect(s.subset), s.subset):
 		return 0, false // it lacks the keys of a new prefix, however old they are
-	case p.catalog != s.catalog.Digest():
-		return p.revision, false
+	case p.Catalog != s.catalog.Digest():
+		return p.Revision, false
 	}
-	for next := range x.spans(s)(p.revision) {
-		return next.first - 1, false
+	for next := range x.spans(s)(p.Revision) {
+		return next.First - 1, false
 	}
 	return x.head.Revision, true
 }

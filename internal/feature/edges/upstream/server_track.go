@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"slices"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -25,7 +26,7 @@ const (
 type tracked struct {
 	name, id, site string
 	host           command.EdgeHost
-	link           uint32 // see fedEdge.Link
+	link           uint32 // see protocol.FedEdge.Link
 	tls            bool
 	// began and alive are as in command.EdgeConnection. alive is zero if it is unknown.
 	began, alive time.Time
@@ -33,7 +34,7 @@ type tracked struct {
 	upstream, problem string
 	health            *command.NodeHealth
 	paused, cloned    bool
-	progress          progress
+	progress          Progress
 	// via is the session that reports on the link. It is nil once the link has gone, and contact is then
 	// the last time that the edge was heard from.
 	via     *session
@@ -47,7 +48,7 @@ func (t *tracked) silence() time.Duration {
 	return time.Since(t.contact)
 }
 
-func (t *tracked) isOpen() bool { return t.via != nil && t.silence() <= silentAfter }
+func (t *tracked) isOpen() bool { return t.via != nil && t.silence() <= protocol.SilentAfter }
 
 // isForgotten reports whether the link has ended too long ago to count as evidence of a clone.
 func (t *tracked) isForgotten() bool { return t.silence() > command.CloneMemory }
@@ -75,7 +76,7 @@ func currentOf(links []tracked) *tracked {
 // track records the progress that a session's edge has acknowledged. r is the edge's new report, or
 // nil if that has not changed. catalog is the site's current one, and is needed only with a new
 // report. The caller must hold ss.turn.
-func (s *Server) track(ss *session, r *report, catalog *subset.Catalog) {
+func (s *Server) track(ss *session, r *protocol.Report, catalog *subset.Catalog) {
 	defer s.acked.Notify()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,7 +84,7 @@ func (s *Server) track(ss *session, r *report, catalog *subset.Catalog) {
 		r.Health = ss.reported[0].Health
 	}
 	// A paused edge repeats its report, which must not cost a relay any WAN traffic.
-	if r != nil && !(r.Paused && len(ss.reported) == 1 && ss.reported[0].fedEdge == ss.own(r)) {
+	if r != nil && !(r.Paused && len(ss.reported) == 1 && ss.reported[0].FedEdge == ss.own(r)) {
 		defer s.regrouped.Notify()
 		s.regroupLocked(ss, r, catalog)
 	}
@@ -91,7 +92,7 @@ func (s *Server) track(ss *session, r *report, catalog *subset.Catalog) {
 		t := e.tracked
 		switch acked := ss.feed.acked; {
 		case e.Behind:
-			t.progress = progress{revision: min(e.Applied, acked.revision), subset: acked.subset}
+			t.progress = Progress{Revision: min(e.Applied, acked.Revision), subset: acked.subset}
 		case e.ID != ss.peer.ID || !e.Paused: // a paused edge stays where it was
 			t.progress = acked
 		}
@@ -105,23 +106,23 @@ func (s *Server) track(ss *session, r *report, catalog *subset.Catalog) {
 
 // reportedEdge is an entry of a session's last report, with the record that it updates.
 type reportedEdge struct {
-	fedEdge
+	protocol.FedEdge
 	tracked *tracked
 }
 
 // own describes the session's edge as it would describe an edge that it feeds. The caller must hold Server.mu.
-func (ss *session) own(r *report) fedEdge {
-	return fedEdge{Name: ss.peer.Name, ID: ss.peer.ID, Upstream: ss.name, Problem: r.Problem, Health: r.Health, Paused: r.Paused, Host: ss.host, Link: ss.serial, TLS: ss.link.Encrypted()}
+func (ss *session) own(r *protocol.Report) protocol.FedEdge {
+	return protocol.FedEdge{Name: ss.peer.Name, ID: ss.peer.ID, Upstream: ss.name, Problem: r.Problem, Health: r.Health, Paused: r.Paused, Host: ss.host, Link: ss.serial, TLS: ss.link.Encrypted()}
 }
 
 // regroupLocked replaces the edges on which a session reports.
-func (s *Server) regroupLocked(ss *session, r *report, catalog *subset.Catalog) {
+func (s *Server) regroupLocked(ss *session, r *protocol.Report, catalog *subset.Catalog) {
 	before := ss.reported
 	s.releaseLocked(ss)
-	for i, e := range slices.Concat([]fedEdge{ss.own(r)}, r.Fed[:min(len(r.Fed), maxFed)]) {
+	for i, e := range slices.Concat([]protocol.FedEdge{ss.own(r)}, r.Fed[:min(len(r.Fed), maxFed)]) {
 		// A relay can speak only for the other edges of its own site.
 		known := s.edges[e.ID]
-		if i > 0 && (e.ID == ss.peer.ID || recordIn(catalog, e.Name).ID != e.ID && (known == nil || known[0].site != ss.peer.Site)) {
+		if i > 0 && (e.ID == ss.peer.ID || protocol.RecordIn(catalog, e.Name).ID != e.ID && (known == nil || known[0].site != ss.peer.Site)) {
 			continue
 		}
 		var t *tracked
@@ -140,7 +141,7 @@ func (s *Server) regroupLocked(ss *session, r *report, catalog *subset.Catalog) 
 func cut(text string) string { return text[:min(len(text), maxText)] }
 
 // addLinkLocked begins to track a new link of an edge, and forgets the links that no longer matter.
-func (s *Server) addLinkLocked(e fedEdge, site string) *tracked {
+func (s *Server) addLinkLocked(e protocol.FedEdge, site string) *tracked {
 	host := command.EdgeHost{Address: cut(e.Host.Address), Process: cut(e.Host.Process)}
 	t := &tracked{name: cut(e.Name), id: e.ID, site: site, host: host, link: e.Link, tls: e.TLS, began: time.Now()}
 	links := s.edges[e.ID]

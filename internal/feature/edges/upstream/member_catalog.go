@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"encoding/json"
@@ -433,22 +433,4 @@ func applyEntries(catalog **subset.Catalog, entries map[string]*subset.Entry) bo
 	old := *catalog
 	*catalog = old.With(d)
 	return (*catalog).Digest() != old.Digest()
-}
-
-// recordIn returns the record of an edge in a catalog, or the zero value.
-func recordIn(c *subset.Catalog, name string) (r command.EdgeRecord) {
-	e, _ := c.Get(subset.EntryOfSetting + command.SettingsOfEdges + name)
-	_ = json.Unmarshal(e.Value, &r) // an invalid record describes no edge
-	return r
-}
-
-// edgesIn returns the records of the edges in a catalog that have not been removed.
-func edgesIn(c *subset.Catalog) (records []command.EdgeRecord) {
-	c.Scan(subset.EntryOfSetting+command.SettingsOfEdges, "", func(e subset.Entry) bool {
-		if r, err := fromJSON[command.EdgeRecord](e.Value, nil); err == nil && r.ID != "" {
-			records = append(records, r)
-		}
-		return true
-	})
-	return records
 }

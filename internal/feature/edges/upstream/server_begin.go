@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -18,12 +19,12 @@ import (
 // tell which of the two has the cluster's history.
 var errUnconfirmed = errors.New("the upstream's state must be confirmed by the leader")
 
-// begin serves methodBegin. It decides whether the edge can continue from its position.
+// begin serves protocol.MethodBegin. It decides whether the edge can continue from its position.
 func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) > maxReport+command.MaxSubsetPrefixes*2*command.MaxKey {
 		return nil, fmt.Errorf("a position of %d bytes is too long", len(req))
 	}
-	p, err := fromJSON[position](req, nil)
+	p, err := protocol.FromJSON[protocol.Position](req, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -47,27 +48,27 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	}
 	if errors.Is(err, command.ErrNotReady) || err == nil && result.Later {
 		// The edge waits for this relay and asks again, so it must not appear to be unreachable.
-		if ss.feed.acked, ss.feed.offered = (progress{}), (progress{}); !ss.waiting {
+		if ss.feed.acked, ss.feed.offered = (Progress{}), (Progress{}); !ss.waiting {
 			ss.waiting = ss.trackReport(&p.Report) == nil
 		}
-		return toJSON(result, err)
+		return protocol.ToJSON(result, err)
 	} else if err != nil {
 		return nil, err
 	}
 	ss.waiting = false
 	ss.setPlaced(result.Target == nil)
-	return toJSON(result, ss.trackReport(&p.Report))
+	return protocol.ToJSON(result, ss.trackReport(&p.Report))
 }
 
 // awaitCatalogChange waits for up to p.Wait until the site's catalog differs from the edge's.
-func (ss *session) awaitCatalogChange(ctx context.Context, p *position) {
-	for end := time.Now().Add(min(p.Wait, remoteWait)); time.Now().Before(end); {
+func (ss *session) awaitCatalogChange(ctx context.Context, p *protocol.Position) {
+	for end := time.Now().Add(min(p.Wait, protocol.RemoteWait)); time.Now().Before(end); {
 		o, err := ss.open()
 		if err != nil {
 			return // plan reports it
 		}
-		differs := o.catalog.Digest() != p.Catalog
-		if o.view.Close(); differs || !retry.SleepOr(ctx, time.Until(end), o.changed) {
+		differs := o.Catalog.Digest() != p.Catalog
+		if o.View.Close(); differs || !retry.SleepOr(ctx, time.Until(end), o.Changed) {
 			return
 		}
 	}
@@ -82,7 +83,7 @@ func (ss *session) reportWitness(ctx context.Context, h subset.Head, locksUnknow
 	} else if h.Lineage != (command.Lineage{}) {
 		w.Lineage = hex.EncodeToString(h.Lineage[:])
 	}
-	_, err := ss.source.query(ctx, ss.peer.Site, query{queryWitness, string(bytesutil.MustJSON(w))})
+	_, err := ss.source.Query(ctx, ss.peer.Site, protocol.Query{Kind: protocol.QueryWitness, Arg: string(bytesutil.MustJSON(w))})
 	if errors.Is(err, command.ErrNotOnEdge) { // this relay's upstream runs an older version
 		return nil
 	}
@@ -91,24 +92,24 @@ func (ss *session) reportWitness(ctx context.Context, h subset.Head, locksUnknow
 
 // plan compares an edge's position with the current state, and resets the feed accordingly.
 // confirmed is true if a consistent read has succeeded since the position arrived.
-func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (result plan, err error) {
+func (ss *session) plan(ctx context.Context, p *protocol.Position, confirmed bool) (result protocol.Plan, err error) {
 	o, err := ss.open()
 	if err != nil {
 		return result, err
 	}
-	defer o.view.Close()
+	defer o.View.Close()
 	if err := ss.catalog.check(p, o); err != nil {
 		return result, err
 	}
 	f, ready := &ss.feed, ss.canFeed(o, p)
 	switch {
-	case (!ready || p.isAheadOf(o)) && p.Head.Epoch == o.head.Epoch && p.Head.CatalogRevision < o.head.CatalogRevision:
+	case (!ready || isAheadOf(p, o)) && p.Head.Epoch == o.Head.Epoch && p.Head.CatalogRevision < o.Head.CatalogRevision:
 		u := ss.catalog.begin(p, o)
-		return plan{Catalog: u.encode(), Later: true}, nil
+		return protocol.Plan{Catalog: u.Encode(), Later: true}, nil
 	case !ready:
 		return result, command.ErrNotReady.With("%s is still fetching the site's keys", ss.name)
-	case p.Head.Epoch > o.head.Epoch:
-		return result, fmt.Errorf("%s is in epoch %d, but this edge has followed epoch %d", ss.name, o.head.Epoch, p.Head.Epoch)
+	case p.Head.Epoch > o.Head.Epoch:
+		return result, fmt.Errorf("%s is in epoch %d, but this edge has followed epoch %d", ss.name, o.Head.Epoch, p.Head.Epoch)
 	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && ss.canFollow(o, p):
 	default:
 		// If this node's state was replaced, what it has sent before may have been wrong.
@@ -118,102 +119,94 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 		}
 	}
 	keys, earlier, sent := f.subset, f.backlog, f.sent
-	if *f = (feed{head: p.Head, subset: o.subset, held: o.subset}); ss.interleaves() {
-		f.held = o.subset.Intersect(p.Held)
+	if *f = (feed{head: p.Head, subset: o.Subset, held: o.Subset}); ss.interleaves() {
+		f.held = o.Subset.Intersect(p.Held)
 	}
 	if result.Target != nil {
 		f.head = *result.Target
-		result.LostAfter = o.catalog.Cluster().Outages.LostAfter(p.Head.Revision, p.Head.Wall)
-	} else if f.complete = slices.Equal(p.Held, o.subset); f.complete {
-		f.acked = progress{revision: p.Head.Revision, catalog: p.Catalog, generation: o.generation, subset: o.subset}
+		result.LostAfter = o.Catalog.Cluster().Outages.LostAfter(p.Head.Revision, p.Head.Wall)
+	} else if f.complete = slices.Equal(p.Held, o.Subset); f.complete {
+		f.acked = Progress{Revision: p.Head.Revision, Catalog: p.Catalog, Generation: o.Generation, subset: o.Subset}
 	}
 	f.sent = command.EndOf(f.head.Revision)
 	result.Resumes = result.Target == nil && f.resume(o, p.Resume)
-	if p.Synced && result.Target == nil && !result.Resumes && f.sent == sent && ss.inGeneration(o) && slices.Equal(o.subset, keys) {
+	if p.Synced && result.Target == nil && !result.Resumes && f.sent == sent && ss.inGeneration(o) && slices.Equal(o.Subset, keys) {
 		f.backlog = earlier // it may have changes that have been compacted since
 	} else if earlier.close(); !f.complete && ss.interleaves() {
 		f.backlog = ss.startBacklog(ctx, o, f.sent)
 	}
-	if result.HistoryFrom = max(o.unfilledUpTo(o.subset), o.deferred.Until); o.partial {
-		result.Subset = o.subset
+	if result.HistoryFrom = max(o.unfilledUpTo(o.Subset), o.Deferred.Until); o.Partial {
+		result.Subset = o.Subset
 	}
 	u := ss.catalog.begin(p, o)
-	result.Catalog = u.encode()
+	result.Catalog = u.Encode()
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	ss.generation = o.generation
+	ss.generation = o.Generation
 	return result, nil
 }
 
 // canFeed reports whether o has enough to feed an edge at p. A relay that is still fetching prefixes or
 // history can feed the edges that hold no other prefixes, if they know how to add the rest later.
-func (ss *session) canFeed(o *offer, p *position) bool {
+func (ss *session) canFeed(o *Offer, p *protocol.Position) bool {
 	switch {
-	case o.head.Revision == 0 || o.partial && len(o.subset) == 0:
+	case o.Head.Revision == 0 || o.Partial && len(o.Subset) == 0:
 		return false
 	case !ss.interleaves():
-		return !o.partial && o.unfilledUpTo(o.subset) == 0 && o.deferred.Until == 0
+		return !o.Partial && o.unfilledUpTo(o.Subset) == 0 && o.Deferred.Until == 0
 	}
-	return o.subset.Includes(p.Held.Intersect(o.catalog.Subset()))
+	return o.Subset.Includes(p.Held.Intersect(o.Catalog.Subset()))
 }
 
 // canFollow reports whether the prefixes that an edge holds allow it to follow o.
-func (ss *session) canFollow(o *offer, p *position) bool {
-	return slices.Equal(p.Held, o.subset) || ss.interleaves() && o.subset.Includes(p.Held)
-}
-
-// unfilledUpTo returns the last revision of which a relay may lack changes of some keys, or 0.
-func (o *offer) unfilledUpTo(keys command.Subset) uint64 {
-	if o.historyFrom == nil {
-		return 0
-	}
-	return o.historyFrom(keys)
+func (ss *session) canFollow(o *Offer, p *protocol.Position) bool {
+	return slices.Equal(p.Held, o.Subset) || ss.interleaves() && o.Subset.Includes(p.Held)
 }
 
 // isAheadOf reports whether the edge knows of a revision whose keys o lacks.
-func (p *position) isAheadOf(o *offer) bool {
-	return max(p.Head.Revision, p.Head.CatalogRevision) > o.head.Revision
+func isAheadOf(p *protocol.Position, o *Offer) bool {
+	return max(p.Head.Revision, p.Head.CatalogRevision) > o.Head.Revision
 }
 
 // planFor decides whether an edge at p must synchronize, and to which head. canFollow is false if it
 // must do so because of the prefixes that it holds.
-func planFor(p *position, o *offer, confirmed, canFollow bool) (plan, error) {
+func planFor(p *protocol.Position, o *Offer, confirmed, canFollow bool) (protocol.Plan, error) {
 	at := p.Head.Revision
-	lineage, err := o.view.LineageAt(at)
+	lineage, err := o.View.LineageAt(at)
 	comparable := err == nil && lineage != command.Lineage{} && p.Head.Lineage != command.Lineage{}
-	lost := p.isAheadOf(o) || o.view.Given(at) != nil || skips(o.catalog, at) || comparable && lineage != p.Head.Lineage
+	lost := isAheadOf(p, o) || o.View.Given(at) != nil || protocol.Skips(o.Catalog, at) || comparable && lineage != p.Head.Lineage
 	// Without lineages, only the time shows that the edge has seen a newer history than this node,
 	// such as the one after a rollback of the home site.
-	doubtful := !comparable && p.Head.Wall > o.head.Wall
-	target := o.head
+	doubtful := !comparable && p.Head.Wall > o.Head.Wall
+	target := o.Head
 	switch {
 	case (lost || doubtful) && !confirmed:
-		return plan{}, errUnconfirmed
+		return protocol.Plan{}, errUnconfirmed
 	case lost:
-		if p.Head.Epoch == o.head.Epoch {
+		if p.Head.Epoch == o.Head.Epoch {
 			// The cluster assigns the lost revisions a second time. Drop the history, so that the
 			// edge's clients start over instead of resuming at such a revision.
 			target.Oldest = target.Revision
 		}
-		return plan{Target: &target, Lost: true}, nil
-	case at == 0 || at < max(o.head.Oldest, o.head.Restored, o.unfilledUpTo(p.Held)):
-		return plan{Target: &target}, nil
-	case o.deferred.Hides(at):
+		return protocol.Plan{Target: &target, Lost: true}, nil
+	case at == 0 || at < max(o.Head.Oldest, o.Head.Restored, o.unfilledUpTo(p.Held)):
+		return protocol.Plan{Target: &target}, nil
+	case o.Deferred.Hides(at):
 		// A relay cannot compare the keys at this revision, but the outages show whether the cluster has lost it.
-		if c := o.catalog.Cluster(); p.Doubt || !canFollow || !recordsOutages(c) || c.Outages.LostAfter(at, p.Head.Wall) > 0 {
-			return plan{Target: &target}, nil
+		if c := o.Catalog.Cluster(); p.Doubt || !canFollow || !protocol.RecordsOutages(c) || c.Outages.LostAfter(at, p.Head.Wall) > 0 {
+			return protocol.Plan{Target: &target}, nil
 		}
-		return plan{}, nil
+		return protocol.Plan{}, nil
 	case comparable && !p.Doubt && canFollow:
-		return plan{}, nil
+		return protocol.Plan{}, nil
 	}
 	// Synchronize at the edge's own revision, at which it should already have most of the data.
-	target = p.Head.WithCatalogOf(o.head)
-	compaction{o.head.Oldest, o.head.Buried}.applyTo(&target)
+	target = p.Head.WithCatalogOf(o.Head)
+	protocol.Compaction{Oldest: o.Head.Oldest, Buried: o.Head.Buried}.ApplyTo(&target)
 	if !comparable {
 		target.Lineage = command.Lineage{}
 	}
-	return plan{Target: &target}, nil
+	return protocol.Plan{Target: &target}, nil
 }
 
 func (ss *session) setPlaced(placed bool) {
@@ -223,15 +216,15 @@ func (ss *session) setPlaced(placed bool) {
 }
 
 // inGeneration reports whether the state has not been replaced since the edge's last plan.
-func (ss *session) inGeneration(o *offer) bool {
+func (ss *session) inGeneration(o *Offer) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	return ss.generation == o.generation
+	return ss.generation == o.Generation
 }
 
 // isPlaced reports whether the edge's data is known to be part of the history of o.
-func (ss *session) isPlaced(o *offer) bool {
+func (ss *session) isPlaced(o *Offer) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	return ss.placed && ss.generation == o.generation
+	return ss.placed && ss.generation == o.Generation
 }

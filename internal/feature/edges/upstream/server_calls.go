@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -17,7 +18,7 @@ func (ss *session) readConsistently(ctx context.Context) (revision uint64, err e
 	return info.Revision, err
 }
 
-// confirm serves methodConfirm.
+// confirm serves protocol.MethodConfirm.
 func (ss *session) confirm(ctx context.Context) ([]byte, error) {
 	revision, err := ss.readConsistently(ctx)
 	if err != nil {
@@ -28,7 +29,7 @@ func (ss *session) confirm(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer o.view.Close()
+	defer o.View.Close()
 	if !ss.isPlaced(o) {
 		return nil, command.ErrBehind
 	}
@@ -36,9 +37,9 @@ func (ss *session) confirm(ctx context.Context) ([]byte, error) {
 	return binary.AppendUvarint(nil, revision), nil
 }
 
-// propose serves methodPropose. The leader authorizes the write.
+// propose serves protocol.MethodPropose. The leader authorizes the write.
 func (ss *session) propose(ctx context.Context, req []byte) ([]byte, error) {
-	ctx, req, err := decodeForwarded(ctx, req, ss.peer.Site)
+	ctx, req, err := protocol.DecodeForwarded(ctx, req, ss.peer.Site)
 	var p command.Proposal
 	if err == nil {
 		p, _, err = command.DecodeProposal(req)
@@ -55,14 +56,14 @@ func (ss *session) propose(ctx context.Context, req []byte) ([]byte, error) {
 	return command.AppendResult(nil, res), nil
 }
 
-// renew serves methodRenew.
+// renew serves protocol.MethodRenew.
 func (ss *session) renew(ctx context.Context, req []byte) ([]byte, error) {
-	ctx, id, err := decodeForwarded(ctx, req, ss.peer.Site)
+	ctx, id, err := protocol.DecodeForwarded(ctx, req, ss.peer.Site)
 	if err != nil {
 		return nil, err
 	}
 	s, err := ss.backend.RenewSession(ctx, string(id))
-	return toJSON(renewed{s, s.CreateRevision}, err)
+	return protocol.ToJSON(protocol.Renewed{Session: s, CreateRevision: s.CreateRevision}, err)
 }
 
 // errReplaced interrupts a synchronization whose source has changed.
@@ -70,7 +71,7 @@ var errReplaced = errors.New("the upstream's state was replaced during the synch
 
 // scanner returns the function that reads this node's versions for the edge. It raises seen to the
 // compaction point of each view that it uses.
-func (ss *session) scanner(ctx context.Context, seen *compaction) scanFunc {
+func (ss *session) scanner(ctx context.Context, seen *protocol.Compaction) protocol.ScanFunc {
 	return func(sel command.Versions, fn func(command.Change) bool) error {
 		done, err := ss.scanning(ctx)
 		if err != nil {
@@ -81,65 +82,65 @@ func (ss *session) scanner(ctx context.Context, seen *compaction) scanFunc {
 		if err != nil {
 			return err
 		}
-		defer o.view.Close()
+		defer o.View.Close()
 		switch {
 		case !ss.inGeneration(o):
 			return errReplaced
-		case !o.subset.Covers(sel.Prefix):
+		case !o.Subset.Covers(sel.Prefix):
 			return command.ErrOutsideSubset.With("site %s no longer holds %q", ss.peer.Site, sel.Prefix)
 		}
-		*seen = compaction{o.head.Oldest, o.head.Buried}
-		if sel.Oldest = max(sel.Oldest, o.head.Oldest); ss.interleaves() {
-			sel.Revision = max(sel.Revision, o.head.Oldest) // the edge gets the changes in between as updates
+		*seen = protocol.Compaction{Oldest: o.Head.Oldest, Buried: o.Head.Buried}
+		if sel.Oldest = max(sel.Oldest, o.Head.Oldest); ss.interleaves() {
+			sel.Revision = max(sel.Revision, o.Head.Oldest) // the edge gets the changes in between as updates
 		}
-		return o.view.ScanVersions(sel, fn)
+		return o.View.ScanVersions(sel, fn)
 	}
 }
 
-// hashes serves methodHashes.
+// hashes serves protocol.MethodHashes.
 func (ss *session) hashes(ctx context.Context, b []byte) ([]byte, error) {
-	req, err := decodeRangeRequest(b)
+	req, err := protocol.DecodeRangeRequest(b)
 	if err != nil {
 		return nil, err
 	}
-	var seen compaction
+	var seen protocol.Compaction
 	var all []byte
-	for _, sel := range req.ranges {
-		h, err := hashRange(ctx, newHasher(ss.interleaves()), ss.scanner(ctx, &seen), sel)
+	for _, sel := range req.Ranges {
+		h, err := protocol.HashRange(ctx, protocol.NewHasher(ss.interleaves()), ss.scanner(ctx, &seen), sel)
 		if err != nil {
 			return nil, fmt.Errorf("hash the keys under %q: %w", sel.Prefix, err)
 		}
 		all = append(all, h[:]...)
 	}
-	return append(seen.append(nil), all...), nil
+	return append(seen.Append(nil), all...), nil
 }
 
-// versions serves methodVersions. The response, whose changes unsentParts may divide, is
+// versions serves protocol.MethodVersions. The response, whose changes unsentParts may divide, is
 //
 //	compaction | number of ranges that are complete (uvarint) | changes
 func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
-	req, err := decodeRangeRequest(b)
+	req, err := protocol.DecodeRangeRequest(b)
 	if err != nil {
 		return nil, err
 	}
 	var (
-		seen     compaction
+		seen     protocol.Compaction
 		page     []byte
 		complete uint64
 		full     bool
 	)
-	for _, sel := range req.ranges {
+	for _, sel := range req.Ranges {
 		var key string // the last key whose newest version has been passed
 		if sel.Below.Revision > 0 {
 			key = sel.From
 		}
-		err := scanInSteps(ctx, ss.scanner(ctx, &seen), sel, func(c *command.Change) bool {
-			if req.older && c.Record.Key != key {
+		err := protocol.ScanInSteps(ctx, ss.scanner(ctx, &seen), sel, func(c *command.Change) bool {
+			if req.Older && c.Record.Key != key {
 				key = c.Record.Key
 				return true
 			}
 			// A large value begins a page, so that the same page can be resumed on another link.
-			if full = len(page) >= req.maxBytes || len(page) > 0 && len(c.Record.Value) > req.maxBytes; !full {
+			if full = len(page) >= req.MaxBytes || len(page) > 0 && len(c.Record.Value) > req.MaxBytes; !full {
 				page = subset.AppendChange(page, c)
 			}
 			return !full
@@ -152,7 +153,7 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 		}
 		complete++
 	}
-	response := binary.AppendUvarint(seen.append(nil), complete)
+	response := binary.AppendUvarint(seen.Append(nil), complete)
 	if ss.interleaves() {
 		return ss.unsent.appendFirst(response, page, &req), nil
 	}

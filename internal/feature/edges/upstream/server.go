@@ -1,9 +1,8 @@
-package edge
+package upstream
 
 import (
 	"context"
 	"fmt"
-	"iter"
 	"math/rand/v2"
 	"runtime"
 	"sync"
@@ -13,84 +12,17 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/subset"
 	"github.com/holdfast-db/holdfast/transport"
 )
-
-// Backend is the member or edge that carries out the requests of the edges that it feeds.
-type Backend interface {
-	Clock() node.Clock
-	// Proof returns the time as of which the node's state is proven to be up to date.
-	Proof() (t node.Instant, ok bool)
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
-	Propose(ctx context.Context, c command.Command) (command.Result, error)
-	AwaitWrite(ctx context.Context, res command.Result) bool
-	RenewSession(ctx context.Context, id string) (command.Session, error)
-}
-
-// source is the part of an upstream that differs between a member and a relay.
-type source interface {
-	// admit returns an error unless the edge may be fed. It registers the edge if necessary. cluster is
-	// the ID from the link's handshake, or "" if the other side had no replica.
-	admit(ctx context.Context, cluster string, r command.EdgeRecord) error
-	// checkUnregistered returns an error unless an edge may be fed although the site's catalog has
-	// no record of it.
-	checkUnregistered(edge command.Hello) error
-	// open returns the current state, as far as the site may have it.
-	open(site string) (*offer, error)
-	// applied returns the revision up to which an edge that has reached p has every change that
-	// concerns it, and whether it lacks nothing.
-	applied(site string, p progress) (revision uint64, level bool)
-	datacenter() string
-	// transfer returns a relay's Edge.copying and Edge.interrupted.
-	transfer() (copying, interrupted bool)
-	route() route
-	// rerouted returns a channel that is closed when the route may have changed. It is nil if no such
-	// change is urgent.
-	rerouted() <-chan struct{}
-	// proved returns a channel that is closed at the next freshness proof. It is nil if a proof is not
-	// worth an update of its own, as between sites.
-	proved() <-chan struct{}
-	query(ctx context.Context, site string, q query) ([]byte, error)
-}
-
-// offer is one revision of an upstream's state. The caller must close its view.
-type offer struct {
-	view    View
-	head    subset.Head
-	catalog *subset.Catalog
-	// subset holds the site's prefixes, or those that a relay has so far. partial is set in that case.
-	subset  command.Subset
-	partial bool
-	// historyFrom is nil on a member. On a relay it is subset.View.HistoryFrom.
-	historyFrom func(command.Subset) uint64
-	// deferred describes the changes that a relay has yet to replay.
-	deferred subset.Deferred
-	// generation changes when the state is replaced, after which the positions of edges must be
-	// checked again.
-	generation uint64
-	// spans yields, in order, the revisions after the given one that may concern the site.
-	spans func(after uint64) iter.Seq[span]
-	// changed is closed when the site may have something new.
-	changed <-chan struct{}
-}
-
-// span is the revisions from first to last, inclusive.
-type span struct{ first, last uint64 }
-
-// View is a view of an upstream's state.
-type View interface {
-	command.View
-	ScanVersions(sel command.Versions, fn func(command.Change) bool) error
-}
 
 // Server feeds the edges that connect to a member or to a relay.
 type Server struct {
 	name    string
 	backend Backend
-	source  source
+	source  Source
 	log     hclog.Logger
 	// scans limits concurrent scans of the state, so that a thousand edges that reconnect at once
 	// leave the node CPU time for its other work.
@@ -104,7 +36,8 @@ type Server struct {
 	edges map[string][]*tracked // the links of each edge, oldest first, by ID; guarded by mu
 }
 
-func newServer(name string, b Backend, s source, log hclog.Logger) *Server {
+// NewServer returns a Server for the node with the given name.
+func NewServer(name string, b Backend, s Source, log hclog.Logger) *Server {
 	return &Server{name: name, backend: b, source: s, log: log, scans: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), edges: map[string][]*tracked{}}
 }
 
@@ -113,8 +46,8 @@ type session struct {
 	*Server
 	link   *transport.EdgeLink
 	peer   command.Hello
-	serial uint32 // see fedEdge.Link
-	// turn is held during methodBegin, methodFetch and methodCatalog. It guards the next five fields.
+	serial uint32 // see protocol.FedEdge.Link
+	// turn is held during protocol.MethodBegin, protocol.MethodFetch and protocol.MethodCatalog. It guards the next five fields.
 	turn    chan struct{}
 	feed    feed
 	catalog catalogFeed
@@ -141,7 +74,7 @@ type session struct {
 	inOrder atomic.Bool
 	// lostTTL is set once a TTL has been withheld from the edge.
 	lostTTL atomic.Bool
-	// toldFresh is route.Fresh as of the last welcome, or the last report of a paused edge.
+	// toldFresh is protocol.Route.Fresh as of the last welcome, or the last report of a paused edge.
 	toldFresh atomic.Bool
 	running   sync.WaitGroup
 
@@ -156,9 +89,9 @@ type session struct {
 
 // Serve feeds the edge at the other end of a link, until the link fails or ctx is done.
 func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
-	l.Paged = []uint8{methodFetch, methodVersions, methodReplay, methodCatalog}
+	l.Paged = []uint8{protocol.MethodFetch, protocol.MethodVersions, protocol.MethodReplay, protocol.MethodCatalog}
 	ss := &session{Server: s, link: l, peer: l.Peer, serial: rand.Uint32(), responded: time.Now(), turn: make(chan struct{}, 1), admitting: make(chan struct{}, 1)}
-	ss.inquiries.next, ss.inquiries.pending = make(chan inquiry), map[uint64]chan answer{}
+	ss.inquiries.next, ss.inquiries.pending = make(chan protocol.Inquiry), map[uint64]chan protocol.Answer{}
 	s.links.Add(1)
 	defer s.links.Add(-1)
 	err := l.Serve(ctx, ss.handle)
@@ -173,8 +106,8 @@ func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
 func (ss *session) interleaves() bool { return ss.level.Load() >= command.LevelFleets }
 
 func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte, error) {
-	if method == methodGreet {
-		return toJSON(ss.greet(ctx, req))
+	if method == protocol.MethodGreet {
+		return protocol.ToJSON(ss.greet(ctx, req))
 	}
 	ss.mu.Lock()
 	admitted := ss.admitted
@@ -183,42 +116,42 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 		return nil, fmt.Errorf("%s has not been admitted", ss.peer.Name)
 	}
 	switch method {
-	case methodBegin:
+	case protocol.MethodBegin:
 		return ss.inTurn(ctx, req, ss.begin)
-	case methodFetch:
+	case protocol.MethodFetch:
 		return ss.inTurn(ctx, req, ss.fetch)
-	case methodCatalog:
+	case protocol.MethodCatalog:
 		return ss.inTurn(ctx, req, ss.catalogPage)
-	case methodReport:
+	case protocol.MethodReport:
 		return ss.inTurn(ctx, req, ss.serveReport)
-	case methodHashes:
+	case protocol.MethodHashes:
 		return ss.hashes(ctx, req)
-	case methodVersions:
+	case protocol.MethodVersions:
 		return ss.versions(ctx, req)
-	case methodReplay:
+	case protocol.MethodReplay:
 		return ss.replay(ctx, req)
-	case methodNextPart:
+	case protocol.MethodNextPart:
 		return ss.unsent.next(req)
-	case methodConfirm:
+	case protocol.MethodConfirm:
 		return ss.confirm(ctx)
-	case methodPropose:
+	case protocol.MethodPropose:
 		return ss.propose(ctx, req)
-	case methodRenew:
+	case protocol.MethodRenew:
 		return ss.renew(ctx, req)
-	case methodAwaitInquiry:
-		return toJSON(ss.inquiries.await(ctx))
-	case methodAnswer:
+	case protocol.MethodAwaitInquiry:
+		return protocol.ToJSON(ss.inquiries.await(ctx))
+	case protocol.MethodAnswer:
 		return nil, ss.inquiries.receive(req)
-	case methodNudge:
+	case protocol.MethodNudge:
 		ss.nudged.Store(true)
 		ss.hurry.Notify()
 		return nil, nil
-	case methodQuery:
-		q, err := fromJSON[query](req, nil)
+	case protocol.MethodQuery:
+		q, err := protocol.FromJSON[protocol.Query](req, nil)
 		if err != nil {
 			return nil, err
 		}
-		return ss.source.query(ctx, ss.peer.Site, q)
+		return ss.source.Query(ctx, ss.peer.Site, q)
 	}
 	return nil, fmt.Errorf("this version of holdfast does not support edge method %d", method)
 }
@@ -236,15 +169,15 @@ func (ss *session) inTurn(ctx context.Context, req []byte, handle func(context.C
 	return handle(ctx, req)
 }
 
-// greet serves methodGreet. A relay also calls it to register another edge of its site.
-func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error) {
-	g, err := fromJSON[greeting](req, nil)
+// greet serves protocol.MethodGreet. A relay also calls it to register another edge of its site.
+func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, err error) {
+	g, err := protocol.FromJSON[protocol.Greeting](req, nil)
 	if err != nil {
 		return w, err
 	}
-	if dc := ss.source.datacenter(); dc != "" && dc != g.Datacenter {
+	if dc := ss.source.Datacenter(); dc != "" && dc != g.Datacenter {
 		// The edge gives up when it sees the name, so it must not be registered.
-		return welcome{Route: ss.source.route(), Cluster: command.Cluster{Datacenter: dc}}, nil
+		return protocol.Welcome{Route: ss.source.Route(), Cluster: command.Cluster{Datacenter: dc}}, nil
 	}
 	r := g.EdgeRecord
 	own := r.ID == ss.peer.ID && r.Name == ss.peer.Name
@@ -259,9 +192,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	}
 	if own {
 		ss.level.Store(g.Level)
-		if relay, ok := ss.source.(*relay); ok {
-			relay.noteSibling(r.ID, g.Level)
-		}
+		ss.source.NoteLevel(r.ID, g.Level)
 		ss.Server.mu.Lock()
 		ss.host = command.EdgeHost{Address: r.Address, Process: g.Process}
 		ss.Server.mu.Unlock()
@@ -270,27 +201,27 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	if proof, ok := ss.backend.Proof(); ok {
 		w.ProofAge = proof.Age(node.Now(ss.backend.Clock()))
 	}
-	o, err := ss.source.open(r.Site)
+	o, err := ss.source.Open(r.Site)
 	if err != nil {
 		return w, err
 	}
-	defer o.view.Close()
-	w.Route, w.Cluster, w.Head, w.HasData, w.Siblings = ss.source.route(), o.view.Cluster(), o.head, o.head.Revision > 0, edgesIn(o.catalog)
-	if o.deferred.Until > 0 && !ss.interleaves() {
+	defer o.View.Close()
+	w.Route, w.Cluster, w.Head, w.HasData, w.Siblings = ss.source.Route(), o.View.Cluster(), o.Head, o.Head.Revision > 0, protocol.EdgesIn(o.Catalog)
+	if o.Deferred.Until > 0 && !ss.interleaves() {
 		w.Route.Home = false // this relay cannot feed an older edge yet, which then dials a member
 	}
 	if own {
 		ss.toldFresh.Store(w.Route.Fresh)
 	}
-	copying, interrupted := ss.source.transfer()
+	copying, interrupted := ss.source.Transfer()
 	w.Level, w.Copying, w.Interrupted = command.Level, !w.HasData && copying, interrupted
-	if o.partial {
-		w.Lacks = lacking(o.catalog.Subset(), o.subset)
+	if o.Partial {
+		w.Lacks = protocol.Lacking(o.Catalog.Subset(), o.Subset)
 	}
-	if v, ok := o.view.(MemberView); ok {
+	if v, ok := o.View.(MemberView); ok {
 		w.Backfilling = v.LacksHistory()
 	}
-	w.Feeds = len(w.Route.Path) > 1 && len(ss.fed()) > 0
+	w.Feeds = len(w.Route.Path) > 1 && len(ss.Fed()) > 0
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	ss.admitted = true
@@ -302,43 +233,34 @@ func (ss *session) admitInTurn(ctx context.Context, r command.EdgeRecord) error 
 	select {
 	case ss.admitting <- struct{}{}:
 		defer func() { <-ss.admitting }()
-		return ss.source.admit(ctx, ss.peer.ClusterID, r)
+		return ss.source.Admit(ctx, ss.peer.ClusterID, r)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// checkSameCluster repeats a check of the handshake, which passes if the upstream has no cluster yet. An edge
-// that followed the upstream into another cluster would replace its data.
-func checkSameCluster(ofEdge, ofUpstream string) error {
-	if ofEdge != "" && ofUpstream != "" && ofEdge != ofUpstream {
-		return command.ErrWrongCluster.With("the edge is in cluster %s, and its upstream is in cluster %s", ofEdge, ofUpstream)
-	}
-	return nil
-}
-
 // open returns the state that the edge may have, after checking that it has not been removed.
-func (ss *session) open() (*offer, error) {
-	o, err := ss.source.open(ss.peer.Site)
+func (ss *session) open() (*Offer, error) {
+	o, err := ss.source.Open(ss.peer.Site)
 	if err != nil {
 		return nil, err
 	}
-	record := recordIn(o.catalog, ss.peer.Name)
+	record := protocol.RecordIn(o.Catalog, ss.peer.Name)
 	if err = record.CheckRemoved(ss.peer.ID); err == nil && record.ID != ss.peer.ID {
-		err = ss.source.checkUnregistered(ss.peer)
+		err = ss.source.CheckUnregistered(ss.peer)
 	}
-	if foreign := checkSameCluster(ss.peer.ClusterID, o.view.Cluster().ID); foreign != nil {
+	if foreign := protocol.CheckSameCluster(ss.peer.ClusterID, o.View.Cluster().ID); foreign != nil {
 		err = foreign
 	}
 	if err == nil {
 		err = ss.checkEnforces(o)
 	}
 	if err != nil {
-		o.view.Close()
+		o.View.Close()
 		return nil, err
 	}
 	if ss.level.Load() < command.LevelExpiry {
-		o.view = withoutTTLs{o.view, ss}
+		o.View = withoutTTLs{o.View, ss}
 	}
 	return o, nil
 }
@@ -379,6 +301,3 @@ func (s *Server) scanning(ctx context.Context) (done func(), err error) {
 		return nil, ctx.Err()
 	}
 }
-
-// maxWait limits how long a fetch may wait for a change.
-const maxWait = 10 * time.Second

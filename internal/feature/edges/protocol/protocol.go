@@ -1,9 +1,10 @@
-package edge
+package protocol
 
 import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -15,27 +16,27 @@ import (
 // Each comment has the form "request -> response". Frequent and large messages have binary
 // encodings, and the others are JSON.
 const (
-	methodGreet    uint8 = 1  // greeting -> welcome
-	methodBegin    uint8 = 2  // position -> plan
-	methodFetch    uint8 = 3  // fetchRequest -> update
-	methodHashes   uint8 = 4  // rangeRequest -> compaction point, one hash per range
-	methodVersions uint8 = 5  // rangeRequest -> versionsPage
-	methodConfirm  uint8 = 6  // nothing -> revision of a consistent read
-	methodPropose  uint8 = 7  // forwarded, encoded proposal -> encoded result
-	methodRenew    uint8 = 8  // forwarded, session ID -> renewed
-	methodQuery    uint8 = 9  // query -> its result
-	methodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
-	methodReport   uint8 = 11 // report -> digest of the catalog, or nothing; for an edge that cannot fetch at the moment
-	methodNextPart uint8 = 12 // see unsentParts; for a versionsPage with a large value
-	methodReplay   uint8 = 13 // see session.replay
-	methodCatalog  uint8 = 20 // catalogRequest -> catalogPage; after a plan or an update with a gap
+	MethodGreet    uint8 = 1  // Greeting -> Welcome
+	MethodBegin    uint8 = 2  // Position -> Plan
+	MethodFetch    uint8 = 3  // FetchRequest -> Update
+	MethodHashes   uint8 = 4  // RangeRequest -> compaction point, one hash per range
+	MethodVersions uint8 = 5  // RangeRequest -> versionsPage
+	MethodConfirm  uint8 = 6  // nothing -> revision of a consistent read
+	MethodPropose  uint8 = 7  // forwarded, encoded proposal -> encoded result
+	MethodRenew    uint8 = 8  // forwarded, session ID -> Renewed
+	MethodQuery    uint8 = 9  // Query -> its result
+	MethodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
+	MethodReport   uint8 = 11 // Report -> digest of the catalog, or nothing; for an edge that cannot fetch at the moment
+	MethodNextPart uint8 = 12 // see unsentParts; for a versionsPage with a large value
+	MethodReplay   uint8 = 13 // see session.replay
+	MethodCatalog  uint8 = 20 // CatalogRequest -> CatalogPage; after a plan or an update with a gap
 
-	methodAwaitInquiry uint8 = 30 // nothing -> inquiry, as soon as an operator makes one
-	methodAnswer       uint8 = 31 // answer -> nothing
+	MethodAwaitInquiry uint8 = 30 // nothing -> Inquiry, as soon as an operator makes one
+	MethodAnswer       uint8 = 31 // Answer -> nothing
 )
 
-// route describes how an upstream is connected to the cluster.
-type route struct {
+// Route describes how an upstream is connected to the cluster.
+type Route struct {
 	// Path names the upstream and the nodes above it. If Home is set, it ends with a member.
 	Path []string
 	Home bool `json:",omitempty"`
@@ -53,8 +54,8 @@ type route struct {
 }
 
 // UnmarshalJSON implements json.Unmarshaler. It rejects a route that names no node.
-func (r *route) UnmarshalJSON(b []byte) error {
-	type fields route
+func (r *Route) UnmarshalJSON(b []byte) error {
+	type fields Route
 	err := json.Unmarshal(b, (*fields)(r))
 	if err == nil && len(r.Path) == 0 {
 		err = errors.New("the route is empty")
@@ -62,8 +63,8 @@ func (r *route) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// greeting introduces an edge.
-type greeting struct {
+// Greeting introduces an edge.
+type Greeting struct {
 	command.EdgeRecord
 	Datacenter string
 	// Level is the sender's command level. Edges below command.LevelExpiry do not send it.
@@ -72,9 +73,9 @@ type greeting struct {
 	Process string `json:",omitempty"`
 }
 
-// welcome is an upstream's description of itself, from which an edge chooses whom to follow.
-type welcome struct {
-	Route   route
+// Welcome is an upstream's description of itself, from which an edge chooses whom to follow.
+type Welcome struct {
+	Route   Route
 	Cluster command.Cluster
 	// HasData is false for a relay that is still fetching its first copy.
 	HasData bool
@@ -97,29 +98,29 @@ type welcome struct {
 	Siblings []command.EdgeRecord
 }
 
-// position is where an edge stands when it begins to follow an upstream.
-type position struct {
+// Position is where an edge stands when it begins to follow an upstream.
+type Position struct {
 	Head    subset.Head
 	Held    command.Subset
 	Catalog uint64 // digest
 	// Restrictions are those in the edge's catalog. Edges below command.LevelFleets do not send them.
 	Restrictions command.Restrictions `json:",omitzero"`
-	// Reconciles is set if the edge can close a catalogGap. Edges below command.LevelFleets cannot.
+	// Reconciles is set if the edge can close a CatalogGap. Edges below command.LevelFleets cannot.
 	Reconciles bool `json:",omitempty"`
 	// Synced is set if the edge has just carried out the plan that it got on this link.
 	Synced bool `json:",omitempty"`
 	// Doubt is set if the edge has found corruption or a difference, and wants to synchronize.
 	Doubt bool `json:",omitempty"`
 	// Resume identifies the changes after Head that the edge has received, but could not apply yet.
-	Resume resumePoint `json:",omitzero"`
+	Resume ResumePoint `json:",omitzero"`
 	// Wait is how long the upstream may delay its plan while the edge's catalog is current. Upstreams
 	// below command.LevelFleets ignore it.
 	Wait   time.Duration `json:",omitempty"`
-	Report report
+	Report Report
 }
 
-// plan is the upstream's response to a position.
-type plan struct {
+// Plan is the upstream's response to a position.
+type Plan struct {
 	// Catalog is an encoded update with the catalog, and no changes.
 	Catalog []byte
 	// Target, if it is set, is the head to which the edge must synchronize before it can fetch.
@@ -136,23 +137,23 @@ type plan struct {
 	// Later is set by a relay that has a newer catalog than the edge, but cannot feed it keys. The edge
 	// applies the catalog, and sends its position again.
 	Later bool `json:",omitempty"`
-	// Resumes is set if the next update continues at position.Resume.
+	// Resumes is set if the next update continues at Position.Resume.
 	Resumes bool `json:",omitempty"`
 }
 
-// report is what an edge tells its upstream about itself and the edges that it feeds.
-type report struct {
+// Report is what an edge tells its upstream about itself and the edges that it feeds.
+type Report struct {
 	Problem string    `json:",omitempty"`
 	Paused  bool      `json:",omitempty"`
-	Fed     []fedEdge `json:",omitempty"`
+	Fed     []FedEdge `json:",omitempty"`
 	// Health is nil if the edge is older, or if it is paused and has already sent the same on this link.
 	Health *command.NodeHealth `json:",omitempty"`
 	// InOrder asks for no shortcuts, because the edge could not pass them on to an older sibling.
 	InOrder bool `json:",omitempty"`
 }
 
-// fedEdge is a relay's report on an edge that it feeds, directly or through others.
-type fedEdge struct {
+// FedEdge is a relay's report on an edge that it feeds, directly or through others.
+type FedEdge struct {
 	Name, ID, Upstream string
 	// Behind is set if the edge lacks something that the relay has. Applied is then the revision up
 	// to which it has all changes.
@@ -174,41 +175,41 @@ type fedEdge struct {
 	AliveWithin time.Duration `json:",omitempty"`
 }
 
-// isCatchingUp reports whether the edge is behind, and can be expected to change that soon.
-func (e fedEdge) isCatchingUp() bool { return e.Behind && !e.Paused && !e.Cloned }
+// IsCatchingUp reports whether the edge is behind, and can be expected to change that soon.
+func (e FedEdge) IsCatchingUp() bool { return e.Behind && !e.Paused && !e.Cloned }
 
-// renewed is the response to methodRenew.
-type renewed struct {
+// Renewed is the response to MethodRenew.
+type Renewed struct {
 	Session        command.Session
 	CreateRevision uint64
 }
 
-// query asks a member for information that an edge does not have.
-type query struct {
+// Query asks a member for information that an edge does not have.
+type Query struct {
 	Kind string
 	Arg  string `json:",omitempty"`
 }
 
 // The kinds of queries, with their arguments and results.
 const (
-	querySites      = "sites"      // nothing -> []command.Site
-	queryReplicas   = "replicas"   // nothing -> []command.Replica
-	queryHealth     = "health"     // nothing -> command.Health
-	queryLag        = "lag"        // nothing -> command.LagHistory
-	queryTime       = "time"       // nothing -> the time on the leader's clock
-	queryEdges      = "edges"      // site pattern -> command.Edges
-	queryLogin      = "login"      // command.Login as JSON -> the leader's response
-	queryWitness    = "witness"    // command.Witness as JSON -> null
-	queryConditions = "conditions" // nothing -> command.Conditions
-	queryValidate   = "validate"   // validation as JSON -> whether a schema may apply
-	querySession    = "session"    // session ID -> null, or command.ErrOutsideSubset
+	QuerySites      = "sites"      // nothing -> []command.Site
+	QueryReplicas   = "replicas"   // nothing -> []command.Replica
+	QueryHealth     = "health"     // nothing -> command.Health
+	QueryLag        = "lag"        // nothing -> command.LagHistory
+	QueryTime       = "time"       // nothing -> the time on the leader's clock
+	QueryEdges      = "edges"      // site pattern -> command.Edges
+	QueryLogin      = "login"      // command.Login as JSON -> the leader's response
+	QueryWitness    = "witness"    // command.Witness as JSON -> null
+	QueryConditions = "conditions" // nothing -> command.Conditions
+	QueryValidate   = "validate"   // Validation as JSON -> whether a schema may apply
+	QuerySession    = "session"    // session ID -> null, or command.ErrOutsideSubset
 
-	querySendReports = "report"  // sitereport.Message as JSON -> sitereport.Response
-	queryListReports = "reports" // prefix -> []command.SiteReport
+	QuerySendReports = "report"  // sitereport.Message as JSON -> sitereport.Response
+	QueryListReports = "reports" // prefix -> []command.SiteReport
 )
 
-// fromJSON decodes the response to a call, unless the call has failed.
-func fromJSON[T any](b []byte, err error) (v T, _ error) {
+// FromJSON decodes the response to a call, unless the call has failed.
+func FromJSON[T any](b []byte, err error) (v T, _ error) {
 	if err != nil {
 		return v, err
 	}
@@ -218,8 +219,8 @@ func fromJSON[T any](b []byte, err error) (v T, _ error) {
 	return v, nil
 }
 
-// toJSON encodes the result of a call, unless the call has failed.
-func toJSON[T any](v T, err error) ([]byte, error) {
+// ToJSON encodes the result of a call, unless the call has failed.
+func ToJSON[T any](v T, err error) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -237,10 +238,49 @@ func decodeList[T any](f *bytesutil.Fields, decode func(*bytesutil.Fields) T) (l
 
 func decodeString(f *bytesutil.Fields) string { return string(f.Bytes()) }
 
-// decodeChanges reads changes until the end of f.
-func decodeChanges(f *bytesutil.Fields) (changes []command.Change) {
+// DecodeChanges reads changes until the end of f.
+func DecodeChanges(f *bytesutil.Fields) (changes []command.Change) {
 	for len(f.Left) > 0 && !f.Failed() {
 		changes = append(changes, subset.DecodeChange(f))
 	}
 	return changes
+}
+
+// Lacking returns the prefixes of wanted that held does not cover.
+func Lacking(wanted, held command.Subset) command.Subset {
+	return slices.DeleteFunc(slices.Clone(wanted), held.Covers)
+}
+
+const (
+	// RemoteWait is how long a fetch from a member waits for a change. It sets both the cost of an
+	// idle site on the WAN and its staleness. SiblingWait applies within the site, where it decides how
+	// soon a hanging relay is replaced.
+	RemoteWait  = 4 * time.Second
+	SiblingWait = time.Second
+	// SilentAfter is the time without data after which an edge counts as unreachable. It is well
+	// above the longest pause of a healthy edge.
+	SilentAfter = 2 * RemoteWait
+)
+
+// CheckSameCluster repeats a check of the handshake, which passes if the upstream has no cluster yet. An edge
+// that followed the upstream into another cluster would replace its data.
+func CheckSameCluster(ofEdge, ofUpstream string) error {
+	if ofEdge != "" && ofUpstream != "" && ofEdge != ofUpstream {
+		return command.ErrWrongCluster.With("the edge is in cluster %s, and its upstream is in cluster %s", ofEdge, ofUpstream)
+	}
+	return nil
+}
+
+// maxWait limits how long a fetch may wait for a change.
+const maxWait = 10 * time.Second
+
+// Seconds converts a duration to seconds, rounded up to a millisecond.
+func Seconds(d time.Duration) float64 {
+	return float64((d + time.Millisecond - 1).Milliseconds()) / 1e3
+}
+
+// Validation is the argument of QueryValidate. The keys include the prefix.
+type Validation struct {
+	Prefix string
+	Values []command.KV
 }

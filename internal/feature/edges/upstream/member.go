@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -64,7 +65,7 @@ type MemberServer struct {
 // NewMemberServer returns a Server that feeds edges from the state of m. The caller must call Run.
 func NewMemberServer(m Member, log hclog.Logger) *MemberServer {
 	source := &memberSource{member: m, self: m.Self(), needed: make(chan struct{})}
-	return &MemberServer{newServer(source.self.Name, m, source, log), source}
+	return &MemberServer{NewServer(source.self.Name, m, source, log), source}
 }
 
 // Run keeps the index of changes current until ctx is done. It does nothing until the first edge
@@ -107,8 +108,8 @@ type memberSource struct {
 	history historyLimits // guarded by mu
 
 	routeMu  sync.Mutex
-	routed   route     // guarded by routeMu
-	routedAt time.Time // guarded by routeMu
+	routed   protocol.Route // guarded by routeMu
+	routedAt time.Time      // guarded by routeMu
 }
 
 // refresh opens a view, brings the index up to its revision, and calls use, which may be nil, while
@@ -135,7 +136,7 @@ func (m *memberSource) refresh(use func(*index, MemberView) error) (_ MemberView
 	return v, v.Revision(), nil
 }
 
-func (m *memberSource) open(name string) (o *offer, err error) {
+func (m *memberSource) Open(name string) (o *Offer, err error) {
 	_, _, err = m.refresh(func(x *index, v MemberView) error {
 		if err := command.CheckFeeder(m.self, m.self.Role.MayVote(), x.policyOf(m.self.Site), name, x.members); err != nil {
 			return err
@@ -145,29 +146,29 @@ func (m *memberSource) open(name string) (o *offer, err error) {
 			return fmt.Errorf("site %s has no registered edge", name)
 		}
 		head := m.history.headFor(x, v, x.policyOf(name), m.member.Clock().Wall())
-		o = &offer{view: v, head: head, catalog: s.catalog, subset: s.subset, generation: x.generation, spans: x.spans(s), changed: s.changed.Wait()}
+		o = &Offer{View: v, Head: head, Catalog: s.catalog, Subset: s.subset, Generation: x.generation, Spans: x.spans(s), Changed: s.changed.Wait()}
 		return nil
 	})
 	return o, err
 }
 
-func (m *memberSource) applied(site string, p progress) (revision uint64, level bool) {
+func (m *memberSource) Applied(site string, p Progress) (revision uint64, level bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.index.applied(site, p)
 }
 
-func (m *memberSource) admit(ctx context.Context, cluster string, r command.EdgeRecord) error {
+func (m *memberSource) Admit(ctx context.Context, cluster string, r command.EdgeRecord) error {
 	var known command.EdgeRecord
 	read := func(v command.View) (err error) {
 		known, err = command.ReadEdge(v, r.Name)
-		return cmp.Or(checkSameCluster(cluster, v.Cluster().ID), err)
+		return cmp.Or(protocol.CheckSameCluster(cluster, v.Cluster().ID), err)
 	}
 	if _, err := m.member.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, read); err != nil || known.SameAs(r) {
 		return err
 	}
 	registered := known.ID == r.ID && known.Site == r.Site
-	if registered && !m.route().Fresh {
+	if registered && !m.Route().Fresh {
 		return nil // its new address or version can wait until there is a leader
 	}
 	if known.ID == "" && m.countEdges(r.Site) >= maxFed {
@@ -182,22 +183,22 @@ func (m *memberSource) admit(ctx context.Context, cluster string, r command.Edge
 
 // countEdges returns the number of edges that are registered at a site.
 func (m *memberSource) countEdges(site string) int {
-	o, err := m.open(site)
+	o, err := m.Open(site)
 	if err != nil {
 		return 0 // the site is new, or the registration will fail as well
 	}
-	defer o.view.Close()
-	return len(edgesIn(o.catalog))
+	defer o.View.Close()
+	return len(protocol.EdgesIn(o.Catalog))
 }
 
-func (m *memberSource) checkUnregistered(edge command.Hello) error {
+func (m *memberSource) CheckUnregistered(edge command.Hello) error {
 	return fmt.Errorf("%s is no longer registered", edge.Name)
 }
 
 // routeAge is how long a member reuses its description of the route.
 const routeAge = 100 * time.Millisecond
 
-func (m *memberSource) route() route {
+func (m *memberSource) Route() protocol.Route {
 	m.routeMu.Lock()
 	defer m.routeMu.Unlock()
 	if time.Since(m.routedAt) >= routeAge {
@@ -205,58 +206,58 @@ func (m *memberSource) route() route {
 		proof, ok := m.member.Proof()
 		fresh := ok && proof.Age(node.Now(m.member.Clock())) <= readreplica.DefaultContactLimit+2*m.member.RoundTrip()
 		m.routedAt = time.Now()
-		m.routed = route{Path: []string{m.self.Name}, Home: true, Fresh: fresh, Leads: status.State == "Leader", Leader: status.LeaderID, Term: status.Term}
+		m.routed = protocol.Route{Path: []string{m.self.Name}, Home: true, Fresh: fresh, Leads: status.State == "Leader", Leader: status.LeaderID, Term: status.Term}
 	}
 	return m.routed
 }
 
-func (m *memberSource) datacenter() string { return m.member.Status().Cluster.Datacenter }
+func (m *memberSource) Datacenter() string { return m.member.Status().Cluster.Datacenter }
 
-func (m *memberSource) transfer() (copying, interrupted bool) { return false, false }
+func (m *memberSource) Transfer() (copying, interrupted bool) { return false, false }
 
-func (m *memberSource) rerouted() <-chan struct{} { return nil }
+func (m *memberSource) Rerouted() <-chan struct{} { return nil }
 
-func (m *memberSource) proved() <-chan struct{} { return nil }
+func (m *memberSource) Proved() <-chan struct{} { return nil }
 
-func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte, error) {
+func (m *memberSource) Query(ctx context.Context, site string, q protocol.Query) ([]byte, error) {
 	switch q.Kind {
-	case querySites:
+	case protocol.QuerySites:
 		sites, _, err := m.member.Sites(ctx)
-		return toJSON(condition.SitesWithoutHealth(sites), err)
-	case queryReplicas:
-		return toJSON(m.member.Replicas(ctx))
-	case queryHealth:
-		return toJSON(m.member.Health(ctx))
-	case queryConditions:
-		return toJSON(m.conditions(ctx, site))
-	case queryLag:
-		return toJSON(m.member.LagHistory(ctx), nil)
-	case queryTime:
-		return toJSON(m.member.HomeTime(ctx))
-	case queryEdges:
+		return protocol.ToJSON(condition.SitesWithoutHealth(sites), err)
+	case protocol.QueryReplicas:
+		return protocol.ToJSON(m.member.Replicas(ctx))
+	case protocol.QueryHealth:
+		return protocol.ToJSON(m.member.Health(ctx))
+	case protocol.QueryConditions:
+		return protocol.ToJSON(m.conditions(ctx, site))
+	case protocol.QueryLag:
+		return protocol.ToJSON(m.member.LagHistory(ctx), nil)
+	case protocol.QueryTime:
+		return protocol.ToJSON(m.member.HomeTime(ctx))
+	case protocol.QueryEdges:
 		all, err := m.member.Edges(ctx, q.Arg)
-		return toJSON(condition.EdgesWithoutHealth(all), err)
-	case queryLogin:
-		l, err := fromJSON[command.Login]([]byte(q.Arg), nil)
+		return protocol.ToJSON(condition.EdgesWithoutHealth(all), err)
+	case protocol.QueryLogin:
+		l, err := protocol.FromJSON[command.Login]([]byte(q.Arg), nil)
 		if err != nil {
 			return nil, err
 		}
 		l.Site = site // from the link, whatever the edge claims
 		return m.member.Login(ctx, l)
-	case queryWitness:
-		w, err := fromJSON[command.Witness]([]byte(q.Arg), nil)
+	case protocol.QueryWitness:
+		w, err := protocol.FromJSON[command.Witness]([]byte(q.Arg), nil)
 		if err != nil {
 			return nil, err
 		}
-		return toJSON[any](nil, m.reportWitness(ctx, site, w))
-	case querySendReports:
+		return protocol.ToJSON[any](nil, m.reportWitness(ctx, site, w))
+	case protocol.QuerySendReports:
 		return m.sendReports(ctx, site, q.Arg)
-	case queryListReports:
+	case protocol.QueryListReports:
 		return m.listReports(ctx, site, q.Arg)
-	case queryValidate:
-		return toJSON(m.validate(ctx, site, q.Arg))
-	case querySession:
-		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
+	case protocol.QueryValidate:
+		return protocol.ToJSON(m.validate(ctx, site, q.Arg))
+	case protocol.QuerySession:
+		return protocol.ToJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}
 	return nil, command.ErrNotOnEdge.With("%s does not know the query %q", m.self.Name, q.Kind)
 }
@@ -297,3 +298,5 @@ func (m *memberSource) checkSession(ctx context.Context, site, id string) error 
 	})
 	return err
 }
+
+func (m *memberSource) NoteLevel(string, uint32) {}

@@ -1,4 +1,4 @@
-package edge
+package upstream
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -27,7 +28,7 @@ type catalogLink struct {
 	upstream, stored *subset.Catalog
 	feed             catalogFeed
 	// reconciler is nil while there is no gap.
-	reconciler     *reconciler
+	reconciler     *protocol.Reconciler
 	bytes, largest int // in both directions, and of one message
 }
 
@@ -46,40 +47,40 @@ func (l *catalogLink) must(err error) {
 // connect begins a new link.
 func (l *catalogLink) connect() {
 	l.feed = catalogFeed{}
-	l.receive(l.feed.begin(&position{Catalog: l.stored.Digest(), Reconciles: true}, &offer{catalog: l.upstream}))
+	l.receive(l.feed.begin(&protocol.Position{Catalog: l.stored.Digest(), Reconciles: true}, &Offer{Catalog: l.upstream}))
 }
 
-func (l *catalogLink) receive(sent update) {
-	u, err := decodeUpdate(l.carry(sent.encode()))
+func (l *catalogLink) receive(sent protocol.Update) {
+	u, err := protocol.DecodeUpdate(l.carry(sent.Encode()))
 	l.must(err)
-	if l.reconciler = nil; u.gap == gapNone {
-		l.stored = u.catalogAfter(l.stored)
+	if l.reconciler = nil; u.Gap == protocol.GapNone {
+		l.stored = u.CatalogAfter(l.stored)
 		return
 	}
-	l.reconciler = newReconciler(u.catalogAfter(l.stored), u.gap)
-	l.stored = l.stored.With(l.reconciler.safeDiff(l.stored))
+	l.reconciler = protocol.NewReconciler(u.CatalogAfter(l.stored), u.Gap)
+	l.stored = l.stored.With(l.reconciler.SafeDiff(l.stored))
 }
 
 // step makes one round trip: for a page if there is a gap, and otherwise for an update.
 func (l *catalogLink) step() {
-	o, r := &offer{catalog: l.upstream}, l.reconciler
+	o, r := &Offer{Catalog: l.upstream}, l.reconciler
 	if r == nil {
-		var u update
-		u.catalog, u.gap = l.feed.advance(o, minPage)
+		var u protocol.Update
+		u.Catalog, u.Gap = l.feed.advance(o, protocol.MinPage)
 		l.receive(u)
 		return
 	}
-	req := r.request(minPage)
-	b, _ := l.carry(req.encode())
-	received, err := decodeCatalogRequest(b)
+	req := r.Request(protocol.MinPage)
+	b, _ := l.carry(req.Encode())
+	received, err := protocol.DecodeCatalogRequest(b)
 	l.must(err)
 	sent := l.feed.page(o, received)
-	page, err := decodeCatalogPage(l.carry(sent.encode()))
+	page, err := protocol.DecodeCatalogPage(l.carry(sent.Encode()))
 	l.must(err)
-	if l.must(r.receive(req, page)); r.done() {
-		l.stored, l.reconciler = r.catalog, nil
+	if l.must(r.Receive(req, page)); r.Done() {
+		l.stored, l.reconciler = r.Catalog, nil
 	} else {
-		l.stored = l.stored.With(r.safeDiff(l.stored))
+		l.stored = l.stored.With(r.SafeDiff(l.stored))
 	}
 }
 
@@ -117,7 +118,7 @@ func TestReconciler_FetchesOnlyWhatDiffersInBoundedPages(t *testing.T) {
 	}
 	l.connect() // an interruption loses nothing
 	l.finish()
-	if size := 10_000 * entrySize(tokens.Put[0]); l.bytes > size*11/10 || l.largest > 2*initialPage {
+	if size := 10_000 * protocol.EntrySize(tokens.Put[0]); l.bytes > size*11/10 || l.largest > 2*protocol.InitialPage {
 		t.Errorf("a first catalog of %d bytes took %d, in messages of up to %d", size, l.bytes, l.largest)
 	}
 	for name, d := range map[string]subset.CatalogDiff{
@@ -145,7 +146,7 @@ func TestReconciler_RevocationsOvertakeAdditions(t *testing.T) {
 		for l.has(tokens.Put[0].Name) || l.has(policy.Name) {
 			l.step()
 		}
-		if l.bytes > 2*minPage {
+		if l.bytes > 2*protocol.MinPage {
 			t.Errorf("reconnects=%v: the revocations waited for %d bytes", reconnects, l.bytes)
 		}
 		l.upstream = l.upstream.With(subset.CatalogDiff{Delete: []string{tokens.Put[1].Name}})
@@ -211,9 +212,9 @@ func TestCatalogFeed_SendsAnOlderEdgeEverythingAtOnce(t *testing.T) {
 	var feed catalogFeed
 	r := rand.New(rand.NewPCG(4, 4))
 	old := (*subset.Catalog)(nil).With(entries(r, tokenEntries, 1, 1))
-	o := &offer{catalog: (*subset.Catalog)(nil).With(entries(r, tokenEntries, 10, initialPage))}
-	if u := feed.begin(&position{Catalog: old.Digest()}, o); u.gap != gapNone || u.catalogAfter(old).Digest() != o.catalog.Digest() {
-		t.Errorf("the plan has %d entries and the gap %d", len(u.catalog.Put), u.gap)
+	o := &Offer{Catalog: (*subset.Catalog)(nil).With(entries(r, tokenEntries, 10, protocol.InitialPage))}
+	if u := feed.begin(&protocol.Position{Catalog: old.Digest()}, o); u.Gap != protocol.GapNone || u.CatalogAfter(old).Digest() != o.Catalog.Digest() {
+		t.Errorf("the plan has %d entries and the gap %d", len(u.Catalog.Put), u.Gap)
 	}
 }
 
@@ -222,40 +223,42 @@ func TestCatalogFeed_WithdrawsNothingThatARelayHasYetToFetch(t *testing.T) {
 		relay := &catalogLink{T: t, upstream: (*subset.Catalog)(nil).With(entries(rand.New(rand.NewPCG(5, 5)), tokenEntries, 500, 200))}
 		relay.connect()
 		var feed catalogFeed
-		sibling := &position{Catalog: relay.upstream.Digest()}
-		if err := feed.check(sibling, &offer{catalog: relay.stored}); !errors.Is(err, command.ErrNotReady) {
+		sibling := &protocol.Position{Catalog: relay.upstream.Digest()}
+		if err := feed.check(sibling, &Offer{Catalog: relay.stored}); !errors.Is(err, command.ErrNotReady) {
 			t.Errorf("at first, a sibling with all tokens gets %v", err)
 		}
 		time.Sleep(partialWait)
-		if err := feed.check(sibling, &offer{catalog: relay.stored}); err == nil || errors.Is(err, command.ErrNotReady) {
+		if err := feed.check(sibling, &Offer{Catalog: relay.stored}); err == nil || errors.Is(err, command.ErrNotReady) {
 			t.Errorf("after a while, it gets %v", err)
 		}
-		if relay.finish(); feed.check(&position{Catalog: 1}, &offer{catalog: relay.stored}) != nil {
+		if relay.finish(); feed.check(&protocol.Position{Catalog: 1}, &Offer{Catalog: relay.stored}) != nil {
 			t.Error("a relay with a complete catalog rejects a sibling")
 		}
 	})
 }
 
 func TestReconciler_RejectsInvalidPages(t *testing.T) {
-	for name, page := range map[string]catalogPage{
+	for name, page := range map[string]protocol.CatalogPage{
 		"no finding":             {},
-		"a wrong digest":         {findings: []finding{{}}, digest: 1},
-		"a rest after its range": {findings: []finding{{rest: "n"}}},
+		"a wrong digest":         {Findings: []protocol.Finding{{}}, Digest: 1},
+		"a rest after its range": {Findings: []protocol.Finding{{Rest: "n"}}},
 	} {
-		r := &reconciler{differing: []subset.NameRange{{From: "a", To: "m"}}}
-		if err := r.receive(r.request(minPage), page); err == nil {
+		r := &protocol.Reconciler{Differing: []subset.NameRange{{From: "a", To: "m"}}}
+		if err := r.Receive(r.Request(protocol.MinPage), page); err == nil {
 			t.Errorf("a page with %s was accepted", name)
 		}
 	}
 }
 
 func TestDecodeCatalogRequest_RejectsCostlyProbes(t *testing.T) {
-	names := func(from, to string) probe { return probe{NameRange: subset.NameRange{From: from, To: to}} }
-	for name, probes := range map[string][]probe{
+	names := func(from, to string) protocol.Probe {
+		return protocol.Probe{NameRange: subset.NameRange{From: from, To: to}}
+	}
+	for name, probes := range map[string][]protocol.Probe{
 		"overlapping": {names("a", "c"), names("b", "d")}, "repeated": {{}, {}}, "reversed": {names("b", "a")},
-		"too long": {{lists: true, entries: make([]fingerprint, maxListed+1)}},
+		"too long": {{Lists: true, Entries: make([]protocol.Fingerprint, protocol.MaxListed+1)}},
 	} {
-		if _, err := decodeCatalogRequest((&catalogRequest{probes: probes}).encode()); err == nil {
+		if _, err := protocol.DecodeCatalogRequest((&protocol.CatalogRequest{Probes: probes}).Encode()); err == nil {
 			t.Errorf("%s probes were accepted", name)
 		}
 	}

@@ -1,0 +1,63 @@
+package protocol
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+// RecordsOutages reports whether all members keep the list of outages.
+func RecordsOutages(c subset.ClusterInfo) bool {
+	return len(c.Members) > 0 && !slices.ContainsFunc(c.Members, func(m command.Member) bool { return m.Level < command.LevelFleets })
+}
+
+// RecordIn returns the record of an edge in a catalog, or the zero value.
+func RecordIn(c *subset.Catalog, name string) (r command.EdgeRecord) {
+	e, _ := c.Get(subset.EntryOfSetting + command.SettingsOfEdges + name)
+	_ = json.Unmarshal(e.Value, &r) // an invalid record describes no edge
+	return r
+}
+
+// EdgesIn returns the records of the edges in a catalog that have not been removed.
+func EdgesIn(c *subset.Catalog) (records []command.EdgeRecord) {
+	c.Scan(subset.EntryOfSetting+command.SettingsOfEdges, "", func(e subset.Entry) bool {
+		if r, err := FromJSON[command.EdgeRecord](e.Value, nil); err == nil && r.ID != "" {
+			records = append(records, r)
+		}
+		return true
+	})
+	return records
+}
+
+// ACLSettingIn returns the ACL setting in a catalog.
+func ACLSettingIn(c *subset.Catalog) (s command.ACLSetting) {
+	e, _ := c.Get(subset.EntryOfSetting + command.SettingACLMode)
+	_ = json.Unmarshal(e.Value, &s) // a cluster without tokens has no mode
+	return s
+}
+
+// RestrictionsIn returns the restrictions that an edge with the catalog c enforces.
+func RestrictionsIn(c *subset.Catalog) command.Restrictions {
+	setting := ACLSettingIn(c)
+	r := command.Restrictions{Mode: setting.Mode}
+	c.Scan(subset.EntryOfSetting+command.SettingsOfKeptModes, "", func(e subset.Entry) bool {
+		r.Mode = r.Mode.AtLeast(setting.Kept(e.Value))
+		return true
+	})
+	if _, known := c.Get(subset.EntrySubset); known && !c.Subset().Covers("") {
+		r.Limited, r.Keys = true, c.Subset()
+	}
+	return r
+}
+
+// Loses reports whether the cluster, whose catalog is c, has lost the edge's revision at.
+func (p Plan) Loses(at uint64, c *subset.Catalog) bool {
+	return p.Lost || p.LostAfter > 0 || Skips(c, at)
+}
+
+// Skips reports whether the catalog records a jump over the revision at, even one that the keys have not made yet.
+func Skips(c *subset.Catalog, at uint64) bool {
+	return slices.ContainsFunc(c.Cluster().Forks, func(f command.Fork) bool { return f.Revision < at && at < f.Begins })
+}

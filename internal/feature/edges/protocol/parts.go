@@ -1,0 +1,36 @@
+package protocol
+
+import (
+	"bytes"
+	"crypto/sha256"
+)
+
+// An update or a page of versions holds at least one change, and so can be many times as large as the
+// edge has asked for. On a slow link it would hold up revocations for minutes, and on a link that keeps
+// breaking it would never arrive. From command.LevelFleets on, its encoded changes are therefore sent in
+// parts. The edge keeps the parts when a link breaks, and the next upstream continues after them if it
+// would have sent the same bytes.
+
+// MaxParted bounds the size of the changes that an edge puts together from parts. It is well above a
+// full page and a change with the largest possible value.
+const MaxParted = 128 << 20
+
+// ResumePoint identifies the bytes that an edge has received on an earlier link. The zero value means none.
+type ResumePoint struct {
+	Size int
+	Hash []byte
+}
+
+// ResumePointOf returns the point after the received bytes.
+func ResumePointOf(received []byte) ResumePoint {
+	if len(received) == 0 {
+		return ResumePoint{}
+	}
+	sum := sha256.Sum256(received)
+	return ResumePoint{len(received), sum[:len(RangeHash{})]}
+}
+
+// IsWithin reports whether encoded begins with the bytes that the edge has.
+func (p ResumePoint) IsWithin(encoded []byte) bool {
+	return p.Size > 0 && p.Size <= len(encoded) && bytes.Equal(p.Hash, ResumePointOf(encoded[:p.Size]).Hash)
+}
