@@ -118,7 +118,8 @@ func (x *Exchange) deleteACL(change func(v command.View) (*command.SettingsChang
 	return x.ReplyValue(true)
 }
 
-func errChanged() error {
+// ErrChanged returns the error for a change whose cas parameter is out of date.
+func ErrChanged() error {
 	return &Problem{Status: nethttp.StatusConflict, Code: CodeChanged, Text: "The object was modified after the given index", Hint: "read it again and retry the change"}
 }
 

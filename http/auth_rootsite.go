@@ -85,7 +85,7 @@ func (x *Exchange) checkUnnamedSite(rt *route) error {
 // Any other request names its keys, so a site either denies it or gives it the same meaning.
 func (x *Exchange) listsBySite(rt *route) bool {
 	switch {
-	case rt.path == "/v1/session/list", rt.path == quotasPath, rt.path == schemasPath:
+	case rt.path == "/v1/session/list", rt.path == quotasPath, rt.path == SchemasPath:
 		return true
 	case !x.listsKeys(rt):
 		return false
@@ -101,7 +101,7 @@ func (x *Exchange) listsBySite(rt *route) bool {
 // listsOtherwise is listsBySite for a client that is known to belong to another site.
 func (x *Exchange) listsOtherwise(rt *route, v *acl.Visit) bool {
 	switch {
-	case rt.path == "/v1/session/list", rt.path == quotasPath, rt.path == schemasPath, rt.path == "/v1/internal/acl/authorize":
+	case rt.path == "/v1/session/list", rt.path == quotasPath, rt.path == SchemasPath, rt.path == "/v1/internal/acl/authorize":
 		return true
 	case rt.method == nethttp.MethodGet && strings.HasPrefix(rt.path, "/v1/session/"):
 		return v.Differs(acl.Session, "") // A hidden session would seem to have expired.

@@ -455,13 +455,11 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 			}
 		}
 	}
-	schemas, err := u.x.readSchemas(command.ReadStale) // the replica has reached the plan's index
+	validate, err := u.x.ValidatorUnder(u.req.Prefix) // the replica has reached the plan's index
 	if err != nil {
 		return err
 	}
-	if schemas.MayCover(u.x.Root() + u.req.Prefix) {
-		u.req.Validate = func(key string, value []byte) error { return u.x.validateValue(schemas, key, value) }
-	}
+	u.req.Validate = validate
 	u.sum, err = undo.Run(ctx, u.x.Store, u.req, func(steps []command.UndoStep, progress command.UndoProgress) error {
 		u.open()
 		for i := range steps {

@@ -3,6 +3,7 @@ package http_test
 import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas"
 )
 
 // The tests of this package cover the whole API, so their servers have all features.
@@ -15,6 +16,8 @@ func init() {
 		// Edges.
 
 		// Schemas.
+		upstream, _ := n.(schemas.Upstream)
+		schemas.AddRoutes(s, upstream)
 
 		// Backup.
 

@@ -217,6 +217,7 @@ type Server struct {
 	feeds          *feed.Hub
 	pageSlots      *fair.Semaphore // see newPageSlots
 	schemas        valueschema.Cache
+	validator      Validator
 	responseMemory *fair.Semaphore // bytes of large transaction results not yet sent
 	copies         *fair.Semaphore // steps of copies and moves in progress
 	admission      admission

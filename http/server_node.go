@@ -73,6 +73,4 @@ type EdgeNode interface {
 	// CheckSession is called for a session that the edge does not hold. It returns nil if the
 	// session does not exist in the cluster, and otherwise the error to respond with.
 	CheckSession(ctx context.Context, id string) error
-	// ValidateValues has a member validate values, and reports whether a schema may apply under prefix.
-	ValidateValues(ctx context.Context, prefix string, values []command.KV) (hasSchemas bool, err error)
 }

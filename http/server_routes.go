@@ -229,13 +229,6 @@ func (s *Server) routeTable() []route {
 		{"PUT", joinTokensPath, lockoutHandler(putJoinToken), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
 		{"DELETE", "/v1/operator/join-tokens/*id", lockoutHandler(deleteJoinToken), RuleOperatorWrite, Options{Action: "revoked a join token"}},
 
-		// Schemas.
-		{"GET", schemasPath, s.getSchemas, RuleData, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
-		{"PUT", "/v1/schemas/*prefix", s.putSchema, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS, ParamMatch), Action: LoggedElsewhere}},
-		{"DELETE", "/v1/schemas/*prefix", s.deleteSchema, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS, ParamMatch), Action: LoggedElsewhere}},
-		{"POST", "/v1/schema-check/*prefix", s.postSchemaCheck, RuleData, Options{Params: ParamSet(ParamMatch, ParamAfter)}},
-		{"POST", "/v1/validate/*prefix", s.postValidate, RuleData, Options{Edge: true}},
-
 		// Quotas and usage.
 		{"GET", "/v1/usage", s.getUsage, RuleOperatorRead, Options{Edge: true}},
 		{"GET", quotasPath, s.getQuotas, RuleData, Options{Params: ParamsOfConsistency, ReadBarrier: true}},

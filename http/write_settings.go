@@ -38,7 +38,7 @@ func (x *Exchange) ChangeSettings(store guard.Store, attempts int, change func(v
 func (x *Exchange) CheckCAS(at uint64) error {
 	index, err := x.Query.Number(ParamCAS)
 	if err == nil && x.Query.Has(ParamCAS) && index != at {
-		err = errChanged()
+		err = ErrChanged()
 	}
 	return err
 }
@@ -69,7 +69,7 @@ func (x *Exchange) PutSetting(name string, value []byte, revision uint64) error 
 		return err
 	}
 	if res, err := x.Propose(c); err != nil || !res.OK {
-		return cmp.Or(err, errChanged())
+		return cmp.Or(err, ErrChanged())
 	}
 	x.out = append(x.out[:0], "true"...)
 	return x.replyJSON(nethttp.StatusOK)

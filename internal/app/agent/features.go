@@ -3,6 +3,7 @@ package agent
 import (
 	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas"
 )
 
 // addFeatures adds the features to a member, after its core is built and before it starts.
@@ -14,6 +15,7 @@ func (r *nodeRun) addFeatures() {
 	// Edges.
 
 	// Schemas.
+	schemas.AddRoutes(r.api, nil)
 
 	// Backup.
 
@@ -35,6 +37,7 @@ func (r *edgeRun) addFeatures() {
 	// Edges.
 
 	// Schemas.
+	schemas.AddRoutes(r.api, r.edge)
 
 	// Backup.
 

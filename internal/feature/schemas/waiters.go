@@ -1,9 +1,10 @@
-package http
+package schemas
 
 import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 )
 
@@ -20,13 +21,13 @@ type queuedValue struct{ key, value string }
 
 // checkWaiters adds the invalid values that wait in the queues of the selected locks to page. They were
 // accepted before their schema was set, and the state machine does not validate.
-func (x *Exchange) checkWaiters(page *command.SchemaCheck, schemas *valueschema.Set, selects func(key string) bool) error {
-	queued, err := x.readQueuedValues(selects)
+func (a *api) checkWaiters(x *http.Exchange, page *command.SchemaCheck, schemas *valueschema.Set, selects func(key string) bool) error {
+	queued, err := a.readQueuedValues(x, selects)
 	if err != nil {
 		return err
 	}
 	for _, q := range queued {
-		err := x.validateValue(schemas, q.key, []byte(q.value))
+		err := validateValue(x, schemas, q.key, []byte(q.value))
 		if v, ok := err.(*command.Violation); ok {
 			v.Reason += " (in the value of a session that waits for the lock; destroy the session to discard it)"
 			page.Checked, page.Violations = page.Checked+1, append(page.Violations, *v)
@@ -38,9 +39,9 @@ func (x *Exchange) checkWaiters(page *command.SchemaCheck, schemas *valueschema.
 }
 
 // readQueuedValues returns the distinct values that wait for the selected keys, if the client may read those.
-func (x *Exchange) readQueuedValues(selects func(key string) bool) (queued []queuedValue, err error) {
+func (a *api) readQueuedValues(x *http.Exchange, selects func(key string) bool) (queued []queuedValue, err error) {
 	seen, size := map[queuedValue]bool{}, 0
-	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		queues, ok := v.(queueView)
 		if !ok {
 			return command.ErrNotOnEdge

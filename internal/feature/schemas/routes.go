@@ -1,0 +1,134 @@
+package schemas
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// Upstream validates values for an edge, which has no schemas.
+type Upstream interface {
+	// ValidateValues has a member validate values, and reports whether a schema may apply under prefix.
+	ValidateValues(ctx context.Context, prefix string, values []command.KV) (hasSchemas bool, err error)
+}
+
+type api struct {
+	server   *http.Server
+	upstream Upstream
+	compiled valueschema.Cache
+}
+
+// AddRoutes serves the routes of schemas, and validates uploads and copies. Only an edge needs an upstream.
+func AddRoutes(s *http.Server, upstream Upstream) {
+	a := &api{server: s, upstream: upstream}
+	s.SetValidator(a)
+	s.Handle("GET", http.SchemasPath, a.getSchemas, http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
+	s.Handle("PUT", "/v1/schemas/*prefix", a.putSchema, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere})
+	s.Handle("DELETE", "/v1/schemas/*prefix", a.deleteSchema, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere})
+	s.Handle("POST", "/v1/schema-check/*prefix", a.postSchemaCheck, http.RuleData, http.Options{Params: http.ParamSet(http.ParamMatch, http.ParamAfter)})
+	s.Handle("POST", "/v1/validate/*prefix", a.postValidate, http.RuleData, http.Options{Edge: true})
+}
+
+// readSchemas returns all schemas, whatever the client may see. It finds none on an edge.
+func (a *api) readSchemas(x *http.Exchange, mode command.ReadMode) (schemas *valueschema.Set, err error) {
+	_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: mode}, func(v command.View) (err error) {
+		schemas, err = a.compiled.Read(v)
+		return err
+	})
+	return schemas, err
+}
+
+// getSchemas serves GET /v1/schemas. A schema is visible to the same clients as a quota on its prefix.
+func (a *api) getSchemas(x *http.Exchange) error {
+	schemas, err := a.readSchemas(x, command.ReadStale) // the read barrier has passed
+	if err != nil {
+		return err
+	}
+	visible := []command.Schema{}
+	for _, schema := range schemas.Schemas() {
+		if x.SeesQuota(schema.Prefix) {
+			schema.Prefix = strings.TrimPrefix(schema.Prefix, x.Root())
+			visible = append(visible, schema)
+		}
+	}
+	return x.ReplyValue(visible)
+}
+
+// namedSchema returns the schema that the request names, without rules.
+func namedSchema(x *http.Exchange) (command.Schema, error) {
+	schema := command.Schema{Prefix: x.PathArg(), Match: x.Query.Get(http.ParamMatch)}
+	if strings.Contains(schema.Match, "/") {
+		return schema, http.BadRequest("Invalid match: it has a slash").Advise("use a glob for the last segment of a key, such as *.json")
+	}
+	return schema, http.CheckKey(schema.SettingName())
+}
+
+// compileSchema returns a set that has only the given schema, or an error for the client.
+func (a *api) compileSchema(schema command.Schema) (*valueschema.Set, error) {
+	schemas, err := a.compiled.Compile(schema)
+	if err != nil {
+		return nil, http.BadRequest("Invalid schema: " + err.Error()).Advise("correct the schema; see holdfast schema set --help")
+	}
+	return schemas, nil
+}
+
+// putSchema serves PUT /v1/schemas/PREFIX.
+func (a *api) putSchema(x *http.Exchange) error {
+	schema, err := namedSchema(x)
+	if err == nil {
+		err = x.DecodeSetting("Schema", http.DecodeStrictly, &schema.SchemaRules)
+	}
+	if err == nil {
+		_, err = a.compileSchema(schema)
+	}
+	if err != nil {
+		return err
+	}
+	return a.changeSchema(x, schema, command.SettingChange{Value: bytesutil.MustJSON(schema.SchemaRules)})
+}
+
+// deleteSchema serves DELETE /v1/schemas/PREFIX.
+func (a *api) deleteSchema(x *http.Exchange) error {
+	schema, err := namedSchema(x)
+	if err != nil {
+		return err
+	}
+	return a.changeSchema(x, schema, command.SettingChange{Delete: true})
+}
+
+// changeSchema completes the change of a schema's setting, and proposes it.
+func (a *api) changeSchema(x *http.Exchange, schema command.Schema, change command.SettingChange) error {
+	schemas, err := a.readSchemas(x, command.ReadConsistent)
+	if err != nil {
+		return err
+	}
+	change.Name, change.CAS = schema.SettingName(), x.Query.Has(http.ParamCAS)
+	all := schemas.Schemas()
+	for _, old := range all {
+		if old.SettingName() == change.Name {
+			change.Index = old.ModifyIndex
+		}
+	}
+	switch err := x.CheckCAS(change.Index); {
+	case err != nil:
+		return err
+	case change.Index == 0 && change.Delete:
+		return http.Reworded(command.ErrKeyNotFound, "No schema has that prefix and glob").Advise("list the schemas with holdfast schema list")
+	case change.Index == 0 && len(all) >= command.MaxSchemas:
+		return http.BadRequest(fmt.Sprintf("Invalid schema: the cluster has %d schemas, which is the limit", command.MaxSchemas)).Advise("remove a schema first")
+	}
+	x.NoteObject(schema.Prefix, schema.Match)
+	switch res, err := x.Propose(&command.SettingsChange{Changes: []command.SettingChange{change}}); {
+	case err != nil:
+		return err
+	case !res.OK:
+		return http.ErrChanged()
+	}
+	x.LogAction("changed a schema", "prefix", schema.Prefix, "match", schema.Match, "format", schema.Format, "removed", change.Delete)
+	return x.ReplyValue(true)
+}
