@@ -128,7 +128,7 @@ func (g *tokenGuard) satisfies(r Rule) error {
 	case RuleData:
 		return nil
 	case RuleEdgeRead:
-		return g.Need(acl.Read, acl.Agent, g.x.edgeName())
+		return g.Need(acl.Read, acl.Agent, g.x.EdgeName())
 	case RuleToken:
 		if g.Identity().Accessor != acl.Anonymous {
 			return nil
@@ -365,7 +365,7 @@ func (g *tokenGuard) Read(ctx context.Context, o command.ReadOptions, fn func(co
 // readFuture is like guard.Guard.Read, but for a read that must wait until this node has applied a
 // revision. It stops waiting if the token is revoked.
 func (g *tokenGuard) readFuture(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (info command.ReadInfo, err error) {
-	err = g.x.whileAuthorized(ctx, func(ctx context.Context) (err error) {
+	err = g.x.WhileAuthorized(ctx, func(ctx context.Context) (err error) {
 		info, err = g.Guard.Read(ctx, o, fn)
 		return err
 	})

@@ -47,9 +47,9 @@ func (x *Exchange) onRevocation(revoked func(error)) (stop func()) {
 	return func() { close(stopped); watching.Wait() }
 }
 
-// whileAuthorized calls the given function with a context that is canceled when the request's token
+// WhileAuthorized calls the given function with a context that is canceled when the request's token
 // is revoked. In that case it returns the authorization error instead of the cancellation error.
-func (x *Exchange) whileAuthorized(ctx context.Context, wait func(context.Context) error) error {
+func (x *Exchange) WhileAuthorized(ctx context.Context, wait func(context.Context) error) error {
 	if x.guard == nil {
 		return wait(ctx)
 	}

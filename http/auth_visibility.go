@@ -174,7 +174,7 @@ func (x *Exchange) visibleSites(sites []command.Site) []command.Site {
 	return sites
 }
 
-func (x *Exchange) visibleReplicaStatus(s command.ReplicaStatus) command.ReplicaStatus {
+func (x *Exchange) VisibleReplicaStatus(s command.ReplicaStatus) command.ReplicaStatus {
 	if s.Health = nil; x.SeesEverything() {
 		return s
 	}

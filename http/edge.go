@@ -40,7 +40,7 @@ func (s *Server) getEdges(x *Exchange) error {
 	if err != nil {
 		return err
 	}
-	sites, err := parseSelector(cmp.Or(x.Query.Get(ParamSite), AllSites))
+	sites, err := ParseSelector(cmp.Or(x.Query.Get(ParamSite), AllSites))
 	if err != nil {
 		return err
 	}

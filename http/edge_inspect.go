@@ -12,16 +12,16 @@ import (
 // defaultEdgeLogLines is the number of lines of an edge's log that a request without a limit gets.
 const defaultEdgeLogLines = 100
 
-// edgeName returns the NAME in a path below /v1/edges/NAME/.
-func (x *Exchange) edgeName() string {
+// EdgeName returns the NAME in a path below /v1/edges/NAME/.
+func (x *Exchange) EdgeName() string {
 	name, _, _ := strings.Cut(strings.TrimPrefix(x.Request.URL.Path, edgesPath+"/"), "/")
 	return name
 }
 
 // inspectEdge passes an inquiry to the edge that the path names.
 func (x *Exchange) inspectEdge(q command.EdgeInquiry) (result command.EdgeInspection, err error) {
-	q.Name = x.edgeName()
-	err = x.whileAuthorized(x.Context(), func(ctx context.Context) (err error) {
+	q.Name = x.EdgeName()
+	err = x.WhileAuthorized(x.Context(), func(ctx context.Context) (err error) {
 		result, err = x.s.cfg.Edges.InspectEdge(ctx, q)
 		return err
 	})
@@ -38,7 +38,7 @@ func (s *Server) getEdgeStatus(x *Exchange) error {
 	}
 	status := result.Status
 	status.Edge.Health, status.Replica.Damaged = nil, OrNone(status.Replica.Damaged)
-	if status.Replica = x.visibleReplicaStatus(status.Replica); !x.SeesEverything() {
+	if status.Replica = x.VisibleReplicaStatus(status.Replica); !x.SeesEverything() {
 		RedactProblem(&status.Edge.Problem)
 	}
 	return x.ReplyValue(&status)

@@ -125,7 +125,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if wider != nil && !change.AllowWider {
 		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", *wider))
 	}
-	hasEdges, edgesErr := sitesWithEdges(v)
+	hasEdges, edgesErr := SitesWithEdges(v)
 	if err = cmp.Or(err, gainErr, edgesErr); err != nil || !hasEdges[site] {
 		return plan, err
 	}
@@ -167,9 +167,9 @@ func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels, al
 	return nil
 }
 
-// parseSelector returns the site selector in a parameter. A + that was not escaped in the query
+// ParseSelector returns the site selector in a parameter. A + that was not escaped in the query
 // arrives as a space. A name or a pattern is not validated, because an invalid one matches no site.
-func parseSelector(text string) (string, error) {
+func ParseSelector(text string) (string, error) {
 	if !command.SelectsByLabel(text) {
 		return text, nil
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// sitesWithEdges returns the set of the sites that have an edge.
-func sitesWithEdges(v command.View) (map[string]bool, error) {
+// SitesWithEdges returns the set of the sites that have an edge.
+func SitesWithEdges(v command.View) (map[string]bool, error) {
 	edges, err := command.ReadEdges(v)
 	sites := map[string]bool{}
 	for _, e := range edges {
@@ -49,7 +49,7 @@ func (m *gainMeter) measureLoss(site string, was, is *command.SitePolicy) (*comm
 
 // planLosses returns the sites whose edges lose keys if the policies change from before to after.
 func (m *gainMeter) planLosses(sites command.SiteLabels, before, after command.SitePolicies) (losses []command.NarrowerSite, err error) {
-	hasEdges, err := sitesWithEdges(m.view)
+	hasEdges, err := SitesWithEdges(m.view)
 	if err != nil {
 		return nil, err
 	}

@@ -180,7 +180,7 @@ func (s *Server) getReplicaStatus(x *Exchange) error {
 	x.statusHeaders(&st)
 	rs := s.status.ReplicaStatus()
 	rs.Damaged = OrNone(rs.Damaged)
-	return x.ReplyValue(x.visibleReplicaStatus(rs))
+	return x.ReplyValue(x.VisibleReplicaStatus(rs))
 }
 
 func (s *Server) pauseReplica(x *Exchange) error  { return s.controlReplica(x, s.operator.Pause) }

@@ -37,7 +37,7 @@ type siteSet []string
 // parseSiteSet parses a comma-separated list of selectors. It returns nil if any is empty.
 func parseSiteSet(list string) (set siteSet, err error) {
 	for text := range strings.SplitSeq(list, ",") {
-		selector, err := parseSelector(text)
+		selector, err := ParseSelector(text)
 		if selector == "" {
 			return nil, err
 		}
@@ -128,7 +128,7 @@ func (s *Server) getApplied(x *Exchange) error {
 		return err
 	}
 	var p siteProgress
-	err = x.whileAuthorized(x.Context(), func(ctx context.Context) (err error) {
+	err = x.WhileAuthorized(x.Context(), func(ctx context.Context) (err error) {
 		p, err = s.awaitSites(ctx, set, index, wait)
 		return err
 	})

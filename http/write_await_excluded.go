@@ -41,7 +41,7 @@ func (x *Exchange) newExcludedSites(set siteSet) *excludedSites {
 		if err != nil {
 			return nil, err
 		}
-		sites, err := sitesWithEdges(v)
+		sites, err := SitesWithEdges(v)
 		e := &excludedSites{root: x.Root(), subsets: map[string]command.Subset{}}
 		for site := range sites {
 			if site != v.Cluster().HomeSite && set.has(site, labels[site]) {
