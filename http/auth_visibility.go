@@ -213,55 +213,6 @@ func (x *Exchange) VisibleSubsetError(err error) error {
 	return err
 }
 
-func (x *Exchange) visibleJournals(journals []command.Journal) []command.Journal {
-	if x.SeesEverything() {
-		return journals
-	}
-	journals = slices.Clone(journals)
-	for i := range journals {
-		j := &journals[i]
-		j.Token, j.Durable.Lineage, j.Coverage = "", "", withoutLineages(j.Coverage)
-		RedactProblem(&j.Problem)
-	}
-	return journals
-}
-
-func (x *Exchange) visibleBackup(b command.Backup) command.Backup {
-	if x.SeesEverything() {
-		return b
-	}
-	b.Coverage, b.Losses = withoutLineages(b.Coverage), x.visibleLosses(b.Losses)
-	b.Unrecovered = x.visibleLosses(b.Unrecovered)
-	if b.Journal != nil {
-		b.Journal = &x.visibleJournals([]command.Journal{*b.Journal})[0]
-	}
-	if b.Check != nil {
-		check := *b.Check
-		RedactProblem(&check.Problem)
-		b.Check = &check
-	}
-	return b
-}
-
-func (x *Exchange) visibleLosses(losses []command.Loss) []command.Loss {
-	if x.SeesEverything() {
-		return losses
-	}
-	losses = slices.Clone(losses)
-	for i := range losses {
-		losses[i].First.Lineage, losses[i].Last.Lineage, losses[i].Location = "", "", ""
-	}
-	return losses
-}
-
-func withoutLineages(c command.Coverage) command.Coverage {
-	c = slices.Clone(c)
-	for i := range c {
-		c[i].First.Lineage, c[i].Last.Lineage = "", ""
-	}
-	return c
-}
-
 // mayReadScope reports whether the client may read all keys of scope.
 func (x *Exchange) mayReadScope(scope command.Scope) bool {
 	return x.guard == nil || x.guard.Identity().DecideScope(acl.Read, scope).Allowed

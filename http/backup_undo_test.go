@@ -1,25 +1,13 @@
 package http
 
 import (
-	"context"
-	"io"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
-
-// emptySnapshots treats every snapshot file as empty.
-type emptySnapshots struct{ Backups }
-
-func (emptySnapshots) PastOfSnapshot(context.Context, io.Reader, string, command.ACLMode, func(command.Plan, bool) error, *command.UndoPlan) undo.Past {
-	return func(func(command.Change) error) error { return nil }
-}
 
 func TestUndo_GuardsAPlanThatHasLeftHistory(t *testing.T) {
 	n, s := nodeWithHistory(t)
-	n.oldest, s.cfg.Backups = 4, emptySnapshots{}
+	n.oldest = 4
 	const warning = "deleted after the plan"
 	for request, want := range map[string]struct {
 		status int

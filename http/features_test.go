@@ -2,6 +2,7 @@ package http_test
 
 import (
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
 )
@@ -20,6 +21,7 @@ func init() {
 		schemas.AddRoutes(s, upstream)
 
 		// Backup.
+		backup.AddRoutes(s, emptyBackup{})
 
 		// Copying.
 

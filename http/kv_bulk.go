@@ -314,6 +314,14 @@ func (up *upload) explain(err error, number int, key string) error {
 	return &q
 }
 
+// MaxRecord returns the size limit of one uploaded record as JSON.
+func (s *Server) MaxRecord() int64 { return s.cfg.MaxRecord }
+
+// CheckRecord returns an error if an uploaded key is invalid, or its value is too large.
+func (s *Server) CheckRecord(key string, value []byte) error {
+	return checkPair(&pair{Key: key, Value: value}, s.cfg.MaxValue)
+}
+
 // checkPair returns an error if a record is invalid or too large.
 func checkPair(p *pair, maxValue int64) error {
 	if err := CheckKey(p.Key); err != nil {

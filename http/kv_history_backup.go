@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
 
 // InBackup reports whether the request has the parameter in=backup.
@@ -17,7 +16,7 @@ func (x *Exchange) InBackup() (bool, error) {
 		return false, nil
 	case x.Query.Get(ParamIn) != command.SourceBackup:
 		return false, BadRequest("Invalid in: the only value is backup")
-	case x.s.cfg.Changes == nil:
+	case x.s.backup == nil:
 		return false, BadRequest("an edge cannot read the backup").Advise("send the request to a voter or a learner")
 	}
 	return true, nil
@@ -36,7 +35,7 @@ func (s *Server) getHistoryOfBackup(x *Exchange, key string, opts command.ReadOp
 		c.to = info.Oldest
 	}
 	c.limit = min(c.limit, historyLimit) // the values are held in memory
-	found, bound, err := s.cfg.Changes.KeyHistoryOfBackup(x.Context(), x.Root()+key, c.from, max(c.to, 1), int(c.limit)+1)
+	found, bound, err := s.backup.KeyHistoryOfBackup(x.Context(), x.Root()+key, c.from, max(c.to, 1), int(c.limit)+1)
 	x.extendWriteDeadline()
 	if err != nil {
 		if c.next = bound; bound > 0 { // the client can continue before the gap
@@ -100,17 +99,15 @@ func (s *Server) getPrefixOfBackup(x *Exchange) error {
 		return c.err
 	}
 	c.begin()
-	err = s.cfg.Changes.ChangesOfBackup(x.Context(), c.to, time.Time{}, root+prefix, 0, func(_ command.Found, past undo.Past) error {
-		return past(func(ch command.Change) (err error) {
-			if ch.At.Revision > c.to {
-				return nil
-			}
-			if ch.Record.Key = ch.Record.Key[len(root):]; ch.Record.Key != last.Record.Key {
-				err = flush()
-			}
-			last = ch
-			return err
-		})
+	err = s.backup.ScanBackup(x.Context(), c.to, root+prefix, func(ch command.Change) (err error) {
+		if ch.At.Revision > c.to {
+			return nil
+		}
+		if ch.Record.Key = ch.Record.Key[len(root):]; ch.Record.Key != last.Record.Key {
+			err = flush()
+		}
+		last = ch
+		return err
 	})
 	x.extendWriteDeadline()
 	if err = cmp.Or(err, flush()); err != nil {

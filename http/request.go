@@ -202,11 +202,8 @@ func (x *Exchange) serve(rt *route) error {
 			return err
 		}
 	}
-	switch {
-	case rt.NeedsACLs && !x.s.ChecksTokens():
+	if rt.NeedsACLs && !x.s.ChecksTokens() {
 		return ErrACLDisabled
-	case rt.needsBackups && x.s.cfg.Backups == nil:
-		return x.s.noRoute(x)
 	}
 	return rt.handle(x)
 }

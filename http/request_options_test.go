@@ -206,19 +206,11 @@ var promisesOfRoutes = map[string]string{
 	"GET /ui/*file":        "not checked",
 }
 
-// stubBackups implements just enough of Backups for a request to reach the code that reads its
-// options.
+// stubBackups confirms every revision for the first journal.
 type stubBackups struct {
-	Backups
+	Backup
 	awaited *uint64
 }
-
-func (stubBackups) ReviewSettings(context.Context, *command.BackupSettings) ([]string, error) {
-	return nil, nil
-}
-func (stubBackups) CheckSettings(context.Context, *command.BackupSettings) error { return nil }
-func (stubBackups) PrepareMove(context.Context, string) error                    { return nil }
-func (stubBackups) ForgetCoverage(context.Context, string) error                 { return nil }
 
 func (b stubBackups) AwaitJournals(_ context.Context, names []string, _ int, revision uint64, _ time.Duration) []string {
 	*b.awaited = revision
@@ -306,7 +298,7 @@ func optionAsker(t *testing.T, rt route) func(option string) *httptest.ResponseR
 		s.n = newFakeNode()
 		s.Server = newTestServer(t, s.n, func(c *Config) { c.ACL = s.cfg.ACL })
 	}
-	s.cfg.Backups = stubBackups{}
+	s.SetBackup(stubBackups{})
 	s.n.snapshotFile = func(func(uint64) io.Writer) error { return nil }
 	target := strings.NewReplacer("*key", "a", "*prefix", "a", "*id", NewUUID(), ":id", "j", "*name", "n1", ":name", "home").Replace(rt.path)
 	body := cmp.Or(map[string]string{
@@ -408,7 +400,8 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		n.settings[command.SettingsOfJournals+name] = command.Setting{Name: command.SettingsOfJournals + name, Value: []byte("{}"), ModifyRevision: 1}
 	}
-	s := newTestServer(t, n, func(c *Config) { c.Backups = stubBackups{awaited: awaited} })
+	s := newTestServer(t, n)
+	s.SetBackup(stubBackups{awaited: awaited})
 	for journals, outcome := range map[string]string{"1:a,b": "done", "a,b": "timeout"} {
 		w := ask(t, s, "PUT", "/v1/bulk/?journaled="+journals, `{"key":"`+outcome+`","value":"eA=="}`)
 		if !strings.HasSuffix(w.Body.String(), `"Await":"`+outcome+`","Journaled":"a","Errors":[]}`+"\n") || *awaited != n.revision {

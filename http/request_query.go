@@ -196,6 +196,9 @@ type Query struct {
 
 func (q *Query) Has(p Param) bool { return q.given.has(p) }
 
+// Among returns the parameters of a set that the request has.
+func (q *Query) Among(set Params) Params { return q.given & set }
+
 // Get returns the value of a parameter, or "" if it is absent.
 func (q *Query) Get(p Param) string {
 	if !q.given.has(p) {
@@ -359,4 +362,14 @@ func headerValue(h nethttp.Header, canonical string) string {
 		return v[0]
 	}
 	return ""
+}
+
+// ParseTime parses an RFC 3339 parameter. It treats a space as a plus sign that the client did not
+// escape.
+func (x *Exchange) ParseTime(p Param) (time.Time, error) {
+	at, err := time.Parse(time.RFC3339, strings.ReplaceAll(x.Query.Get(p), " ", "+"))
+	if err != nil {
+		return at, BadRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(x.Query.Get(p)) + " is not a time like 2026-03-01T14:05:00Z")
+	}
+	return at, nil
 }

@@ -90,6 +90,12 @@ func (x *Exchange) endIndented() {
 // ReplyValue sends v as JSON with status 200.
 func (x *Exchange) ReplyValue(v any) error { return x.replyStatus(nethttp.StatusOK, v) }
 
+// ReplyBytes sends body with status 200, without copying it.
+func (x *Exchange) ReplyBytes(contentType string, body []byte) error {
+	x.more, x.gathered = [][]byte{body}, int64(len(body))
+	return x.reply(nethttp.StatusOK, []string{contentType})
+}
+
 // replyStatus sends v as JSON.
 func (x *Exchange) replyStatus(status int, v any) error {
 	b, err := json.Marshal(v)

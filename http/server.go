@@ -98,12 +98,6 @@ type Config struct {
 	// Logins serves the routes that log in and out. If it is nil, they fail.
 	Logins Logins
 
-	// Backups serves the routes for journals, the backup and undo. If it is nil, those routes
-	// return 404.
-	Backups Backups
-	// Changes provides the changes that an undo selects from. It must be set if Backups is.
-	Changes ChangeSource
-
 	// Quotas returns the quotas in the local state, with their usage. By default there are none.
 	Quotas func() ([]command.Quota, error)
 
@@ -234,6 +228,8 @@ type Server struct {
 	// of idempotency keys.
 	scopesByToken atomic.Bool
 	owners        ownerLinks
+
+	backup Backup // nil without that feature
 
 	// stopping is canceled when Shutdown begins. Uploads then stop, and /readyz fails.
 	stopping context.Context

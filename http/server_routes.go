@@ -55,9 +55,8 @@ type Options struct {
 	// Edge is set if an edge serves the route. An edge rejects all other routes, because it lacks
 	// the state to respond truthfully.
 	Edge bool
-	// NeedsACLs is set if the route responds with 401 while ACLs are off, and needsBackups if it
-	// responds with 404 without Config.Backups.
-	NeedsACLs, needsBackups bool
+	// NeedsACLs is set if the route responds with 401 while ACLs are off.
+	NeedsACLs bool
 
 	// Audit is set if the audit log records the route's requests although its rule requires no write access.
 	Audit bool
@@ -86,11 +85,9 @@ func (rt *route) hasDryRun() bool {
 
 // The sets of parameters that routeTable uses, in addition to those of reads and waits.
 var (
-	paramsOfGetKey  = ParamsOfReads | ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
-	paramsOfPutKey  = ParamsOfWaits | ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
-	paramsOfGrants  = ParamsOfWaits | ParamSet(ParamCAS, ParamStrict, ParamForce)
-	paramsOfRestore = ParamsOfWaits | ParamSet(ParamIndex, ParamForce, ParamMaxSteps, ParamStrict, ParamAuthor, ParamFirstRev, ParamLastRev)
-	paramsOfUndo    = paramsOfRestore | ParamsOfSelection | ParamSet(ParamAt, ParamRev, ParamChange)
+	paramsOfGetKey = ParamsOfReads | ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
+	paramsOfPutKey = ParamsOfWaits | ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
+	paramsOfGrants = ParamsOfWaits | ParamSet(ParamCAS, ParamStrict, ParamForce)
 	// Consul's clients send paramsOfConsulStatus to the status routes. Consul does not apply them there either.
 	paramsOfConsulStatus = ParamSet(ParamConsistent, ParamIndex)
 )
@@ -103,7 +100,6 @@ func (s *Server) routeTable() []route {
 		{"PUT", "/v1/kv/*key", s.putKey, RuleData, Options{Params: paramsOfPutKey, conditional: true, Idempotent: true, Edge: true, fast: true}},
 		{"DELETE", "/v1/kv/*key", s.deleteKey, RuleData, Options{Params: ParamsOfWaits | ParamSet(ParamCAS, ParamRecurse, ParamStrict), conditional: true, Idempotent: true, Tolerated: ParamSet(ParamFlags), Edge: true, fast: true, Effects: CheckedOnRequest}},
 		{"PUT", "/v1/txn", s.putTxn, RuleData, Options{Params: ParamsOfConsistency | ParamsOfWaits, Idempotent: true, Edge: true, Effects: CheckedOnRequest}}, // a transaction does not block
-		{"POST", "/v1/journaled/*prefix", s.postJournaled, RuleData, Options{Edge: true}},
 		{"PUT", "/v1/copy", s.putCopy, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
 		{"PUT", "/v1/move", s.putMove, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
 		{"POST", "/v1/plan/keys", asDryRun(s.planKeys), RuleData, Options{Edge: true, Effects: onlyChecked}},
@@ -156,26 +152,9 @@ func (s *Server) routeTable() []route {
 		{"GET", aclModePath, SettingsHandler(getACLMode), RuleToken, Options{Params: ParamsOfConsistency, Edge: true}},
 		{"PUT", aclModePath, s.putACLMode, RuleACLWrite, Options{Effects: AlwaysChecked, Action: "changed the cluster's ACL mode"}},
 
-		// Backups. Reading a journal requires acl:write because, like a snapshot file, it contains all
-		// data, including the tokens.
+		// Snapshot files. Reading one requires acl:write, because it contains the tokens.
 		{"GET", "/v1/snapshot", s.getSnapshot, RuleACLWrite, Options{Params: ParamsOfConsistency, Tolerated: ParamSet(ParamIndex)}},
 		{"PUT", "/v1/snapshot", s.putSnapshot, RuleACLWrite, Options{Effects: CheckedOnRequest, Action: LoggedElsewhere}},
-		{"GET", "/v1/journal/changes", s.getJournalChanges, RuleACLWrite, Options{Params: ParamSet(ParamAfter), Routine: true, needsBackups: true}},
-		{"GET", "/v1/journal/base", s.getJournalBase, RuleACLWrite, Options{Params: ParamSet(ParamRev, ParamAfter), needsBackups: true}},
-		{"GET", "/v1/journals", s.getJournals, RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true, needsBackups: true}},
-		{"PUT", "/v1/journal/state/*name", s.ackJournal, RuleACLWrite, Options{Routine: true, needsBackups: true}},
-		{"DELETE", "/v1/journal/state/*name", s.forgetJournal, RuleOperatorWrite, Options{Effects: AlwaysChecked, needsBackups: true, Action: LoggedElsewhere}},
-		{"GET", "/v1/backup", s.getBackup, RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true, needsBackups: true}},
-		{"PUT", "/v1/backup", s.putBackup, RuleACLWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamStrict, ParamCAS), Idempotent: true, needsBackups: true, Action: LoggedElsewhere}},
-		{"DELETE", "/v1/backup", s.deleteBackup, RuleACLWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamCAS), Idempotent: true, needsBackups: true, Action: LoggedElsewhere}},
-		{"PUT", "/v1/backup/required/*prefix", s.putJournalRequirement, RuleACLWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamCAS), needsBackups: true, Action: LoggedElsewhere}},
-		{"DELETE", "/v1/backup/required/*prefix", s.deleteJournalRequirement, RuleACLWrite, Options{Effects: AlwaysChecked, needsBackups: true, Action: LoggedElsewhere}},
-		{"DELETE", "/v1/backup/losses/*name", s.acknowledgeLosses, RuleOperatorWrite, Options{needsBackups: true, Action: LoggedElsewhere}},
-		{"GET", "/v1/revision", s.getRevision, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamAt, ParamIn), needsBackups: true}},
-		{"GET", "/v1/undo/*prefix", s.undo, RuleData, Options{Params: paramsOfUndo | ParamsOfConsistency, needsBackups: true}},
-		{"PUT", "/v1/undo/*prefix", s.undo, RuleData, Options{Effects: AlwaysChecked, Params: paramsOfUndo, Tolerated: ParamsOfConsistency, needsBackups: true}},
-		{"POST", "/v1/restore/*prefix", s.restorePrefix, RuleACLWrite, Options{Params: paramsOfRestore, needsBackups: true, Action: LoggedElsewhere}}, // only a preview, which is not logged
-		{"PUT", "/v1/restore/*prefix", s.restorePrefix, RuleACLWrite, Options{Effects: AlwaysChecked, Params: paramsOfRestore, needsBackups: true, Action: LoggedElsewhere}},
 
 		// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
 		// connect to any address that it names.

@@ -78,9 +78,6 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 
 func tryTokens(t *testing.T, method, path string) {
 	s := newGuarded(t)
-	if strings.HasPrefix(path, "/v1/undo") {
-		s.cfg.Backups = struct{ Backups }{} // the token is checked before Backups is called
-	}
 	id := NewUUID()
 	put(s.n, "first", "v")
 	put(s.n, "planted", "v")

@@ -61,8 +61,6 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 	}
 	all = append(all, Describe(nodeMetrics)...)
 
-	all = append(all, Describe(journalMetrics)...)
-
 	all = append(all, Describe(edgeMetrics)...)
 
 	all = append(all, Describe(quotaMetrics)...)
@@ -135,8 +133,6 @@ type scrape struct {
 	node     command.NodeStatus
 	replica  command.ReplicaStatus
 	learners []command.Replica // set only on the leader
-	journals []command.Journal // set only on the leader
-	backup   command.Backup
 	quotas   []command.Quota
 	usage    command.Usage
 	edges    *edgeCounts // set only on the leader
@@ -250,15 +246,4 @@ func (s *Server) addMetrics() {
 		}
 		return now
 	}, edgeMetrics)
-
-	AddMetrics(s, func() *scrape {
-		now := &scrape{}
-		if s.Status().State == "Leader" && s.cfg.Backups != nil {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			defer cancel()
-			now.journals, _ = s.cfg.Backups.Journals(ctx)
-			now.backup, _ = s.cfg.Backups.Backup(ctx)
-		}
-		return now
-	}, journalMetrics)
 }

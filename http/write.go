@@ -101,7 +101,11 @@ type Waits struct {
 	journals awaitedJournals
 }
 
+// Wanted reports whether there is anything to wait for.
 func (w Waits) Wanted() bool { return w.sites.wanted || w.journals.need > 0 }
+
+// NotePrefix records that the request writes under prefix, so that Await reports the sites that lack those keys.
+func (w *Waits) NotePrefix(prefix string) { w.sites.excluded.add(prefix, true) }
 
 // ParseWaits parses the await and journaled parameters. It fails for an unknown site or journal, so
 // call it before writing anything.
@@ -119,7 +123,7 @@ func (x *Exchange) Await(w Waits, revision uint64) (a command.Awaited) {
 	}
 	a.Await = command.AwaitDone
 	if w.journals.need > 0 {
-		have := x.awaitJournals(w.journals, revision)
+		have := x.AwaitJournals(w.journals.names, w.journals.need, revision, w.journals.wait)
 		if a.Journaled = strings.Join(have, ","); len(have) < w.journals.need {
 			a.Await = command.AwaitTimeout
 		}

@@ -25,7 +25,7 @@ func (x *Exchange) parseJournaled() (a awaitedJournals, err error) {
 	if err := x.s.NotOnEdge("waiting for a journal"); err != nil {
 		return a, err
 	}
-	if x.s.cfg.Backups == nil {
+	if x.s.backup == nil {
 		return a, command.ErrUnknownJournal
 	}
 	if a.names, a.need = command.ParseJournaled(x.Query.Get(ParamJournaled)); a.need == 0 {
@@ -37,10 +37,21 @@ func (x *Exchange) parseJournaled() (a awaitedJournals, err error) {
 	return a, x.KnowsJournals(a.names)
 }
 
-// awaitJournals waits for the journals, and returns the names of those that have the revision on disk.
-func (x *Exchange) awaitJournals(a awaitedJournals, revision uint64) []string {
+// AwaitJournals waits for the journals, and returns the names of those that have the revision on disk.
+func (x *Exchange) AwaitJournals(names []string, need int, revision uint64, wait time.Duration) []string {
 	ctx, cancel := context.WithCancel(x.Context())
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
-	return x.s.cfg.Backups.AwaitJournals(ctx, a.names, a.need, revision, a.wait)
+	return x.s.backup.AwaitJournals(ctx, names, need, revision, wait)
+}
+
+// KnowsJournals returns an error unless the cluster has all the named journals.
+func (x *Exchange) KnowsJournals(names []string) error {
+	knows := func(v command.View) error { return command.KnowsJournals(v, names) }
+	_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, knows)
+	// A new journal may not have reached this replica yet.
+	if err != nil {
+		_, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, knows)
+	}
+	return err
 }

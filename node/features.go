@@ -52,6 +52,11 @@ func AskLeader[Q, A any](ctx context.Context, n *Node, method uint8, q Q, local 
 	return core.AskLeader(ctx, &n.stack.Router, method, q, local)
 }
 
+// OnJournalAck sets the function that the leader calls for each acknowledgement of a journal. Call it before Start.
+func (n *Node) OnJournalAck(fn func(ctx context.Context, name string, ack *command.JournalAck)) {
+	n.stack.Journals.OnAck = fn
+}
+
 // AsCaller identifies this node as the sender of a call that it serves itself.
 func (n *Node) AsCaller() command.Hello { return n.env.Self() }
 

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
@@ -18,6 +19,7 @@ func (r *nodeRun) addFeatures() {
 	schemas.AddRoutes(r.api, nil)
 
 	// Backup.
+	r.tasks = append(r.tasks, backup.Add(r.node, r.front, r.state, r.api, r.monitor, r.log.Named("backup"))...)
 
 	// Copying.
 
@@ -40,6 +42,7 @@ func (r *edgeRun) addFeatures() {
 	schemas.AddRoutes(r.api, r.edge)
 
 	// Backup.
+	backup.AddRoutes(r.api, nil)
 
 	// Copying.
 

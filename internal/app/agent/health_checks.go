@@ -15,15 +15,6 @@ import (
 func (r *nodeRun) healthChecks() []health.Check {
 	var acls features.ACLs
 	return []health.Check{
-		{Name: "backups", Run: func(ctx context.Context, _ health.Facts) ([]command.Condition, error) {
-			status, err := r.backups.Backup(ctx)
-			journals, journalsErr := r.backups.Journals(ctx)
-			if err = cmp.Or(err, journalsErr); err != nil {
-				return nil, err
-			}
-			b := features.Backups{Backup: status, Journals: journals, Now: r.node.Clock().Wall(), Leading: r.node.Leading()}
-			return b.Conditions(), nil
-		}},
 		{Name: "jobs", Run: func(ctx context.Context, _ health.Facts) ([]command.Condition, error) {
 			all, err := r.jobs.ListWith(ctx, command.ReadStale)
 			return features.Jobs(all), err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/health/features"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -87,7 +88,14 @@ func countOpenFiles() int64 {
 // memberDirFaults returns the conditions of a member's data directory. Released clients expect those of the backup last.
 func (r *nodeRun) memberDirFaults() []command.Condition {
 	self, dir := r.ownSubject(), r.cfg.DataDir
-	return slices.Concat(raise(condition.ChangesSetAside, self, setAsideProblem(dir)), raise(condition.DiskLow, self, r.roomProblem(dir)), r.initialBackupFaults())
+	var ofBackup []command.Condition
+	if initial := r.cfg.ACL.Initial; initial != nil {
+		_ = r.info.read(func(v command.View) (err error) { // an unreadable state is reported elsewhere
+			ofBackup, err = backup.InitialConditions(v, initial.Backup, dir)
+			return err
+		})
+	}
+	return slices.Concat(raise(condition.ChangesSetAside, self, setAsideProblem(dir)), raise(condition.DiskLow, self, r.roomProblem(dir)), ofBackup)
 }
 
 // roomProblem returns command.NoRoomForCopy if a learner's new copy of the data did not fit next to its

@@ -49,9 +49,3 @@ func jobMetrics(m *jobs.Manager) []http.Metric {
 			Value: over(func(acc float64, p *command.JobProgress) float64 { return max(acc, float64(p.Lag.Changes)) })},
 	}
 }
-
-// journalAcked implements node.Config.JournalAcked. The node calls it only after the backup
-// service has been created, so it needs no nil check.
-func (r *nodeRun) journalAcked(ctx context.Context, name string, ack *command.JournalAck) {
-	r.backups.Acknowledged(ctx, name, ack)
-}

@@ -21,7 +21,6 @@ import (
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
@@ -191,7 +190,7 @@ type nodeRun struct {
 	failed       chan error // reports disk failures to the node
 	node         *node.Node
 	replica      *readreplica.Replica
-	backups      *backup.Service
+	tasks        []func(context.Context) // of features; they end with ctx, before the node stops
 	jobs         *jobs.Manager
 	edges        *upstream.MemberServer
 	monitor      *health.Monitor
@@ -317,7 +316,6 @@ func (r *nodeRun) configureNode() error {
 		CheckTokens:     checkTokens,
 		Problem:         r.memberProblem,
 		Jobs:            r.handleJobsCall,
-		JournalAcked:    r.journalAcked,
 		Edges:           edgeFeed{r},
 		Conditions:      r.leaderConditions,
 		Rejected:        r.rejections.Note,
@@ -474,7 +472,6 @@ func (r *nodeRun) newNode() (err error) {
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
 	front := apiNode{n, r.replica, r.certificates, r.clock(), r, r.transport}
 	r.front = front
-	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.monitor = &health.Monitor{Node: front, Ask: n.AskConditions, Checks: r.healthChecks()}
 	r.api = http.New(http.Config{
@@ -485,8 +482,6 @@ func (r *nodeRun) newNode() (err error) {
 		SessionTTLMin: cfg.SessionTTLMin,
 		OnceRetention: cfg.OnceRetention,
 		OnceBytes:     cfg.OnceBytes,
-		Backups:       r.backups,
-		Changes:       r.backups,
 		Jobs:          r.jobs,
 		Lockouts:      n,
 		Logins:        n,
@@ -541,8 +536,9 @@ func (r *nodeRun) serve(watch func() error) {
 	r.replica.Start()
 	r.recovery.nodeUp()
 	r.background.Go(r.syncTLSSetting)
-	r.background.Go(func() { r.backups.Run(r.ctx, r.info.self.ID) })
-	r.background.Go(func() { r.backups.TendLocations(r.ctx, r.info.self.ID) })
+	for _, task := range r.tasks {
+		r.background.Go(func() { task(r.ctx) })
+	}
 	r.background.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
 	r.background.Go(r.enforceNodeRanges)
 	r.background.Go(r.watchACLBootstrap)

@@ -5,9 +5,11 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
 
 // KeyHistoryOfBackup returns the newest changes of key that the backup has up to the revision passed
@@ -82,4 +84,9 @@ func cloneChange(c *command.Change, key string) command.Change {
 	rec := &clone.Record
 	rec.Key, rec.Session, rec.Value, clone.Author = key, strings.Clone(rec.Session), bytes.Clone(rec.Value), bytes.Clone(c.Author)
 	return clone
+}
+
+// ScanBackup implements http.Backup.
+func (s *Service) ScanBackup(ctx context.Context, revision uint64, prefix string, fn func(command.Change) error) error {
+	return s.ChangesOfBackup(ctx, revision, time.Time{}, prefix, 0, func(_ command.Found, past undo.Past) error { return past(fn) })
 }

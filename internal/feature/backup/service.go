@@ -1,9 +1,3 @@
-// Package backup implements a node's side of backups and journals. It serves changes and snapshots
-// to journal writers, writes the cluster's own backup while the node holds that task lease, checks
-// the backup with a nightly trial restore, and reads from the backup when an undo needs changes
-// that history no longer has.
-//
-// The file format, writer and reader are in package journal.
 package backup
 
 import (

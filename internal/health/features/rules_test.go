@@ -28,56 +28,6 @@ func expect(t *testing.T, name string, all []command.Condition, want string) {
 	}
 }
 
-func TestBackups_GiveOneConditionForEachCause(t *testing.T) {
-	const reason = "no space left"
-	fail := func(b *Backups) { b.Journals[0].State, b.Journals[0].Problem = "failing", reason }
-	silence := func(b *Backups, seconds float64) {
-		b.Journals[0].State, b.Journals[0].SilentSeconds = "silent", seconds
-	}
-	require := func(b *Backups, names string) {
-		b.Required = []command.JournalRequirement{{Prefix: "a/", Journaled: names}}
-	}
-	loss := command.Loss{Interval: command.Interval{Source: command.SourceBackup, Name: "backup", Timeline: 2}}
-	for _, c := range []struct {
-		name, want string
-		change     func(*Backups)
-	}{
-		{"healthy", "", func(b *Backups) { require(b, "backup") }},
-		{"no backup", "", func(b *Backups) { b.Backup, b.Journals = command.Backup{}, nil }},
-		{"election", "", func(b *Backups) { silence(b, 2); require(b, "backup"); b.Check, b.Leading = nil, 2*time.Second }},
-		{"error from the election", "", func(b *Backups) { fail(b); b.Leading = time.Second }},
-		{"writer restarts", "", func(b *Backups) { silence(b, 15) }},
-		{"just set", "", func(b *Backups) { silence(b, 3600); b.Check, b.Settings.Updated = nil, now }},
-		{"just set wrongly", "journal_failing:backup", func(b *Backups) { fail(b); b.Leading, b.Settings.Updated = time.Second, now }},
-		{"failing and unchecked", "journal_failing:backup", func(b *Backups) { fail(b); b.Check = nil }},
-		{"failing with its check", "journal_failing:backup", func(b *Backups) { fail(b); b.Check.Problem = reason }},
-		{"failing writer yields", "journal_failing:backup", func(b *Backups) { fail(b); silence(b, 11) }},
-		{"silent", "journal_failing:backup", func(b *Backups) { silence(b, 60) }},
-		{"behind", "journal_failing:backup", func(b *Backups) { b.Journals[0].State = "behind" }},
-		{"required and failing", "required_journal_failing:backup", func(b *Backups) { fail(b); require(b, "backup") }},
-		{"required and missing", "required_journal_missing:a/", func(b *Backups) { require(b, "other") }},
-		{"old writer", "journal_writer_outdated:backup", func(b *Backups) { b.Journals[0].Outdated = true }},
-		{"check fails", "backup_check_failed:backup", func(b *Backups) { b.Check.Problem, b.Check.LacksKey = reason, true }},
-		{"never checked", "backup_not_checked:backup", func(b *Backups) { b.Check = nil }},
-		{"old check", "backup_not_checked:backup", func(b *Backups) { b.Now = now.Add(27 * time.Hour) }},
-		{"key missing", "backup_key_missing:backup", func(b *Backups) { b.Check.LacksKey = true }},
-		{"plain files", "backup_unencrypted:backup", func(b *Backups) { b.Check.UnencryptedUntil = now }},
-		{"unshared", "backup_unshared:backup", func(b *Backups) { b.Unshared = []string{"n2"} }},
-		{"moved", "backup_move_unrecorded:backup", func(b *Backups) { b.UnrecordedMoves = []string{"/old"} }},
-		{"losses", "coverage_lost:backup", func(b *Backups) { b.Losses = []command.Loss{loss, loss} }},
-		{"unrecovered", "writes_unrecovered:backup timeline 2", func(b *Backups) { b.Unrecovered = []command.Loss{loss} }},
-	} {
-		b := Backups{Journals: []command.Journal{{Name: "backup", State: "level"}}, Now: now, Leading: time.Hour}
-		b.Settings, b.Check = &command.BackupSettings{}, &command.BackupCheck{Time: now}
-		c.change(&b)
-		got := condition.Leading(b.Conditions())
-		expect(t, c.name, got, c.want)
-		if len(got) > 0 && b.Journals[0].Problem != "" && !strings.Contains(got[0].Cause, reason) {
-			t.Errorf("%s: the cause %q lacks the writer's error", c.name, got[0].Cause)
-		}
-	}
-}
-
 func TestRules_NameTheirSubject(t *testing.T) {
 	job := func(p command.JobProgress) []command.Condition {
 		return Jobs([]command.Job{{JobSpec: command.JobSpec{ID: "j", Kind: command.JobMirror}, JobProgress: p}})

@@ -107,8 +107,6 @@ type Config struct {
 	OwnCA bool
 	// TrustedCAs returns the fingerprints of the CAs that this node trusts. It must be set if OwnCA is true.
 	TrustedCAs func() []string
-	// JournalAcked, when set, is called on the leader for each acknowledgement of a journal.
-	JournalAcked func(ctx context.Context, name string, ack *command.JournalAck)
 	// RepeatDeletions, when set, returns the changes that delete ACL tokens again after a recovery. See acl.RepeatDeletions.
 	RepeatDeletions func(v command.View, hashes []string, common uint64) ([]command.SettingChange, error)
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified

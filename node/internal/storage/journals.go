@@ -46,6 +46,9 @@ type JournalTracker struct {
 	mu   sync.Mutex
 	term *core.ClusterTime      // guarded by mu; the leadership in which the acknowledgements arrived
 	of   map[string]*journalAck // guarded by mu
+
+	// OnAck, when set, is called on the leader for each acknowledgement of a journal.
+	OnAck func(ctx context.Context, name string, ack *command.JournalAck)
 }
 
 type journalAck struct {
@@ -109,8 +112,8 @@ func (jr *JournalTracker) RecordAck(ctx context.Context, a NamedAck) (wanted uin
 		return 0, err
 	}
 	jr.acked.Notify()
-	if jr.Cfg.JournalAcked != nil {
-		jr.Cfg.JournalAcked(ctx, a.Name, &a.Ack)
+	if jr.OnAck != nil {
+		jr.OnAck(ctx, a.Name, &a.Ack)
 	}
 	for {
 		more := jr.wanted.Wait()

@@ -1,4 +1,4 @@
-package http
+package backup
 
 import (
 	"cmp"
@@ -7,42 +7,46 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
+// maxRequirementAttempts is how often a change is tried if it conflicts with another.
+const maxRequirementAttempts = 5
+
 // putJournalRequirement serves PUT /v1/backup/required/PREFIX.
-func (s *Server) putJournalRequirement(x *Exchange) error {
+func (a *api) putJournalRequirement(x *http.Exchange) error {
 	var body struct{ Journaled, Wait string }
-	_, badCAS := x.Query.Number(ParamCAS)
-	if err := cmp.Or(badCAS, CheckKey(x.PathArg()), x.DecodeSetting("Requirement", DecodeStrictly, &body)); err != nil {
+	_, badCAS := x.Query.Number(http.ParamCAS)
+	if err := cmp.Or(badCAS, http.CheckKey(x.PathArg()), x.DecodeSetting("Requirement", http.DecodeStrictly, &body)); err != nil {
 		return err
 	}
 	r := command.JournalRequirement{Prefix: x.PathArg(), Journaled: body.Journaled, Wait: cmp.Or(body.Wait, command.DefaultJournalWait.String())}
 	if err := r.Validate(); err != nil {
-		return BadRequest("Invalid requirement: " + err.Error()).Advise("see holdfast backup require --help")
+		return http.BadRequest("Invalid requirement: " + err.Error()).Advise("see holdfast backup require --help")
 	}
 	names, need := command.ParseJournaled(r.Journaled)
 	info, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-		return cmp.Or(CheckSupport(v, command.LevelFleets, "required journals"), command.KnowsJournals(v, names))
+		return cmp.Or(http.CheckSupport(v, command.LevelFleets, "required journals"), command.KnowsJournals(v, names))
 	})
 	if err != nil {
 		return err
 	}
-	if have := x.awaitJournals(awaitedJournals{names, need, r.Timeout()}, info.Revision); len(have) < need {
-		return BadRequest(fmt.Sprintf("Invalid requirement: %s did not confirm the latest revision within %s, so every write would fail", r.Journaled, r.Wait)).
+	if have := x.AwaitJournals(names, need, info.Revision, r.Timeout()); len(have) < need {
+		return http.BadRequest(fmt.Sprintf("Invalid requirement: %s did not confirm the latest revision within %s, so every write would fail", r.Journaled, r.Wait)).
 			Advise("check the journals with holdfast backup journals")
 	}
-	return x.changeJournalRequirement(r.Prefix, &r)
+	return changeJournalRequirement(x, r.Prefix, &r)
 }
 
 // deleteJournalRequirement serves DELETE /v1/backup/required/PREFIX.
-func (s *Server) deleteJournalRequirement(x *Exchange) error {
-	return x.changeJournalRequirement(x.PathArg(), nil)
+func (a *api) deleteJournalRequirement(x *http.Exchange) error {
+	return changeJournalRequirement(x, x.PathArg(), nil)
 }
 
 // changeJournalRequirement sets the requirement of a prefix, or removes it if r is nil.
-func (x *Exchange) changeJournalRequirement(prefix string, r *command.JournalRequirement) error {
+func changeJournalRequirement(x *http.Exchange, prefix string, r *command.JournalRequirement) error {
 	if err := x.Review(func(p *command.Plan) error {
 		_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 			all, _, err := command.ReadJournalRequirements(v)
@@ -57,20 +61,20 @@ func (x *Exchange) changeJournalRequirement(prefix string, r *command.JournalReq
 	}); err != nil {
 		return err
 	}
-	_, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
+	_, err := x.ChangeSettings(x.Store, maxRequirementAttempts, func(v command.View) (*command.SettingsChange, error) {
 		all, revision, err := command.ReadJournalRequirements(v)
 		i, exists := slices.BinarySearchFunc(all, prefix, func(r command.JournalRequirement, prefix string) int { return strings.Compare(r.Prefix, prefix) })
 		switch err = cmp.Or(err, x.CheckCAS(revision)); {
 		case err != nil:
 			return nil, err
 		case r == nil && !exists:
-			return nil, Reworded(command.ErrKeyNotFound, "That prefix requires no journal").Advise("list the prefixes with holdfast backup status")
+			return nil, http.Reworded(command.ErrKeyNotFound, "That prefix requires no journal").Advise("list the prefixes with holdfast backup status")
 		case r == nil:
 			all = slices.Delete(all, i, i+1)
 		case exists:
 			all[i] = *r
 		case len(all) >= command.MaxJournalRequirements:
-			return nil, BadRequest(fmt.Sprintf("Invalid requirement: the cluster has %d, which is the limit", len(all))).Advise("replace several of them by a shorter prefix")
+			return nil, http.BadRequest(fmt.Sprintf("Invalid requirement: the cluster has %d, which is the limit", len(all))).Advise("replace several of them by a shorter prefix")
 		default:
 			all = slices.Insert(all, i, *r)
 		}
@@ -93,12 +97,12 @@ func impliesJournals(next, old string) bool {
 }
 
 // checkNotRequired rejects the removal of a journal for which writes wait.
-func (x *Exchange) checkNotRequired(journal string) error {
+func checkNotRequired(x *http.Exchange, journal string) error {
 	_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		for _, r := range all {
 			if names, _ := command.ParseJournaled(r.Journaled); slices.Contains(names, journal) {
-				return BadRequest(fmt.Sprintf("Writes under %q wait for the journal %q, and could fail without it", r.Prefix, journal)).
+				return http.BadRequest(fmt.Sprintf("Writes under %q wait for the journal %q, and could fail without it", r.Prefix, journal)).
 					Advise("first change that with holdfast backup require, or remove it with --remove")
 			}
 		}
@@ -108,16 +112,14 @@ func (x *Exchange) checkNotRequired(journal string) error {
 }
 
 // postJournaled serves POST /v1/journaled/PREFIX.
-func (s *Server) postJournaled(x *Exchange) error {
-	if err := CheckKey(x.PathArg()); err != nil {
+func (a *api) postJournaled(x *http.Exchange) error {
+	if err := http.CheckKey(x.PathArg()); err != nil {
 		return err
 	}
-	if g := x.guard; g != nil {
-		if err := g.Need(acl.Read, acl.Key, g.Identity().Root+x.PathArg()); err != nil {
-			return err
-		}
+	if err := x.Need(acl.Read, acl.Key, x.Root()+x.PathArg()); err != nil {
+		return err
 	}
-	required, err := x.awaitRequired(x.PathArg())
+	required, err := a.awaitRequired(x, x.PathArg())
 	if required && err == nil {
 		x.Writer.Header().Set("X-Holdfast-Journaled", "required")
 	}
@@ -126,13 +128,12 @@ func (s *Server) postJournaled(x *Exchange) error {
 
 // awaitRequired waits until the journals that are required for keys under prefix have the current revision, and
 // reports whether there are any.
-func (x *Exchange) awaitRequired(prefix string) (required bool, err error) {
+func (a *api) awaitRequired(x *http.Exchange, prefix string) (required bool, err error) {
 	var barrier command.Command
-	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		members, membersErr := v.Members()
-		onEdge := x.s.NotOnEdge("reading the requirements") != nil
-		if len(all) > 0 || onEdge && command.AllSupport(members, command.LevelFleets) {
+		if len(all) > 0 || a.server.IsEdge() && command.AllSupport(members, command.LevelFleets) {
 			barrier = command.JournalBarrier(prefix, v.Revision())
 		}
 		return cmp.Or(err, membersErr)

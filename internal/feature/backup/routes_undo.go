@@ -1,4 +1,4 @@
-package http
+package backup
 
 import (
 	"bufio"
@@ -10,40 +10,20 @@ import (
 	"io"
 	"math"
 	nethttp "net/http"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
 )
 
-// ChangeSource provides past changes of keys, among which an undo request selects the changes to
-// revert. Package backup documents the methods.
-type ChangeSource interface {
-	ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error
-	SortChanges(ctx context.Context, log undo.Log) undo.Past
-	MarkIfEphemeral(c *command.Change) error
-	FindTime(ctx context.Context, at time.Time) (command.Found, error)
-	KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, bound uint64, err error)
-}
-
-// ParseTime parses an RFC 3339 parameter. It treats a space as a plus sign that the client did not
-// escape.
-func (x *Exchange) ParseTime(p Param) (time.Time, error) {
-	at, err := time.Parse(time.RFC3339, strings.ReplaceAll(x.Query.Get(p), " ", "+"))
-	if err != nil {
-		return at, BadRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(x.Query.Get(p)) + " is not a time like 2026-03-01T14:05:00Z")
-	}
-	return at, nil
-}
-
 // getRevision serves GET /v1/revision?at=TIME. It responds with the revision that was current at
 // that time. With in=backup, it also searches the backup.
-func (s *Server) getRevision(x *Exchange) error {
-	at, wrong := x.ParseTime(ParamAt)
+func (a *api) getRevision(x *http.Exchange) error {
+	at, wrong := x.ParseTime(http.ParamAt)
 	o, err := x.ReadOptions()
 	inBackup, badIn := x.InBackup()
 	if err = cmp.Or(wrong, err, badIn); err != nil {
@@ -52,9 +32,9 @@ func (s *Server) getRevision(x *Exchange) error {
 	var found command.Found
 	info, err := x.Store.Read(x.Context(), o, func(command.View) error { return nil })
 	if err == nil && inBackup {
-		found, err = s.findTime(x.Context(), at)
+		found, err = a.findTime(x.Context(), at)
 	} else if err == nil {
-		found, err = s.cfg.Backups.FindInHistory(0, at)
+		found, err = a.backend.FindInHistory(0, at)
 	}
 	if err != nil {
 		return x.FailRead(&info, err)
@@ -74,11 +54,12 @@ func withoutLineage(f command.Found) command.Found {
 // each key, and a final line with the summary. With the parameter max_steps, lines with the
 // progress take the place of most keys.
 type undoRun struct {
-	x     *Exchange
+	*api
+	x     *http.Exchange
 	req   undo.Request
 	plan  command.UndoPlan
 	sum   command.UndoSummary
-	waits Waits
+	waits http.Waits
 	// oldest is the oldest revision in this node's history.
 	oldest uint64
 	// cutShort is set if the request gives no start of its range, and history has been compacted.
@@ -90,19 +71,19 @@ type undoRun struct {
 func (u *undoRun) begin() (err error) {
 	x := u.x
 	u.req = undo.Request{Prefix: x.PathArg(), Apply: x.Request.Method == nethttp.MethodPut}
-	if u.req.Force, err = x.Query.Boolean(ParamForce); err != nil {
+	if u.req.Force, err = x.Query.Boolean(http.ParamForce); err != nil {
 		return err
 	}
-	if u.req.Author = x.Query.Get(ParamAuthor); u.req.Author == "" && x.Query.Has(ParamAuthor) {
-		return BadRequest("Invalid author: it is empty").Advise("give a token's description or accessor ID, an IP address, or reason:TEXT")
+	if u.req.Author = x.Query.Get(http.ParamAuthor); u.req.Author == "" && x.Query.Has(http.ParamAuthor) {
+		return http.BadRequest("Invalid author: it is empty").Advise("give a token's description or accessor ID, an IP address, or reason:TEXT")
 	}
-	if u.req.Brief = x.Query.Has(ParamMaxSteps); u.req.Brief {
-		if u.req.MaxSteps, err = x.Query.Number(ParamMaxSteps); err != nil {
+	if u.req.Brief = x.Query.Has(http.ParamMaxSteps); u.req.Brief {
+		if u.req.MaxSteps, err = x.Query.Number(http.ParamMaxSteps); err != nil {
 			return err
 		}
 	}
 	index, err := x.Query.Index()
-	if err = cmp.Or(err, CheckKey(u.req.Prefix)); err != nil {
+	if err = cmp.Or(err, http.CheckKey(u.req.Prefix)); err != nil {
 		return err
 	}
 	o := command.ReadOptions{Mode: command.ReadConsistent, MinRevision: index}
@@ -115,24 +96,22 @@ func (u *undoRun) begin() (err error) {
 		}
 		o.MinRevision, o.Wait = max(index, asked.MinRevision), asked.Wait
 	}
-	if g := x.guard; g != nil {
-		// The token needs access to the whole prefix, because a partial undo would look like a
-		// complete one.
-		access := acl.Read
-		if u.req.Apply {
-			access = acl.Write
-		}
-		if err := g.NeedTree(access, acl.Key, x.Root()+u.req.Prefix); err != nil {
-			return err
-		}
-		if g.Identity().Accessor != acl.Anonymous {
-			u.req.Who, u.req.Login = g.Identity().ID, g.Identity().AuthMethod != ""
-		}
+	// The token needs access to the whole prefix, because a partial undo would look like a
+	// complete one.
+	access := acl.Read
+	if u.req.Apply {
+		access = acl.Write
+	}
+	if err := x.NeedTree(access, acl.Key, x.Root()+u.req.Prefix); err != nil {
+		return err
+	}
+	if who := x.Identity(); who != nil && who.Accessor != acl.Anonymous {
+		u.req.Who, u.req.Login = who.ID, who.AuthMethod != ""
 	}
 	if u.waits, err = x.ParseWaits(); err != nil {
 		return err
 	}
-	u.waits.sites.excluded.add(u.req.Prefix, true)
+	u.waits.NotePrefix(u.req.Prefix)
 	// The state at a fixed index is the same on every node, even on a node that is cut off.
 	if u.req.Resumed = index > 0; u.req.Resumed {
 		o.Mode = command.ReadStale
@@ -143,8 +122,8 @@ func (u *undoRun) begin() (err error) {
 }
 
 // undo serves GET /v1/undo/PREFIX, which shows the plan, and PUT, which also executes it.
-func (s *Server) undo(x *Exchange) error {
-	u := &undoRun{x: x}
+func (a *api) undo(x *http.Exchange) error {
+	u := &undoRun{api: a, x: x}
 	return u.end(u.fromCluster(x.Context()))
 }
 
@@ -160,7 +139,7 @@ func (u *undoRun) fromCluster(ctx context.Context) error {
 		parse = u.parseSelection
 	}
 	revision, at, err := parse()
-	if err == nil && x.Query.Has(ParamUntil) {
+	if err == nil && x.Query.Has(http.ParamUntil) {
 		err = u.findUntil(ctx)
 	}
 	if err != nil {
@@ -168,9 +147,9 @@ func (u *undoRun) fromCluster(ctx context.Context) error {
 	}
 	var found command.Found
 	if revision > 0 {
-		found, err = x.s.cfg.Backups.FindInHistory(revision, at)
+		found, err = u.backend.FindInHistory(revision, at)
 	} else {
-		found, err = x.s.cfg.Changes.FindTime(ctx, at)
+		found, err = u.backend.FindTime(ctx, at)
 	}
 	if err == nil {
 		err = u.fromHistory(ctx, found)
@@ -182,11 +161,11 @@ func (u *undoRun) fromCluster(ctx context.Context) error {
 }
 
 // selects reports whether the request selects changes by author or range.
-func (u *undoRun) selects() bool { return u.x.Query.given&ParamsOfSelection != 0 }
+func (u *undoRun) selects() bool { return u.x.Query.Among(http.ParamsOfSelection) != 0 }
 
 func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err error) {
 	x, r := u.x, &u.req
-	if found.Revision > r.Index && x.Query.Get(ParamIndex) != "" {
+	if found.Revision > r.Index && x.Query.Get(http.ParamIndex) != "" {
 		return command.ErrNoPointInTime.With("that time corresponds to revision %d, which is after the plan's index %d", found.Revision, r.Index)
 	}
 	u.plan, r.To, r.Index = command.UndoPlan{To: found, Source: "history"}, found.Revision, max(r.Index, found.Revision)
@@ -201,7 +180,7 @@ func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err err
 	if r.Last > 0 {
 		log = undo.HistoryLog(ctx, x.Store, r.Prefix, r.To, r.Last, undo.ChangesAndBase)
 	}
-	past, copied := x.s.cfg.Changes.SortChanges(ctx, log), false
+	past, copied := u.backend.SortChanges(ctx, log), false
 	r.Sparse, r.Past = true, func(fn func(command.Change) error) error {
 		return past(func(ch command.Change) error { copied = true; return fn(ch) })
 	}
@@ -213,7 +192,7 @@ func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err err
 	// the prefix can instead read history directly, in key order.
 	r.Sparse, r.Past = false, func(fn func(command.Change) error) error {
 		return undo.History(ctx, x.Store, r.Prefix, r.To, r.Last > 0)(func(ch command.Change) error {
-			if err := x.s.cfg.Changes.MarkIfEphemeral(&ch); err != nil {
+			if err := u.backend.MarkIfEphemeral(&ch); err != nil {
 				return err
 			}
 			return fn(ch)
@@ -225,7 +204,7 @@ func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err err
 func (u *undoRun) fromBackup(ctx context.Context, revision uint64, at time.Time) error {
 	r, root := &u.req, u.x.Root()
 	r.Sparse = false // an attempt from history may have set it
-	return u.x.s.cfg.Changes.ChangesOfBackup(ctx, revision, at, root+r.Prefix, r.Last, func(found command.Found, past undo.Past) error {
+	return u.backend.ChangesOfBackup(ctx, revision, at, root+r.Prefix, r.Last, func(found command.Found, past undo.Past) error {
 		u.plan, r.To = command.UndoPlan{To: found, Source: "backup"}, found.Revision
 		r.Past = func(fn func(command.Change) error) error {
 			return past(func(ch command.Change) error {
@@ -242,25 +221,25 @@ func (u *undoRun) fromBackup(ctx context.Context, revision uint64, at time.Time)
 // parsePoint parses the query parameter that names the state to go back to, which is one of "at",
 // "rev" and "change". It returns a time for "at", and a revision for the other two.
 func (u *undoRun) parsePoint() (revision uint64, at time.Time, err error) {
-	switch q := &u.x.Query; q.given & ParamSet(ParamAt, ParamRev, ParamChange) {
-	case ParamSet(ParamAt):
-		at, err = u.x.ParseTime(ParamAt)
-	case ParamSet(ParamRev):
-		revision, err = u.parseRevision(ParamRev)
-	case ParamSet(ParamChange):
-		if u.req.Last, err = u.parseRevision(ParamChange); u.req.Last == 1 {
+	switch q := &u.x.Query; q.Among(http.ParamSet(http.ParamAt, http.ParamRev, http.ParamChange)) {
+	case http.ParamSet(http.ParamAt):
+		at, err = u.x.ParseTime(http.ParamAt)
+	case http.ParamSet(http.ParamRev):
+		revision, err = u.parseRevision(http.ParamRev)
+	case http.ParamSet(http.ParamChange):
+		if u.req.Last, err = u.parseRevision(http.ParamChange); u.req.Last == 1 {
 			err = command.ErrNoPointInTime.With("there is no state before revision 1")
 		}
 		revision = u.req.Last - 1
 	default:
-		err = BadRequest("Give one of at, rev and change, or select changes with first_rev, since or author").
+		err = http.BadRequest("Give one of at, rev and change, or select changes with first_rev, since or author").
 			Advise("at=2026-03-01T14:05:00Z or rev=N reverts to that point in time; change=N undoes only that revision")
 	}
 	return revision, at, err
 }
 
 // parseRevision reads a revision that the cluster has reached. It returns 0 if the parameter is absent.
-func (u *undoRun) parseRevision(p Param) (uint64, error) {
+func (u *undoRun) parseRevision(p http.Param) (uint64, error) {
 	revision, err := u.x.Query.PositiveNumber(p)
 	switch {
 	case err != nil || revision <= u.req.Index:
@@ -278,35 +257,35 @@ func (u *undoRun) parseRevision(p Param) (uint64, error) {
 // them, the older node rejects the request.
 func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error) {
 	q := &u.x.Query
-	first, badFirst := u.parseRevision(ParamFirstRev)
-	last, badLast := u.parseRevision(ParamLastRev)
+	first, badFirst := u.parseRevision(http.ParamFirstRev)
+	last, badLast := u.parseRevision(http.ParamLastRev)
 	u.req.Last = cmp.Or(last, u.req.Index)
 	switch err = cmp.Or(badFirst, badLast); {
 	case err != nil:
-	case q.given&ParamSet(ParamAt, ParamRev, ParamChange) != 0:
-		err = BadRequest("Conflicting flags: at, rev and change cannot be combined with author, first_rev, last_rev, since or until").
+	case q.Among(http.ParamSet(http.ParamAt, http.ParamRev, http.ParamChange)) != 0:
+		err = http.BadRequest("Conflicting flags: at, rev and change cannot be combined with author, first_rev, last_rev, since or until").
 			Advise("use since instead of at, and first_rev and last_rev instead of rev or change")
-	case q.Has(ParamFirstRev) && q.Has(ParamSince), q.Has(ParamLastRev) && q.Has(ParamUntil):
-		err = BadRequest("Conflicting flags: give only one of first_rev and since, and only one of last_rev and until")
+	case q.Has(http.ParamFirstRev) && q.Has(http.ParamSince), q.Has(http.ParamLastRev) && q.Has(http.ParamUntil):
+		err = http.BadRequest("Conflicting flags: give only one of first_rev and since, and only one of last_rev and until")
 	case first > u.req.Last:
-		err = BadRequest("Invalid last_rev: it is below first_rev")
-	case q.Has(ParamSince):
-		if since, err = u.x.ParseTime(ParamSince); err != nil {
+		err = http.BadRequest("Invalid last_rev: it is below first_rev")
+	case q.Has(http.ParamSince):
+		if since, err = u.x.ParseTime(http.ParamSince); err != nil {
 			break
 		}
-		if birth, gone := u.x.s.cfg.Backups.FindInHistory(1, time.Time{}); gone == nil && since.Before(birth.Time) {
+		if birth, gone := u.backend.FindInHistory(1, time.Time{}); gone == nil && since.Before(birth.Time) {
 			// The time is before the cluster was created, and history is complete.
 			revision = 1
 		}
 	case first > 0:
 		revision = max(first-1, 1) // revision 1 creates the cluster, and changes no key
-	case !q.Has(ParamAuthor):
-		err = BadRequest("Missing start of the range: give first_rev or since")
+	case !q.Has(http.ParamAuthor):
+		err = http.BadRequest("Missing start of the range: give first_rev or since")
 	// A request that carries out an earlier plan must name the start of the range. This node may
 	// have a longer history than the node that made the plan, and would otherwise undo more than
 	// the plan showed.
-	case q.Get(ParamIndex) != "":
-		err = BadRequest("Missing start of the range: with index, give the plan's Selection.First as first_rev")
+	case q.Get(http.ParamIndex) != "":
+		err = http.BadRequest("Missing start of the range: with index, give the plan's Selection.First as first_rev")
 	default:
 		revision, u.cutShort = max(u.oldest, 1), u.oldest > 1
 	}
@@ -314,10 +293,10 @@ func (u *undoRun) parseSelection() (revision uint64, since time.Time, err error)
 }
 
 // findTime returns the revision that was current at a time, from history or else from the backup.
-func (s *Server) findTime(ctx context.Context, at time.Time) (command.Found, error) {
-	found, err := s.cfg.Changes.FindTime(ctx, at)
+func (a *api) findTime(ctx context.Context, at time.Time) (command.Found, error) {
+	found, err := a.backend.FindTime(ctx, at)
 	if errors.Is(err, command.ErrCompacted) {
-		err = s.cfg.Changes.ChangesOfBackup(ctx, 0, at, "", 0, func(f command.Found, _ undo.Past) error { found = f; return nil })
+		err = a.backend.ChangesOfBackup(ctx, 0, at, "", 0, func(f command.Found, _ undo.Past) error { found = f; return nil })
 	}
 	return found, err
 }
@@ -325,20 +304,20 @@ func (s *Server) findTime(ctx context.Context, at time.Time) (command.Found, err
 // findUntil converts the time in the "until" parameter to the last revision that was made at or
 // before that time, and ends the range of selected changes there.
 func (u *undoRun) findUntil(ctx context.Context) error {
-	until, err := u.x.ParseTime(ParamUntil)
+	until, err := u.x.ParseTime(http.ParamUntil)
 	if err != nil {
 		return err
 	}
-	found, err := u.x.s.findTime(ctx, until)
+	found, err := u.findTime(ctx, until)
 	u.req.Last = min(found.Revision, u.req.Index)
 	return err
 }
 
-// restorePrefix is like Server.undo, but the client uploads the earlier state. POST shows the plan,
+// restorePrefix is like undo, but the client uploads the earlier state. POST shows the plan,
 // and PUT executes it. The body is normally a snapshot file. If the request selects changes by
 // author or range, the body is a list of changes, which older nodes reject.
-func (s *Server) restorePrefix(x *Exchange) error {
-	u, body := &undoRun{x: x, plan: command.UndoPlan{Source: "archive"}}, &LargeBody{x: x}
+func (a *api) restorePrefix(x *http.Exchange) error {
+	u, body := &undoRun{api: a, x: x, plan: command.UndoPlan{Source: "archive"}}, x.LargeBody()
 	err := u.begin()
 	switch {
 	case err != nil:
@@ -349,7 +328,7 @@ func (s *Server) restorePrefix(x *Exchange) error {
 		if u.req.Apply {
 			review = u.review
 		}
-		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.Context(), body, u.req.Prefix, s.ACLMode(), review, &u.plan)
+		u.req.To, u.req.Past = math.MaxInt64, a.backend.PastOfSnapshot(x.Context(), body, u.req.Prefix, a.server.ACLMode(), review, &u.plan)
 		err = u.run(x.Context())
 	}
 	body.DiscardRest()
@@ -359,37 +338,37 @@ func (s *Server) restorePrefix(x *Exchange) error {
 // fromUpload runs an undo that selects from the changes in the request's body.
 func (u *undoRun) fromUpload(ctx context.Context, body io.Reader) error {
 	x, r := u.x, &u.req
-	first, badFirst := x.Query.PositiveNumber(ParamFirstRev)
-	last, badLast := x.Query.PositiveNumber(ParamLastRev)
+	first, badFirst := x.Query.PositiveNumber(http.ParamFirstRev)
+	last, badLast := x.Query.PositiveNumber(http.ParamLastRev)
 	if err := cmp.Or(badFirst, badLast); err != nil {
 		return err
 	}
 	if first == 0 || last < first {
-		return BadRequest("Invalid range: a list of changes needs first_rev, and a last_rev that is not below it")
+		return http.BadRequest("Invalid range: a list of changes needs first_rev, and a last_rev that is not below it")
 	}
 	r.To, r.Last, r.Sparse = first-1, last, true
 	u.plan.Source, u.plan.To.Revision = "journal", r.To
-	r.Past = x.s.cfg.Changes.SortChanges(ctx, uploadedChanges(body, r.Prefix, &x.s.cfg))
+	r.Past = u.backend.SortChanges(ctx, u.uploadedChanges(body, r.Prefix))
 	return u.run(ctx)
 }
 
 // uploadedChanges reads one command.UndoChange per line, and skips the changes that are not under
 // prefix.
-func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
+func (a *api) uploadedChanges(body io.Reader, prefix string) undo.Log {
 	return func(fn func(*command.Change) error) error {
 		lines := bufio.NewScanner(body)
-		lines.Buffer(nil, int(cfg.MaxRecord))
+		lines.Buffer(nil, int(a.server.MaxRecord()))
 		for n := 1; lines.Scan(); n++ {
 			var line command.UndoChange
-			err := DecodeStrictly(lines.Bytes(), &line)
+			err := http.DecodeStrictly(lines.Bytes(), &line)
 			ch := line.Change()
 			if err == nil && (ch.Record.Key == "" || line.Index == 0) {
 				err = errors.New("the fields Key and Index are required")
 			} else if err == nil && line.TTL != 0 {
 				err = command.CheckTTL(line.TTL)
 			}
-			if err = cmp.Or(err, checkPair(&pair{Key: ch.Record.Key, Value: line.Value}, cfg.MaxValue)); err != nil {
-				return cmp.Or[error](lines.Err(), BadRequest(fmt.Sprintf("Invalid change in line %d: %v", n, err)))
+			if err = cmp.Or(err, a.server.CheckRecord(ch.Record.Key, line.Value)); err != nil {
+				return cmp.Or[error](lines.Err(), http.BadRequest(fmt.Sprintf("Invalid change in line %d: %v", n, err)))
 			}
 			if !strings.HasPrefix(ch.Record.Key, prefix) {
 				continue
@@ -399,7 +378,7 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 			}
 		}
 		if errors.Is(lines.Err(), bufio.ErrTooLong) {
-			return TooLarge("A change is too large", "raise --max-value")
+			return http.TooLarge("A change is too large", "raise --max-value")
 		}
 		return lines.Err()
 	}
@@ -409,13 +388,13 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 // that was deleted after the plan then looks like one that is still to be recreated, unless changes are selected.
 func (u *undoRun) guardCompactedPlan() error {
 	r := &u.req
-	strict, err := u.x.Query.Boolean(ParamStrict)
+	strict, err := u.x.Query.Boolean(http.ParamStrict)
 	if err != nil || r.Index >= u.oldest || r.Last > 0 && !r.Force {
 		return err
 	}
 	u.plan.Warning = fmt.Sprintf("revision %d is no longer in history, so keys that were deleted after the plan may be recreated", r.Index)
 	if strict && r.Apply {
-		return Unconfirmed(u.plan.Warning)
+		return http.Unconfirmed(u.plan.Warning)
 	} else if r.Apply {
 		u.x.Log().Warn("an undo follows an outdated plan", "because", u.plan.Warning)
 	}
@@ -445,7 +424,7 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}
 	if u.plan.Source != "archive" { // a snapshot file names its own mirrors
-		released, _, _ := ReadFrom(u.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.MirroredScopes, error) {
+		released, _, _ := http.ReadFrom(u.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.MirroredScopes, error) {
 			return command.ScopesReleasedSince(v, u.plan.To.Revision)
 		})
 		u.plan.MaybeEphemeral = released.Within(command.Scope{Prefix: u.x.Root() + u.req.Prefix}).Ephemeral
@@ -455,33 +434,27 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 			}
 		}
 	}
-	validate, err := u.x.ValidatorUnder(u.req.Prefix) // the replica has reached the plan's index
-	if err != nil {
+	if u.req.Validate, err = u.x.ValidatorUnder(u.req.Prefix); err != nil { // the replica has reached the plan's index
 		return err
 	}
-	u.req.Validate = validate
 	u.sum, err = undo.Run(ctx, u.x.Store, u.req, func(steps []command.UndoStep, progress command.UndoProgress) error {
 		u.open()
 		for i := range steps {
-			u.line(&steps[i])
+			u.x.AddLine(&steps[i])
 		}
 		if u.req.Brief {
-			u.line(struct{ Progress command.UndoProgress }{progress})
+			u.x.AddLine(struct{ Progress command.UndoProgress }{progress})
 		}
-		defer u.x.betweenPages()
-		if err := u.send(); err != nil || u.x.s.stopping.Err() == nil {
-			return err
-		}
-		return command.ErrStopping
+		return u.x.SendLines(true)
 	})
 	if none, ok := errors.AsType[*undo.NoMatchError](err); ok && u.cutShort {
-		return &Problem{
+		return &http.Problem{
 			Status: nethttp.StatusNotFound, Code: command.ErrKeyNotFound.Code,
 			Text: fmt.Sprintf("history before revision %d has been compacted and was not searched; after it, %v", u.oldest, none),
 			Hint: "give the start of the range, so that the undo can use the backup, or undo from a journal",
 		}
 	} else if ok {
-		return &Problem{
+		return &http.Problem{
 			Status: nethttp.StatusNotFound, Code: command.ErrKeyNotFound.Code,
 			Text: "nothing to undo: " + none.Error(), Hint: "check the prefix and the selection against the history of a key",
 		}
@@ -531,28 +504,15 @@ func (u *undoRun) open() {
 		u.plan.Regained = nil
 	}
 	if x := u.x; !x.Writer.Written() {
-		x.Writer.Header()["Content-Type"] = kindNDJSON
 		x.IndexHeader(u.req.Index)
-		x.beginStream()
+		x.BeginStream("application/x-ndjson")
 		cluster := u.plan.To.Cluster
 		u.plan.To, u.plan.Index = withoutLineage(u.plan.To), u.req.Index
 		if u.plan.Source == "archive" { // The client has uploaded it.
 			u.plan.To.Cluster = cluster
 		}
-		u.line(struct{ Plan command.UndoPlan }{u.plan})
+		u.x.AddLine(struct{ Plan command.UndoPlan }{u.plan})
 	}
-}
-
-func (u *undoRun) line(v any) {
-	b, _ := json.Marshal(v) // plain structs cannot fail to encode
-	u.x.out = append(append(u.x.out, b...), '\n')
-}
-
-func (u *undoRun) send() error {
-	defer u.x.resetReply()
-	u.x.extendWriteDeadline()
-	u.x.chargePiece(len(u.x.out))
-	return cmp.Or(u.x.write(u.x.out), nethttp.NewResponseController(u.x.Writer).Flush())
 }
 
 // end waits for sites and journals, logs the undo, and completes the response.
@@ -561,7 +521,7 @@ func (u *undoRun) end(err error) error {
 		u.log(err)
 	}
 	if u.req.Apply && err == nil { // an earlier run may have made some of the writes
-		_, err = u.x.awaitRequired(u.req.Prefix)
+		_, err = u.awaitRequired(u.x, u.req.Prefix)
 	}
 	if u.req.Apply && err == nil && u.waits.Wanted() && u.awaitReplication() != nil {
 		u.sum.Await = command.AwaitTimeout
@@ -571,13 +531,13 @@ func (u *undoRun) end(err error) error {
 	}
 	problems := []json.RawMessage{}
 	if err != nil {
-		problems = append(problems, u.x.appendLateFailure(nil, err))
+		problems = append(problems, u.x.LateFailure(err))
 	}
 	u.open()
-	u.line(struct {
+	u.x.AddLine(struct {
 		Summary command.UndoSummary
 		Errors  []json.RawMessage
 	}{u.sum, problems})
-	_ = u.send() // fails only if the client is gone
+	_ = u.x.SendLines(false) // fails only if the client is gone
 	return nil
 }

@@ -44,22 +44,10 @@ func (s *Server) getSnapshot(x *Exchange) error {
 	}
 }
 
-// streamWriter writes a response without buffering, for as long as the request is authorized. It renews the
-// write deadline for each write.
-type streamWriter struct{ x *Exchange }
-
-func (w streamWriter) Write(b []byte) (int, error) {
-	if err := w.x.Reauthorize(); err != nil {
-		return 0, err
-	}
-	w.x.extendWriteDeadline()
-	return w.x.Writer.Write(b)
-}
-
 // putSnapshot serves PUT /v1/snapshot. The snapshot file in the body replaces the whole state on
 // all nodes.
 func (s *Server) putSnapshot(x *Exchange) error {
-	body := &LargeBody{x: x}
+	body := x.LargeBody()
 	before := s.status.Status().Revision
 	revision, err := x.restoreReviewed(body)
 	if err == nil {
@@ -77,7 +65,7 @@ func (x *Exchange) restoreReviewed(file io.Reader) (revision uint64, err error) 
 	release := func() {}
 	defer func() { release() }()
 	if err := x.Review(func(p *command.Plan) error {
-		backups, checked := x.s.cfg.Backups, file
+		backups, checked := x.s.backup, file
 		if backups == nil {
 			p.Unchecked = "this node cannot read snapshot files"
 			return nil
@@ -106,41 +94,4 @@ func (x *Exchange) VisibleEffects(p command.Plan) command.Plan {
 		}
 	}
 	return p
-}
-
-// LargeBody reads a large request body. The client may pause for up to BodyTimeout between
-// reads.
-type LargeBody struct {
-	x                      *Exchange
-	started, ended, broken bool
-}
-
-func (r *LargeBody) Read(b []byte) (int, error) {
-	r.started = true
-	if !r.ended {
-		r.x.extendReadDeadline(r.x.s.cfg.BodyTimeout)
-	}
-	n, err := r.x.uploadBody().Read(b)
-	switch {
-	case err == io.EOF:
-		// After the end of the body, net/http reads from the connection to detect a disconnect.
-		// Clear the deadline so that a timeout is not mistaken for one.
-		r.ended = true
-		r.x.extendReadDeadline(0)
-	case err != nil:
-		r.broken = true
-		err = r.x.brokenBody(err)
-	}
-	return n, err
-}
-
-// DiscardRest applies discardBody to the part of the body that has not been read.
-func (r *LargeBody) DiscardRest() {
-	switch {
-	case r.ended:
-	case r.broken:
-		r.x.closeConnAfter()
-	default:
-		r.x.discardBody(r.started)
-	}
 }
