@@ -33,8 +33,8 @@ func Add(n *node.Node, front Node, state *store.State, s *http.Server, monitor *
 		if err = cmp.Or(err, journalsErr); err != nil {
 			return nil, err
 		}
-		b := leaderView{Backup: status, Journals: journals, Now: n.Clock().Wall(), Leading: n.Leading()}
-		return b.conditions(), nil
+		b := Overview{Backup: status, Journals: journals, Now: n.Clock().Wall(), Leading: n.Leading()}
+		return b.Conditions(), nil
 	}})
 	return []func(context.Context){
 		func(ctx context.Context) { service.Run(ctx, self) },

@@ -20,8 +20,8 @@ const (
 	firstCheckTime = 15 * time.Minute
 )
 
-// leaderView is the leader's view of the backup and the journals.
-type leaderView struct {
+// Overview is the leader's view of the backup and the journals.
+type Overview struct {
 	command.Backup
 	Journals []command.Journal
 	Now      time.Time
@@ -29,8 +29,8 @@ type leaderView struct {
 	Leading time.Duration
 }
 
-// conditions returns the conditions of the backup and the journals.
-func (b *leaderView) conditions() []command.Condition {
+// Conditions returns the conditions of the backup and the journals.
+func (b *Overview) Conditions() []command.Condition {
 	var l condition.List
 	b.addJournals(&l)
 	b.addLosses(&l)
@@ -63,7 +63,7 @@ func (b *leaderView) conditions() []command.Condition {
 }
 
 // expectedFor returns the time for which this leader has expected the reports of a journal.
-func (b *leaderView) expectedFor(journal string) time.Duration {
+func (b *Overview) expectedFor(journal string) time.Duration {
 	if journal == command.BackupJournal && b.Settings != nil && !b.Settings.Updated.After(b.Now) {
 		return min(b.Leading, b.Now.Sub(b.Settings.Updated))
 	}
@@ -71,7 +71,7 @@ func (b *leaderView) expectedFor(journal string) time.Duration {
 }
 
 // trouble says why j does not work. It returns "" if it works, or may only be starting.
-func (b *leaderView) trouble(j command.Journal) string {
+func (b *Overview) trouble(j command.Journal) string {
 	name, expected, silent := "journal "+j.Name, b.expectedFor(j.Name), time.Duration(j.SilentSeconds)*time.Second
 	if j.Name == command.BackupJournal {
 		name = "the backup"
@@ -92,7 +92,7 @@ func (b *leaderView) trouble(j command.Journal) string {
 	return ""
 }
 
-func (b *leaderView) addJournals(l *condition.List) {
+func (b *Overview) addJournals(l *condition.List) {
 	missing := command.UnmetRequirements(b.Required, b.Journals)
 	working := slices.DeleteFunc(slices.Clone(b.Journals), func(j command.Journal) bool { return b.trouble(j) != "" })
 	var needed []string
@@ -115,7 +115,7 @@ func (b *leaderView) addJournals(l *condition.List) {
 	}
 }
 
-func (b *leaderView) addLosses(l *condition.List) {
+func (b *Overview) addLosses(l *condition.List) {
 	lost := map[string]command.Coverage{}
 	for _, loss := range b.Losses {
 		name := cmp.Or(loss.Name, loss.Source)
@@ -129,7 +129,7 @@ func (b *leaderView) addLosses(l *condition.List) {
 	}
 }
 
-func (b *leaderView) howToRecover(loss command.Loss) string {
+func (b *Overview) howToRecover(loss command.Loss) string {
 	const run = "run holdfast backup journal recover"
 	if loss.Location != "" {
 		return fmt.Sprintf("the backup had been moved, so recover its earlier location first, then %s %q --timeline %d --after-rev %d", run, loss.Location, loss.Timeline, loss.First.Revision)

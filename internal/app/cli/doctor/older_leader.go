@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/health/features"
 )
 
@@ -19,9 +20,9 @@ func checkFeatures(ctx context.Context, c *client.Client) []command.Condition {
 	status, _, _ := c.ACLStatus(ctx)
 	lost, _, _ := c.LostSecurity(ctx)
 	list := slices.Concat(features.Jobs(jobs), features.Quotas(quotas), features.Restrictions(status, lost))
-	backup, backupErr := c.Backup(ctx)
+	state, backupErr := c.Backup(ctx)
 	if journals, err := c.Journals(ctx); err == nil && backupErr == nil {
-		b := features.Backups{Backup: backup, Journals: journals, Now: time.Now(), Leading: math.MaxInt64}
+		b := backup.Overview{Backup: state, Journals: journals, Now: time.Now(), Leading: math.MaxInt64}
 		list = append(list, b.Conditions()...)
 	}
 	return list
