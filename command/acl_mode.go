@@ -149,9 +149,3 @@ func (s ACLSetting) BeforeBootstrap(members []Member, name string, flags ACLMode
 func (s ACLSetting) StricterThan(mode ACLMode) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Flags)), func(name string) bool { return s.Flags[name].Compare(mode) <= 0 })
 }
-
-// isUnflagged reports whether a setting is an ACLSetting that needs LevelFleets.
-func isUnflagged(s Setting) bool {
-	var record ACLSetting
-	return s.Name == SettingACLMode && json.Unmarshal(s.Value, &record) == nil && record.Unflagged
-}

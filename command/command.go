@@ -40,6 +40,9 @@ const LevelTokens = 3
 // writes.
 const LevelTraces = 3
 
+// LevelFirstRelease is the command level of the first release.
+const LevelFirstRelease = LevelTokens - 1
+
 // Size limits that all nodes agree on. They are checked before a command is proposed, never in the
 // state machine.
 const (

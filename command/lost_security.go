@@ -25,54 +25,22 @@ const LostSecurityRemedy = "list them with holdfast operator lost-security, repe
 // RecordsPerReport limits the size of WitnessedRecords and of LostSecurity.
 const RecordsPerReport = 500
 
-// securityKind describes the settings under one prefix.
-type securityKind struct {
-	prefix, noun string
-	// restricts is set if access can be wider without such a record.
-	restricts bool
-}
-
-// securityKinds is ordered by prefix.
-var securityKinds = []securityKind{
-	{SettingsOfLogins + "method/", "auth method", false},
-	{SettingsOfLogins + "rule/", "binding rule", false},
-	{SettingsOfTokens + "policy/", "ACL policy", false},
-	{SettingsOfTokens + "role/", "ACL role", false},
-	{SettingsOfSecrets, "ACL token", false},
-	{SettingRequiredJournals, "backup requirements", true},
-	{SettingBackup, "backup settings", true},
-	{SettingsOfJoinTokens, "join token", true},
-	{SettingsOfSiteLabels, "labels of site", true},
-	{SettingsOfLockouts, "lockout", true},
-	{SettingsOfSitePolicies, "site policy", true},
-}
-
-func securityKindOf(name string) securityKind {
-	for _, kind := range securityKinds {
-		if strings.HasPrefix(name, kind.prefix) {
-			kind.restricts = kind.restricts || name == SettingAnonymousToken
-			return kind
-		}
-	}
-	return securityKind{}
-}
-
 // IsSecurityRecord reports whether a witness reports the setting with the given name.
 func IsSecurityRecord(name string) bool {
-	return len(name) <= MaxSettingName && securityKindOf(name).prefix != ""
+	return len(name) <= MaxSettingName && RulesOfSetting(name).Loss.Noun != ""
 }
 
 // scanSecurityRecords calls fn in order for the records whose names follow after, until it returns false.
 func scanSecurityRecords(v SettingsReader, after string, fn func(Setting) bool) error {
 	more := true
-	for _, kind := range securityKinds {
+	for _, kind := range WitnessedSettings() {
 		from := ""
-		if strings.HasPrefix(after, kind.prefix) {
+		if strings.HasPrefix(after, kind.Name) {
 			from = after
-		} else if after > kind.prefix {
+		} else if after > kind.Name {
 			continue
 		}
-		if err := v.Settings(kind.prefix, from, func(s Setting) bool {
+		if err := v.Settings(kind.Name, from, func(s Setting) bool {
 			s.Name = strings.Clone(s.Name)
 			more = fn(s)
 			return more
@@ -104,7 +72,7 @@ type WitnessedRecords struct {
 
 // AddValue adds a setting to Values, if it is of a kind that belongs there.
 func (w *WitnessedRecords) AddValue(name string, value []byte) {
-	if len(value) > 0 && (strings.HasPrefix(name, SettingsOfSitePolicies) || strings.HasPrefix(name, SettingsOfLockouts) || name == SettingRequiredJournals) {
+	if len(value) > 0 && RulesOfSetting(name).Loss.WithValue {
 		if w.Values == nil {
 			w.Values = map[string][]byte{}
 		}
@@ -152,7 +120,7 @@ func readWitnessedRecords(v SettingsReader, common uint64) (all []WitnessedRecor
 		return true
 	})
 	if next.Incomplete = err != nil; !next.Incomplete {
-		next.Through = "~" // follows all securityKinds
+		next.Through = "~" // follows all WitnessedSettings
 	}
 	return append(all, next), err
 }
@@ -206,7 +174,7 @@ func lacksChange(v View, ours Setting, theirs RecordVersion, revision uint64) bo
 	case ours.Version().Digest == theirs.Digest:
 		return false
 	case len(ours.Value) == 0:
-		return securityKindOf(ours.Name).restricts
+		return RulesOfSetting(ours.Name).Loss.Restricts
 	case theirs.Digest == 0:
 		return ours.CreateRevision <= revision
 	}
@@ -229,14 +197,14 @@ func UnknownRecords(witness string) LostRecord {
 }
 
 func lostRecord(s Setting) LostRecord {
-	kind := securityKindOf(s.Name)
+	kind := RulesOfSetting(s.Name).Loss
 	var record struct{ Accessor, Name string }
 	if s.Name == SettingAnonymousToken {
 		record.Name = "anonymous"
-	} else if !kind.restricts {
+	} else if !kind.Restricts {
 		_ = json.Unmarshal(s.Value, &record) // the name of the setting is the fallback
 	}
-	return LostRecord{s.Name, strings.TrimSpace(kind.noun + " " + cmp.Or(record.Accessor, record.Name, s.Name[len(kind.prefix):]))}
+	return LostRecord{s.Name, strings.TrimSpace(kind.Noun + " " + cmp.Or(record.Accessor, record.Name, s.Name[len(kind.Prefix):]))}
 }
 
 // LostSecurity lists the lost changes that no operator has acknowledged.
@@ -265,7 +233,7 @@ func ReadLostSecurity(v View) (lost LostSecurity, err error) {
 	lockouts, lockoutsErr := Lockouts(v)
 	lost.Records = slices.DeleteFunc(lost.Records, func(r LostRecord) bool {
 		value, _, err := v.Setting(r.Setting)
-		return err == nil && len(value) == 0 && !securityKindOf(r.Setting).restricts || isRepeated(r.Setting, lost.Removed[r.Setting], lockouts)
+		return err == nil && len(value) == 0 && !RulesOfSetting(r.Setting).Loss.Restricts || isRepeated(r.Setting, lost.Removed[r.Setting], lockouts)
 	})
 	return lost, cmp.Or(err, lockoutsErr)
 }

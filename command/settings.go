@@ -3,6 +3,7 @@ package command
 import (
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -30,6 +31,11 @@ type Setting struct {
 
 // Kind implements Command.
 func (*SettingsChange) Kind() Kind { return KindSettings }
+
+// OnlyBy reports whether each setting that c changes has one of the given writers.
+func (c *SettingsChange) OnlyBy(writers ...SettingWriter) bool {
+	return !slices.ContainsFunc(c.Changes, func(s SettingChange) bool { return !slices.Contains(writers, RulesOfSetting(s.Name).Writer) })
+}
 
 // The flags in the first byte of an encoded SettingChange.
 const (

@@ -2,7 +2,6 @@ package command
 
 import (
 	"slices"
-	"strings"
 )
 
 // Traits describes the rights that a command needs and its effects beyond the keys in [Ops]. Every
@@ -212,11 +211,8 @@ func (c *MirrorSet) traits() Traits {
 // traits describes a SettingsChange. A learner may change only two kinds of settings: the last use
 // of a token, and the outcome of a job.
 func (c *SettingsChange) traits() Traits {
-	others := slices.ContainsFunc(c.Changes, func(s SettingChange) bool {
-		return !strings.HasPrefix(s.Name, SettingsOfUses) && !strings.HasPrefix(s.Name, SettingsOfOutcomes)
-	})
-	t := Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: !others, Settings: c.Changes, Level: levelOfChanges(c.Changes)}
-	if len(c.Changes) == 1 && (strings.HasPrefix(c.Changes[0].Name, SettingsOfSiteLabels) || strings.HasPrefix(c.Changes[0].Name, SettingsOfSchemas)) {
+	t := Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: c.OnlyBy(ByAnyNode, ByJobRunner), Settings: c.Changes, Level: levelOfChanges(c.Changes)}
+	if len(c.Changes) == 1 && c.OnlyBy(ByOperatorSingly) {
 		t.Right = RightOperator
 	}
 	return t
@@ -225,6 +221,13 @@ func (c *SettingsChange) traits() Traits {
 func (c *SettingPut) traits() Traits {
 	changes := []SettingChange{{Name: c.Name, Value: c.Value}}
 	return Traits{Right: RightOperator, Growth: GrowsNothing, Settings: changes, Level: levelOfChanges(changes)}
+}
+
+func levelOfChanges(changes []SettingChange) (level uint32) {
+	for _, c := range changes {
+		level = max(level, RulesOfSetting(c.Name).LevelToWrite(c.Value))
+	}
+	return level
 }
 
 // traits describes a Stage. The chunks of a snapshot file are exempt from the data quota, because a

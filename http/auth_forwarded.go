@@ -180,8 +180,10 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 			return err
 		}
 	}
-	isBackup := func(c command.SettingChange) bool { return c.Name == command.SettingBackup }
-	if slices.ContainsFunc(command.TraitsOf(f.Command).Settings, isBackup) { // a backup contains all tokens
+	needsACL := func(c command.SettingChange) bool {
+		return command.RulesOfSetting(c.Name).Writer == command.ByACLManager
+	}
+	if slices.ContainsFunc(command.TraitsOf(f.Command).Settings, needsACL) {
 		if err := g.Need(acl.Write, acl.ACL, ""); err != nil {
 			return err
 		}
@@ -199,9 +201,7 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 
 func changesOnlyJobs(c command.Command) bool {
 	change, ok := c.(*command.SettingsChange)
-	return ok && !slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool {
-		return !strings.HasPrefix(c.Name, command.SettingsOfJobs) && !strings.HasPrefix(c.Name, command.SettingsOfOutcomes) && c.Name != command.SettingEndedJobs
-	})
+	return ok && change.OnlyBy(command.ByJobOperator, command.ByJobRunner)
 }
 
 // auditForwarded logs that the leader has rejected a forwarded request. The identity is nil if the

@@ -232,14 +232,15 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 		if err := json.Unmarshal(rec.Value, &r.Required); err != nil {
 			return command.ErrSnapshotFile.With("its list of required journals is invalid: %v", err)
 		}
-	} else if rec.Key == tlsSettingKey && string(rec.Value) == command.TLSRequired {
-		r.RequiresTLS = true
-	} else if schema.IsSystem(rec.Key) && rec.Key != SpaceSettings+command.SettingProofsRequired {
-		name := strings.TrimPrefix(rec.Key, SpaceSettings)
-		if !Restorable(rec.Key) || hasMembersName([]command.Member{d.voter}, name, string(rec.Value)) {
+	}
+	if name, ok := strings.CutPrefix(rec.Key, SpaceSettings); ok {
+		if !command.RulesOfSetting(name).SurvivesRebuild(rec.Value) || hasMembersName([]command.Member{d.voter}, name, string(rec.Value)) {
 			return nil
 		}
+		r.RequiresTLS = r.RequiresTLS || rec.Key == tlsSettingKey
 		r.HasTokens = r.HasTokens || strings.HasPrefix(rec.Key, spaceTokens) && !strings.HasPrefix(rec.Key, spaceUses)
+	} else if !Restorable(rec.Key) {
+		return nil
 	}
 	if r.Count(rec); r.Records()%progressRecords == 0 {
 		if d.to.Progress != nil {

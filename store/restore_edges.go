@@ -9,13 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// needsLevelEdges reports whether a setting is the record of an edge or a site policy with a
-// subset. Versions below command.LevelEdges would ignore the former and misread the latter.
-func needsLevelEdges(name, value string) bool {
-	policy, _ := decodeSitePolicy(name, value)
-	return strings.HasPrefix(name, command.SettingsOfEdges) || len(policy.Prefixes) > 0
-}
-
 // decodeEdge returns the record in a setting. ok is false for other settings and for an edge that
 // was removed.
 func decodeEdge(name, value string) (r command.EdgeRecord, ok bool) {

@@ -39,23 +39,23 @@ const (
 	aclModeKey    = SpaceSettings + command.SettingACLMode
 	spaceTokens   = SpaceSettings + command.SettingsOfTokens
 	spaceUses     = SpaceSettings + command.SettingsOfUses
-	spaceSites    = SpaceSettings + command.SettingsOfSites
 )
 
-// preservedSpaces are the prefixes of the settings that a restore never replaces.
-var preservedSpaces = []string{
-	SpaceSettings + command.SettingsOfBackups, SpaceSettings + command.SettingsOfCoverage, SpaceSettings + command.SettingsOfMoves,
-	spaceSites, SpaceSettings + command.SettingSafeguards,
-}
-
-func isPreserved(key string) bool {
-	return slices.ContainsFunc(preservedSpaces, func(space string) bool { return strings.HasPrefix(key, space) })
+// restoreRule returns what a restore does with the record that has this key.
+func restoreRule(key string) command.SettingRestore {
+	if name, ok := strings.CutPrefix(key, SpaceSettings); ok {
+		return command.RulesOfSetting(name).Restore
+	}
+	if strings.HasPrefix(key, SpaceSessions) {
+		return command.RestoreKeeps
+	}
+	return command.RestoreReplaces
 }
 
 // Restorable reports whether a restore may take the record with this key from the snapshot file, as
 // opposed to the current state.
 func Restorable(key string) bool {
-	return replacedByRestore(key) || mergedByRestore(key) || key == aclModeKey
+	return restoreRule(key).ReadsFile()
 }
 
 // InformsRestore reports whether a restore needs the record with this key, either to take it or to
@@ -67,13 +67,13 @@ func InformsRestore(key string) bool {
 
 // replacedByRestore reports whether the snapshot file alone determines a record.
 func replacedByRestore(key string) bool {
-	return !schema.IsSystem(key) || key != tlsSettingKey && key != aclModeKey && key != lockPauseKey && !strings.HasPrefix(key, SpaceSessions) && !isPreserved(key)
+	return restoreRule(key) == command.RestoreReplaces
 }
 
 // mergedByRestore reports whether a restore takes a record from the snapshot file only if the
 // cluster does not have it.
 func mergedByRestore(key string) bool {
-	return strings.HasPrefix(key, spaceSites) && key != SpaceSettings+command.SettingProofsRequired
+	return restoreRule(key) == command.RestoreMerges
 }
 
 // AddedSiteSettings returns the sorted names of the lockouts, join token records, site policies,
@@ -159,10 +159,10 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 		if !hasMembersName(members, name, inSnapshot[name]) {
 			added[name] = inSnapshot[name]
 		}
-		switch {
-		case levelOfSetting(command.Setting{Name: name, Value: []byte(added[name])}) == command.LevelFleets:
-			level, what = command.LevelFleets, "site labels, or site policies with labels or a history limit"
-		case level < command.LevelEdges && needsLevelEdges(name, added[name]):
+		switch needed := command.RulesOfSetting(name).Level([]byte(added[name])); {
+		case needed >= command.LevelFleets:
+			level, what = max(level, needed), "site labels, or site policies with labels or a history limit"
+		case level < command.LevelEdges && needed == command.LevelEdges:
 			level, what = command.LevelEdges, "edges or site policies with prefixes"
 		}
 	}
@@ -302,7 +302,7 @@ type preservedState struct {
 	revision uint64
 	cluster  string           // the cluster's ID
 	home     string           // the home site
-	records  []command.Record // sessions, locked keys, the TLS setting, the ACL mode, then preservedSpaces
+	records  []command.Record // sessions, locked keys, then command.PreservedSettings
 	tokens   []command.Record // access control settings
 
 	semaphores map[string]command.Record // as in command.LockState; they are also in records
@@ -347,15 +347,14 @@ func (s *State) preservedState() (p preservedState, err error) {
 	for _, key := range slices.Sorted(maps.Keys(p.semaphores)) {
 		p.add(p.semaphores[key])
 	}
-	for _, key := range []string{tlsSettingKey, aclModeKey} {
-		if rec, err := v.Get(key); err == nil {
+	for _, setting := range command.PreservedSettings() {
+		if key := SpaceSettings + setting.Name; setting.IsPrefix {
+			if err := v.Scan(key, "", func(rec command.Record) bool { p.add(rec); return true }); err != nil {
+				return p, err
+			}
+		} else if rec, err := v.Get(key); err == nil {
 			p.add(rec)
 		} else if !errors.Is(err, command.ErrKeyNotFound) {
-			return p, err
-		}
-	}
-	for _, space := range preservedSpaces {
-		if err := v.Scan(space, "", func(rec command.Record) bool { p.add(rec); return true }); err != nil {
 			return p, err
 		}
 	}

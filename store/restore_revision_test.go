@@ -29,7 +29,7 @@ func TestRebuiltRevision_PassesEarlierRebuilds(t *testing.T) {
 }
 
 func TestLevelOfSetting_PreventsADowngradeDuringAnIndefinitePause(t *testing.T) {
-	for length, want := range map[time.Duration]uint32{0: firstReleaseLevel, time.Minute: firstReleaseLevel, command.IndefinitePause: command.LevelFleets} {
+	for length, want := range map[time.Duration]uint32{0: command.LevelFirstRelease, time.Minute: command.LevelFirstRelease, command.IndefinitePause: command.LevelFleets} {
 		if got := levelOfSetting(command.Setting{Name: command.SettingLockPause, Value: lockPauseRecord(command.LockPause{Length: length}).Value}); got != want {
 			t.Errorf("a pause of %v needs level %d, want %d", length, got, want)
 		}

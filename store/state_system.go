@@ -189,11 +189,11 @@ func (s *State) Level() uint32 {
 // first release unless Batch.UseLevel has recorded a higher one, the cluster has used lock queues, or
 // the state has changes with an author or a setting for which levelOfSetting returns a higher level.
 func (s *State) LevelUsed() (uint32, error) {
-	// This fails to compile when command.Level is raised. Add the new level to levelOfSetting, or a
+	// This fails to compile when command.Level is raised. Add the new level to the table of settings, or a
 	// member could be downgraded to a version that cannot read the state.
 	const _ = uint(command.LevelLockRules - command.Level)
 	meta := s.current.Load().meta
-	used := max(meta.Level, firstReleaseLevel)
+	used := max(meta.Level, command.LevelFirstRelease)
 	if meta.Authored {
 		used = max(used, command.LevelTokens)
 	}
@@ -214,36 +214,9 @@ func (s *State) LevelUsed() (uint32, error) {
 	return used, err
 }
 
-// firstReleaseLevel is the command level of the first release.
-const firstReleaseLevel = command.LevelTokens - 1
-
 // levelOfSetting returns the lowest command level at which members honor a setting.
 func levelOfSetting(s command.Setting) uint32 {
-	switch {
-	case command.IsFleetSetting(s.Name, s.Value):
-		return command.LevelFleets
-	case s.Name == command.SettingLockPause: // an older leader would ignore the pause
-		if p := command.DecodeLockPause(s.Value, ""); command.IsIndefinite(p.Length) || p.LastEnd() >= command.Never {
-			return command.LevelFleets
-		}
-	case strings.HasPrefix(s.Name, command.SettingsOfSites):
-		if needsLevelEdges(s.Name, string(s.Value)) {
-			return command.LevelEdges
-		}
-		return command.LevelSites
-	case strings.HasPrefix(s.Name, command.SettingsOfQuotas):
-		return command.LevelQuotas
-	case strings.HasPrefix(s.Name, command.SettingsOfMoves):
-		return command.LevelMirrors
-	case strings.HasPrefix(s.Name, command.SettingsOfLogins):
-		return command.LevelLogins
-	case strings.HasPrefix(s.Name, command.SettingsOfTokens):
-		return command.LevelTokens
-	case s.Name == command.SettingBackup && len(s.Value) > 0, s.Name == command.SettingTLS && string(s.Value) == command.TLSRequired:
-		// The first release writes no backup while it leads, and has no TLS.
-		return firstReleaseLevel + 1
-	}
-	return firstReleaseLevel
+	return command.RulesOfSetting(s.Name).Level(s.Value)
 }
 
 // SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because

@@ -82,8 +82,7 @@ func NewDistribution() *Distribution {
 
 // IsDistributed reports whether an edge may need the ACL setting with the given name.
 func IsDistributed(name string) bool {
-	return strings.HasPrefix(name, command.SettingsOfTokens) &&
-		!strings.HasPrefix(name, spaceUses) && !strings.HasPrefix(name, spaceExpiries) && !strings.HasPrefix(name, command.SettingsOfLogins)
+	return command.RulesOfSetting(name).Edges == command.ToEdgesWithTokens
 }
 
 // Put adds or replaces a setting for which IsDistributed is true. It keeps a copy of s.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -224,8 +223,9 @@ func (az *Authorizer) isHousekeeping(member string, c command.Command) bool {
 		return false
 	}
 	for _, change := range settings.Changes {
-		job, isOutcome := strings.CutPrefix(change.Name, command.SettingsOfOutcomes)
-		if !strings.HasPrefix(change.Name, command.SettingsOfUses) && !(isOutcome && az.tasks.hasHeldTask(member, "job/"+job+"/")) {
+		rules := command.RulesOfSetting(change.Name)
+		job := change.Name[len(rules.Name):]
+		if rules.Writer != command.ByAnyNode && !(rules.Writer == command.ByJobRunner && az.tasks.hasHeldTask(member, "job/"+job+"/")) {
 			return false
 		}
 	}

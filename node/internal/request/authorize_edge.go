@@ -138,9 +138,7 @@ func isEdgeOf(v command.View, name, site string) (bool, error) {
 // recordsOnlyUses reports whether c only records when tokens were last used.
 func recordsOnlyUses(c command.Command) bool {
 	settings, ok := c.(*command.SettingsChange)
-	return ok && !slices.ContainsFunc(settings.Changes, func(s command.SettingChange) bool {
-		return !strings.HasPrefix(s.Name, command.SettingsOfUses)
-	})
+	return ok && settings.OnlyBy(command.ByAnyNode)
 }
 
 // resultForEdge returns the result of c as an edge may see it. The state machine

@@ -64,7 +64,7 @@ func (t *touched) add(c subset.Touched) {
 		t.members = true
 	case c.Kind == subset.TouchedSession:
 		t.sessions = withName(t.sessions, c.Name)
-	case c.Kind == subset.TouchedSetting && concernsEdges(c.Name):
+	case c.Kind == subset.TouchedSetting && command.RulesOfSetting(c.Name).Edges != command.ToNoEdges:
 		t.settings = withName(t.settings, c.Name)
 	}
 }
@@ -76,12 +76,6 @@ func withName(set map[string]bool, name string) map[string]bool {
 	}
 	set[strings.Clone(name)] = true
 	return set
-}
-
-// concernsEdges reports whether a change of a setting may change the catalog of any site.
-func concernsEdges(name string) bool {
-	return acl.IsDistributed(name) || strings.HasPrefix(name, command.SettingsOfSites) || name == command.SettingTLS ||
-		name == command.SettingLockPause || name == command.SettingMirrors || name == command.SettingSafeguards
 }
 
 // pauseForEdges reduces a command.SettingLockPause to the part that an edge reports as a witness, or to nil if
@@ -152,18 +146,17 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 		if err != nil {
 			return false, err
 		}
+		edges := command.RulesOfSetting(name).Edges
 		switch labeled, isLabels := strings.CutPrefix(name, command.SettingsOfSiteLabels); {
-		case acl.IsDistributed(name) && s == nil:
+		case edges == command.ToEdgesWithTokens && s == nil:
 			c.tokens.Delete(name)
-		case acl.IsDistributed(name):
+		case edges == command.ToEdgesWithTokens:
 			err = c.tokens.Put(*s)
-		case name == command.SettingTLS, strings.HasPrefix(name, command.SettingsOfLockouts):
-			c.placeSetting(acl.Everywhere, name, s) // an edge checks its upstreams against them, too
-		case name == command.SettingSafeguards:
+		case edges == command.ToAllEdges:
 			c.placeSetting(acl.Everywhere, name, s)
 		case name == command.SettingLockPause:
 			c.placeSetting(acl.Everywhere, name, pauseForEdges(s))
-		case strings.HasPrefix(name, command.SettingsOfEdges), strings.HasPrefix(name, command.SettingsOfJoinTokens):
+		case edges == command.ToEdgesOfSite:
 			err = c.updateSettingOfSite(v, name, s, sites)
 		case strings.HasPrefix(name, command.SettingsOfSitePolicies), strings.HasPrefix(name, command.SettingsOfKept), name == command.SettingMirrors:
 			allSites = true
