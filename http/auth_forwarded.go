@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
 // attachProof adds the client's secret to the request context, so that the leader can authorize any
@@ -40,7 +39,7 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 		return f.Author, nil
 	}
 	who, err := s.identifyForwarded(ctx, f)
-	if err == nil && f.Action == command.ActionWrite && share.IsLarge(f.Command) && s.giveWay(ctx, who, f.Command) {
+	if err == nil && f.Action == command.ActionWrite && f.Command != nil && s.giveWay(ctx, who, f.Command) {
 		who, err = s.identifyForwarded(ctx, f) // the token may have changed meanwhile
 	}
 	if mode == "" && s.enforcement.ofLeader.Load() == 0 && (err != nil || who.Accessor == acl.Anonymous) {

@@ -108,9 +108,6 @@ func (x *Exchange) authorize(rt *route) error {
 	if err := x.openAccount(rt); err != nil {
 		return err
 	}
-	if err := x.checkTokenRate(); err != nil {
-		return err
-	}
 	first := g.Identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.Request); return a })
 	x.login = (first || x.Request.URL.Path == selfPath) && g.Identity().Accessor != acl.Anonymous
 	if err := x.checkTokenSite(rt); err != nil {

@@ -264,7 +264,7 @@ func BenchmarkAccounting(b *testing.B) {
 					if _ = x.openAccount(rt); body != "" {
 						_, _ = x.proposeShared(ctx, put, func() (command.Result, error) { return command.Result{}, nil })
 					}
-					x.charge(512 * costOfSentByte)
+					x.account.ChargeResponse(512)
 				}
 				accounting += time.Since(began)
 			}

@@ -23,6 +23,8 @@ import (
 // fakeNode is a single-member Node that stores keys in a map. Each function field that is set
 // overrides the corresponding method.
 type fakeNode struct {
+	fakeTeams
+
 	mu       sync.Mutex
 	setting  []byte                     // the autopilot setting; nil if never set
 	level    uint32                     // the member's command level

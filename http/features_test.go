@@ -5,12 +5,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
+	"github.com/holdfast-db/holdfast/internal/feature/teams"
 )
 
 // The tests of this package cover the whole API, so their servers have all features.
 func init() {
 	http.AddFeatures = func(s *http.Server, n http.Node) {
 		// Teams.
+		if fake, ok := n.(http.TeamsNode); ok {
+			fake.SetMeter(teams.AddLocal(s, fake.Quotas))
+		} else {
+			teams.AddLocal(s, nil)
+		}
 
 		// Security.
 

@@ -109,10 +109,7 @@ func (x *Exchange) uploadWindow(prefix string, hasSchemas bool) int {
 	if hasSchemas {
 		return 1
 	}
-	quotas, _ := x.s.cfg.Quotas() // if they cannot be read, acknowledge still reports what was written
-	if slices.ContainsFunc(quotas, func(q command.Quota) bool {
-		return strings.HasPrefix(q.Prefix, prefix) || strings.HasPrefix(prefix, q.Prefix)
-	}) {
+	if x.s.teams != nil && x.s.teams.HasQuota(prefix) {
 		return 1
 	}
 	return chunksInFlight

@@ -49,9 +49,7 @@ func TestAuditLog_RecordsWhatLockoutsJoinTokensAndQuotasChanged(t *testing.T) {
 	n.propose = func(context.Context, command.Command) (command.Result, error) { return command.Result{OK: true}, nil }
 	s := newTestServer(t, n, func(c *Config) {
 		c.Audit, c.Lockouts = &audit, willingLockouts{}
-		c.Quotas = func() ([]command.Quota, error) {
-			return []command.Quota{{Prefix: "a/", QuotaLimits: command.QuotaLimits{MaxKeys: 5}}}, nil
-		}
+		n.quotas = []command.Quota{{Prefix: "a/", QuotaLimits: command.QuotaLimits{MaxKeys: 5}}}
 	})
 	for _, c := range []struct{ method, path, body, want string }{
 		{"PUT", lockoutsPath, `{"Site":"east","Node":"e1"}`, `{"what":"lockout","from":null,"to":{"Site":"east","Node":"e1"`},

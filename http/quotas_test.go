@@ -4,16 +4,30 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
+
+// TeamsNode connects a fake node to the teams feature.
+type TeamsNode interface {
+	Quotas() ([]command.Quota, error)
+	SetMeter(*share.Meter)
+}
+
+type fakeTeams struct {
+	quotas []command.Quota
+	meter  atomic.Pointer[share.Meter]
+}
+
+func (f *fakeTeams) Quotas() ([]command.Quota, error) { return f.quotas, nil }
+func (f *fakeTeams) SetMeter(m *share.Meter)          { f.meter.Store(m) }
 
 func TestGetQuotas_ShowsOnlyThoseThatTheTokenMayRead(t *testing.T) {
 	s := newGuarded(t)
-	s.cfg.Quotas = func() ([]command.Quota, error) {
-		return []command.Quota{{Prefix: ""}, {Prefix: "a/"}, {Prefix: "a/x/"}, {Prefix: "b/"}}, nil
-	}
+	s.n.quotas = []command.Quota{{Prefix: ""}, {Prefix: "a/"}, {Prefix: "a/x/"}, {Prefix: "b/"}}
 	operator, _ := s.token(`operator = "read"`)
 	reader, _ := s.token(`key_prefix "a/" { policy = "read" }`)
 	var rooted struct{ SecretID string }

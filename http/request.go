@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/internal/fair"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
 const (
@@ -77,7 +76,7 @@ type Exchange struct {
 
 	// user and account are zero unless the request has a valid token.
 	user    fair.User
-	account *share.Account
+	account Account
 
 	read keyRead
 	// known is the index that the client of a blocking query has already seen. The query waits for

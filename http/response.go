@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
@@ -51,7 +50,9 @@ func (x *Exchange) reply(status int, kind []string) error {
 	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
 		x.SetHeader("Content-Length", strconv.FormatInt(size, 10))
 	}
-	x.charge(costOfSentByte * share.Cost(size))
+	if x.account != nil {
+		x.account.ChargeResponse(size)
+	}
 	x.begin(status)
 	for _, b := range x.more {
 		if x.write(b) != nil {

@@ -25,7 +25,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -98,14 +97,8 @@ type Config struct {
 	// Logins serves the routes that log in and out. If it is nil, they fail.
 	Logins Logins
 
-	// Quotas returns the quotas in the local state, with their usage. By default there are none.
-	Quotas func() ([]command.Quota, error)
-
 	// Strict keeps a token without access to keys from ending the sessions of others.
 	Strict bool
-	// Meter records who uses this node. Usage reports on the whole cluster; by default, only Meter is reported.
-	Meter *share.Meter
-	Usage UsageSource
 	// Conditions lists the cluster's problems. By default, the list is empty and partial.
 	Conditions ConditionSource
 
@@ -164,15 +157,11 @@ func (c *Config) fill() {
 	fill(&c.SessionTTLMin, DefaultSessionTTLMin)
 	fill(&c.OnceRetention, DefaultOnceRetention)
 	fill(&c.OnceBytes, DefaultOnceBytes)
-	fill(&c.Meter, &share.Meter{})
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
 	if c.Edges == nil {
 		c.Edges = noEdges{}
-	}
-	if c.Quotas == nil {
-		c.Quotas = func() ([]command.Quota, error) { return nil, nil }
 	}
 	if c.Access == nil {
 		all := &Access{Connections: DefaultConnections, PerAddress: DefaultPerAddress}
@@ -218,7 +207,7 @@ type Server struct {
 	limiter        *connlimit.Limiter
 	clients        clients
 	openConns      connectionPool
-	rates          tokenRates
+	teams          Teams         // nil unless SetTeams was called
 	tokens         *acl.Resolver // nil if Config.ACL is nil
 	enforcement    enforcement
 	untilEnforced  *untilEnforced
@@ -283,8 +272,6 @@ func New(cfg Config, n Node) *Server {
 	s.admission = newAdmission(cfg.MaxValue)
 	s.openConns.capacity = s.connectionCapacity
 	fill[ConditionSource](&s.cfg.Conditions, noConditions{})
-	fill[UsageSource](&s.cfg.Usage, ownUsage{s})
-	s.registerResources()
 	s.untilEnforced = &untilEnforced{n, s}
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: s.defaultAccess, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
+	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -81,7 +82,7 @@ type clients struct {
 
 type client struct {
 	open int
-	bucket
+	fair.Bucket
 	conns map[*countedConn]struct{} // open connections
 }
 
@@ -126,7 +127,7 @@ func (c *clients) closed(address netip.Addr, conn *countedConn) {
 	c.open--
 	if one := c.of[address]; one != nil {
 		delete(one.conns, conn)
-		if one.open--; one.open <= 0 && one.last.IsZero() {
+		if one.open--; one.open <= 0 && one.Last().IsZero() {
 			delete(c.of, address)
 		}
 	}
@@ -214,7 +215,7 @@ func (c *clients) take(address netip.Addr, rate float64, now time.Time) (wait in
 		one = &client{}
 		c.of[address] = one
 	}
-	wait = one.take(rate, now)
+	wait = one.Take(rate, now)
 	c.sweep(now)
 	return wait
 }
@@ -242,7 +243,7 @@ func (c *clients) sweep(now time.Time) {
 	}
 	c.swept = now
 	maps.DeleteFunc(c.of, func(_ netip.Addr, one *client) bool {
-		return one.open == 0 && now.Sub(one.last) > time.Minute
+		return one.open == 0 && now.Sub(one.Last()) > time.Minute
 	})
 }
 

@@ -208,12 +208,6 @@ func (s *Server) routeTable() []route {
 		{"PUT", joinTokensPath, lockoutHandler(putJoinToken), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
 		{"DELETE", "/v1/operator/join-tokens/*id", lockoutHandler(deleteJoinToken), RuleOperatorWrite, Options{Action: "revoked a join token"}},
 
-		// Quotas and usage.
-		{"GET", "/v1/usage", s.getUsage, RuleOperatorRead, Options{Edge: true}},
-		{"GET", quotasPath, s.getQuotas, RuleData, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
-		{"PUT", "/v1/quotas/*prefix", s.putQuota, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Action: LoggedElsewhere}},
-		{"DELETE", "/v1/quotas/*prefix", s.deleteQuota, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Action: LoggedElsewhere}},
-
 		// Sites, replicas and edges.
 		{"GET", "/v1/sites", s.getSites, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamIndex, ParamWait), ReadBarrier: true, Edge: true}},
 		{"GET", "/v1/sites/:name/applied", s.getApplied, RuleToken, Options{Params: ParamSet(ParamIndex, ParamWait), Edge: true}},

@@ -84,7 +84,7 @@ func tryTokens(t *testing.T, method, path string) {
 	hold(s.n, "planted", id)
 	s.n.sessions = []command.Session{{ID: id, Name: "planted", Node: "n1"}}
 	s.n.renew = func(string) (command.Session, error) { return s.n.sessions[0], nil }
-	s.cfg.Quotas = func() ([]command.Quota, error) { return []command.Quota{{Prefix: "planted"}}, nil }
+	s.n.quotas = []command.Quota{{Prefix: "planted"}}
 	s.n.snapshotFile = func(func(uint64) io.Writer) error { return nil }
 	s.n.restore = func(io.Reader) (uint64, error) { return 1, nil }
 	body := map[string]string{

@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/fair"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
 // ownFiles is about the number of file descriptors that a node has open without any client.
@@ -32,7 +31,7 @@ func (s *Server) connectionCapacity() int64 {
 	return min(max(files-ownFiles, files/2), cmp.Or(int64(s.cfg.Access().Connections), files))
 }
 
-// InUse implements share.Holdings.
+// InUse implements fair.Holdings.
 func (p *connectionPool) InUse() (held fair.Pool[command.Owner], capacity int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,12 +104,13 @@ func (p *connectionPool) claim(c *countedConn, u fair.User) bool {
 // claimConnection rejects the first request on a connection if its token has too many others. A small write may be a
 // renewal or a release, so it is served before the connection is closed.
 func (x *Exchange) claimConnection() error {
+	const largestRenewal = 32 << 10
 	c, _ := x.Context().Value(connectionKey{}).(*countedConn)
 	if c == nil || c.claimed.Load() || x.s.openConns.claim(c, x.user) {
 		return nil
 	}
 	x.closeConnAfter()
-	if size := x.Request.ContentLength; x.Request.Method == nethttp.MethodPut && size >= 0 && size <= share.LargestUrgent && !x.Query.Has(ParamWait) && !x.Query.Has(ParamAwait) {
+	if size := x.Request.ContentLength; x.Request.Method == nethttp.MethodPut && size >= 0 && size <= largestRenewal && !x.Query.Has(ParamWait) && !x.Query.Has(ParamAwait) {
 		return nil
 	}
 	x.SetHeader("Retry-After", "1")

@@ -1,67 +1,85 @@
 package http
 
 import (
-	"cmp"
-	"strings"
+	"context"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/fair"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
-// The costs of work. They appear in reports, and delay nothing.
-const (
-	costOfKey         = share.Request / 4
-	costOfWrittenByte = share.Request / (2 << 10)
-	costOfSentByte    = share.Request / (32 << 10)
-	costOfPiece       = share.Request / 8 // of a stream
-	costOfLogin       = 4 * share.Request
-	ordinaryCost      = 4 * share.Request // the work that a request includes
-)
-
-func costOfWrite(c command.Command) (cost share.Cost) {
-	for op := range command.Ops(c) {
-		cost += costOfKey + costOfWrittenByte*share.Cost(len(op.Key)+len(op.Value))
-	}
-	return cost
+// Teams accounts for the requests of each token, and slows down those that hold up others. Without it, only the
+// bounds in [Server.Resources] apply.
+type Teams interface {
+	// Open counts a request with a valid token, and returns the account of its owner.
+	Open(who *acl.Identity, rule Rule, now time.Time) Account
+	// CheckRate rejects a request that exceeds its token's rate limit. route is the fixed prefix of the route's path.
+	CheckRate(x *Exchange, route string, now time.Time) error
+	// AdmitLogin does the same for a login that would create t.
+	AdmitLogin(t *acl.Token) error
+	// GiveWay precedes the write c, or a step of a large read if c is nil. After a pause, the caller must
+	// repeat its checks of tokens and staleness.
+	GiveWay(ctx context.Context, who *acl.Identity, c command.Command) (paused bool)
+	// BeginLarge marks a step of large work, until the caller calls end. A step must not wait for its client.
+	BeginLarge(who *acl.Identity) (end func())
+	// NoteDelay records that the leader has held back a write.
+	NoteDelay(who *acl.Identity)
+	// HasQuota reports whether a quota covers any key with the prefix.
+	HasQuota(prefix string) bool
 }
 
-// openAccount charges the request to its token.
+// Account records the work that the requests of one owner cause.
+type Account interface {
+	// ChargeWrite also reports whether c is large work.
+	ChargeWrite(c command.Command) (large bool)
+	// ChargeResponse is for a whole response, and ChargePiece for a piece of a stream.
+	ChargeResponse(size int64)
+	ChargePiece(size int)
+	// Reject records a request that has exceeded a limit.
+	Reject()
+	// DelayedWithin reports whether the owner was slowed down within the last d.
+	DelayedWithin(d time.Duration) bool
+}
+
+// SetTeams turns accounting on. It must be called before Serve.
+func (s *Server) SetTeams(t Teams) { s.teams = t }
+
+// Resources calls add for each bounded resource that this node's clients share.
+func (s *Server) Resources(add func(name, unit string, parts ...fair.Holdings)) {
+	a := &s.admission
+	add("connections", "", &s.openConns)
+	add("request-memory", "bytes", a.shared, a.reserved)
+	add("response-memory", "bytes", s.responseMemory)
+	add("imports", "", a.uploads)
+	add("copies", "", s.copies)
+}
+
+// openAccount charges the request to its token, and applies the limits on its connections and its rate.
 func (x *Exchange) openAccount(rt *route) error {
 	who := x.Identity()
 	x.user = fair.User{Owner: who.ID.Owner().Team(who.Root), Administrator: who.IsAdministrator()}
-	if x.account = x.s.cfg.Meter.Begin(who.OwnerInfo()); rt.rule == RuleData {
-		x.s.cfg.Meter.Priority.Arrive(teamOf(who), x.start)
+	if x.s.teams == nil {
+		return x.claimConnection()
 	}
-	return x.claimConnection()
-}
-
-// charge records the cost of a write or a whole response, unless it is ordinary.
-func (x *Exchange) charge(cost share.Cost) {
-	if x.account != nil && cost > ordinaryCost {
-		x.account.Charge(cost)
+	x.account = x.s.teams.Open(who, rt.rule, x.start)
+	if err := x.claimConnection(); err != nil {
+		return err
 	}
+	return x.s.teams.CheckRate(x, x.base, x.start)
 }
 
 // chargePiece records the cost of a piece of a stream.
 func (x *Exchange) chargePiece(size int) {
 	if x.account != nil {
-		x.account.Charge(costOfPiece + costOfSentByte*share.Cost(size))
+		x.account.ChargePiece(size)
 	}
 }
 
-// AdmitLogin applies the rate limit of a login's subject. Logins have a bucket of their own, so that a
-// program can renew its token while it uses all of its rate.
+// AdmitLogin applies the rate limit of a login's subject.
 func (s *Server) AdmitLogin(t *acl.Token) error {
-	id := command.ParseUUID(t.Accessor)
-	info := cmp.Or(s.cfg.Meter.Describe(id.Owner()), command.OwnerInfo{AccessorID: id, Description: t.Description})
-	account := s.cfg.Meter.Begin(info)
-	if t.RateLimit > 0 && s.rates.take(rateKey{t.RateGroup + strings.Join(t.Sites, ""), laneLogins}, t.RateLimit, time.Now()) > 0 {
-		account.Reject()
-		return command.ErrTooManyRequests.With("the JWT's subject is limited to %g logins per second; reuse its token", t.RateLimit)
+	if s.teams == nil {
+		return nil
 	}
-	account.Charge(costOfLogin)
-	return nil
+	return s.teams.AdmitLogin(t)
 }

@@ -9,43 +9,24 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // maxHoldBack is how long a request that is being slowed down may wait in all for one resource.
 const maxHoldBack = time.Minute
 
-// teamOf returns the team under which share.Priority knows a client.
-func teamOf(who *acl.Identity) command.Owner {
-	var a command.Author
-	who.Sign(&a)
-	return cmp.Or(a.Team, who.ID.Owner())
-}
-
-// giveWay precedes a step of large work, which writes c unless that is nil. It is share.Priority.Wait for a client.
+// giveWay is Teams.GiveWay for a client, which may be nil.
 // The caller must hold no view and no page slot.
 func (s *Server) giveWay(ctx context.Context, who *acl.Identity, c command.Command) (paused bool) {
-	if who == nil || who.IsAdministrator() {
-		return false
-	}
-	length := share.ShortPause
-	if who.RateLimit > 0 {
-		length = share.LongPause
-	}
-	if limit, _ := share.Urgency(c); !s.cfg.Meter.Priority.Wait(ctx, teamOf(who), length, limit) {
-		return false
-	}
-	s.cfg.Meter.Delay(who.OwnerInfo())
-	return true
+	return s.teams != nil && who != nil && s.teams.GiveWay(ctx, who, c)
 }
 
-// beginLarge is share.Priority.BeginLarge for the request's client.
+// beginLarge is Teams.BeginLarge for the request's client.
 func (x *Exchange) beginLarge() (end func()) {
 	if x.account == nil {
 		return func() {}
 	}
-	return x.s.cfg.Meter.Priority.BeginLarge(teamOf(x.Identity()))
+	return x.s.teams.BeginLarge(x.Identity())
 }
 
 // betweenPages notes that a large read is making progress, and gives way. A blocking query is exempt, because
@@ -67,7 +48,7 @@ func (x *Exchange) pausedAfterRead() bool {
 // proposeShared gives way if c is large, and calls propose until the leader no longer holds the write back.
 // The function propose must check the token.
 func (x *Exchange) proposeShared(ctx context.Context, c command.Command, propose func() (command.Result, error)) (command.Result, error) {
-	if x.charge(costOfWrite(c)); share.IsLarge(c) {
+	if x.account != nil && x.account.ChargeWrite(c) {
 		if x.s.giveWay(ctx, x.Identity(), c) && ctx.Err() != nil {
 			return command.Result{}, ctx.Err()
 		}
@@ -79,7 +60,9 @@ func (x *Exchange) proposeShared(ctx context.Context, c command.Command, propose
 		if refusal == nil || !command.IsWriteDelayed(refusal) {
 			return res, err
 		}
-		x.s.cfg.Meter.Delay(x.Identity().OwnerInfo())
+		if x.account != nil {
+			x.s.teams.NoteDelay(x.Identity())
+		}
 		if began = cmp.Or(began, time.Now()); time.Since(began) > maxHoldBack || x.s.stopping.Err() != nil || !retry.Sleep(ctx, rand.N(rejectionDelay)) {
 			return command.Result{}, refusal
 		}

@@ -3,7 +3,6 @@ package http
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -62,10 +61,6 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 	all = append(all, Describe(nodeMetrics)...)
 
 	all = append(all, Describe(edgeMetrics)...)
-
-	all = append(all, Describe(quotaMetrics)...)
-
-	all = append(all, Describe(usageMetrics)...)
 
 	for _, m := range others {
 		all = append(all, MetricInfo{m.Name, metricTypes[m.Counter], m.Help, nil})
@@ -133,9 +128,7 @@ type scrape struct {
 	node     command.NodeStatus
 	replica  command.ReplicaStatus
 	learners []command.Replica // set only on the leader
-	quotas   []command.Quota
-	usage    command.Usage
-	edges    *edgeCounts // set only on the leader
+	edges    *edgeCounts       // set only on the leader
 }
 
 // nodeMetric is a metric of the node.
@@ -232,11 +225,6 @@ func (s *Server) scrapeNode() *scrape {
 // addMetrics exports the metrics of the node.
 func (s *Server) addMetrics() {
 	AddMetrics(s, s.scrapeNode, nodeMetrics)
-
-	AddMetrics(s, func() *scrape {
-		quotas, _ := s.cfg.Quotas() // other metrics report a state that cannot be read
-		return &scrape{quotas: exportedQuotas(quotas), usage: s.scrapeUsage()}
-	}, slices.Concat(quotaMetrics, usageMetrics))
 
 	edges := &edgeCounter{registry: s.cfg.Edges}
 	AddMetrics(s, func() *scrape {

@@ -101,7 +101,6 @@ func (s *Server) sampleTraffic() {
 	for retry.Sleep(s.stopping, trafficEvery) {
 		end := time.Now()
 		s.traffic.sample(start, end)
-		s.cfg.Meter.Sample(end)
 		start = end
 	}
 }

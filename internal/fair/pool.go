@@ -79,3 +79,9 @@ func (p *Pool[K]) All() iter.Seq2[K, int64] { return maps.All(p.used) }
 func (p *Pool[K]) Allows(k K, n, capacity int64) bool {
 	return p.used[k]+n <= Limit(capacity, p.total+n)
 }
+
+// Holdings is a resource of a node, or a part of one.
+type Holdings interface {
+	// InUse returns a copy of the amounts that are taken, and the capacity.
+	InUse() (held Pool[command.Owner], capacity int64)
+}

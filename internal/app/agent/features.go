@@ -5,11 +5,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
+	"github.com/holdfast-db/holdfast/internal/feature/teams"
 )
 
 // addFeatures adds the features to a member, after its core is built and before it starts.
 func (r *nodeRun) addFeatures() {
 	// Teams.
+	teams.Add(r.node, r.api, r.nodeConfig.Meter, r.state.Quotas)
 
 	// Security.
 
@@ -33,6 +35,7 @@ func (r *nodeRun) addFeatures() {
 // addFeatures adds the features to an edge. It also needs the routes that it does not serve, to say so.
 func (r *edgeRun) addFeatures() {
 	// Teams.
+	teams.AddLocal(r.api, nil)
 
 	// Security.
 

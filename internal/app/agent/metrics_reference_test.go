@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
+	"github.com/holdfast-db/holdfast/internal/feature/teams"
 )
 
 const metricsIntro = `<!-- Generated from the code by internal/app/agent/metrics_reference_test.go. Run "make docs" to regenerate. -->
@@ -52,6 +53,7 @@ func TestReference_Metrics(t *testing.T) {
 	// The components may be nil, because no value is read.
 	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), jobMetrics(nil), new(certificates).metrics(), new(nodeRun).clockMetrics()))
 	all = append(all, http.Describe(backup.Metrics)...)
+	all = append(all, http.Describe(teams.Metrics)...)
 	all = append(all, http.Describe(rollouts.Metrics)...)
 	seen := map[string]bool{} // members and edges export some of the same metrics
 	all = slices.DeleteFunc(all, func(m http.MetricInfo) bool {

@@ -41,13 +41,7 @@ type Meter struct {
 
 type resource struct {
 	name, unit string
-	parts      []Holdings
-}
-
-// Holdings is a resource of a node, or a part of one.
-type Holdings interface {
-	// InUse returns a copy of the amounts that are taken, and the capacity.
-	InUse() (held fair.Pool[command.Owner], capacity int64)
+	parts      []fair.Holdings
 }
 
 // Account holds the recent use that one owner has made of a node.
@@ -67,7 +61,7 @@ type counts struct {
 }
 
 // Register adds a resource to the meter's reports.
-func (m *Meter) Register(name, unit string, parts ...Holdings) {
+func (m *Meter) Register(name, unit string, parts ...fair.Holdings) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.resources = append(m.resources, resource{name, unit, parts})
