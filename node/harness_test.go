@@ -356,7 +356,7 @@ func (m *member) tryStart(ctx context.Context) (err error) {
 	if m.wrapFSM != nil {
 		machine = m.wrapFSM(machine)
 	}
-	state := node.State(stateParts{m.state})
+	state := node.State(m.state)
 	if m.wrapState != nil {
 		state = m.wrapState(state)
 	}
@@ -391,13 +391,6 @@ func (m *member) tryStart(ctx context.Context) (err error) {
 	m.replica.Start()
 	m.running = true
 	return nil
-}
-
-type stateParts struct{ *store.State }
-
-func (s stateParts) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
-	stats, err := s.State.ReceiveTransfer(ctx, r)
-	return command.CatchUp{Kind: stats.Kind, Records: stats.Records}, err
 }
 
 func (m *member) stop() {

@@ -5,16 +5,16 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/feed"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
-	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // This file implements the reads with which a member feeds edges.
 
 // Head returns the position of the view in the cluster's history.
-func (v *View) Head() subset.Head {
+func (v *View) Head() feed.Head {
 	m := &v.version.meta
-	return subset.Head{
+	return feed.Head{
 		Revision: m.Revision, Lineage: command.Lineage(m.Lineage), Epoch: m.Cluster.Epoch, Wall: m.Wall,
 		KVRevision: m.KVRevision, Oldest: m.Oldest, Buried: m.Buried, Restored: m.Restored.Revision,
 		CatalogRevision: m.Revision, SessionsRevision: m.SessionsRevision, MembersRevision: m.MembersRevision,
@@ -37,7 +37,7 @@ func (v *View) Outages() command.Outages { return v.version.meta.Outages }
 // ScanTouched calls fn, in order, for each change of a user key, a session, a setting, a member or
 // the cluster's identity in the revisions after the given one, until fn returns false. Its errors
 // are those of ChangesAfter.
-func (v *View) ScanTouched(after uint64, fn func(subset.Touched) bool) error {
+func (v *View) ScanTouched(after uint64, fn func(feed.Touched) bool) error {
 	if after >= v.Revision() {
 		return nil
 	}
@@ -49,16 +49,16 @@ func (v *View) ScanTouched(after uint64, fn func(subset.Touched) bool) error {
 		if err != nil {
 			return false, err
 		}
-		t := subset.Touched{Revision: at.Rev, Name: o.Key, Value: o.Value, Deleted: o.Deleted}
+		t := feed.Touched{Revision: at.Rev, Name: o.Key, Value: o.Value, Deleted: o.Deleted}
 		switch {
 		case o.Table != schema.TableKV:
-			t.Kind = subset.TouchedMember
+			t.Kind = feed.TouchedMember
 		case !schema.IsSystem(o.Key):
-			t.Kind = subset.TouchedKey
+			t.Kind = feed.TouchedKey
 		case strings.HasPrefix(o.Key, SpaceSessions):
-			t.Kind, t.Name = subset.TouchedSession, o.Key[len(SpaceSessions):]
+			t.Kind, t.Name = feed.TouchedSession, o.Key[len(SpaceSessions):]
 		case strings.HasPrefix(o.Key, SpaceSettings):
-			t.Kind, t.Name = subset.TouchedSetting, o.Key[len(SpaceSettings):]
+			t.Kind, t.Name = feed.TouchedSetting, o.Key[len(SpaceSettings):]
 		default:
 			return true, nil
 		}

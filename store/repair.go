@@ -200,49 +200,44 @@ func (t *repairSink) pointers(page []byte) error {
 }
 
 // receiveRange receives a repair and applies it.
-func (s *State) receiveRange(in *transferReader, h *transferHeader) (*schema.Meta, error) {
+func (s *State) receiveRange(in *transferReader, h *transferHeader) error {
 	file, req := s.current.Load().file, s.newRepairRequest()
 	if req == nil {
-		return nil, command.ErrNotReady.With("there is nothing to repair")
+		return command.ErrNotReady.With("there is nothing to repair")
 	}
 	t := &repairSink{changes: map[schema.Position][]byte{}, keys: map[string]repairPointer{}}
 	state, err := in.body(t)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	t.oldest, t.dropped = min(state.Meta.Oldest, req.Oldest), req.Oldest
-	var m *schema.Meta
-	err = s.retryWhileFull(func() (err error) {
-		m, err = s.putRanges(file, h, req, t)
-		return err
-	})
-	return m, err
+	return s.retryWhileFull(func() error { return s.putRanges(file, h, req, t) })
 }
 
 // putRanges writes the received ranges to file, unless they may have changed since the request.
-func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest, t *repairSink) (*schema.Meta, error) {
+func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest, t *repairSink) error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	ver, m := s.current.Load(), &s.durable.Load().meta
 	if ver.file != file || !s.repairApplies(h, req, m) {
-		return nil, command.ErrNotReady.With("the state file advanced from revision %d to %d during the repair; try again", h.Revision, m.Revision)
+		return command.ErrNotReady.With("the state file advanced from revision %d to %d during the repair; try again", h.Revision, m.Revision)
 	}
 	if ver.immutable != nil && ver.file != s.unwritable.Load() && s.Err() == nil {
-		return nil, disk.ErrNoSpace // a partial flush is waiting for space
+		return disk.ErrNoSpace // a partial flush is waiting for space
 	}
 	// More corruption may have been found since the request. Repair only the ranges that were
 	// received.
 	req.Ranges = slices.DeleteFunc(req.Ranges, func(r repairRange) bool { return !t.hasDataFor(&r) })
 	if len(req.Ranges) == 0 {
-		return nil, command.ErrNotRepaired
+		return command.ErrNotRepaired
 	}
 	if err := ver.file.repair(req, t); err != nil {
-		return nil, err
+		return err
 	}
 	for _, r := range req.Ranges {
 		ver.file.corruption.markRepaired(&pages.CorruptionError{Table: r.Table, From: r.From, To: r.To})
 	}
-	return m, nil
+	return nil
 }
 
 // repairApplies reports whether ranges as of h's revision are valid for a file whose metadata is m. A flush

@@ -272,11 +272,11 @@ func TestScrub_SpreadsPassOverPeriod(t *testing.T) {
 
 // repairFrom has the first state create a repair request, has the second state answer it, and
 // passes the response back to the first.
-func repairFrom(t testing.TB, to, from *State) (TransferStats, error) {
+func repairFrom(t testing.TB, to, from *State) (command.CatchUp, error) {
 	t.Helper()
 	var stream bytes.Buffer
 	if err := from.WriteTransfer(t.Context(), to.TransferRequest(false), &stream); err != nil {
-		return TransferStats{}, err
+		return command.CatchUp{}, err
 	}
 	return to.ReceiveTransfer(t.Context(), &stream)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/setaside"
 )
 
 func asideLinesOf(t *testing.T, path string) (lines []string) {
@@ -20,7 +21,7 @@ func asideLinesOf(t *testing.T, path string) (lines []string) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(b)) {
-		var c AsideChange
+		var c setaside.Change
 		if err := json.Unmarshal([]byte(line), &c); err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +40,7 @@ func TestSetAside_WritesChangesAfterRevision(t *testing.T) {
 	last := putKey(t, s, "c", "3")
 	path := filepath.Join(t.TempDir(), "aside")
 	a, err := s.SetAside(t.Context(), common, path)
-	if want := (Aside{Changes: 4, Keys: 3, First: first, Last: last}); err != nil || a != want {
+	if want := (setaside.Summary{Changes: 4, Keys: 3, First: first, Last: last}); err != nil || a != want {
 		t.Errorf("%+v, %v; want %+v", a, err, want)
 	}
 	if got := asideLinesOf(t, path); !slices.Equal(got, []string{"put a=2", "put b=", "delete a=", "put c=3"}) {
@@ -49,7 +50,7 @@ func TestSetAside_WritesChangesAfterRevision(t *testing.T) {
 		t.Error("a file was replaced")
 	}
 	none := filepath.Join(t.TempDir(), "none")
-	if a, err := s.SetAside(t.Context(), last, none); err != nil || a != (Aside{}) {
+	if a, err := s.SetAside(t.Context(), last, none); err != nil || a != (setaside.Summary{}) {
 		t.Errorf("behind the last one: %+v, %v", a, err)
 	}
 	if names, err := filepath.Glob(none + "*"); err != nil || len(names) > 0 {

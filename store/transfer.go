@@ -109,7 +109,7 @@ type transferResume struct {
 
 // transferHeader describes the contents of a stream.
 type transferHeader struct {
-	Kind   string `json:"kind"` // as in TransferStats
+	Kind   string `json:"kind"` // command.CopyDelta, CopyRange or CopyFull
 	Format int    `json:"format"`
 	// Revision is the revision that a delta follows, or the anchor of a full transfer. Lineage is
 	// the lineage at that revision.
@@ -135,17 +135,6 @@ func (h *transferHeader) abridged() bool { return h.Own || !h.Received.IsZero() 
 type transferState struct {
 	Meta    schema.Meta     `json:"meta"`
 	Members []schema.Member `json:"members"`
-}
-
-// TransferStats describes a received state transfer.
-type TransferStats struct {
-	Kind     string // command.CopyDelta, CopyRange or CopyFull
-	Records  uint64 // changes received in this stream, excluding interrupted earlier ones
-	Bytes    uint64 // length of the stream
-	Revision uint64 // revision of the transferred state
-	// Index is the Raft index at which the transferred state is current.
-	Index   uint64
-	Elapsed time.Duration
 }
 
 // transfers holds the State's bookkeeping for sending and receiving state transfers.

@@ -21,9 +21,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statecheck"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -128,8 +128,8 @@ func wantNoCorruption(t testing.TB, s *State) {
 	}
 	dir := copyOfFiles(t, s)
 	inspect(t, dir)
-	if stats, err := check.StateFile(dir); err != nil || stats.Problems+stats.Notes > 0 {
-		t.Errorf("the check found %+v, %v", stats, err)
+	if r := statecheck.Run(dir, func(p statecheck.Problem) { t.Fatalf("%+v", p) }, func(err error) { t.Fatal(err) }); !r.Complete {
+		t.Fatalf("%+v", r)
 	}
 }
 

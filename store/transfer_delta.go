@@ -321,17 +321,17 @@ func (sp *spool) memtable(own revisionMark) (*memtable, error) {
 func (s *State) maxDeltaMemory() int64 { return 3 * s.cfg.BufferBytes }
 
 // receiveDelta spools a delta and applies it.
-func (s *State) receiveDelta(in *transferReader, h *transferHeader) (*schema.Meta, error) {
+func (s *State) receiveDelta(in *transferReader, h *transferHeader) error {
 	sp, err := s.takeSpool(revisionMark{h.Revision, h.Lineage})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	state, err := s.receiveBody(in, h, sp, sp.size > 0)
 	if err != nil && err == in.streamErr && sp.rewind() == nil {
 		s.transfers.mu.Lock()
 		s.transfers.spool = sp
 		s.transfers.mu.Unlock()
-		return nil, err
+		return err
 	}
 	if err == nil {
 		s.dropResumeFile() // applying the delta may need the space
@@ -341,10 +341,7 @@ func (s *State) receiveDelta(in *transferReader, h *transferHeader) (*schema.Met
 	}
 	sp.close()
 	s.dropIncoming()
-	if err != nil {
-		return nil, err
-	}
-	return &state.Meta, nil
+	return err
 }
 
 // takeSpool returns the spool of an interrupted delta, if that delta can be resumed at the given

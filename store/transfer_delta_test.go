@@ -158,7 +158,7 @@ func bringsWhatHappenedSince(t *testing.T, cfg StateConfig) {
 	go func() { waited <- to.WaitApplied(t.Context(), index) }()
 	go func() { waited <- to.WaitRevision(t.Context(), from.Revision()) }()
 	st := syncState(t, from, to)
-	if st.Kind != command.CopyDelta || st.Revision != from.Revision() || st.Records < 30 || st.Records != from.current.Load().meta.Changes-beforeChanges(t, from, before) {
+	if st.Kind != command.CopyDelta || to.Revision() != from.Revision() || st.Records < 30 || st.Records != from.current.Load().meta.Changes-beforeChanges(t, from, before) {
 		t.Errorf("stats %+v", st)
 	}
 	for range 2 {

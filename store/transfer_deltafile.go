@@ -75,7 +75,7 @@ func (s *State) loadSavedDelta() error {
 	in := s.newTransferReader(context.Background(), f)
 	h, err := in.header()
 	if err == nil {
-		_, err = s.receiveDelta(in, &h)
+		err = s.receiveDelta(in, &h)
 	}
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):

@@ -12,11 +12,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
-	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statecheck"
 )
 
 // ReceiveTransfer receives and verifies a stream from WriteTransfer. When it returns, a delta has been
@@ -35,12 +35,12 @@ import (
 //   - command.ErrDiverged if a delta does not follow from this state. Nothing is changed.
 //   - command.ErrNotRepaired if a repair lacks the corrupt data. Nothing is repaired.
 //   - command.ErrDiskFull if the transfer does not fit on the disk.
-func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats, error) {
+func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
 	if s.readOnly {
-		return TransferStats{}, errReadOnly
+		return command.CatchUp{}, errReadOnly
 	}
 	if !s.transfers.receiving.TryLock() {
-		return TransferStats{}, errors.New("receive state transfer: another transfer is in progress")
+		return command.CatchUp{}, errors.New("receive state transfer: another transfer is in progress")
 	}
 	defer s.transfers.receiving.Unlock()
 	defer s.suspendBackfill()()
@@ -58,41 +58,40 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats
 		s.suspendIncoming() // Close skips this while a transfer is running
 	}
 	if err != nil {
-		return TransferStats{}, fmt.Errorf("receive state transfer: %w", err)
+		return command.CatchUp{}, fmt.Errorf("receive state transfer: %w", err)
 	}
 	return stats, nil
 }
 
-func (s *State) receiveCopy(in *transferReader) (stats TransferStats, err error) {
+func (s *State) receiveCopy(in *transferReader) (stats command.CatchUp, err error) {
 	start := time.Now()
 	h, err := in.header()
 	if err != nil {
 		return stats, err
 	}
-	var m *schema.Meta
 	switch h.Kind {
 	case command.CopyFull:
-		m, err = s.receiveFull(in, &h)
+		err = s.receiveFull(in, &h)
 	case command.CopyDelta:
-		m, err = s.receiveDelta(in, &h)
+		err = s.receiveDelta(in, &h)
 	case command.CopyRange:
-		m, err = s.receiveRange(in, &h)
+		err = s.receiveRange(in, &h)
 	default:
 		err = fmt.Errorf("this version does not support state transfers of kind %q", h.Kind)
 	}
 	if err != nil {
 		return stats, err
 	}
-	return TransferStats{
-		Kind: h.Kind, Records: in.records, Bytes: in.bytes, Revision: m.Revision, Index: m.RaftIndex, Elapsed: time.Since(start),
+	return command.CatchUp{
+		Kind: h.Kind, Records: in.records, Bytes: in.bytes, Seconds: time.Since(start).Seconds(),
 	}, nil
 }
 
 // receiveFull starts or resumes building a state file from a full transfer.
-func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta, error) {
+func (s *State) receiveFull(in *transferReader, h *transferHeader) error {
 	b, err := s.takePartial(h)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if !b.next.Less(b.from.Received) {
 		_ = os.Remove(heldPath(s.cfg.Dir)) // the resume file has overtaken it
@@ -126,7 +125,7 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 				s.log.Warn("cannot keep the local history, so it will be downloaded again", "error", err)
 			}
 		}
-		return &state.Meta, nil
+		return nil
 	case err == in.streamErr:
 		s.transfers.mu.Lock()
 		s.transfers.partial = b
@@ -138,7 +137,7 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 		_ = b.close()
 		s.dropIncoming()
 	}
-	return nil, err
+	return err
 }
 
 // takePartial returns the builder of the interrupted transfer that h resumes. If h starts a new
@@ -191,7 +190,7 @@ func (s *State) stage(b *builder, m *schema.Meta) error {
 	}
 	// The sender has confirmed only the anchor, and a recovery may have replaced the history after it.
 	if b.resumed || b.derivesPointers() {
-		if _, err := check.StateFile(subdir); err != nil {
+		if err := statecheck.Verify(subdir); err != nil {
 			return err
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statecheck"
 )
 
 // deltaRoomFactor is the free space that a delta may need, as a multiple of its size.
@@ -55,7 +55,7 @@ func (s *State) Seed(ctx context.Context, dir string) (maxDelta int64, err error
 	if err := b.close(); err != nil {
 		return 0, err
 	}
-	if _, err := check.StateFile(dir); err != nil {
+	if err := statecheck.Verify(dir); err != nil {
 		return 0, err
 	}
 	return int64(min(max(m.DataBytes, alwaysDeltaBytes), s.freeSpace()/deltaRoomFactor+1)), nil

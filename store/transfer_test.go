@@ -67,7 +67,7 @@ func transferFor(t testing.TB, s *State, request []byte) []byte {
 
 // syncState sends a state transfer from the first state to the second, which brings the second up
 // to date.
-func syncState(t testing.TB, from, to *State) TransferStats {
+func syncState(t testing.TB, from, to *State) command.CatchUp {
 	t.Helper()
 	st := receiveCopy(t, to, transferFor(t, from, to.TransferRequest(false)))
 	if st.Kind == command.CopyFull {
@@ -81,7 +81,7 @@ func syncState(t testing.TB, from, to *State) TransferStats {
 	return st
 }
 
-func receiveCopy(t testing.TB, s *State, stream []byte) TransferStats {
+func receiveCopy(t testing.TB, s *State, stream []byte) command.CatchUp {
 	t.Helper()
 	st, err := s.ReceiveTransfer(context.Background(), bytes.NewReader(stream))
 	if err != nil {
@@ -144,6 +144,7 @@ func TestFullTransfer_CopiesWholeState(t *testing.T) {
 	from := someState(t)
 	to := openTestState(t, StateConfig{})
 	st := receiveCopy(t, to, writeCopy(t, from))
+	staged := to.StagedTransfer()
 	if i, _ := to.Applied(); i != 0 {
 		t.Error("a staged copy is visible")
 	}
@@ -151,7 +152,7 @@ func TestFullTransfer_CopiesWholeState(t *testing.T) {
 		t.Fatal(err)
 	}
 	want, _ := from.Applied()
-	if st.Revision != from.Revision() || st.Index != want || st.Records != from.Stats().HistoryRecords || st.Bytes == 0 {
+	if to.Revision() != from.Revision() || staged != want || st.Records != from.Stats().HistoryRecords || st.Bytes == 0 {
 		t.Errorf("stats %+v", st)
 	}
 	same := func(to *State) {
@@ -391,9 +392,10 @@ func TestFullTransfer_IncludesConcurrentWrites(t *testing.T) {
 		}
 		to := openTestState(t, StateConfig{Dir: dir2})
 		defer to.Close()
-		st := receiveCopy(t, to, w.Bytes())
-		if st.Revision < start+5 || st.Revision > s.Revision() {
-			t.Errorf("the copy is at revision %d, it began at %d and ended at %d", st.Revision, start, s.Revision())
+		receiveCopy(t, to, w.Bytes())
+		noError(t, to.InstallTransfer(false))
+		if to.Revision() < start+5 || to.Revision() > s.Revision() {
+			t.Errorf("the copy is at revision %d, it began at %d and ended at %d", to.Revision(), start, s.Revision())
 		}
 	})
 }

@@ -3,7 +3,6 @@ package core
 import (
 	"context"
 	"errors"
-	"io"
 	"sync"
 	"testing"
 	"time"
@@ -58,7 +57,7 @@ func start(t *testing.T, network *simnet.Network, name, site string, role comman
 		cfg.Join = append(cfg.Join, voter+":8300")
 	}
 	n, err := node.New(t.Context(), cfg, node.Parts{
-		State: stateParts{state}, FSM: fsm.New(state, func(err error) { t.Error(err) }), Snapshots: state.Snapshots(),
+		State: state, FSM: fsm.New(state, func(err error) { t.Error(err) }), Snapshots: state.Snapshots(),
 		Log: logs.Log, Stable: logs.Stable, Logs: logs, Identity: dir, Transport: wire,
 	})
 	check(err)
@@ -118,13 +117,6 @@ func (p *peerSide) EntryTerm(index uint64) (uint64, bool) { return p.logs.EntryT
 
 func (p *peerSide) BeforeInstall(ctx context.Context, to string) error {
 	return p.OfferTransfer(ctx, to)
-}
-
-type stateParts struct{ *store.State }
-
-func (s stateParts) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
-	stats, err := s.State.ReceiveTransfer(ctx, r)
-	return command.CatchUp{Kind: stats.Kind}, err
 }
 
 type virtualClock struct{ began time.Time }

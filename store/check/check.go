@@ -1,10 +1,10 @@
 // Package check verifies the files of a stopped node without opening its state or changing anything.
-// It implements the offline check of a data directory. Package store also uses it to verify a state
-// file before installing it.
+// It implements the offline check of a data directory.
 package check
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,23 +17,12 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/marker"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/statecheck"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 // Problem is one finding of Dir.
-type Problem struct {
-	// File is the name of the affected file or subdirectory of the data directory.
-	File string
-	// Table is the affected table, if the file has tables.
-	Table string `json:",omitempty"`
-	// At locates the problem by revision, key or log index.
-	At   string `json:",omitempty"`
-	What string
-	// Hint tells the operator what to do.
-	Hint string `json:",omitempty"`
-	// Note is set if the finding is not corruption and the node handles it at its next start.
-	Note bool `json:",omitempty"`
-}
+type Problem = statecheck.Problem
 
 // Stats summarizes the data directory that Dir has read.
 type Stats struct {
@@ -91,18 +80,6 @@ func Dir(dir string, delta DeltaVerifier, report func(Problem)) (Stats, error) {
 	c.compareParts()
 	c.leftovers()
 	return c.stats, c.err
-}
-
-// StateFile is like Dir for the state file in dir alone. It returns the first problem as
-// command.ErrCorrupt.
-func StateFile(dir string) (stats Stats, err error) {
-	c := &checker{dir: dir, names: []string{datadir.StateFile}, report: func(p Problem) {
-		if err == nil && !p.Note {
-			err = command.ErrCorrupt.With("%v", p)
-		}
-	}}
-	c.state()
-	return c.stats, errors.Join(err, c.err)
 }
 
 // checker holds the state of one call to Dir.
@@ -237,6 +214,22 @@ func (c *checker) logFinding(f raftlog.Finding) {
 		return
 	}
 	c.add(p)
+}
+
+func (c *checker) state() {
+	if !c.has(datadir.StateFile) && !c.id.HasState {
+		return
+	}
+	problems := c.stats.Problems
+	t := statecheck.Run(c.dir, func(p Problem) {
+		if !p.Note {
+			p.Hint = hintState
+		}
+		c.add(p)
+	}, func(err error) { c.failed(Problem{File: datadir.StateFile, Hint: hintState}, err) })
+	s := &c.stats
+	s.RaftIndex, s.Revision, s.Oldest, s.Keys, s.DataBytes, s.Records = t.RaftIndex, t.Revision, t.Oldest, t.Keys, t.DataBytes, t.Records
+	c.stateOK, c.err = t.Complete && s.Problems == problems, cmp.Or(t.Unsupported, c.err)
 }
 
 // savedDelta checks the saved delta, whose changes may not be in the state file yet.

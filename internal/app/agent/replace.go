@@ -139,7 +139,7 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 		if source, err = r.findSource(); err != nil {
 			return err
 		}
-		err = node.FetchState(r.ctx, r.nodeConfig, stateParts{fresh}, r.transport, source)
+		err = node.FetchState(r.ctx, r.nodeConfig, fresh, r.transport, source)
 		// After a broken link, the same member is the most likely to be able to continue the transfer.
 		if isRefusal(err) {
 			r.refusals[source]++

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"strings"
@@ -453,7 +452,7 @@ func (r *nodeRun) openState() (err error) {
 // of it.
 func (r *nodeRun) newNode() (err error) {
 	parts := node.Parts{
-		State: stateParts{r.state}, FSM: fsm.New(r.state, func(err error) { r.failed <- withRestartHint(err) }),
+		State: r.state, FSM: fsm.New(r.state, func(err error) { r.failed <- withRestartHint(err) }),
 		Snapshots: r.state.Snapshots(), Identity: r.dir, Transport: r.transport, Disk: r.disk, Failed: r.failed,
 	}
 	var n *node.Node
@@ -695,14 +694,6 @@ func logHoldsState(logs *raftlog.Logs, applied uint64) bool {
 		}
 	}
 	return applied > 0
-}
-
-// stateParts adapts the store to the interfaces of package node.
-type stateParts struct{ *store.State }
-
-func (s stateParts) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
-	stats, err := s.State.ReceiveTransfer(ctx, r)
-	return command.CatchUp{Kind: stats.Kind, Records: stats.Records, Bytes: stats.Bytes, Seconds: stats.Elapsed.Seconds()}, err
 }
 
 // identify reads the node's identity from its data directory, or creates a new identity if the

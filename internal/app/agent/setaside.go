@@ -128,7 +128,7 @@ func (r *nodeRun) setLossAside(head subset.Head, l *subset.Loss) error {
 	if _, err := os.Lstat(out); err == nil {
 		return nil
 	}
-	aside, err := store.SetLossAside(l, out)
+	aside, err := l.SetAside(out)
 	if err == nil && aside.HasFile() {
 		r.log.Warn("saved changes that the cluster does not have to a file", "keys", aside.Keys, "file", out)
 	}

@@ -2,7 +2,6 @@ package coretest
 
 import (
 	"context"
-	"io"
 	"reflect"
 	"testing"
 	"testing/synctest"
@@ -88,7 +87,7 @@ func open(t *testing.T) *Node {
 	n.Disk.Status.Set(command.Disk{State: command.DiskOK, Free: 1 << 40, Reserve: 1 << 20})
 	n.Raft = &Raft{node: n}
 	n.Parts = core.Parts{
-		State: storeState{state}, FSM: fsm.New(state, func(err error) { t.Errorf("the state machine failed: %v", err) }),
+		State: state, FSM: fsm.New(state, func(err error) { t.Errorf("the state machine failed: %v", err) }),
 		Log: n.Logs, Stable: n.Logs, Logs: n.Logs, Snapshots: state.Snapshots(), Identity: n.Identity, Transport: n.Transport, Disk: n.Disk,
 	}
 	t.Cleanup(func() {
@@ -218,12 +217,4 @@ func (n *Node) Report(id string, changes ...func(*core.Report)) {
 		change(&r)
 	}
 	n.core.Reports.Record(id, r, core.Equal, n.Cfg.Clock.Monotonic(), applied)
-}
-
-// storeState adapts the store to core.State.
-type storeState struct{ *store.State }
-
-func (s storeState) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
-	stats, err := s.State.ReceiveTransfer(ctx, r)
-	return command.CatchUp{Kind: stats.Kind, Records: stats.Records}, err
 }

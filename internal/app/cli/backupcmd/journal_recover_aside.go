@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/setaside"
 )
 
 // readSetAside adds the last change of each key in a set-aside file to the map lost. The result incomplete
@@ -30,7 +30,7 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 	defer func() { _ = in.Close() }()
 	fork, cluster := uint64(math.MaxUint64), ""
 	for d, n := json.NewDecoder(in), 1; ; n++ {
-		var c store.AsideChange
+		var c setaside.Change
 		err := d.Decode(&c)
 		if errors.Is(err, io.EOF) {
 			if n == 1 {
@@ -42,7 +42,7 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 		if err == nil && c.TTL != "" {
 			ttl, err = time.ParseDuration(c.TTL)
 		}
-		isChange, isMark := c.Key != "" && (c.Op == "put" || c.Op == "delete"), c.Op == store.AsideNoChange && c.Incomplete
+		isChange, isMark := c.Key != "" && (c.Op == "put" || c.Op == "delete"), c.Op == setaside.NoChange && c.Incomplete
 		if err != nil || c.Revision == 0 || !isChange && !isMark {
 			return nil, problem.New("give the location of a backup or journal, or a file that a node or holdfast rejoin has set aside",
 				"%s is not a set-aside file: record %d is not a valid change", path, n)

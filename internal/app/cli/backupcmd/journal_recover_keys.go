@@ -48,7 +48,7 @@ type LostKey struct {
 	recovered bool
 	// unverified is set if the node could not report the renewals and deletes that history does not show.
 	unverified bool
-	// maybeEphemeral is store.AsideChange.MaybeEphemeral, unless --allow lifetime is set.
+	// maybeEphemeral is setaside.Change.MaybeEphemeral, unless --allow lifetime is set.
 	maybeEphemeral bool
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/setaside"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -39,7 +40,7 @@ type rejoinReport struct {
 	Revision uint64 // the last revision in the data directory
 	// Common is the last revision that the data directory and the new home site have in common.
 	Common uint64
-	store.Aside
+	setaside.Summary
 	// File is the path of the file with the unreplicated changes, or empty if there were none.
 	File string
 
@@ -195,7 +196,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 			r.unreported = err
 		}
 		// Saving the changes is local work, so the timeout does not apply.
-		if r.Aside, err = state.SetAside(context.WithoutCancel(ctx), r.Common, out); err == nil && r.HasFile() {
+		if r.Summary, err = state.SetAside(context.WithoutCancel(ctx), r.Common, out); err == nil && r.HasFile() {
 			r.File = out
 		}
 		if err == nil && r.Incomplete {
@@ -256,14 +257,14 @@ func findOwnRejoin(dir, out string, forks []command.Fork) (rejoinReport, error) 
 		}
 		keys := map[string]bool{}
 		for line := range bytes.Lines(data) {
-			var c store.AsideChange
+			var c setaside.Change
 			if err := json.Unmarshal(line, &c); err != nil {
 				return r, fmt.Errorf("read %s: %w", r.File, err)
 			}
 			if c.Incomplete && c.Compacted == 0 {
 				return r, fmt.Errorf("only the intact changes could be saved in %s: %w", r.File, command.ErrCorrupt)
 			}
-			if r.Common, r.Compacted = c.After, c.Compacted; c.Op == store.AsideNoChange {
+			if r.Common, r.Compacted = c.After, c.Compacted; c.Op == setaside.NoChange {
 				continue
 			}
 			keys[c.Key] = true

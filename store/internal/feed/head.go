@@ -1,4 +1,6 @@
-package subset
+// Package feed holds the types in which a member's state describes its history to an edge's replica,
+// so that neither depends on the other.
+package feed
 
 import (
 	"encoding/binary"

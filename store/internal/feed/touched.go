@@ -1,4 +1,4 @@
-package subset
+package feed
 
 // Touched says what one change in a member's history has changed.
 type Touched struct {

@@ -1,11 +1,16 @@
-package check
+// Package statecheck verifies a state file that is not in use, without changing it.
+package statecheck
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash"
 	"hash/maphash"
+	"io/fs"
+	"path/filepath"
 
 	"go.etcd.io/bbolt"
 
@@ -16,39 +21,81 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// state checks the state file. It checks the page structure first, then the history from start to
-// end, and then each key's pointer.
-func (c *checker) state() {
-	if !c.has(datadir.StateFile) && !c.id.HasState {
-		return
-	}
-	problems := c.stats.Problems
-	failed := func(err error) { c.failed(Problem{File: datadir.StateFile, Hint: hintState}, err) }
-	db := boltfile.OpenVerified(c.path(datadir.StateFile), failed)
+// Problem is one finding of a check.
+type Problem struct {
+	// File is the name of the affected file or subdirectory of the data directory.
+	File string
+	// Table is the affected table, if the file has tables.
+	Table string `json:",omitempty"`
+	// At locates the problem by revision, key or log index.
+	At   string `json:",omitempty"`
+	What string
+	// Hint tells the operator what to do.
+	Hint string `json:",omitempty"`
+	// Note is set if the finding is not corruption and the node handles it at its next start.
+	Note bool `json:",omitempty"`
+}
+
+// Result summarizes the file that Run has read.
+type Result struct {
+	RaftIndex, Revision, Oldest uint64
+	Keys, DataBytes, Records    uint64
+	// Complete is set if the file has tables, and all of them were read.
+	Complete bool
+	// Unsupported is set if this version cannot read the file's format.
+	Unsupported error
+}
+
+// Run checks the state file in dir. It checks the page structure first, then the history from start to
+// end, and then each key's pointer. It passes its findings to report, and errors of reads to failed.
+func Run(dir string, report func(Problem), failed func(error)) Result {
+	s := &stateCheck{path: filepath.Join(dir, datadir.StateFile), report: report, seed: maphash.MakeSeed(), sum: sha256.New()}
+	db := boltfile.OpenVerified(s.path, func(err error) {
+		s.corrupt = true
+		failed(err)
+	})
 	if db == nil {
-		return
+		return s.stats
 	}
 	defer db.Close()
-	s := &stateCheck{checker: c, seed: maphash.MakeSeed(), sum: sha256.New()}
 	for _, step := range []func(*bbolt.Tx) error{s.meta, s.history, s.pointers, s.compare} {
-		err := boltfile.Guard(datadir.StateFile, func() error { return db.View(step) })
-		if err != nil {
+		if err := boltfile.Guard(datadir.StateFile, func() error { return db.View(step) }); err != nil {
 			failed(err)
-			return
+			return s.stats
 		}
 	}
-	if c.stats.Problems == problems { // otherwise the bad page has been reported already
-		if err := pages.VerifyFile(c.path(datadir.StateFile)); err != nil {
+	if !s.corrupt { // otherwise the bad page has been reported already
+		if err := pages.VerifyFile(s.path); err != nil {
 			failed(err)
 		}
 	}
-	c.stateOK = c.stats.Problems == problems && !s.empty
+	s.stats.Complete = !s.empty
+	return s.stats
+}
+
+// Verify is like Run, but returns the first problem as command.ErrCorrupt.
+func Verify(dir string) (first error) {
+	r := Run(dir, func(p Problem) {
+		if first == nil && !p.Note {
+			first = command.ErrCorrupt.With("%v", p)
+		}
+	}, func(err error) {
+		if !errors.Is(err, fs.ErrPermission) {
+			err = command.ErrCorrupt.With("%s: %v", datadir.StateFile, err)
+		}
+		first = cmp.Or(first, err)
+	})
+	return errors.Join(first, r.Unsupported)
 }
 
 // stateCheck holds the state of one check of a state file. Data read from the file is valid only
 // within one step.
 type stateCheck struct {
-	*checker
+	path    string
+	report  func(Problem)
+	stats   Result
+	corrupt bool // a problem has been reported
+
 	m       schema.Meta
 	local   schema.Local
 	members []schema.Member
@@ -93,9 +140,14 @@ func (s *stateCheck) change(at schema.Position) []byte {
 	return pages.ValueAt(s.records, key[:])
 }
 
+func (s *stateCheck) add(p Problem) {
+	s.corrupt = s.corrupt || !p.Note
+	s.report(p)
+}
+
 func (s *stateCheck) bad(table []byte, at, format string, args ...any) {
 	s.incomplete = true
-	s.add(Problem{File: datadir.StateFile, Table: string(table), At: at, What: fmt.Sprintf(format, args...), Hint: hintState})
+	s.add(Problem{File: datadir.StateFile, Table: string(table), At: at, What: fmt.Sprintf(format, args...)})
 }
 
 func revisionText(p schema.Position) string { return fmt.Sprintf("revision %d.%d", p.Rev, p.K) }
@@ -114,7 +166,7 @@ func (s *stateCheck) meta(tx *bbolt.Tx) error {
 		return err
 	}
 	if err := schema.CheckFormat(s.m.Format); err != nil {
-		s.empty, s.err = true, fmt.Errorf("%s: %w", s.path(datadir.StateFile), err)
+		s.empty, s.stats.Unsupported = true, fmt.Errorf("%s: %w", s.path, err)
 		return nil
 	}
 	for _, name := range [][]byte{schema.BucketHistory, schema.BucketKeys, schema.BucketTombs} {
@@ -410,7 +462,7 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 		s.row("cluster", schema.Position{Rev: s.m.ClusterRev, K: s.m.ClusterK}, schema.TableCluster, "")
 	}
 	if s.local.Records != s.stats.Records {
-		s.add(Problem{File: datadir.StateFile, Table: string(schema.BucketHistory), Hint: hintState,
+		s.add(Problem{File: datadir.StateFile, Table: string(schema.BucketHistory),
 			What: fmt.Sprintf("there are %d records, but the metadata records %d", s.stats.Records, s.local.Records)})
 	}
 	if s.incomplete {
