@@ -67,13 +67,6 @@ func (s *State) newRepairRequest() *repairRequest {
 	return req
 }
 
-// canRepair reports whether this state can serve the request. It must retain the requester's
-// revision, and must not have compacted anything that the requester still needs.
-func (s *State) canRepair(req *repairRequest) bool {
-	l, err := s.LineageAt(req.Revision)
-	return err == nil && l == command.Lineage(req.Lineage) && s.OldestRevision() <= req.Oldest
-}
-
 // repair sends the correct contents of the requested ranges.
 func (c *transferSender) repair(req *repairRequest) error {
 	c.out.header(&transferHeader{Kind: command.CopyRange, Format: schema.Format, Revision: req.Revision, Lineage: req.Lineage})

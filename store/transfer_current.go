@@ -30,34 +30,6 @@ func pastDominates(past, present uint64) bool {
 	return past > alwaysDeltaBytes && past/pastFactor > present
 }
 
-// shouldOmitPast reports whether a full transfer would be much smaller without the older history.
-// outlived is set if the requester's last transfer took longer than history is retained. The size of the
-// current data then does not count, because only current records can be reused after the next outage.
-// History that the requester offers does not count either, because a backfill would download it again.
-func (s *State) shouldOmitPast(outlived bool, own recordOffer) (bool, error) {
-	v, err := s.view()
-	if err != nil {
-		return false, err
-	}
-	defer v.Close()
-	m := &v.version.meta
-	if m.Revision == 0 {
-		return false, nil
-	}
-	from := max(m.Oldest, 1)
-	if last := own.Before.Rev - 1; own.Floor <= from && from < last && last <= m.Revision && m.CheckRevision(last) == nil {
-		from = last
-	}
-	oldest, err := v.header(from)
-	if err != nil {
-		return false, err
-	}
-	if outlived {
-		return s.omitsPast(m.ChangeBytes-oldest.Bytes, 0), nil
-	}
-	return s.omitsPast(m.ChangeBytes-oldest.Bytes, m.DataBytes), nil
-}
-
 // currentRecords writes the history for a transfer that carries only the current state. It writes
 // the changes that were still current at the anchor revision, followed by all changes of that
 // revision itself. The changes are in history order, and start at the given position.

@@ -64,7 +64,7 @@ func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) 
 	if err := s.holdForStream(ctx, func(hold *streamHold) error {
 		out := newTransferWriter(ctx, hold.writer(w))
 		out.observer, _ = w.(interface{ TransferKind(kind string) })
-		err := s.writeCopy(out, &req, hold.compaction)
+		err := s.sendTransfer(out, &req, hold.compaction)
 		if err != nil && out.records+out.keys > 0 && !req.NoLease {
 			hold.lease = transferLease
 		}
@@ -75,164 +75,33 @@ func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) 
 	return nil
 }
 
-func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction schema.Local) (err error) {
-	send := &transferSender{s: s, out: out, compaction: compaction, own: req.Own}
-	ver := s.current.Load()
-	send.source = pageSource{out: out, view: s.view, origin: ver.file.origin}
-	m := &ver.meta
-	switch {
-	case req.Format > schema.Format:
-		return fmt.Errorf("the requesting node uses state format %d, which is newer than this version supports; upgrade this node", req.Format)
-	case req.Cluster != "" && m.Cluster.ID != "" && req.Cluster != m.Cluster.ID:
-		return command.ErrWrongCluster.With("the request is from cluster %q, but this replica belongs to cluster %q", req.Cluster, m.Cluster.ID)
-	case !req.Full && (req.Revision > m.Revision || req.Applied > m.Applied):
-		return command.ErrNotReady.With("this node is at revision %d (index %d), behind the requesting node at revision %d (index %d)",
-			m.Revision, m.Applied, req.Revision, req.Applied)
-	}
-	if floor := ver.file.floor(m.Oldest); floor > m.Oldest {
-		if ok, err := s.canSendDelta(req); err != nil {
-			return err
-		} else if ok && req.Repair == nil && (req.Resume == nil || !req.Resume.Past) {
-			return send.delta(req)
-		}
-		return command.ErrHistoryAway.With("this node only has the history after revision %d", floor)
-	}
-	if req.Defer && s.continues(req.Revision, command.Lineage(req.Lineage)) {
-		send.shared = req.Revision
-	}
-	if r := req.Resume; r != nil {
-		send.held = r.Received
-		if ok, err := s.canResume(r, m, compaction); err != nil {
-			return err
-		} else if ok {
-			return send.full(r)
-		} else if r.Past {
-			return command.ErrNotReady.With("this node does not have the history before revision %d", r.Anchor)
-		}
-	}
-	if req.Repair != nil && !req.Full {
-		if s.canRepair(req.Repair) {
-			return send.repair(req.Repair)
-		}
-		return send.full(nil)
-	}
-	if req.Defer && req.Own.Before.Rev > req.Revision {
-		if send.currentOnly, err = s.DefersBacklog(req.Revision, command.Lineage(req.Lineage)); err != nil {
-			return err
-		} else if send.currentOnly {
-			return send.full(nil)
-		}
-	}
-	if ok, err := s.canSendDelta(req); err != nil {
-		return err
-	} else if ok {
-		return send.delta(req)
-	}
-	if req.Most > 0 {
-		return command.ErrNotReady.With("no incremental state transfer is possible within the requested size")
-	}
-	if req.Present || req.Defer && req.Revision < m.Oldest {
-		if send.currentOnly, err = s.shouldOmitPast(req.Present && !send.held.IsZero() && req.Resume.Anchor < m.Oldest, req.Own); err != nil {
-			return err
-		}
-	}
-	return send.full(nil)
-}
-
-// canSendDelta reports whether the requester's state is a prefix of this state, and the history
-// after it is retained and worth sending.
-func (s *State) canSendDelta(req *transferRequest) (bool, error) {
-	v, err := s.view()
-	if err != nil {
-		return false, err
-	}
-	defer v.Close()
-	m := &v.version.meta
-	if req.Full || req.Cluster == "" || req.Revision == 0 || req.Revision < v.floor || m.CheckRevision(req.Revision) != nil {
-		return false, nil
-	}
-	at, err := v.header(req.Revision)
-	if err != nil || at.Lineage != command.Lineage(req.Lineage) {
-		return false, err
-	}
-	if req.Revision == m.Revision {
-		return req.Least == 0, nil
-	}
-	first, err := v.header(m.NextRevision(req.Revision))
-	if err != nil {
-		return false, err
-	}
-	if req.Most > 0 {
-		size := int64(m.ChangeBytes-first.Bytes) + int64(m.Changes-first.Changes)*(changeOverhead+typicalKeySize)
-		return size >= req.Least && size <= req.Most, nil
-	}
-	if v.floor > m.Oldest {
-		return true, nil // a state without its past cannot send a full transfer
-	}
-	delta, full, err := v.transferSizes(req.Revision)
-	return err == nil && (delta <= alwaysDeltaBytes || delta*deltaWeight <= full), err
-}
-
-// transferSizes estimates the sizes of a delta after an earlier revision, and of a full transfer. A
-// full transfer has the retained history, plus one older record for each key that still exists.
-func (v *View) transferSizes(after uint64) (delta, full uint64, err error) {
-	m := &v.version.meta
-	first, err := v.header(m.NextRevision(after))
-	if err != nil {
-		return 0, 0, err
-	}
-	oldest, err := v.header(max(v.floor, 1))
-	return m.ChangeBytes - first.Bytes, m.ChangeBytes - oldest.Bytes + min(m.DataBytes, oldest.Bytes), err
-}
-
-// DeltaBytes estimates the size of a delta for a replica that is at the given revision and lineage.
-// ok is false if this state would not send a delta.
-func (s *State) DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint64, ok bool, err error) {
-	v, err := s.view()
-	if err != nil {
-		return 0, false, err
-	}
-	defer v.Close()
-	m := &v.version.meta
-	ok, err = s.canSendDelta(&transferRequest{Cluster: m.Cluster.ID, Revision: revision, Lineage: schema.Digest(lineage)})
-	if err != nil || !ok || revision >= m.Revision {
-		return 0, ok, err
-	}
-	first, err := v.header(m.NextRevision(revision))
-	return m.ChangeBytes - first.Bytes + (m.Changes-first.Changes)*(changeOverhead+typicalKeySize), ok, err
-}
-
-// canResume reports whether this state can continue an interrupted full transfer, which another
-// node may have started.
-func (s *State) canResume(r *transferResume, m *schema.Meta, compaction schema.Local) (bool, error) {
-	switch {
-	case r.Anchor < m.Oldest, r.Anchor > m.Revision, r.Reach > m.Revision:
-		return false, nil // the anchor is compacted here, or this state is too old
-	case m.Oldest < r.Dropped:
-		return false, nil // the received part lacks records that this state retains
-	case !r.Present && r.Stage == buildHistory && r.next().Less(compaction.Next()) && r.Compaction.Next().Less(compaction.Next()):
-		// A delete may have been dropped here before it was sent. The receiver would then keep the
-		// deleted record forever.
-		return false, nil
-	case r.Anchor == 0:
-		return true, nil
-	}
-	l, err := s.LineageAt(r.Anchor)
-	return err == nil && l == command.Lineage(r.Lineage), err
-}
-
+// next returns the position at which the history continues.
 func (r *transferResume) next() schema.Position { return schema.Position{Rev: r.NextRev, K: r.NextK} }
 
 // transferSender sends one state transfer.
 type transferSender struct {
-	s           *State
-	out         *transferWriter
-	source      pageSource
-	compaction  schema.Local
-	currentOnly bool            // a full transfer omits the past
-	held        schema.Position // as in transferResume
-	own         recordOffer     // as in transferRequest
-	shared      uint64          // as in transferHeader
+	s          *State
+	out        *transferWriter
+	source     pageSource
+	compaction schema.Local
+	*transferPlan
+}
+
+func (s *State) sendTransfer(out *transferWriter, req *transferRequest, compaction schema.Local) error {
+	ver := s.current.Load()
+	plan, err := s.planTransfer(req, ver, compaction)
+	if err != nil {
+		return err
+	}
+	c := &transferSender{s, out, pageSource{out: out, view: s.view, origin: ver.file.origin}, compaction, plan}
+	switch plan.kind {
+	case sendDelta:
+		return c.delta(req)
+	case sendRepair:
+		return c.repair(req.Repair)
+	default:
+		return c.full()
+	}
 }
 
 func (c *transferSender) delta(req *transferRequest) error {
@@ -240,10 +109,9 @@ func (c *transferSender) delta(req *transferRequest) error {
 	return c.rounds(schema.Position{Rev: req.Revision + 1})
 }
 
-// full sends a full transfer, or the rest of an interrupted one if r is not nil.
-func (c *transferSender) full(r *transferResume) error {
+// full sends a full transfer, or the part of it that the plan selects.
+func (c *transferSender) full() error {
 	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction, Received: c.held, Own: !c.own.Before.IsZero()}
-	noPointers := h.abridged()
 	if c.compaction.NextRev > c.own.Floor {
 		c.own.Floor = 0 // this file has also dropped all records that the receiver has compacted
 	}
@@ -251,15 +119,14 @@ func (c *transferSender) full(r *transferResume) error {
 	from, key, stage := schema.Position{}, "", buildHistory
 	ver := c.s.current.Load()
 	anchor := transferState{Meta: ver.meta, Members: ver.members}
-	if r != nil {
+	if r := c.resume; r != nil {
 		h.Revision, h.Lineage, h.Resumed = r.Anchor, r.Lineage, true
-		from, key, stage, c.currentOnly = r.next(), string(r.Key), r.Stage, r.Present
-		noPointers = r.NoPointers
+		from, key, stage = r.next(), string(r.Key), r.Stage
 	} else {
 		h.Revision, h.Lineage = anchor.Meta.Revision, anchor.Meta.Lineage
 	}
 	past := c.source.history
-	if c.currentOnly {
+	if c.kind == sendCurrent {
 		past = c.source.currentRecords
 		// Compacted deletes are omitted as if they had been dropped. Pin the compaction point and
 		// put it in the header, so that a node that resumes the transfer knows which deletes are
@@ -280,17 +147,17 @@ func (c *transferSender) full(r *transferResume) error {
 			return err
 		}
 	}
-	if r != nil && r.Past {
+	if c.kind == sendPast {
 		c.out.json(frameState, transferState{}) // the requester keeps its own metadata
 		return c.out.end()
 	}
 	// Without pointer pages, nothing that has been sent refers to a revision after the anchor.
-	if r == nil && c.currentOnly && noPointers && h.Compaction.Target == anchor.Meta.Oldest && c.endsAt(&anchor.Meta) {
+	if c.resume == nil && c.kind == sendCurrent && !c.hasPointers() && h.Compaction.Target == anchor.Meta.Oldest && c.endsAt(&anchor.Meta) {
 		c.out.json(frameState, anchor)
 		return c.out.end()
 	}
 	if stage != buildRounds {
-		if !noPointers {
+		if c.hasPointers() {
 			if err := c.source.pointers(key); err != nil {
 				return err
 			}
