@@ -10,10 +10,11 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 func benchState(b *testing.B, keys int) *State {
-	flushPages = 4096 // the production value
+	statefile.FlushPages = 4096 // the production value
 	s := openTestState(b, StateConfig{BufferBytes: 32 << 20, BufferAge: time.Second})
 	value := bytes.Repeat([]byte("v"), 256)
 	for i := 0; i < keys; {

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/marker"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
@@ -124,7 +125,7 @@ func recordsOf(t *testing.T, dir string) uint64 {
 	}
 	defer db.Close()
 	var l schema.Local
-	if err := db.View(func(tx *bbolt.Tx) (err error) { l, err = loadLocal(tx); return err }); err != nil {
+	if err := db.View(func(tx *bbolt.Tx) (err error) { l, err = statefile.LoadLocal(tx); return err }); err != nil {
 		t.Fatal(err)
 	}
 	return l.Records
@@ -402,7 +403,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 				return err
 			}
 			fn(&m)
-			return putMeta(tx, m, nil, false)
+			return statefile.PutMeta(tx, m, nil, false)
 		}
 	}
 	pointerTo := func(tx *bbolt.Tx, at schema.Position) []byte {
@@ -461,7 +462,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 				return err
 			}
 			l.Records++
-			return putLocal(tx, l)
+			return statefile.PutLocal(tx, l)
 		}, "records, but the metadata records"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -502,17 +503,17 @@ func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
 			if err := os.CopyFS(path, os.DirFS(dir)); err != nil {
 				t.Fatal(err)
 			}
-			f, _, _, err := openStateFile(filepath.Join(path, datadir.StateFile), 1<<30)
+			f, _, _, err := statefile.Open(filepath.Join(path, datadir.StateFile), 1<<30)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(f.update(func(tx *writeTx, l *schema.Local) error {
+			if err := errors.Join(f.Update(func(tx *statefile.WriteTx, l *schema.Local) error {
 				l.Records += uint64(len(some))
-				return putChanges(tx, some, false, func(c *schema.Change) bool {
+				return statefile.PutChanges(tx, some, false, func(c *schema.Change) bool {
 					newest, _ := ver.active.keys.Get(c.Rec.Key)
 					return newest == c
 				})
-			}), closeWithoutChecksums(f)); err != nil {
+			}), f.Abandon()); err != nil {
 				t.Fatal(err)
 			}
 			storetest.Write(t, filepath.Join(path, datadir.MarkerFile), marker.Slot{Seq: 1, Index: 120}.Encode())

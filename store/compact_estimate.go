@@ -54,7 +54,7 @@ func (s *State) scanGarbage(g *garbageScan, want uint64) (more bool, err error) 
 		return false, err
 	}
 	defer v.Close()
-	if origin := v.version.file.origin; g.origin != origin || g.floor != v.floor || g.next.IsZero() {
+	if origin := v.version.file.Origin; g.origin != origin || g.floor != v.floor || g.next.IsZero() {
 		g.origin, g.floor, g.next, g.start, g.bytes = origin, v.floor, schema.Position{Rev: max(v.floor, 1)}, 0, 0
 	}
 	began := time.Now()

@@ -75,15 +75,15 @@ func TestCompact_EndsAStepAtItsLimit(t *testing.T) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	file := s.current.Load().file
-	for records := file.local().Records; s.Compacting(); records = file.local().Records {
-		if _, err := file.compact(s.compactTarget(), 250_000); err != nil {
+	for records := file.Local().Records; s.Compacting(); records = file.Local().Records {
+		if _, err := file.Compact(s.compactTarget(), 250_000); err != nil {
 			t.Fatal(err)
 		}
-		if dropped := records - file.local().Records; dropped > 2*3 {
+		if dropped := records - file.Local().Records; dropped > 2*3 {
 			t.Errorf("a step dropped %d records", dropped)
 		}
 	}
-	if records := file.local().Records; records != 1 {
+	if records := file.Local().Records; records != 1 {
 		t.Errorf("%d records are left at revision %d", records, point)
 	}
 }

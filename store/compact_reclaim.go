@@ -6,8 +6,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store/internal/pages"
-	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 const (
@@ -60,32 +58,13 @@ func (s *State) expireIncoming(now time.Time) {
 	}
 }
 
-// readersWait limits how long releaseFreePages waits for readers of earlier transactions.
-const readersWait = 100 * time.Millisecond
-
 // releaseFreePages returns some free pages of the state file to the file system, and reports
 // whether there are more.
 func (s *State) releaseFreePages() (more bool, err error) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	file := s.current.Load().file
-	if s.usable() != nil || file.punched.Done || len(file.corruption.ranges()) > 0 {
+	if s.usable() != nil {
 		return false, nil
 	}
-	if !file.readers.awaitNoneBefore(file.sums.TxID(), readersWait) {
-		return false, nil
-	}
-	err = file.read(func(t *fileTx) error {
-		return pages.Guard(func() (err error) {
-			more, err = file.punched.Punch(file.handle, &t.shared.pages)
-			return err
-		})
-	})
-	if file.punched.Done {
-		// The free pages included those of the previous transaction, which OpenStateReadOnly needs if
-		// the newest header is torn. One more commit makes the current transaction the previous one.
-		err = file.update(func(tx *writeTx, local *schema.Local) error { return putLocal(tx.Tx, *local) })
-		file.punched.Done = err == nil
-	}
-	return more, err
+	return s.current.Load().file.ReleaseFreePages()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 func compactAll(t testing.TB, s *State) {
@@ -87,20 +88,20 @@ func TestCompaction_DropsObsoleteRecords(t *testing.T) {
 // A step blocks flushes, so it must not read hundreds of megabytes.
 func TestFindObsolete_LimitsBytesPerStep(t *testing.T) {
 	s := openTestState(t, StateConfig{})
-	value := strings.Repeat("v", compactBytes/4)
+	value := strings.Repeat("v", statefile.CompactBytes/4)
 	const changes = 20
 	for i := range changes {
 		putKey(t, s, "k", fmt.Sprint(i, value))
 	}
 	mustFlush(t, s)
-	if err := s.current.Load().file.read(func(tx *fileTx) error {
-		cursor, err := tx.cursor(schema.BucketHistory)
+	if err := s.current.Load().file.Read(func(tx *statefile.Tx) error {
+		cursor, err := tx.Cursor(schema.BucketHistory)
 		if err != nil {
 			return err
 		}
 		dropped := 0
 		for at := (schema.Position{}); at.Rev <= changes; {
-			drop, next, err := findObsolete(cursor, at, changes)
+			drop, next, err := statefile.FindObsolete(cursor, at, changes)
 			if err != nil {
 				return err
 			}
@@ -197,7 +198,7 @@ func TestHistoryStart_HonorsAgeCountAndBytes(t *testing.T) {
 func TestCompaction_PassesManyLiveRecordsInOneStep(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	inOneEntry(t, s, func(b *Batch) {
-		for i := range 2 * compactDrops {
+		for i := range 2 * statefile.CompactDrops {
 			setKey(t, b, fmt.Sprintf("key%05d", i), "v")
 		}
 	})
@@ -208,7 +209,7 @@ func TestCompaction_PassesManyLiveRecordsInOneStep(t *testing.T) {
 	mustFlush(t, s)
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	if _, err := s.current.Load().file.compact(now, math.MaxInt); err != nil {
+	if _, err := s.current.Load().file.Compact(now, math.MaxInt); err != nil {
 		t.Fatal(err)
 	}
 	if s.Compacting() {

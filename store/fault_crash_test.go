@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 const crashDirVar = "HOLDFAST_TEST_CRASH_DIR"
@@ -104,7 +105,7 @@ func TestOpenState_RejectsTruncatedFile(t *testing.T) {
 	}
 	used := int64(0) // the file is longer than its used pages
 	v := mustView(t, s)
-	used = v.file.shared.tx.Size()
+	used = v.file.Bolt().Size()
 	v.Close()
 	for _, size := range []int64{1, 100, 4096, 8192, used / 2, used - 1} {
 		dir := copyOfFiles(t, s)
@@ -188,7 +189,7 @@ func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 	mustFlush(t, s)
 	truth := map[string]string{}
 	v := mustView(t, s)
-	used := int(v.file.shared.tx.Size())
+	used := int(v.file.Bolt().Size())
 	if err := v.Scan("", "", func(r command.Record) bool { truth[r.Key] = string(r.Value); return true }); err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +210,7 @@ func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, datadir.StateFile), bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		f, meta, _, err := openStateFile(filepath.Join(dir, datadir.StateFile), 1<<30)
+		f, meta, _, err := statefile.Open(filepath.Join(dir, datadir.StateFile), 1<<30)
 		if err != nil {
 			refused++
 			continue
@@ -220,7 +221,7 @@ func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 		if at < 2*os.Getpagesize() && meta.Applied < s.appliedIndex() {
 			truth = nil
 		}
-		tx, err := f.begin()
+		tx, err := f.Begin()
 		if err == nil {
 			o := overlay{top: newMemtable(), file: tx}
 			err = o.scanRecords("", "", func(r command.Record) bool {
@@ -239,12 +240,12 @@ func TestFlippedBit_NeverGivesWrongResultOrCrashes(t *testing.T) {
 					t.Errorf("flipped bit at %d: key %q has value %q", at, k, rec.Value)
 				}
 			}
-			tx.close()
+			tx.Close()
 		}
 		if err != nil {
 			refused++
 		}
-		if err := closeWithoutChecksums(f); err != nil {
+		if err := f.Abandon(); err != nil {
 			t.Fatal(err)
 		}
 	}

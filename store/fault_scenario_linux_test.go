@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
@@ -463,7 +464,7 @@ func newLearnerScenario() *scenario {
 // largeScenario flushes and compacts more than fits into one transaction, so the file is ahead of
 // its metadata most of the time.
 func largeScenario() *scenario {
-	const many = flushChanges + 500
+	const many = statefile.FlushChanges + 500
 	keys := func(first int) (list []string) {
 		for i := range many {
 			list = append(list, fmt.Sprintf("%06d", (first+i*7919)%(2*many)))

@@ -1,15 +1,8 @@
 package store
 
 import (
-	"strings"
 	"testing"
 )
-
-// closeWithoutChecksums closes a state file without saving its checksums.
-func closeWithoutChecksums(f *stateFile) error {
-	f.sharing.suspend()
-	return f.db.Close()
-}
 
 func TestTxSharing_SharesUntilFileIsWritten(t *testing.T) {
 	s := someState(t)
@@ -25,7 +18,7 @@ func TestTxSharing_SharesUntilFileIsWritten(t *testing.T) {
 		if before, err = s.view(); err != nil {
 			t.Fatal(err)
 		}
-		if first.file.shared != before.file.shared {
+		if first.file.Bolt() != before.file.Bolt() {
 			before.Close()
 		}
 		return before.file != nil
@@ -39,26 +32,4 @@ func TestTxSharing_SharesUntilFileIsWritten(t *testing.T) {
 	}
 	got, err := before.Get("k")
 	wantValue(t, got, err, "old")
-}
-
-func TestTxSharing_DropsTransactionOvertakenByWrite(t *testing.T) {
-	for _, steps := range []string{"join suspend resume offer", "suspend join resume offer", "suspend join offer resume"} {
-		var s txSharing
-		var epoch uint64
-		for step := range strings.FieldsSeq(steps) {
-			switch step {
-			case "join":
-				_, epoch = s.join()
-			case "offer":
-				s.offer(&readTx{}, epoch)
-			case "suspend":
-				s.suspend()
-			case "resume":
-				s.resume()
-			}
-		}
-		if kept, _ := s.join(); kept != nil {
-			t.Errorf("%s: it is kept", steps)
-		}
-	}
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,14 +8,14 @@ import (
 	"path/filepath"
 	"time"
 
-	"go.etcd.io/bbolt"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // bbolt never shrinks its file. Dropped records leave free pages, which later changes reuse. When
@@ -94,11 +93,11 @@ func (s *State) rewrite() (err error) {
 		return err
 	}
 	old, m := s.durableFile()
-	b, err := newBuilder(path, &transferHeader{Revision: m.Revision, Lineage: m.Lineage, Compaction: compaction, Floor: compaction.Floor}, s.cfg.MaxData)
+	b, err := statefile.NewBuilder(path, &transfer.Header{Revision: m.Revision, Lineage: m.Lineage, Compaction: compaction, Floor: compaction.Floor}, s.cfg.MaxData)
 	if err != nil {
 		return err
 	}
-	b.unit, b.limiter = rewriteUnit, rateLimiter{ctx: s.ctx, rate: rewriteRate, began: start, unlimited: s.holds.isOverdue}
+	b.Unit, b.Limiter = rewriteUnit, statefile.RateLimiter{Ctx: s.ctx, Rate: rewriteRate, Began: start, Unlimited: s.holds.isOverdue}
 	if err := s.rebuild(context.Background(), old, b, schema.Position{}); err != nil {
 		return err
 	}
@@ -107,7 +106,7 @@ func (s *State) rewrite() (err error) {
 }
 
 // durableFile returns the current state file and the metadata that is durable in it.
-func (s *State) durableFile() (*stateFile, schema.Meta) {
+func (s *State) durableFile() (*statefile.File, schema.Meta) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.current.Load().file, s.durable.Load().meta
@@ -116,21 +115,21 @@ func (s *State) durableFile() (*stateFile, schema.Meta) {
 // rebuild copies the contents of the old file to the builder's file, and then replaces the old file
 // with the new one. It copies all keys, and the history from the given position on. It discards the
 // builder on error.
-func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from schema.Position) (err error) {
+func (s *State) rebuild(ctx context.Context, old *statefile.File, b *statefile.Builder, from schema.Position) (err error) {
 	defer func() {
 		if err != nil {
-			b.discard()
+			b.Discard()
 			err = fmt.Errorf("rewrite state file: %w", err)
 		}
 	}()
-	b.start()
+	b.Start()
 	from, err = s.rewriteFrom(ctx, old, b, from)
-	if err = cmp.Or(err, b.drain()); err != nil {
+	if err = cmp.Or(err, b.Drain()); err != nil {
 		return err
 	}
 	// Sync before taking the lock, so that little remains to be written while the flusher is
 	// blocked.
-	if err := b.sync(); err != nil {
+	if err := b.Sync(); err != nil {
 		return err
 	}
 	s.flushing.Lock()
@@ -141,14 +140,14 @@ func (s *State) rebuild(ctx context.Context, old *stateFile, b *builder, from sc
 // rewriteFrom passes all keys of the old file, and its history from the given position on, to the
 // builder. It then repeatedly passes the changes that were flushed meanwhile, until few remain. It
 // returns the position of the first change that it has not passed.
-func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, from schema.Position) (schema.Position, error) {
+func (s *State) rewriteFrom(ctx context.Context, old *statefile.File, b *statefile.Builder, from schema.Position) (schema.Position, error) {
 	view := func() (*View, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		return s.fileView()
 	}
-	source, anchor := pageSource{view: view, origin: old.origin, out: builderWriter{b}}, b.from.Revision
+	source, anchor := pageSource{view: view, origin: old.Origin, out: b}, b.From.Revision
 	if err := source.history(from, anchor); err != nil {
 		return from, err
 	}
@@ -161,7 +160,7 @@ func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, fro
 		if m.Revision < from.Rev {
 			break
 		}
-		few := m.Revision-from.Rev < flushChanges
+		few := m.Revision-from.Rev < statefile.FlushChanges
 		if err := source.history(from, m.Revision); err != nil {
 			return from, err
 		}
@@ -174,7 +173,7 @@ func (s *State) rewriteFrom(ctx context.Context, old *stateFile, b *builder, fro
 
 // finishRewrite adds the last flushed changes and swaps the files. The caller must hold s.flushing.
 // Writes continue in the memtable meanwhile.
-func (s *State) finishRewrite(old *stateFile, b *builder, from schema.Position) error {
+func (s *State) finishRewrite(old *statefile.File, b *statefile.Builder, from schema.Position) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
@@ -185,28 +184,28 @@ func (s *State) finishRewrite(old *stateFile, b *builder, from schema.Position) 
 		return errors.New("the state file has an unfinished write")
 	}
 	m := s.durable.Load().meta
-	b.limiter = rateLimiter{}
-	b.start()
-	source := pageSource{view: s.fileView, origin: old.origin, out: builderWriter{b}}
+	b.Limiter = statefile.RateLimiter{}
+	b.Start()
+	source := pageSource{view: s.fileView, origin: old.Origin, out: b}
 	err := source.history(from, m.Revision)
-	if err := cmp.Or(err, b.drain()); err != nil {
+	if err := cmp.Or(err, b.Drain()); err != nil {
 		return err
 	}
-	if err := b.check(&m); err != nil {
+	if err := b.Check(&m); err != nil {
 		return err
 	}
-	if err := b.finish(func(tx *writeTx) error { return copyMeta(tx.Tx, old) }); err != nil {
+	if err := b.FinishLike(old); err != nil {
 		return err
 	}
-	if err := b.close(); err != nil {
+	if err := b.Close(); err != nil {
 		return err
 	}
-	file, _, _, err := openStateFile(b.path, s.cfg.MaxData)
+	file, _, _, err := statefile.Open(b.Path, s.cfg.MaxData)
 	if err != nil {
 		return err
 	}
-	if file.origin = old.origin; old.local().Floor > 0 {
-		file.origin++ // the new file has more history, so readers must not mix the two
+	if file.Origin = old.Origin; old.Local().Floor > 0 {
+		file.Origin++ // the new file has more history, so readers must not mix the two
 	}
 	if err := s.install(file); err != nil {
 		return err
@@ -218,32 +217,6 @@ func (s *State) finishRewrite(old *stateFile, b *builder, from schema.Position) 
 	s.mu.Unlock()
 	s.retireLater(old, file)
 	return nil
-}
-
-// copyMeta copies all records of the meta bucket, except the local record, from another file.
-func copyMeta(to *bbolt.Tx, from *stateFile) error {
-	return from.read(func(t *fileTx) error {
-		c, err := t.cursor(schema.BucketMeta)
-		if err != nil {
-			return err
-		}
-		for err = c.Seek(nil); err == nil && c.Key != nil; err = c.Next() {
-			switch string(c.Key) {
-			case string(schema.RecordLocal):
-			case string(schema.RecordState):
-				var m schema.Meta
-				if m, err = schema.DecodeMeta(c.Value); err == nil {
-					err = putMeta(to, m, nil, false) // putMeta picks the new file's format number
-				}
-			default:
-				err = to.Bucket(schema.BucketMeta).Put(c.Key, bytes.Clone(c.Value))
-			}
-			if err != nil {
-				return err
-			}
-		}
-		return err
-	})
 }
 
 // fileView returns a view of the state file alone, without the memtables. During a flush the file
@@ -263,42 +236,4 @@ func (s *State) fileView() (*View, error) {
 		v.limit = ver.meta.Revision
 	}
 	return v, nil
-}
-
-// builderWriter is a pageWriter that copies pages to a local builder.
-type builderWriter struct{ b *builder }
-
-func (p builderWriter) writeHistory(page []byte, _ uint64) error {
-	return p.b.history(append(p.b.buffer(), page...))
-}
-
-func (p builderWriter) writePointers(page []byte, _ uint64) error {
-	return p.b.pointers(append(p.b.buffer(), page...))
-}
-
-// rateLimiter limits the rate of a writer. The zero value imposes no limit.
-type rateLimiter struct {
-	ctx   context.Context
-	rate  int64 // bytes per second
-	began time.Time
-	bytes int64
-	// unlimited, if set, reports whether the limit is currently lifted.
-	unlimited func() bool
-}
-
-// wait accounts for bytes that were written, and sleeps until the rate allows more or ctx is
-// done.
-func (p *rateLimiter) wait(bytes int) {
-	if p.rate == 0 {
-		return
-	}
-	if p.unlimited != nil && p.unlimited() {
-		p.began, p.bytes = time.Now(), 0
-		return
-	}
-	p.bytes += int64(bytes)
-	ahead := time.Duration(float64(p.bytes)/float64(p.rate)*float64(time.Second)) - time.Since(p.began)
-	if ahead > 0 {
-		retry.Sleep(p.ctx, ahead)
-	}
 }

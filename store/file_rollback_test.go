@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // A crash between two transactions of a flush leaves changes in the file that are newer than its
@@ -43,20 +44,20 @@ func TestOpenState_RollsBackPartialFlush(t *testing.T) {
 			s.flushing.Lock()
 			ver := s.current.Load()
 			some := ver.active.history[:r.IntN(len(ver.active.history)+1)]
-			err := ver.file.db.View(func(tx *bbolt.Tx) error { return tx.CopyFile(ahead, 0o600) })
+			err := ver.file.DB.View(func(tx *bbolt.Tx) error { return tx.CopyFile(ahead, 0o600) })
 			s.flushing.Unlock()
 			if err != nil {
 				t.Fatal(err)
 			}
-			f, _, _, err := openStateFile(ahead, 1<<30)
+			f, _, _, err := statefile.Open(ahead, 1<<30)
 			if err != nil {
 				t.Fatal(err)
 			}
 			for from := 0; from < len(some); {
 				to := min(from+1+r.IntN(10), len(some))
-				if err := f.update(func(tx *writeTx, l *schema.Local) error {
+				if err := f.Update(func(tx *statefile.WriteTx, l *schema.Local) error {
 					l.Records += uint64(to - from)
-					return putChanges(tx, some[from:to], false, func(c *schema.Change) bool {
+					return statefile.PutChanges(tx, some[from:to], false, func(c *schema.Change) bool {
 						newest, _ := ver.active.keys.Get(c.Rec.Key)
 						return newest == c
 					})
@@ -65,7 +66,7 @@ func TestOpenState_RollsBackPartialFlush(t *testing.T) {
 				}
 				from = to
 			}
-			if err := closeWithoutChecksums(f); err != nil {
+			if err := f.Abandon(); err != nil {
 				t.Fatal(err)
 			}
 

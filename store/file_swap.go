@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // The state file is replaced after a full transfer, a restore, or a rewrite.
@@ -123,13 +124,13 @@ func (s *State) swapCopy(force bool) error {
 // unchanged. The caller must hold s.applying and s.flushing.
 func (s *State) exchange(from string, m schema.Meta) error {
 	now := s.current.Load()
-	file, _, members, err := openStateFile(from, s.cfg.MaxData)
+	file, _, members, err := statefile.Open(from, s.cfg.MaxData)
 	if err != nil {
 		return err
 	}
-	file.origin = now.file.origin + 1
-	if err := file.update(func(tx *writeTx, _ *schema.Local) error { return putMeta(tx.Tx, m, nil, false) }); err != nil {
-		_ = file.close()
+	file.Origin = now.file.Origin + 1
+	if err := file.SetMeta(m); err != nil {
+		_ = file.Close()
 		return err
 	}
 	if err := s.install(file); err != nil {
@@ -138,7 +139,7 @@ func (s *State) exchange(from string, m schema.Meta) error {
 	// The marker never moves back, even in a forced swap. After a crash the node must reapply every
 	// entry that it has served reads from.
 	if err := s.checkMarkerWrite(s.marker.SetIndex(max(m.Applied, now.meta.Applied))); err != nil {
-		_ = file.close()
+		_ = file.Close()
 		return err
 	}
 	s.replace(&stateVersion{active: newMemtable(), meta: m, members: members, file: file})
@@ -150,18 +151,18 @@ func (s *State) exchange(from string, m schema.Meta) error {
 // An error after the rename fails the store permanently, because it is unknown which file a power
 // loss would leave. The caller must hold s.flushing. That keeps new changes out of the new file
 // until the rename is durable, since a power loss could still bring the old file back.
-func (s *State) install(file *stateFile) error {
-	s.cfg.Disk.WatchPathAs(filepath.Join(s.cfg.Dir, datadir.StateFile), file.db.Path())
-	err := pages.RenameFile(file.db.Path(), filepath.Join(s.cfg.Dir, datadir.StateFile))
+func (s *State) install(file *statefile.File) error {
+	s.cfg.Disk.WatchPathAs(filepath.Join(s.cfg.Dir, datadir.StateFile), file.Path())
+	err := pages.RenameFile(file.Path(), filepath.Join(s.cfg.Dir, datadir.StateFile))
 	if err == nil {
 		if err = atomicfile.Sync(s.cfg.Dir); err != nil {
 			err = s.failWith(err)
 		} else { // before the sync, a power loss may legitimately bring the old file back
-			file.sums.Replace(s.current.Load().file.sums, filepath.Join(s.cfg.Dir, datadir.StateFile+pages.ChecksumSuffix))
+			file.Sums.Replace(s.current.Load().file.Sums, filepath.Join(s.cfg.Dir, datadir.StateFile+pages.ChecksumSuffix))
 		}
 	}
 	if err != nil {
-		_ = file.close()
+		_ = file.Close()
 	}
 	s.updateFileSize()
 	return err
@@ -187,11 +188,11 @@ func (s *State) replace(n *stateVersion) {
 
 // retireLater moves corruption reporting and disk monitoring from the replaced file f to its
 // successor. It closes f in the background once the last view of f has been closed.
-func (s *State) retireLater(f, next *stateFile) {
+func (s *State) retireLater(f, next *statefile.File) {
 	s.attach(next)
-	f.corruption.retire()
+	f.Corruption.Retire()
 	s.transfers.retiring.Go(func() {
-		if err := f.retire(); err != nil {
+		if err := f.Retire(); err != nil {
 			s.log.Warn("cannot close the replaced state file", "error", err)
 		}
 	})

@@ -7,16 +7,17 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // warmCache reads a flushed key until it is cached.
 func warmCache(t *testing.T, s *State, key, want string) {
 	t.Helper()
-	for range cacheAfter + 2 {
+	for range statefile.CacheAfter + 2 {
 		got, err := s.Get(key)
 		wantValue(t, got, err, want)
 	}
-	if _, ok := s.current.Load().file.cache.Load().get(key); !ok {
+	if _, ok := s.current.Load().file.Cache.Load().Get(key); !ok {
 		t.Fatalf("%s is not cached", key)
 	}
 }
@@ -50,7 +51,7 @@ func TestReadCache_NeverServesRecordFromOtherVersion(t *testing.T) {
 			before := mustView(t, s)
 			defer before.Close()
 			check := func() {
-				for i := 0; i < 2*cacheAfter && !t.Failed(); i++ {
+				for i := 0; i < 2*statefile.CacheAfter && !t.Failed(); i++ {
 					got, err := s.Get("k1")
 					wantValue(t, got, err, c.want)
 					now := mustView(t, s)
@@ -71,8 +72,8 @@ func TestReadCache_NeverServesRecordFromOtherVersion(t *testing.T) {
 
 func TestReadCache_IsBoundedAndReleased(t *testing.T) {
 	s := openTestState(t, StateConfig{})
-	value := strings.Repeat("v", cacheLargest-16)
-	const keys = cacheAfter + cacheBytes/cacheLargest + 100
+	value := strings.Repeat("v", statefile.CacheLargest-16)
+	const keys = statefile.CacheAfter + statefile.CacheBytes/statefile.CacheLargest + 100
 	for i := range keys {
 		putKey(t, s, fmt.Sprint(i), value)
 	}
@@ -82,15 +83,15 @@ func TestReadCache_IsBoundedAndReleased(t *testing.T) {
 		wantValue(t, got, err, value)
 	}
 	file := s.current.Load().file
-	if held := len(file.cache.Load().records) * len(value); held > cacheBytes || held < cacheBytes/2 {
-		t.Errorf("the cache holds %d bytes, with a bound of %d", held, cacheBytes)
+	if held := len(file.Cache.Load().Records) * len(value); held > statefile.CacheBytes || held < statefile.CacheBytes/2 {
+		t.Errorf("the cache holds %d bytes, with a bound of %d", held, statefile.CacheBytes)
 	}
-	file.trimCache()
+	file.TrimCache()
 	warmCache(t, s, "0", value) // the full cache did not have this key
-	if file.trimCache(); file.cache.Load() == nil {
+	if file.TrimCache(); file.Cache.Load() == nil {
 		t.Error("a cache in use was dropped")
 	}
-	if file.trimCache(); file.cache.Load() != nil {
+	if file.TrimCache(); file.Cache.Load() != nil {
 		t.Error("an unused cache was kept")
 	}
 }
@@ -106,13 +107,13 @@ func TestReadCache_HoldsOnlyTheNewestRecordsOfAScan(t *testing.T) {
 	defer v.Close()
 	var got string
 	note := func(r command.Record) bool { got += " " + string(r.Value); return true }
-	for range cacheAfter {
+	for range statefile.CacheAfter {
 		got = ""
 		if err := errors.Join(v.ScanAt("scan/", "", past, note), v.Scan("scan/", "", note)); err != nil || got != " old same new same" {
 			t.Fatalf("got%s, %v", got, err)
 		}
 	}
-	rec, _ := s.current.Load().file.cache.Load().get("scan/a")
+	rec, _ := s.current.Load().file.Cache.Load().Get("scan/a")
 	wantValue(t, rec, nil, "new")
 }
 
@@ -125,10 +126,10 @@ func TestReadCache_CopiesBorrowedValues(t *testing.T) {
 	v.BorrowValues()
 	borrowed, err := v.Get("lent")
 	wantValue(t, borrowed, err, "value")
-	for range cacheAfter {
+	for range statefile.CacheAfter {
 		_, _ = v.Get("lent")
 	}
-	cached, _ := v.file.cache().get("lent")
+	cached, _ := v.file.Cache().Get("lent")
 	if wantValue(t, cached, nil, "value"); &cached.Value[0] == &borrowed.Value[0] {
 		t.Error("the cached value refers to the file")
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // This file implements reads of the past: the state at an earlier revision, and the changes between
@@ -374,7 +375,7 @@ func (o *overlay) walkBack(before schema.Position, fn func(c *schema.Change) boo
 	if err != nil {
 		return err
 	}
-	c, err := t.cursor(schema.BucketHistory)
+	c, err := t.Cursor(schema.BucketHistory)
 	if err != nil {
 		return err
 	}
@@ -382,17 +383,17 @@ func (o *overlay) walkBack(before schema.Position, fn func(c *schema.Change) boo
 	for err = c.SeekBefore(key[:]); err == nil && c.Key != nil; err = c.Prev() {
 		at, err := schema.DecodePosition(c.Key)
 		if err != nil {
-			return t.report(corruptAt(schema.BucketHistory, c.Key, err))
+			return t.Report(statefile.CorruptAt(schema.BucketHistory, c.Key, err))
 		}
 		var ch schema.Change
 		if err := ch.Decode(at, c.Value, ""); err != nil {
-			return t.report(corruptChange(at, err))
+			return t.Report(statefile.CorruptChange(at, err))
 		}
 		if !fn(&ch) {
 			return nil
 		}
 	}
-	return t.report(corruptFile(err))
+	return t.Report(statefile.CorruptFile(err))
 }
 
 // LineageAt returns the lineage at revision rev. Its errors are those of View.GetAt.
@@ -427,7 +428,7 @@ func (s *State) OldestRevision() uint64 { return s.current.Load().meta.Oldest }
 // later revision until the history is backfilled.
 func (s *State) floor() uint64 {
 	ver := s.current.Load()
-	return ver.file.floor(ver.meta.Oldest)
+	return ver.file.Floor(ver.meta.Oldest)
 }
 
 // DataBytes returns the total size of all user keys and their values.

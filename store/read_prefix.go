@@ -1,34 +1,10 @@
 package store
 
 import (
-	"runtime/debug"
 	"strings"
 
-	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
-
-// summarize aggregates the records of a table whose keys start with prefix.
-func (t *fileTx) summarize(table []byte, prefix string) (sum pages.Summary, err error) {
-	defer pages.Recover(debug.SetPanicOnFault(true), &err)
-	root, err := t.root(table)
-	if err != nil {
-		return sum, err
-	}
-	var from, to []byte // nil stands for no bound
-	if prefix != "" {
-		from = schema.BytesOf(prefix)
-	}
-	if end := command.PrefixEnd(prefix); end != "" {
-		to = schema.BytesOf(end)
-	}
-	deleted := string(table) == string(schema.BucketTombs)
-	return t.shared.pages.Summarize(root, from, to, func(k, v []byte) (pages.Summary, error) {
-		p, err := schema.DecodePointerIn(deleted, k, v)
-		return pages.Summary{Newest: p.At.Rev, Keys: 1, Bytes: uint64(len(k)) + p.Size}, err
-	})
-}
 
 // under calls fn for each key under prefix in the memtable, until fn returns false.
 func (l *memtable) under(prefix string, fn func(key string, c *schema.Change) bool) {
@@ -77,11 +53,11 @@ func (o *overlay) newestUnder(prefix string) (rev uint64, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	keys, err := t.summarize(schema.BucketKeys, prefix)
+	keys, err := t.Summarize(schema.BucketKeys, prefix)
 	if err != nil {
 		return 0, false
 	}
-	tombs, err := t.summarize(schema.BucketTombs, prefix)
+	tombs, err := t.Summarize(schema.BucketTombs, prefix)
 	if err != nil {
 		return 0, false
 	}
@@ -101,7 +77,7 @@ func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 	if err != nil {
 		return 0, 0, false
 	}
-	sum, err := t.summarize(schema.BucketKeys, prefix)
+	sum, err := t.Summarize(schema.BucketKeys, prefix)
 	if err != nil {
 		return 0, 0, false
 	}
@@ -118,7 +94,7 @@ func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 			}
 			var filed schema.Pointer
 			var there bool
-			if filed, there, err = t.find(key, false); err != nil {
+			if filed, there, err = t.Find(key, false); err != nil {
 				return false
 			}
 			if there {

@@ -31,7 +31,7 @@ func TestPrefixSummary_StaysCachedAcrossChanges(t *testing.T) {
 		}
 	}
 	req(20_000, 1)
-	sums := s.current.Load().file.sums
+	sums := s.current.Load().file.Sums
 	pages := sums.CachedSummaries()
 	inOneEntry(t, s, func(b *Batch) { b.Delete("app/01234") })
 	mustFlush(t, s)

@@ -7,12 +7,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // recordScanner reads the records of a scan, through the cache where that is possible.
 type recordScanner struct {
 	v      *View
-	cache  *readCache // may be nil
+	cache  *statefile.ReadCache // may be nil
 	values arena
 	change schema.Change // holds the last record that was read
 
@@ -23,7 +24,7 @@ type recordScanner struct {
 
 func (v *View) recordScanner() *recordScanner {
 	s := &recordScanner{v: v, cache: v.cache()}
-	if s.cache.isFull() { // The misses of a long scan would cost more than its hits save.
+	if s.cache.IsFull() { // The misses of a long scan would cost more than its hits save.
 		s.cache = nil
 	}
 	return s
@@ -56,14 +57,14 @@ func (s *recordScanner) load(key string, at schema.Position) error {
 
 func (s *recordScanner) loadThroughCache(key string, at schema.Position) error {
 	rec, cached := &s.change.Rec, false
-	if *rec, cached = s.cache.get(key); cached {
+	if *rec, cached = s.cache.Get(key); cached {
 		return nil
 	}
 	err := s.load(key, at)
-	if err == nil && s.cache.admits(rec) { // Unlike in add, the key is a copy already.
+	if err == nil && s.cache.Admits(rec) { // Unlike in add, the key is a copy already.
 		own := *rec
 		own.Value = bytes.Clone(rec.Value)
-		s.cache.put(own)
+		s.cache.Put(own)
 	}
 	return err
 }
@@ -93,7 +94,7 @@ func (s *recordScanner) findDeadline(key string) (_ located, ok bool, err error)
 	c := s.deadlines
 	isBehind := func() bool { return c.Key != nil && bytes.Compare(c.Key, s.name) < 0 }
 	if c == nil {
-		c, err = s.v.file.cursor(schema.BucketKeys)
+		c, err = s.v.file.Cursor(schema.BucketKeys)
 	} else if isBehind() {
 		err = c.Next()
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // putExpiringKeys writes every step-th of n keys, in revisions of perRevision keys. Each has its own TTL
@@ -49,10 +50,10 @@ func TestScan_ReportsTheSameDeadlinesAsGet(t *testing.T) {
 			}
 			want = append(want, rec)
 		}
-		v.file.file.cache.Store(nil)
+		v.file.File.Cache.Store(nil)
 		for _, cache := range []string{"empty", "filled", "full"} {
 			if cache == "full" {
-				v.file.cache().bytes.Store(2 * cacheBytes)
+				v.file.Cache().Bytes.Store(2 * statefile.CacheBytes)
 			}
 			var got []command.Record
 			err := v.Scan("k/", "", func(rec command.Record) bool { got = append(got, rec); return true })

@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/feed"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // This file implements the reads with which a member feeds edges.
@@ -151,7 +152,7 @@ func (s *versionScan) chain(key string, at schema.Position) (more bool, err erro
 			return false, err
 		}
 		if !c.Prev.Less(at) {
-			return false, s.v.report(corruptChange(at, command.ErrCorrupt.With("revision %d.%d follows a later one", at.Rev, at.K)))
+			return false, s.v.report(statefile.CorruptChange(at, command.ErrCorrupt.With("revision %d.%d follows a later one", at.Rev, at.K)))
 		}
 		if c.Deleted && at.Rev < s.sel.Oldest {
 			break

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // View is a consistent, read-only view of the state. It combines a read transaction of the file
@@ -23,8 +24,8 @@ import (
 type View struct {
 	overlay
 	version *stateVersion
-	ownTx   fileTx     // storage for overlay.file
-	spare   *spareFile // nil unless the view rescues settings
+	ownTx   statefile.Tx // storage for overlay.file
+	spare   *spareFile   // nil unless the view rescues settings
 	// wall is the time of revision wallRevision, which wallOf has looked up last.
 	wall         int64
 	wallRevision uint64
@@ -33,10 +34,10 @@ type View struct {
 // newView opens a view of a version. The caller must hold State.mu.
 func newView(ver *stateVersion) (*View, error) {
 	v := &View{version: ver}
-	if err := v.ownTx.begin(ver.file); err != nil {
+	if err := v.ownTx.Begin(ver.file); err != nil {
 		return nil, err
 	}
-	v.overlay = overlay{top: ver.active, under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.floor(ver.meta.Oldest), file: &v.ownTx}
+	v.overlay = overlay{top: ver.active, under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.Floor(ver.meta.Oldest), file: &v.ownTx}
 	return v, nil
 }
 
@@ -118,11 +119,11 @@ func (v *View) Get(key string) (command.Record, error) {
 // get is like Get, but does not set the record's Expires field.
 func (v *View) get(key string) (command.Record, error) {
 	buffered := v.buffered(key)
-	var cache *readCache
+	var cache *statefile.ReadCache
 	if buffered == nil { // the result depends on the file alone
 		cache = v.cache()
 	}
-	if rec, ok := cache.get(key); ok {
+	if rec, ok := cache.Get(key); ok {
 		return rec, nil
 	}
 	l, ok, err := v.locate(key, buffered, false)
@@ -134,7 +135,7 @@ func (v *View) get(key string) (command.Record, error) {
 	}
 	rec, err := v.record(key, l, nil)
 	if err == nil {
-		cache.add(rec)
+		cache.Add(rec)
 	}
 	return rec, err
 }
@@ -228,22 +229,22 @@ type overlay struct {
 	limit uint64
 	// borrows is set if the values of user keys need not outlive the overlay.
 	borrows bool
-	file    *fileTx
+	file    *statefile.Tx
 	// replacement, if set, takes the place of the file's tables of pointers in scans.
-	replacement *keyTree
+	replacement *statefile.KeyTree
 	// open starts the file transaction on first use. It is nil if file was set from the start.
-	open func() (*fileTx, error)
+	open func() (*statefile.Tx, error)
 }
 
 func (o *overlay) close() {
 	if o.file != nil {
-		o.file.close()
+		o.file.Close()
 		o.file = nil
 	}
 	o.open = nil
 }
 
-func (o *overlay) tx() (*fileTx, error) {
+func (o *overlay) tx() (*statefile.Tx, error) {
 	if o.file == nil {
 		if o.open == nil {
 			return nil, command.ErrStopping.With("view is closed")
@@ -312,7 +313,7 @@ func (o *overlay) locate(key string, buffered *schema.Change, withDeleted bool) 
 		if err != nil {
 			return located{}, false, err
 		}
-		p, found, err := t.find(key, withDeleted || o.limit > 0)
+		p, found, err := t.Find(key, withDeleted || o.limit > 0)
 		if err != nil {
 			return located{}, false, err
 		}
@@ -334,7 +335,7 @@ func (o *overlay) report(err error) error {
 	if o.file == nil {
 		return err
 	}
-	return o.file.report(err)
+	return o.file.Report(err)
 }
 
 // load sets c to the change at p, and reports a missing change as corruption. c is valid until the
@@ -342,7 +343,7 @@ func (o *overlay) report(err error) error {
 func (o *overlay) load(p schema.Position, key string, c *schema.Change) error {
 	ok, err := o.lookup(p, key, c)
 	if err == nil && !ok {
-		err = o.report(corruptChange(p, command.ErrCorrupt.With("history has no revision %d.%d", p.Rev, p.K)))
+		err = o.report(statefile.CorruptChange(p, command.ErrCorrupt.With("history has no revision %d.%d", p.Rev, p.K)))
 	}
 	return err
 }
@@ -359,7 +360,7 @@ func (o *overlay) lookup(p schema.Position, key string, c *schema.Change) (ok bo
 	if err != nil {
 		return false, err
 	}
-	return t.change(p, key, c)
+	return t.Change(p, key, c)
 }
 
 // record returns the record that l refers to, which must not be a delete. If the value is in the
@@ -410,7 +411,7 @@ func (o *overlay) loadRecord(p schema.Position, key string, c *schema.Change) er
 
 // badPointer reports and returns corruption of a key's pointer.
 func (o *overlay) badPointer(key, problem string) error {
-	return o.report(corruptAt(schema.BucketKeys, schema.BytesOf(key), command.ErrCorrupt.With("pointer of key %q: %s", key, problem)))
+	return o.report(statefile.CorruptAt(schema.BucketKeys, schema.BytesOf(key), command.ErrCorrupt.With("pointer of key %q: %s", key, problem)))
 }
 
 // asOf follows a key's chain of changes back from l to the change that was current at rev.
@@ -429,13 +430,13 @@ func (o *overlay) follow(key string, l located, rev uint64, steps int) (located,
 			return located{}, false, err
 		}
 		if c.Prev.IsZero() && o.limit > 0 {
-			c.Prev = o.file.file.missingLinks[l.at]
+			c.Prev = o.file.File.MissingLinks[l.at]
 		}
 		if c.Prev.IsZero() || c.Prev.Rev < o.oldest && c.Created() {
 			return located{}, false, nil // the predecessor is at most a compacted delete
 		}
 		if !c.Prev.Less(l.at) {
-			return located{}, false, o.report(corruptChange(l.at, command.ErrCorrupt.With("revision %d.%d follows a later one", l.at.Rev, l.at.K)))
+			return located{}, false, o.report(statefile.CorruptChange(l.at, command.ErrCorrupt.With("revision %d.%d follows a later one", l.at.Rev, l.at.K)))
 		}
 		var p schema.Change
 		if err := o.load(c.Prev, key, &p); err != nil {
@@ -505,7 +506,7 @@ func (s *source) located() (located, error) {
 		table = schema.BucketTombs
 	}
 	p, err := schema.DecodePointerIn(s.tomb, s.file.Key, s.file.Value)
-	return inFile(p), corruptAt(table, s.file.Key, err)
+	return inFile(p), statefile.CorruptAt(table, s.file.Key, err)
 }
 
 // scan calls fn, in order, for each key under prefix, until fn returns false or an error. It skips
@@ -526,17 +527,17 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 	if o.replacement != nil {
 		sources = append(sources, source{tree: o.replacement.Iter()})
 	} else {
-		keys := t.idle
-		if t.idle = nil; keys == nil {
-			if keys, err = t.cursor(schema.BucketKeys); err != nil {
+		keys := t.Idle
+		if t.Idle = nil; keys == nil {
+			if keys, err = t.Cursor(schema.BucketKeys); err != nil {
 				return err
 			}
 		}
-		defer func() { t.idle = keys }()
+		defer func() { t.Idle = keys }()
 		sources = append(sources, source{file: keys})
 	}
 	if o.replacement == nil && (withDeleted || o.limit > 0) {
-		tombs, err := t.cursor(schema.BucketTombs)
+		tombs, err := t.Cursor(schema.BucketTombs)
 		if err != nil {
 			return err
 		}
@@ -545,7 +546,7 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 	from := max(prefix, after)
 	for i := range sources {
 		if err := sources[i].seek(from); err != nil {
-			return o.report(corruptFile(err))
+			return o.report(statefile.CorruptFile(err))
 		}
 	}
 	for {
@@ -579,9 +580,17 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 		for i := len(sources) - 1; i >= first; i-- {
 			if s := &sources[i]; s.ok && s.key == key {
 				if err := s.next(); err != nil {
-					return o.report(corruptFile(err))
+					return o.report(statefile.CorruptFile(err))
 				}
 			}
 		}
 	}
+}
+
+// cache returns the cache of the view's transaction, or nil if the view must not use one.
+func (v *View) cache() *statefile.ReadCache {
+	if v.limit > 0 || v.file == nil {
+		return nil
+	}
+	return v.file.Cache()
 }

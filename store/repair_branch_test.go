@@ -58,7 +58,7 @@ func newDeepState(t *testing.T) *deepState {
 	}
 	inOneEntry(t, s, func(*Batch) {}) // now the previous transaction has the same keys
 	mustFlush(t, s)
-	err := s.current.Load().file.db.View(func(tx *bbolt.Tx) error {
+	err := s.current.Load().file.DB.View(func(tx *bbolt.Tx) error {
 		d.types = make([]string, int(tx.Size())/size)
 		for id := 0; id < len(d.types); id++ {
 			info, err := tx.Page(id)

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
@@ -165,7 +166,7 @@ func TestPageChecksums_AcceptIntactFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if s.current.Load().file.sums.Incomplete() {
+	if s.current.Load().file.Sums.Incomplete() {
 		t.Error("some pages have no checksum")
 	}
 	if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 {
@@ -271,8 +272,8 @@ func (l *pageFixture) leaves(t *testing.T, table []byte) map[uint64][]byte {
 		}
 		return err
 	}
-	if err := s.current.Load().file.read(func(tx *fileTx) error {
-		root, err := tx.root(table)
+	if err := s.current.Load().file.Read(func(tx *statefile.Tx) error {
+		root, err := tx.Root(table)
 		if err != nil {
 			return err
 		}
@@ -429,7 +430,7 @@ func TestPageChecksums_CatchUpAfterCrash(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 || s.current.Load().file.sums.Incomplete() {
+		if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 || s.current.Load().file.Sums.Incomplete() {
 			t.Errorf("%d transactions behind: %v, %+v", k.TxID-tx, err, s.Corruptions())
 		}
 		_ = s.Close()
@@ -458,7 +459,7 @@ func TestPageChecksums_FollowReplacedFile(t *testing.T) {
 	}
 	for name, s := range map[string]*State{"rewritten": from, "copied": to} {
 		k, err := pages.ReadChecksumFile(filepath.Join(s.cfg.Dir, datadir.StateFile+pages.ChecksumSuffix))
-		if sums := s.current.Load().file.sums; err != nil || k.TxID != sums.TxID() || sums.Incomplete() {
+		if sums := s.current.Load().file.Sums; err != nil || k.TxID != sums.TxID() || sums.Incomplete() {
 			t.Errorf("%s: %v, kept for transaction %d of %d", name, err, k.TxID, sums.TxID())
 		}
 		putKey(t, s, "after", "it")

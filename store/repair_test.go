@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
-	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/repair"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -57,7 +57,7 @@ func tamper(t testing.TB, s *State, fn func(tx *bbolt.Tx) error) {
 	t.Helper()
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	if err := s.current.Load().file.db.Update(fn); err != nil {
+	if err := s.current.Load().file.DB.Update(fn); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -216,7 +216,7 @@ func TestScrub_FindsCorruptionSoonAfterRestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := openUnchecked(t)
-			putKey(t, s, "first", strings.Repeat("x", scrubPage)) // a periodic pass pauses after this record
+			putKey(t, s, "first", strings.Repeat("x", repair.ScrubPage)) // a periodic pass pauses after this record
 			fillFile(t, s)
 			restart := func() {
 				if err := s.Close(); err != nil {
@@ -371,32 +371,6 @@ func TestRepair_FailsIfPeerIsCorruptToo(t *testing.T) {
 	}
 	if len(s.Corruptions()) != 1 || len(peer.Corruptions()) != 1 {
 		t.Errorf("damaged: %+v and %+v", s.Corruptions(), peer.Corruptions())
-	}
-}
-
-func TestCorruptionList_MergesAdjacentRanges(t *testing.T) {
-	var d corruptionList
-	at := func(rev uint64) error { return corruptChange(schema.Position{Rev: rev}, command.ErrCorrupt.With("x")) }
-	for _, rev := range []uint64{5, 9, 7} {
-		_ = d.add(at(rev))
-	}
-	wide := &pages.CorruptionError{Table: "history", Problem: "y"}
-	from, to := schema.Position{Rev: 6}.Bytes(), schema.Position{Rev: 9, K: 1}.Bytes()
-	wide.From, wide.To = from[:], to[:]
-	_ = d.add(wide)
-	if got := d.ranges(); len(got) != 2 {
-		t.Errorf("%d ranges: %+v", len(got), got)
-	}
-	for rev := range uint64(3 * maxCorruptRanges) {
-		_ = d.add(at(100 + 2*rev))
-	}
-	if got := d.ranges(); len(got) > maxCorruptRanges {
-		t.Errorf("%d ranges are kept", len(got))
-	}
-	for i, r := range d.ranges() {
-		if i > 0 && !d.ranges()[i-1].before(&r) {
-			t.Errorf("range %d is out of order", i)
-		}
 	}
 }
 

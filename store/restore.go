@@ -19,6 +19,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/keysort"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -95,7 +97,7 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 	ahead := s.takePrebuilt(b, c)
 	defer func() {
 		if ahead != nil {
-			ahead.out.discard()
+			ahead.out.Discard()
 		}
 	}()
 	attempt := func() error {
@@ -166,13 +168,13 @@ type restorer struct {
 	dir, path string
 	checksum  [sha256.Size]byte
 	staged    stagedReader
-	limiter   rateLimiter // applies to build only
+	limiter   statefile.RateLimiter // applies to build only
 
 	snapshotRevision uint64      // revision of the snapshot file
 	meta             schema.Meta // holds only the counters until complete
 	members          []schema.Member
 
-	out      *builder
+	out      *statefile.Builder
 	page     []byte
 	enc      []byte
 	keys     keysort.Sorter
@@ -197,7 +199,7 @@ func (s *State) newRestorer(c *command.Restore, name string, openView func() (*o
 // on error.
 func (r *restorer) build() error {
 	return r.buildFrom(func() error {
-		if _, _, err := snapfile.Decode(bufio.NewReaderSize(&r.staged, transferPage), snapfile.Visitor{Begin: r.begin, Record: r.record}); err != nil {
+		if _, _, err := snapfile.Decode(bufio.NewReaderSize(&r.staged, transfer.PageSize), snapfile.Visitor{Begin: r.begin, Record: r.record}); err != nil {
 			return err
 		}
 		if [sha256.Size]byte(r.staged.sum.Sum(nil)) != r.checksum {
@@ -221,7 +223,7 @@ func (r *restorer) buildFrom(read func() error) (err error) {
 		r.expiring.Close()
 		r.keys, r.expiring, r.sessions = keysort.Sorter{}, keysort.Sorter{}, nil // free the memory, as the file may not be used for a while
 		if r.out != nil && err != nil {
-			r.out.discard()
+			r.out.Discard()
 		}
 	}()
 	if err := read(); err != nil {
@@ -230,22 +232,22 @@ func (r *restorer) buildFrom(read func() error) (err error) {
 	if err := r.expiring.Each(r.queueExpiring); err != nil {
 		return err
 	}
-	if err := r.emit(r.out.history); err != nil {
+	if err := r.emit(r.out.History); err != nil {
 		return err
 	}
 	if err := r.keys.Each(r.pointer); err != nil {
 		return err
 	}
-	if err := r.emit(r.out.pointers); err != nil {
+	if err := r.emit(r.out.Pointers); err != nil {
 		return err
 	}
-	if err := r.out.drain(); err != nil {
+	if err := r.out.Drain(); err != nil {
 		return err
 	}
-	if err := r.out.check(&schema.Meta{Format: schema.Format, Revision: r.out.next.Rev, Keys: r.meta.Keys}); err != nil {
+	if err := r.out.Check(&schema.Meta{Format: schema.Format, Revision: r.out.Next.Rev, Keys: r.meta.Keys}); err != nil {
 		return err
 	}
-	return r.out.sync()
+	return r.out.Sync()
 }
 
 // complete adds the restore's revision, based on the state of b. On success the file is complete,
@@ -253,7 +255,7 @@ func (r *restorer) buildFrom(read func() error) (err error) {
 func (r *restorer) complete(b *Batch) (err error) {
 	defer func() {
 		if err != nil {
-			r.out.discard()
+			r.out.Discard()
 		}
 	}()
 	r.deriveMeta(&b.meta)
@@ -263,31 +265,31 @@ func (r *restorer) complete(b *Batch) (err error) {
 	} else if used {
 		r.meta.Level = max(r.meta.Level, command.LevelQueues)
 	}
-	r.out.limiter = rateLimiter{}
-	r.out.start()
+	r.out.Limiter = statefile.RateLimiter{}
+	r.out.Start()
 	if err := r.addRestoreRevision(b); err != nil {
 		return err
 	}
-	if err := r.out.drain(); err != nil {
+	if err := r.out.Drain(); err != nil {
 		return err
 	}
-	if err := r.out.finish(func(tx *writeTx) error { return putMeta(tx.Tx, r.meta, r.members, true) }); err != nil {
+	if err := r.out.FinishAs(r.meta, r.members); err != nil {
 		return err
 	}
-	return r.out.close()
+	return r.out.Close()
 }
 
 // begin creates the state file.
 func (r *restorer) begin(info *snapfile.Info) (err error) {
 	r.snapshotRevision = info.Revision
-	if r.out, err = newBuilder(r.path, &transferHeader{Revision: info.Revision}, r.state.cfg.MaxData); err != nil {
+	if r.out, err = statefile.NewBuilder(r.path, &transfer.Header{Revision: info.Revision}, r.state.cfg.MaxData); err != nil {
 		return err
 	}
-	if r.limiter.rate > 0 {
-		r.out.unit, r.out.limiter = rewriteUnit, r.limiter
+	if r.limiter.Rate > 0 {
+		r.out.Unit, r.out.Limiter = rewriteUnit, r.limiter
 	}
-	r.out.start()
-	r.page = r.out.buffer()
+	r.out.Start()
+	r.page = r.out.Buffer()
 	return nil
 }
 
@@ -305,7 +307,7 @@ func (r *restorer) deriveMeta(now *schema.Meta) {
 	m.Restored = schema.Restored{ID: r.staged.id, Revision: rev, Follows: now.Revision, Wall: now.Wall}
 	m.RollHash(rev)
 	// The file has no obsolete records.
-	r.out.from.Compaction = schema.Local{Target: rev, NextRev: rev + 1}
+	r.out.From.Compaction = schema.Local{Target: rev, NextRev: rev + 1}
 }
 
 // record adds one record of the snapshot file. A session always precedes the keys that it holds,
@@ -357,10 +359,10 @@ func (r *restorer) put(c *schema.Change) error {
 		countData(m, c.Rec.Key, 1, len(c.Rec.Key)+len(c.Rec.Value))
 	}
 	r.page = schema.AppendChange(r.page, c.At, c.Enc)
-	if len(r.page) < transferPage {
+	if len(r.page) < transfer.PageSize {
 		return nil
 	}
-	return r.emit(r.out.history)
+	return r.emit(r.out.History)
 }
 
 // emit passes the current page to the given function, which is a method of the builder, and starts
@@ -370,7 +372,7 @@ func (r *restorer) emit(to func(page []byte) error) error {
 		return err
 	}
 	err := to(r.page)
-	r.page = r.out.buffer()
+	r.page = r.out.Buffer()
 	return err
 }
 
@@ -434,16 +436,16 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 			return err
 		}
 	}
-	return r.emit(r.out.history)
+	return r.emit(r.out.History)
 }
 
 // pointer adds one entry of a pointer page to the file.
 func (r *restorer) pointer(pointer []byte) error {
 	r.page = append(r.page, pointer...)
-	if len(r.page) < transferPage {
+	if len(r.page) < transfer.PageSize {
 		return nil
 	}
-	return r.emit(r.out.pointers)
+	return r.emit(r.out.Pointers)
 }
 
 // stagedReader reads a staged snapshot file. It opens a new view for each piece.

@@ -178,7 +178,7 @@ func (d *dirRestorer) copyRecords() error {
 	}
 	r := &d.result
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
-	d.file.out.from.Revision = info.Revision
+	d.file.out.From.Revision = info.Revision
 	r.Locks = info.Locks
 	if r.Mirrored == nil {
 		r.Mirrored = info.Mirrored

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // The slow part of a restore can run before its entry is applied, while writes continue.
@@ -63,7 +64,7 @@ func (s *State) startPrebuild(c *command.Restore) (*prebuild, error) {
 	defer s.prebuilds.mu.Unlock()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	origin := s.current.Load().file.origin
+	origin := s.current.Load().file.Origin
 	switch a := s.prebuilds.current; {
 	case s.closed:
 		return nil, command.ErrStopping
@@ -74,7 +75,7 @@ func (s *State) startPrebuild(c *command.Restore) (*prebuild, error) {
 	a := &prebuild{command: *c, origin: origin, built: make(chan struct{}), hurry: hurry}
 	s.prebuilds.n++
 	a.file = s.newRestorer(c, fmt.Sprintf("ahead-%d", s.prebuilds.n), func() (*overlay, error) { return s.prebuildView(origin) })
-	a.file.limiter = rateLimiter{ctx: limited, rate: rewriteRate, began: time.Now(), unlimited: s.idleDetector()}
+	a.file.limiter = statefile.RateLimiter{Ctx: limited, Rate: rewriteRate, Began: time.Now(), Unlimited: s.idleDetector()}
 	s.prebuilds.current = a
 	s.running.Go(func() { s.runPrebuild(a) })
 	return a, nil
@@ -106,7 +107,7 @@ func (s *State) prebuildView(origin uint64) (*overlay, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v.version.file.origin != origin {
+	if v.version.file.Origin != origin {
 		v.Close()
 		return nil, command.ErrSnapshotFile.With("another state has taken its place")
 	}
@@ -130,7 +131,7 @@ func (s *State) runPrebuild(a *prebuild) {
 	}
 	s.prebuilds.mu.Unlock()
 	if !a.taken.Swap(true) && a.err == nil {
-		a.file.out.discard()
+		a.file.out.Discard()
 	}
 }
 
@@ -160,7 +161,7 @@ func (s *State) staged(a *prebuild) bool {
 	}
 	defer v.Close()
 	l, ok, err := v.find(StageKey(a.command.ID, 0), false)
-	return v.version.file.origin == a.origin && (err != nil || ok && !l.deleted)
+	return v.version.file.Origin == a.origin && (err != nil || ok && !l.deleted)
 }
 
 // takePrebuilt returns the prebuilt file for c, or nil if there is none or if b sees different
@@ -169,7 +170,7 @@ func (s *State) takePrebuilt(b *Batch, c *command.Restore) *restorer {
 	s.prebuilds.mu.Lock()
 	a := s.prebuilds.current
 	s.prebuilds.mu.Unlock()
-	if a == nil || a.command != *c || a.origin != b.base.file.origin {
+	if a == nil || a.command != *c || a.origin != b.base.file.Origin {
 		return nil
 	}
 	a.hurry()
@@ -178,7 +179,7 @@ func (s *State) takePrebuilt(b *Batch, c *command.Restore) *restorer {
 		return nil
 	}
 	if !a.file.staged.unchanged(b) {
-		a.file.out.discard()
+		a.file.out.Discard()
 		return nil
 	}
 	return a.file

@@ -37,7 +37,7 @@ func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest
 	if err != nil {
 		return err
 	}
-	m, origin, rev := v.version.meta, v.version.file.origin, want.Revision
+	m, origin, rev := v.version.meta, v.version.file.Origin, want.Revision
 	if want.Earliest {
 		rev = v.timelineStart(want.After)
 	}
@@ -132,7 +132,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.PointInTime, open f
 		}
 		return 0, err
 	}
-	r.out.discard()
+	r.out.Discard()
 	if string(want.Sum(nil)) != string(got.Sum(nil)) {
 		return keys, command.ErrJournal.With("its records at revision %d differ from the cluster's", at.Revision)
 	}

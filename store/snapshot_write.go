@@ -60,8 +60,8 @@ type snapshotWriter struct {
 // newSnapshotWriter returns a writer for a version of the state. Compaction must be held.
 func (s *State) newSnapshotWriter(ctx context.Context, ver *stateVersion) *snapshotWriter {
 	return &snapshotWriter{
-		ctx: ctx, revision: ver.meta.Revision, source: pageSource{view: s.view, origin: ver.file.origin},
-		compacted: ver.file.local().NextRev, withTimes: true,
+		ctx: ctx, revision: ver.meta.Revision, source: pageSource{view: s.view, origin: ver.file.Origin},
+		compacted: ver.file.Local().NextRev, withTimes: true,
 	}
 }
 
@@ -170,5 +170,5 @@ func (a *snapshotWriter) liveChanges(fn func(*schema.Change) error) error {
 // historyFunc is a pageWriter that passes history pages to a function and ignores pointer pages.
 type historyFunc func(page []byte) error
 
-func (p historyFunc) writeHistory(page []byte, _ uint64) error { return p(page) }
-func (p historyFunc) writePointers([]byte, uint64) error       { return nil }
+func (p historyFunc) WriteHistory(page []byte, _ uint64) error { return p(page) }
+func (p historyFunc) WritePointers([]byte, uint64) error       { return nil }

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/marker"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 	"github.com/holdfast-db/holdfast/store/internal/watch"
 )
 
@@ -138,9 +139,9 @@ type State struct {
 	closed   bool        // guarded by mu
 
 	failure         atomic.Pointer[error]
-	unwritable      atomic.Pointer[stateFile] // the file in which a flush found corruption
-	corruptionFound chan struct{}             // capacity 1
-	scrubbed        atomic.Int64              // end of the last complete scrub, in Unix nanoseconds
+	unwritable      atomic.Pointer[statefile.File] // the file in which a flush found corruption
+	corruptionFound chan struct{}                  // capacity 1
+	scrubbed        atomic.Int64                   // end of the last complete scrub, in Unix nanoseconds
 	// wanted is the highest stateVersion.seq for which a caller is waiting on a flush.
 	wanted      atomic.Uint64
 	flushSignal chan struct{}
@@ -199,17 +200,17 @@ func OpenState(cfg StateConfig) (*State, error) {
 	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadir.ScratchDir)); err != nil {
 		return nil, fmt.Errorf("remove unfinished restore: %w", err)
 	}
-	file, m, members, err := openStateFile(filepath.Join(cfg.Dir, datadir.StateFile), s.cfg.MaxData)
+	file, m, members, err := statefile.Open(filepath.Join(cfg.Dir, datadir.StateFile), s.cfg.MaxData)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.openMarker(m); err != nil {
-		_ = file.close()
+		_ = file.Close()
 		return nil, err
 	}
 	// Make the directory entries of both files as durable as their contents.
 	if err := atomicfile.Sync(cfg.Dir); err != nil {
-		_ = file.close()
+		_ = file.Close()
 		s.marker.Abandon()
 		return nil, fmt.Errorf("sync data directory: %w", err)
 	}
@@ -218,7 +219,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 	s.current.Store(&stateVersion{active: newMemtable(), meta: m, members: members, file: file})
 	s.durable.Store(&durableState{meta: m})
 	if err := s.loadSavedDelta(); err != nil {
-		_ = file.close()
+		_ = file.Close()
 		s.marker.Abandon()
 		return nil, err
 	}
@@ -252,11 +253,11 @@ func newState(cfg StateConfig) (*State, error) {
 }
 
 // attach connects a file to the state's corruption reporting and disk monitoring.
-func (s *State) attach(f *stateFile) {
-	f.corruption.attach(s.corruptionFound, s.log)
-	f.disk = s.cfg.Disk
+func (s *State) attach(f *statefile.File) {
+	f.Corruption.Attach(s.corruptionFound, s.log)
+	f.Disk = s.cfg.Disk
 	if s.cfg.Rescue {
-		f.rebuildBranches()
+		f.RebuildBranches()
 		s.outdateSpare()
 	}
 }
@@ -339,10 +340,10 @@ const retireLimit = 15 * time.Second
 
 // retireWithin closes the file after its last view is closed. If a view stays open beyond limit,
 // the file stays mapped, because unmapping it under a reader would crash the process.
-func (s *State) retireWithin(f *stateFile, limit time.Duration) error {
+func (s *State) retireWithin(f *statefile.File, limit time.Duration) error {
 	done := make(chan error, 1)
 	go func() {
-		err := f.retire()
+		err := f.Retire()
 		s.transfers.retiring.Wait()
 		done <- err
 	}()
@@ -434,13 +435,13 @@ func (s *State) view() (*View, error) {
 // beginTx opens a file transaction for a batch. The file may have been flushed or rewritten since
 // the batch began. That is harmless, because any newer changes in the file are also in the batch's
 // memtables.
-func (s *State) beginTx() (*fileTx, error) {
+func (s *State) beginTx() (*statefile.Tx, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
 		return nil, command.ErrStopping
 	}
-	return s.current.Load().file.begin()
+	return s.current.Load().file.Begin()
 }
 
 // Get returns the newest record of key, like View.Get. It does not open a view if the key is in a
@@ -623,9 +624,7 @@ func (s *State) runMarkerSync() {
 	retry.Every(s.ctx, markerSyncPeriod, func() {
 		_ = s.syncMarker() // the error is recorded in the State
 		file, _ := s.durableFile()
-		file.sums.Sync(&s.flushing)
-		file.trimCache()
-		file.sharing.renew()
+		file.Maintain(&s.flushing)
 	})
 }
 
@@ -660,7 +659,7 @@ type StateStats struct {
 func (s *State) Stats() StateStats {
 	ver := s.current.Load()
 	st := StateStats{
-		Keys: ver.meta.Keys - ver.meta.SystemKeys, HistoryRecords: ver.file.local().Records, Revision: ver.meta.Revision, OldestRevision: ver.meta.Oldest,
+		Keys: ver.meta.Keys - ver.meta.SystemKeys, HistoryRecords: ver.file.Local().Records, Revision: ver.meta.Revision, OldestRevision: ver.meta.Oldest,
 		BufferBytes: ver.active.bytes, BufferRecords: len(ver.active.history),
 		Flushes: s.flushed.count.Load(), FlushedRecords: s.flushed.records.Load(), FlushTime: time.Duration(s.flushed.nanos.Load()),
 		DurableIndex: s.durable.Load().meta.RaftIndex, FileBytes: s.fileBytes.Load(),

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // SetExpiring is like Set, but gives the key a TTL, which starts now.
@@ -171,18 +172,18 @@ const cachedExpiry = schema.SystemSpace + "e:"
 
 // addExpiry sets the Expires field of rec, which must be the current record of a key with a TTL. It calls
 // read unless the cache, which may be nil, has the key's expiry.
-func (v *View) addExpiry(rec *command.Record, cache *readCache, read func() (expiry, error)) error {
+func (v *View) addExpiry(rec *command.Record, cache *statefile.ReadCache, read func() (expiry, error)) error {
 	m := &v.version.meta
 	if cache == nil || v.buffered(rec.Key) != nil || v.buffered(spaceExpiry+rec.Key) != nil {
 		cache = nil
-	} else if cached, ok := cache.get(cachedExpiry + rec.Key); ok {
+	} else if cached, ok := cache.Get(cachedExpiry + rec.Key); ok {
 		rec.Expires = storedExpiry(&cached).wallTime(m)
 		return nil
 	}
 	e, err := read()
 	if rec.Expires = e.wallTime(m); err == nil && cache != nil {
 		value, flags := e.encode()
-		cache.add(command.Record{Key: cachedExpiry + rec.Key, Value: value, Flags: flags})
+		cache.Add(command.Record{Key: cachedExpiry + rec.Key, Value: value, Flags: flags})
 	}
 	return err
 }

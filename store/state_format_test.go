@@ -29,7 +29,7 @@ const (
 func wantStoredFormat(t *testing.T, when string, s *State, want int) {
 	t.Helper()
 	var m struct{ Format int }
-	if err := s.current.Load().file.db.View(func(tx *bbolt.Tx) error {
+	if err := s.current.Load().file.DB.View(func(tx *bbolt.Tx) error {
 		return schema.DecodeJSON("state", tx.Bucket(schema.BucketMeta).Get(schema.RecordState), &m)
 	}); err != nil || m.Format != want {
 		t.Errorf("%s: the state file has format %d, want %d (error: %v)", when, m.Format, want, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // fuzzSteps limits the number of operations in one run.
@@ -197,24 +198,24 @@ func everything(t testing.TB, s *State) []byte {
 // length (4 bytes) and its payload.
 
 func stripSums(t testing.TB, stream []byte) (b []byte) {
-	stream = stream[len(transferMagic):]
+	stream = stream[len(transfer.Magic):]
 	for len(stream) > 0 {
 		n := int(binary.BigEndian.Uint32(stream[1:]))
-		b = append(append(b, stream[:5]...), stream[frameHeadSize:frameHeadSize+n]...)
-		stream = stream[frameHeadSize+n:]
+		b = append(append(b, stream[:5]...), stream[transfer.FrameHeadSize:transfer.FrameHeadSize+n]...)
+		stream = stream[transfer.FrameHeadSize+n:]
 	}
 	return b
 }
 
 func withSums(b []byte) []byte {
 	var stream bytes.Buffer
-	w := newTransferWriter(context.Background(), &stream)
-	w.raw([]byte(transferMagic))
+	w := transfer.NewWriter(context.Background(), &stream)
+	w.Raw([]byte(transfer.Magic))
 	for len(b) >= 5 {
 		n := min(int(binary.BigEndian.Uint32(b[1:])), len(b)-5)
-		w.frame(b[0], b[5:5+n])
+		w.Frame(b[0], b[5:5+n])
 		b = b[5+n:]
 	}
-	_ = w.w.Flush()
+	_ = w.Flush()
 	return stream.Bytes()
 }

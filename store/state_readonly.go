@@ -1,27 +1,18 @@
 package store
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
-	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
-
-	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
-	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/marker"
-	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/salvage"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 var errReadOnly = errors.New("the state is open only for reading")
@@ -45,14 +36,15 @@ func OpenStateReadOnly(cfg StateConfig) (*State, error) {
 		return nil, err
 	}
 	s.readOnly = true
-	ver, err := salvageStateFile(filepath.Join(cfg.Dir, datadir.StateFile), s.cfg.MaxData)
+	found, err := salvage.Open(filepath.Join(cfg.Dir, datadir.StateFile), s.cfg.MaxData)
 	if err != nil {
 		return nil, err
 	}
+	ver := &stateVersion{active: newMemtable(), file: found.File, meta: found.Meta, members: found.Members, ahead: found.Ahead}
 	last := marker.ReadFile(filepath.Join(cfg.Dir, datadir.MarkerFile))
 	s.marker = marker.InMemory(last)
 	s.started, s.startedClean = max(last.Index, cfg.MinMarker, ver.meta.Applied), last.Clean
-	ver.file.corruption.attach(s.corruptionFound, s.log)
+	ver.file.Corruption.Attach(s.corruptionFound, s.log)
 	s.updateFileSize()
 	s.durable.Store(&durableState{meta: ver.meta})
 	if err := s.addSavedDelta(ver); err != nil {
@@ -72,140 +64,6 @@ func MarkedIndex(dir string) uint64 {
 	return marker.ReadFile(filepath.Join(dir, datadir.MarkerFile)).Index
 }
 
-// salvageStateFile opens a state file for reading, and returns the newest state that it can find there.
-func salvageStateFile(path string, reserve int64) (*stateVersion, error) {
-	f := &stateFile{}
-	ver := &stateVersion{active: newMemtable(), file: f}
-	err := pages.Guard(func() (err error) {
-		// The mapping must cover all pages that the header names, even if the file is truncated.
-		options := &bbolt.Options{ReadOnly: true, Timeout: time.Second, InitialMmapSize: int(reserve), NoStatistics: true}
-		f.db, err = bbolt.Open(path, 0, options)
-		if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrChecksum) || errors.Is(err, bolterrors.ErrVersionMismatch) {
-			options.OpenFile = func(string, int, fs.FileMode) (*os.File, error) { return copyWithHeaders(path) }
-			f.db, err = bbolt.Open(path, 0, options)
-		}
-		if err != nil {
-			return err
-		}
-		return f.db.View(func(tx *bbolt.Tx) error { f.sums = pages.Salvage(path, tx, schema.IsIntact); return nil })
-	})
-	load := func() (err error) { ver.meta, ver.members, err = f.load(); return err }
-	if err == nil {
-		f.rebuildBranches()
-		if err = pages.Guard(load); errors.Is(err, command.ErrCorrupt) {
-			f.rewound = true
-			f.sharing.renew()
-			err = pages.Guard(load)
-		}
-	}
-	if err != nil {
-		if f.db != nil {
-			f.sharing.suspend()
-			_ = f.db.Close()
-		}
-		return nil, fmt.Errorf("read state file %s: %w", path, err)
-	}
-	isAhead := func(check func(*fileTx, uint64) (bool, error)) error {
-		return pages.Guard(func() error {
-			return f.read(func(t *fileTx) (err error) { ver.ahead, err = check(t, ver.meta.Revision); return err })
-		})
-	}
-	// If the end of the history is corrupt, the pointers show whether readers could see a partial flush.
-	if isAhead((*fileTx).linkPartialFlush) != nil && isAhead((*fileTx).pointsAfter) != nil {
-		ver.ahead = true
-	}
-	return ver, nil
-}
-
-// copyWithHeaders returns a temporary copy of a state file that has no intact header, with rebuilt headers.
-// The copy is next to the file, in the temporary directory or in memory, and leaves room for a replacement.
-func copyWithHeaders(path string) (*os.File, error) {
-	torn, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer torn.Close()
-	headers := pages.RebuildHeaders(torn)
-	if headers == nil {
-		return nil, errors.New("its headers are corrupt, and cannot be rebuilt")
-	}
-	m, _ := boltfile.ParseMeta(headers)
-	start, size := int64(len(headers)), int64(m.Pages)*m.PageSize
-	for _, dir := range []string{filepath.Dir(path), os.TempDir(), "/dev/shm"} {
-		if free, _ := disk.Free(dir); free < 3*uint64(size) {
-			continue
-		}
-		if f, err := disk.CreateUnlinked(dir); err == nil {
-			if _, err = io.Copy(f, io.MultiReader(bytes.NewReader(headers), io.NewSectionReader(torn, start, size-start))); err == nil {
-				return f, nil
-			}
-			_ = f.Close()
-		}
-	}
-	return nil, errors.New("its headers are corrupt, and there is no room for a copy with rebuilt ones")
-}
-
-// pointsAfter reports whether the pointer of any key refers to a change after the given revision.
-func (t *fileTx) pointsAfter(revision uint64) (bool, error) {
-	for _, table := range [][]byte{schema.BucketKeys, schema.BucketTombs} {
-		cursor, err := t.cursor(table)
-		if err != nil {
-			return false, err
-		}
-		for err = cursor.Seek(nil); err == nil && cursor.Key != nil; err = cursor.Next() {
-			if p, err := schema.DecodePointer(cursor.Key, cursor.Value); err != nil || p.At.Rev > revision {
-				return true, err
-			}
-		}
-		if err != nil {
-			return false, err
-		}
-	}
-	return false, nil
-}
-
-// linkPartialFlush reports whether the file has changes after the given revision, and fills
-// stateFile.missingLinks for them.
-func (t *fileTx) linkPartialFlush(revision uint64) (found bool, err error) {
-	cursor, err := t.cursor(schema.BucketHistory)
-	if err != nil {
-		return false, err
-	}
-	t.file.missingLinks = map[schema.Position]schema.Position{}
-	latest := map[string]schema.Position{}
-	first := schema.Position{Rev: revision + 1}.Bytes()
-	for err = cursor.Seek(first[:]); err == nil && cursor.Key != nil; err = cursor.Next() {
-		var c schema.Change
-		at, err := schema.DecodePosition(cursor.Key)
-		if err == nil {
-			err = c.Decode(at, cursor.Value, "")
-		}
-		if found = true; err != nil {
-			return found, err
-		}
-		if c.Table != schema.TableKV {
-			continue
-		}
-		if c.Prev.IsZero() {
-			t.file.missingLinks[at] = cmp.Or(latest[c.Rec.Key], t.savedTombstone(c.Rec.Key, revision))
-		}
-		latest[c.Rec.Key] = at
-	}
-	return found, err
-}
-
-// savedTombstone returns the position of the delete, at or before the given revision, that
-// saveTombstone has saved for key. It returns the zero Position if there is none.
-func (t *fileTx) savedTombstone(key string, revision uint64) schema.Position {
-	if undo := t.shared.tx.Bucket(schema.BucketUndo); undo != nil {
-		k := schema.BytesOf(key)
-		if p, err := schema.DecodePointerIn(true, k, undo.Get(k)); err == nil && p.At.Rev <= revision {
-			return p.At
-		}
-	}
-	return schema.Position{}
-}
-
 var errPartialFlush = errors.New("the state file may hold a partial flush, which cannot be rolled back")
 
 // addSavedDelta is like loadSavedDelta for a read-only state. It advances ver, which is not published
@@ -219,8 +77,8 @@ func (s *State) addSavedDelta(ver *stateVersion) error {
 		return err
 	}
 	defer f.Close()
-	in := newTransferReader(context.Background(), nil, f)
-	h, err := in.header()
+	in := transfer.NewReader(context.Background(), nil, f)
+	h, err := in.Header()
 	if err != nil {
 		return err
 	}
@@ -233,7 +91,7 @@ func (s *State) addSavedDelta(ver *stateVersion) error {
 	}
 	sp := spoolTo(io.Discard, own)
 	sp.building, sp.room = newMemtableBuilder(), s.maxDeltaMemory()
-	state, err := in.body(sp)
+	state, err := in.Body(sp)
 	if sp.building == nil {
 		return errors.New("it does not fit into memory")
 	}

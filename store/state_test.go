@@ -25,10 +25,11 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // Make even small flushes take several transactions.
-func init() { flushPages = 32 }
+func init() { statefile.FlushPages = 32 }
 
 func openTestState(t testing.TB, cfg StateConfig) *State {
 	t.Helper()
@@ -57,22 +58,22 @@ func openTestState(t testing.TB, cfg StateConfig) *State {
 // of each revision.
 func inspect(t testing.TB, dir string) {
 	t.Helper()
-	f, m, _, err := openStateFile(filepath.Join(dir, datadir.StateFile), 1<<30)
+	f, m, _, err := statefile.Open(filepath.Join(dir, datadir.StateFile), 1<<30)
 	if err != nil {
 		t.Error(err)
 		return
 	}
-	defer closeWithoutChecksums(f)
-	tx, err := f.begin()
+	defer f.Abandon()
+	tx, err := f.Begin()
 	if err != nil {
 		t.Error(err)
 		return
 	}
-	defer tx.close()
-	for err := range tx.shared.tx.Check() {
+	defer tx.Close()
+	for err := range tx.Bolt().Check() {
 		t.Errorf("pages: %v", err)
 	}
-	l := f.local()
+	l := f.Local()
 	whole := max(m.Oldest, l.Floor)
 	last := map[string]*schema.Change{}
 	pointers := map[string]schema.Position{}
@@ -95,7 +96,7 @@ func inspect(t testing.TB, dir string) {
 	}
 	n := uint64(0)
 	compacted := l.Target == m.Oldest && l.NextRev > l.Target
-	err = tx.shared.tx.Bucket(schema.BucketHistory).ForEach(func(k, v []byte) error {
+	err = tx.Bolt().Bucket(schema.BucketHistory).ForEach(func(k, v []byte) error {
 		if pages.IsMark(k, v) {
 			return nil
 		}
@@ -140,7 +141,7 @@ func inspect(t testing.TB, dir string) {
 	closeRevision()
 	keys := uint64(0)
 	for _, bucket := range [][]byte{schema.BucketKeys, schema.BucketTombs} {
-		err = errors.Join(err, tx.shared.tx.Bucket(bucket).ForEach(func(k, v []byte) error {
+		err = errors.Join(err, tx.Bolt().Bucket(bucket).ForEach(func(k, v []byte) error {
 			if pages.IsMark(k, v) {
 				return nil
 			}
@@ -490,7 +491,7 @@ func TestPublish_BlocksAtTwiceTheBufferLimit(t *testing.T) {
 func TestPublish_CountsMemtableBeingFlushed(t *testing.T) {
 	const bound = 64 << 10
 	s := openTestState(t, StateConfig{BufferBytes: bound})
-	tx, err := s.current.Load().file.db.Begin(true) // block the next flush
+	tx, err := s.current.Load().file.DB.Begin(true) // block the next flush
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -518,7 +519,7 @@ func TestFlush_FailureIsPermanentButReadsContinue(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "durable", "v")
 	mustFlush(t, s)
-	s.current.Load().file.db.MaxSize = 1 << 20
+	s.current.Load().file.DB.MaxSize = 1 << 20
 	putKey(t, s, "big", strings.Repeat("v", 20<<20))
 	if err := s.Flush(context.Background()); err == nil {
 		t.Fatal("flush beyond the size limit succeeded")

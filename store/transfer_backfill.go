@@ -16,6 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // A replica that received the current state first (see transfer_current.go) serves requests while
@@ -28,13 +30,13 @@ import (
 type opener func(ctx context.Context, request []byte) (io.ReadCloser, error)
 
 // Backfilled reports whether the state file has all the history that the cluster retains.
-func (s *State) Backfilled() bool { return s.current.Load().file.local().Floor == 0 }
+func (s *State) Backfilled() bool { return s.current.Load().file.Local().Floor == 0 }
 
 // HistoryFrom returns the first revision of the complete local history. It returns 0 if no retained
 // history is missing.
 func (s *State) HistoryFrom() uint64 {
 	ver := s.current.Load()
-	if floor := ver.file.local().Floor; floor > ver.meta.Oldest {
+	if floor := ver.file.Local().Floor; floor > ver.meta.Oldest {
 		return floor
 	}
 	return 0
@@ -93,7 +95,7 @@ func (s *State) suspendBackfill() (resume func()) {
 // backfill uses the context waiting for the steps that depend on a peer. Canceling it loses no progress.
 func (s *State) backfill(ctx, waiting context.Context, open opener) error {
 	began, file := time.Now(), s.current.Load().file
-	floor := file.local().Floor
+	floor := file.Local().Floor
 	switch {
 	case floor == 0:
 		return nil
@@ -115,7 +117,7 @@ func (s *State) backfill(ctx, waiting context.Context, open opener) error {
 		return err
 	}
 	s.transfers.past = b // keep it for the next call if a step below fails
-	if err := s.awaitCompaction(waiting, b.dropped); err != nil {
+	if err := s.awaitCompaction(waiting, b.Dropped); err != nil {
 		return err
 	}
 	own, release := s.holdCompaction()
@@ -131,12 +133,12 @@ func (s *State) backfill(ctx, waiting context.Context, open opener) error {
 		return err
 	}
 	s.transfers.past = nil
-	b.from.Revision, b.from.Lineage = m.Revision, m.Lineage
-	b.limiter = rateLimiter{ctx: ctx, rate: rewriteRate, began: time.Now(), unlimited: s.holds.isOverdue}
+	b.From.Revision, b.From.Lineage = m.Revision, m.Lineage
+	b.Limiter = statefile.RateLimiter{Ctx: ctx, Rate: rewriteRate, Began: time.Now(), Unlimited: s.holds.isOverdue}
 	if err := s.rebuild(ctx, old, b, schema.Position{Rev: floor + 1}); err != nil {
 		return err
 	}
-	if b.from.Shared > 0 {
+	if b.From.Shared > 0 {
 		s.addWear(s.fileBytes.Load()) // once, however many transfers have extended this backfill
 	}
 	s.log.Info("finished fetching older history", "up-to", floor, "took", time.Since(began))
@@ -146,8 +148,8 @@ func (s *State) backfill(ctx, waiting context.Context, open opener) error {
 // fetchPast fetches the missing older history from a peer into a new state file, or resumes an
 // interrupted fetch. floor is the revision at which the local history becomes complete, and at
 // which the fetch ends.
-func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) (*builder, error) {
-	if b := s.transfers.past; b != nil && (revisionMark{b.from.Revision, b.from.Lineage}) != floor {
+func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) (*statefile.Builder, error) {
+	if b := s.transfers.past; b != nil && (revisionMark{b.From.Revision, b.From.Lineage}) != floor {
 		s.dropPast() // a full transfer has replaced the state
 	}
 	in, h, err := s.requestPast(ctx, floor, s.transfers.past, open)
@@ -163,31 +165,31 @@ func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) 
 	defer in.stream.Close()
 	b := s.transfers.past
 	if b != nil {
-		b.addSource(&h.Compaction)
+		b.AddSource(&h.Compaction)
 	} else if b, err = s.newPastBuilder(h); err != nil {
 		return nil, err
 	}
 	s.transfers.past = nil
-	b.start()
-	_, err = in.body(pastSink{b, s})
-	err = cmp.Or(b.drain(), err)
+	b.Start()
+	_, err = in.Body(pastSink{b, s})
+	err = cmp.Or(b.Drain(), err)
 	switch {
 	case err == nil, errors.Is(err, errPastComplete):
-		if (revisionMark{b.next.Rev, schema.Digest(b.lineage)}) == floor {
+		if (revisionMark{b.Next.Rev, schema.Digest(b.Lineage)}) == floor {
 			return b, nil
 		}
 		err = command.ErrDiverged.With("the received history does not match this node's revision %d", floor.rev)
-	case err == in.streamErr, errors.Is(err, command.ErrDiskFull):
+	case err == in.StreamErr, errors.Is(err, command.ErrDiskFull):
 		s.transfers.past = b
 		return nil, err
 	}
-	b.discard()
+	b.Discard()
 	return nil, err
 }
 
 // pastReader reads the response to requestPast.
 type pastReader struct {
-	*transferReader
+	*transfer.Reader
 	stream io.Closer
 }
 
@@ -196,22 +198,22 @@ type pastReader struct {
 // resumption of an interrupted full transfer. Releases without backfill therefore serve it too,
 // although they go on to send data that this state already has. requestPast returns
 // command.ErrNotReady if the peer cannot start at the requested position.
-func (s *State) requestPast(ctx context.Context, floor revisionMark, partial *builder, open opener) (*pastReader, *transferHeader, error) {
+func (s *State) requestPast(ctx context.Context, floor revisionMark, partial *statefile.Builder, open opener) (*pastReader, *transfer.Header, error) {
 	// Nothing has been received yet, so the peer's compaction progress cannot conflict with earlier
 	// data.
-	rest := &transferResume{Anchor: floor.rev, Lineage: floor.lineage, Reach: floor.rev, Compaction: schema.Local{NextRev: math.MaxUint64}}
+	rest := &transfer.Resume{Anchor: floor.rev, Lineage: floor.lineage, Reach: floor.rev, Compaction: schema.Local{NextRev: math.MaxUint64}}
 	if partial != nil {
-		rest = partial.resume()
+		rest = partial.Resume()
 	}
 	rest.Past = true
-	r, err := open(ctx, bytesutil.MustJSON(transferRequest{
+	r, err := open(ctx, bytesutil.MustJSON(transfer.Request{
 		Format: schema.Format, Cluster: s.current.Load().meta.Cluster.ID, Revision: floor.rev, Lineage: floor.lineage, Resume: rest,
 	}))
 	if err != nil {
 		return nil, nil, err
 	}
 	in := &pastReader{s.newTransferReader(ctx, r), r}
-	h, err := in.header()
+	h, err := in.Header()
 	if err == nil && (h.Kind != command.CopyFull || !h.Resumed || (revisionMark{h.Revision, h.Lineage}) != floor) {
 		err = command.ErrNotReady.With("the other node does not have the history before revision %d", floor.rev)
 	}
@@ -222,14 +224,14 @@ func (s *State) requestPast(ctx context.Context, floor revisionMark, partial *bu
 	return in, &h, nil
 }
 
-func (s *State) newPastBuilder(h *transferHeader) (*builder, error) {
+func (s *State) newPastBuilder(h *transfer.Header) (*statefile.Builder, error) {
 	path := filepath.Join(s.cfg.Dir, datadir.RewriteFile)
 	if err := pages.RemoveFile(path); err != nil {
 		return nil, err
 	}
-	b, err := newBuilder(path, h, s.cfg.MaxData)
+	b, err := statefile.NewBuilder(path, h, s.cfg.MaxData)
 	if err == nil {
-		b.unit = rewriteUnit
+		b.Unit = rewriteUnit
 	}
 	return b, err
 }
@@ -237,15 +239,15 @@ func (s *State) newPastBuilder(h *transferHeader) (*builder, error) {
 // dropPast discards a partial backfill. The caller must hold transfers.rewriting.
 func (s *State) dropPast() {
 	if b := s.transfers.past; b != nil {
-		b.discard()
+		b.Discard()
 		s.transfers.past = nil
 	}
 }
 
-// pastSink is the pageSink of a backfill. It accepts only the history that this state lacks, and
+// pastSink is the transfer.Sink of a backfill. It accepts only the history that this state lacks, and
 // leaves disk space for the Raft log.
 type pastSink struct {
-	*builder
+	*statefile.Builder
 	s *State
 }
 
@@ -253,16 +255,16 @@ type pastSink struct {
 // data in the stream is data that this state already has.
 var errPastComplete = errors.New("the past is complete")
 
-func (p pastSink) pointers([]byte) error { return errPastComplete }
+func (p pastSink) Pointers([]byte) error { return errPastComplete }
 
-func (p pastSink) history(page []byte) error {
-	if first := schema.PositionFromBound(page[:min(len(page), schema.PositionSize)]); first.Rev > p.from.Revision {
+func (p pastSink) History(page []byte) error {
+	if first := schema.PositionFromBound(page[:min(len(page), schema.PositionSize)]); first.Rev > p.From.Revision {
 		return errPastComplete
 	}
 	if err := p.s.checkRoom(0); err != nil {
 		return err
 	}
-	return p.builder.history(page)
+	return p.Builder.History(page)
 }
 
 // checkRoom returns command.ErrDiskFull unless the disk can take the given number of bytes and
@@ -308,21 +310,11 @@ func (s *State) clearFloor() error {
 		return err
 	}
 	file := s.current.Load().file
-	if file.local().Floor > s.compactTarget() {
+	if file.Local().Floor > s.compactTarget() {
 		return errReplaced
 	}
 	if err := s.cfg.Disk.CheckSpace(); err != nil {
 		return err // the caller retries Backfill
 	}
-	return file.update(func(tx *writeTx, l *schema.Local) error {
-		l.Floor = 0
-		if err := putLocal(tx.Tx, *l); err != nil {
-			return err
-		}
-		m, err := schema.DecodeMeta(tx.Bucket(schema.BucketMeta).Get(schema.RecordState))
-		if err != nil {
-			return err
-		}
-		return putMeta(tx.Tx, m, nil, false)
-	})
+	return file.ClearFloor()
 }

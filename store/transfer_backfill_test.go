@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/internal/statecheck"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -138,7 +139,7 @@ func formatOf(t testing.TB, s *State) int {
 	t.Helper()
 	mustFlush(t, s)
 	var m struct{ Format int }
-	if err := s.current.Load().file.db.View(func(tx *bbolt.Tx) error {
+	if err := s.current.Load().file.DB.View(func(tx *bbolt.Tx) error {
 		return schema.DecodeJSON("state", tx.Bucket(schema.BucketMeta).Get(schema.RecordState), &m)
 	}); err != nil {
 		t.Fatal(err)
@@ -376,7 +377,7 @@ func TestBackfill_RestartsIfItCannotResume(t *testing.T) {
 // past.
 func asOlderBuild(s *State) opener {
 	return func(ctx context.Context, request []byte) (io.ReadCloser, error) {
-		var req transferRequest
+		var req transfer.Request
 		if err := json.Unmarshal(request, &req); err != nil {
 			return nil, err
 		}
@@ -561,7 +562,7 @@ func TestBackfill_NeedsNoPeerOnceFloorIsCompacted(t *testing.T) {
 func TestBackfill_FailsRunningSnapshotWriter(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
-	a := &snapshotWriter{ctx: t.Context(), revision: to.Revision(), source: pageSource{view: to.view, origin: to.current.Load().file.origin}}
+	a := &snapshotWriter{ctx: t.Context(), revision: to.Revision(), source: pageSource{view: to.view, origin: to.current.Load().file.Origin}}
 	if err := a.findReplaced(); err != nil {
 		t.Fatal(err)
 	}
@@ -610,11 +611,11 @@ func TestWriteCopy_SendsOnlyDeltasBeforeBackfill(t *testing.T) {
 		t.Errorf("it gave %+v", st)
 	}
 	wantSame(t, from, level)
-	var past transferRequest
+	var past transfer.Request
 	if err := json.Unmarshal(level.TransferRequest(false), &past); err != nil {
 		t.Fatal(err)
 	}
-	past.Resume = &transferResume{Anchor: past.Revision, Lineage: past.Lineage, Past: true}
+	past.Resume = &transfer.Resume{Anchor: past.Revision, Lineage: past.Lineage, Past: true}
 	for what, request := range map[string][]byte{
 		"everything": nil, "everything again": level.TransferRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).TransferRequest(false), "the past": bytesutil.MustJSON(past),
 	} {

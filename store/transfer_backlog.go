@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // A learner's backlog is the history that it has missed. If most of the backlog has been overwritten,
@@ -40,7 +41,7 @@ func (s *State) addWear(bytes int64) {
 	s.transfers.worn.Store(new(from.Add(time.Duration(bytes) * (time.Second / wearRate))))
 }
 
-// mayDeferBacklog returns the value of transferRequest.Defer.
+// mayDeferBacklog returns the value of transfer.Request.Defer.
 func (s *State) mayDeferBacklog() bool {
 	if worn := s.transfers.worn.Load(); worn != nil && time.Until(*worn) > wearCredit {
 		return false
@@ -73,7 +74,7 @@ func (s *State) DefersBacklog(revision uint64, lineage command.Lineage) (bool, e
 		return false, nil
 	}
 	ver := s.current.Load()
-	m, source := &ver.meta, pageSource{view: s.view, origin: ver.file.origin}
+	m, source := &ver.meta, pageSource{view: s.view, origin: ver.file.Origin}
 	if revision >= m.Revision {
 		return false, nil
 	}
@@ -139,37 +140,37 @@ func (s *State) currentBytes(page []byte) (n uint64, err error) {
 // keepPast copies the history that this state shares with the sender of h into a partial backfill,
 // before the transfer replaces this state. Backfill resumes it as if a peer had sent that part. If this
 // state is being backfilled, keepPast keeps that backfill, and moves its end to the new floor.
-func (s *State) keepPast(ctx context.Context, h *transferHeader) error {
+func (s *State) keepPast(ctx context.Context, h *transfer.Header) error {
 	for !s.transfers.rewriting.TryLock() { // only local work remains after suspendBackfill
 		if !retry.Sleep(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
 	defer s.transfers.rewriting.Unlock()
-	origin := s.current.Load().file.origin
+	origin := s.current.Load().file.Origin
 	compaction, release := s.holdCompaction()
 	defer release()
 	if compaction.Floor > 0 {
-		if b := s.transfers.past; b != nil && b.from.Revision == compaction.Floor && compaction.Floor <= min(h.Shared, h.Revision) {
-			b.from.Revision, b.from.Lineage = h.Revision, h.Lineage
+		if b := s.transfers.past; b != nil && b.From.Revision == compaction.Floor && compaction.Floor <= min(h.Shared, h.Revision) {
+			b.From.Revision, b.From.Lineage = h.Revision, h.Lineage
 		}
 		return nil
 	}
 	s.dropPast()
-	b, err := s.newPastBuilder(&transferHeader{Revision: h.Revision, Lineage: h.Lineage, Shared: h.Shared, Compaction: compaction})
+	b, err := s.newPastBuilder(&transfer.Header{Revision: h.Revision, Lineage: h.Lineage, Shared: h.Shared, Compaction: compaction})
 	if err != nil {
 		return err
 	}
-	source := pageSource{origin: origin, out: builderWriter{b}, view: func() (*View, error) {
+	source := pageSource{origin: origin, out: b, view: func() (*View, error) {
 		if err := cmp.Or(ctx.Err(), s.checkRoom(0)); err != nil {
 			return nil, err
 		}
 		return s.view()
 	}}
-	b.start()
+	b.Start()
 	err = source.history(schema.Position{}, min(h.Shared, h.Revision))
-	if err = cmp.Or(err, b.drain(), s.usable()); err != nil {
-		b.discard()
+	if err = cmp.Or(err, b.Drain(), s.usable()); err != nil {
+		b.Discard()
 		return err
 	}
 	s.transfers.past = b
@@ -182,7 +183,7 @@ func (s *State) dropUnusedPast() {
 		return // Backfill cleans up
 	}
 	defer s.transfers.rewriting.Unlock()
-	if b := s.transfers.past; b != nil && b.from.Revision != s.current.Load().file.local().Floor {
+	if b := s.transfers.past; b != nil && b.From.Revision != s.current.Load().file.Local().Floor {
 		s.dropPast()
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 const testBacklog = 100 * (16 << 10)
@@ -145,7 +146,7 @@ func TestTransfer_DefersAnotherBacklogAndKeepsTheBackfill(t *testing.T) {
 	if err := to.InstallTransfer(false); err != nil {
 		t.Fatal(err)
 	}
-	if err := to.Backfill(t.Context(), cutAfter(openerFor(from), 1<<30, &came)); err != nil || came > 2*testBacklog+2*transferPage {
+	if err := to.Backfill(t.Context(), cutAfter(openerFor(from), 1<<30, &came)); err != nil || came > 2*testBacklog+2*transfer.PageSize {
 		t.Fatalf("the backfill took %d bytes: %v", came, err)
 	}
 	wantSame(t, from, to)

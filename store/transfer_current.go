@@ -129,7 +129,7 @@ func (c *pageSource) changes(at []schema.Position) error {
 		}); err != nil {
 			return err
 		}
-		if err := c.out.writeHistory(c.page, n); err != nil {
+		if err := c.out.WriteHistory(c.page, n); err != nil {
 			return err
 		}
 	}

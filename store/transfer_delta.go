@@ -18,6 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // A delta is received in two steps. First it is spooled, to memory or to a file beside the state,
@@ -109,12 +111,12 @@ func newSpool(path string, from revisionMark, room int64) (*spool, error) {
 // spoolTo returns a spool that verifies a delta and writes its pages to w.
 func spoolTo(w io.Writer, from revisionMark) *spool {
 	return &spool{
-		w: bufio.NewWriterSize(w, transferPage), from: from, through: from, open: from,
+		w: bufio.NewWriterSize(w, transfer.PageSize), from: from, through: from, open: from,
 		next: schema.Position{Rev: from.rev + 1}, sum: sha256.New(),
 	}
 }
 
-func (sp *spool) buffer() []byte { return sp.spare }
+func (sp *spool) Buffer() []byte { return sp.spare }
 
 // close releases the spool's goroutine and file.
 func (sp *spool) close() {
@@ -142,9 +144,9 @@ func (sp *spool) spill() error {
 	return nil
 }
 
-// history accepts a page. The page must continue where the previous one ended, and each revision's
+// History accepts a page. The page must continue where the previous one ended, and each revision's
 // lineage must match its changes.
-func (sp *spool) history(page []byte) error {
+func (sp *spool) History(page []byte) error {
 	at := sp.size
 	var held []schema.Change
 	if sp.building != nil {
@@ -170,7 +172,7 @@ func (sp *spool) history(page []byte) error {
 		bytesutil.WriteLarge(sp.sum, c.Body())
 		sp.next = schema.Position{Rev: p.Rev, K: p.K + 1}
 		at += int64(schema.ChangeHeadSize + len(enc))
-		sp.memoryBytes += changeMemory(&c)
+		sp.memoryBytes += statefile.ChangeMemory(&c)
 		if held != nil {
 			held = append(held, c)
 		}
@@ -192,7 +194,7 @@ func (sp *spool) history(page []byte) error {
 	return err
 }
 
-func (sp *spool) pointers([]byte) error {
+func (sp *spool) Pointers([]byte) error {
 	return command.ErrCorrupt.With("state transfer: unexpected key pointers in an incremental transfer")
 }
 
@@ -255,7 +257,7 @@ func (sp *spool) each(fn func(c *schema.Change) error) error {
 	if _, err := sp.file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	r := bufio.NewReaderSize(sp.file, transferPage)
+	r := bufio.NewReaderSize(sp.file, transfer.PageSize)
 	var memory arena
 	var head [schema.ChangeHeadSize]byte
 	for {
@@ -321,13 +323,13 @@ func (sp *spool) memtable(own revisionMark) (*memtable, error) {
 func (s *State) maxDeltaMemory() int64 { return 3 * s.cfg.BufferBytes }
 
 // receiveDelta spools a delta and applies it.
-func (s *State) receiveDelta(in *transferReader, h *transferHeader) error {
+func (s *State) receiveDelta(in *transfer.Reader, h *transfer.Header) error {
 	sp, err := s.takeSpool(revisionMark{h.Revision, h.Lineage})
 	if err != nil {
 		return err
 	}
 	state, err := s.receiveBody(in, h, sp, sp.size > 0)
-	if err != nil && err == in.streamErr && sp.rewind() == nil {
+	if err != nil && err == in.StreamErr && sp.rewind() == nil {
 		s.transfers.mu.Lock()
 		s.transfers.spool = sp
 		s.transfers.mu.Unlock()
@@ -336,7 +338,7 @@ func (s *State) receiveDelta(in *transferReader, h *transferHeader) error {
 	if err == nil {
 		s.dropResumeFile() // applying the delta may need the space
 		if err = sp.complete(&state.Meta); err == nil {
-			err = s.applyDelta(in.ctx, sp, state)
+			err = s.applyDelta(in.Ctx, sp, state)
 		}
 	}
 	sp.close()
@@ -370,7 +372,7 @@ func (s *State) newIncomingSpool(from revisionMark) (*spool, error) {
 }
 
 // applyDelta advances the state to the end of a complete spool.
-func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState) (err error) {
+func (s *State) applyDelta(ctx context.Context, sp *spool, state *transfer.State) (err error) {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	if err := s.lockFlushed(ctx); err != nil {
@@ -398,7 +400,7 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState)
 			return err
 		}
 		mem.members, mem.delta = true, mem.bytes
-		if err := s.saveDelta(ctx, own, mem, transferState{m, state.Members}); err != nil {
+		if err := s.saveDelta(ctx, own, mem, transfer.State{Meta: m, Members: state.Members}); err != nil {
 			return err
 		}
 	} else if err := s.putDelta(ver, sp, own, state, &m); err != nil {
@@ -434,7 +436,7 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transferState)
 }
 
 // putDelta writes a delta into the state file. If that fails, the partial write is rolled back.
-func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *transferState, m *schema.Meta) error {
+func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *transfer.State, m *schema.Meta) error {
 	// While the delta is being written, readers find the old state by following each key's chain of
 	// changes back. That chain omits a delete if the key was recreated after the delete was
 	// compacted. Raise Meta.Buried, the upper bound on compacted deletes, so that prefix revisions
@@ -443,7 +445,7 @@ func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *
 	s.setAhead(true, max(now.Buried, min(m.Buried, now.Revision)))
 	err := s.writeDelta(ver.file, sp, own, state, m)
 	if err != nil && s.Err() == nil && !s.isClosed() { // otherwise the next start rolls it back
-		if terr := pages.Guard(func() error { return ver.file.rollBack(*now) }); terr != nil {
+		if terr := pages.Guard(func() error { return ver.file.RollBack(*now) }); terr != nil {
 			return s.failWith(fmt.Errorf("roll back incremental state transfer: %w", terr))
 		}
 		s.setAhead(false, now.Buried)
@@ -483,7 +485,7 @@ func (s *State) setAhead(ahead bool, buried uint64) {
 // writeDelta writes the delta's changes to the file, and then the metadata m. It skips the changes
 // up to the receiver's current revision, which is passed as own. After an error the file may be
 // ahead of its metadata.
-func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *transferState, m *schema.Meta) error {
+func (s *State) writeDelta(file *statefile.File, sp *spool, own revisionMark, state *transfer.State, m *schema.Meta) error {
 	write := func(fn func() error) error {
 		if s.isClosed() {
 			return command.ErrStopping
@@ -500,7 +502,7 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 	newest := make(map[string]schema.Pointer)
 	size := 0
 	putHistory := func() error {
-		err := write(func() error { return file.extend(piece, false, func(*schema.Change) bool { return false }) })
+		err := write(func() error { return file.Extend(piece, false, func(*schema.Change) bool { return false }) })
 		for _, c := range piece {
 			if c.Table == schema.TableKV {
 				newest[c.Rec.Key] = c.Pointer()
@@ -510,23 +512,14 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 		return err
 	}
 	putKeys := func() error {
-		all := make([]keyPointer, 0, len(newest))
+		all := make([]statefile.KeyPointer, 0, len(newest))
 		for key, p := range newest {
-			all = append(all, keyPointer{key, p})
+			all = append(all, statefile.KeyPointer{Key: key, Pointer: p})
 		}
 		clear(newest)
-		sortByKey(all)
-		for some := range slices.Chunk(all, flushChanges) {
-			keys := make([][]byte, len(some))
-			for i, p := range some {
-				keys[i] = schema.BytesOf(p.key)
-			}
-			if err := write(func() error {
-				return file.update(func(tx *writeTx, _ *schema.Local) error {
-					tx.table(schema.BucketKeys).Prefetch(keys)
-					return putPointers(tx, some, false)
-				})
-			}); err != nil {
+		statefile.SortByKey(all)
+		for some := range slices.Chunk(all, statefile.FlushChanges) {
+			if err := write(func() error { return file.SetPointers(some) }); err != nil {
 				return err
 			}
 		}
@@ -534,7 +527,7 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 	}
 	if err := sp.after(own, func(c *schema.Change) error {
 		piece = append(piece, c)
-		if size += len(c.Enc); size < flushBytes && len(piece) < flushChanges {
+		if size += len(c.Enc); size < statefile.FlushBytes && len(piece) < statefile.FlushChanges {
 			return nil
 		}
 		if err := putHistory(); err != nil || len(newest) < deltaKeys {
@@ -550,9 +543,7 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 	if err := putKeys(); err != nil {
 		return err
 	}
-	return write(func() error {
-		return file.update(func(tx *writeTx, _ *schema.Local) error { return putHead(tx, *m, state.Members, true) })
-	})
+	return write(func() error { return file.SetHead(*m, state.Members) })
 }
 
 func errUnknownRevision(own revisionMark) error {

@@ -29,6 +29,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // twins returns two states with the same contents.
@@ -110,9 +112,9 @@ func allPointers(t testing.TB, s *State) string {
 
 // frames returns the offsets at which the magic and each frame of a stream end.
 func frames(stream []byte) []int {
-	ends := []int{len(transferMagic)}
+	ends := []int{len(transfer.Magic)}
 	for at := ends[0]; at < len(stream); {
-		at += frameHeadSize + int(binary.BigEndian.Uint32(stream[at+1:]))
+		at += transfer.FrameHeadSize + int(binary.BigEndian.Uint32(stream[at+1:]))
 		ends = append(ends, at)
 	}
 	return ends
@@ -246,14 +248,14 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 	}
 	kind := func(req []byte) string {
 		t.Helper()
-		h, err := from.newTransferReader(t.Context(), bytes.NewReader(transferFor(t, from, req))).header()
+		h, err := from.newTransferReader(t.Context(), bytes.NewReader(transferFor(t, from, req))).Header()
 		if err != nil {
 			t.Fatal(err)
 		}
 		return h.Kind
 	}
-	edit := func(fn func(*transferRequest)) []byte {
-		var req transferRequest
+	edit := func(fn func(*transfer.Request)) []byte {
+		var req transfer.Request
 		if err := json.Unmarshal(to.TransferRequest(false), &req); err != nil {
 			t.Fatal(err)
 		}
@@ -269,7 +271,7 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 		{"everything is asked for", to.TransferRequest(true), command.CopyFull},
 		{"nothing is said", nil, command.CopyFull},
 		{"of a new node", openTestState(t, StateConfig{}).TransferRequest(false), command.CopyFull},
-		{"contents differ", edit(func(r *transferRequest) { r.Lineage[3] ^= 1 }), command.CopyFull},
+		{"contents differ", edit(func(r *transfer.Request) { r.Lineage[3] ^= 1 }), command.CopyFull},
 	} {
 		if got := kind(c.req); got != c.want {
 			t.Errorf("%s: %s; want %s", c.name, got, c.want)
@@ -279,9 +281,9 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 		req []byte
 		err error
 	}{
-		"ahead in revision": {edit(func(r *transferRequest) { r.Revision += 1000 }), command.ErrNotReady},
-		"ahead in index":    {edit(func(r *transferRequest) { r.Applied += 1000 }), command.ErrNotReady},
-		"another cluster":   {edit(func(r *transferRequest) { r.Cluster = "other" }), command.ErrWrongCluster},
+		"ahead in revision": {edit(func(r *transfer.Request) { r.Revision += 1000 }), command.ErrNotReady},
+		"ahead in index":    {edit(func(r *transfer.Request) { r.Applied += 1000 }), command.ErrNotReady},
+		"another cluster":   {edit(func(r *transfer.Request) { r.Cluster = "other" }), command.ErrWrongCluster},
 	} {
 		var b bytes.Buffer
 		if err := from.WriteTransfer(t.Context(), want.req, &b); !errors.Is(err, want.err) || b.Len() > 0 {
@@ -312,8 +314,8 @@ func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
 	for i := range 100 {
 		putKey(t, from, fmt.Sprint("more", i), strings.Repeat("x", 100<<10))
 	}
-	edit := func(fn func(*transferRequest)) []byte {
-		var req transferRequest
+	edit := func(fn func(*transfer.Request)) []byte {
+		var req transfer.Request
 		if err := json.Unmarshal(to.DeltaRequest(), &req); err != nil {
 			t.Fatal(err)
 		}
@@ -330,10 +332,10 @@ func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
 	if openTestState(t, StateConfig{}).DeltaRequest() != nil {
 		t.Error("a state without anything asks for a delta")
 	}
-	refused("too little", edit(func(r *transferRequest) { r.Least = 11 << 20 }))
-	refused("too much", edit(func(r *transferRequest) { r.Most = 9 << 20 }))
-	refused("contents differ", edit(func(r *transferRequest) { r.Lineage[3] ^= 1 }))
-	refused("ahead", edit(func(r *transferRequest) { r.Applied += 1000 }))
+	refused("too little", edit(func(r *transfer.Request) { r.Least = 11 << 20 }))
+	refused("too much", edit(func(r *transfer.Request) { r.Most = 9 << 20 }))
+	refused("contents differ", edit(func(r *transfer.Request) { r.Lineage[3] ^= 1 }))
+	refused("ahead", edit(func(r *transfer.Request) { r.Applied += 1000 }))
 	st, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.DeltaRequest())))
 	if err != nil || st.Kind != command.CopyDelta || st.Records != 100 {
 		t.Errorf("%+v, %v", st, err)
@@ -356,7 +358,7 @@ func TestDelta_DoesNotBlockEntriesUntilFlushed(t *testing.T) {
 	for i := range 10 {
 		putKey(t, from, fmt.Sprint("delta", i), value)
 	}
-	tx, err := to.current.Load().file.db.Begin(true) // block the next flush
+	tx, err := to.current.Load().file.DB.Begin(true) // block the next flush
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -392,7 +394,7 @@ func TestDelta_RejectedIfDivergedAndLeavesNothing(t *testing.T) {
 	putKey(t, to, "differs", "2")
 	putKey(t, other, "more", "1")
 
-	var req transferRequest
+	var req transfer.Request
 	if err := json.Unmarshal(to.TransferRequest(false), &req); err != nil {
 		t.Fatal(err)
 	}
@@ -419,12 +421,12 @@ func TestDelta_RejectedIfDivergedAndLeavesNothing(t *testing.T) {
 	refused("of another state at that revision", transferFor(t, other, bytesutil.MustJSON(req)))
 	// Send the same delta with a header that claims to follow this state.
 	stream := transferFor(t, other, bytesutil.MustJSON(req))
-	own := bytesutil.MustJSON(transferHeader{Kind: command.CopyDelta, Format: schema.Format, Revision: head.Revision, Lineage: schema.Digest(head.Lineage)})
+	own := bytesutil.MustJSON(transfer.Header{Kind: command.CopyDelta, Format: schema.Format, Revision: head.Revision, Lineage: schema.Digest(head.Lineage)})
 	var b bytes.Buffer
-	w := newTransferWriter(t.Context(), &b)
-	w.raw([]byte(transferMagic))
-	_ = w.frame(frameHeader, own)
-	_ = w.w.Flush()
+	w := transfer.NewWriter(t.Context(), &b)
+	w.Raw([]byte(transfer.Magic))
+	_ = w.Frame(transfer.FrameHeader, own)
+	_ = w.Flush()
 	b.Write(stream[frames(stream)[1]:])
 	refused("with a header that lies", b.Bytes())
 
@@ -556,9 +558,9 @@ func viewsSeeBeforeOrAfter(t *testing.T, cfg StateConfig) {
 	open := mustView(t, to)
 	stop := make(chan struct{})
 	var during atomic.Int64 // views that were opened while the file held a part of the delta
-	records := to.current.Load().file.local().Records
+	records := to.current.Load().file.Local().Records
 	check := func() {
-		if ver := to.current.Load(); ver.ahead && ver.file.local().Records > records {
+		if ver := to.current.Load(); ver.ahead && ver.file.Local().Records > records {
 			during.Add(1)
 			if describe(to) != want[old] {
 				t.Error("a view shows a part of the delta")
@@ -654,7 +656,7 @@ func TestOpenState_AppliesSavedDelta(t *testing.T) {
 				flipped[end] ^= 1
 				for what, bad := range map[string][]byte{"cut short": stream[:end], "flipped": flipped} {
 					left, err := start(before, bad)
-					if end < len(transferMagic) && what == "flipped" { // not recognized as a transfer
+					if end < len(transfer.Magic) && what == "flipped" { // not recognized as a transfer
 						if err == nil {
 							t.Error("it was taken for a copy")
 						}
@@ -691,7 +693,7 @@ func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 
 	stream := transferFor(t, from, to.TransferRequest(false))
 	in := to.newTransferReader(t.Context(), bytes.NewReader(stream))
-	h, err := in.header()
+	h, err := in.Header()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -700,7 +702,7 @@ func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer sp.file.Close()
-	state, err := in.body(sp)
+	state, err := in.Body(sp)
 	if err == nil {
 		err = sp.complete(&state.Meta)
 	}
@@ -730,25 +732,23 @@ func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 		some := all[:min(7, len(all))]
 		all = all[len(some):]
 		for _, c := range some {
-			if err := file.extend([]*schema.Change{c}, false, func(*schema.Change) bool { return false }); err != nil {
+			if err := file.Extend([]*schema.Change{c}, false, func(*schema.Change) bool { return false }); err != nil {
 				t.Fatal(err)
 			}
 			crashed(old)
 		}
-		newest := newestOf(some)
+		newest := statefile.NewestOf(some)
 		for _, c := range some {
 			if c.Table != schema.TableKV || !newest(c) {
 				continue
 			}
-			if err := file.update(func(tx *writeTx, _ *schema.Local) error {
-				return putPointers(tx, []keyPointer{{c.Rec.Key, c.Pointer()}}, false)
-			}); err != nil {
+			if err := file.SetPointers([]statefile.KeyPointer{{Key: c.Rec.Key, Pointer: c.Pointer()}}); err != nil {
 				t.Fatal(err)
 			}
 			crashed(old)
 		}
 	}
-	if err := file.update(func(tx *writeTx, _ *schema.Local) error { return putHead(tx, state.Meta, state.Members, true) }); err != nil {
+	if err := file.SetHead(state.Meta, state.Members); err != nil {
 		t.Fatal(err)
 	}
 	crashed(from)
@@ -765,7 +765,7 @@ func TestTransfer_ResumesAfterInterruption(t *testing.T) {
 		for name, end := range map[string]func(stream []byte, n int) int{
 			"after every frame":       func(s []byte, n int) int { return frames(s)[n] },
 			"within every frame":      func(s []byte, n int) int { f := frames(s); return (f[n] + f[n+1]) / 2 },
-			"within every frame head": func(s []byte, n int) int { return frames(s)[n] + frameHeadSize/2 },
+			"within every frame head": func(s []byte, n int) int { return frames(s)[n] + transfer.FrameHeadSize/2 },
 		} {
 			t.Run(kind+" "+name, func(t *testing.T) {
 				from, to := twins(t)
@@ -995,7 +995,7 @@ func TestFullTransfer_ResumesOnlyIfNeededHistoryRemains(t *testing.T) {
 		{"within history", func(ends []int, _ []byte) int { return ends[3] }, false},
 		{"among the keys", func(ends []int, stream []byte) int {
 			for i, end := range ends {
-				if stream[end] == framePointers {
+				if stream[end] == transfer.FramePointers {
 					return ends[i+1]
 				}
 			}
@@ -1027,7 +1027,7 @@ func TestFullTransfer_ResumesOnlyIfNeededHistoryRemains(t *testing.T) {
 			inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
 			compactAll(t, from)
 			rest := transferFor(t, from, to.TransferRequest(false))
-			h, err := from.newTransferReader(t.Context(), bytes.NewReader(rest)).header()
+			h, err := from.newTransferReader(t.Context(), bytes.NewReader(rest)).Header()
 			if err != nil || h.Resumed != c.resumed {
 				t.Errorf("resumed %v, %v", h.Resumed, err)
 			}

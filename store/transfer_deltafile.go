@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // Writing a delta into the state file is the slowest part of receiving it, because its keys are
@@ -26,24 +27,23 @@ import (
 // saveDelta durably saves a delta in a file of its own. The delta starts after the receiver's
 // current revision, passed as own, and results in the given state. The memtable l holds its
 // changes.
-func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, state transferState) (err error) {
+func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, state transfer.State) (err error) {
 	path := filepath.Join(s.cfg.Dir, datadir.IncomingDir, datadir.DeltaFile)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadir.FileMode)
 	if err != nil {
 		return err
 	}
-	out := newTransferWriter(ctx, f)
-	out.header(&transferHeader{Kind: command.CopyDelta, Format: schema.Format, Revision: own.rev, Lineage: own.lineage})
+	out := transfer.NewWriter(ctx, f)
+	out.Header(&transfer.Header{Kind: command.CopyDelta, Format: schema.Format, Revision: own.rev, Lineage: own.lineage})
 	var page []byte
 	for n, i := uint64(0), 0; i < len(l.history); i++ {
 		page = schema.AppendChange(page, l.history[i].At, l.history[i].Enc)
-		if n++; len(page) >= transferPage || i+1 == len(l.history) {
-			_ = out.writeHistory(page, n) // out keeps the error for end
+		if n++; len(page) >= transfer.PageSize || i+1 == len(l.history) {
+			_ = out.WriteHistory(page, n) // out keeps the error for end
 			page, n = page[:0], 0
 		}
 	}
-	out.json(frameState, state)
-	err = out.end()
+	err = out.End(state)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -73,7 +73,7 @@ func (s *State) loadSavedDelta() error {
 	}
 	defer f.Close()
 	in := s.newTransferReader(context.Background(), f)
-	h, err := in.header()
+	h, err := in.Header()
 	if err == nil {
 		err = s.receiveDelta(in, &h)
 	}
@@ -114,13 +114,13 @@ func VerifySavedDelta(path string) (index uint64, err error) {
 		return 0, err
 	}
 	defer f.Close()
-	in := newTransferReader(context.Background(), nil, f)
-	h, err := in.header()
+	in := transfer.NewReader(context.Background(), nil, f)
+	h, err := in.Header()
 	if err != nil {
 		return 0, err
 	}
 	sp := spoolTo(io.Discard, revisionMark{h.Revision, h.Lineage})
-	state, err := in.body(sp)
+	state, err := in.Body(sp)
 	if err != nil {
 		return 0, err
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // A learner that is corrupt, or has fallen behind the history, still has most records of a full transfer in
@@ -18,20 +19,6 @@ const maxOfferGaps = 64
 
 var errOfferReduced = errors.New("some local records cannot be reused, and will be downloaded")
 
-// recordOffer describes the records in the receiver's own state. The zero value offers none.
-type recordOffer struct {
-	// Before is the position at which the records end.
-	Before schema.Position `json:"before"`
-	// Floor is the first revision of the complete history. Earlier records are held if they were current then.
-	Floor uint64 `json:"floor"`
-	// Gaps has the first and the last position of each range that must be sent anyway.
-	Gaps [][2]schema.Position `json:"gaps,omitempty"`
-}
-
-func (o *recordOffer) inGap(at schema.Position) bool {
-	return slices.ContainsFunc(o.Gaps, func(g [2]schema.Position) bool { return !at.Less(g[0]) && !g[1].Less(at) })
-}
-
 // ownState returns the state whose records a full transfer reuses.
 func (s *State) ownState() *State {
 	if s.cfg.Replaces != nil && s.Revision() == 0 {
@@ -42,43 +29,46 @@ func (s *State) ownState() *State {
 
 // offer returns the records that the next request offers. A voter offers none, because its link is
 // faster than deriving the pointers.
-func (s *State) offer() recordOffer {
+func (s *State) offer() transfer.Offer {
 	ver := s.ownState().current.Load()
 	if !s.cfg.PresentFirst || ver.meta.Revision == 0 {
-		return recordOffer{}
+		return transfer.Offer{}
 	}
-	o := recordOffer{Before: schema.Position{Rev: ver.meta.Revision + 1}}
+	o := transfer.Offer{Before: schema.Position{Rev: ver.meta.Revision + 1}}
 	if reduced := s.transfers.reduced.Load(); reduced != nil {
 		o = *reduced
 	}
-	o.Floor = ver.file.floor(ver.meta.Oldest)
+	o.Floor = ver.file.Floor(ver.meta.Oldest)
 	return o
 }
 
 // reduceOffer withdraws the records that have kept a page from being restored. It returns false if they
 // were not offered, so that a new request would not help.
-func (s *State) reduceOffer(m *pageMismatch) bool {
+func (s *State) reduceOffer(m *transfer.PageMismatch) bool {
 	o := s.offer()
 	switch {
-	case !m.first.Less(o.Before):
+	case !m.First.Less(o.Before):
 		return false
-	case m.unreadable && len(o.Gaps) < maxOfferGaps:
-		o.Gaps = append(slices.Clone(o.Gaps), [2]schema.Position{m.first, m.last})
+	case m.Unreadable && len(o.Gaps) < maxOfferGaps:
+		o.Gaps = append(slices.Clone(o.Gaps), [2]schema.Position{m.First, m.Last})
 	default: // once two histories differ, all their later revisions do
-		o.Before = m.first
+		o.Before = m.First
 	}
 	s.transfers.reduced.Store(&o)
 	return true
 }
 
-// ownRecord returns the record at a position, or nil if it is missing or corrupt. v may be nil.
-func ownRecord(v *View, at schema.Position) []byte {
-	if v == nil {
-		return nil
+// openRecords opens a view. get returns the record at a position, or nil if it is missing or unreadable.
+func (s *State) openRecords() (get func(schema.Position) []byte, done func()) {
+	v, err := s.view()
+	if err != nil {
+		return func(schema.Position) []byte { return nil }, func() {}
 	}
-	var c schema.Change
-	if ok, err := v.lookup(at, "", &c); !ok || err != nil {
-		return nil
-	}
-	return c.Enc
+	return func(at schema.Position) []byte {
+		var c schema.Change
+		if ok, err := v.lookup(at, "", &c); !ok || err != nil {
+			return nil
+		}
+		return c.Enc
+	}, v.Close
 }

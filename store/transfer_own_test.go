@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/internal/keysort"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // openLearner returns a complete replica of from, whose file may be corrupted.
@@ -78,7 +79,7 @@ func TestTransfer_ReusesOwnRecords(t *testing.T) {
 			}
 			limit := 64 << 10
 			if fault == "lost history" {
-				limit += transferPage
+				limit += transfer.PageSize
 			}
 			if sent := replaceFrom(t, from, to); sent > limit {
 				t.Errorf("sent %d bytes, want at most %d", sent, limit)
@@ -94,7 +95,7 @@ func TestTransfer_FinishesIfNoOwnRecordIsUsable(t *testing.T) {
 	long.Skip(t)
 	from := someState(t)
 	for i := range maxOfferGaps + 3 {
-		putKey(t, from, fmt.Sprint(i), "large value"+strings.Repeat("x", transferPage))
+		putKey(t, from, fmt.Sprint(i), "large value"+strings.Repeat("x", transfer.PageSize))
 	}
 	to := openLearner(t, from)
 	flipIn(t, to, "large value")

@@ -5,6 +5,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // transferKind says which data a state transfer carries.
@@ -23,10 +25,10 @@ const (
 type transferPlan struct {
 	kind transferKind
 	// resume is the position at which an interrupted transfer continues, or nil.
-	resume *transferResume
+	resume *transfer.Resume
 	// held and own describe the records that the receiver has, which are left out; see transfer_reuse.go.
 	held schema.Position
-	own  recordOffer
+	own  transfer.Offer
 	// shared is the revision up to which the receiver keeps its history, if it may defer a backlog.
 	shared uint64
 }
@@ -46,7 +48,7 @@ func (p *transferPlan) as(kind transferKind) *transferPlan {
 }
 
 // planTransfer chooses the response of version ver to a request. The first kind that is possible wins.
-func (s *State) planTransfer(req *transferRequest, ver *stateVersion, compaction schema.Local) (*transferPlan, error) {
+func (s *State) planTransfer(req *transfer.Request, ver *stateVersion, compaction schema.Local) (*transferPlan, error) {
 	m, lineage := &ver.meta, command.Lineage(req.Lineage)
 	switch {
 	case req.Format > schema.Format:
@@ -60,7 +62,7 @@ func (s *State) planTransfer(req *transferRequest, ver *stateVersion, compaction
 	p, interrupted := &transferPlan{own: req.Own}, interruptedKind(req.Resume)
 
 	// A state that lacks its older history can only send a delta.
-	if floor := ver.file.floor(m.Oldest); floor > m.Oldest {
+	if floor := ver.file.Floor(m.Oldest); floor > m.Oldest {
 		if ok, err := s.canSendDelta(req); err != nil || ok && req.Repair == nil && interrupted != sendPast {
 			return p.as(sendDelta), err
 		}
@@ -112,7 +114,7 @@ func (s *State) planTransfer(req *transferRequest, ver *stateVersion, compaction
 }
 
 // interruptedKind returns the kind of transfer that r continues. r may be nil.
-func interruptedKind(r *transferResume) transferKind {
+func interruptedKind(r *transfer.Resume) transferKind {
 	switch {
 	case r != nil && r.Past:
 		return sendPast
@@ -124,7 +126,7 @@ func interruptedKind(r *transferResume) transferKind {
 
 // canSendDelta reports whether the requester's state is a prefix of this state, and the history
 // after it is retained and worth sending.
-func (s *State) canSendDelta(req *transferRequest) (bool, error) {
+func (s *State) canSendDelta(req *transfer.Request) (bool, error) {
 	v, err := s.view()
 	if err != nil {
 		return false, err
@@ -146,7 +148,7 @@ func (s *State) canSendDelta(req *transferRequest) (bool, error) {
 		return false, err
 	}
 	if req.Most > 0 {
-		size := int64(m.ChangeBytes-first.Bytes) + int64(m.Changes-first.Changes)*(changeOverhead+typicalKeySize)
+		size := int64(m.ChangeBytes-first.Bytes) + int64(m.Changes-first.Changes)*(statefile.ChangeOverhead+typicalKeySize)
 		return size >= req.Least && size <= req.Most, nil
 	}
 	if v.floor > m.Oldest {
@@ -177,23 +179,23 @@ func (s *State) DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint
 	}
 	defer v.Close()
 	m := &v.version.meta
-	ok, err = s.canSendDelta(&transferRequest{Cluster: m.Cluster.ID, Revision: revision, Lineage: schema.Digest(lineage)})
+	ok, err = s.canSendDelta(&transfer.Request{Cluster: m.Cluster.ID, Revision: revision, Lineage: schema.Digest(lineage)})
 	if err != nil || !ok || revision >= m.Revision {
 		return 0, ok, err
 	}
 	first, err := v.header(m.NextRevision(revision))
-	return m.ChangeBytes - first.Bytes + (m.Changes-first.Changes)*(changeOverhead+typicalKeySize), ok, err
+	return m.ChangeBytes - first.Bytes + (m.Changes-first.Changes)*(statefile.ChangeOverhead+typicalKeySize), ok, err
 }
 
 // canResume reports whether this state can continue an interrupted full transfer, which another
 // node may have started.
-func (s *State) canResume(r *transferResume, m *schema.Meta, compaction schema.Local) (bool, error) {
+func (s *State) canResume(r *transfer.Resume, m *schema.Meta, compaction schema.Local) (bool, error) {
 	switch {
 	case r.Anchor < m.Oldest, r.Anchor > m.Revision, r.Reach > m.Revision:
 		return false, nil // the anchor is compacted here, or this state is too old
 	case m.Oldest < r.Dropped:
 		return false, nil // the received part lacks records that this state retains
-	case !r.Present && r.Stage == buildHistory && r.next().Less(compaction.Next()) && r.Compaction.Next().Less(compaction.Next()):
+	case !r.Present && r.Stage == transfer.StageHistory && r.Next().Less(compaction.Next()) && r.Compaction.Next().Less(compaction.Next()):
 		// A delete may have been dropped here before it was sent. The receiver would then keep the
 		// deleted record forever.
 		return false, nil
@@ -208,7 +210,7 @@ func (s *State) canResume(r *transferResume, m *schema.Meta, compaction schema.L
 // outlived is set if the requester's last transfer took longer than history is retained. The size of the
 // current data then does not count, because only current records can be reused after the next outage.
 // History that the requester offers does not count either, because a backfill would download it again.
-func (s *State) shouldOmitPast(outlived bool, own recordOffer) (bool, error) {
+func (s *State) shouldOmitPast(outlived bool, own transfer.Offer) (bool, error) {
 	v, err := s.view()
 	if err != nil {
 		return false, err
@@ -234,7 +236,7 @@ func (s *State) shouldOmitPast(outlived bool, own recordOffer) (bool, error) {
 
 // canRepair reports whether this state can serve the request. It must retain the requester's
 // revision, and must not have compacted anything that the requester still needs.
-func (s *State) canRepair(req *repairRequest) bool {
+func (s *State) canRepair(req *transfer.RepairRequest) bool {
 	l, err := s.LineageAt(req.Revision)
 	return err == nil && l == command.Lineage(req.Lineage) && s.OldestRevision() <= req.Oldest
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/internal/statecheck"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // ReceiveTransfer receives and verifies a stream from WriteTransfer. When it returns, a delta has been
@@ -52,7 +54,7 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (command.Catch
 		s.transfers.noSpace.Store(nil)
 		s.transfers.reduced.Store(nil)
 	} else if disk.Full(err) {
-		err = s.recordSpaceFailure(err, time.Since(began), in.bytes)
+		err = s.recordSpaceFailure(err, time.Since(began), in.Bytes)
 	}
 	if s.isClosed() {
 		s.suspendIncoming() // Close skips this while a transfer is running
@@ -63,9 +65,9 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (command.Catch
 	return stats, nil
 }
 
-func (s *State) receiveCopy(in *transferReader) (stats command.CatchUp, err error) {
+func (s *State) receiveCopy(in *transfer.Reader) (stats command.CatchUp, err error) {
 	start := time.Now()
-	h, err := in.header()
+	h, err := in.Header()
 	if err != nil {
 		return stats, err
 	}
@@ -83,35 +85,36 @@ func (s *State) receiveCopy(in *transferReader) (stats command.CatchUp, err erro
 		return stats, err
 	}
 	return command.CatchUp{
-		Kind: h.Kind, Records: in.records, Bytes: in.bytes, Seconds: time.Since(start).Seconds(),
+		Kind: h.Kind, Records: in.Records, Bytes: in.Bytes, Seconds: time.Since(start).Seconds(),
 	}, nil
 }
 
 // receiveFull starts or resumes building a state file from a full transfer.
-func (s *State) receiveFull(in *transferReader, h *transferHeader) error {
+func (s *State) receiveFull(in *transfer.Reader, h *transfer.Header) error {
 	b, err := s.takePartial(h)
 	if err != nil {
 		return err
 	}
-	if !b.next.Less(b.from.Received) {
+	if !b.Next.Less(b.From.Received) {
 		_ = os.Remove(heldPath(s.cfg.Dir)) // the resume file has overtaken it
 	} else if held, err := os.Open(heldPath(s.cfg.Dir)); err == nil {
 		defer held.Close()
-		in.held = newHeldRecords(held)
+		in.Held = transfer.NewHeldRecords(held)
 	}
 	if h.Own {
-		in.own = s.ownState()
-		_, release := in.own.holdCompaction() // the new file keeps the same changes, so this at most doubles them
+		own := s.ownState()
+		in.Own = own.openRecords
+		_, release := own.holdCompaction() // the new file keeps the same changes, so this at most doubles them
 		defer release()
 	}
-	b.start()
+	b.Start()
 	state, err := s.receiveBody(in, h, b, h.Resumed)
-	if m, ok := errors.AsType[*pageMismatch](err); ok && h.Own && s.reduceOffer(m) {
-		err, in.streamErr = errOfferReduced, errOfferReduced
+	if m, ok := errors.AsType[*transfer.PageMismatch](err); ok && h.Own && s.reduceOffer(m) {
+		err, in.StreamErr = errOfferReduced, errOfferReduced
 	}
-	err = cmp.Or(b.drain(), err)
+	err = cmp.Or(b.Drain(), err)
 	if err == nil {
-		err = b.complete(state)
+		err = b.Complete(state)
 	}
 	if err == nil {
 		err = s.stage(b, &state.Meta)
@@ -120,21 +123,21 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) error {
 	case err == nil:
 		s.dropResumeFile()
 		if h.Shared > 0 {
-			s.addWear(2 * int64(state.Meta.DataBytes+state.Meta.Keys*changeOverhead)) // the state file and the resume file
-			if err := s.keepPast(in.ctx, h); err != nil {
+			s.addWear(2 * int64(state.Meta.DataBytes+state.Meta.Keys*statefile.ChangeOverhead)) // the state file and the resume file
+			if err := s.keepPast(in.Ctx, h); err != nil {
 				s.log.Warn("cannot keep the local history, so it will be downloaded again", "error", err)
 			}
 		}
 		return nil
-	case err == in.streamErr:
+	case err == in.StreamErr:
 		s.transfers.mu.Lock()
 		s.transfers.partial = b
 		s.transfers.mu.Unlock()
 	default:
 		if h.Own && errors.Is(err, command.ErrCorrupt) {
-			s.transfers.reduced.Store(&recordOffer{}) // the next attempt depends on no local data
+			s.transfers.reduced.Store(&transfer.Offer{}) // the next attempt depends on no local data
 		}
-		_ = b.close()
+		_ = b.Close()
 		s.dropIncoming()
 	}
 	return err
@@ -142,7 +145,7 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) error {
 
 // takePartial returns the builder of the interrupted transfer that h resumes. If h starts a new
 // transfer, it drops the earlier incoming data that h does not reuse, and returns a new builder.
-func (s *State) takePartial(h *transferHeader) (*builder, error) {
+func (s *State) takePartial(h *transfer.Header) (*statefile.Builder, error) {
 	s.transfers.mu.Lock()
 	b := s.transfers.partial
 	if h.Resumed {
@@ -150,15 +153,15 @@ func (s *State) takePartial(h *transferHeader) (*builder, error) {
 	}
 	s.transfers.mu.Unlock()
 	if h.Resumed {
-		if b == nil || b.from.Revision != h.Revision || b.from.Lineage != h.Lineage {
+		if b == nil || b.From.Revision != h.Revision || b.From.Lineage != h.Lineage {
 			if b != nil {
-				_ = b.close()
+				_ = b.Close()
 			}
 			s.dropIncoming()
 			return nil, errors.New("the stream resumes a different state transfer")
 		}
-		b.resumed = true
-		b.addSource(&h.Compaction)
+		b.Resumed = true
+		b.AddSource(&h.Compaction)
 		return b, nil
 	}
 	if b != nil && !h.Received.IsZero() {
@@ -172,24 +175,24 @@ func (s *State) takePartial(h *transferHeader) (*builder, error) {
 	return s.newIncomingBuilder(h)
 }
 
-func (s *State) newIncomingBuilder(h *transferHeader) (*builder, error) {
-	return newBuilder(filepath.Join(s.cfg.Dir, datadir.IncomingDir, datadir.StateFile+".part"), h, s.cfg.MaxData)
+func (s *State) newIncomingBuilder(h *transfer.Header) (*statefile.Builder, error) {
+	return statefile.NewBuilder(filepath.Join(s.cfg.Dir, datadir.IncomingDir, datadir.StateFile+".part"), h, s.cfg.MaxData)
 }
 
 // stage closes a complete file and durably makes it the staged state file.
-func (s *State) stage(b *builder, m *schema.Meta) error {
-	if err := b.close(); err != nil {
+func (s *State) stage(b *statefile.Builder, m *schema.Meta) error {
+	if err := b.Close(); err != nil {
 		return err
 	}
 	subdir := filepath.Join(s.cfg.Dir, datadir.IncomingDir)
-	if err := pages.RenameFile(b.path, filepath.Join(subdir, datadir.StateFile)); err != nil {
+	if err := pages.RenameFile(b.Path, filepath.Join(subdir, datadir.StateFile)); err != nil {
 		return err
 	}
 	if err := atomicfile.Sync(subdir); err != nil {
 		return err
 	}
 	// The sender has confirmed only the anchor, and a recovery may have replaced the history after it.
-	if b.resumed || b.derivesPointers() {
+	if b.Resumed || b.DerivesPointers() {
 		if err := statecheck.Verify(subdir); err != nil {
 			return err
 		}
@@ -213,7 +216,7 @@ func (s *State) suspendIncoming() {
 	s.transfers.mu.Lock()
 	defer s.transfers.mu.Unlock()
 	if b := s.transfers.partial; b != nil {
-		_ = b.close()
+		_ = b.Close()
 	}
 	if sp := s.transfers.spool; sp != nil {
 		sp.close()

@@ -3,9 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,6 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // A learner's state transfer may take longer than its host stays up. The learner therefore appends the
@@ -27,20 +27,20 @@ func resumePath(dir string) string {
 	return filepath.Join(dir, datadir.IncomingDir, datadir.ResumeFile)
 }
 
-// resumeWriter is a pageSink that appends each page to the resume file before it passes the page on.
+// resumeWriter is a transfer.Sink that appends each page to the resume file before it passes the page on.
 type resumeWriter struct {
-	pageSink
+	transfer.Sink
 	s      *State
 	file   *os.File
-	out    *transferWriter
+	out    *transfer.Writer
 	synced time.Time
 }
 
 // receiveBody is like in.body, but also appends the stream to the resume file. resumed is set if the
 // sink has pages of an earlier stream.
-func (s *State) receiveBody(in *transferReader, h *transferHeader, to pageSink, resumed bool) (*transferState, error) {
+func (s *State) receiveBody(in *transfer.Reader, h *transfer.Header, to transfer.Sink, resumed bool) (*transfer.State, error) {
 	if !s.cfg.PresentFirst || resumed && s.transfers.resumeStale {
-		return in.body(to)
+		return in.Body(to)
 	}
 	path, flags := resumePath(s.cfg.Dir), os.O_WRONLY|os.O_APPEND
 	if !resumed {
@@ -49,38 +49,38 @@ func (s *State) receiveBody(in *transferReader, h *transferHeader, to pageSink, 
 	file, err := os.OpenFile(path, flags, datadir.FileMode)
 	if err != nil {
 		s.dropResumeFile() // it would have a gap
-		return in.body(to)
+		return in.Body(to)
 	}
-	w := &resumeWriter{pageSink: to, s: s, file: file, out: newTransferWriter(context.Background(), file), synced: time.Now()}
+	w := &resumeWriter{Sink: to, s: s, file: file, out: transfer.NewWriter(context.Background(), file), synced: time.Now()}
 	defer file.Close()
 	if resumed {
-		w.out.json(frameHeader, h)
+		w.out.JSON(transfer.FrameHeader, h)
 	} else {
-		w.out.header(h)
+		w.out.Header(h)
 		w.flush(!h.Received.IsZero()) // the held file is of no use without this header
 	}
-	state, err := in.body(w)
+	state, err := in.Body(w)
 	if err != nil {
 		w.flush(true)
 	}
 	return state, err
 }
 
-func (w *resumeWriter) history(page []byte) error {
-	w.add(frameHistory, page)
-	return w.pageSink.history(page)
+func (w *resumeWriter) History(page []byte) error {
+	w.add(transfer.FrameHistory, page)
+	return w.Sink.History(page)
 }
 
-func (w *resumeWriter) pointers(page []byte) error {
-	w.add(framePointers, page)
-	return w.pageSink.pointers(page)
+func (w *resumeWriter) Pointers(page []byte) error {
+	w.add(transfer.FramePointers, page)
+	return w.Sink.Pointers(page)
 }
 
 func (w *resumeWriter) add(kind byte, page []byte) {
-	if w.out.err == nil {
-		w.out.err = w.checkRoom(page)
+	if w.out.Err == nil {
+		w.out.Err = w.checkRoom(page)
 	}
-	_ = w.out.frame(kind, page) // out keeps the error for flush
+	_ = w.out.Frame(kind, page) // out keeps the error for flush
 	w.flush(time.Since(w.synced) >= resumeSyncPeriod)
 }
 
@@ -102,16 +102,13 @@ func (w *resumeWriter) checkRoom(page []byte) error {
 
 // flush writes the buffered frames, and removes the file after any error.
 func (w *resumeWriter) flush(sync bool) {
-	if w.out.err == nil {
-		w.out.err = w.out.w.Flush()
-	}
-	if w.out.err == nil && sync {
-		w.out.err = cmp.Or(w.file.Sync(), atomicfile.Sync(filepath.Dir(w.file.Name())), atomicfile.Sync(w.s.cfg.Dir))
+	if w.out.Flush() == nil && sync {
+		w.out.Err = cmp.Or(w.file.Sync(), atomicfile.Sync(filepath.Dir(w.file.Name())), atomicfile.Sync(w.s.cfg.Dir))
 		w.synced = time.Now()
 	}
-	if w.out.err != nil && !errors.Is(w.file.Close(), os.ErrClosed) {
+	if w.out.Err != nil && !errors.Is(w.file.Close(), os.ErrClosed) {
 		w.s.dropResumeFile()
-		w.s.log.Warn("this state transfer will start over after a restart, or after an outage that is longer than the history", "because", w.out.err)
+		w.s.log.Warn("this state transfer will start over after a restart, or after an outage that is longer than the history", "because", w.out.Err)
 	}
 }
 
@@ -126,13 +123,13 @@ func (s *State) dropResumeFile() {
 func resumableKind(dir string) string { return resumableHeader(dir).Kind }
 
 // resumableHeader returns the first header in the resume file of dir, or the zero value.
-func resumableHeader(dir string) transferHeader {
+func resumableHeader(dir string) transfer.Header {
 	f, err := os.Open(resumePath(dir))
 	if err != nil {
-		return transferHeader{}
+		return transfer.Header{}
 	}
 	defer f.Close()
-	h, _ := newTransferReader(context.Background(), nil, f).header()
+	h, _ := transfer.NewReader(context.Background(), nil, f).Header()
 	return h
 }
 
@@ -162,24 +159,24 @@ func (s *State) replayResumeFile() error {
 	}
 	defer f.Close()
 	in := s.newTransferReader(context.Background(), f)
-	h, err := in.header()
+	h, err := in.Header()
 	if err != nil {
 		return err
 	}
-	var b *builder
+	var b *statefile.Builder
 	var sp *spool
 	switch {
 	case h.Kind == command.CopyFull:
 		if b, err = s.newIncomingBuilder(&h); err == nil {
-			b.start()
-			err = replayFrames(f, in, b, func(h *transferHeader) error { b.addSource(&h.Compaction); return nil })
-			err = cmp.Or(err, b.drain())
+			b.Start()
+			err = transfer.ReplayFrames(f, in, b, func(h *transfer.Header) error { b.AddSource(&h.Compaction); return nil })
+			err = cmp.Or(err, b.Drain())
 		}
 	case h.Revision > s.Revision():
 		err = errors.New("it starts after this replica's revision")
 	default:
 		if sp, err = s.newIncomingSpool(revisionMark{h.Revision, h.Lineage}); err == nil {
-			err = replayFrames(f, in, sp, func(*transferHeader) error { return sp.rewind() })
+			err = transfer.ReplayFrames(f, in, sp, func(*transfer.Header) error { return sp.rewind() })
 			err = cmp.Or(err, sp.rewind())
 		}
 	}
@@ -187,30 +184,4 @@ func (s *State) replayResumeFile() error {
 	defer s.transfers.mu.Unlock()
 	s.transfers.partial, s.transfers.spool = b, sp
 	return err
-}
-
-// replayFrames passes the intact pages that in reads from f to the sink, and truncates f after them. It
-// calls resumed with the header of each later stream.
-func replayFrames(f *os.File, in *transferReader, to pageSink, resumed func(*transferHeader) error) error {
-	for {
-		intact := in.bytes
-		kind, payload, err := in.frame(to.buffer())
-		switch {
-		case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, command.ErrCorrupt):
-			return cmp.Or(f.Truncate(int64(intact)), f.Sync())
-		case err != nil:
-		case kind == frameHistory:
-			err = to.history(payload)
-		case kind == framePointers:
-			err = to.pointers(payload)
-		default:
-			var h transferHeader
-			if err = json.Unmarshal(payload, &h); err == nil {
-				err = resumed(&h)
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
 }

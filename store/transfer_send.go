@@ -9,10 +9,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 const (
-	transferPage = 256 << 10 // bytes of records that are read under one view
 	// transferPageTime limits the time spent on one page, which keeps views short on a slow disk.
 	transferPageTime = 20 * time.Millisecond
 	// maxTransferRounds limits the number of extra rounds in which a sender sends the changes that
@@ -55,17 +55,17 @@ const (
 // if the peer needs history that has not been backfilled here, and command.ErrCorrupt if the data
 // to send is corrupt. It also returns command.ErrWrongCluster and the errors of holdForStream.
 func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) error {
-	var req transferRequest
+	var req transfer.Request
 	if len(request) > 0 {
 		if err := json.Unmarshal(request, &req); err != nil {
 			return fmt.Errorf("send state transfer: decode request: %w", err)
 		}
 	}
 	if err := s.holdForStream(ctx, func(hold *streamHold) error {
-		out := newTransferWriter(ctx, hold.writer(w))
-		out.observer, _ = w.(interface{ TransferKind(kind string) })
+		out := transfer.NewWriter(ctx, hold.writer(w))
+		out.Observer, _ = w.(interface{ TransferKind(kind string) })
 		err := s.sendTransfer(out, &req, hold.compaction)
-		if err != nil && out.records+out.keys > 0 && !req.NoLease {
+		if err != nil && out.Records+out.Keys > 0 && !req.NoLease {
 			hold.lease = transferLease
 		}
 		return err
@@ -75,25 +75,22 @@ func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) 
 	return nil
 }
 
-// next returns the position at which the history continues.
-func (r *transferResume) next() schema.Position { return schema.Position{Rev: r.NextRev, K: r.NextK} }
-
 // transferSender sends one state transfer.
 type transferSender struct {
 	s          *State
-	out        *transferWriter
+	out        *transfer.Writer
 	source     pageSource
 	compaction schema.Local
 	*transferPlan
 }
 
-func (s *State) sendTransfer(out *transferWriter, req *transferRequest, compaction schema.Local) error {
+func (s *State) sendTransfer(out *transfer.Writer, req *transfer.Request, compaction schema.Local) error {
 	ver := s.current.Load()
 	plan, err := s.planTransfer(req, ver, compaction)
 	if err != nil {
 		return err
 	}
-	c := &transferSender{s, out, pageSource{out: out, view: s.view, origin: ver.file.origin}, compaction, plan}
+	c := &transferSender{s, out, pageSource{out: out, view: s.view, origin: ver.file.Origin}, compaction, plan}
 	switch plan.kind {
 	case sendDelta:
 		return c.delta(req)
@@ -104,24 +101,24 @@ func (s *State) sendTransfer(out *transferWriter, req *transferRequest, compacti
 	}
 }
 
-func (c *transferSender) delta(req *transferRequest) error {
-	c.out.header(&transferHeader{Kind: command.CopyDelta, Format: schema.Format, Revision: req.Revision, Lineage: req.Lineage})
+func (c *transferSender) delta(req *transfer.Request) error {
+	c.out.Header(&transfer.Header{Kind: command.CopyDelta, Format: schema.Format, Revision: req.Revision, Lineage: req.Lineage})
 	return c.rounds(schema.Position{Rev: req.Revision + 1})
 }
 
 // full sends a full transfer, or the part of it that the plan selects.
 func (c *transferSender) full() error {
-	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction, Received: c.held, Own: !c.own.Before.IsZero()}
+	h := &transfer.Header{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction, Received: c.held, Own: !c.own.Before.IsZero()}
 	if c.compaction.NextRev > c.own.Floor {
 		c.own.Floor = 0 // this file has also dropped all records that the receiver has compacted
 	}
 	c.source.out = abridger{c.out, c.s.view, c.held, c.own}
-	from, key, stage := schema.Position{}, "", buildHistory
+	from, key, stage := schema.Position{}, "", transfer.StageHistory
 	ver := c.s.current.Load()
-	anchor := transferState{Meta: ver.meta, Members: ver.members}
+	anchor := transfer.State{Meta: ver.meta, Members: ver.members}
 	if r := c.resume; r != nil {
 		h.Revision, h.Lineage, h.Resumed = r.Anchor, r.Lineage, true
-		from, key, stage = r.next(), string(r.Key), r.Stage
+		from, key, stage = r.Next(), string(r.Key), r.Stage
 	} else {
 		h.Revision, h.Lineage = anchor.Meta.Revision, anchor.Meta.Lineage
 	}
@@ -141,22 +138,20 @@ func (c *transferSender) full() error {
 		}
 		h.Floor, h.Shared, h.Compaction = h.Revision, c.shared, schema.Local{Target: oldest}
 	}
-	c.out.header(h)
-	if stage == buildHistory {
+	c.out.Header(h)
+	if stage == transfer.StageHistory {
 		if err := past(from, h.Revision); err != nil {
 			return err
 		}
 	}
 	if c.kind == sendPast {
-		c.out.json(frameState, transferState{}) // the requester keeps its own metadata
-		return c.out.end()
+		return c.out.End(transfer.State{}) // the requester keeps its own metadata
 	}
 	// Without pointer pages, nothing that has been sent refers to a revision after the anchor.
 	if c.resume == nil && c.kind == sendCurrent && !c.hasPointers() && h.Compaction.Target == anchor.Meta.Oldest && c.endsAt(&anchor.Meta) {
-		c.out.json(frameState, anchor)
-		return c.out.end()
+		return c.out.End(anchor)
 	}
-	if stage != buildRounds {
+	if stage != transfer.StageRounds {
 		if c.hasPointers() {
 			if err := c.source.pointers(key); err != nil {
 				return err
@@ -172,14 +167,13 @@ func (c *transferSender) full() error {
 func (c *transferSender) rounds(from schema.Position) error {
 	for round, before := 1, uint64(0); ; round++ {
 		ver := c.s.current.Load()
-		sent, start := c.out.records, time.Now()
+		sent, start := c.out.Records, time.Now()
 		if err := c.source.history(from, ver.meta.Revision); err != nil {
 			return err
 		}
-		sent = c.out.records - sent
+		sent = c.out.Records - sent
 		if time.Since(start) < finalRoundTime || round == maxTransferRounds || round > 1 && sent > before/2 || c.endsAt(&ver.meta) {
-			c.out.json(frameState, transferState{Meta: ver.meta, Members: ver.members})
-			return c.out.end()
+			return c.out.End(transfer.State{Meta: ver.meta, Members: ver.members})
 		}
 		from, before = schema.Position{Rev: ver.meta.Revision + 1}, sent
 	}
@@ -196,8 +190,8 @@ type pageSource struct {
 // pageWriter receives pages from a pageSource, and passes them to a stream or a local builder. Its
 // methods must not retain the page.
 type pageWriter interface {
-	writeHistory(page []byte, records uint64) error
-	writePointers(page []byte, keys uint64) error
+	WriteHistory(page []byte, records uint64) error
+	WritePointers(page []byte, keys uint64) error
 }
 
 // read empties the page buffer and calls fn with a new view. It fails if the state has been
@@ -208,7 +202,7 @@ func (c *pageSource) read(fn func(v *View) error) error {
 		return err
 	}
 	defer v.Close()
-	if v.version.file.origin != c.origin {
+	if v.version.file.Origin != c.origin {
 		return errReplaced
 	}
 	c.page = c.page[:0]
@@ -218,7 +212,7 @@ func (c *pageSource) read(fn func(v *View) error) error {
 // pageFull reports whether the current page, which has n records, has reached its size or time
 // limit.
 func (c *pageSource) pageFull(n uint64, began time.Time) bool {
-	return len(c.page) >= transferPage || n%64 == 0 && time.Since(began) > transferPageTime
+	return len(c.page) >= transfer.PageSize || n%64 == 0 && time.Since(began) > transferPageTime
 }
 
 // history writes the history from the given position up to and including the revision passed as
@@ -237,7 +231,7 @@ func (c *pageSource) history(from schema.Position, through uint64) error {
 		}); err != nil || n == 0 {
 			return err
 		}
-		if err := c.out.writeHistory(c.page, n); err != nil {
+		if err := c.out.WriteHistory(c.page, n); err != nil {
 			return err
 		}
 	}
@@ -262,7 +256,7 @@ func (c *pageSource) pointers(after string) error {
 		}); err != nil || n == 0 {
 			return err
 		}
-		if err := c.out.writePointers(c.page, n); err != nil {
+		if err := c.out.WritePointers(c.page, n); err != nil {
 			return err
 		}
 	}

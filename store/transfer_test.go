@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/marker"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
 // copyOfFiles copies the data directory as a process crash would leave it. The memtables are lost,
@@ -408,7 +409,7 @@ func TestReceiveCopy_RejectsConcurrentTransfer(t *testing.T) {
 		_, err := to.ReceiveTransfer(context.Background(), r)
 		first <- err
 	}()
-	if _, err := w.Write([]byte(transferMagic)); err != nil {
+	if _, err := w.Write([]byte(transfer.Magic)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := to.ReceiveTransfer(context.Background(), strings.NewReader("")); err == nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // Batch collects the changes of committed entries. Publish makes them all visible to views at once.
@@ -69,17 +70,17 @@ func (s *State) Begin() *Batch {
 	}
 	b.quotas.quotaTable = s.currentQuotas()
 	b.overlay = overlay{
-		top: ver.active.fork(), under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.floor(ver.meta.Oldest),
+		top: ver.active.fork(), under: ver.immutable, oldest: ver.meta.Oldest, floor: ver.file.Floor(ver.meta.Oldest),
 		open: s.beginBriefTx,
 	}
 	return b
 }
 
 // beginBriefTx is like beginTx, but verifies the pages that the lookups of a batch share only once.
-func (s *State) beginBriefTx() (*fileTx, error) {
+func (s *State) beginBriefTx() (*statefile.Tx, error) {
 	t, err := s.beginTx()
 	if err == nil {
-		t.pages = t.pages.Brief()
+		t.Brief()
 	}
 	return t, err
 }
@@ -169,7 +170,7 @@ func (b *Batch) Prefetch(commands []command.Command) {
 	}
 	if len(keys) > 1 {
 		if t, err := b.tx(); err == nil {
-			t.prefetch(schema.BucketKeys, keys)
+			t.Prefetch(schema.BucketKeys, keys)
 		}
 	}
 }

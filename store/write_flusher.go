@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // wakeFlusher makes the flusher check for work.
@@ -21,7 +22,7 @@ func (s *State) wakeFlusher() { wake.TrySend(s.flushSignal, struct{}{}) }
 func (s *State) bufferBound() int64 {
 	const least = 256 << 10
 	d := s.cfg.Disk
-	spare := max(d.AboveReserve()/8, d.Reserve()/lowSpaceShare, least)
+	spare := max(d.AboveReserve()/8, d.Reserve()/statefile.LowSpaceShare, least)
 	return int64(min(uint64(s.cfg.BufferBytes), spare))
 }
 
@@ -152,9 +153,9 @@ func (s *State) flushDue() (due time.Duration, ok bool) {
 func (s *State) readyToFlush(ver *stateVersion) bool {
 	const largeChange, manySuperseded = 16 << 10, 32 << 10
 	m := ver.active
-	large := m.bytes >= flushBytes && m.bytes >= largeChange*int64(len(m.history))
+	large := m.bytes >= statefile.FlushBytes && m.bytes >= largeChange*int64(len(m.history))
 	superseded := len(m.history)-m.keys.Len() >= max(manySuperseded, m.keys.Len())
-	return m.bytes >= s.bufferBound() || (large || superseded) && len(ver.file.corruption.ranges()) == 0
+	return m.bytes >= s.bufferBound() || (large || superseded) && len(ver.file.Corruption.Ranges()) == 0
 }
 
 // flushOnce writes all published changes to the file. When it returns, the changes are durable, or
@@ -229,7 +230,7 @@ func (s *State) writeMemtable(ver *stateVersion) error {
 	}
 	done := 0
 	err := s.retryForSpace(pause, func() error {
-		return ver.file.flush(ver.active, &ver.meta, ver.members, ver.active.members, &done)
+		return ver.file.Flush(ver.active.changes(), &ver.meta, ver.members, ver.active.members, &done)
 	})
 	switch {
 	case err == nil || errors.Is(err, errReplaced):
@@ -239,7 +240,7 @@ func (s *State) writeMemtable(ver *stateVersion) error {
 	case errors.Is(err, command.ErrCorrupt):
 		// Stop writing to this file. Changes accumulate in memory until the file is replaced.
 		s.unwritable.Store(ver.file)
-		return ver.file.corruption.add(corruptFile(err))
+		return ver.file.Corruption.Add(statefile.CorruptFile(err))
 	default:
 		return s.failWith(fmt.Errorf("flush state: %w", err))
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // withFlushWaiting returns a state whose flush of the key "own" waits for space until free is called.
@@ -85,7 +86,7 @@ func TestSwapCopy_OvertakesFlushWaitingForSpace(t *testing.T) {
 func TestFlusher_FlushesLargeValuesEarly(t *testing.T) {
 	fill := func(size int) *State {
 		s := openTestState(t, StateConfig{})
-		for i := range flushBytes / size {
+		for i := range statefile.FlushBytes / size {
 			putKey(t, s, fmt.Sprint(i), strings.Repeat("v", size))
 		}
 		return s
@@ -115,7 +116,7 @@ func TestReadyToFlush_DoesNotKeepManySupersededChanges(t *testing.T) {
 
 func TestFlusher_SkipsEarlyFlushDuringRepair(t *testing.T) {
 	s, stream := awaitingRepair(t, StateConfig{})
-	putKey(t, s, "large", strings.Repeat("v", flushBytes))
+	putKey(t, s, "large", strings.Repeat("v", statefile.FlushBytes))
 	if due, _ := s.flushDue(); due <= 0 {
 		t.Error("the large value does not wait")
 	}
@@ -127,19 +128,19 @@ func TestFlush_StopsAtMinimumFreeSpace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	volume := disk.New(dir, hclog.NewNullLogger(), nil)
-	f, m, _, err := openStateFile(filepath.Join(dir, datadir.StateFile), 1<<30)
+	f, m, _, err := statefile.Open(filepath.Join(dir, datadir.StateFile), 1<<30)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = f.close() }()
-	f.disk = volume
+	defer func() { _ = f.Close() }()
+	f.Disk = volume
 	changes := newMemtable()
 	for rev := range uint64(3) {
-		changes.add(&schema.Change{At: schema.Position{Rev: rev + 1}, Table: schema.TableCluster, Enc: make([]byte, flushBytes)})
+		changes.add(&schema.Change{At: schema.Position{Rev: rev + 1}, Table: schema.TableCluster, Enc: make([]byte, statefile.FlushBytes)})
 	}
 	done := 0
 	volume.Space = func(string) (uint64, error) { return disk.DefaultLimits.Floor() - uint64(done), nil }
-	if err := f.flush(changes, &m, nil, false, &done); !disk.Full(err) || done != 1 {
+	if err := f.Flush(changes.changes(), &m, nil, false, &done); !disk.Full(err) || done != 1 {
 		t.Errorf("%d changes were written: %v", done, err)
 	}
 }

@@ -9,17 +9,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
-
-// keyTree is an ordered map from a key to its last change. It is copy-on-write, so a copy takes
-// constant time.
-type keyTree = btree.Map[string, *schema.Change]
 
 // memtable holds a run of changes that are newer than the state file. A published memtable is
 // immutable. A batch builds the next memtable by copying the tree and appending to history beyond
 // the published length.
 type memtable struct {
-	keys    *keyTree
+	keys    *statefile.KeyTree
 	history []*schema.Change // ascending by position
 	bytes   int64            // approximate memory in use
 	delta   int64            // part of bytes that came from a delta
@@ -46,16 +43,10 @@ func (l *memtable) fork() *memtable {
 	return &f
 }
 
-// changeOverhead is the memory in bytes that a change needs in addition to its encoding.
-const changeOverhead = 240
-
-// changeMemory returns the approximate memory that a change takes in a memtable.
-func changeMemory(c *schema.Change) int64 { return int64(len(c.Enc)+len(c.Rec.Key)) + changeOverhead }
-
 // add appends a change. It returns the previous change of the same key in the memtable, or nil.
 func (l *memtable) add(c *schema.Change) (replaced *schema.Change) {
 	l.history = append(l.history, c)
-	l.bytes += changeMemory(c)
+	l.bytes += statefile.ChangeMemory(c)
 	switch c.Table {
 	case schema.TableKV:
 		replaced, _ = l.keys.Set(c.Rec.Key, c)
@@ -114,7 +105,7 @@ type stateVersion struct {
 	active, immutable *memtable
 	meta              schema.Meta
 	members           []schema.Member // ascending by ID
-	file              *stateFile
+	file              *statefile.File
 	// ahead is set while a delta is being written into the file. The file then has changes that are
 	// newer than meta and that no memtable hides, so views must skip them.
 	ahead bool
@@ -173,4 +164,9 @@ func (a *arena) copy(b []byte) []byte {
 	c := bytesutil.AppendLarge(a.reserve(len(b)), b)
 	a.keep(c)
 	return c[:len(c):len(c)]
+}
+
+// changes returns the contents for a flush. Unlike a batch, a delta has not looked up its keys.
+func (l *memtable) changes() statefile.Changes {
+	return statefile.Changes{History: l.history, Newest: l.keys.Values(), Prefetch: l.delta > 0}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // A flush is mostly computation, and can take many seconds on a busy host. It must not look like a
@@ -19,12 +20,12 @@ func TestFlush_ReportsProgressToDiskMonitor(t *testing.T) {
 	watched.Stepped = func(steps int) { most.Store(max(most.Load(), int64(steps))) }
 	s := openTestState(t, StateConfig{Disk: watched})
 	inOneEntry(t, s, func(b *Batch) {
-		for k := range flushChanges - 1 { // fits into one transaction
+		for k := range statefile.FlushChanges - 1 { // fits into one transaction
 			setKey(t, b, fmt.Sprintf("k/%04d", k), "v")
 		}
 	})
 	mustFlush(t, s)
-	if n := most.Load(); n < 2*flushChanges/flushStep { // both the history and the keys are written in steps
-		t.Errorf("a transaction of %d changes took %d steps", flushChanges, n)
+	if n := most.Load(); n < 2*statefile.FlushChanges/statefile.FlushStep { // both the history and the keys are written in steps
+		t.Errorf("a transaction of %d changes took %d steps", statefile.FlushChanges, n)
 	}
 }

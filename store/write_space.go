@@ -1,7 +1,6 @@
 package store
 
 import (
-	"math"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
@@ -15,22 +14,6 @@ import (
 
 // spaceRetry is the interval at which a write is retried while the disk is full.
 const spaceRetry = time.Second
-
-const (
-	lowSpaceShare = 32
-	pageBytes     = 4 << 10
-)
-
-// transactionLimit returns the approximate number of bytes that one flush or compaction transaction
-// may modify. Each modified page counts as pageBytes. A transaction needs free disk space, because
-// bbolt writes a new copy of each page before it frees the old one. On a disk that is low on space,
-// the limit is therefore the disk's reserve divided by lowSpaceShare.
-func transactionLimit(d *disk.Disk) int {
-	if !d.IsLow() {
-		return math.MaxInt
-	}
-	return max(int(d.Reserve()/lowSpaceShare), pageBytes)
-}
 
 // retryWhileFull calls write, and retries while the disk is full or the process lacks descriptors
 // or memory. These conditions are temporary, and the failed transaction has been rolled back. It

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/statefile"
 )
 
 // tightDisk is a disk that is full while tight is set and a certain file exists.
@@ -98,7 +99,7 @@ func awaitingRepair(t *testing.T, cfg StateConfig) (*State, []byte) {
 	from, s := someState(t), openTestState(t, cfg)
 	fillFile(t, from)
 	syncState(t, from, s)
-	_ = s.current.Load().file.corruption.add(corruptAt(schema.BucketKeys, []byte("key/123"), command.ErrCorrupt))
+	_ = s.current.Load().file.Corruption.Add(statefile.CorruptAt(schema.BucketKeys, []byte("key/123"), command.ErrCorrupt))
 	return s, transferFor(t, from, s.TransferRequest(false))
 }
 

@@ -1,4 +1,4 @@
-package store
+package statefile
 
 import (
 	"cmp"
@@ -10,16 +10,16 @@ import (
 
 // derivePointers points each key to its last change in the history. It stores the pointers in key
 // order, so that each of their pages is written once. The builder must have been drained.
-func (b *builder) derivePointers() error {
+func (b *Builder) derivePointers() error {
 	if err := b.open(); err != nil {
 		return err
 	}
-	sorter := &keysort.Sorter{Dir: filepath.Dir(b.path), Repeats: true}
+	sorter := &keysort.Sorter{Dir: filepath.Dir(b.Path), Repeats: true}
 	defer sorter.Close()
-	if err := b.read(func(t *fileTx) error { return t.addPointers(sorter) }); err != nil {
+	if err := b.file.Read(func(t *Tx) error { return t.addPointers(sorter) }); err != nil {
 		return err
 	}
-	var batch []keyPointer
+	var batch []KeyPointer
 	b.keys = 0
 	put := func() error {
 		for _, p := range batch {
@@ -27,21 +27,21 @@ func (b *builder) derivePointers() error {
 				b.keys++
 			}
 		}
-		err := b.update(func(tx *writeTx, _ *schema.Local) error { return putPointers(tx, batch, true) })
+		err := b.file.Update(func(tx *WriteTx, _ *schema.Local) error { return putPointers(tx, batch, true) })
 		batch = batch[:0]
 		return err
 	}
 	add := func(key, pointer []byte, _ bool) error {
 		p, err := schema.DecodePointer(key, pointer)
-		if n := len(batch); n > 0 && batch[n-1].key == string(key) {
+		if n := len(batch); n > 0 && batch[n-1].Key == string(key) {
 			if batch[n-1].At.Less(p.At) {
 				batch[n-1].Pointer = p
 			}
 			return err
-		} else if n == flushChanges {
+		} else if n == FlushChanges {
 			err = cmp.Or(err, put())
 		}
-		batch = append(batch, keyPointer{string(key), p})
+		batch = append(batch, KeyPointer{string(key), p})
 		return err
 	}
 	if err := sorter.Each(func(entry []byte) error { return schema.EachPointer(entry, add) }); err != nil {
@@ -51,8 +51,8 @@ func (b *builder) derivePointers() error {
 }
 
 // addPointers adds a pointer to each change of a key in the history to the sorter.
-func (t *fileTx) addPointers(to *keysort.Sorter) error {
-	cursor, err := t.cursor(schema.BucketHistory)
+func (t *Tx) addPointers(to *keysort.Sorter) error {
+	cursor, err := t.Cursor(schema.BucketHistory)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package store
+package statefile
 
 import (
 	"bytes"
@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// corruptAt adds a location, consisting of a table and a key, to a corruption error. It returns
+// CorruptAt adds a location, consisting of a table and a key, to a corruption error. It returns
 // other errors, and errors that already have a location, unchanged.
-func corruptAt(table, key []byte, err error) error {
+func CorruptAt(table, key []byte, err error) error {
 	if !errors.Is(err, command.ErrCorrupt) || errors.As(err, new(*pages.CorruptionError)) {
 		return err
 	}
@@ -27,37 +27,37 @@ func corruptAt(table, key []byte, err error) error {
 	return &pages.CorruptionError{Table: string(table), From: from, To: append(from[:len(from):len(from)], 0), Problem: pages.ProblemOf(err)}
 }
 
-// corruptChange is corruptAt for a corrupt or missing change at p.
-func corruptChange(p schema.Position, err error) error {
+// CorruptChange is CorruptAt for a corrupt or missing change at p.
+func CorruptChange(p schema.Position, err error) error {
 	key := p.Bytes()
-	return corruptAt(schema.BucketHistory, key[:], err)
+	return CorruptAt(schema.BucketHistory, key[:], err)
 }
 
-// corruptFile is like corruptAt, for corruption whose location is unknown.
-func corruptFile(err error) error {
+// CorruptFile is like CorruptAt, for corruption whose location is unknown.
+func CorruptFile(err error) error {
 	if !errors.Is(err, command.ErrCorrupt) || errors.As(err, new(*pages.CorruptionError)) {
 		return err
 	}
 	return &pages.CorruptionError{Table: pages.WholeFile, Problem: pages.ProblemOf(err)}
 }
 
-// rebuildBranches lets readers continue below a corrupt branch page. The page still counts as corrupt,
+// RebuildBranches lets readers continue below a corrupt branch page. The page still counts as corrupt,
 // so that the file is replaced once a peer is reachable.
-func (f *stateFile) rebuildBranches() {
-	f.sums.RebuildBranches(func(err error) { _ = f.corruption.add(err) })
+func (f *File) RebuildBranches() {
+	f.Sums.RebuildBranches(func(err error) { _ = f.Corruption.Add(err) })
 }
 
-// corruptionList holds the ranges of one state file that were found corrupt and have not been
+// CorruptionList holds the ranges of one state file that were found corrupt and have not been
 // repaired.
-type corruptionList struct {
+type CorruptionList struct {
 	mu sync.Mutex
 	// found is sorted by table and start key. The ranges of one table neither overlap nor touch.
-	found  []corruptRange
+	found  []CorruptRange
 	notify chan<- struct{}
 	log    hclog.Logger
 }
 
-type corruptRange struct {
+type CorruptRange struct {
 	pages.CorruptionError
 	found time.Time
 }
@@ -66,9 +66,9 @@ type corruptRange struct {
 // together with the keys between them.
 const maxCorruptRanges = 256
 
-// attach sets the logger and the channel that is signaled for each new corrupt range. Ranges that
+// Attach sets the logger and the channel that is signaled for each new corrupt range. Ranges that
 // were found before the call are announced immediately.
-func (d *corruptionList) attach(notify chan<- struct{}, log hclog.Logger) {
+func (d *CorruptionList) Attach(notify chan<- struct{}, log hclog.Logger) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.notify, d.log = notify, log
@@ -77,25 +77,25 @@ func (d *corruptionList) attach(notify chan<- struct{}, log hclog.Logger) {
 	}
 }
 
-func (d *corruptionList) announce(r *corruptRange) {
+func (d *CorruptionList) announce(r *CorruptRange) {
 	if d.notify == nil {
 		return
 	}
-	p := r.public()
+	p := r.Public()
 	d.log.Error("found corruption in the state file", "table", p.Table, "from", p.From, "to", p.To, "problem", p.Problem)
 	wake.TrySend(d.notify, struct{}{})
 }
 
-// add records err if it is a pages.CorruptionError, and returns err. A range that is already
+// Add records err if it is a pages.CorruptionError, and returns err. A range that is already
 // covered is not announced again.
-func (d *corruptionList) add(err error) error {
+func (d *CorruptionList) Add(err error) error {
 	e, ok := errors.AsType[*pages.CorruptionError](err)
 	if !ok {
 		return err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r := corruptRange{*e, time.Now()}
+	r := CorruptRange{*e, time.Now()}
 	first := 0
 	for first < len(d.found) && d.found[first].before(&r) {
 		first++
@@ -118,7 +118,7 @@ func (d *corruptionList) add(err error) error {
 }
 
 // merge merges the range at index i with a neighbor in the same table.
-func (d *corruptionList) merge(i int) {
+func (d *CorruptionList) merge(i int) {
 	if i == 0 || d.found[i-1].Table != d.found[i].Table {
 		i++
 	}
@@ -129,19 +129,19 @@ func (d *corruptionList) merge(i int) {
 }
 
 // before reports whether r sorts before o without touching it.
-func (r *corruptRange) before(o *corruptRange) bool {
+func (r *CorruptRange) before(o *CorruptRange) bool {
 	if c := strings.Compare(r.Table, o.Table); c != 0 {
 		return c < 0
 	}
 	return r.To != nil && bytes.Compare(r.To, o.From) < 0
 }
 
-func (r *corruptRange) covers(o *corruptRange) bool {
+func (r *CorruptRange) covers(o *CorruptRange) bool {
 	return r.Table == o.Table && bytes.Compare(r.From, o.From) <= 0 &&
 		(r.To == nil || o.To != nil && bytes.Compare(o.To, r.To) <= 0)
 }
 
-func (r *corruptRange) widen(o *corruptRange) {
+func (r *CorruptRange) widen(o *CorruptRange) {
 	if bytes.Compare(o.From, r.From) < 0 {
 		r.From = o.From
 	}
@@ -153,29 +153,29 @@ func (r *corruptRange) widen(o *corruptRange) {
 	}
 }
 
-// markRepaired removes the ranges that r covers, after r has been rewritten.
-func (d *corruptionList) markRepaired(r *pages.CorruptionError) {
+// MarkRepaired removes the ranges that r covers, after r has been rewritten.
+func (d *CorruptionList) MarkRepaired(r *pages.CorruptionError) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	repaired := corruptRange{CorruptionError: *r}
-	d.found = slices.DeleteFunc(d.found, func(r corruptRange) bool { return repaired.covers(&r) })
+	repaired := CorruptRange{CorruptionError: *r}
+	d.found = slices.DeleteFunc(d.found, func(r CorruptRange) bool { return repaired.covers(&r) })
 }
 
-// retire empties the list after its file has been replaced.
-func (d *corruptionList) retire() {
+// Retire empties the list after its file has been replaced.
+func (d *CorruptionList) Retire() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.found, d.notify = nil, nil
 }
 
-func (d *corruptionList) ranges() []corruptRange {
+func (d *CorruptionList) Ranges() []CorruptRange {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.found)
 }
 
-// public converts r to the form that the API shows.
-func (r *corruptRange) public() command.Corruption {
+// Public converts r to the form that the API shows.
+func (r *CorruptRange) Public() command.Corruption {
 	p := command.Corruption{Table: r.Table, Problem: r.Problem, Found: r.found}
 	if r.Table == pages.WholeFile {
 		return p
@@ -200,21 +200,3 @@ func (r *corruptRange) public() command.Corruption {
 	}
 	return p
 }
-
-// Corruptions lists the ranges of the state file that were found corrupt and have not been repaired.
-// Corrupt data is never served. Reads that reach it fail with command.ErrCorrupt.
-func (s *State) Corruptions() []command.Corruption {
-	found := s.current.Load().file.corruption.ranges()
-	list := make([]command.Corruption, len(found))
-	for i := range found {
-		list[i] = found[i].public()
-	}
-	return list
-}
-
-// CorruptionFound returns a channel that is signaled when new corruption is found.
-func (s *State) CorruptionFound() <-chan struct{} { return s.corruptionFound }
-
-// Scrub verifies the whole state file at full speed. Corruptions then lists the findings. Scrub returns
-// an error only if it could not finish.
-func (s *State) Scrub() error { return s.scrub(func(int) error { return s.usable() }) }

@@ -1,6 +1,7 @@
-package store
+package statefile
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"sync"
@@ -12,9 +13,10 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/transfer"
 )
 
-// builder creates a state file from the history and pointer pages of another state. The pages
+// Builder creates a state file from the history and pointer pages of another state. The pages
 // arrive in three stages: the history up to a revision called the anchor, the pointers in key
 // order, and the history that was written meanwhile. The first two stages arrive in table order, so
 // a pages.BulkFile writes them. The file is then opened with bbolt for the last stage. A pointer
@@ -24,19 +26,19 @@ import (
 // The caller's goroutine verifies each page, and a writer goroutine stores it. Nothing is synced
 // before finish. The writer starts writeback regularly, so that finish is quick and does not delay
 // the syncs of other files.
-type builder struct {
-	stateFile // open once the bulk file is sealed
-	osFile    *os.File
-	path      string
-	reserve   int64          // bytes of address space to map
-	from      transferHeader // from.Revision is the anchor
-	dropped   uint64         // highest compaction point for which any source had dropped records
-	resumed   bool           // the pages came in more than one stream
+type Builder struct {
+	file    File // open once the bulk file is sealed
+	osFile  *os.File
+	Path    string
+	reserve int64           // bytes of address space to map
+	From    transfer.Header // from.Revision is the anchor
+	Dropped uint64          // highest compaction point for which any source had dropped records
+	Resumed bool            // the pages came in more than one stream
 
 	// These fields track the accepted pages. They belong to the caller's goroutine.
-	stage   buildStage
-	next    schema.Position // where the history continues
-	lineage command.Lineage // lineage of the last revision
+	stage   transfer.Stage
+	Next    schema.Position // where the history continues
+	Lineage command.Lineage // lineage of the last revision
 	key     string          // last key accepted
 	reach   uint64          // highest revision that any accepted data refers to
 
@@ -49,19 +51,11 @@ type builder struct {
 	// These fields belong to the writer goroutine.
 	bulk     bulk
 	keys     uint64 // number of keys in the file, once it is open
-	unit     int    // bytes per writeback
+	Unit     int    // bytes per writeback
 	unpushed int
 	pushing  chan error // nil unless a writeback is running
-	limiter  rateLimiter
+	Limiter  RateLimiter
 }
-
-type buildStage uint8
-
-const (
-	buildHistory buildStage = iota // history up to the anchor
-	buildKeys
-	buildRounds // history after the anchor
-)
 
 // bulk holds the file and its tables until bbolt opens the file.
 type bulk struct {
@@ -72,7 +66,7 @@ type bulk struct {
 // piece is a batch of received pages that the builder's writer goroutine stores together. All its
 // pages belong to the same build stage.
 type piece struct {
-	stage buildStage
+	stage transfer.Stage
 	pages [][]byte
 	bytes int
 }
@@ -89,16 +83,16 @@ const (
 	keysFill = 0.9
 )
 
-// newBuilder creates the file at path. reserve is the address space to map, in bytes.
-func newBuilder(path string, from *transferHeader, reserve int64) (*builder, error) {
+// NewBuilder creates the file at path. reserve is the address space to map, in bytes.
+func NewBuilder(path string, from *transfer.Header, reserve int64) (*Builder, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	b := &builder{
-		osFile: file, failed: disk.NewFirstError(nil), path: path, reserve: reserve, from: *from, dropped: from.Compaction.Target,
-		unit:  writeBackUnit,
-		spare: make(chan []byte, (pieceQueue+2)*pieceBytes/transferPage),
+	b := &Builder{
+		osFile: file, failed: disk.NewFirstError(nil), Path: path, reserve: reserve, From: *from, Dropped: from.Compaction.Target,
+		Unit:  writeBackUnit,
+		spare: make(chan []byte, (pieceQueue+2)*pieceBytes/transfer.PageSize),
 	}
 	b.bulk.file = pages.NewBulkFile(file)
 	b.bulk.history = b.bulk.file.Table(1)
@@ -108,15 +102,15 @@ func newBuilder(path string, from *transferHeader, reserve int64) (*builder, err
 
 // open seals the bulk file, with empty metadata, and opens it with bbolt. It does nothing if the
 // file is already open.
-func (b *builder) open() error {
-	if b.db != nil {
+func (b *Builder) open() error {
+	if b.file.DB != nil {
 		return nil
 	}
 	head := b.bulk.file.Table(1)
 	for _, r := range []struct {
 		name []byte
 		v    any
-	}{{schema.RecordLocal, schema.Local{Records: b.bulk.history.Records, Floor: b.from.Floor}}, {schema.RecordMembers, []schema.Member(nil)}, {schema.RecordState, schema.Meta{Format: schema.Format}}} {
+	}{{schema.RecordLocal, schema.Local{Records: b.bulk.history.Records, Floor: b.From.Floor}}, {schema.RecordMembers, []schema.Member(nil)}, {schema.RecordState, schema.Meta{Format: schema.Format}}} {
 		if err := head.Put(r.name, schema.EncodeJSON(r.v)); err != nil {
 			return err
 		}
@@ -131,19 +125,19 @@ func (b *builder) open() error {
 	}
 	sealed := b.bulk.file
 	b.keys = b.bulk.keys.Records
-	b.bulk, b.sums = bulk{}, pages.NewChecksums(b.path, schema.IsIntact)
-	db, err := bbolt.Open(b.path, 0o600, &bbolt.Options{
+	b.bulk, b.file.Sums = bulk{}, pages.NewChecksums(b.Path, schema.IsIntact)
+	db, err := bbolt.Open(b.Path, 0o600, &bbolt.Options{
 		FreelistType: bbolt.FreelistMapType, NoSync: true, NoGrowSync: true, NoStatistics: true, InitialMmapSize: int(b.reserve),
 	})
 	if err != nil {
 		return err
 	}
-	b.db = db
-	return db.View(func(tx *bbolt.Tx) error { return b.sums.Adopt(sealed, tx) })
+	b.file.DB = db
+	return db.View(func(tx *bbolt.Tx) error { return b.file.Sums.Adopt(sealed, tx) })
 }
 
-// start starts the writer goroutine. The builder accepts pages until drain is called.
-func (b *builder) start() {
+// Start starts the writer goroutine. The builder accepts pages until drain is called.
+func (b *Builder) Start() {
 	b.pieces = make(chan piece, pieceQueue)
 	b.writer.Go(func() {
 		for p := range b.pieces {
@@ -159,8 +153,8 @@ func (b *builder) start() {
 	})
 }
 
-// drain waits until all accepted pages are in the file, and stops the writer goroutine.
-func (b *builder) drain() error {
+// Drain waits until all accepted pages are in the file, and stops the writer goroutine.
+func (b *Builder) Drain() error {
 	b.emit()
 	close(b.pieces)
 	b.writer.Wait()
@@ -168,39 +162,39 @@ func (b *builder) drain() error {
 	return b.failed.Err()
 }
 
-// buffer returns an empty buffer for a page.
-func (b *builder) buffer() []byte {
+// Buffer returns an empty buffer for a page.
+func (b *Builder) Buffer() []byte {
 	select {
 	case page := <-b.spare:
 		return page[:0]
 	default:
-		return make([]byte, 0, transferPage+transferPage/4)
+		return make([]byte, 0, transfer.PageSize+transfer.PageSize/4)
 	}
 }
 
-func (b *builder) recycle(page []byte) {
-	if cap(page) > 4*transferPage {
+func (b *Builder) recycle(page []byte) {
+	if cap(page) > 4*transfer.PageSize {
 		return // it held one huge record
 	}
 	wake.TrySend(b.spare, page)
 }
 
-// history verifies a history page and takes ownership of it. The page must follow the earlier pages
+// History verifies a history page and takes ownership of it. The page must follow the earlier pages
 // and lie entirely on one side of the anchor.
-func (b *builder) history(page []byte) error {
-	stage, next, n := b.stage, b.next, uint64(0)
+func (b *Builder) History(page []byte) error {
+	stage, next, n := b.stage, b.Next, uint64(0)
 	err := schema.EachChange(page, func(at schema.Position, enc []byte) error {
-		side := buildHistory
-		if at.Rev > b.from.Revision {
-			side = buildRounds
+		side := transfer.StageHistory
+		if at.Rev > b.From.Revision {
+			side = transfer.StageRounds
 		}
 		switch {
 		case at.Less(next) || side < stage || n > 0 && side != stage:
 			return command.ErrCorrupt.With("revision %d.%d comes after the place it belongs to", at.Rev, at.K)
-		case at.K == 0 && len(enc) < 4+len(b.lineage):
+		case at.K == 0 && len(enc) < 4+len(b.Lineage):
 			return command.ErrCorrupt.With("fields of revision %d.%d", at.Rev, at.K)
 		case at.K == 0:
-			copy(b.lineage[:], enc[4:])
+			copy(b.Lineage[:], enc[4:])
 		}
 		stage, next = side, schema.Position{Rev: at.Rev, K: at.K + 1}
 		n++
@@ -209,16 +203,16 @@ func (b *builder) history(page []byte) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	b.stage, b.next, b.reach = stage, next, max(b.reach, next.Rev)
+	b.stage, b.Next, b.reach = stage, next, max(b.reach, next.Rev)
 	return b.put(stage, page)
 }
 
-// pointers verifies a pointer page and takes ownership of it.
-func (b *builder) pointers(page []byte) error {
-	if b.derivesPointers() {
+// Pointers verifies a pointer page and takes ownership of it.
+func (b *Builder) Pointers(page []byte) error {
+	if b.DerivesPointers() {
 		return nil // an older release has resumed the transfer
 	}
-	if b.stage > buildKeys {
+	if b.stage > transfer.StageKeys {
 		return command.ErrCorrupt.With("keys come after later history")
 	}
 	last := b.key
@@ -241,12 +235,12 @@ func (b *builder) pointers(page []byte) error {
 	if key != nil {
 		b.key = string(key)
 	}
-	b.stage = buildKeys
-	return b.put(buildKeys, page)
+	b.stage = transfer.StageKeys
+	return b.put(transfer.StageKeys, page)
 }
 
 // put hands a verified page to the writer.
-func (b *builder) put(stage buildStage, page []byte) error {
+func (b *Builder) put(stage transfer.Stage, page []byte) error {
 	if b.piece.stage != stage {
 		b.emit()
 		b.piece.stage = stage
@@ -258,7 +252,7 @@ func (b *builder) put(stage buildStage, page []byte) error {
 	return b.failed.Err()
 }
 
-func (b *builder) emit() {
+func (b *Builder) emit() {
 	if len(b.piece.pages) > 0 {
 		b.pieces <- b.piece
 	}
@@ -266,17 +260,17 @@ func (b *builder) emit() {
 }
 
 // write stores a piece in the file.
-func (b *builder) write(p piece) error {
+func (b *Builder) write(p piece) error {
 	var err error
 	switch p.stage {
-	case buildHistory:
+	case transfer.StageHistory:
 		err = p.each(func(page []byte) error {
 			return schema.EachChange(page, func(at schema.Position, enc []byte) error {
 				key := at.Bytes()
 				return b.bulk.history.Put(key[:], enc)
 			})
 		})
-	case buildKeys:
+	case transfer.StageKeys:
 		err = p.each(func(page []byte) error {
 			return schema.EachPointer(page, func(key, pointer []byte, deleted bool) error {
 				if deleted {
@@ -285,7 +279,7 @@ func (b *builder) write(p piece) error {
 				return b.bulk.keys.Put(key, pointer)
 			})
 		})
-	case buildRounds:
+	case transfer.StageRounds:
 		if err := b.open(); err != nil {
 			return err
 		}
@@ -298,7 +292,7 @@ func (b *builder) write(p piece) error {
 			})
 		})
 		for len(changes) > 0 && err == nil {
-			n := min(len(changes), flushChanges)
+			n := min(len(changes), FlushChanges)
 			err = b.addChanges(changes[:n])
 			changes = changes[n:]
 		}
@@ -306,26 +300,26 @@ func (b *builder) write(p piece) error {
 	if err != nil {
 		return err
 	}
-	b.limiter.wait(p.bytes)
+	b.Limiter.Wait(p.bytes)
 	return b.writeBack(p.bytes)
 }
 
 // addChanges stores changes that were made after the anchor, and updates the number of keys.
 // Counting the keys at the end would have to read all of them again.
-func (b *builder) addChanges(changes []*schema.Change) error {
-	newest := newestOf(changes)
-	return b.update(func(tx *writeTx, local *schema.Local) error {
+func (b *Builder) addChanges(changes []*schema.Change) error {
+	newest := NewestOf(changes)
+	return b.file.Update(func(tx *WriteTx, local *schema.Local) error {
 		if err := b.countKeys(tx, changes, newest); err != nil {
 			return err
 		}
 		local.Records += uint64(len(changes))
-		return putChanges(tx, changes, true, newest)
+		return PutChanges(tx, changes, true, newest)
 	})
 }
 
 // countKeys updates the number of keys for changes whose pointers are about to be stored.
-func (b *builder) countKeys(tx *writeTx, changes []*schema.Change, newest func(*schema.Change) bool) error {
-	keys := tx.table(schema.BucketKeys)
+func (b *Builder) countKeys(tx *WriteTx, changes []*schema.Change, newest func(*schema.Change) bool) error {
+	keys := tx.Table(schema.BucketKeys)
 	keys.Prefetch(keysOf(changes))
 	for _, c := range changes {
 		if c.Table != schema.TableKV || !newest(c) {
@@ -343,8 +337,8 @@ func (b *builder) countKeys(tx *writeTx, changes []*schema.Change, newest func(*
 	return nil
 }
 
-// derivesPointers reports whether the pointers come from the history instead of from pointer pages.
-func (b *builder) derivesPointers() bool { return b.from.abridged() }
+// DerivesPointers reports whether the pointers come from the history instead of from pointer pages.
+func (b *Builder) DerivesPointers() bool { return b.From.Abridged() }
 
 func (p *piece) each(fn func(page []byte) error) error {
 	for _, page := range p.pages {
@@ -355,9 +349,9 @@ func (p *piece) each(fn func(page []byte) error) error {
 	return nil
 }
 
-// newestOf returns a function that reports whether a change is the last change of its key in
+// NewestOf returns a function that reports whether a change is the last change of its key in
 // changes.
-func newestOf(changes []*schema.Change) func(*schema.Change) bool {
+func NewestOf(changes []*schema.Change) func(*schema.Change) bool {
 	newest := make(map[string]*schema.Change, len(changes))
 	for _, c := range changes {
 		if c.Table == schema.TableKV {
@@ -367,20 +361,10 @@ func newestOf(changes []*schema.Change) func(*schema.Change) bool {
 	return func(c *schema.Change) bool { return newest[c.Rec.Key] == c }
 }
 
-// extend appends changes to the file without advancing its metadata. The last two arguments are
-// passed to putChanges. The caller may set the flag whole only if the changes will never be rolled
-// back.
-func (f *stateFile) extend(changes []*schema.Change, whole bool, newest func(*schema.Change) bool) error {
-	return f.update(func(tx *writeTx, local *schema.Local) error {
-		local.Records += uint64(len(changes))
-		return putChanges(tx, changes, whole, newest)
-	})
-}
-
 // writeBack counts the bytes written, and starts writing them to disk in the background after every
 // writeBackUnit bytes. At most two such writebacks are in flight.
-func (b *builder) writeBack(bytes int) error {
-	if b.unpushed += bytes; b.unpushed < b.unit {
+func (b *Builder) writeBack(bytes int) error {
+	if b.unpushed += bytes; b.unpushed < b.Unit {
 		return nil
 	}
 	b.unpushed = 0
@@ -393,9 +377,9 @@ func (b *builder) writeBack(bytes int) error {
 	return nil
 }
 
-// sync makes the data written so far durable, even if the file is incomplete. The builder must have
+// Sync makes the data written so far durable, even if the file is incomplete. The builder must have
 // been drained.
-func (b *builder) sync() error {
+func (b *Builder) Sync() error {
 	if err := b.awaitPush(); err != nil {
 		return err
 	}
@@ -404,7 +388,7 @@ func (b *builder) sync() error {
 }
 
 // awaitPush waits until the last writeback has been submitted to the disk.
-func (b *builder) awaitPush() error {
+func (b *Builder) awaitPush() error {
 	if b.pushing == nil {
 		return nil
 	}
@@ -413,58 +397,66 @@ func (b *builder) awaitPush() error {
 	return err
 }
 
-// addSource is called when another peer resumes an interrupted transfer. c tells how far that peer
+// AddSource is called when another peer resumes an interrupted transfer. c tells how far that peer
 // has compacted its file. The new file starts with the compaction progress of whichever sender had
 // compacted least.
-func (b *builder) addSource(c *schema.Local) {
-	b.dropped = max(b.dropped, c.Target)
-	if c.Next().Less(b.from.Compaction.Next()) {
-		b.from.Compaction = *c
+func (b *Builder) AddSource(c *schema.Local) {
+	b.Dropped = max(b.Dropped, c.Target)
+	if c.Next().Less(b.From.Compaction.Next()) {
+		b.From.Compaction = *c
 	}
 }
 
-// resume returns the position at which an interrupted transfer continues.
-func (b *builder) resume() *transferResume {
-	return &transferResume{
-		Anchor: b.from.Revision, Lineage: b.from.Lineage, Stage: b.stage, NextRev: b.next.Rev, NextK: b.next.K,
-		Key: []byte(b.key), Reach: b.reach, Compaction: b.from.Compaction, Dropped: b.dropped, Present: b.from.Floor > 0,
-		NoPointers: b.derivesPointers(),
+// Resume returns the position at which an interrupted transfer continues.
+func (b *Builder) Resume() *transfer.Resume {
+	return &transfer.Resume{
+		Anchor: b.From.Revision, Lineage: b.From.Lineage, Stage: b.stage, NextRev: b.Next.Rev, NextK: b.Next.K,
+		Key: []byte(b.key), Reach: b.reach, Compaction: b.From.Compaction, Dropped: b.Dropped, Present: b.From.Floor > 0,
+		NoPointers: b.DerivesPointers(),
 	}
 }
 
-// complete verifies the file against the transfer's final state frame, stores that state, and makes
+// Complete verifies the file against the transfer's final state frame, stores that state, and makes
 // the file durable.
-func (b *builder) complete(state *transferState) error {
-	if b.derivesPointers() {
+func (b *Builder) Complete(state *transfer.State) error {
+	if b.DerivesPointers() {
 		if err := b.derivePointers(); err != nil {
 			return err
 		}
 	}
-	if err := b.check(&state.Meta); err != nil {
+	if err := b.Check(&state.Meta); err != nil {
 		return err
 	}
-	if b.from.Floor > 0 {
+	if b.From.Floor > 0 {
 		if err := b.checkTombs(); err != nil {
 			return err
 		}
 	}
-	return b.finish(func(tx *writeTx) error {
-		return putMeta(tx.Tx, state.Meta, state.Members, true)
-	})
+	return b.FinishAs(state.Meta, state.Members)
 }
 
-// check verifies that the accepted pages match the metadata m.
-func (b *builder) check(m *schema.Meta) error {
+// FinishAs stores the metadata and makes the file durable. The builder must have been drained and checked.
+func (b *Builder) FinishAs(m schema.Meta, members []schema.Member) error {
+	return b.finish(func(tx *WriteTx) error { return PutMeta(tx.Tx, m, members, true) })
+}
+
+// FinishLike is like FinishAs, with the metadata of another file.
+func (b *Builder) FinishLike(old *File) error {
+	return b.finish(func(tx *WriteTx) error { return copyMeta(tx.Tx, old) })
+}
+
+// Check verifies that the accepted pages match the metadata m.
+func (b *Builder) Check(m *schema.Meta) error {
 	if err := schema.CheckFormat(m.Format); err != nil {
 		return err
 	}
-	last := b.next.Rev
+	last := b.Next.Rev
 	switch {
 	case b.reach > m.Revision:
 		return command.ErrCorrupt.With("the state is at revision %d, its parts are of %d", m.Revision, b.reach)
 	case last != m.Revision:
 		return command.ErrCorrupt.With("history ends at revision %d, the state is at %d", last, m.Revision)
-	case last > 0 && b.lineage != command.Lineage(m.Lineage):
+	case last > 0 && b.Lineage != command.Lineage(m.Lineage):
 		return command.ErrCorrupt.With("lineage of revision %d", m.Revision)
 	}
 	if err := b.open(); err != nil {
@@ -480,8 +472,8 @@ func (b *builder) check(m *schema.Meta) error {
 // needed for a transfer that omits the older history. If such a transfer is resumed by a second
 // peer, that peer may send a tombstone for a delete that the first peer had already compacted and
 // therefore left out.
-func (b *builder) checkTombs() error {
-	return b.db.View(func(tx *bbolt.Tx) error {
+func (b *Builder) checkTombs() error {
+	return b.file.DB.View(func(tx *bbolt.Tx) error {
 		records := tx.Bucket(schema.BucketHistory).Cursor()
 		tombs := tx.Bucket(schema.BucketTombs).Cursor()
 		for k, v := pages.FirstRecord(tombs); k != nil; k, v = tombs.Next() {
@@ -499,31 +491,67 @@ func (b *builder) checkTombs() error {
 
 // finish calls put to store the metadata, and makes the file durable. The builder must have been
 // drained and checked.
-func (b *builder) finish(put func(tx *writeTx) error) error {
-	if err := b.update(func(tx *writeTx, local *schema.Local) error {
-		c := &b.from.Compaction
+func (b *Builder) finish(put func(tx *WriteTx) error) error {
+	if err := b.file.Update(func(tx *WriteTx, local *schema.Local) error {
+		c := &b.From.Compaction
 		local.Target, local.NextRev, local.NextK = c.Target, c.NextRev, c.NextK
 		return put(tx)
 	}); err != nil {
 		return err
 	}
-	return b.sync()
+	return b.Sync()
 }
 
-// close closes the file without removing it.
-func (b *builder) close() error {
+// Close closes the file without removing it.
+func (b *Builder) Close() error {
 	err := b.awaitPush()
-	if b.db != nil {
-		err = errors.Join(err, b.stateFile.close())
+	if b.file.DB != nil {
+		err = errors.Join(err, b.file.Close())
 	}
 	return errors.Join(err, b.osFile.Close())
 }
 
-// discard closes and removes the file.
-func (b *builder) discard() {
+// Discard closes and removes the file.
+func (b *Builder) Discard() {
 	if b.pieces != nil {
-		_ = b.drain()
+		_ = b.Drain()
 	}
-	_ = b.close()
-	_ = pages.RemoveFile(b.path)
+	_ = b.Close()
+	_ = pages.RemoveFile(b.Path)
+}
+
+// WriteHistory is like History, but copies the page.
+func (b *Builder) WriteHistory(page []byte, _ uint64) error {
+	return b.History(append(b.Buffer(), page...))
+}
+
+// WritePointers is like Pointers, but copies the page.
+func (b *Builder) WritePointers(page []byte, _ uint64) error {
+	return b.Pointers(append(b.Buffer(), page...))
+}
+
+// copyMeta copies all records of the meta bucket, except the local record, from another file.
+func copyMeta(to *bbolt.Tx, from *File) error {
+	return from.Read(func(t *Tx) error {
+		c, err := t.Cursor(schema.BucketMeta)
+		if err != nil {
+			return err
+		}
+		for err = c.Seek(nil); err == nil && c.Key != nil; err = c.Next() {
+			switch string(c.Key) {
+			case string(schema.RecordLocal):
+			case string(schema.RecordState):
+				var m schema.Meta
+				if m, err = schema.DecodeMeta(c.Value); err == nil {
+					err = PutMeta(to, m, nil, false) // PutMeta picks the new file's format number
+				}
+			default:
+				err = to.Bucket(schema.BucketMeta).Put(c.Key, bytes.Clone(c.Value))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return err
+	})
 }

@@ -1,4 +1,4 @@
-package store
+package statefile
 
 import (
 	"bytes"
@@ -11,18 +11,18 @@ import (
 )
 
 // rollBackChanges limits the number of changes that one transaction rolls back.
-const rollBackChanges = flushChanges
+const rollBackChanges = FlushChanges
 
-// rollBack removes all changes that are newer than m from the file. They come from a flush that a
+// RollBack removes all changes that are newer than m from the file. They come from a flush that a
 // crash interrupted, or from a delta that failed. Working backward from the last change, it
 // restores each key's previous pointer, so that the file holds exactly the state that m describes.
 //
-// rollBack may itself be interrupted, because each of its transactions leaves less to roll back.
-func (f *stateFile) rollBack(m schema.Meta) error {
+// RollBack may itself be interrupted, because each of its transactions leaves less to roll back.
+func (f *File) RollBack(m schema.Meta) error {
 	for {
 		behind := false
-		if err := f.read(func(t *fileTx) error {
-			at, err := t.last()
+		if err := f.Read(func(t *Tx) error {
+			at, err := t.Last()
 			behind = at.Rev > m.Revision
 			return err
 		}); err != nil {
@@ -31,8 +31,8 @@ func (f *stateFile) rollBack(m schema.Meta) error {
 		if !behind {
 			return f.restoreTombstones(m)
 		}
-		if err := f.update(func(tx *writeTx, local *schema.Local) error {
-			history := tx.table(schema.BucketHistory)
+		if err := f.Update(func(tx *WriteTx, local *schema.Local) error {
+			history := tx.Table(schema.BucketHistory)
 			drop, err := lastChanges(history, m.Revision)
 			if err != nil {
 				return err
@@ -79,7 +79,7 @@ func lastChanges(history *pages.WriteTable, after uint64) (changes []*schema.Cha
 // recreated after its delete was compacted, the new change has no link to that delete, so a
 // rollback could not find the tombstone again. restoreTombstones puts back the saved tombstones
 // that existed at the metadata's revision.
-func saveTombstone(tx *writeTx, tombs *pages.WriteTable, key []byte) error {
+func saveTombstone(tx *WriteTx, tombs *pages.WriteTable, key []byte) error {
 	pointer, err := tombs.Get(key)
 	if pointer == nil || err != nil {
 		return err
@@ -91,25 +91,25 @@ func saveTombstone(tx *writeTx, tombs *pages.WriteTable, key []byte) error {
 	return undo.Put(key, bytes.Clone(pointer))
 }
 
-func (f *stateFile) restoreTombstones(m schema.Meta) error {
+func (f *File) restoreTombstones(m schema.Meta) error {
 	kept := false
-	if err := f.db.View(func(tx *bbolt.Tx) error {
+	if err := f.DB.View(func(tx *bbolt.Tx) error {
 		kept = tx.Bucket(schema.BucketUndo) != nil
 		return nil
 	}); err != nil || !kept {
 		return err
 	}
-	return f.update(func(tx *writeTx, _ *schema.Local) error {
+	return f.Update(func(tx *WriteTx, _ *schema.Local) error {
 		if err := tx.pages.VerifyTable(schema.BucketUndo); err != nil {
 			return err
 		}
-		keys, tombs := tx.table(schema.BucketKeys), tx.table(schema.BucketTombs)
+		keys, tombs := tx.Table(schema.BucketKeys), tx.Table(schema.BucketTombs)
 		if err := tx.Bucket(schema.BucketUndo).ForEach(func(key, pointer []byte) error {
 			p, err := schema.DecodePointerIn(true, key, pointer)
 			if err != nil || p.At.Rev > m.Revision {
 				return err
 			}
-			return putPointer(keys, tombs, key, bytes.Clone(pointer), true, false)
+			return PutPointer(keys, tombs, key, bytes.Clone(pointer), true, false)
 		}); err != nil {
 			return err
 		}
@@ -119,14 +119,14 @@ func (f *stateFile) restoreTombstones(m schema.Meta) error {
 
 // restorePointers calls restorePointer for each change. In a large file, each key and each previous
 // change is on a page of its own, so it prefetches these pages.
-func restorePointers(tx *writeTx, m schema.Meta, changes []*schema.Change) error {
+func restorePointers(tx *WriteTx, m schema.Meta, changes []*schema.Change) error {
 	var previous [][]byte
 	for _, c := range changes {
 		at := c.Prev.Bytes()
 		previous = append(previous, at[:])
 	}
-	tx.table(schema.BucketKeys).PrefetchForDelete(keysOf(changes))
-	tx.table(schema.BucketHistory).Prefetch(previous)
+	tx.Table(schema.BucketKeys).PrefetchForDelete(keysOf(changes))
+	tx.Table(schema.BucketHistory).Prefetch(previous)
 	for _, c := range changes {
 		if err := restorePointer(tx, m, c); err != nil {
 			return err
@@ -138,12 +138,12 @@ func restorePointers(tx *writeTx, m schema.Meta, changes []*schema.Change) error
 // restorePointer undoes the change c by making its key point to the previous change again. It does
 // nothing if the key's pointer is not newer than m's revision. That happens if the flush was
 // interrupted before it reached this key, since a flush stores only the newest pointer of each key.
-func restorePointer(tx *writeTx, m schema.Meta, c *schema.Change) error {
+func restorePointer(tx *WriteTx, m schema.Meta, c *schema.Change) error {
 	if c.Table != schema.TableKV {
 		return nil // members and the cluster record are stored with the metadata
 	}
 	key := schema.BytesOf(c.Rec.Key)
-	keys, tombs := tx.table(schema.BucketKeys), tx.table(schema.BucketTombs)
+	keys, tombs := tx.Table(schema.BucketKeys), tx.Table(schema.BucketTombs)
 	for _, b := range [...]*pages.WriteTable{keys, tombs} {
 		if pointer, err := b.Get(key); err != nil {
 			return err
@@ -160,7 +160,7 @@ func restorePointer(tx *writeTx, m schema.Meta, c *schema.Change) error {
 		return nil
 	}
 	before := c.Prev.Bytes()
-	enc, err := tx.table(schema.BucketHistory).Get(before[:])
+	enc, err := tx.Table(schema.BucketHistory).Get(before[:])
 	if err != nil {
 		return err
 	}
@@ -174,5 +174,5 @@ func restorePointer(tx *writeTx, m schema.Meta, c *schema.Change) error {
 	if err := p.Decode(c.Prev, enc, c.Rec.Key); err != nil {
 		return err
 	}
-	return putPointer(keys, tombs, key, schema.EncodePointer(nil, &p), p.Deleted, false)
+	return PutPointer(keys, tombs, key, schema.EncodePointer(nil, &p), p.Deleted, false)
 }
