@@ -30,16 +30,15 @@
 //
 //	state*     opening and closing, system records, epochs, Raft's snapshot store
 //	write_*    batches, memtables and flushing
-//	read_*     views, history, watches and the read cache
-//	file*      the bbolt file: transactions, rollback, building, rewriting and swapping
+//	read_*     views, history and watches
+//	file*      rewriting and swapping the state file
 //	compact*   dropping old history and freeing space
 //	transfer*  state transfers between nodes
 //	snapshot_* selecting the records for a snapshot file
 //	restore*   replacing the state with a snapshot file
 //	journal    history pages for journals
-//	repair*    finding and repairing corruption while the node runs
+//	repair*    scheduling scrubs and repairs while the node runs
 //
-// Three internal packages hold the on-disk formats. Package schema encodes the records, package
-// pages reads and checksums bbolt's pages, and package marker stores the commit marker. Package
-// watch holds the table of watches, which an edge's replica in package subset uses too.
+// The packages below this one do not know State. Package statefile reads and writes the bbolt file,
+// package transfer encodes the streams, and packages repair and salvage handle corrupt files.
 package store

@@ -44,6 +44,7 @@ func Receive(in *transfer.Reader, req *transfer.RepairRequest) (*Patch, error) {
 	return t, nil
 }
 
+// Buffer returns nil, because a Patch keeps every page.
 func (t *Patch) Buffer() []byte { return nil }
 
 func (t *Patch) grow(page []byte) error {
@@ -53,6 +54,7 @@ func (t *Patch) grow(page []byte) error {
 	return nil
 }
 
+// History verifies and keeps a history page.
 func (t *Patch) History(page []byte) error {
 	if err := t.grow(page); err != nil {
 		return err
@@ -64,6 +66,7 @@ func (t *Patch) History(page []byte) error {
 	})
 }
 
+// Pointers verifies and keeps a pointer page.
 func (t *Patch) Pointers(page []byte) error {
 	if err := t.grow(page); err != nil {
 		return err

@@ -366,7 +366,7 @@ func (s *stateCheck) count(c *schema.Change) {
 }
 
 // countRolledBack accounts for the keys that an interrupted flush has changed. The next start
-// undoes that flush (see store/file_rollback.go), so countRolledBack counts the change that
+// undoes that flush (see store/internal/statefile/rollback.go), so countRolledBack counts the change that
 // each of these keys will point to afterwards.
 func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
 	undo := tx.Bucket(schema.BucketUndo)

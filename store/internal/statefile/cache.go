@@ -49,6 +49,7 @@ func (t *Tx) Cache() *ReadCache {
 	}
 }
 
+// Get returns the cached record of key. c may be nil.
 func (c *ReadCache) Get(key string) (rec command.Record, ok bool) {
 	if c == nil {
 		return rec, false
@@ -71,6 +72,7 @@ func (c *ReadCache) Add(rec command.Record) {
 	}
 }
 
+// IsFull reports whether the cache has reached CacheBytes.
 func (c *ReadCache) IsFull() bool { return c != nil && c.Bytes.Load() > CacheBytes }
 
 // Admits counts a miss, and reserves room for rec if the limits allow it.
@@ -79,6 +81,7 @@ func (c *ReadCache) Admits(rec *command.Record) bool {
 	return c != nil && size <= CacheLargest && c.misses.Add(1) > CacheAfter && c.Bytes.Add(size+cacheOverhead) <= CacheBytes
 }
 
+// Put stores rec without copying it, after Admits has accepted it.
 func (c *ReadCache) Put(rec command.Record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

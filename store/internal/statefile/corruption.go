@@ -57,6 +57,7 @@ type CorruptionList struct {
 	log    hclog.Logger
 }
 
+// CorruptRange is an entry of a CorruptionList.
 type CorruptRange struct {
 	pages.CorruptionError
 	found time.Time
@@ -168,6 +169,7 @@ func (d *CorruptionList) Retire() {
 	d.found, d.notify = nil, nil
 }
 
+// Ranges returns a copy of the list.
 func (d *CorruptionList) Ranges() []CorruptRange {
 	d.mu.Lock()
 	defer d.mu.Unlock()

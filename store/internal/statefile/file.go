@@ -82,6 +82,7 @@ func (f *File) Floor(oldest uint64) uint64 {
 	return oldest
 }
 
+// Local returns the record that describes this file, as of the last write.
 func (f *File) Local() schema.Local {
 	if l := f.written.Load(); l != nil {
 		return *l
@@ -224,6 +225,7 @@ func (f *File) Load() (m schema.Meta, members []schema.Member, err error) {
 	})
 }
 
+// LoadLocal reads the record that PutLocal stored.
 func LoadLocal(tx *bbolt.Tx) (l schema.Local, err error) {
 	return l, schema.DecodeJSON("local", tx.Bucket(schema.BucketMeta).Get(schema.RecordLocal), &l)
 }

@@ -358,6 +358,7 @@ func (t *Tx) Begin(f *File) (err error) {
 	return nil
 }
 
+// Close releases the transaction.
 func (t *Tx) Close() {
 	t.shared.release()
 	t.File.users.Done()

@@ -191,6 +191,7 @@ func keysOf(changes []*schema.Change) [][]byte {
 	return keys
 }
 
+// SortByKey sorts pointers in the order of their table.
 func SortByKey(pointers []KeyPointer) {
 	slices.SortFunc(pointers, func(a, b KeyPointer) int { return strings.Compare(a.Key, b.Key) })
 }
@@ -253,10 +254,12 @@ func putHead(tx *WriteTx, m schema.Meta, members []schema.Member, setMembers boo
 	return PutMeta(tx.Tx, m, members, setMembers)
 }
 
+// PutLocal stores the record that describes this file.
 func PutLocal(tx *bbolt.Tx, l schema.Local) error {
 	return tx.Bucket(schema.BucketMeta).Put(schema.RecordLocal, schema.EncodeJSON(l))
 }
 
+// PutMeta stores m with the format that the file needs, and the members if setMembers is set.
 func PutMeta(tx *bbolt.Tx, m schema.Meta, members []schema.Member, setMembers bool) error {
 	b := tx.Bucket(schema.BucketMeta)
 	l, err := LoadLocal(tx)

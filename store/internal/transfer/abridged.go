@@ -52,7 +52,7 @@ func (c *Writer) WriteAbridged(page, entries []byte, records uint64) error {
 		return err
 	}
 	c.Records += records
-	return c.Frame(FrameAbridged, out.Bytes())
+	return c.Frame(frameAbridged, out.Bytes())
 }
 
 // restore returns the history page that an abridged page stands for.
@@ -96,6 +96,7 @@ type HeldRecords struct {
 	ended bool
 }
 
+// NewHeldRecords reads records from the saved stream of an earlier transfer.
 func NewHeldRecords(file io.Reader) *HeldRecords {
 	r := &HeldRecords{in: NewReader(context.Background(), nil, file), page: map[schema.Position][]byte{}}
 	_, _ = r.in.Header() // restore detects every fault of the file

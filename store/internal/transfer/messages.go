@@ -22,7 +22,7 @@ type Request struct {
 	Most  int64 `json:"most,omitempty"`
 	// Present allows a full transfer to omit the past.
 	Present bool `json:"present,omitempty"`
-	// Defer allows the sender to send the current state first, and the missed history later (see transfer_backlog.go).
+	// Defer allows the sender to send the current state first, and the missed history later (see store/transfer_backlog.go).
 	Defer bool `json:"defer,omitempty"`
 	// NoLease is set if the last transfer did not fit on the receiver's disk. It tells the sender
 	// not to keep compaction paused after an interruption, as it normally does to let the transfer
@@ -32,7 +32,7 @@ type Request struct {
 	Resume *Resume `json:"resume,omitempty"`
 	// Repair requests the corrupt ranges, or a full transfer if the sender cannot supply them.
 	Repair *RepairRequest `json:"repair,omitempty"`
-	// Own describes the records that a full transfer may leave out (see transfer_own.go).
+	// Own describes the records that a full transfer may leave out (see store/transfer_own.go).
 	Own Offer `json:"own,omitzero"`
 }
 
@@ -57,7 +57,7 @@ type Resume struct {
 	// well.
 	Present bool `json:"present,omitempty"`
 	Past    bool `json:"past,omitempty"`
-	// Received is the position before which the receiver holds all current records (see transfer_reuse.go).
+	// Received is the position before which the receiver holds all current records (see store/transfer_reuse.go).
 	Received schema.Position `json:"held,omitzero"`
 	// NoPointers is set if the receiver derives the pointers. It ignores any that are sent.
 	NoPointers bool `json:"no_pointers,omitempty"`
@@ -66,8 +66,10 @@ type Resume struct {
 // Next returns the position at which the history continues.
 func (r *Resume) Next() schema.Position { return schema.Position{Rev: r.NextRev, K: r.NextK} }
 
+// Stage is a part of a full transfer.
 type Stage uint8
 
+// The stages, in their order.
 const (
 	StageHistory Stage = iota // history up to the anchor
 	StageKeys
@@ -84,6 +86,7 @@ type Offer struct {
 	Gaps [][2]schema.Position `json:"gaps,omitempty"`
 }
 
+// InGap reports whether the record at a position must be sent despite the offer.
 func (o *Offer) InGap(at schema.Position) bool {
 	return slices.ContainsFunc(o.Gaps, func(g [2]schema.Position) bool { return !at.Less(g[0]) && !g[1].Less(at) })
 }
@@ -106,6 +109,7 @@ type RepairRange struct {
 	To    []byte `json:"to"`
 }
 
+// Has reports whether key is in the range.
 func (r *RepairRange) Has(key []byte) bool {
 	return bytes.Compare(key, r.From) >= 0 && (r.To == nil || bytes.Compare(key, r.To) < 0)
 }

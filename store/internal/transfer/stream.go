@@ -40,10 +40,10 @@ const (
 
 	FrameHeader   = 'C' // Header
 	FrameHistory  = 'H' // a history page
-	FrameAbridged = 'A' // a history page without the records that the receiver holds
+	frameAbridged = 'A' // a history page without the records that the receiver holds
 	FramePointers = 'P' // a pointer page
-	FrameState    = 'S' // State
-	FrameEnd      = 'E'
+	frameState    = 'S' // State
+	frameEnd      = 'E'
 
 	FrameHeadSize = 1 + 4 + 4
 	endFrameSize  = 8 + 8 + 8
@@ -63,10 +63,12 @@ type Writer struct {
 	Observer      interface{ TransferKind(kind string) } // may be nil
 }
 
+// NewWriter returns a Writer that fails once ctx is done.
 func NewWriter(ctx context.Context, w io.Writer) *Writer {
 	return &Writer{ctx: ctx, w: bufio.NewWriterSize(w, 64<<10)}
 }
 
+// Raw writes bytes without a frame.
 func (c *Writer) Raw(b []byte) {
 	if c.Err == nil {
 		c.Bytes += uint64(len(b))
@@ -74,6 +76,7 @@ func (c *Writer) Raw(b []byte) {
 	}
 }
 
+// Frame writes one frame with its checksum.
 func (c *Writer) Frame(kind byte, payload []byte) error {
 	if c.Err == nil {
 		c.Err = c.ctx.Err()
@@ -87,8 +90,10 @@ func (c *Writer) Frame(kind byte, payload []byte) error {
 	return c.Err
 }
 
+// JSON writes v as one frame.
 func (c *Writer) JSON(kind byte, v any) { _ = c.Frame(kind, bytesutil.MustJSON(v)) }
 
+// Header begins the stream.
 func (c *Writer) Header(h *Header) {
 	if c.Observer != nil {
 		c.Observer.TransferKind(h.Kind)
@@ -97,11 +102,13 @@ func (c *Writer) Header(h *Header) {
 	c.JSON(FrameHeader, h)
 }
 
+// WriteHistory writes a history page with the given number of records.
 func (c *Writer) WriteHistory(page []byte, records uint64) error {
 	c.Records += records
 	return c.Frame(FrameHistory, page)
 }
 
+// WritePointers writes a pointer page with the given number of keys.
 func (c *Writer) WritePointers(page []byte, keys uint64) error {
 	c.Keys += keys
 	return c.Frame(FramePointers, page)
@@ -109,11 +116,11 @@ func (c *Writer) WritePointers(page []byte, keys uint64) error {
 
 // End completes the stream with the state frame and the end frame.
 func (c *Writer) End(state State) error {
-	c.JSON(FrameState, state)
+	c.JSON(frameState, state)
 	e := binary.BigEndian.AppendUint64(nil, c.Records)
 	e = binary.BigEndian.AppendUint64(e, c.Keys)
 	e = binary.BigEndian.AppendUint64(e, c.Bytes)
-	_ = c.Frame(FrameEnd, e) // Flush returns the error
+	_ = c.Frame(frameEnd, e) // Flush returns the error
 	return c.Flush()
 }
 
@@ -142,6 +149,7 @@ type Reader struct {
 	Own func() (get func(schema.Position) []byte, done func())
 }
 
+// NewReader returns a Reader that fails once ctx is done or stop is closed. stop may be nil.
 func NewReader(ctx context.Context, stop <-chan struct{}, r io.Reader) *Reader {
 	return &Reader{Ctx: ctx, stop: stop, r: bufio.NewReaderSize(r, 64<<10)}
 }
@@ -201,6 +209,7 @@ func (c *Reader) frame(buf []byte) (kind byte, payload []byte, err error) {
 	return head[0], payload, nil
 }
 
+// Header reads the beginning of the stream.
 func (c *Reader) Header() (h Header, err error) {
 	magic, err := c.read(nil, len(Magic))
 	if err != nil {
@@ -228,7 +237,7 @@ func (c *Reader) Body(to Sink) (state *State, err error) {
 	for {
 		before := c.Bytes
 		kind, payload, err := c.frame(to.Buffer())
-		if err == nil && kind == FrameAbridged {
+		if err == nil && kind == frameAbridged {
 			kind = FrameHistory
 			payload, err = c.restore(payload)
 		}
@@ -242,12 +251,12 @@ func (c *Reader) Body(to Sink) (state *State, err error) {
 		case kind == FramePointers && state == nil:
 			c.keys += schema.CountPointers(payload)
 			err = to.Pointers(payload)
-		case kind == FrameState && state == nil:
+		case kind == frameState && state == nil:
 			state = &State{}
 			if err := json.Unmarshal(payload, state); err != nil {
 				return nil, command.ErrCorrupt.With("state transfer: invalid state: %v", err)
 			}
-		case kind == FrameEnd && state != nil:
+		case kind == frameEnd && state != nil:
 			if len(payload) != endFrameSize || binary.BigEndian.Uint64(payload) != c.Records ||
 				binary.BigEndian.Uint64(payload[8:]) != c.keys || binary.BigEndian.Uint64(payload[16:]) != before {
 				return nil, command.ErrCorrupt.With("state transfer: its length does not match its end frame")
