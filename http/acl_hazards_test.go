@@ -42,7 +42,6 @@ func TestACLChange_RejectsLikelyMistakes(t *testing.T) {
 
 func TestAdmission_RejectsAnEmptyNode(t *testing.T) {
 	s := newGuarded(t)
-	s.cfg.Lockouts = struct{ Lockouts }{}
 	for _, path := range []string{lockoutsPath, readmissionsPath} {
 		for _, node := range []string{`""`, "null"} {
 			wantCode(t, path, ask(t, s, "PUT", path, `{"Site": "east", "Node": `+node+`}`, "X-Consul-Token", s.root), 400, "whole site")

@@ -3,6 +3,7 @@ package http
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http/httptest"
 	"strings"
@@ -23,7 +24,6 @@ type loginServer struct {
 
 func newLoginServer(t *testing.T, rules ...bindingReply) *loginServer {
 	s := &loginServer{newGuarded(t), logintest.New("https://issuer.test")}
-	s.cfg.Logins = s
 	s.json(new(any), s.root, "PUT", "/v1/acl/policy", `{"Name": "team-a", "Rules": "key_prefix \"\" { policy = \"write\" }"}`)
 	s.json(new(any), s.root, "PUT", "/v1/acl/auth-method", fmt.Sprintf(`{"Name": "k8s", "Type": "jwt", "TokenRateLimit": 500, "TokenNameFormat": "${auth_method_name}-${value.ns}", "Config": {
 		"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["ES256"], "BoundAudiences": ["holdfast"],
@@ -34,10 +34,6 @@ func newLoginServer(t *testing.T, rules ...bindingReply) *loginServer {
 		}
 	}
 	return s
-}
-
-func (s *loginServer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return s.ServeLogin(ctx, l)
 }
 
 func binds(kind, name, selector string) bindingReply {
@@ -126,13 +122,13 @@ func TestBindingRule_IsValidated(t *testing.T) {
 func TestLogin_TokensLeaveNothingBehind(t *testing.T) {
 	for name, remove := range map[string]func(s *loginServer, secret string){
 		"logout": func(s *loginServer, secret string) { s.json(new(any), secret, "POST", logoutPath, "") },
-		"expiry": func(s *loginServer, _ string) { _ = s.sweepLogins(t.Context(), time.Now().Add(defaultLoginTTL)) },
+		"expiry": func(s *loginServer, _ string) { _ = s.security().SweepLogins(t.Context(), time.Now().Add(time.Hour)) },
 		"method": func(s *loginServer, _ string) { s.json(new(any), s.root, "DELETE", "/v1/acl/auth-method/k8s", "") },
 	} {
 		s := newLoginServer(t, binds("policy", "team-a", ""))
 		before := s.stored("acl/") - s.stored(command.SettingsOfLogins)
 		token, _ := s.loginAs("a")
-		if err := s.sweepLogins(t.Context(), time.Now()); err != nil {
+		if err := s.security().SweepLogins(t.Context(), time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		s.json(new(any), token.SecretID, "PUT", "/v1/kv/a", "v")
@@ -147,11 +143,26 @@ func TestLogin_TokensLeaveNothingBehind(t *testing.T) {
 	}
 }
 
+// interruptedStore calls a function before its first write.
+type interruptedStore struct {
+	Store
+	before func()
+}
+
+func (s *interruptedStore) Propose(ctx context.Context, c command.Command) (command.Result, error) {
+	if before := s.before; before != nil {
+		s.before = nil
+		before()
+	}
+	return s.Store.Propose(ctx, c)
+}
+
 func TestLogin_WithholdsTheTokenIfTheMethodHasChanged(t *testing.T) {
-	s := newLoginServer(t)
-	token := &acl.Token{Secret: acl.Hash("s"), Accessor: NewUUID(), AuthMethod: "k8s"}
-	if err := s.storeLogin(t.Context(), token, 1); err != errMethodChanged || s.stored("acl/token/"+token.Secret) > 0 {
-		t.Errorf("got %v", err)
+	s := newLoginServer(t, binds("policy", "team-a", ""))
+	s.unguarded = &interruptedStore{s.unguarded, func() { s.putRule(binds("root", "a/", "")) }}
+	_, err := s.security().ServeLogin(t.Context(), command.Login{AuthMethod: "k8s", BearerToken: s.issuer.JWT("a", nil)})
+	if tokens := s.stored("acl/token/"); !errors.Is(err, command.ErrBusy) || tokens != 1 {
+		t.Errorf("got %v, and %d tokens with the bootstrap token", err, tokens)
 	}
 }
 
@@ -214,42 +225,11 @@ func TestLogin_AuditsWhyItWasDenied(t *testing.T) {
 	}
 }
 
-// loginIndex is an acl.Records in which every workload has the same number of tokens.
-type loginIndex struct {
-	acl.Records
-	tokens, scans int
-}
-
-func (i *loginIndex) Settings(_, _ string, fn func(command.Setting) bool) error {
-	i.scans++
-	for range i.tokens {
-		fn(command.Setting{})
-	}
-	return nil
-}
-
-func TestWorkloadLimit_CountsOnlyWhenTheLimitMayBeReached(t *testing.T) {
-	var limit workloadLimit
-	index, token := &loginIndex{tokens: maxWorkloadTokens - 100}, &acl.Token{AuthMethod: "k8s", Workload: "a"}
-	for limit.admit(index, 1, token) == nil && index.tokens <= maxWorkloadTokens {
-		index.tokens++
-	}
-	if index.tokens != maxWorkloadTokens || index.scans != 2 {
-		t.Errorf("the workload got %d tokens, which were counted %d times", index.tokens, index.scans)
-	}
-	if index.tokens = 0; limit.admit(index, 1, token) != nil {
-		t.Error("a login is rejected after the tokens were deleted")
-	}
-	if index.tokens = maxWorkloadTokens; limit.admit(index, 2, token) == nil {
-		t.Error("the logins at another leader do not count")
-	}
-}
-
 func TestPutAuthMethod_KeepsTheTokenScopeUnlessItIsGiven(t *testing.T) {
 	s := newLoginServer(t)
 	const config = `"Type": "jwt", "Config": {"JWKSURL": "https://issuer.test", "AllowAnyAudience": true}}`
 	for _, step := range [][2]string{{"", "cluster"}, {"site", "site"}, {"", "site"}, {"cluster", "cluster"}} {
-		var m methodReply
+		var m struct{ TokenScope string }
 		if s.json(&m, s.root, "PUT", "/v1/acl/auth-method/k8s", fmt.Sprintf(`{"TokenScope": %q, `, step[0])+config); m.TokenScope != step[1] {
 			t.Errorf("after an update with the scope %q, the scope is %q", step[0], m.TokenScope)
 		}

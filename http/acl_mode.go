@@ -2,19 +2,24 @@ package http
 
 import (
 	"cmp"
-	"fmt"
 	nethttp "net/http"
-	"strings"
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A node enforces the stricter of its own flags and the cluster's command.ACLSetting.
 
-const aclModePath = "/v1/acl/mode"
+const (
+	aclModePath     = "/v1/acl/mode"
+	codeACLDisabled = "acl_disabled"
+)
+
+// ErrACLDisabled has the text that Consul's clients match to detect that ACLs are off.
+var ErrACLDisabled = &Problem{
+	Status: nethttp.StatusUnauthorized, Code: codeACLDisabled, Text: "ACL support disabled", Hint: "start a voter with --acl to enable ACLs",
+}
 
 // enforcement holds what a node knows about the mode that it must enforce.
 type enforcement struct {
@@ -23,8 +28,6 @@ type enforcement struct {
 	ofLeader atomic.Int32
 	// warned is set once command.AssumedOff has been logged.
 	warned atomic.Bool
-	// initialized is set once the cluster is known not to need ACL.Initial.
-	initialized atomic.Bool
 }
 
 // cachedMode is the node's mode while StatusSource.SettingsChanged has one particular value.
@@ -178,61 +181,5 @@ func (x *Exchange) guardRequest(rt *route) error {
 	return err
 }
 
-// aclModeSetting is the body of a PUT to aclModePath.
-type aclModeSetting struct{ Mode command.ACLMode }
-
-// getACLMode serves GET /v1/acl/mode.
-func getACLMode(v command.View) (command.ACLStatus, error) { return acl.Status(v) }
-
-// putACLMode serves PUT /v1/acl/mode.
-func (s *Server) putACLMode(x *Exchange) error {
-	if s.tokens == nil {
-		return ErrACLDisabled
-	}
-	var wanted aclModeSetting
-	if err := x.decodeACLBody("ACL mode", &wanted); err != nil {
-		return err
-	}
-	if !wanted.Mode.Valid() {
-		return BadRequest(`Mode must be "off", "allow" or "deny"`)
-	}
-	self := s.status.Status().Name
-	edges, edgesErr := x.listEdges(AllSites)
-	_, err := x.changeACL(x.Store, func(v command.View) (*command.SettingsChange, error) {
-		setting, at, err := command.ReadACLSetting(v)
-		members, membersErr := v.Members()
-		if err := cmp.Or(err, membersErr, CheckSupport(v, command.LevelFleets, "an ACL mode for the whole cluster")); err != nil {
-			return nil, err
-		}
-		x.object = &auditObject{Name: string(wanted.Mode)}
-		relaxes := wanted.Mode.Compare(setting.Mode) < 0
-		setting.Mode, setting.ChosenAt = wanted.Mode, v.Revision()+1
-		setting = setting.WithFlags(members, self, s.cfg.ACL.flags())
-		if names := setting.StricterThan(wanted.Mode); len(names) > 0 {
-			return nil, &Problem{
-				Status: nethttp.StatusConflict, Code: CodeChanged, HintInText: true,
-				Text: fmt.Sprintf("The flags of %s are stricter than the mode %s", strings.Join(names, ", "), wanted.Mode),
-				Hint: "first restart these nodes without --acl; the cluster keeps its mode in the meantime",
-			}
-		}
-		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, x.ReviewIn(v, func(p *command.Plan) error {
-			noteUnlistedNodes(p, edgesErr)
-			for _, e := range edges {
-				if wanted.Mode.Enforces() && e.IgnoresACLs() {
-					p.Note(command.EffectLockOut, "older edges without --acl get no more updates, and keep serving their keys to anyone", e.Site+"/"+e.Name)
-				}
-			}
-			mirrored, err := command.ReadMirroredScopes(v)
-			if relaxes && len(mirrored) > 0 {
-				p.Add(command.Effect{Kind: command.EffectExpose, Summary: "the keys that mirrors copy to this cluster need no token here, even if they do at their source"})
-			}
-			return err
-		})
-	})
-	return x.ReplyOrFail(true, err)
-}
-
-// putACLSetting returns the change that replaces the setting with the revision at.
-func putACLSetting(setting command.ACLSetting, at uint64) command.SettingChange {
-	return command.SettingChange{Name: command.SettingACLMode, Value: bytesutil.MustJSON(setting), CAS: true, Index: at}
-}
+// ACLFlags returns the mode with which the node was started.
+func (s *Server) ACLFlags() command.ACLMode { return s.cfg.ACL.flags() }

@@ -1,6 +1,11 @@
 package http
 
-import "github.com/holdfast-db/holdfast/command"
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-db/holdfast/command"
+)
 
 // isLeaderIgnoringTokens reports the leader's answer to askLeaderAboutTokens. Until it has one, it uses the
 // answer from before the restart, so that a site that is cut off keeps serving.
@@ -28,4 +33,46 @@ func (s *Server) updateACLNote() error {
 		return nil
 	}
 	return notes.SetACLNote(note)
+}
+
+// The values of enforcement.ofLeader.
+const (
+	leaderChecksTokens = iota + 1
+	leaderIgnoresTokens
+)
+
+// RefreshACLMode tries to learn the mode if it is unknown, and notes it for the next start. It needs ACL.View.
+func (s *Server) RefreshACLMode(ctx context.Context) {
+	s.ACLMode() // logs a change, even if no request arrives
+	if last := s.enforcement.cached.Load(); last != nil && last.mode == "" {
+		s.askLeaderAboutTokens(ctx)
+	}
+	if err := s.updateACLNote(); err != nil {
+		s.log.Debug("cannot note the state of ACLs in the data directory", "error", err)
+	}
+}
+
+// LeaderChecksTokens reports what RefreshACLMode has learned from the leader.
+func (s *Server) LeaderChecksTokens() (checks, known bool) {
+	answer := s.enforcement.ofLeader.Load()
+	return answer == leaderChecksTokens, answer != 0 || s.isLeaderIgnoringTokens()
+}
+
+// askLeaderAboutTokens finds out whether the leader checks tokens, because the state of an earlier version
+// does not say whether ACLs are on. It tries to renew a random session with a random token. A leader
+// that checks tokens rejects the token, and any other does not find the session.
+func (s *Server) askLeaderAboutTokens(ctx context.Context) {
+	leads := func() bool { return s.status.Status().State == "Leader" }
+	if s.enforcement.ofLeader.Load() != 0 || leads() {
+		return
+	}
+	_, err := s.unguarded.RenewSession(command.WithProof(ctx, command.Proof{Secret: NewUUID()}), NewUUID())
+	switch {
+	case command.ReasonOf(err) == command.ReasonUnknownToken:
+		s.enforcement.ofLeader.Store(leaderChecksTokens)
+		s.log.Warn("the cluster enforces ACLs, so this node serves only requests with a token until the voters have recorded the ACL mode")
+	case (errors.Is(err, command.ErrSessionNotFound) || errors.Is(err, command.ErrForbidden)) && !leads():
+		s.enforcement.ofLeader.Store(leaderIgnoresTokens)
+		s.log.Warn("the cluster has ACL tokens, but its leader does not enforce them, so neither does this node")
+	}
 }

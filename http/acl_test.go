@@ -206,15 +206,6 @@ func TestPutToken_RejectsSitesThatNoNodeCanHave(t *testing.T) {
 	}
 }
 
-// Earlier versions stored any site name, and a program may send back the token that it has read.
-func TestPutToken_KeepsAnInvalidSiteThatIsAlreadyStored(t *testing.T) {
-	token := acl.Token{Sites: []string{"shop 1"}}
-	r := tokenRequest{Sites: []string{"shop 1", "east"}}
-	if err := r.applySites(nil, &token); err != nil || !slices.Equal(token.Sites, r.Sites) {
-		t.Errorf("got %q, %v", token.Sites, err)
-	}
-}
-
 func TestToken_StopsWorkingWhenDeletedOrExpired(t *testing.T) {
 	s := newGuarded(t)
 	team, accessor := s.token(`key_prefix "" { policy = "read" }`)

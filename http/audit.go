@@ -121,3 +121,13 @@ func (x *Exchange) loggablePath() string {
 	}
 	return x.Request.URL.Path
 }
+
+// BySecretHash is a prefix for looking up a token by the SHA-256 hash of its secret. GET
+// /v1/acl/token accepts the prefix and the hash in place of an accessor ID. This lets an operator
+// identify a leaked secret without using it.
+const BySecretHash = "sha256:"
+
+// NoteFailedLogin records in the audit log why an auth method did not issue a token.
+func (x *Exchange) NoteFailedLogin(method string, err error) {
+	x.failedLogin = &failedLogin{method, err.Error()}
+}

@@ -52,7 +52,7 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 		s.warnOfRemoteManagement(who, f)
 		err = s.mayForward(ctx, who, f)
 	}
-	switch p, ok := asProblem(err); {
+	switch p, ok := AsProblem(err); {
 	case errors.Is(err, acl.ErrNotFound):
 		err = command.ErrForbidden.With("%v", err).Because(command.ReasonUnknownToken)
 	case ok:
@@ -111,7 +111,7 @@ func (s *Server) isFirstBootstrap(ctx context.Context, f *command.Forwarded) boo
 	if !ok || f.Proof != nil || slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
 		return false
 	}
-	return !s.cfg.ACL.hasInitialToken() && awaitsBootstrap(ctx, s.unguarded)
+	return s.storeInitialToken == nil && awaitsBootstrap(ctx, s.unguarded)
 }
 
 // awaitsBootstrap reports whether the local state shows that the first token has yet to be created.

@@ -16,6 +16,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
+// selfPath is where a client reads its own token. The audit log records that as a login.
+const selfPath = "/v1/acl/token/self"
+
 // tokenGuard is the guard of one request. It resolves the request's token and keeps it current while
 // the request runs. It also makes large writes give way, and redacts errors that could name hidden keys.
 type tokenGuard struct {
@@ -50,12 +53,6 @@ type ACL struct {
 		ACLNote() command.ACLNote
 		SetACLNote(command.ACLNote) error
 	}
-	// Reset reports whether an operator on this host has requested a second bootstrap. It returns
-	// an error if this node cannot allow one. Done clears the request after the bootstrap.
-	Reset func() (wanted bool, err error)
-	Done  func()
-	// Initial, if set, is stored in a new cluster. Every bootstrap by a client then needs a Reset.
-	Initial *Initial
 }
 
 // Rule is the permission that a route requires of a token. The guard separately checks every read

@@ -24,8 +24,10 @@ func (s *Server) lookUpTokens(ctx context.Context, newest bool, fn func(command.
 	status := s.status.Status()
 	if status.State != "Learner" && status.Disk.State != command.DiskFailed {
 		// The token may be the initial one of a cluster that has only just formed.
-		if err := s.initialize(ctx); err != nil {
-			return err
+		if s.storeInitialToken != nil {
+			if err := s.storeInitialToken(ctx); err != nil {
+				return err
+			}
 		}
 		return s.ReadTokens(ctx, true, fn)
 	}
@@ -41,3 +43,7 @@ func (s *Server) lookUpTokens(ctx context.Context, newest bool, fn func(command.
 	}
 	return err
 }
+
+// ExpectInitialToken declares that the cluster's first token comes from the configuration, so that no forwarded
+// request may create it. The server calls store before it rejects an unknown token. Call it before Serve.
+func (s *Server) ExpectInitialToken(store func(context.Context) error) { s.storeInitialToken = store }

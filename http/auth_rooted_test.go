@@ -197,7 +197,7 @@ func TestReportUses_RecordsLastUseOfToken(t *testing.T) {
 		t.Errorf("before its first use it was used %s", got)
 	}
 	ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", secret)
-	if err := s.reportUses(t.Context()); err != nil {
+	if err := s.security().ReportUses(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	first := read()
@@ -206,7 +206,7 @@ func TestReportUses_RecordsLastUseOfToken(t *testing.T) {
 	}
 	proposed := len(s.n.proposed)
 	ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", secret)
-	if err := s.reportUses(t.Context()); err != nil || len(s.n.proposed) != proposed {
+	if err := s.security().ReportUses(t.Context()); err != nil || len(s.n.proposed) != proposed {
 		t.Errorf("the cluster is told of each use: %v", err)
 	}
 }

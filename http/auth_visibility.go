@@ -250,3 +250,6 @@ func (x *Exchange) visibleMirror(m command.MirrorStatus) command.MirrorStatus {
 	}
 	return m
 }
+
+// hidden is the placeholder for a redacted value.
+const hidden = command.Hidden

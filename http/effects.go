@@ -110,3 +110,13 @@ func KindsIf(set bool, kinds ...command.EffectKind) command.EffectKinds {
 	}
 	return kinds
 }
+
+const (
+	codeUnconfirmed = "unconfirmed"
+	hintUnconfirmed = "correct the change, or repeat it without the strict parameter"
+)
+
+// Unconfirmed is the response to a likely mistake in a request with the strict parameter.
+func Unconfirmed(warning string) error {
+	return &Problem{Status: nethttp.StatusConflict, Code: codeUnconfirmed, Text: warning, Hint: hintUnconfirmed}
+}

@@ -5,6 +5,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
+	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/feature/teams"
 )
 
@@ -19,6 +20,10 @@ func init() {
 		}
 
 		// Security.
+		link := http.SecurityLink{Server: s}
+		link.Attach(security.AddToAPI(s, security.Config{
+			Node: n, Edges: link.Edges, Jobs: link.Jobs, Login: link.Login, Lockouts: http.WillingLockouts{}, Log: link.Log(),
+		}))
 
 		// Edges.
 

@@ -41,3 +41,12 @@ func (x *Exchange) NeedTree(access acl.Access, resource acl.Resource, prefix str
 
 // NoteObject names the object of the request in the audit log.
 func (x *Exchange) NoteObject(id, name string) { x.object = &auditObject{ID: id, Name: name} }
+
+// Tokens returns the resolver of tokens, or nil if Config.ACL is nil.
+func (s *Server) Tokens() *acl.Resolver { return s.tokens }
+
+// Stopping returns a context that ends when Shutdown begins.
+func (s *Server) Stopping() context.Context { return s.stopping }
+
+// Datacenter returns Config.Datacenter, or its default.
+func (s *Server) Datacenter() string { return s.cfg.Datacenter }

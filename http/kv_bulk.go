@@ -297,7 +297,7 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 // explain adds the record's number and key to err. If the connection has failed, it returns the
 // error for a broken body instead.
 func (up *upload) explain(err error, number int, key string) error {
-	p, ok := asProblem(err)
+	p, ok := AsProblem(err)
 	if !ok {
 		up.broken = true
 		return up.x.brokenBody(err)

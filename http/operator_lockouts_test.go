@@ -9,24 +9,24 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// willingLockouts is a Lockouts that accepts every change.
-type willingLockouts struct{}
+// WillingLockouts is a Lockouts that accepts every change.
+type WillingLockouts struct{}
 
-func (willingLockouts) LockOut(_ context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
+func (WillingLockouts) LockOut(_ context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
 	return command.LockoutResult{Lockout: command.Lockout{Site: r.Site, Node: r.Node}}, nil
 }
-func (willingLockouts) LiftLockout(context.Context, string) error                      { return nil }
-func (willingLockouts) RecordJoinToken(context.Context, command.JoinTokenRecord) error { return nil }
-func (willingLockouts) RevokeJoinToken(context.Context, string) error                  { return nil }
-func (willingLockouts) CancelReadmission(context.Context, string) error                { return nil }
-func (willingLockouts) Readmit(_ context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
+func (WillingLockouts) LiftLockout(context.Context, string) error                      { return nil }
+func (WillingLockouts) RecordJoinToken(context.Context, command.JoinTokenRecord) error { return nil }
+func (WillingLockouts) RevokeJoinToken(context.Context, string) error                  { return nil }
+func (WillingLockouts) CancelReadmission(context.Context, string) error                { return nil }
+func (WillingLockouts) Readmit(_ context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
 	return command.Readmission{Site: r.Site, Node: r.Node}, nil
 }
 
 const joinTokenFields = `"Role":"learner","Expires":"2030-01-01T00:00:00Z"`
 
 func TestLockoutRoutes_NameTheInvalidField(t *testing.T) {
-	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Lockouts = willingLockouts{} })
+	s := newTestServer(t, newFakeNode())
 	long := strings.Repeat("x", 64)
 	for _, c := range []struct{ path, body, want string }{
 		{lockoutsPath, `{}`, "Site, Node or both"},
@@ -48,7 +48,7 @@ func TestAuditLog_RecordsWhatLockoutsJoinTokensAndQuotasChanged(t *testing.T) {
 	n := newFakeNode()
 	n.propose = func(context.Context, command.Command) (command.Result, error) { return command.Result{OK: true}, nil }
 	s := newTestServer(t, n, func(c *Config) {
-		c.Audit, c.Lockouts = &audit, willingLockouts{}
+		c.Audit = &audit
 		n.quotas = []command.Quota{{Prefix: "a/", QuotaLimits: command.QuotaLimits{MaxKeys: 5}}}
 	})
 	for _, c := range []struct{ method, path, body, want string }{

@@ -63,7 +63,7 @@ func (s *Server) setLockPause(x *Exchange) error {
 		put.Value, put.Index = bytesutil.MustJSON(p), revision
 		return err
 	}
-	for range maxACLAttempts { // the leader changes the pause too
+	for range MaxACLAttempts { // the leader changes the pause too
 		if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, plan); err != nil {
 			return err
 		}

@@ -55,14 +55,3 @@ func (s *Server) deleteMirror(x *Exchange) error {
 	}
 	return x.ReplyOrFail(true, err)
 }
-
-// mirrorOver returns the ID of a mirror that owns the given key, or "" if there is none. If prefix
-// is true, name is a key prefix, and a mirror that owns any key under it counts.
-func mirrorOver(all []remotecopy.Owned, name string, prefix bool) string {
-	for _, m := range all {
-		if m.Contains(name) || prefix && m.Overlaps(command.Scope{Prefix: name}) {
-			return m.ID
-		}
-	}
-	return ""
-}

@@ -160,7 +160,7 @@ func valueTooLarge(key, sizes string) error {
 
 // brokenBody converts an error from reading the body to an error for the client.
 func (x *Exchange) brokenBody(err error) error {
-	if _, ok := asProblem(err); ok || errors.Is(err, command.ErrNotReady) { // from reauthorize
+	if _, ok := AsProblem(err); ok || errors.Is(err, command.ErrNotReady) { // from reauthorize
 		return err
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {

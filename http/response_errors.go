@@ -206,8 +206,8 @@ func (p *Problem) Because(r command.Reason) *Problem {
 	return &q
 }
 
-// asProblem returns the problem that err wraps, or the one for an error of package guard.
-func asProblem(err error) (*Problem, bool) {
+// AsProblem returns the problem that err wraps, or the one for an error of package guard.
+func AsProblem(err error) (*Problem, bool) {
 	if d, ok := errors.AsType[*guard.Denial](err); ok {
 		return &Problem{Status: nethttp.StatusForbidden, Code: codeForbidden, reason: d.Reason, Text: d.Text, Hint: d.Hint, HintInText: true, local: d.Local}, true
 	}
@@ -220,7 +220,7 @@ func asProblem(err error) (*Problem, bool) {
 // explain converts err to a problem. The second result is false for an unexpected error. The client
 // sees such an error only as an internal error, so the caller should log the cause.
 func explain(err error) (p *Problem, known bool) {
-	if p, ok := asProblem(err); ok {
+	if p, ok := AsProblem(err); ok {
 		return p, true
 	}
 	if e, ok := errors.AsType[*command.Error](err); ok {

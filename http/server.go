@@ -24,7 +24,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
-	"github.com/holdfast-db/holdfast/internal/feature/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -94,8 +93,6 @@ type Config struct {
 
 	// ACL configures token-based authorization. If it is nil, every request is allowed.
 	ACL *ACL
-	// Logins serves the routes that log in and out. If it is nil, they fail.
-	Logins Logins
 
 	// Strict keeps a token without access to keys from ending the sessions of others.
 	Strict bool
@@ -110,9 +107,7 @@ type Config struct {
 	// below, connects to the cluster that owns a mirror in order to forward writes. If Dial is nil,
 	// TCP is used.
 	Jobs Jobs
-	// Lockouts serves the routes that change lockouts and join tokens. If it is nil, they fail.
-	Lockouts Lockouts
-	Dial     func(ctx context.Context, address string) (net.Conn, error)
+	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	// Edges serves the routes that list and remove edges. If it is nil, the cluster has no edges.
 	Edges EdgeRegistry
@@ -211,8 +206,8 @@ type Server struct {
 	tokens         *acl.Resolver // nil if Config.ACL is nil
 	enforcement    enforcement
 	untilEnforced  *untilEnforced
-	verifier       login.Verifier // used only on the leader
-	workloads      workloadLimit  // used only on the leader
+	// storeInitialToken is nil unless ExpectInitialToken was called.
+	storeInitialToken func(context.Context) error
 	// scopesByToken is set once all members run a version that gives each token its own namespace
 	// of idempotency keys.
 	scopesByToken atomic.Bool
@@ -275,9 +270,6 @@ func New(cfg Config, n Node) *Server {
 	s.untilEnforced = &untilEnforced{n, s}
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: s.defaultAccess, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}
-		s.verifier.FetchFailed = func(method string, err error) {
-			s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
-		}
 	}
 	s.metrics = newMetrics(&s.cfg)
 	s.addMetrics()
@@ -315,17 +307,6 @@ func (s *Server) Serve(l net.Listener) error {
 	go s.sampleTraffic()
 	for _, task := range s.tasks {
 		go task(s.stopping)
-	}
-	if s.tokens != nil {
-		go s.initializeLoop()
-		go s.reportUsesLoop()
-		go s.sweepLoginsLoop()
-		if !s.IsEdge() {
-			go s.sweepSessionsLoop()
-		}
-		if s.cfg.ACL.View != nil {
-			go s.recordACLModeLoop()
-		}
 	}
 	s.listener.Store(&l)
 	go func() {

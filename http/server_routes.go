@@ -87,7 +87,6 @@ func (rt *route) hasDryRun() bool {
 var (
 	paramsOfGetKey = ParamsOfReads | ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
 	paramsOfPutKey = ParamsOfWaits | ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
-	paramsOfGrants = ParamsOfWaits | ParamSet(ParamCAS, ParamStrict, ParamForce)
 	// Consul's clients send paramsOfConsulStatus to the status routes. Consul does not apply them there either.
 	paramsOfConsulStatus = ParamSet(ParamConsistent, ParamIndex)
 )
@@ -121,36 +120,6 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/session/info/*id", s.getSession, RuleData, Options{Params: ParamsOfReads, Edge: true}},
 		{"GET", "/v1/session/list", s.getSessions, RuleData, Options{Params: ParamsOfReads, Edge: true}},
 		{"GET", "/v1/session/node/*name", s.getNodeSessions, RuleData, Options{Params: ParamsOfReads, Edge: true}},
-
-		// Tokens, policies, roles and logins. The routes with RuleData check permissions in their
-		// handlers, because every token may read itself.
-		{"PUT", bootstrapPath, s.bootstrapACL, RuleOpen, Options{Params: ParamsOfWaits, NeedsACLs: true, Audit: true, Action: "bootstrapped ACLs"}},
-		{"GET", "/v1/acl/replication", s.getACLReplication, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true, NeedsACLs: true}},
-		{"POST", "/v1/internal/acl/authorize", s.authorizeAll, RuleData, Options{Params: ParamSet(ParamAccessor, ParamSite), Edge: true, NeedsACLs: true}},
-		{"GET", "/v1/acl/token/*id", s.getToken, RuleData, Options{Params: ParamsOfReads, Edge: true, NeedsACLs: true}},
-		{"PUT", "/v1/acl/token/*id", s.putToken, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated an ACL token"}},
-		{"DELETE", "/v1/acl/token/*id", s.deleteToken, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted an ACL token"}},
-		{"GET", "/v1/acl/tokens", s.getTokens, RuleACLRead, Options{Params: ParamsOfReads | ParamSet(ParamPolicy, ParamRole, ParamServiceName, ParamAuthMethod), NeedsACLs: true}},
-		{"POST", loginPath, s.postLogin, RuleOpen, Options{Edge: true, NeedsACLs: true, Audit: true, Action: LoggedElsewhere}}, // too frequent for any log but the audit log
-		{"POST", logoutPath, s.postLogout, RuleOpen, Options{Edge: true, NeedsACLs: true, Audit: true, Action: LoggedElsewhere}},
-		{"GET", "/v1/acl/policy/*id", s.getPolicy, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
-		{"PUT", "/v1/acl/policy/*id", s.putPolicy, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated an ACL policy"}},
-		{"DELETE", "/v1/acl/policy/*id", s.deletePolicy, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted an ACL policy"}},
-		{"GET", "/v1/acl/policies", s.getPolicies, RuleACLRead, Options{Params: ParamsOfReads | ParamSet(ParamPolicy), NeedsACLs: true}},
-		{"GET", "/v1/acl/role/*id", s.getRole, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
-		{"PUT", "/v1/acl/role/*id", s.putRole, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated an ACL role"}},
-		{"DELETE", "/v1/acl/role/*id", s.deleteRole, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted an ACL role"}},
-		{"GET", "/v1/acl/roles", s.getRoles, RuleACLRead, Options{Params: ParamsOfReads | ParamSet(ParamPolicy), NeedsACLs: true}},
-		{"GET", "/v1/acl/auth-method/*name", s.getAuthMethod, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
-		{"PUT", "/v1/acl/auth-method/*name", s.putAuthMethod, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated an auth method"}},
-		{"DELETE", "/v1/acl/auth-method/*name", s.deleteAuthMethod, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted an auth method and its tokens"}},
-		{"GET", "/v1/acl/auth-methods", s.getAuthMethods, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
-		{"GET", "/v1/acl/binding-rule/*id", s.getBindingRule, RuleACLRead, Options{Params: ParamsOfReads, NeedsACLs: true}},
-		{"PUT", "/v1/acl/binding-rule/*id", s.putBindingRule, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated a binding rule"}},
-		{"DELETE", "/v1/acl/binding-rule/*id", s.deleteBindingRule, RuleACLWrite, Options{Effects: CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted a binding rule"}},
-		{"GET", "/v1/acl/binding-rules", s.getBindingRules, RuleACLRead, Options{Params: ParamsOfReads | ParamSet(ParamAuthMethod), NeedsACLs: true}},
-		{"GET", aclModePath, SettingsHandler(getACLMode), RuleToken, Options{Params: ParamsOfConsistency, Edge: true}},
-		{"PUT", aclModePath, s.putACLMode, RuleACLWrite, Options{Effects: AlwaysChecked, Action: "changed the cluster's ACL mode"}},
 
 		// Snapshot files. Reading one requires acl:write, because it contains the tokens.
 		{"GET", "/v1/snapshot", s.getSnapshot, RuleACLWrite, Options{Params: ParamsOfConsistency, Tolerated: ParamSet(ParamIndex)}},
@@ -194,19 +163,8 @@ func (s *Server) routeTable() []route {
 		{"PUT", "/v1/operator/autopilot/configuration", s.putAutopilot, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Idempotent: true, Action: "changed the autopilot configuration"}},
 		{"GET", "/v1/operator/autopilot/health", s.getAutopilotHealth, RuleOperatorRead, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
 		{"GET", "/v1/operator/autopilot/state", s.getAutopilotState, RuleOperatorRead, Options{Tolerated: paramsOfConsulStatus}},
-		{"GET", "/v1/operator/tls", SettingsHandler(readTLS), RuleOperatorRead, Options{Params: ParamsOfConsistency, Tolerated: ParamSet(ParamIndex)}}, // an earlier release accepted it
-		{"PUT", "/v1/operator/tls", s.putTLS, RuleOperatorWrite, Options{Effects: AlwaysChecked, Idempotent: true, Action: "changed whether TLS between nodes is required"}},
 		{"GET", "/v1/operator/safeguards", SettingsHandler(getSafeguards), RuleOperatorRead, Options{Params: ParamsOfConsistency, Edge: true}},
 		{"PUT", "/v1/operator/safeguards", s.putSafeguards, RuleOperatorWrite, Options{Idempotent: true, Action: "changed whether safeguards are enforced"}},
-		{"GET", readmissionsPath, SettingsHandler(listReadmissions), RuleOperatorRead, Options{Params: ParamsOfConsistency}},
-		{"PUT", readmissionsPath, lockoutHandler(putReadmission), RuleOperatorWrite, Options{Action: "readmitted a node or site"}},
-		{"DELETE", "/v1/operator/readmissions/*name", lockoutHandler(deleteReadmission), RuleOperatorWrite, Options{Action: "cancelled a readmission"}},
-		{"GET", lockoutsPath, SettingsHandler(listLockouts), RuleOperatorRead, Options{Params: ParamsOfConsistency}},
-		{"PUT", lockoutsPath, lockoutHandler(putLockout), RuleOperatorWrite, Options{Effects: AlwaysChecked, Action: "an operator added a lockout"}},
-		{"DELETE", "/v1/operator/lockouts/*name", lockoutHandler(deleteLockout), RuleOperatorWrite, Options{Action: "lifted a lockout"}},
-		{"GET", joinTokensPath, SettingsHandler(listJoinTokens), RuleOperatorRead, Options{Params: ParamsOfConsistency}},
-		{"PUT", joinTokensPath, lockoutHandler(putJoinToken), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
-		{"DELETE", "/v1/operator/join-tokens/*id", lockoutHandler(deleteJoinToken), RuleOperatorWrite, Options{Action: "revoked a join token"}},
 
 		// Sites, replicas and edges.
 		{"GET", "/v1/sites", s.getSites, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamIndex, ParamWait), ReadBarrier: true, Edge: true}},

@@ -108,13 +108,6 @@ func (s *Server) sessionID(create command.Command) string {
 	return uuidOf(id, 4)
 }
 
-// uuidOf formats id as a UUID of the given version.
-func uuidOf(id command.UUID, version byte) string {
-	id[6] = id[6]&0x0f | version<<4
-	id[8] = id[8]&0x3f | 0x80
-	return id.String()
-}
-
 // readSession parses the optional body of a request to create a session.
 func (x *Exchange) readSession() (command.Session, error) {
 	body, err := x.ReadBody(maxSessionBody, "Session is too large", "shorten the session's name or its list of checks")

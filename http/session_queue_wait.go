@@ -143,7 +143,7 @@ func (w *lockWaiter) abandon(cause error) (held bool, err error) {
 
 // isForbidden reports whether this node or the leader has denied a request.
 func isForbidden(err error) bool {
-	p, ok := asProblem(err)
+	p, ok := AsProblem(err)
 	return ok && p.Code == codeForbidden || errors.Is(err, command.ErrForbidden)
 }
 

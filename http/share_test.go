@@ -129,11 +129,11 @@ func TestSweepSessions_EndsOnlyIdleSessionsWhoseOwnerIsLongGone(t *testing.T) {
 	}}
 	s.unguarded = store
 	now := time.Now()
-	since := s.sweepSessions(t.Context(), nil, now)
-	if since = s.sweepSessions(t.Context(), since, now.Add(orphanLife-1)); store.ended != nil {
+	since := s.security().SweepSessions(t.Context(), nil, now)
+	if since = s.security().SweepSessions(t.Context(), since, now.Add(orphanLife-1)); store.ended != nil {
 		t.Errorf("ended %q too early", store.ended)
 	}
-	if s.sweepSessions(t.Context(), since, now.Add(orphanLife)); !slices.Equal(store.ended, []string{"stripped", "deleted"}) {
+	if s.security().SweepSessions(t.Context(), since, now.Add(orphanLife)); !slices.Equal(store.ended, []string{"stripped", "deleted"}) {
 		t.Errorf("ended %q", store.ended)
 	}
 }

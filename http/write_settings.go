@@ -8,12 +8,14 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 )
 
-// ChangeSettings is like changeACL, but makes up to the given number of attempts.
+// ChangeSettings passes the current state to the function change, proposes the command that it returns, and
+// returns the revision of the write. It makes another attempt if a concurrent write has invalidated the
+// command. If the function returns a nil command, ChangeSettings writes nothing and returns 0.
 func (x *Exchange) ChangeSettings(store guard.Store, attempts int, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	for range attempts {
 		var c *command.SettingsChange
 		_, err := store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-			if err = checkTokenSupport(v); err == nil {
+			if err = CheckSupport(v, command.LevelTokens, "ACL tokens"); err == nil {
 				c, err = change(v)
 			}
 			return err
@@ -96,3 +98,14 @@ func CheckSupport(v command.View, level uint32, feature string) error {
 	}
 	return err
 }
+
+// CodeChanged is the error code of a conflict with the current state.
+const CodeChanged = "changed"
+
+// ErrChanged returns the error for a failed check-and-set.
+func ErrChanged() error {
+	return &Problem{Status: nethttp.StatusConflict, Code: CodeChanged, Text: "The object was modified after the given index", Hint: "read it again and retry the change"}
+}
+
+// MaxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
+const MaxACLAttempts = 5

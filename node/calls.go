@@ -184,10 +184,6 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return core.AnswerWith(ctx, req, n.stack.Survey.Gather)
 	case peerproto.MethodInspectEdge:
 		return core.AnswerWith(ctx, req, n.stack.Edges.AnswerInspect)
-	case peerproto.MethodLogin:
-		return core.AnswerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
-			return n.stack.Authorizer.AnswerLogin(ctx, from, l)
-		})
 	case peerproto.MethodCheckTokens:
 		return n.stack.Authorizer.AnswerCheckTokens(from, req)
 	case peerproto.MethodJobs:

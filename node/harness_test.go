@@ -66,6 +66,8 @@ func (bubbleClock) Wall() time.Time            { return time.Now() }
 
 // member is one node of a test cluster, with its parts.
 type member struct {
+	addFeatures func(*node.Node) // if set, called before each start
+
 	t    testing.TB
 	name string
 	dir  string
@@ -386,6 +388,9 @@ func (m *member) tryStart(ctx context.Context) (err error) {
 	}
 	m.n.Store(n)
 	m.replica = readreplica.New(readreplica.Config{ProbeInterval: cmp.Or(m.probe, 50*time.Millisecond), ContactLimit: cmp.Or(m.contactLimit, time.Second), Wait: 3 * time.Second, BoundedWait: time.Second}, n)
+	if m.addFeatures != nil {
+		m.addFeatures(n)
+	}
 	m.tr.Serve(n)
 	n.Start()
 	m.replica.Start()

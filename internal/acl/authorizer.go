@@ -285,3 +285,9 @@ func before(name string) string {
 	}
 	return name[:last] + string([]byte{name[last] - 1, 0xff})
 }
+
+// AllowedWithRoot reports whether a token with a root prefix can have the given access to a
+// resource. Tokens, members and cluster-wide operations are outside of every root.
+func AllowedWithRoot(access Access, r Resource) bool {
+	return r != ACL && r != Operator && (r != Agent || access != Write)
+}

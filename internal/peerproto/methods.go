@@ -58,7 +58,7 @@ const (
 	MethodDeflatedReports uint8 = 115 // like MethodEdgeReports, with the response as a DEFLATE stream
 	MethodSendReports     uint8 = 116 // sitereport.Message -> sitereport.Response; leader only
 	MethodListReports     uint8 = 117 // prefix -> []command.SiteReport; leader only
-	MethodLogin           uint8 = 120 // command.Login -> the response of Config.Login; leader only
+	MethodLogin           uint8 = 120 // command.Login -> the token as JSON; leader only
 	MethodCheckTokens     uint8 = 121 // the request and response of Config.CheckTokens; leader only
 	MethodUsage           uint8 = 130 // nothing -> command.Usage of the called node
 	MethodAllUsage        uint8 = 131 // nothing -> command.Usage of the cluster; leader only

@@ -68,7 +68,7 @@ func (g *Guard) MayRead(key string) bool { return g.Identity().May(acl.Read, acl
 
 // Need returns an error unless the token has the given access to the named resource.
 func (g *Guard) Need(access acl.Access, r acl.Resource, name string) error {
-	if root := g.Identity().Root; root != "" && !AllowedWithRoot(access, r) {
+	if root := g.Identity().Root; root != "" && !acl.AllowedWithRoot(access, r) {
 		return g.Deny(fmt.Sprintf("%v:%v'", r, access), "", nil, "the token is restricted to the prefix "+root)
 	}
 	return g.enforce(g.Identity().Decide(access, r, name), access, r, name, "")
@@ -103,12 +103,6 @@ func (g *Guard) enforce(d acl.Decision, access acl.Access, r acl.Resource, name,
 		return g.Deny(fmt.Sprintf("%v:%v", r, access)+"'"+on, "", d.Rule, "")
 	}
 	return g.Deny(fmt.Sprintf("%v:%v", r, access)+"'"+on, missing.String(), d.Rule, "")
-}
-
-// AllowedWithRoot reports whether a token with a root prefix can have the given access to a
-// resource. Tokens, members and cluster-wide operations are outside of every root.
-func AllowedWithRoot(access acl.Access, r acl.Resource) bool {
-	return r != acl.ACL && r != acl.Operator && (r != acl.Agent || access != acl.Write)
 }
 
 // Deny returns the Denial for a permission that the token lacks. Its hint names the ACL rule that

@@ -92,7 +92,7 @@ func (g *Guard) mayEndSession(ctx context.Context, id string) error {
 	var foreign bool
 	err := g.readSession(ctx, id, func(v command.View, s *command.Session) error {
 		node, foreign = s.Node, !who.MayUnder(acl.Write, s.Root) && s.Root != ""
-		details, ok := v.(SessionDetails)
+		details, ok := v.(acl.SessionDetails)
 		if foreign || !ok { // an edge leaves the decision to the leader
 			return nil
 		}
@@ -108,22 +108,6 @@ func (g *Guard) mayEndSession(ctx context.Context, id string) error {
 		return g.Deny("key:write' on the keys of the session", "", nil, "the session belongs to another application; check its ID, or use a token with operator:write")
 	}
 	return err
-}
-
-// SessionDetails is implemented by the views of members, but not by those of edges. Package store describes the methods.
-type SessionDetails interface {
-	SessionCreator(id string) *command.Author
-	ClaimsOf(session string, fn func(key string) bool) error
-}
-
-// CreatorOf returns the author of a session, or nil if v does not know its token.
-func CreatorOf(v command.View, id string) *command.Author {
-	if details, ok := v.(SessionDetails); ok {
-		if a := details.SessionCreator(id); a != nil && a.Accessor.Owner() != 0 {
-			return a
-		}
-	}
-	return nil
 }
 
 // LacksSession reports whether err means that this node's replica lacks a session. An edge has only

@@ -195,7 +195,7 @@ func (v guardedView) Sessions(fn func(command.Session) bool) error {
 	seesOwners := who.Root == "" && who.May(acl.Read, acl.Operator, "")
 	return v.view.Sessions(func(s command.Session) bool {
 		if seesOwners {
-			s.Creator = CreatorOf(v.view, s.ID)
+			s.Creator = acl.CreatorOf(v.view, s.ID)
 		}
 		return !v.g.KnowsSession(&s) || !v.g.Identity().May(acl.Read, acl.Session, s.Node) || fn(s)
 	})

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
@@ -16,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -28,7 +28,7 @@ type ACL struct {
 	// Allow permits requests that no rule matches. Otherwise they are rejected.
 	Allow bool
 	// Initial, if set, has the first token and the backup of a new cluster. It needs Enabled and TLS.
-	Initial *http.Initial
+	Initial *security.Initial
 }
 
 // resetFile is the file in a voter's data directory with which an operator requests a new bootstrap
@@ -62,9 +62,16 @@ func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 		a.Records = r.tokenRecords
 		r.keepRevocations() // even while ACLs are off, because the disk may be full by the time they come on
 	}
-	a.Notes, a.Initial = r.dir, cfg.ACL.Initial
+	a.Notes = r.dir
 	a.Enforcing = func() { r.checksTokens.Store(true) }
 	r.checksTokens.Store(cfg.ACL.Enabled)
+	return a
+}
+
+// security completes a with the settings that members and edges share.
+func (r *nodeRun) security(a security.Config) security.Config {
+	cfg := r.cfg
+	a.Initial, a.Log = cfg.ACL.Initial, r.log.Named("http")
 	file := filepath.Join(cfg.DataDir, resetFile)
 	a.Reset = func() (bool, error) {
 		_, err := os.Lstat(file)
@@ -85,11 +92,6 @@ func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 // only after the API has been created.
 func (r *nodeRun) authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
 	return r.api.Authorize(ctx, f)
-}
-
-// serveLogin implements node.Config.Login. See authorize for why r.api is set.
-func (r *nodeRun) serveLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return r.api.ServeLogin(ctx, l)
 }
 
 // requireProofs makes the cluster require the token's secret with every forwarded request, instead

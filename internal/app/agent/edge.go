@@ -188,7 +188,6 @@ func (r *edgeRun) newEdge() error {
 		Edges:         r.edge,
 		Edge:          r.edge,
 		Conditions:    r.monitor,
-		Logins:        r.edge,
 		HoldBack:      r.edge.HoldBack,
 		Access:        r.clientAccess(),
 		ACL:           r.acl(func() (command.View, error) { return r.replica.View() }),

@@ -2,9 +2,11 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
+	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/transport"
@@ -15,6 +17,11 @@ type feedingMember struct {
 	apiNode
 	*rollouts.Reports
 	monitor *health.Monitor
+	login   security.LoginFunc
+}
+
+func (m feedingMember) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	return m.login(ctx, l)
 }
 
 func (m feedingMember) Conditions(ctx context.Context) command.Conditions {

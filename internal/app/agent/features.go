@@ -1,10 +1,14 @@
 package agent
 
 import (
+	"context"
+
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
+	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/feature/teams"
 )
 
@@ -14,6 +18,10 @@ func (r *nodeRun) addFeatures() {
 	teams.Add(r.node, r.api, r.nodeConfig.Meter, r.state.Quotas)
 
 	// Security.
+	login := security.Add(r.node, r.api, r.security(security.Config{
+		Node: r.front, Edges: monitoredEdges{r.front, r.monitor}.Edges, View: r.state.View,
+		Jobs: func(ctx context.Context) ([]command.Job, error) { return r.jobs.List(ctx) },
+	}))
 
 	// Edges.
 
@@ -27,7 +35,7 @@ func (r *nodeRun) addFeatures() {
 
 	// Rollouts.
 	reports := rollouts.Add(r.node, r.api, r.monitor, r.node.SurveyEdges, r.log)
-	r.edges = upstream.NewMemberServer(feedingMember{r.front, reports, r.monitor}, r.log.Named("edges"))
+	r.edges = upstream.NewMemberServer(feedingMember{r.front, reports, r.monitor, login}, r.log.Named("edges"))
 
 	// Recovery.
 }
@@ -38,6 +46,10 @@ func (r *edgeRun) addFeatures() {
 	teams.AddLocal(r.api, nil)
 
 	// Security.
+	security.AddToAPI(r.api, r.security(security.Config{
+		Node: apiEdge{r.edge, r}, Edges: r.edge.Edges, Login: r.edge.Login,
+		View: func() (command.View, error) { return r.replica.View() },
+	}))
 
 	// Edges.
 

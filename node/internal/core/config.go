@@ -3,7 +3,6 @@ package core
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -112,8 +111,6 @@ type Config struct {
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified
 	// author, or command.ErrForbidden.
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
-	// Login, if set, is called on the leader for each request of request.Authorizer.Login, on any node.
-	Login func(ctx context.Context, l command.Login) (json.RawMessage, error)
 	// CheckTokens serves Node.CheckTokens on the leader, from the view v.
 	CheckTokens func(v command.View, req []byte) ([]byte, error)
 	// Problem, if set, returns the text for command.Server.Problem.

@@ -175,3 +175,17 @@ func mayFailWith(txn *command.Txn, e command.TxnError) bool {
 	op, quote := &txn.Ops[e.Op], strings.IndexByte(e.What, '"')
 	return quote < 0 || strings.HasPrefix(e.What[quote:], strconv.Quote(op.Key)) || e.What == "invalid session "+strconv.Quote(op.Session)
 }
+
+// VerifySite returns the site for which a call speaks: the claimed one if the caller may feed it, or the
+// caller's own if it claims none. It fails unless this node leads.
+func (az *Authorizer) VerifySite(from command.Hello, claimed string) (string, error) {
+	rules, err := az.LeaderRules()
+	if err != nil {
+		return "", err
+	}
+	if claimed != "" {
+		return claimed, az.CheckFeeder(rules, from, claimed)
+	}
+	_, site := az.nameAndSite(from)
+	return site, nil
+}

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"regexp"
 
-	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -34,7 +34,7 @@ func (f initialFlags) check(c *Config) (err error) {
 	case !c.ACL.Enabled || c.ACL.Allow || c.TLS.Mode == agent.TLSOff:
 		return problem.New("add --acl and --tls, or remove the settings that begin with initial-", "--initial-token-hash needs TLS, and ACLs that deny by default")
 	}
-	c.ACL.Initial = &http.Initial{TokenHash: f.tokenHash}
+	c.ACL.Initial = &security.Initial{TokenHash: f.tokenHash}
 	if f.backup != "" {
 		if c.ACL.Initial.Backup, err = backup.NewSettings(f.backup, f.recipients); err != nil {
 			return problem.New("correct it, or remove it if the cluster has already formed", "--initial-backup: %w", err)

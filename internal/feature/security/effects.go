@@ -1,20 +1,18 @@
-package http
+package security
 
 import (
 	"cmp"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 )
 
 // This file finds the nodes that an operator's change cuts off.
 
 // listEdges returns the edges of the selected sites.
-func (x *Exchange) listEdges(sites string) ([]command.Edge, error) {
-	if x.s.cfg.Edges == nil {
-		return nil, nil
-	}
-	all, err := x.s.cfg.Edges.Edges(x.Context(), sites)
+func (s *Service) listEdges(x *http.Exchange, sites string) ([]command.Edge, error) {
+	all, err := s.cfg.Edges(x.Context(), sites)
 	return all.Edges, err
 }
 
@@ -26,14 +24,14 @@ func noteUnlistedNodes(p *command.Plan, err error) {
 }
 
 // eachNode calls visit for every member and edge.
-func (x *Exchange) eachNode(p *command.Plan, visit func(site, name, id string, usesTLS bool)) {
-	sites, _, err := x.s.status.Sites(x.Context())
+func (s *Service) eachNode(x *http.Exchange, p *command.Plan, visit func(site, name, id string, usesTLS bool)) {
+	sites, _, err := s.cfg.Node.Sites(x.Context())
 	for _, site := range sites {
 		for _, m := range site.Servers {
 			visit(site.Name, m.Name, m.ID, m.TLS == command.TLSUsed)
 		}
 	}
-	edges, edgesErr := x.listEdges(AllSites)
+	edges, edgesErr := s.listEdges(x, http.AllSites)
 	for _, e := range edges {
 		visit(e.Site, e.Name, e.ID, e.TLS)
 	}
@@ -41,15 +39,15 @@ func (x *Exchange) eachNode(p *command.Plan, visit func(site, name, id string, u
 }
 
 // tlsEffects finds the nodes that a new requirement of TLS may cut off.
-func (x *Exchange) tlsEffects(p *command.Plan, wanted tlsSetting) error {
+func (s *Service) tlsEffects(x *http.Exchange, p *command.Plan, wanted tlsSetting) error {
 	if wanted.Nodes != command.TLSRequired {
 		return nil
 	}
-	now, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, readTLS)
+	now, _, err := http.ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, readTLS)
 	if err != nil || now == wanted {
 		return err
 	}
-	x.eachNode(p, func(site, name, _ string, usesTLS bool) {
+	s.eachNode(x, p, func(site, name, _ string, usesTLS bool) {
 		if !usesTLS {
 			p.Note(command.EffectLockOut, "nodes that have not been seen with TLS are cut off", site+"/"+name)
 		}
@@ -58,13 +56,13 @@ func (x *Exchange) tlsEffects(p *command.Plan, wanted tlsSetting) error {
 }
 
 // lockoutEffects finds the replacements that a repeated lockout removes.
-func (x *Exchange) lockoutEffects(p *command.Plan, r command.LockoutRequest) error {
-	earlier, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, listLockouts)
+func (s *Service) lockoutEffects(x *http.Exchange, p *command.Plan, r command.LockoutRequest) error {
+	earlier, _, err := http.ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, listLockouts)
 	for _, l := range earlier {
 		if l.Node != r.Node || l.Site != cmp.Or(r.Site, l.Site) {
 			continue
 		}
-		x.eachNode(p, func(site, name, id string, _ bool) {
+		s.eachNode(x, p, func(site, name, id string, _ bool) {
 			if site == l.Site && name == cmp.Or(l.Node, name) && !slices.Contains(l.Removed, id) {
 				p.Note(command.EffectLockOut, "nodes that have joined since the earlier lockout of "+l.Name()+" are removed too", id)
 			}

@@ -1,4 +1,4 @@
-package http
+package security
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
 )
@@ -57,7 +58,7 @@ func isMethodName(name string) bool { return len(name) <= maxMethodName && aclNa
 // parse validates a request, and returns the method and its configuration.
 func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 	invalid := func(format string, args ...any) (*acl.AuthMethod, *login.Config, error) {
-		return nil, nil, BadRequest("Invalid Auth Method: " + fmt.Sprintf(format, args...))
+		return nil, nil, http.BadRequest("Invalid Auth Method: " + fmt.Sprintf(format, args...))
 	}
 	m := &acl.AuthMethod{
 		Name: r.Name, Type: r.Type, DisplayName: r.DisplayName, Description: r.Description, MaxTokenTTL: time.Duration(r.MaxTokenTTL),
@@ -82,8 +83,8 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 		return invalid(`TokenLocality must be "local" or "global"`)
 	case m.TokenScope != "" && m.TokenScope != command.TokenScopeSite:
 		return invalid("TokenScope must be %q or %q", command.TokenScopeCluster, command.TokenScopeSite)
-	case m.TokenRateLimit != 0 && m.TokenRateLimit < MinTokenRate:
-		return invalid("TokenRateLimit must be 0, or at least %g requests per second", MinTokenRate)
+	case m.TokenRateLimit != 0 && m.TokenRateLimit < http.MinTokenRate:
+		return invalid("TokenRateLimit must be 0, or at least %g requests per second", http.MinTokenRate)
 	}
 	config, err := login.ParseConfig(r.Config)
 	if err != nil {
@@ -95,20 +96,20 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 	if m.Config, err = json.Marshal(config); err != nil {
 		return nil, nil, err
 	}
-	return m, config, CheckScope(r.Namespace, r.Partition)
+	return m, config, http.CheckScope(r.Namespace, r.Partition)
 }
 
 // missing is like notFound404, with a hint that names the command which lists such objects.
 func missing(what string, err error) error {
-	if p, ok := asProblem(notFound404(what, err)); ok && errors.Is(err, acl.ErrNotFound) {
+	if p, ok := http.AsProblem(notFound404(what, err)); ok && errors.Is(err, acl.ErrNotFound) {
 		return p.Advise("list what exists with holdfast acl " + strings.ReplaceAll(what, " ", "-") + " list")
 	}
 	return err
 }
 
 // getAuthMethod serves GET /v1/acl/auth-method/NAME.
-func (s *Server) getAuthMethod(x *Exchange) error {
-	return x.replyACL(func(v command.View) (any, error) {
+func (s *Service) getAuthMethod(x *http.Exchange) error {
+	return replyACL(x, func(v command.View) (any, error) {
 		m, err := acl.AuthMethodByName(v, x.PathArg())
 		if err != nil {
 			return nil, missing("auth method", err)
@@ -118,8 +119,8 @@ func (s *Server) getAuthMethod(x *Exchange) error {
 }
 
 // getAuthMethods serves GET /v1/acl/auth-methods. The list does not include the configurations.
-func (s *Server) getAuthMethods(x *Exchange) error {
-	return x.replyACL(func(v command.View) (any, error) {
+func (s *Service) getAuthMethods(x *http.Exchange) error {
+	return replyACL(x, func(v command.View) (any, error) {
 		all, err := acl.AuthMethods(v)
 		replies, unscoped := make([]*methodReply, 0, len(all)), acl.UnscopedLogins(v)
 		for _, m := range all {
@@ -134,27 +135,27 @@ func (s *Server) getAuthMethods(x *Exchange) error {
 
 // putAuthMethod serves PUT /v1/acl/auth-method, which creates an auth method, and PUT
 // /v1/acl/auth-method/NAME, which updates it.
-func (s *Server) putAuthMethod(x *Exchange) error {
+func (s *Service) putAuthMethod(x *http.Exchange) error {
 	name := x.PathArg()
 	var r methodReply
-	if err := x.decodeACLBody("Auth Method", &r); err != nil {
+	if err := decodeACLBody(x, "Auth Method", &r); err != nil {
 		return err
 	}
-	if fill(&r.Name, name); name != "" && r.Name != name {
-		return BadRequest("Auth Method Name in URL and payload do not match")
+	if r.Name = cmp.Or(r.Name, name); name != "" && r.Name != name {
+		return http.BadRequest("Auth Method Name in URL and payload do not match")
 	}
 	m, config, err := r.parse()
 	if err != nil {
 		return err
 	}
-	x.object = &auditObject{m.Name, m.DisplayName}
-	at, err := x.changeGrants(func(v command.View) (*command.SettingsChange, error) {
-		if err := CheckSupport(v, command.LevelLogins, "auth methods"); err != nil {
+	x.NoteObject(m.Name, m.DisplayName)
+	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {
+		if err := http.CheckSupport(v, command.LevelLogins, "auth methods"); err != nil {
 			return nil, err
 		}
 		switch old, err := acl.AuthMethodByName(v, m.Name); {
 		case err == nil && name == "":
-			return nil, BadRequest(fmt.Sprintf("Invalid Auth Method: An Auth Method with Name %q already exists", m.Name))
+			return nil, http.BadRequest(fmt.Sprintf("Invalid Auth Method: An Auth Method with Name %q already exists", m.Name))
 		case err == nil:
 			if m.Revisions = old.Revisions; r.TokenRateLimit == nil {
 				m.TokenRateLimit = old.TokenRateLimit
@@ -169,7 +170,7 @@ func (s *Server) putAuthMethod(x *Exchange) error {
 			return nil, err
 		}
 		if m.TokenScope != "" {
-			if err := CheckSupport(v, command.LevelFleets, "binding the tokens of logins to a site"); err != nil {
+			if err := http.CheckSupport(v, command.LevelFleets, "binding the tokens of logins to a site"); err != nil {
 				return nil, err
 			}
 		}
@@ -179,7 +180,7 @@ func (s *Server) putAuthMethod(x *Exchange) error {
 		}
 		for _, b := range rules {
 			if err := config.CheckRule(b); err != nil {
-				return nil, BadRequest(fmt.Sprintf("Invalid Auth Method: it would break binding rule %s: %v", b.ID, err)).Advise("change or delete that rule first")
+				return nil, http.BadRequest(fmt.Sprintf("Invalid Auth Method: it would break binding rule %s: %v", b.ID, err)).Advise("change or delete that rule first")
 			}
 		}
 		return acl.PutAuthMethod(v, m)
@@ -188,18 +189,18 @@ func (s *Server) putAuthMethod(x *Exchange) error {
 		return err
 	}
 	m.Modify = at
-	fill(&m.Create, at)
+	m.Create = cmp.Or(m.Create, at)
 	return x.ReplyValue(methodReplyOf(m))
 }
 
 // deleteAuthMethod serves DELETE /v1/acl/auth-method/NAME. It deletes the method's tokens in
 // batches, and the method with the last of them, so that a request that fails can be repeated. It
 // then deletes the tokens of any logins that were committed in between.
-func (s *Server) deleteAuthMethod(x *Exchange) error {
+func (s *Service) deleteAuthMethod(x *http.Exchange) error {
 	name := x.PathArg()
 	for deleted, done := false, false; !done; {
 		var deleting bool
-		_, err := x.changeACL(x.Store, func(v command.View) (*command.SettingsChange, error) {
+		_, err := x.ChangeSettings(x.Store, http.MaxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 			deleting, done = false, false
 			m, err := acl.AuthMethodByName(v, name)
 			switch {
@@ -208,7 +209,7 @@ func (s *Server) deleteAuthMethod(x *Exchange) error {
 				return nil, nil
 			case err == nil:
 				if err = x.CheckCAS(m.Modify); err == nil {
-					err = x.ReviewIn(v, func(p *command.Plan) error { return s.tokens.EffectsOfDeletedMethod(v, m.Name, p) })
+					err = x.ReviewIn(v, func(p *command.Plan) error { return s.api.Tokens().EffectsOfDeletedMethod(v, m.Name, p) })
 				}
 			case deleted && errors.Is(err, acl.ErrNotFound):
 				err = nil
@@ -261,8 +262,8 @@ func bindingReplyOf(b *acl.BindingRule) *bindingReply {
 }
 
 // getBindingRule serves GET /v1/acl/binding-rule/ID.
-func (s *Server) getBindingRule(x *Exchange) error {
-	return x.replyACL(func(v command.View) (any, error) {
+func (s *Service) getBindingRule(x *http.Exchange) error {
+	return replyACL(x, func(v command.View) (any, error) {
 		b, err := acl.BindingRuleByID(v, strings.ToLower(x.PathArg()))
 		if err != nil {
 			return nil, missing("binding rule", err)
@@ -272,9 +273,9 @@ func (s *Server) getBindingRule(x *Exchange) error {
 }
 
 // getBindingRules serves GET /v1/acl/binding-rules.
-func (s *Server) getBindingRules(x *Exchange) error {
-	return x.replyACL(func(v command.View) (any, error) {
-		all, err := acl.BindingRules(v, x.Query.Get(ParamAuthMethod))
+func (s *Service) getBindingRules(x *http.Exchange) error {
+	return replyACL(x, func(v command.View) (any, error) {
+		all, err := acl.BindingRules(v, x.Query.Get(http.ParamAuthMethod))
 		replies := make([]*bindingReply, 0, len(all))
 		for _, b := range all {
 			replies = append(replies, bindingReplyOf(b))
@@ -285,10 +286,10 @@ func (s *Server) getBindingRules(x *Exchange) error {
 
 // putBindingRule serves PUT /v1/acl/binding-rule, which creates a binding rule, and PUT
 // /v1/acl/binding-rule/ID, which updates it.
-func (s *Server) putBindingRule(x *Exchange) error {
+func (s *Service) putBindingRule(x *http.Exchange) error {
 	id := strings.ToLower(x.PathArg())
 	var r bindingReply
-	err := x.decodeACLBody("Binding Rule", &r)
+	err := decodeACLBody(x, "Binding Rule", &r)
 	if err == nil {
 		err = checkIDAndScope("Binding Rule", id, r.ID, r.Namespace, r.Partition)
 	}
@@ -297,16 +298,16 @@ func (s *Server) putBindingRule(x *Exchange) error {
 	}
 	b := &acl.BindingRule{ID: id, AuthMethod: r.AuthMethod, Description: r.Description, Selector: r.Selector, BindType: r.BindType, BindName: r.BindName}
 	b.PerSite = command.HasSitePlaceholder(b.BindName)
-	fill(&b.ID, NewUUID())
-	x.object = &auditObject{b.ID, b.BindName}
-	at, err := x.changeGrants(func(v command.View) (*command.SettingsChange, error) {
+	b.ID = cmp.Or(b.ID, http.NewUUID())
+	x.NoteObject(b.ID, b.BindName)
+	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {
 		if id != "" {
 			old, err := acl.BindingRuleByID(v, id)
 			if err != nil {
 				return nil, missing("binding rule", err)
 			}
-			if fill(&b.AuthMethod, old.AuthMethod); b.AuthMethod != old.AuthMethod {
-				return nil, BadRequest("Invalid Binding Rule: the AuthMethod of a rule cannot be changed")
+			if b.AuthMethod = cmp.Or(b.AuthMethod, old.AuthMethod); b.AuthMethod != old.AuthMethod {
+				return nil, http.BadRequest("Invalid Binding Rule: the AuthMethod of a rule cannot be changed")
 			}
 			b.Revisions = old.Revisions
 		}
@@ -325,7 +326,7 @@ func (s *Server) putBindingRule(x *Exchange) error {
 		return err
 	}
 	b.Modify = at
-	fill(&b.Create, at)
+	b.Create = cmp.Or(b.Create, at)
 	return x.ReplyValue(bindingReplyOf(b))
 }
 
@@ -333,7 +334,7 @@ func (s *Server) putBindingRule(x *Exchange) error {
 func checkBindingRule(v command.View, b *acl.BindingRule) error {
 	m, err := acl.AuthMethodByName(v, b.AuthMethod)
 	if errors.Is(err, acl.ErrNotFound) {
-		return BadRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
+		return http.BadRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
 	} else if err != nil {
 		return err
 	}
@@ -345,11 +346,11 @@ func checkBindingRule(v command.View, b *acl.BindingRule) error {
 		err = config.CheckRule(b)
 	}
 	if err != nil {
-		return BadRequest("Invalid Binding Rule: " + err.Error())
+		return http.BadRequest("Invalid Binding Rule: " + err.Error())
 	}
 	others, err := acl.BindingRules(v, m.Name)
 	if b.Modify == 0 && len(others) >= maxBindingRules {
-		return BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).Advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
+		return http.BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).Advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
 	}
 	return err
 }
@@ -384,8 +385,8 @@ func renameInRules(v command.View, c *command.SettingsChange, bindType, from, to
 }
 
 // deleteBindingRule serves DELETE /v1/acl/binding-rule/ID.
-func (s *Server) deleteBindingRule(x *Exchange) error {
-	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
+func (s *Service) deleteBindingRule(x *http.Exchange) error {
+	return s.deleteACL(x, func(v command.View) (*command.SettingsChange, error) {
 		b, err := acl.BindingRuleByID(v, strings.ToLower(x.PathArg()))
 		if err == nil {
 			err = x.CheckCAS(b.Modify)

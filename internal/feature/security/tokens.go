@@ -1,4 +1,4 @@
-package http
+package security
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/kvjson"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -21,10 +21,6 @@ import (
 // maxCertificateName is the maximum length of a client certificate name that can be mapped to a
 // token.
 const maxCertificateName = 100
-
-// hidden is the placeholder for a redacted value. It also replaces token secrets, of which only the
-// hash is stored.
-const hidden = command.Hidden
 
 // tokenReply is the JSON form of a token in responses.
 type tokenReply struct {
@@ -53,7 +49,7 @@ type tokenReply struct {
 
 func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 	r := tokenReply{
-		AccessorID: t.Accessor, SecretID: hidden, Description: t.Description, Policies: linksOf(t.Policies, policies), Roles: linksOf(t.Roles, roles),
+		AccessorID: t.Accessor, SecretID: command.Hidden, Description: t.Description, Policies: linksOf(t.Policies, policies), Roles: linksOf(t.Roles, roles),
 		ServiceIdentities: t.Identities["ServiceIdentities"], NodeIdentities: t.Identities["NodeIdentities"], TemplatedPolicies: t.Identities["TemplatedPolicies"],
 		Local: t.Local, Sites: t.Sites, Addresses: rangesOf(t.Addresses), Root: t.Root, PerSite: t.PerSite, RateLimit: t.RateLimit, Certificates: t.Certificates, CreateTime: t.Created, Hash: hashOf(t), CreateIndex: t.Create, ModifyIndex: t.Modify,
 		AuthMethod: t.AuthMethod, Name: t.Name,
@@ -68,7 +64,9 @@ func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 func (r *tokenReply) addLastUse(v command.View) error {
 	use, err := acl.UseOf(v, r.AccessorID)
 	if !use.At.IsZero() {
-		r.LastUsed, r.LastAddress = &use.At, kvjson.AddressText(use.Address)
+		if r.LastUsed = &use.At; use.Address.IsValid() {
+			r.LastAddress = use.Address.String()
+		}
 	}
 	return err
 }
@@ -83,9 +81,9 @@ func rangesOf(list []netip.Prefix) (text []string) {
 // parseRanges parses the CIDR ranges in the Addresses field of a token.
 func parseRanges(text []string) (list []netip.Prefix, err error) {
 	for _, s := range text {
-		p, err := ParseRange(s)
+		p, err := http.ParseRange(s)
 		if err != nil {
-			return nil, BadRequest(fmt.Sprintf("Invalid Addresses: %q is not an IP address or a CIDR range such as 10.0.0.0/8", s))
+			return nil, http.BadRequest(fmt.Sprintf("Invalid Addresses: %q is not an IP address or a CIDR range such as 10.0.0.0/8", s))
 		}
 		list = append(list, p)
 	}
@@ -134,10 +132,10 @@ func (r *tokenRequest) applySites(v command.View, t *acl.Token) error {
 			continue
 		}
 		if err := command.ValidateSiteSelector(selector); err != nil {
-			return BadRequest("Invalid Sites: " + err.Error())
+			return http.BadRequest("Invalid Sites: " + err.Error())
 		}
 		if !command.IsSiteName(selector) {
-			if err := CheckSupport(v, command.LevelFleets, "patterns and labels in the sites of a token"); err != nil {
+			if err := http.CheckSupport(v, command.LevelFleets, "patterns and labels in the sites of a token"); err != nil {
 				return err
 			}
 			t.BySelector = true
@@ -150,11 +148,11 @@ func (r *tokenRequest) applySites(v command.View, t *acl.Token) error {
 
 // apply validates the request and copies its fields into t.
 func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err error) {
-	if err := CheckScope(r.Namespace, r.Partition); err != nil {
+	if err := http.CheckScope(r.Namespace, r.Partition); err != nil {
 		return err
 	}
 	if r.Rules != "" {
-		return BadRequest("Invalid token: a token cannot have Rules").Advise("put the rules in a policy, and add that policy to the token")
+		return http.BadRequest("Invalid token: a token cannot have Rules").Advise("put the rules in a policy, and add that policy to the token")
 	}
 	if err := r.applySites(v, t); err != nil {
 		return err
@@ -186,16 +184,16 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	t.Identities = identitiesOf(map[string]json.RawMessage{"ServiceIdentities": r.ServiceIdentities, "NodeIdentities": r.NodeIdentities, "TemplatedPolicies": r.TemplatedPolicies})
 	switch {
 	case r.ExpirationTTL != 0 && r.ExpirationTime != nil:
-		return BadRequest("Invalid token: only one of ExpirationTTL and ExpirationTime may be given")
+		return http.BadRequest("Invalid token: only one of ExpirationTTL and ExpirationTime may be given")
 	case t.Accessor == acl.Anonymous && (r.ExpirationTTL != 0 || r.ExpirationTime != nil):
-		return BadRequest("Invalid token: the anonymous token cannot expire").Advise("remove its policies instead")
+		return http.BadRequest("Invalid token: the anonymous token cannot expire").Advise("remove its policies instead")
 	case r.ExpirationTTL != 0:
 		t.Expires = now.Add(time.Duration(r.ExpirationTTL))
 	case r.ExpirationTime != nil:
 		t.Expires = r.ExpirationTime.UTC()
 	}
 	if !t.Expires.IsZero() && !t.Expires.After(now) {
-		return BadRequest("Invalid token: the expiration time is in the past: " + t.Expires.Format(time.RFC3339))
+		return http.BadRequest("Invalid token: the expiration time is in the past: " + t.Expires.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -217,17 +215,17 @@ func (r *tokenRequest) applyRoot(v command.View, t *acl.Token) error {
 	case r.Root == "" || r.Root == t.Root:
 		return nil
 	case t.Modify > 0:
-		return BadRequest(fmt.Sprintf("Invalid Root: the token's root prefix is %q, and cannot be changed", t.Root))
+		return http.BadRequest(fmt.Sprintf("Invalid Root: the token's root prefix is %q, and cannot be changed", t.Root))
 	case len(r.Root) > command.MaxKey:
-		return BadRequest(fmt.Sprintf("Invalid Root: it is longer than a key can be (%d bytes)", command.MaxKey))
-	case !strings.HasSuffix(r.Root, "/") || r.Root[0] == '/' || CheckKey(r.Root) != nil:
-		return BadRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
+		return http.BadRequest(fmt.Sprintf("Invalid Root: it is longer than a key can be (%d bytes)", command.MaxKey))
+	case !strings.HasSuffix(r.Root, "/") || r.Root[0] == '/' || http.CheckKey(r.Root) != nil:
+		return http.BadRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
 	}
 	// Keys may contain braces, so a word in them is certainly a mistake only in a token for many sites.
 	if warning, err := command.CheckPlaceholders(r.Root); err != nil {
-		return BadRequest("Invalid Root: " + err.Error())
+		return http.BadRequest("Invalid Root: " + err.Error())
 	} else if warning != "" && t.BySelector {
-		return BadRequest("Invalid Root: the token is for many sites, and all of its sites would share their keys: " + warning)
+		return http.BadRequest("Invalid Root: the token is for many sites, and all of its sites would share their keys: " + warning)
 	}
 	t.Root, t.PerSite = r.Root, command.HasSitePlaceholder(r.Root)
 	return checkPerSiteSupport(v, t.PerSite)
@@ -238,7 +236,7 @@ func checkPerSiteSupport(v command.View, used bool) error {
 	if !used {
 		return nil
 	}
-	return CheckSupport(v, command.LevelFleets, command.SitePlaceholder+" in policies and root prefixes")
+	return http.CheckSupport(v, command.LevelFleets, command.SitePlaceholder+" in policies and root prefixes")
 }
 
 // applyCertificates sets the token's client certificate names. It rejects a name that is already
@@ -249,10 +247,10 @@ func (r *tokenRequest) applyCertificates(v command.View, t *acl.Token) error {
 	}
 	for _, name := range r.Certificates {
 		if name == "" || len(name) > maxCertificateName {
-			return BadRequest(fmt.Sprintf("Invalid Certificates: each name must be 1 to %d bytes long", maxCertificateName))
+			return http.BadRequest(fmt.Sprintf("Invalid Certificates: each name must be 1 to %d bytes long", maxCertificateName))
 		}
 		if other, err := acl.TokenByCertificate(v, []string{name}); err == nil && other.Accessor != t.Accessor {
-			return BadRequest(fmt.Sprintf("Invalid Certificates: %q is already mapped to token %s", name, other.Accessor))
+			return http.BadRequest(fmt.Sprintf("Invalid Certificates: %q is already mapped to token %s", name, other.Accessor))
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return err
 		}
@@ -264,31 +262,32 @@ func (r *tokenRequest) applyCertificates(v command.View, t *acl.Token) error {
 // useReportInterval is how often a node records in the cluster which tokens its clients have used.
 const useReportInterval = time.Minute
 
-// reportUsesLoop calls reportUses periodically until the server stops.
-func (s *Server) reportUsesLoop() {
-	for retry.Sleep(s.stopping, useReportInterval) {
-		if !s.ChecksTokens() {
+// reportUsesLoop calls ReportUses periodically until the server stops.
+func (s *Service) reportUsesLoop(ctx context.Context) {
+	for retry.Sleep(ctx, useReportInterval) {
+		if !s.api.ChecksTokens() {
 			continue
 		}
-		if err := s.reportUses(s.stopping); err != nil {
-			s.log.Debug("cannot record when tokens were last used", "error", err)
+		if err := s.ReportUses(ctx); err != nil {
+			s.cfg.Log.Debug("cannot record when tokens were last used", "error", err)
 		}
 	}
 }
 
-func (s *Server) reportUses(ctx context.Context) error {
+// ReportUses records in the cluster which tokens this node's clients have used.
+func (s *Service) ReportUses(ctx context.Context) error {
 	var c *command.SettingsChange
 	var done func()
-	_, err := s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-		if err = checkTokenSupport(v); err == nil {
-			c, done, err = s.tokens.ReportUses(v)
+	_, err := s.api.Unguarded().Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
+		if err = http.CheckSupport(v, command.LevelTokens, "ACL tokens"); err == nil {
+			c, done, err = s.api.Tokens().ReportUses(v)
 		}
 		return err
 	})
 	if err != nil || c == nil {
 		return err
 	}
-	if _, err := s.unguarded.Propose(ctx, c); err != nil {
+	if _, err := s.api.Unguarded().Propose(ctx, c); err != nil {
 		// The same uses are reported again in the next round.
 		return err
 	}
@@ -298,7 +297,7 @@ func (s *Server) reportUses(ctx context.Context) error {
 
 // replyToken builds the response for t, including the names of its policies and roles. The response
 // contains secret only if it is the secret of t.
-func (x *Exchange) replyToken(v command.View, t *acl.Token, secret string) (any, error) {
+func replyToken(x *http.Exchange, v command.View, t *acl.Token, secret string) (any, error) {
 	policies, err := namesOfPolicies(v)
 	if err != nil {
 		return nil, err
@@ -311,16 +310,11 @@ func (x *Exchange) replyToken(v command.View, t *acl.Token, secret string) (any,
 	return &r, errors.Join(err, r.addLastUse(v))
 }
 
-// BySecretHash is a prefix for looking up a token by the SHA-256 hash of its secret. GET
-// /v1/acl/token accepts the prefix and the hash in place of an accessor ID. This lets an operator
-// identify a leaked secret without using it.
-const BySecretHash = "sha256:"
-
 // unexpiredToken looks up a token by calling the function find with id. It reports an expired token
 // as not found, although the token may still be stored.
-func (s *Server) unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, error), id string) (*acl.Token, error) {
+func (s *Service) unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, error), id string) (*acl.Token, error) {
 	t, err := find(v, id)
-	if err == nil && !t.Expires.IsZero() && !t.Expires.After(s.tokens.Time()) {
+	if err == nil && !t.Expires.IsZero() && !t.Expires.After(s.api.Tokens().Time()) {
 		err = acl.ErrNotFound
 	}
 	if err != nil {
@@ -330,40 +324,40 @@ func (s *Server) unexpiredToken(v command.View, find func(acl.Records, string) (
 }
 
 // getToken serves GET /v1/acl/token/ID. Every token may read itself.
-func (s *Server) getToken(x *Exchange) error {
+func (s *Service) getToken(x *http.Exchange) error {
 	accessor := strings.ToLower(x.PathArg())
-	own := accessor == "self" || accessor == x.guard.Identity().Accessor
+	own := accessor == "self" || accessor == x.Identity().Accessor
 	if own {
-		accessor = x.guard.Identity().Accessor
-	} else if err := cmp.Or(x.guard.Need(acl.Read, acl.ACL, ""), s.NotOnEdge("reading another token")); err != nil {
+		accessor = x.Identity().Accessor
+	} else if err := cmp.Or(x.Need(acl.Read, acl.ACL, ""), s.api.NotOnEdge("reading another token")); err != nil {
 		return err
 	}
 	find := acl.TokenByAccessor
-	id, byHash := strings.CutPrefix(accessor, BySecretHash)
+	id, byHash := strings.CutPrefix(accessor, http.BySecretHash)
 	if byHash {
 		find = acl.TokenBySecret
 	}
-	return x.replyACL(func(v command.View) (any, error) {
+	return replyACL(x, func(v command.View) (any, error) {
 		t, err := s.unexpiredToken(v, find, id)
 		if err != nil {
 			return nil, err
 		}
-		return x.replyToken(v, t, x.Secret())
+		return replyToken(x, v, t, x.Secret())
 	})
 }
 
 // getTokens serves GET /v1/acl/tokens.
-func (s *Server) getTokens(x *Exchange) error {
+func (s *Service) getTokens(x *http.Exchange) error {
 	filters := 0
-	for _, p := range []Param{ParamPolicy, ParamRole, ParamServiceName, ParamAuthMethod} {
+	for _, p := range []http.Param{http.ParamPolicy, http.ParamRole, http.ParamServiceName, http.ParamAuthMethod} {
 		if x.Query.Get(p) != "" {
 			filters++
 		}
 	}
 	if filters > 1 {
-		return BadRequest("can only filter by one of: policy, role, servicename, authmethod")
+		return http.BadRequest("can only filter by one of: policy, role, servicename, authmethod")
 	}
-	return x.replyACL(func(v command.View) (any, error) {
+	return replyACL(x, func(v command.View) (any, error) {
 		policies, err := namesOfPolicies(v)
 		if err != nil {
 			return nil, err
@@ -375,7 +369,7 @@ func (s *Server) getTokens(x *Exchange) error {
 		all, err := acl.Tokens(v)
 		replies := make([]tokenReply, 0, len(all))
 		for _, t := range all {
-			if t.Expires.IsZero() || t.Expires.After(s.tokens.Time()) {
+			if t.Expires.IsZero() || t.Expires.After(s.api.Tokens().Time()) {
 				if r := tokenReplyOf(t, policies, roles); r.matches(&x.Query) {
 					err = errors.Join(err, r.addLastUse(v))
 					replies = append(replies, r)
@@ -387,35 +381,35 @@ func (s *Server) getTokens(x *Exchange) error {
 }
 
 // matches reports whether the token passes the filters in q.
-func (r *tokenReply) matches(q *Query) bool {
+func (r *tokenReply) matches(q *http.Query) bool {
 	has := func(links []link, id string) bool {
 		return id == "" || slices.ContainsFunc(links, func(l link) bool { return l.ID == id })
 	}
-	if name := q.Get(ParamServiceName); name != "" {
+	if name := q.Get(http.ParamServiceName); name != "" {
 		var services []struct{ ServiceName string }
 		if json.Unmarshal(r.ServiceIdentities, &services) != nil || !slices.Contains(services, struct{ ServiceName string }{name}) {
 			return false
 		}
 	}
-	method := q.Get(ParamAuthMethod)
-	return has(r.Policies, q.Get(ParamPolicy)) && has(r.Roles, q.Get(ParamRole)) && (method == "" || method == r.AuthMethod)
+	method := q.Get(http.ParamAuthMethod)
+	return has(r.Policies, q.Get(http.ParamPolicy)) && has(r.Roles, q.Get(http.ParamRole)) && (method == "" || method == r.AuthMethod)
 }
 
 // putToken serves PUT /v1/acl/token, which creates a token, PUT /v1/acl/token/ID, which updates it,
 // and PUT /v1/acl/token/ID/clone, which copies it.
-func (s *Server) putToken(x *Exchange) error {
+func (s *Service) putToken(x *http.Exchange) error {
 	accessor, clone := strings.CutSuffix(strings.ToLower(x.PathArg()), "/clone")
 	var r tokenRequest
 	if !clone || x.Request.ContentLength != 0 {
-		if err := x.decodeACLBody("Token", &r); err != nil {
+		if err := decodeACLBody(x, "Token", &r); err != nil {
 			return err
 		}
 	}
 	if accessor != "" && r.AccessorID != "" && !clone && !strings.EqualFold(accessor, r.AccessorID) {
-		return BadRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID))
+		return http.BadRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID))
 	}
 	var (
-		now    = s.tokens.Time().UTC()
+		now    = s.api.Tokens().Time().UTC()
 		secret string // only this response reveals it
 		t      *acl.Token
 		reply  any
@@ -430,19 +424,19 @@ func (s *Server) putToken(x *Exchange) error {
 			return nil, err
 		}
 		if strings.EqualFold(secret, t.Accessor) || command.ParseUUID(t.Accessor) == (command.UUID{}) {
-			return nil, BadRequest("Invalid Token: AccessorID may be neither the SecretID nor all zeros")
+			return nil, http.BadRequest("Invalid Token: AccessorID may be neither the SecretID nor all zeros")
 		}
 		t.Revisions, t.Secret, t.Created = acl.Revisions{}, acl.Hash(secret), now
 		if _, err := acl.TokenByAccessor(v, t.Accessor); !errors.Is(err, acl.ErrNotFound) {
-			return nil, errors.Join(err, BadRequest("Invalid Token: AccessorID is already in use"))
+			return nil, errors.Join(err, http.BadRequest("Invalid Token: AccessorID is already in use"))
 		}
 		if _, err := acl.TokenBySecret(v, t.Secret); !errors.Is(err, acl.ErrNotFound) {
-			return nil, errors.Join(err, BadRequest("Invalid Token: SecretID is already in use"))
+			return nil, errors.Join(err, http.BadRequest("Invalid Token: SecretID is already in use"))
 		}
 		c := acl.PutToken(nil, t)
 		return c, acl.Sweep(v, now, c)
 	}
-	at, err := x.changeGrants(func(v command.View) (c *command.SettingsChange, err error) {
+	at, err := s.changeGrants(x, func(v command.View) (c *command.SettingsChange, err error) {
 		var old *acl.Token
 		if accessor != "" {
 			if old, err = s.unexpiredToken(v, acl.TokenByAccessor, accessor); err != nil {
@@ -456,7 +450,7 @@ func (s *Server) putToken(x *Exchange) error {
 		}
 		switch {
 		case clone && r.differsFrom(v, old):
-			return nil, BadRequest("Invalid Token: a clone has the access and the lifetime of the original, and only its Description can be set").Advise("create a new token instead")
+			return nil, http.BadRequest("Invalid Token: a clone has the access and the lifetime of the original, and only its Description can be set").Advise("create a new token instead")
 		case clone:
 			like := *old
 			like.Description = cmp.Or(r.Description, "Clone of "+old.Description)
@@ -470,8 +464,8 @@ func (s *Server) putToken(x *Exchange) error {
 			}
 			c, err = create(v, like)
 		default:
-			if r.SecretID != "" && r.SecretID != hidden && acl.Hash(r.SecretID) != old.Secret {
-				return nil, BadRequest("Changing a token's SecretID is not permitted")
+			if r.SecretID != "" && r.SecretID != command.Hidden && acl.Hash(r.SecretID) != old.Secret {
+				return nil, http.BadRequest("Changing a token's SecretID is not permitted")
 			}
 			changed := *old
 			if err := r.apply(v, &changed, now); err != nil {
@@ -480,14 +474,14 @@ func (s *Server) putToken(x *Exchange) error {
 			t, c = &changed, acl.PutToken(old, &changed)
 		}
 		if err == nil {
-			reply, err = x.replyToken(v, t, secret)
+			reply, err = replyToken(x, v, t, secret)
 		}
 		return c, err
 	})
 	if err != nil {
 		return err
 	}
-	x.object = &auditObject{t.Accessor, t.Description}
+	x.NoteObject(t.Accessor, t.Description)
 	shown := reply.(*tokenReply)
 	if shown.ModifyIndex = at; shown.CreateIndex == 0 {
 		shown.CreateIndex = at
@@ -500,14 +494,14 @@ func (s *Server) putToken(x *Exchange) error {
 const maxNamedEdges = 20
 
 // rootWarnings returns the reasons why the root prefix of a token may not work as intended.
-func (s *Server) rootWarnings(ctx context.Context, t *acl.Token) []string {
+func (s *Service) rootWarnings(ctx context.Context, t *acl.Token) []string {
 	if warning, _ := command.CheckPlaceholders(t.Root); warning != "" {
 		return []string{warning}
 	}
 	if !t.PerSite || t.IsForOneSite() {
 		return nil
 	}
-	all, err := s.cfg.Edges.Edges(ctx, AllSites)
+	all, err := s.cfg.Edges(ctx, http.AllSites)
 	if err != nil {
 		return []string{"cannot check for older edges, which reject a token with {site} in its root prefix: " + err.Error()}
 	}
@@ -528,11 +522,11 @@ func (s *Server) rootWarnings(ctx context.Context, t *acl.Token) []string {
 }
 
 // deleteToken serves DELETE /v1/acl/token/ID.
-func (s *Server) deleteToken(x *Exchange) error {
+func (s *Service) deleteToken(x *http.Exchange) error {
 	accessor := strings.ToLower(x.PathArg())
-	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
+	return s.deleteACL(x, func(v command.View) (*command.SettingsChange, error) {
 		if accessor == acl.Anonymous {
-			return nil, BadRequest("Delete operation not permitted on the anonymous token")
+			return nil, http.BadRequest("Delete operation not permitted on the anonymous token")
 		}
 		t, err := acl.TokenByAccessor(v, accessor)
 		if err != nil {
@@ -540,4 +534,15 @@ func (s *Server) deleteToken(x *Exchange) error {
 		}
 		return acl.DeleteToken(t), x.CheckCAS(t.Modify)
 	})
+}
+
+// checkRateLimit returns an error unless a token can be given the rate limit, which may be 0.
+func checkRateLimit(v command.View, rate float64) error {
+	if rate == 0 {
+		return nil
+	}
+	if rate < http.MinTokenRate {
+		return http.BadRequest(fmt.Sprintf("Invalid RateLimit: it must be at least %g requests per second", http.MinTokenRate)).Advise("use 0 for no limit")
+	}
+	return http.CheckSupport(v, command.LevelQuotas, "rate limits")
 }

@@ -1,4 +1,4 @@
-package http
+package security
 
 import (
 	"cmp"
@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -23,17 +22,17 @@ const (
 
 // sweepSessionsLoop ends the sessions that findOrphans has listed for orphanLife, until the server stops.
 // All members keep track of that time, so that an election does not restart it.
-func (s *Server) sweepSessionsLoop() {
+func (s *Service) sweepSessionsLoop(ctx context.Context) {
 	var since map[string]time.Time
-	for retry.Sleep(s.stopping, orphanCheckEvery) {
-		since = s.sweepSessions(s.stopping, since, time.Now())
+	for retry.Sleep(ctx, orphanCheckEvery) {
+		since = s.SweepSessions(ctx, since, time.Now())
 	}
 }
 
-// sweepSessions is one round of sweepSessionsLoop. It takes and returns the times at which sessions were first listed.
-func (s *Server) sweepSessions(ctx context.Context, since map[string]time.Time, now time.Time) map[string]time.Time {
+// SweepSessions is one round of sweepSessionsLoop. It takes and returns the times at which sessions were first listed.
+func (s *Service) SweepSessions(ctx context.Context, since map[string]time.Time, now time.Time) map[string]time.Time {
 	var orphans []string
-	if !s.ChecksTokens() || s.ReadTokens(ctx, false, func(v command.View) (err error) {
+	if !s.api.ChecksTokens() || s.api.ReadTokens(ctx, false, func(v command.View) (err error) {
 		orphans, err = s.findOrphans(v)
 		return err
 	}) != nil {
@@ -41,24 +40,24 @@ func (s *Server) sweepSessions(ctx context.Context, since map[string]time.Time, 
 	}
 	next, ended := map[string]time.Time{}, 0
 	for _, id := range orphans {
-		if next[id] = cmp.Or(since[id], now); now.Sub(next[id]) < orphanLife || s.status.Status().State != "Leader" {
+		if next[id] = cmp.Or(since[id], now); now.Sub(next[id]) < orphanLife || s.api.Status().State != "Leader" {
 			continue
 		}
 		var idle bool
-		if s.ReadTokens(ctx, true, func(v command.View) error { idle = isIdle(v, id); return nil }) == nil && idle {
-			if res, err := s.unguarded.Propose(ctx, &command.SessionDestroy{ID: id, Revoke: true}); err == nil && res.OK {
+		if s.api.ReadTokens(ctx, true, func(v command.View) error { idle = isIdle(v, id); return nil }) == nil && idle {
+			if res, err := s.api.Unguarded().Propose(ctx, &command.SessionDestroy{ID: id, Revoke: true}); err == nil && res.OK {
 				ended++
 			}
 		}
 	}
 	if ended > 0 {
-		s.log.Info("ended idle sessions without a TTL whose tokens are gone or have lost their rights", "sessions", ended)
+		s.cfg.Log.Info("ended idle sessions without a TTL whose tokens are gone or have lost their rights", "sessions", ended)
 	}
 	return next
 }
 
 // findOrphans returns the idle sessions without a TTL whose owner has no token left that may use them.
-func (s *Server) findOrphans(v command.View) (ids []string, err error) {
+func (s *Service) findOrphans(v command.View) (ids []string, err error) {
 	var endless []command.Session
 	if err := v.Sessions(func(session command.Session) bool {
 		if session.Lifetime() == 0 {
@@ -76,10 +75,10 @@ func (s *Server) findOrphans(v command.View) (ids []string, err error) {
 	}
 	for _, session := range endless {
 		mayUse := func(accessor string) bool {
-			who, err := s.tokens.ByAccessor(v, accessor)
-			return !errors.Is(err, acl.ErrNotFound) && (err != nil || !who.Expired(s.tokens.Time()) && (who.DependsOnSite() || who.May(acl.Write, acl.Session, session.Node)))
+			who, err := s.api.Tokens().ByAccessor(v, accessor)
+			return !errors.Is(err, acl.ErrNotFound) && (err != nil || !who.Expired(s.api.Tokens().Time()) && (who.DependsOnSite() || who.May(acl.Write, acl.Session, session.Node)))
 		}
-		if creator := guard.CreatorOf(v, session.ID); creator != nil && isIdle(v, session.ID) && !slices.ContainsFunc(accessors[creator.Accessor.Owner()], mayUse) {
+		if creator := acl.CreatorOf(v, session.ID); creator != nil && isIdle(v, session.ID) && !slices.ContainsFunc(accessors[creator.Accessor.Owner()], mayUse) {
 			ids = append(ids, session.ID)
 		}
 	}
@@ -88,7 +87,7 @@ func (s *Server) findOrphans(v command.View) (ids []string, err error) {
 
 // isIdle reports whether a session is known to neither hold nor await a lock.
 func isIdle(v command.View, id string) bool {
-	details, idle := v.(guard.SessionDetails)
+	details, idle := v.(acl.SessionDetails)
 	if !idle {
 		return false
 	}

@@ -1,4 +1,4 @@
-package http
+package security
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 )
 
 const readmissionsPath = "/v1/operator/readmissions"
@@ -14,23 +15,23 @@ func listReadmissions(v command.View) (command.Readmissions, error) {
 	return command.ReadReadmissions(v, time.Now())
 }
 
-func putReadmission(l Lockouts, x *Exchange) (any, error) {
+func putReadmission(l Lockouts, x *http.Exchange) (any, error) {
 	var r command.ReadmissionRequest
-	if err := x.decodeAdmission(&r); err != nil {
+	if err := decodeAdmission(x, &r); err != nil {
 		return nil, err
 	}
 	if err := checkSiteAndNode(r.Site, r.Node); err != nil {
 		return nil, err
 	}
 	if _, ok := r.Lifetime(); !ok {
-		return nil, BadRequest(fmt.Sprintf("Invalid TTL: %.80q is not a duration from 1m to 720h", r.TTL))
+		return nil, http.BadRequest(fmt.Sprintf("Invalid TTL: %.80q is not a duration from 1m to 720h", r.TTL))
 	}
 	result, err := l.Readmit(x.Context(), r)
 	x.NoteChange("readmission", nil, result)
 	return result, err
 }
 
-func deleteReadmission(l Lockouts, x *Exchange) (any, error) {
+func deleteReadmission(l Lockouts, x *http.Exchange) (any, error) {
 	name := strings.TrimPrefix(x.Request.URL.Path, readmissionsPath+"/")
 	x.NoteChange("readmission", name, nil)
 	return true, l.CancelReadmission(x.Context(), name)

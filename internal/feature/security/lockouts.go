@@ -1,4 +1,4 @@
-package http
+package security
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 )
 
 // Lockouts changes which nodes may connect to the cluster. It is implemented by node.Node.
@@ -29,12 +30,9 @@ const (
 var nodeNameOrID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
 // lockoutHandler returns a handler that responds with the result of change.
-func lockoutHandler(change func(Lockouts, *Exchange) (any, error)) HandlerFunc {
-	return func(x *Exchange) error {
-		if x.s.cfg.Lockouts == nil {
-			return BadRequest("this node does not manage lockouts and join tokens")
-		}
-		result, err := change(x.s.cfg.Lockouts, x)
+func (s *Service) lockoutHandler(change func(Lockouts, *http.Exchange) (any, error)) http.HandlerFunc {
+	return func(x *http.Exchange) error {
+		result, err := change(s.cfg.Lockouts, x)
 		if err != nil {
 			return err
 		}
@@ -58,18 +56,18 @@ func listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
 	return tokens, err
 }
 
-func (x *Exchange) decodeAdmission(into any) error {
-	body, err := x.ReadBody(MaxSettingBody, "request is too large", "send only the documented fields")
+func decodeAdmission(x *http.Exchange, into any) error {
+	body, err := x.ReadBody(http.MaxSettingBody, "request is too large", "send only the documented fields")
 	if err != nil {
 		return err
 	}
-	if err := DecodeStrictly(body, into); err != nil {
-		return BadRequest("Request decode failed: " + err.Error())
+	if err := http.DecodeStrictly(body, into); err != nil {
+		return http.BadRequest("Request decode failed: " + err.Error())
 	}
 	// The usual cause is an unset variable in a script.
 	var given struct{ Node json.RawMessage }
-	if Decode(body, &given) == nil && (string(given.Node) == `""` || string(given.Node) == "null") {
-		return BadRequest("Invalid Node: it is empty, which would select the whole site").Advise("name a node, or omit the field")
+	if http.Decode(body, &given) == nil && (string(given.Node) == `""` || string(given.Node) == "null") {
+		return http.BadRequest("Invalid Node: it is empty, which would select the whole site").Advise("name a node, or omit the field")
 	}
 	return nil
 }
@@ -78,24 +76,24 @@ func (x *Exchange) decodeAdmission(into any) error {
 func checkSiteAndNode(site, node string) error {
 	switch {
 	case site+node == "":
-		return BadRequest("Site, Node or both must be set")
+		return http.BadRequest("Site, Node or both must be set")
 	case site != "" && !command.NamePattern.MatchString(site):
-		return BadRequest(fmt.Sprintf("Invalid Site: %.80q is not a site name", site))
+		return http.BadRequest(fmt.Sprintf("Invalid Site: %.80q is not a site name", site))
 	case node != "" && !nodeNameOrID.MatchString(node):
-		return BadRequest(fmt.Sprintf("Invalid Node: %.80q is not the name or ID of a node", node))
+		return http.BadRequest(fmt.Sprintf("Invalid Node: %.80q is not the name or ID of a node", node))
 	}
 	return nil
 }
 
-func putLockout(l Lockouts, x *Exchange) (any, error) {
+func (s *Service) putLockout(l Lockouts, x *http.Exchange) (any, error) {
 	var r command.LockoutRequest
-	if err := x.decodeAdmission(&r); err != nil {
+	if err := decodeAdmission(x, &r); err != nil {
 		return nil, err
 	}
 	if err := checkSiteAndNode(r.Site, r.Node); err != nil {
 		return nil, err
 	}
-	if err := x.Review(func(p *command.Plan) error { return x.lockoutEffects(p, r) }, KindsIf(r.Force, command.EffectLockOut)...); err != nil {
+	if err := x.Review(func(p *command.Plan) error { return s.lockoutEffects(x, p, r) }, http.KindsIf(r.Force, command.EffectLockOut)...); err != nil {
 		return nil, err
 	}
 	result, err := l.LockOut(x.Context(), r)
@@ -103,23 +101,23 @@ func putLockout(l Lockouts, x *Exchange) (any, error) {
 	return result, err
 }
 
-func deleteLockout(l Lockouts, x *Exchange) (any, error) {
+func deleteLockout(l Lockouts, x *http.Exchange) (any, error) {
 	name := strings.TrimPrefix(x.Request.URL.Path, lockoutsPath+"/")
 	x.NoteChange("lockout", name, nil)
 	return true, l.LiftLockout(x.Context(), name)
 }
 
-func putJoinToken(l Lockouts, x *Exchange) (any, error) {
+func putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 	var t command.JoinTokenRecord
-	if err := x.decodeAdmission(&t); err != nil {
+	if err := decodeAdmission(x, &t); err != nil {
 		return nil, err
 	}
 	switch {
 	case !command.NamePattern.MatchString(t.ID) || !command.NamePattern.MatchString(t.Site) || t.Expires.IsZero() ||
 		t.Role != command.RoleVoter && t.Role != command.RoleLearner && t.Role != command.RoleEdge:
-		return nil, BadRequest("ID, Site, Role and Expires must be set to the values of the join token")
+		return nil, http.BadRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
-		return nil, BadRequest("UsedBy and UsedKey are read-only")
+		return nil, http.BadRequest("UsedBy and UsedKey are read-only")
 	}
 	if err := l.RecordJoinToken(x.Context(), t); err != nil {
 		return true, err
@@ -133,10 +131,10 @@ func putJoinToken(l Lockouts, x *Exchange) (any, error) {
 	return true, nil
 }
 
-func deleteJoinToken(l Lockouts, x *Exchange) (any, error) {
+func deleteJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 	id := strings.TrimPrefix(x.Request.URL.Path, joinTokensPath+"/")
 	if !command.NamePattern.MatchString(id) {
-		return nil, BadRequest("the path must end with the ID of a join token")
+		return nil, http.BadRequest("the path must end with the ID of a join token")
 	}
 	x.NoteChange("join token", id, nil)
 	return true, l.RevokeJoinToken(x.Context(), id)

@@ -1,4 +1,4 @@
-package http
+package security
 
 import (
 	"cmp"
@@ -6,26 +6,27 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // findExposures sets ExposedTo if the request describes a copy. A client without acl:read learns
 // no names, and gets results only for keys that it could really copy.
-func (x *Exchange) findExposures(asked []authorization) error {
+func (s *Service) findExposures(x *http.Exchange, asked []authorization) error {
 	if len(asked) == 0 || asked[0].CopyTo == nil {
 		return nil
 	}
-	if err := x.s.NotOnEdge("checking other tokens"); err != nil {
+	if err := s.api.NotOnEdge("checking other tokens"); err != nil {
 		return err
 	}
-	who, seesRules := x.guard.Identity(), x.guard.Need(acl.Read, acl.ACL, "") == nil
+	who, seesRules := x.Identity(), x.Need(acl.Read, acl.ACL, "") == nil
 	from, to := who.Root+asked[0].Segment, who.Root+*asked[0].CopyTo
 	under := from
 	if !seesRules && !who.DecideTree(acl.Read, acl.Key, from).Allowed {
 		under = ""
 	}
-	readers, err := x.deniedReaders(under)
-	mirrors, mirrorsErr := x.hiddenMirrors(from)
+	readers, err := s.deniedReaders(x, under)
+	mirrors, mirrorsErr := s.hiddenMirrors(x, from)
 	if err = cmp.Or(err, mirrorsErr); err != nil {
 		return err
 	}
@@ -45,27 +46,27 @@ func (x *Exchange) findExposures(asked []authorization) error {
 		}
 	}
 	if seesRules && len(asked) == 1 {
-		asked[0].Examples, err = x.exampleKeys(who.Root, from, to)
+		asked[0].Examples, err = s.exampleKeys(x, who.Root, from, to)
 	}
 	return err
 }
 
 // hiddenMirrors returns the running mirrors that may leave out keys under prefix, if the client may read
 // those keys but cannot compare them with the jobs itself.
-func (x *Exchange) hiddenMirrors(prefix string) ([]command.Job, error) {
-	who := x.guard.Identity()
-	if x.s.cfg.Jobs == nil || !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.MayReadTree("") && who.May(acl.Read, acl.Operator, "") {
+func (s *Service) hiddenMirrors(x *http.Exchange, prefix string) ([]command.Job, error) {
+	who := x.Identity()
+	if s.cfg.Jobs == nil || !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.MayReadTree("") && who.May(acl.Read, acl.Operator, "") {
 		return nil, nil
 	}
-	jobs, err := x.s.cfg.Jobs.List(x.Context()) // this needs only the leader, as the copy does
+	jobs, err := s.cfg.Jobs(x.Context()) // this needs only the leader, as the copy does
 	return slices.DeleteFunc(jobs, func(j command.Job) bool {
 		return !j.MirrorsFromHere() || len(j.Except) == 0 || !(command.Scope{Prefix: j.From.Prefix}).Overlaps(command.Scope{Prefix: prefix})
 	}), err
 }
 
 // exampleKeys returns the result of acl.ExampleKeys, relative to root.
-func (x *Exchange) exampleKeys(root, from, to string) (keys []string, err error) {
-	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{}, func(v command.View) (err error) {
+func (s *Service) exampleKeys(x *http.Exchange, root, from, to string) (keys []string, err error) {
+	_, err = s.api.Unguarded().Read(x.Context(), command.ReadOptions{}, func(v command.View) (err error) {
 		keys, err = acl.ExampleKeys(v, from, to)
 		return err
 	})
@@ -75,8 +76,8 @@ func (x *Exchange) exampleKeys(root, from, to string) (keys []string, err error)
 	return keys, err
 }
 
-func (x *Exchange) deniedReaders(prefix string) (readers []acl.DeniedReader, err error) {
-	_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{}, func(v command.View) error {
+func (s *Service) deniedReaders(x *http.Exchange, prefix string) (readers []acl.DeniedReader, err error) {
+	_, err = s.api.Unguarded().Read(x.Context(), command.ReadOptions{}, func(v command.View) error {
 		byDefault := acl.Deny
 		mode, err := acl.RecordedMode(v)
 		if mode == command.ACLAllow {

@@ -1,4 +1,4 @@
-package http
+package security
 
 import (
 	"cmp"
@@ -12,12 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// The values of enforcement.ofLeader.
-const (
-	leaderChecksTokens = iota + 1
-	leaderIgnoresTokens
-)
-
 const (
 	// aclModePeriod is how often a node checks whether it has to record its flags or to ask the leader.
 	aclModePeriod = 500 * time.Millisecond
@@ -29,56 +23,31 @@ const (
 var errNothingToRecord = errors.New("the cluster has no keys yet, or a member would ignore the ACL mode")
 
 // recordACLModeLoop keeps a voter's flags in the cluster's command.ACLSetting until the server stops.
-func (s *Server) recordACLModeLoop() {
+func (s *Service) recordACLModeLoop(serving context.Context) {
 	var recorded bool
 	for seen := uint64(0); ; {
-		changed := s.status.SettingsChanged()
-		ctx, cancel := context.WithTimeout(s.stopping, aclModeTimeout)
-		s.ACLMode() // logs a change, even if no request arrives
-		if last := s.enforcement.cached.Load(); last != nil && last.mode == "" {
-			s.askLeaderAboutTokens(ctx)
-		}
-		if err := s.updateACLNote(); err != nil {
-			s.log.Debug("cannot note the state of ACLs in the data directory", "error", err)
-		}
+		changed := s.cfg.Node.SettingsChanged()
+		ctx, cancel := context.WithTimeout(serving, aclModeTimeout)
+		s.api.RefreshACLMode(ctx)
 		if !recorded || seen != changed {
 			err := s.recordACLFlags(ctx)
 			if seen, recorded = changed, err == nil; !recorded && !errors.Is(err, errNothingToRecord) {
-				s.log.Debug("cannot record this node's ACL flags yet", "error", err)
+				s.cfg.Log.Debug("cannot record this node's ACL flags yet", "error", err)
 			}
 		}
-		if cancel(); !retry.Sleep(s.stopping, aclModePeriod) {
+		if cancel(); !retry.Sleep(serving, aclModePeriod) {
 			return
 		}
 	}
 }
 
-// askLeaderAboutTokens finds out whether the leader checks tokens, because the state of an earlier version
-// does not say whether ACLs are on. It tries to renew a random session with a random token. A leader
-// that checks tokens rejects the token, and any other does not find the session.
-func (s *Server) askLeaderAboutTokens(ctx context.Context) {
-	leads := func() bool { return s.status.Status().State == "Leader" }
-	if s.enforcement.ofLeader.Load() != 0 || leads() {
-		return
-	}
-	_, err := s.unguarded.RenewSession(command.WithProof(ctx, command.Proof{Secret: NewUUID()}), NewUUID())
-	switch {
-	case command.ReasonOf(err) == command.ReasonUnknownToken:
-		s.enforcement.ofLeader.Store(leaderChecksTokens)
-		s.log.Warn("the cluster enforces ACLs, so this node serves only requests with a token until the voters have recorded the ACL mode")
-	case (errors.Is(err, command.ErrSessionNotFound) || errors.Is(err, command.ErrForbidden)) && !leads():
-		s.enforcement.ofLeader.Store(leaderIgnoresTokens)
-		s.log.Warn("the cluster has ACL tokens, but its leader does not enforce them, so neither does this node")
-	}
-}
-
 // recordACLFlags writes this node's flags to the setting, if it is a voter or a spare. A cluster without
 // tokens has the setting only while a voter's flags deny access to existing keys.
-func (s *Server) recordACLFlags(ctx context.Context) error {
-	if s.IsEdge() {
+func (s *Service) recordACLFlags(ctx context.Context) error {
+	if s.api.IsEdge() {
 		return nil
 	}
-	v, err := s.cfg.ACL.View()
+	v, err := s.cfg.View()
 	if err != nil {
 		return err
 	}
@@ -87,7 +56,7 @@ func (s *Server) recordACLFlags(ctx context.Context) error {
 	members, membersErr := v.Members()
 	keys, _, sizeErr := v.TreeSize("")
 	v.Close()
-	flags := s.cfg.ACL.flags()
+	flags := s.api.ACLFlags()
 	switch err := cmp.Or(err, firstErr, membersErr, sizeErr); {
 	case err != nil:
 		return err
@@ -97,7 +66,7 @@ func (s *Server) recordACLFlags(ctx context.Context) error {
 	case keys == 0 || !command.AllSupport(members, command.LevelFleets):
 		return errNothingToRecord
 	}
-	name, next := s.status.Status().Name, setting
+	name, next := s.api.Status().Name, setting
 	if first > 0 && next.Mode == "" && !next.WasEnforced && !flags.Enforces() {
 		if next.WasEnforced, err = s.wereACLsEnforced(setting); err != nil {
 			return err
@@ -116,20 +85,20 @@ func (s *Server) recordACLFlags(ctx context.Context) error {
 		change.Value, change.Delete = nil, true
 	}
 	// If another voter is faster, its change causes the next attempt.
-	_, err = s.unguarded.Propose(ctx, &command.SettingsChange{Changes: []command.SettingChange{change}})
+	_, err = s.api.Unguarded().Propose(ctx, &command.SettingsChange{Changes: []command.SettingChange{change}})
 	return err
 }
 
 // wereACLsEnforced reports whether an earlier version has enforced the cluster's tokens until its upgrade. If the
 // first voter to record its flags is the leader, it has no node to ask, and goes by history.
-func (s *Server) wereACLsEnforced(setting command.ACLSetting) (bool, error) {
-	if answer := s.enforcement.ofLeader.Load(); answer != 0 || len(setting.Flags) > 0 || s.isLeaderIgnoringTokens() {
-		return answer == leaderChecksTokens, nil
+func (s *Service) wereACLsEnforced(setting command.ACLSetting) (bool, error) {
+	if checks, known := s.api.LeaderChecksTokens(); known || len(setting.Flags) > 0 {
+		return checks, nil
 	}
-	if s.status.Status().State != "Leader" {
+	if s.api.Status().State != "Leader" {
 		return false, command.ErrNotReady.With("the leader has not said whether it checks tokens")
 	}
-	v, err := s.cfg.ACL.View()
+	v, err := s.cfg.View()
 	if err != nil {
 		return false, err
 	}
@@ -138,14 +107,14 @@ func (s *Server) wereACLsEnforced(setting command.ACLSetting) (bool, error) {
 }
 
 // firstACLSetting returns the change that records the mode together with the first token. self is this node's name.
-func (s *Server) firstACLSetting(v command.View, self string) (command.SettingChange, error) {
+func (s *Service) firstACLSetting(v command.View, self string) (command.SettingChange, error) {
 	setting, at, err := command.ReadACLSetting(v)
 	members, membersErr := v.Members()
 	keys, _, sizeErr := v.TreeSize("")
 	setting.SinceBootstrap = true
 	// A cluster with keys has clients, which the flags of a single node must not lock out.
-	if setting.Mode = s.cfg.ACL.flags(); keys > 0 {
+	if setting.Mode = s.api.ACLFlags(); keys > 0 {
 		setting.Mode = command.ACLAllow
 	}
-	return putACLSetting(setting.WithFlags(members, self, s.cfg.ACL.flags()), at), cmp.Or(err, membersErr, sizeErr)
+	return putACLSetting(setting.WithFlags(members, self, s.api.ACLFlags()), at), cmp.Or(err, membersErr, sizeErr)
 }

@@ -1,6 +1,7 @@
-package http
+package security
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
@@ -18,7 +20,7 @@ var aclName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
 
 func checkACLName(what, name string) error {
 	if !aclName.MatchString(name) {
-		return BadRequest(fmt.Sprintf("Invalid %s: invalid Name %q. Only alphanumeric characters, '-' and '_' are allowed, up to 256 of them", what, name))
+		return http.BadRequest(fmt.Sprintf("Invalid %s: invalid Name %q. Only alphanumeric characters, '-' and '_' are allowed, up to 256 of them", what, name))
 	}
 	return nil
 }
@@ -27,13 +29,13 @@ func checkACLName(what, name string) error {
 // rejects a request whose body and path contain different IDs. The argument id comes from the path,
 // and the argument given from the body.
 func checkIDAndScope(what, id, given, namespace, partition string) error {
-	switch err := CheckScope(namespace, partition); {
+	switch err := http.CheckScope(namespace, partition); {
 	case err != nil:
 		return err
 	case id != "" && given != "" && !strings.EqualFold(id, given):
-		return BadRequest(what + " ID in URL and payload do not match")
+		return http.BadRequest(what + " ID in URL and payload do not match")
 	case id == "" && given != "":
-		return BadRequest("Cannot specify the ID when creating a new " + strings.ToLower(what))
+		return http.BadRequest("Cannot specify the ID when creating a new " + strings.ToLower(what))
 	}
 	return nil
 }
@@ -76,7 +78,7 @@ func namedOrID[T any](v command.View, path string, byID, byName func(acl.Records
 // whether an object exists.
 func notFound404(what string, err error) error {
 	err = notFound(what, err)
-	if p, ok := asProblem(err); ok {
+	if p, ok := http.AsProblem(err); ok {
 		gone := *p
 		gone.Status = nethttp.StatusNotFound
 		return &gone
@@ -85,8 +87,8 @@ func notFound404(what string, err error) error {
 }
 
 // getPolicy serves GET /v1/acl/policy/ID and GET /v1/acl/policy/name/NAME.
-func (s *Server) getPolicy(x *Exchange) error {
-	return x.replyACL(func(v command.View) (any, error) {
+func (s *Service) getPolicy(x *http.Exchange) error {
+	return replyACL(x, func(v command.View) (any, error) {
 		p, err := namedOrID(v, x.PathArg(), acl.PolicyByID, acl.PolicyByName)
 		if err != nil && strings.HasPrefix(x.PathArg(), "name/") {
 			return nil, notFound404("policy", err)
@@ -99,8 +101,8 @@ func (s *Server) getPolicy(x *Exchange) error {
 }
 
 // getPolicies serves GET /v1/acl/policies. The list does not include the rules.
-func (s *Server) getPolicies(x *Exchange) error {
-	return x.replyACL(func(v command.View) (any, error) {
+func (s *Service) getPolicies(x *http.Exchange) error {
+	return replyACL(x, func(v command.View) (any, error) {
 		all, err := acl.Policies(v)
 		type entry struct {
 			ID, Name, Description    string
@@ -119,10 +121,10 @@ func (s *Server) getPolicies(x *Exchange) error {
 
 // putPolicy serves PUT /v1/acl/policy, which creates a policy, and PUT /v1/acl/policy/ID, which
 // updates it.
-func (s *Server) putPolicy(x *Exchange) error {
+func (s *Service) putPolicy(x *http.Exchange) error {
 	id := strings.ToLower(x.PathArg())
 	var r policyReply
-	err := x.decodeACLBody("Policy", &r)
+	err := decodeACLBody(x, "Policy", &r)
 	if err == nil {
 		err = checkACLName("Policy", r.Name)
 	}
@@ -130,24 +132,24 @@ func (s *Server) putPolicy(x *Exchange) error {
 	var notes []string
 	if err == nil {
 		if rules, notes, err = acl.Parse(r.Rules); err != nil {
-			err = BadRequest("Invalid Policy: " + err.Error()).Advise(`a rule looks like this: key_prefix "app/" { policy = "write" }`)
+			err = http.BadRequest("Invalid Policy: " + err.Error()).Advise(`a rule looks like this: key_prefix "app/" { policy = "write" }`)
 		}
 	}
 	if err == nil {
 		err = checkIDAndScope("Policy", id, r.ID, r.Namespace, r.Partition)
 	}
 	if err == nil && acl.IsBuiltin(id) {
-		err = BadRequest("Changing the builtin policies is not permitted").Advise("create a new policy instead")
+		err = http.BadRequest("Changing the builtin policies is not permitted").Advise("create a new policy instead")
 	}
 	if err != nil {
 		return err
 	}
 	p := &acl.Policy{ID: id, Name: r.Name, Description: r.Description, Rules: r.Rules, Datacenters: r.Datacenters, PerSite: acl.UsesSite(rules)}
-	fill(&p.ID, NewUUID())
-	x.object = &auditObject{p.ID, p.Name}
+	p.ID = cmp.Or(p.ID, http.NewUUID())
+	x.NoteObject(p.ID, p.Name)
 	var wasLiteral bool
 	var renamed []string
-	at, err := x.changeGrants(func(v command.View) (_ *command.SettingsChange, err error) {
+	at, err := s.changeGrants(x, func(v command.View) (_ *command.SettingsChange, err error) {
 		var old *acl.Policy
 		if id != "" {
 			if old, err = acl.PolicyByID(v, id); err != nil {
@@ -159,7 +161,7 @@ func (s *Server) putPolicy(x *Exchange) error {
 			return nil, err
 		}
 		if other, err := acl.PolicyByName(v, p.Name); err == nil && other.ID != p.ID {
-			return nil, BadRequest(fmt.Sprintf("Invalid Policy: A Policy with Name %q already exists", p.Name))
+			return nil, http.BadRequest(fmt.Sprintf("Invalid Policy: A Policy with Name %q already exists", p.Name))
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return nil, err
 		}
@@ -175,25 +177,25 @@ func (s *Server) putPolicy(x *Exchange) error {
 		return err
 	}
 	p.Modify = at
-	fill(&p.Create, at)
+	p.Create = cmp.Or(p.Create, at)
 	if wasLiteral && p.PerSite {
 		notes = append(notes, "{site} was matched literally in this policy, and now stands for the site that receives the request")
 	}
 	notes = append(notes, renamed...)
 	reply := policyReplyOf(p)
 	reply.Warnings = notes
-	if !p.AppliesIn(s.cfg.Datacenter) {
-		reply.Warnings = append(notes, fmt.Sprintf("the policy applies only to the datacenters %q, so it has no effect in %s", p.Datacenters, s.cfg.Datacenter))
+	if !p.AppliesIn(s.api.Datacenter()) {
+		reply.Warnings = append(notes, fmt.Sprintf("the policy applies only to the datacenters %q, so it has no effect in %s", p.Datacenters, s.api.Datacenter()))
 	}
 	return x.ReplyValue(reply)
 }
 
 // deletePolicy serves DELETE /v1/acl/policy/ID.
-func (s *Server) deletePolicy(x *Exchange) error {
+func (s *Service) deletePolicy(x *http.Exchange) error {
 	id := strings.ToLower(x.PathArg())
-	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
+	return s.deleteACL(x, func(v command.View) (*command.SettingsChange, error) {
 		if acl.IsBuiltin(id) {
-			return nil, BadRequest("Delete operation not permitted on the builtin policies")
+			return nil, http.BadRequest("Delete operation not permitted on the builtin policies")
 		}
 		p, err := acl.PolicyByID(v, id)
 		if err != nil {
@@ -225,8 +227,8 @@ func roleReplyOf(r *acl.Role, policies map[string]string) *roleReply {
 
 // getRole serves GET /v1/acl/role/ID and GET /v1/acl/role/name/NAME. Consul's clients expect status
 // 404 for a missing role.
-func (s *Server) getRole(x *Exchange) error {
-	return x.replyACL(func(v command.View) (any, error) {
+func (s *Service) getRole(x *http.Exchange) error {
+	return replyACL(x, func(v command.View) (any, error) {
 		r, err := namedOrID(v, x.PathArg(), acl.RoleByID, acl.RoleByName)
 		if err != nil {
 			return nil, notFound404("role", err)
@@ -237,8 +239,8 @@ func (s *Server) getRole(x *Exchange) error {
 }
 
 // getRoles serves GET /v1/acl/roles.
-func (s *Server) getRoles(x *Exchange) error {
-	return x.replyACL(func(v command.View) (any, error) {
+func (s *Service) getRoles(x *http.Exchange) error {
+	return replyACL(x, func(v command.View) (any, error) {
 		policies, err := namesOfPolicies(v)
 		if err != nil {
 			return nil, err
@@ -246,7 +248,7 @@ func (s *Server) getRoles(x *Exchange) error {
 		all, err := acl.Roles(v)
 		replies := make([]*roleReply, 0, len(all))
 		for _, r := range all {
-			if id := x.Query.Get(ParamPolicy); id == "" || slices.Contains(r.Policies, id) {
+			if id := x.Query.Get(http.ParamPolicy); id == "" || slices.Contains(r.Policies, id) {
 				replies = append(replies, roleReplyOf(r, policies))
 			}
 		}
@@ -255,10 +257,10 @@ func (s *Server) getRoles(x *Exchange) error {
 }
 
 // putRole serves PUT /v1/acl/role, which creates a role, and PUT /v1/acl/role/ID, which updates it.
-func (s *Server) putRole(x *Exchange) error {
+func (s *Service) putRole(x *http.Exchange) error {
 	id := strings.ToLower(x.PathArg())
 	var r roleReply
-	err := x.decodeACLBody("Role", &r)
+	err := decodeACLBody(x, "Role", &r)
 	if err == nil {
 		err = checkACLName("Role", r.Name)
 	}
@@ -272,10 +274,10 @@ func (s *Server) putRole(x *Exchange) error {
 		ID: id, Name: r.Name, Description: r.Description,
 		Identities: identitiesOf(map[string]json.RawMessage{"ServiceIdentities": r.ServiceIdentities, "NodeIdentities": r.NodeIdentities, "TemplatedPolicies": r.TemplatedPolicies}),
 	}
-	fill(&role.ID, NewUUID())
-	x.object = &auditObject{role.ID, role.Name}
+	role.ID = cmp.Or(role.ID, http.NewUUID())
+	x.NoteObject(role.ID, role.Name)
 	var policies map[string]string
-	at, err := x.changeGrants(func(v command.View) (_ *command.SettingsChange, err error) {
+	at, err := s.changeGrants(x, func(v command.View) (_ *command.SettingsChange, err error) {
 		var old *acl.Role
 		if id != "" {
 			if old, err = acl.RoleByID(v, id); err != nil {
@@ -287,7 +289,7 @@ func (s *Server) putRole(x *Exchange) error {
 			return nil, err
 		}
 		if other, err := acl.RoleByName(v, role.Name); err == nil && other.ID != role.ID {
-			return nil, BadRequest(fmt.Sprintf("Invalid Role: A Role with Name %q already exists", role.Name))
+			return nil, http.BadRequest(fmt.Sprintf("Invalid Role: A Role with Name %q already exists", role.Name))
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return nil, err
 		}
@@ -307,14 +309,14 @@ func (s *Server) putRole(x *Exchange) error {
 		return err
 	}
 	role.Modify = at
-	fill(&role.Create, at)
+	role.Create = cmp.Or(role.Create, at)
 	return x.ReplyValue(roleReplyOf(role, policies))
 }
 
 // deleteRole serves DELETE /v1/acl/role/ID.
-func (s *Server) deleteRole(x *Exchange) error {
+func (s *Service) deleteRole(x *http.Exchange) error {
 	id := strings.ToLower(x.PathArg())
-	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
+	return s.deleteACL(x, func(v command.View) (*command.SettingsChange, error) {
 		r, err := acl.RoleByID(v, id)
 		if err != nil {
 			return nil, notFound("role", err)

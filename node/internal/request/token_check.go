@@ -7,33 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
-
-// Login passes a login or a logout to Config.Login on the leader, and returns its response.
-func (az *Authorizer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return core.AskLeader(ctx, az.router, peerproto.MethodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
-		return az.AnswerLogin(ctx, az.Self(), l)
-	})
-}
-
-// AnswerLogin serves MethodLogin. Site policies do not apply: the request carries its own
-// credentials, and the clients of a read-only site need tokens too.
-func (az *Authorizer) AnswerLogin(ctx context.Context, from command.Hello, l command.Login) (json.RawMessage, error) {
-	rules, err := az.LeaderRules()
-	if err != nil {
-		return nil, err
-	}
-	if l.Site == "" {
-		_, l.Site = az.nameAndSite(from)
-	} else if err := az.CheckFeeder(rules, from, l.Site); err != nil {
-		return nil, err
-	}
-	if az.Cfg.Login == nil {
-		return nil, command.ErrNotReady.With("the leader does not serve logins")
-	}
-	return az.Cfg.Login(ctx, l)
-}
 
 // TokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
 const TokenCheckTimeout = 2 * time.Second

@@ -1,4 +1,4 @@
-package http
+package security
 
 import (
 	"cmp"
@@ -10,76 +10,54 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
-	loginPath  = "/v1/acl/login"
-	logoutPath = "/v1/acl/logout"
-
 	// maxLoginMeta limits the JSON of a login's Meta, which becomes part of the token's description.
 	maxLoginMeta = 512
 	// loginSweepInterval is how often the leader deletes the expired tokens of logins.
 	loginSweepInterval = 10 * time.Second
 )
 
-// Logins passes logins and logouts to [Server.ServeLogin] on the leader.
-type Logins interface {
-	Login(ctx context.Context, l command.Login) (json.RawMessage, error)
-}
+// LoginFunc serves a login or a logout, and returns the JSON form of the token.
+type LoginFunc func(ctx context.Context, l command.Login) (json.RawMessage, error)
 
 // postLogin serves POST /v1/acl/login. It ignores the request's token, which may have expired.
-func (s *Server) postLogin(x *Exchange) error {
+func (s *Service) postLogin(x *http.Exchange) error {
 	var r struct {
 		AuthMethod, BearerToken, Namespace, Partition string
 		Meta                                          map[string]string
 	}
-	if err := x.decodeACLBody("Login request", &r); err != nil {
+	if err := decodeACLBody(x, "Login request", &r); err != nil {
 		return err
 	}
 	method, named, _ := strings.Cut(r.AuthMethod, "@")
 	l := command.Login{AuthMethod: method, BearerToken: strings.TrimSpace(r.BearerToken), Meta: r.Meta}
 	if why := invalidLogin(l); why != "" {
-		return BadRequest("Invalid login: " + why)
+		return http.BadRequest("Invalid login: " + why)
 	}
-	if err := CheckScope(r.Namespace, r.Partition); err != nil {
+	if err := http.CheckScope(r.Namespace, r.Partition); err != nil {
 		return err
 	}
 	if named != "" && !command.NamePattern.MatchString(named) {
-		return BadRequest("Invalid login: the text after the @ in AuthMethod is not the name of a site")
+		return http.BadRequest("Invalid login: the text after the @ in AuthMethod is not the name of a site")
 	}
-	if err := x.checkNamedSite(named); err != nil {
+	site, err := x.CheckLoginSite(named, &l)
+	if err != nil {
 		return err
 	}
-	// Only the leader knows whether the token is bound to this site, or has a root prefix with {site}.
-	var rootErr, scopeErr error
-	expected := headerValue(x.Request.Header, headerRootSite)
-	if named == "" {
-		if rootErr = x.requireRootSite("name of the auth method"); expected == unknownRootSite {
-			scopeErr = refusedHere("", "the auth method binds tokens to the site of the login, and the client's first address, which decides its site, "+
-				"did not serve the login; to use another node of the same site, name the site with --root-site (RootSite in the Go client)")
-		}
-	}
-	scopeErr = cmp.Or(scopeErr, x.checkExpectedSite())
-	l.RefusesSiteRoot, l.RefusesSiteScope = cmp.Or(rootErr, scopeErr) != nil, scopeErr != nil
-	reply, err := x.passLogin(l)
+	reply, err := s.passLogin(x, l)
 	if err == nil && (reply.PerSite || len(reply.Sites) > 0) {
-		if named == "" && (expected == unknownRootSite || expected == firstRootSite) {
-			x.describeSite()
-		}
-		if reply.PerSite {
-			err = rootErr
-		}
-		if err = cmp.Or(err, scopeErr); err == nil {
-			x.SetHeader(headerRootSite, s.status.Status().Site)
-		} else if reply.SecretID != "" { // An older node on the way has dropped the refusal.
-			_, _ = x.passLogin(command.Login{Logout: reply.SecretID}) // otherwise it expires unused
+		if err = site.Confirm(reply.PerSite); err != nil && reply.SecretID != "" { // An older node on the way has dropped the refusal.
+			_, _ = s.passLogin(x, command.Login{Logout: reply.SecretID}) // otherwise it expires unused
 		}
 	}
 	if err != nil {
-		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
+		x.NoteFailedLogin(l.AuthMethod, err)
 		if errors.Is(err, command.ErrTooManyRequests) {
 			x.SetHeader("Retry-After", "1")
 			x.DelayRejection()
@@ -87,8 +65,8 @@ func (s *Server) postLogin(x *Exchange) error {
 		return err
 	}
 	// A client that tracks its site can then learn it from a saved secret, even after the token has expired.
-	if reply.PerSite || named != "" || len(reply.Sites) > 0 && expected != "" {
-		reply.SecretID += "@" + s.status.Status().Site
+	if reply.PerSite || named != "" || len(reply.Sites) > 0 && site.IsTracked() {
+		reply.SecretID += "@" + s.api.Status().Site
 	}
 	return x.ReplyValue(reply)
 }
@@ -109,26 +87,23 @@ func invalidLogin(l command.Login) string {
 }
 
 // postLogout serves POST /v1/acl/logout, which deletes the request's own token.
-func (s *Server) postLogout(x *Exchange) error {
+func (s *Service) postLogout(x *http.Exchange) error {
 	if x.Secret() == "" {
 		return command.ErrForbidden.With("%v: send the token that is to be deleted", acl.ErrNotFound).Because(command.ReasonLoginDenied)
 	}
-	if _, err := x.passLogin(command.Login{Logout: x.Secret()}); err != nil {
+	if _, err := s.passLogin(x, command.Login{Logout: x.Secret()}); err != nil {
 		return err
 	}
 	// The token must stop working at this node before the client is told that it has.
-	if x.s.ReadTokens(x.Context(), true, func(command.View) error { return nil }) != nil {
+	if s.api.ReadTokens(x.Context(), true, func(command.View) error { return nil }) != nil {
 		x.SetHeader("X-Holdfast-Await", "behind")
 	}
 	return x.ReplyValue(true)
 }
 
 // passLogin sends l to the leader, and returns the token that was created or deleted.
-func (x *Exchange) passLogin(l command.Login) (*tokenReply, error) {
-	if x.s.cfg.Logins == nil {
-		return nil, command.ErrNotReady.With("this node does not serve logins")
-	}
-	b, err := x.s.cfg.Logins.Login(x.Context(), l)
+func (s *Service) passLogin(x *http.Exchange, l command.Login) (*tokenReply, error) {
+	b, err := s.cfg.Login(x.Context(), l)
 	if err != nil {
 		return nil, err
 	}
@@ -136,14 +111,14 @@ func (x *Exchange) passLogin(l command.Login) (*tokenReply, error) {
 	if err := json.Unmarshal(b, reply); err != nil {
 		return nil, err
 	}
-	x.object = &auditObject{reply.AccessorID, reply.Description}
+	x.NoteObject(reply.AccessorID, reply.Description)
 	return reply, nil
 }
 
 // ServeLogin is called on the leader for each login and logout, whichever node has received it. It
 // trusts nothing in l but the site, and returns the JSON form of the token that it has created or deleted.
-func (s *Server) ServeLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	if !s.ChecksTokens() {
+func (s *Service) ServeLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	if !s.api.ChecksTokens() {
 		return nil, command.ErrNotReady.With("the leader does not enforce ACLs")
 	}
 	serve := s.logIn
@@ -159,12 +134,12 @@ func (s *Server) ServeLogin(ctx context.Context, l command.Login) (json.RawMessa
 
 var errMethodChanged = command.ErrBusy.With("the auth method or its binding rules were changed during the login")
 
-func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error) {
+func (s *Service) logIn(ctx context.Context, l command.Login) (*tokenReply, error) {
 	if why := invalidLogin(l); why != "" {
 		return nil, command.ErrForbidden.With("%s", why).Because(command.ReasonLoginDenied)
 	}
 	var m *acl.AuthMethod
-	err := s.ReadTokens(ctx, true, func(v command.View) (err error) {
+	err := s.api.ReadTokens(ctx, true, func(v command.View) (err error) {
 		m, err = acl.AuthMethodByName(v, l.AuthMethod)
 		return err
 	})
@@ -186,9 +161,9 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 	if err != nil {
 		return nil, err
 	}
-	secret, term := NewUUID(), s.status.Status().Term
+	secret, term := http.NewUUID(), s.api.Status().Term
 	unbound := newLoginToken(m, claims, l, secret)
-	if err := s.AdmitLogin(&unbound); err != nil {
+	if err := s.api.AdmitLogin(&unbound); err != nil {
 		return nil, err
 	}
 	var (
@@ -197,7 +172,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		version uint64
 		refused bool
 	)
-	err = s.ReadTokens(ctx, false, func(v command.View) (err error) {
+	err = s.api.ReadTokens(ctx, false, func(v command.View) (err error) {
 		t = unbound
 		if version, err = grant(v, m, claims, &t); err != nil {
 			return err
@@ -230,7 +205,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 func newLoginToken(m *acl.AuthMethod, claims *login.Claims, l command.Login, secret string) acl.Token {
 	now := time.Now().UTC()
 	t := acl.Token{
-		Secret: acl.Hash(secret), Accessor: NewUUID(), Description: command.LoginDescription, Local: m.TokenLocality != "global",
+		Secret: acl.Hash(secret), Accessor: http.NewUUID(), Description: command.LoginDescription, Local: m.TokenLocality != "global",
 		Created: now, Expires: now.Add(cmp.Or(m.MaxTokenTTL, defaultLoginTTL)), AuthMethod: m.Name, Workload: claims.Workload(),
 	}
 	if claims.Subject != "" {
@@ -296,30 +271,30 @@ func namesOfLinks(v command.View, t *acl.Token) (policies, roles map[string]stri
 // storeLogin commits t, and fails if its auth method no longer has the given version afterwards. A
 // command cannot depend on a setting without changing it, and changing the version would make
 // concurrent logins conflict. Checking afterwards is as safe, because the secret is then never revealed.
-func (s *Server) storeLogin(ctx context.Context, t *acl.Token, version uint64) error {
-	res, err := s.unguarded.Propose(ctx, acl.PutToken(nil, t))
+func (s *Service) storeLogin(ctx context.Context, t *acl.Token, version uint64) error {
+	res, err := s.api.Unguarded().Propose(ctx, acl.PutToken(nil, t))
 	if err = cmp.Or(err, res.Err); err != nil {
 		return err
 	}
 	t.Revisions = acl.Revisions{Create: res.Revision, Modify: res.Revision}
 	var current uint64
-	if err := s.ReadTokens(ctx, true, func(v command.View) (err error) {
+	if err := s.api.ReadTokens(ctx, true, func(v command.View) (err error) {
 		current, err = acl.MethodVersion(v, t.AuthMethod)
 		return err
 	}); err != nil {
 		return err
 	}
 	if !res.OK || current != version {
-		_, _ = s.unguarded.Propose(ctx, acl.DeleteToken(t)) // otherwise it expires unused
+		_, _ = s.api.Unguarded().Propose(ctx, acl.DeleteToken(t)) // otherwise it expires unused
 		return errMethodChanged
 	}
 	return nil
 }
 
-func (s *Server) logOut(ctx context.Context, l command.Login) (*tokenReply, error) {
-	for range maxACLAttempts {
+func (s *Service) logOut(ctx context.Context, l command.Login) (*tokenReply, error) {
+	for range http.MaxACLAttempts {
 		var t *acl.Token
-		err := s.ReadTokens(ctx, true, func(v command.View) (err error) {
+		err := s.api.ReadTokens(ctx, true, func(v command.View) (err error) {
 			t, err = acl.TokenBySecret(v, acl.Hash(l.Logout))
 			return err
 		})
@@ -331,7 +306,7 @@ func (s *Server) logOut(ctx context.Context, l command.Login) (*tokenReply, erro
 		case t.AuthMethod == "":
 			return nil, command.ErrForbidden.With("the token was not created by a login; delete it with holdfast acl token delete")
 		}
-		res, err := s.unguarded.Propose(ctx, acl.DeleteToken(t))
+		res, err := s.api.Unguarded().Propose(ctx, acl.DeleteToken(t))
 		if err = cmp.Or(err, res.Err); err != nil || res.OK {
 			return &tokenReply{AccessorID: t.Accessor, Description: t.Description}, err
 		}
@@ -339,23 +314,23 @@ func (s *Server) logOut(ctx context.Context, l command.Login) (*tokenReply, erro
 	return nil, command.ErrBusy.With("the token kept changing during the logout")
 }
 
-// sweepLoginsLoop calls sweepLogins periodically while this node leads, until the server stops.
-func (s *Server) sweepLoginsLoop() {
-	for retry.Sleep(s.stopping, loginSweepInterval) {
-		if !s.ChecksTokens() || s.status.Status().State != "Leader" {
+// sweepLoginsLoop calls SweepLogins periodically while this node leads, until the server stops.
+func (s *Service) sweepLoginsLoop(ctx context.Context) {
+	for retry.Sleep(ctx, loginSweepInterval) {
+		if !s.api.ChecksTokens() || s.api.Status().State != "Leader" {
 			continue
 		}
-		if err := s.sweepLogins(s.stopping, time.Now()); err != nil {
-			s.log.Debug("cannot delete expired tokens", "error", err)
+		if err := s.SweepLogins(ctx, time.Now()); err != nil {
+			s.cfg.Log.Debug("cannot delete expired tokens", "error", err)
 		}
 	}
 }
 
-// sweepLogins deletes the tokens of logins that have expired at the time now.
-func (s *Server) sweepLogins(ctx context.Context, now time.Time) error {
+// SweepLogins deletes the tokens of logins that have expired at the time now.
+func (s *Service) SweepLogins(ctx context.Context, now time.Time) error {
 	for more := true; more; {
 		var c *command.SettingsChange
-		err := s.ReadTokens(ctx, false, func(v command.View) (err error) {
+		err := s.api.ReadTokens(ctx, false, func(v command.View) (err error) {
 			c, more, err = acl.SweepLogins(v, now)
 			return err
 		})
@@ -363,7 +338,7 @@ func (s *Server) sweepLogins(ctx context.Context, now time.Time) error {
 			return err
 		}
 		// After a conflict, the next round tries again.
-		if res, err := s.unguarded.Propose(ctx, c); err != nil || !res.OK {
+		if res, err := s.api.Unguarded().Propose(ctx, c); err != nil || !res.OK {
 			return err
 		}
 	}

@@ -1,0 +1,38 @@
+package security
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
+)
+
+// changeGrants is ChangeSettings for a change of a token, or of a record that gives it rights. If the request asks neither
+// for effects nor for force, the hazards are refused with the strict parameter, and otherwise logged, because
+// Consul's clients cannot confirm them.
+func (s *Service) changeGrants(x *http.Exchange, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
+	force, forceErr := x.Query.Boolean(http.ParamForce)
+	strict, strictErr := x.Query.Boolean(http.ParamStrict)
+	if err := cmp.Or(forceErr, strictErr); err != nil {
+		return 0, err
+	}
+	var warning string
+	at, err := x.ChangeSettings(x.Store, http.MaxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
+		c, err := change(v)
+		if err == nil && c != nil {
+			err = x.ReviewIn(v, func(p *command.Plan) error { return s.api.Tokens().Effects(v, c, p) }, http.KindsIf(force, command.EffectExpose)...)
+		}
+		if err != nil || force || x.AsksForEffects() {
+			return c, err
+		}
+		if warning = strings.Join(s.api.Tokens().Review(v, c), "; "); warning != "" && strict {
+			return nil, http.Unconfirmed(warning)
+		}
+		return c, nil
+	})
+	if err == nil && warning != "" {
+		x.Log().Warn("a change of ACLs may grant more than intended", "because", warning)
+	}
+	return at, err
+}

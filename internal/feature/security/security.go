@@ -1,0 +1,80 @@
+// Package security manages tokens, policies, roles, logins and the ACL mode, and the admission of nodes.
+// The core enforces tokens without it: see package acl.
+package security
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/feature/security/login"
+	"github.com/holdfast-db/holdfast/node"
+)
+
+// Config has what the feature needs from the rest of a node.
+type Config struct {
+	// Node reports on the node and the members, and Edges on the edges of the selected sites.
+	Node  http.StatusSource
+	Edges func(ctx context.Context, sites string) (command.Edges, error)
+	// View, if set, returns the local state, as http.ACL.View does.
+	View func() (command.View, error)
+	// Login passes a request to [Service.ServeLogin] on the leader. Add sets it.
+	Login LoginFunc
+	// Lockouts is nil on an edge. Add sets it.
+	Lockouts Lockouts
+	// Jobs, if set, lists the jobs that copy keys between clusters.
+	Jobs func(context.Context) ([]command.Job, error)
+	// Reset reports whether an operator on this host has requested a second bootstrap. It returns
+	// an error if this node cannot allow one. Done clears the request after the bootstrap.
+	Reset func() (wanted bool, err error)
+	Done  func()
+	// Initial, if set, is stored in a new cluster. Every bootstrap by a client then needs a Reset.
+	Initial *Initial
+	Log     hclog.Logger
+}
+
+// Service is the feature on one node.
+type Service struct {
+	api       *http.Server
+	cfg       Config
+	verifier  login.Verifier // used only on the leader
+	workloads workloadLimit  // used only on the leader
+	// initialized is set once the cluster is known not to need Config.Initial.
+	initialized atomic.Bool
+}
+
+// Add adds the feature to a member. The result also takes the logins of the edges that the member feeds.
+func Add(n *node.Node, api *http.Server, cfg Config) LoginFunc {
+	cfg.Lockouts = n
+	s := AddToAPI(api, cfg)
+	s.cfg.Login = ForwardLogins(n, s.ServeLogin)
+	return s.cfg.Login
+}
+
+// AddToAPI adds the routes and the background tasks, which are all that an edge needs.
+func AddToAPI(api *http.Server, cfg Config) *Service {
+	s := &Service{api: api, cfg: cfg}
+	s.verifier.FetchFailed = func(method string, err error) {
+		cfg.Log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
+	}
+	s.addRoutes()
+	if api.Tokens() == nil {
+		return s
+	}
+	if cfg.Initial != nil {
+		api.ExpectInitialToken(s.initialize)
+		api.Go(s.initializeLoop)
+	}
+	api.Go(s.reportUsesLoop)
+	api.Go(s.sweepLoginsLoop)
+	if !api.IsEdge() {
+		api.Go(s.sweepSessionsLoop)
+	}
+	if cfg.View != nil {
+		api.Go(s.recordACLModeLoop)
+	}
+	return s
+}
