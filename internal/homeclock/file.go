@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
 
 // The file holds a CRC-32C of the next two fields, which are state.earliest and state.assumed in Unix
@@ -29,13 +29,14 @@ func (c *Clock) Load(path string) {
 }
 
 func (c *Clock) load(path string) bool {
-	b, err := os.ReadFile(path)
-	if err != nil || len(b) < baseSize || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:baseSize]) {
+	b, _ := os.ReadFile(path) // the checksum decides whether enough was read
+	times, err := sumfile.Leading.OpenFirst(b, baseSize)
+	if err != nil {
 		return false
 	}
 	c.update(func(s *state, _ time.Time) {
-		s.earliest, s.assumed = decodeTime(b[4:]), decodeTime(b[12:])
-		if len(b) >= fileSize && binary.BigEndian.Uint32(b[fileSize-4:]) == bytesutil.CRC32C(0, b[:fileSize-4]) {
+		s.earliest, s.assumed = decodeTime(times), decodeTime(times[8:])
+		if _, err := sumfile.Trailing.OpenFirst(b, fileSize); err == nil {
 			s.doubted = time.Duration(binary.BigEndian.Uint64(b[baseSize:])) * time.Millisecond
 			s.lead = time.Duration(binary.BigEndian.Uint64(b[baseSize+8:])) * time.Millisecond
 		}
@@ -55,12 +56,12 @@ func (c *Clock) Save(path string, create, sync bool) error {
 	if s.assumed.Add(Tolerance).Before(time.Unix(0, c.synced.Load())) {
 		c.synced.Store(0) // the clock was corrected, so earlier expiries are still to come
 	}
-	b := appendTime(appendTime(make([]byte, 4, fileSize), s.earliest), s.assumed)
-	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
+	b := sumfile.Leading.Seal(appendTime(appendTime(make([]byte, 0, fileSize), s.earliest), s.assumed))
 	b = binary.BigEndian.AppendUint64(b, uint64(s.doubted.Milliseconds()))
 	b = binary.BigEndian.AppendUint64(b, uint64(s.lead.Milliseconds()))
-	b = binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b))
-	return errors.Join(write(path, b, create, sync), write(path+spareSuffix, b, create, sync))
+	b = sumfile.Trailing.Seal(b)
+	options := sumfile.Options{Create: create, Sync: sync}
+	return errors.Join(sumfile.Overwrite(path, b, options), sumfile.Overwrite(path+spareSuffix, b, options))
 }
 
 // record raises recorded to the assumed time, unless the home site has given its time to this process.
@@ -69,21 +70,6 @@ func (s *state) record() {
 	if !s.compared && !s.earliest.IsZero() && s.assumed.After(s.recorded) {
 		s.recorded = s.assumed
 	}
-}
-
-func write(path string, b []byte, create, sync bool) error {
-	flags := os.O_WRONLY
-	if create {
-		flags |= os.O_CREATE
-	}
-	f, err := os.OpenFile(path, flags, 0o600)
-	if err != nil {
-		return err
-	}
-	if _, err = f.Write(b); err == nil && sync {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
 }
 
 // Expired notes that a token that expired at t has been rejected. It signals Urgent unless it has done

@@ -1,18 +1,16 @@
 package datadir
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
 
 // The layouts of a data directory. A new number is used when older builds cannot use the directory.
@@ -94,47 +92,23 @@ func NewEdgeIdentity(name, site string) Identity {
 	return id
 }
 
-// identityEnvelope is the content of identity.json. The checksum covers the compact JSON of the
-// identity, so the file can be indented for readability.
-type identityEnvelope struct {
-	CRC32C   string          `json:"crc32c"`
-	Identity json.RawMessage `json:"identity"`
-}
-
-func identityChecksum(compact []byte) string {
-	return fmt.Sprintf("%08x", bytesutil.CRC32C(0, compact))
-}
-
 func encodeIdentity(id Identity) ([]byte, error) {
 	compact, err := json.Marshal(id)
 	if err != nil {
 		return nil, err
 	}
-	b, err := json.MarshalIndent(identityEnvelope{CRC32C: identityChecksum(compact), Identity: compact}, "", "  ")
-	if err != nil {
-		return nil, err
-	}
-	return append(b, '\n'), nil
+	return sumfile.Identity.Seal(compact), nil
 }
-
-var errIdentityChecksum = errors.New("does not match its checksum")
 
 // decodeIdentity is the inverse of encodeIdentity. It does not check the format number, because a
 // newer format is not corruption.
 func decodeIdentity(b []byte) (Identity, error) {
-	var env identityEnvelope
-	if err := json.Unmarshal(b, &env); err != nil {
+	compact, err := sumfile.Identity.Open(b)
+	if err != nil {
 		return Identity{}, err
-	}
-	var compact bytes.Buffer
-	if err := json.Compact(&compact, env.Identity); err != nil {
-		return Identity{}, err
-	}
-	if env.CRC32C != identityChecksum(compact.Bytes()) {
-		return Identity{}, errIdentityChecksum
 	}
 	var id Identity
-	if err := json.Unmarshal(compact.Bytes(), &id); err != nil {
+	if err := json.Unmarshal(compact, &id); err != nil {
 		return Identity{}, err
 	}
 	if id.ID == "" {

@@ -3,12 +3,12 @@ package subset
 import (
 	"bytes"
 	"crypto/sha256"
-	"errors"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
 
 // A catalog has no history, so a replica lists the tokens that it has last deleted. The list only decides
@@ -60,11 +60,7 @@ func (r *Replica) noteDeletedTokens(old, next *Catalog) {
 // saveDeletedTokens writes the list. If that fails, the next commit tries again. The caller holds publishing.
 func (r *Replica) saveDeletedTokens() {
 	// The file is not truncated, so that it keeps its space on a full disk.
-	f, err := os.OpenFile(r.path(deletedName), os.O_WRONLY|os.O_CREATE, fileMode)
-	if err == nil {
-		_, err = f.Write(*r.deleted.Load())
-		err = errors.Join(err, f.Close())
-	}
+	err := sumfile.Overwrite(r.path(deletedName), *r.deleted.Load(), sumfile.Options{Create: true})
 	if r.deletedUnsaved = err != nil; err != nil {
 		r.log.Debug("cannot save the list of deleted tokens", "error", err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
 
 // headFile stores the progress that changes no record. It is written without a sync, so it survives
@@ -29,11 +30,12 @@ type progress struct {
 const headFileSize = atomicfile.HostOffset
 
 func (h *headFile) read() (p progress, ok bool) {
-	b, err := os.ReadFile(h.path)
-	if b = b[:min(len(b), headFileSize)]; err != nil || len(b) < headFileSize || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
+	b, _ := os.ReadFile(h.path) // the checksum decides whether enough was read
+	b, err := sumfile.Leading.OpenFirst(b, headFileSize)
+	if err != nil {
 		return p, false
 	}
-	f := bytesutil.Fields{Left: b[4:]}
+	f := bytesutil.Fields{Left: b}
 	p = progress{commit: f.Uvarint(), head: DecodeHead(&f), certified: f.Varint()}
 	return p, !f.Failed()
 }
@@ -44,10 +46,9 @@ func (h *headFile) write(p progress) (err error) {
 			return err
 		}
 	}
-	b := binary.AppendUvarint(make([]byte, 4, headFileSize), p.commit)
-	b = binary.AppendVarint(p.head.Append(b), p.certified)[:headFileSize]
-	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
-	_, err = h.f.WriteAt(b, 0)
+	b := binary.AppendUvarint(make([]byte, 0, headFileSize), p.commit)
+	b = binary.AppendVarint(p.head.Append(b), p.certified)[:headFileSize-sumfile.SumSize]
+	_, err = h.f.WriteAt(sumfile.Leading.Seal(b), 0)
 	return err
 }
 

@@ -2,12 +2,12 @@ package subset
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"os"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
@@ -100,7 +100,7 @@ func (p *spare) numbers() []*uint64 {
 //
 //	CRC-32C of the rest (4) | format | page size | numbers | meta | has free (1) | free | count | index | entries
 func (p *spare) encode() []byte {
-	b := binary.AppendUvarint(append(make([]byte, 4, 4096), spareFormat), uint64(p.commit.PageSize))
+	b := binary.AppendUvarint(append(make([]byte, 0, 4096), spareFormat), uint64(p.commit.PageSize))
 	for _, n := range p.numbers() {
 		b = binary.AppendUvarint(b, *n)
 	}
@@ -128,18 +128,18 @@ func (p *spare) encode() []byte {
 			}
 		}
 	}
-	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
-	return b
+	return sumfile.Leading.Seal(b)
 }
 
 // readSpare returns the content of the spare file, or nil if that is missing or invalid. settings is
 // the content of the settings file.
 func readSpare(path string, settings *Catalog) *spare {
-	b, err := os.ReadFile(path)
-	if err != nil || len(b) < 5 || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) || b[4] != spareFormat {
+	b, _ := os.ReadFile(path) // the checksum decides whether enough was read
+	b, err := sumfile.Leading.Open(b)
+	if err != nil || len(b) == 0 || b[0] != spareFormat {
 		return nil
 	}
-	p, f := &spare{}, &bytesutil.Fields{Left: b[5:]}
+	p, f := &spare{}, &bytesutil.Fields{Left: b[1:]}
 	p.commit.PageSize = int64(f.Uvarint())
 	for _, n := range p.numbers() {
 		*n = f.Uvarint()
@@ -181,21 +181,6 @@ func decodeEntries(f *bytesutil.Fields) *Catalog {
 	return (*Catalog)(nil).With(all)
 }
 
-// writeInPlace overwrites a file in place, which usually works on a full disk as well.
-func writeInPlace(path string, b []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, fileMode)
-	if err != nil {
-		return err
-	}
-	if _, err = f.WriteAt(b, 0); err == nil {
-		err = f.Truncate(int64(len(b)))
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	return cmp.Or(err, f.Close())
-}
-
 // saveSpare writes the settings file and the spare file for s. Both are synced,
 // because the power cut that tears a page would otherwise lose them too. The caller holds publishing.
 func (r *Replica) saveSpare(s *snapshot) {
@@ -209,7 +194,7 @@ func (r *Replica) saveSpare(s *snapshot) {
 	} else {
 		p.copied = r.settings.catalog.Digest()
 	}
-	if err := writeInPlace(r.path(spareName), p.encode()); err != nil {
+	if err := sumfile.Overwrite(r.path(spareName), p.encode(), sumfile.Options{Create: true, Trim: true, Sync: true}); err != nil {
 		_ = os.Remove(r.path(spareName)) // it may describe a file that has been replaced
 		r.log.Debug("cannot write the spare copy of the replica's metadata", "error", err)
 	} else {

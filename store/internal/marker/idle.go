@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
 
 // Idle records for how long the cluster has served since a log entry. Index, Stamp and Wall identify
@@ -43,7 +43,7 @@ type IdleFile struct {
 func LoadIdle(path string) *IdleFile {
 	f := &IdleFile{path: path, sector: make([]byte, sectorSize)}
 	b, _ := os.ReadFile(path) // without the record, keys only expire later
-	if len(b) == sectorSize && bytesutil.CRC32C(0, b[:idleSize]) == binary.BigEndian.Uint32(b[idleSize:]) {
+	if _, err := sumfile.Trailing.OpenFirst(b, idleSize+sumfile.SumSize); err == nil && len(b) == sectorSize {
 		_, _ = binary.Decode(b, binary.BigEndian, &f.Loaded) // b is long enough
 	}
 	return f
@@ -52,7 +52,7 @@ func LoadIdle(path string) *IdleFile {
 // Save durably replaces the record. It is not safe for concurrent use.
 func (f *IdleFile) Save(idle Idle) error {
 	_, _ = binary.Encode(f.sector, binary.BigEndian, idle) // the sector is long enough
-	binary.BigEndian.PutUint32(f.sector[idleSize:], bytesutil.CRC32C(0, f.sector[:idleSize]))
+	copy(f.sector, sumfile.Trailing.Seal(f.sector[:idleSize]))
 	err := f.write(directIO)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

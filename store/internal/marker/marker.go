@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -77,15 +77,14 @@ func (m Slot) Encode() []byte {
 	b = append(b, clean, byte(len(boot)))
 	b = append(b, boot...)
 	b = append(b, make([]byte, maxBootID-len(boot))...)
-	return binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b))
+	return sumfile.Trailing.Seal(b)
 }
 
 func (m *Slot) decode(b []byte) bool {
 	if len(b) != slotSize || !bytes.HasPrefix(b, []byte(magic)) {
 		return false
 	}
-	sum := slotSize - 4
-	if bytesutil.CRC32C(0, b[:sum]) != binary.BigEndian.Uint32(b[sum:]) {
+	if _, err := sumfile.Trailing.Open(b); err != nil {
 		return false
 	}
 	b = b[len(magic):]
