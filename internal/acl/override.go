@@ -39,7 +39,7 @@ type Overrides struct {
 	mu         sync.Mutex
 	settings   map[string]override // by name, guarded by mu
 	lost       bool                // guarded by mu; see Lost
-	omitted    omissions           // guarded by mu
+	incomplete bool                // guarded by mu; see Incomplete
 	unverified unverified          // guarded by mu
 	// fetched is the position of the oldest token that Records has fetched since the last request for
 	// changes, or zero. Its later changes may have been ignored, so they are requested again. It is guarded by mu.
@@ -183,24 +183,25 @@ func (o *Overrides) SetLost(lost bool) {
 	}
 }
 
-// HasOmissions reports whether some requests fail, because Load found only the names of the settings that they need.
-func (o *Overrides) HasOmissions() bool { return len(o.omissions().names) > 0 }
-
-func (o *Overrides) omissions() omissions {
+// Incomplete reports whether all tokens are rejected, because the member has restarted after it had no room
+// to record a revocation. That ends when the member has learned of all changes from the leader.
+func (o *Overrides) Incomplete() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.omitted
+	return o.incomplete
 }
 
-// clearOmissions records that the member has fetched all changes.
-func (o *Overrides) clearOmissions() {
+// SetIncomplete sets the result of Incomplete.
+func (o *Overrides) SetIncomplete(incomplete bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.omitted.names) > 0 {
-		o.omitted = omissions{}
+	if o.incomplete != incomplete {
+		o.incomplete = incomplete
 		o.changed.Notify()
 	}
 }
+
+var errIncomplete = command.ErrCorrupt.With("this node had no disk space for a change of a token or a policy, so it rejects all tokens until it has reached the leader")
 
 // overlay is a member's view with its overrides. It implements Records, but only to look up single
 // settings by their full names.
@@ -216,6 +217,11 @@ func (o overlay) get(name string) (s override, overridden bool) {
 	return s, overridden && s.at.isAfter(positionOf(o.view))
 }
 
+// withholds reports whether reading the setting must fail, because it may grant a right that was withdrawn.
+func (o overlay) withholds(name string) bool {
+	return name != command.SettingACLMode && o.overrides.Incomplete()
+}
+
 // has reports whether the setting exists.
 func (o overlay) has(name string) bool {
 	_, revision, _ := o.Setting(name)
@@ -224,10 +230,10 @@ func (o overlay) has(name string) bool {
 
 // Setting implements Records.
 func (o overlay) Setting(name string) (value []byte, revision uint64, err error) {
-	if s, overridden := o.get(name); overridden {
+	if o.withholds(name) {
+		return nil, 0, errIncomplete
+	} else if s, overridden := o.get(name); overridden {
 		return s.Value, s.ModifyRevision, nil
-	} else if o.overrides.omissions().has(name) {
-		return nil, 0, errOmitted
 	} else if o.isUnverified(name) {
 		return nil, 0, nil
 	}
@@ -238,11 +244,11 @@ func (o overlay) Setting(name string) (value []byte, revision uint64, err error)
 func (o overlay) Settings(name, after string, fn func(command.Setting) bool) error {
 	s, overridden := o.get(name)
 	switch {
+	case o.withholds(name):
+		return errIncomplete
 	case overridden && exists(s.Setting):
 		fn(s.Setting)
 	case overridden:
-	case o.overrides.omissions().has(name):
-		return errOmitted
 	case !o.isUnverified(name):
 		return o.view.Settings(name, after, fn)
 	}

@@ -44,7 +44,7 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 		*p = progress{state: state, followed: state}
 	}
 	o.dropUpTo(state)
-	if trails, _ := m.Trails(); !trails && !m.CannotApply() && !o.Lost() && !o.HasOmissions() {
+	if trails, _ := m.Trails(); !trails && !m.CannotApply() && !o.Lost() && !o.Incomplete() {
 		return
 	}
 	for {
@@ -57,7 +57,7 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 		}
 		if !more && len(p.uncompared)+len(p.differing) == 0 {
 			if o.SetLost(p.unreadable); !p.unreadable {
-				o.clearOmissions()
+				o.SetIncomplete(false)
 				o.trustTokensOf(state)
 			}
 			return

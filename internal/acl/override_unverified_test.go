@@ -34,7 +34,7 @@ func TestOverrides_RejectAReplayedTokenThatWasRevoked(t *testing.T) {
 	var before, o Overrides
 	revocation := TokenChanges{position: position{1, 9}, Settings: []command.Setting{{Name: tokenOfRevision(2).Name}}}
 	before.apply(replayView{revision: 1}, revocation, false)
-	if err := o.Load("n1", before.Encode("n1", 1000)); err != nil {
+	if _, err := o.Load("n1", encodeOverrides(&before, "n1")); err != nil {
 		t.Fatal(err)
 	}
 	v := replayView{revision: 4}

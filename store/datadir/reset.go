@@ -118,7 +118,7 @@ var isNodeData = regexp.MustCompile(`^(` +
 	`(state|stable|log|rewrite)\.db|log|marker|ballast|incoming|archives|replacement|restoring|diverged|unsynced|delta\.copy|` +
 	`identity\.(json|spare)|siblings\.json|replica\.(db|head|spare|settings|unstored|reserve|work|new)|` +
 	`\.(clock|members|revocations|acl-reset|job-key-.*|holdfast-tmp-.*)` +
-	`)(\.(tmp|new|part|sums|spare|probe|damaged-\d+))*$`).MatchString
+	`)(\.(tmp|new|part|incomplete|sums|spare|probe|damaged-\d+))*$`).MatchString
 
 // removeContents durably removes the node's data, except the identity and the entries named in keep.
 func removeContents(path string, keep ...string) error {

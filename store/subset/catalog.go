@@ -56,6 +56,8 @@ type CatalogDiff struct {
 // NameRange is the names that are at least From and less than To. An empty To means no limit.
 type NameRange struct{ From, To string }
 
+func (r NameRange) has(name string) bool { return r.From <= name && (r.To == "" || name < r.To) }
+
 // orEmpty returns c, or an empty catalog in place of nil.
 func (c *Catalog) orEmpty() Catalog {
 	if c == nil {

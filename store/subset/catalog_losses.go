@@ -2,6 +2,7 @@ package subset
 
 import (
 	"encoding/json"
+	"reflect"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -50,6 +51,20 @@ func withCommonEntries(c *Catalog, missing gaps, spare *spare) *Catalog {
 		c, missing = spare.catalog, gaps{{}}.ofIndividuals()
 	}
 	return c.withGaps(missing)
+}
+
+// withTokensLost returns c without any token, and with a record of that loss.
+func (c *Catalog) withTokensLost() *Catalog {
+	var d CatalogDiff
+	c.Scan(tokenEntries.From, "", func(e Entry) bool {
+		d.Delete = append(d.Delete, e.Name)
+		return true
+	})
+	missing := gaps{{After: catalogKey(tokenEntries.From), Before: catalogKey(tokenEntries.To)}}
+	if earlier := c.losses(); len(earlier) > 0 && !reflect.DeepEqual(earlier, missing) {
+		missing = gaps{{}}
+	}
+	return c.With(d).withGaps(missing)
 }
 
 // withGaps returns c with a record of the gaps.

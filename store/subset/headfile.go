@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"os"
 
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
@@ -25,9 +24,9 @@ type progress struct {
 	certified int64
 }
 
-// headFileSize is the fixed size of the progress. It fits in one sector, and is written in one call. The rest of
-// the disk block may hold a record of the revocations that the replica could not store.
-const headFileSize = atomicfile.HostOffset
+// headFileSize is the fixed size of the progress. It fits in one sector, and is written in one call. The file is
+// also a revocation.File.FormerHost.
+const headFileSize = 256
 
 func (h *headFile) read() (p progress, ok bool) {
 	b, _ := os.ReadFile(h.path) // the checksum decides whether enough was read

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/revocation"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -81,7 +82,7 @@ func (r *Replica) open() error {
 	}
 	r.certified.Store(s.meta.certified)
 	r.current.Store(s)
-	r.prepareUnstored() // revocations need the space more than the spare copies do
+	recorded, incomplete := r.openUnstored() // revocations need the space more than the spare copies do
 	if spare.hasLaterCatalog(s) {
 		r.setInMemory(s.Head.WithCatalogOf(spare.meta.head), spare.catalog.DiffFrom(s.Catalog))
 	} else if corruption != nil && (spare == nil || spare.meta.commit != s.meta.commit) {
@@ -92,7 +93,7 @@ func (r *Replica) open() error {
 	if corruption != nil {
 		s.reader.file.note(corruption)
 	}
-	r.loadUnstored(spare)
+	r.applyUnstored(recorded, incomplete, spare)
 	r.resumeWork()
 	return nil
 }
@@ -185,7 +186,7 @@ func (r *Replica) Erase() error {
 		return errors.New("cannot erase a replica that is open")
 	}
 	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(settingsName), r.path(unstoredName),
-		r.path(deletedName), r.path(reserveName), r.path(workName), r.path(newName)); err != nil {
+		r.path(unstoredName+revocation.MarkSuffix), r.path(deletedName), r.path(reserveName), r.path(workName), r.path(newName)); err != nil {
 		return err
 	}
 	return atomicfile.Sync(r.dir)

@@ -98,9 +98,10 @@ func (r *Replica) applyInMemory(head Head, d CatalogDiff) {
 func (r *Replica) setInMemory(head Head, d CatalogDiff) {
 	s := r.current.Load()
 	if r.stored == nil {
-		r.stored = &storedCatalog{s.Catalog}
+		r.stored = &storedCatalog{Catalog: s.Catalog}
 	}
 	next, catalog := s.withHead(head), s.Catalog.With(d)
+	r.stored.outdated = r.stored.outdated || withdraws(s.Catalog, catalog)
 	r.publishing.Lock()
 	r.replace(newSnapshot(next.reader, next.meta, catalog, decodeCatalog(catalog)))
 	r.publishing.Unlock()

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/revocation"
 	"github.com/holdfast-db/holdfast/store/internal/watch"
 )
 
@@ -31,7 +32,9 @@ type Replica struct {
 	detached bool
 	// stored is the catalog in the file while the current one exists only in memory, and otherwise nil.
 	stored *storedCatalog
-	// unstoredNeedsRepair is set from when Open could not read replica.unstored until Check has repaired it.
+	// revocations records how the current catalog differs from stored.
+	revocations revocation.File
+	// unstoredNeedsRepair is set while that file is missing, corrupt or incomplete.
 	unstoredNeedsRepair bool
 	// unconfined is the reader whose corruption Check has failed to confine.
 	unconfined *reader
@@ -57,7 +60,6 @@ type Replica struct {
 	closed                  atomic.Bool
 	cannotRecordRevocations atomic.Bool // see MayForgetRevocations
 	mayHaveLostRevocations  atomic.Bool
-	loadedOmissions         bool // set only by Open
 	diskError               atomic.Pointer[error]
 	certified               atomic.Int64 // Unix nanoseconds
 	settingsChanges         atomic.Uint64
@@ -65,7 +67,11 @@ type Replica struct {
 }
 
 // storedCatalog wraps a catalog, which may itself be nil.
-type storedCatalog struct{ *Catalog }
+type storedCatalog struct {
+	*Catalog
+	// outdated is set once a change in memory may have taken access away.
+	outdated bool
+}
 
 // State returns the current state. It takes no lock.
 func (r *Replica) State() *State { return &r.current.Load().State }

@@ -44,6 +44,10 @@ var individual = []NameRange{
 
 func namesUnder(prefix string) NameRange { return NameRange{prefix, command.PrefixEnd(prefix)} }
 
+func isCommon(name string) bool {
+	return !slices.ContainsFunc(individual, func(r NameRange) bool { return r.has(name) })
+}
+
 // commonDigest returns the digest of the common entries, without visiting them.
 func (c *Catalog) commonDigest() uint64 {
 	digest := c.Digest()

@@ -1,12 +1,9 @@
 package subset
 
 import (
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -34,39 +31,28 @@ func upgradedOnAFullDisk(t *testing.T, entries []Entry) *Replica {
 	return open(t, dir)
 }
 
-func TestOpen_KeepsRevocationsWithoutReservedSpace(t *testing.T) {
-	token := func(i int) string {
-		return fmt.Sprintf("%s%x", EntryOfSetting+command.SettingsOfSecrets, sha256.Sum256([]byte{byte(i)}))
+func TestOpen_RejectsAllTokensAfterARevocationWithoutReservedSpace(t *testing.T) {
+	r := upgradedOnAFullDisk(t, []Entry{jsonEntry(tokenEntry(0), "kept"), jsonEntry(tokenEntry(1), "revoked")})
+	restart := func() {
+		r.Check()
+		must(t, r.Close())
+		r = open(t, r.dir)
 	}
-	policy := func(i int) string { return fmt.Sprintf("%sacl/policy/%d", EntryOfSetting, i) }
-	for _, changes := range []int{1, 100} {
-		var entries []Entry
-		for i := range 200 {
-			entries = append(entries, jsonEntry(token(i), "secret"), jsonEntry(policy(i), "grants"))
-		}
-		r := upgradedOnAFullDisk(t, entries)
-		var d CatalogDiff
-		for i := range changes {
-			d.Delete, d.Put = append(d.Delete, token(i)), append(d.Put, jsonEntry(policy(i), strings.Repeat("denies", 2000)), jsonEntry(policy(1000+i), "denies"))
-		}
-		r.applyInMemory(r.State().Head, d)
-		for restart := range 2 {
-			must(t, r.Close())
-			r = open(t, r.dir)
-			r.Check()
-			for i := range 200 {
-				if _, valid := r.State().Catalog.Get(token(i)); valid != (i >= changes) {
-					t.Fatalf("after %d changes and restart %d, token %d is valid: %v", changes, restart, i, valid)
-				}
-			}
-			for _, put := range d.Put {
-				if e, _, err := r.State().entry(put.Name); !strings.Contains(string(e.Value), "denies") && (err == nil || changes == 1) {
-					t.Fatalf("after %d changes, %s is %q, with error %v", changes, put.Name, e.Value, err)
-				}
-			}
-			if _, kept, err := r.State().entry(policy(150)); !kept || r.HasOmissions() != (changes > 1) || r.MayForgetRevocations() || r.MayHaveLostRevocations() {
-				t.Errorf("an unchanged policy is kept: %v (%v); may forget: %v; may have lost: %v", kept, err, r.MayForgetRevocations(), r.MayHaveLostRevocations())
-			}
-		}
+	restart()
+	wantTokens(t, r, 0, nil) // a full disk alone rejects nothing
+	r.applyInMemory(r.State().Head, CatalogDiff{Delete: []string{tokenEntry(1)}})
+	if wantTokens(t, r, 1, nil); !r.MayForgetRevocations() {
+		t.Error("the failed write is not reported")
 	}
+	upstream := r.State().Catalog
+	must(t, r.Close())
+	for _, dir := range []string{r.dir, crashed(t, r)} { // the second has room
+		r = open(t, dir)
+		wantTokens(t, r, 1, command.ErrCorrupt)
+		restart()
+		wantTokens(t, r, 1, command.ErrCorrupt)
+	}
+	must(t, r.Apply(Update{Head: r.State().Head, Catalog: upstream.DiffFrom(r.State().Catalog)}))
+	restart()
+	wantTokens(t, r, 1, nil)
 }

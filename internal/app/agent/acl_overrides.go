@@ -72,7 +72,7 @@ func (r *nodeRun) tokenRecords(v command.View, hash string) (acl.Records, error)
 func (r *nodeRun) refreshOverrides() {
 	retry.Every(r.ctx, overridesPeriod, func() {
 		// While ACLs are off, such a member must still learn that they have been turned on.
-		if r.checksTokens.Load() || r.node.CannotApply() || r.node.RefusedBecause() != "" || r.recovery.overrides.Lost() {
+		if r.checksTokens.Load() || r.node.CannotApply() || r.node.RefusedBecause() != "" || r.recovery.overrides.Lost() || r.recovery.overrides.Incomplete() {
 			r.recovery.overrides.Refresh(r.ctx, tokenMember{r})
 		}
 	})

@@ -10,16 +10,15 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/revocation"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // The file in the data directory in which a learner keeps its acl.Overrides.
 const (
-	revocationsName   = ".revocations"
-	revocationsFormat = 1
-	revocationsSlot   = 1 << 20
+	revocationsName = ".revocations"
+	revocationsSlot = 1 << 20
 )
 
 // revocationsRetry is the time between attempts to write the file, and the time after which a write
@@ -32,6 +31,8 @@ var errRevocationsStalled = errors.New("the disk does not respond")
 type revocationsFile struct {
 	writing wake.Mutex
 	failure atomic.Pointer[error] // why the file lacks overrides, or nil
+	// loaded is set once a run has read the file. From then on, the overrides in memory have all that it omits.
+	loaded atomic.Bool
 }
 
 // keepRevocations loads a learner's overrides from its data directory, and records their changes there
@@ -40,17 +41,22 @@ func (r *nodeRun) keepRevocations() {
 	if r.cfg.Role.MayVote() {
 		return
 	}
-	overrides := &r.recovery.overrides
-	file := atomicfile.Reserved{
-		Path: filepath.Join(r.cfg.DataDir, revocationsName), Host: filepath.Join(r.cfg.DataDir, datadir.MarkerFile),
-		Perm: datadir.FileMode, Format: revocationsFormat, Slot: revocationsSlot,
+	overrides, state := &r.recovery.overrides, &r.recovery.revocations
+	file := &revocation.File{
+		Path: filepath.Join(r.cfg.DataDir, revocationsName), Slot: revocationsSlot, FormerHost: filepath.Join(r.cfg.DataDir, datadir.MarkerFile),
 	}
-	b, err := file.Read()
+	record, incomplete, err := file.Load()
+	omits := false
 	if err == nil {
-		err = overrides.Load(r.info.self.ID, b)
-		r.state.OutdateSettings()
+		omits, err = overrides.Load(r.info.self.ID, record)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if (incomplete || omits) && !state.loaded.Load() {
+		overrides.SetIncomplete(true)
+	}
+	r.state.OutdateSettings()
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		state.loaded.Store(true)
+	} else {
 		overrides.SetLost(true)
 		r.log.Warn("cannot read the recorded revocations, so this node "+command.MayAcceptDeletedToken, "file", file.Path, "error", err)
 	}
@@ -59,15 +65,16 @@ func (r *nodeRun) keepRevocations() {
 
 // recordRevocations writes the file whenever the overrides change. It also does so at first, which
 // reserves the space and repairs a torn copy.
-func (r *nodeRun) recordRevocations(file atomicfile.Reserved) {
+func (r *nodeRun) recordRevocations(file *revocation.File) {
 	overrides, state := &r.recovery.overrides, &r.recovery.revocations
 	state.writing.Lock()
 	defer state.writing.Unlock()
 	for r.ctx.Err() == nil {
 		changed := overrides.Changed()
 		var again <-chan time.Time
-		inMarker, err := state.write(file, func(limit int) []byte { return overrides.Encode(r.info.self.ID, limit) })
-		if err != nil || inMarker {
+		record, ahead := overrides.Encode(r.info.self.ID, file.Fits)
+		err := state.write(file, record, ahead)
+		if err != nil {
 			again = time.After(revocationsRetry)
 		}
 		if err == nil {
@@ -83,14 +90,14 @@ func (r *nodeRun) recordRevocations(file atomicfile.Reserved) {
 	}
 }
 
-// write calls file.Write, and sets failure while that stalls.
-func (f *revocationsFile) write(file atomicfile.Reserved, encode func(limit int) []byte) (inHost bool, err error) {
+// write calls file.Save, and sets failure while that stalls.
+func (f *revocationsFile) write(file *revocation.File, record []byte, ahead bool) (err error) {
 	done := make(chan error, 1)
 	go func() {
 		// No file may appear at the mount point of a disk that has gone.
 		_, err := os.Stat(filepath.Join(filepath.Dir(file.Path), datadir.IdentityFile))
 		if err == nil {
-			inHost, err = file.Write(encode)
+			err = file.Save(record, ahead)
 		}
 		done <- err
 	}()
@@ -100,18 +107,19 @@ func (f *revocationsFile) write(file atomicfile.Reserved, encode func(limit int)
 		f.failure.Store(&errRevocationsStalled)
 		err = <-done
 	}
-	return inHost, err
+	return err
 }
 
 // revocationsProblem describes why a learner may accept a deleted token, now or after a restart. It
 // returns "" if there is no reason.
 func (r *nodeRun) revocationsProblem() string {
+	if r.recovery.overrides.Incomplete() {
+		return "the disk had no room for some changes of tokens or policies, so this node rejects all tokens until it has a link"
+	}
 	if r.recovery.overrides.Lost() {
 		return "it may have lost revocations, so it " + command.MayAcceptDeletedToken
 	}
 	switch err := r.recovery.revocations.failure.Load(); {
-	case err == nil && r.recovery.overrides.HasOmissions():
-		return "the disk had no room for some changes of tokens or policies, so the requests that need them fail until this node has a link"
 	case err == nil:
 	case !r.cfg.ACL.Enabled && r.recovery.overrides.EnforcesACLs():
 		return fmt.Sprintf("it cannot record revocations (%v) and has not stored the cluster's ACL mode, so after a restart without --acl it may serve keys without a token, and %s",

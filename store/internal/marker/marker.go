@@ -57,7 +57,7 @@ type Slot struct {
 
 const (
 	magic       = "HFMARK1\n"
-	slotSpacing = 4096 // each slot has its own disk page; the first is also an atomicfile.Reserved.Host
+	slotSpacing = 4096 // each slot has its own disk page; the first is also a revocation.File.FormerHost
 	maxBootID   = 48
 	slotSize    = len(magic) + 3*8 + 1 + 1 + maxBootID + 4
 )

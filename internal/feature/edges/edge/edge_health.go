@@ -53,7 +53,7 @@ func (e *Edge) localConditions() []command.Condition {
 	list, replica := e.replicaFaults(), e.cfg.Replica
 	if replica.MayHaveLostRevocations() {
 		list = append(list, condition.RevocationsUnsaved.At(e.subject(), lostRevocationsReason))
-	} else if replica.Corruptions() == nil && (replica.HasOmissions() || replica.State().HasLostEntries()) {
+	} else if replica.Corruptions() == nil && replica.State().HasLostEntries() {
 		list = append(list, condition.RevocationsUnsaved.At(e.subject(), omissionsReason))
 	}
 	if e.WrongCluster() {

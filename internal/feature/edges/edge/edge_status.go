@@ -115,7 +115,7 @@ func (e *Edge) degraded() string {
 	}
 	if corruption := e.cfg.Replica.Corruptions(); corruption != nil {
 		reasons = append(reasons, corruption.Error())
-	} else if e.cfg.Replica.HasOmissions() || e.cfg.Replica.State().HasLostEntries() {
+	} else if e.cfg.Replica.State().HasLostEntries() {
 		reasons = append(reasons, omissionsReason)
 	}
 	if len(reasons) > 0 && e.cfg.Replica.MayForgetRevocations() {

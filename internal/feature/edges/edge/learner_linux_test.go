@@ -208,6 +208,58 @@ func TestLearner_KeepsRevocationsOnAFullDiskAndReportsTheirLoss(t *testing.T) {
 	})
 }
 
+func TestSite_WithoutRoomForARevocationRejectsAllTokensAfterARestart(t *testing.T) {
+	for _, file := range []string{".revocations", "replica.unstored"} {
+		t.Run(file, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeWithACLs()
+				n1.put("key", "value")
+				kept, deleted := n1.createToken("kept", "east"), n1.createToken("deleted", "east")
+				var h *host
+				if file == ".revocations" {
+					h = w.pausedLearner(n1)
+				} else {
+					h = w.addEdges("east", 1)[0]
+					onSmallDisk(h)
+					w.start(h)
+				}
+				h.expectTokens(nil, kept, deleted)
+				// The file is missing and cannot be created, as after an upgrade on a full disk.
+				path := filepath.Join(h.cfg.DataDir, file)
+				w.must(errors.Join(os.Remove(path), os.MkdirAll(path+".new/obstacle", 0o700)))
+				if file != ".revocations" { // an edge needs the file only if its replica takes no commits
+					stop(h)
+					db := filepath.Join(h.cfg.DataDir, "replica.db")
+					w.must(syscall.Mount(db, db, "", syscall.MS_BIND, ""))
+					w.must(syscall.Mount("", db, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+					launch(h)
+				}
+				n1.deleteTokens(deleted)
+				w.within(time.Minute, "the node marks its record", func() bool { _, err := os.Stat(path + ".incomplete"); return err == nil })
+				await := func(token client.Token, want error) {
+					w.Helper()
+					w.within(time.Minute, fmt.Sprint("a read returns ", want), func() bool {
+						_, _, err := h.as(token.SecretID).Get(w.ctx, "key", client.Stale())
+						return errors.Is(err, want)
+					})
+				}
+				w.cutOff("east")
+				for range 2 {
+					stop(h)
+					launch(h)
+					await(kept, command.ErrCorrupt)
+					h.expectTokens(command.ErrCorrupt, deleted)
+				}
+				w.heal()
+				await(kept, nil)
+				if _, _, err := h.as(deleted.SecretID).Get(w.ctx, "key", client.Stale()); err == nil {
+					w.Error("the deleted token works")
+				}
+			})
+		})
+	}
+}
+
 func TestLearner_AcceptsATokenThatARestoreBringsBackDuringAPause(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHomeWithACLs()
