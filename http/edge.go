@@ -1,12 +1,10 @@
 package http
 
 import (
-	"cmp"
 	"context"
-	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
 const edgesPath = "/v1/edges"
@@ -21,53 +19,36 @@ func (s *Server) NotOnEdge(request string) error {
 	return nil
 }
 
-// noEdges is the EdgeRegistry of a server whose Config has none.
+// noEdges is the EdgeSurvey of a server whose Config has none.
 type noEdges struct{}
 
 func (noEdges) Edges(context.Context, string) (command.Edges, error) { return command.Edges{}, nil }
 
-func (noEdges) RemoveEdge(_ context.Context, name string) error {
-	return command.ErrNoTarget.With("no edge is named %q", name)
+// EdgeName returns the NAME in a path below /v1/edges/NAME/.
+func (x *Exchange) EdgeName() string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(x.Request.URL.Path, edgesPath+"/"), "/")
+	return name
 }
 
-func (noEdges) InspectEdge(_ context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
-	return command.EdgeInspection{}, command.ErrUnknownEdge.With("%q", q.Name)
+// ParseSelector returns the site selector in a parameter. A + that was not escaped in the query
+// arrives as a space. A name or a pattern is not validated, because an invalid one matches no site.
+func ParseSelector(text string) (string, error) {
+	if !command.SelectsByLabel(text) {
+		return text, nil
+	}
+	text = strings.ReplaceAll(text, " ", "+")
+	if err := command.ValidateSiteSelector(text); err != nil {
+		return "", BadRequest("Invalid site: " + err.Error())
+	}
+	return text, nil
 }
 
-// getEdges serves GET /v1/edges.
-func (s *Server) getEdges(x *Exchange) error {
-	behind, err := x.Query.PositiveNumber(ParamBehind)
-	if err != nil {
-		return err
+// SitesWithEdges returns the set of the sites that have an edge.
+func SitesWithEdges(v command.View) (map[string]bool, error) {
+	edges, err := command.ReadEdges(v)
+	sites := map[string]bool{}
+	for _, e := range edges {
+		sites[e.Site] = true
 	}
-	sites, err := ParseSelector(cmp.Or(x.Query.Get(ParamSite), AllSites))
-	if err != nil {
-		return err
-	}
-	all, err := s.cfg.Edges.Edges(x.Context(), sites)
-	if err != nil {
-		return err
-	}
-	all.Edges = OrNone(slices.DeleteFunc(condition.EdgesWithoutHealth(all).Edges, func(e command.Edge) bool { return behind > 0 && e.Applied >= behind }))
-	if !x.SeesEverything() {
-		for i := range all.Edges {
-			RedactProblem(&all.Edges[i].Problem)
-		}
-	}
-	st := s.status.Status()
-	x.statusHeaders(&st)
-	return x.ReplyValue(&all)
-}
-
-// deleteEdge serves DELETE /v1/edges/NAME.
-func (s *Server) deleteEdge(x *Exchange) error {
-	name := x.PathArg()
-	if name == "" {
-		return BadRequest("Missing edge name").Advise("add the name to the path; GET /v1/edges lists the edges")
-	}
-	if err := s.cfg.Edges.RemoveEdge(x.Context(), name); err != nil {
-		return err
-	}
-	x.NoteChange("edge", name, nil)
-	return x.ReplyValue(true)
+	return sites, err
 }

@@ -118,7 +118,7 @@ func (v edgeView) ChangesAfter(prefix string, after command.Position, to uint64,
 	})
 }
 
-// fakeRegistry is an EdgeRegistry with a list of edges.
+// fakeRegistry is an EdgeSurvey and an edges.Registry with a list of edges.
 type fakeRegistry struct {
 	mu    sync.Mutex
 	edges []command.Edge
@@ -177,3 +177,14 @@ func (v edgeView) IsEphemeral(rec command.Record) (bool, error) {
 func (*fakeEdge) ValidateValues(context.Context, string, []command.KV) (bool, error) {
 	return false, nil
 }
+
+func (noEdges) RemoveEdge(_ context.Context, name string) error {
+	return command.ErrNoTarget.With("no edge is named %q", name)
+}
+
+func (noEdges) InspectEdge(_ context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
+	return command.EdgeInspection{}, command.ErrUnknownEdge.With("%q", q.Name)
+}
+
+// EdgesOf returns the fake in Config.Edges.
+func EdgesOf(s *Server) EdgeSurvey { return s.cfg.Edges }

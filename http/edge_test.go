@@ -246,6 +246,7 @@ func TestSitePolicy_KeepsPrefixesFromSitesWithMembers(t *testing.T) {
 }
 
 func TestMetrics_SummarizeEdgesWithoutDelayingScrapes(t *testing.T) {
+	const edgeCountsRefresh, edgeCountsTimeout, edgeCountsWait, edgeCountsExpiry = 10 * time.Second, 10 * time.Second, 500 * time.Millisecond, 3 * time.Minute
 	synctest.Test(t, func(t *testing.T) {
 		r := &fakeRegistry{edges: []command.Edge{edgeAt("a.1", "e1", 1), edgeAt("a.2", "a.1", 1), edgeAt("a.3", "a.1", 1), edgeAt("b.1", "e1", 1), edgeAt("c.1", "e1", 1)}}
 		r.edges[2].State, r.edges[3].State, r.edges[4].Staleness = command.EdgeUnreachable, command.EdgeUnreachable, 31

@@ -62,3 +62,6 @@ func (readOnlyStore) Propose(context.Context, command.Command) (command.Result, 
 
 // Restore implements guard.Store.
 func (readOnlyStore) Restore(context.Context, io.Reader) (uint64, error) { return 0, errUnreviewed }
+
+// IsDryRun reports whether the request is the dry run of a route, which only lists its effects.
+func (x *Exchange) IsDryRun() bool { return x.effects == onlyChecked }

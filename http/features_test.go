@@ -3,6 +3,7 @@ package http_test
 import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/edges"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
 	"github.com/holdfast-db/holdfast/internal/feature/security"
@@ -26,6 +27,7 @@ func init() {
 		}))
 
 		// Edges.
+		edges.AddRoutes(s, http.EdgesOf(s), http.EdgesOf(s).(edges.Registry))
 
 		// Schemas.
 		upstream, _ := n.(schemas.Upstream)

@@ -105,3 +105,9 @@ func (x *Exchange) EdgeHeader() {
 func (x *Exchange) IndexHeader(index uint64) {
 	x.SetHeader("X-Consul-Index", strconv.FormatUint(max(index, 1), 10))
 }
+
+// SetStatusHeaders sets the headers that describe this node's current status.
+func (x *Exchange) SetStatusHeaders() {
+	st := x.s.Status()
+	x.statusHeaders(&st)
+}

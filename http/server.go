@@ -109,8 +109,8 @@ type Config struct {
 	Jobs Jobs
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
-	// Edges serves the routes that list and remove edges. If it is nil, the cluster has no edges.
-	Edges EdgeRegistry
+	// Edges lists the edges. If it is nil, the cluster has no edges.
+	Edges EdgeSurvey
 	// HoldBack, which may be nil, keeps waiting clients from seeing the middle of a backlog.
 	HoldBack HoldBackFunc
 	// Edge is set if the node is an edge, and is nil on members.

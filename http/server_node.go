@@ -56,16 +56,11 @@ type Operator interface {
 	PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error)
 }
 
-// EdgeRegistry reports on the cluster's edges, and removes them. The rule of each route decides
-// which tokens may use it.
-type EdgeRegistry interface {
+// EdgeSurvey reports on the cluster's edges, for the writes that await sites and the checks of effects.
+type EdgeSurvey interface {
 	// Edges returns the status of the edges of the sites that match a selector, as defined
 	// by command.SelectsSite. The pattern "*" selects all edges.
 	Edges(ctx context.Context, sites string) (command.Edges, error)
-	// RemoveEdge permanently removes the edge with the given name.
-	RemoveEdge(ctx context.Context, name string) error
-	// InspectEdge passes an inquiry to the edge that it names, and returns the response.
-	InspectEdge(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error)
 }
 
 // EdgeNode is the part of a node that only an edge has.

@@ -154,8 +154,6 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/operator/raft/configuration", s.getRaftConfiguration, RuleOperatorRead, Options{Params: ParamsOfReads, ReadBarrier: true, Edge: true}},
 		{"DELETE", "/v1/operator/raft/peer", s.deleteRaftPeer, RuleOperatorWrite, Options{Params: ParamSet(ParamID, ParamAddress), Action: "an operator removed a member"}},
 		{"POST", "/v1/operator/raft/transfer-leader", s.transferLeader, RuleOperatorWrite, Options{Params: ParamSet(ParamID), Action: "an operator transferred leadership"}},
-		{"GET", "/v1/operator/lost-security", SettingsHandler(getLostSecurity), RuleOperatorRead, Options{Params: ParamsOfConsistency}},
-		{"DELETE", "/v1/operator/lost-security", s.acknowledgeLostSecurity, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Action: "acknowledged the lost security changes"}},
 		{"POST", "/v1/operator/lock-pause", s.setLockPause, RuleOperatorWrite, Options{Action: "an operator changed the pause of locks"}},
 		{"POST", "/v1/operator/advance-revision", s.advanceRevision, RuleOperatorWrite, Options{Params: ParamSet(ParamAfter), Action: "an operator advanced the revision"}},
 		{"POST", "/v1/operator/promote-site", s.promoteSite, RuleOperatorWrite, Options{Params: ParamSet(ParamSite, ParamConfirm, ParamForce), Action: LoggedElsewhere}},
@@ -174,18 +172,6 @@ func (s *Server) routeTable() []route {
 		{"PUT", "/v1/replica/pause", s.pauseReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}}, // naturally idempotent, as is resume
 		{"PUT", "/v1/replica/resume", s.resumeReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}},
 		{"GET", "/v1/replicas", s.getReplicas, RuleToken, Options{Params: ParamsOfConsistency, ReadBarrier: true, Edge: true}},
-		{"GET", edgesPath, s.getEdges, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamSite, ParamBehind), ReadBarrier: true, Edge: true}},
-		{"GET", "/v1/edges/:name/status", s.getEdgeStatus, RuleEdgeRead, Options{}},
-		{"GET", "/v1/edges/:name/log", s.getEdgeLog, RuleEdgeRead, Options{Params: ParamSet(ParamLimit)}},
-		{"GET", "/v1/edges/:name/set-aside", s.edgeSetAside, RuleACLWrite, Options{}},
-		{"GET", "/v1/edges/:name/set-aside/:id", s.edgeSetAside, RuleACLWrite, Options{Params: ParamSet(ParamFrom)}},
-		{"PUT", "/v1/edges/:name/set-aside/:id/delete", s.edgeSetAside, RuleACLWrite, Options{Action: "an operator deleted a file that an edge had set aside"}},
-		{"DELETE", "/v1/edges/*name", s.deleteEdge, RuleOperatorWrite, Options{Action: "an operator removed an edge"}},
-		{"GET", "/v1/site-policies", s.getSitePolicies, RuleToken, Options{Params: ParamsOfConsistency, Edge: true}},
-		{"PUT", "/v1/site-policies/*name", s.putSitePolicy, RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamForce, ParamDryRun, ParamCAS), Action: LoggedElsewhere}},
-		{"DELETE", "/v1/site-policies/*name", s.deleteSitePolicy, RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamForce, ParamDryRun, ParamCAS), Action: LoggedElsewhere}},
-		{"GET", "/v1/site-labels", s.getSiteLabels, RuleToken, Options{Params: ParamsOfConsistency, Edge: true}},
-		{"PUT", "/v1/site-labels/*name", s.putSiteLabels, RuleOperatorWrite, Options{Effects: AlwaysChecked, Action: LoggedElsewhere}},
 
 		// Multiplexing, probes and the web UI.
 		{"POST", "/v1/syntax/yaml", s.postYAML, RuleToken, Options{Edge: true}},

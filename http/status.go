@@ -247,3 +247,17 @@ func (s *Server) getReady(x *Exchange) error {
 	x.out = append(x.out, "ready\n"...)
 	return x.reply(nethttp.StatusOK, kindText)
 }
+
+// addSitePolicies fills in the policy of each remote site. A node that cannot read its state still lists the sites.
+// So does an edge, which knows only the policy of its own site.
+func (x *Exchange) addSitePolicies(sites []command.Site) {
+	if x.s.IsEdge() {
+		return
+	}
+	all, _, _ := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, command.ReadSitePolicies)
+	for i := range sites {
+		if !sites[i].Home {
+			sites[i].Policy = all.Select(sites[i].Name, sites[i].Labels)
+		}
+	}
+}

@@ -60,8 +60,6 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 	}
 	all = append(all, Describe(nodeMetrics)...)
 
-	all = append(all, Describe(edgeMetrics)...)
-
 	for _, m := range others {
 		all = append(all, MetricInfo{m.Name, metricTypes[m.Counter], m.Help, nil})
 	}
@@ -128,7 +126,6 @@ type scrape struct {
 	node     command.NodeStatus
 	replica  command.ReplicaStatus
 	learners []command.Replica // set only on the leader
-	edges    *edgeCounts       // set only on the leader
 }
 
 // nodeMetric is a metric of the node.
@@ -225,13 +222,4 @@ func (s *Server) scrapeNode() *scrape {
 // addMetrics exports the metrics of the node.
 func (s *Server) addMetrics() {
 	AddMetrics(s, s.scrapeNode, nodeMetrics)
-
-	edges := &edgeCounter{registry: s.cfg.Edges}
-	AddMetrics(s, func() *scrape {
-		now := &scrape{node: s.Status(), replica: s.status.ReplicaStatus()}
-		if now.node.State == "Leader" {
-			now.edges = edges.get()
-		}
-		return now
-	}, edgeMetrics)
 }

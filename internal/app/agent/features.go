@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
-	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
+	"github.com/holdfast-db/holdfast/internal/feature/edges"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
 	"github.com/holdfast-db/holdfast/internal/feature/security"
@@ -19,11 +19,13 @@ func (r *nodeRun) addFeatures() {
 
 	// Security.
 	login := security.Add(r.node, r.api, r.security(security.Config{
-		Node: r.front, Edges: monitoredEdges{r.front, r.monitor}.Edges, View: r.state.View,
+		Node: r.front, Edges: r.monitor.Edges, View: r.state.View,
 		Jobs: func(ctx context.Context) ([]command.Job, error) { return r.jobs.List(ctx) },
 	}))
 
 	// Edges.
+	feeder := &feedingMember{apiNode: r.front, monitor: r.monitor, login: login}
+	r.edges = edges.Add(r.node, r.api, r.monitor, feeder, r.log.Named("edges"))
 
 	// Schemas.
 	schemas.AddRoutes(r.api, nil)
@@ -34,8 +36,7 @@ func (r *nodeRun) addFeatures() {
 	// Copying.
 
 	// Rollouts.
-	reports := rollouts.Add(r.node, r.api, r.monitor, r.node.SurveyEdges, r.log)
-	r.edges = upstream.NewMemberServer(feedingMember{r.front, reports, r.monitor, login}, r.log.Named("edges"))
+	feeder.Reports = rollouts.Add(r.node, r.api, r.monitor, r.node.SurveyEdges, r.log)
 
 	// Recovery.
 }
@@ -52,6 +53,7 @@ func (r *edgeRun) addFeatures() {
 	}))
 
 	// Edges.
+	edges.AddRoutes(r.api, r.edge, nil)
 
 	// Schemas.
 	schemas.AddRoutes(r.api, r.edge)

@@ -38,10 +38,6 @@ func (r *nodeRun) healthChecks() []health.Check {
 			}
 			return acls.Conditions(v, f.Edges.Edges, time.Now())
 		}),
-		r.checkOfState("site policies", func(v command.View, f health.Facts) ([]command.Condition, error) {
-			policies, err := command.ReadSitePolicies(v)
-			return features.SitePolicies(policies, f), err
-		}),
 		r.checkOfState("certificates", func(v command.View, f health.Facts) ([]command.Condition, error) {
 			lockouts, err := command.Lockouts(v)
 			expired, expiredErr := command.ReadReadmissions(v, time.Now())

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/feature/edges"
+
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
@@ -55,6 +57,7 @@ func TestReference_Metrics(t *testing.T) {
 	all = append(all, http.Describe(backup.Metrics)...)
 	all = append(all, http.Describe(teams.Metrics)...)
 	all = append(all, http.Describe(rollouts.Metrics)...)
+	all = append(all, http.Describe(edges.Metrics)...)
 	seen := map[string]bool{} // members and edges export some of the same metrics
 	all = slices.DeleteFunc(all, func(m http.MetricInfo) bool {
 		repeated := seen[m.Name]

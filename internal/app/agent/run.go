@@ -481,7 +481,7 @@ func (r *nodeRun) newNode() (err error) {
 		OnceRetention: cfg.OnceRetention,
 		OnceBytes:     cfg.OnceBytes,
 		Jobs:          r.jobs,
-		Edges:         monitoredEdges{front, r.monitor},
+		Edges:         r.monitor,
 		HoldBack:      front.replica.HoldBack,
 		Dial:          r.host.Dial,
 		Conditions:    r.monitor,
@@ -542,7 +542,6 @@ func (r *nodeRun) serve(watch func() error) {
 	r.background.Go(func() { r.monitor.Run(r.ctx) })
 	r.background.Go(r.refreshOverrides)
 	r.background.Go(func() { r.jobs.Run(r.ctx) })
-	r.background.Go(func() { r.edges.Run(r.ctx) })
 	if r.cfg.Role == command.RoleLearner && r.readOnly == nil {
 		r.background.Go(func() {
 			r.storeMembers(func() (command.Cluster, []command.Member) { return r.state.Head().Cluster, r.state.Members() })

@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
-	"github.com/holdfast-db/holdfast/internal/health"
 )
 
 var now = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
@@ -40,9 +39,6 @@ func TestRules_NameTheirSubject(t *testing.T) {
 	usage := func(name, node string, used int64) []command.Condition {
 		return Usage(condition.Node(node, "hq"), command.Usage{Resources: []command.ResourceUsage{{Name: name, Node: node, Used: used, Capacity: 100}}})
 	}
-	policy := func(p ...command.SitePolicy) []command.Condition {
-		return SitePolicies(p, health.Facts{Sites: []command.Site{{Name: "hq", Home: true}}, Edges: command.Edges{Edges: []command.Edge{{Site: "hq"}, {Site: "shop"}}}})
-	}
 	mode := func(s command.ACLStatus) []command.Condition { return Restrictions(s, command.LostSecurity{}) }
 	for i, c := range []struct {
 		got  []command.Condition
@@ -63,11 +59,6 @@ func TestRules_NameTheirSubject(t *testing.T) {
 		{usage("history", "", 80), "history_nearly_full:history"},
 		{usage(command.HourlyQuota+"a/", "", 90), "hourly_quota_nearly_full:a/"},
 		{usage("connections", "n1", 90), "resource_nearly_full:n1"},
-		{policy(), ""},
-		{policy(command.SitePolicy{Site: "shop", NoKeys: true}), ""},
-		{policy(command.SitePolicy{Site: "*", NoKeys: true}), "site_without_keys:shop"},
-		{policy(command.SitePolicy{Site: "*", Prefixes: []string{"a/{site}/"}}), ""},
-		{policy(command.SitePolicy{Site: "*", Prefixes: []string{"a/{site}"}}), "placeholder_misused:site policies"},
 		{mode(command.ACLStatus{Mode: command.ACLOff}), ""},
 		{mode(command.ACLStatus{Assumed: true}), "acls_assumed_off:cluster"},
 		{mode(command.ACLStatus{DenyingNodes: []string{"n1"}}), "acl_modes_differ:cluster"},

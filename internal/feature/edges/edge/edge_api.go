@@ -283,14 +283,6 @@ func (e *Edge) TransferLeader(context.Context, string) error { return notOnEdge(
 // RemovePeer fails on an edge.
 func (e *Edge) RemovePeer(context.Context, string, string) error { return notOnEdge("remove a member") }
 
-// RemoveEdge fails on an edge.
-func (e *Edge) RemoveEdge(context.Context, string) error { return notOnEdge("remove an edge") }
-
-// InspectEdge fails on an edge.
-func (e *Edge) InspectEdge(context.Context, command.EdgeInquiry) (command.EdgeInspection, error) {
-	return command.EdgeInspection{}, notOnEdge("pass a request on to an edge")
-}
-
 // PromoteSite fails on an edge.
 func (e *Edge) PromoteSite(context.Context, string, string, bool) (command.PromotionPlan, error) {
 	return command.PromotionPlan{}, notOnEdge("promote a site")

@@ -1,11 +1,12 @@
-package http
+package sites
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
@@ -14,38 +15,38 @@ import (
 )
 
 // getSiteLabels serves GET /v1/site-labels.
-func (s *Server) getSiteLabels(x *Exchange) error {
+func getSiteLabels(x *http.Exchange) error {
 	o, err := x.ReadOptions()
 	if err != nil {
 		return err
 	}
-	all, _, err := ReadFrom(x, o, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
+	all, _, err := http.ReadFrom(x, o, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
 	return x.ReplyOrFail(all, err)
 }
 
 // putSiteLabels serves PUT /v1/site-labels/NAME, which sets and removes labels of one site.
-func (s *Server) putSiteLabels(x *Exchange) error {
+func putSiteLabels(x *http.Exchange) error {
 	site := x.PathArg()
 	if !command.NamePattern.MatchString(site) {
-		return BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site)).Advise("send one request for each site, or use holdfast sites label")
+		return http.BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site)).Advise("send one request for each site, or use holdfast sites label")
 	}
 	var change command.LabelChange
-	if err := x.DecodeSetting("Labels", DecodeStrictly, &change); err != nil {
+	if err := x.DecodeSetting("Labels", http.DecodeStrictly, &change); err != nil {
 		return err
 	}
 	for range maxSiteRulesAttempts {
-		plan, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) {
+		plan, _, err := http.ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) {
 			meter := newGainMeter(v)
 			plan, err := planLabels(meter, site, &change)
 			if err != nil {
 				return plan, err
 			}
-			return plan, x.reviewLabels(meter, plan, change)
+			return plan, reviewLabels(x, meter, plan, change)
 		})
 		if err != nil {
 			return err
 		}
-		x.object = &auditObject{ID: site, Name: plan.Labels.String()}
+		x.NoteObject(site, plan.Labels.String())
 		res, err := x.Propose(&command.SettingsChange{Changes: append([]command.SettingChange{
 			{Name: command.SettingsOfSiteLabels + site, Value: bytesutil.MustJSON(plan.Labels), CAS: true, Index: plan.revision},
 			plan.guard,
@@ -75,7 +76,7 @@ type labelPlan struct {
 // planLabels applies a change to the labels of a site, and measures its effects.
 func planLabels(meter *gainMeter, site string, change *command.LabelChange) (plan labelPlan, err error) {
 	v := meter.view
-	if err := CheckSupport(v, command.LevelFleets, "site labels"); err != nil {
+	if err := http.CheckSupport(v, command.LevelFleets, "site labels"); err != nil {
 		return plan, err
 	}
 	value, revision, err := v.Setting(command.SettingsOfSiteLabels + site)
@@ -91,7 +92,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 		return plan, err
 	}
 	if plan.Labels, err = change.Apply(old); err != nil {
-		return plan, BadRequest("Invalid labels: " + err.Error())
+		return plan, http.BadRequest("Invalid labels: " + err.Error())
 	}
 	if err := plan.measureTokenLoss(meter, old, change.AllowTokenLoss); err != nil {
 		return plan, err
@@ -125,7 +126,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if wider != nil && !change.AllowWider {
 		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", *wider))
 	}
-	hasEdges, edgesErr := SitesWithEdges(v)
+	hasEdges, edgesErr := http.SitesWithEdges(v)
 	if err = cmp.Or(err, gainErr, edgesErr); err != nil || !hasEdges[site] {
 		return plan, err
 	}
@@ -161,21 +162,8 @@ func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels, al
 	}
 	meter.effects.Note(command.EffectLockOut, fmt.Sprintf("without %s, sites reject %s that they accept now", dropped, units.Plural(lost, "token")), site)
 	if !allowed {
-		plan.refusal = BadRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now", dropped, site, units.Plural(lost, "token"))).
+		plan.refusal = http.BadRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now", dropped, site, units.Plural(lost, "token"))).
 			Advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow-token-loss (AllowTokenLoss in the API)")
 	}
 	return nil
-}
-
-// ParseSelector returns the site selector in a parameter. A + that was not escaped in the query
-// arrives as a space. A name or a pattern is not validated, because an invalid one matches no site.
-func ParseSelector(text string) (string, error) {
-	if !command.SelectsByLabel(text) {
-		return text, nil
-	}
-	text = strings.ReplaceAll(text, " ", "+")
-	if err := command.ValidateSiteSelector(text); err != nil {
-		return "", BadRequest("Invalid site: " + err.Error())
-	}
-	return text, nil
 }

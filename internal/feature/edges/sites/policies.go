@@ -1,4 +1,4 @@
-package http
+package sites
 
 import (
 	"cmp"
@@ -6,66 +6,50 @@ import (
 	nethttp "net/http"
 	"slices"
 
+	"github.com/holdfast-db/holdfast/http"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-func (x *Exchange) readSitePolicies(o command.ReadOptions) (all command.SitePolicies, err error) {
-	all, _, err = ReadFrom(x, o, command.ReadSitePolicies)
-	return all, err
-}
-
-// addSitePolicies fills in the policy of each remote site. A node that cannot read its state still lists the sites.
-// So does an edge, which knows only the policy of its own site.
-func (x *Exchange) addSitePolicies(sites []command.Site) {
-	if x.s.IsEdge() {
-		return
-	}
-	all, _ := x.readSitePolicies(command.ReadOptions{Mode: command.ReadStale})
-	for i := range sites {
-		if !sites[i].Home {
-			sites[i].Policy = all.Select(sites[i].Name, sites[i].Labels)
-		}
-	}
-}
-
 // getSitePolicies serves GET /v1/site-policies.
-func (s *Server) getSitePolicies(x *Exchange) error {
+func getSitePolicies(x *http.Exchange) error {
 	o, err := x.ReadOptions()
 	if err != nil {
 		return err
 	}
-	return x.ReplyOrFail(x.readSitePolicies(o))
+	all, _, err := http.ReadFrom(x, o, command.ReadSitePolicies)
+	return x.ReplyOrFail(all, err)
 }
 
 // putSitePolicy serves PUT /v1/site-policies/NAME, which changes the fields in the body in the policy
 // of a site, a pattern or a label.
-func (s *Server) putSitePolicy(x *Exchange) error {
+func putSitePolicy(x *http.Exchange) error {
 	change := command.SitePolicyChange{Site: x.PathArg()}
-	if err := x.DecodeSetting("Site policy", DecodeStrictly, &change); err != nil {
+	if err := x.DecodeSetting("Site policy", http.DecodeStrictly, &change); err != nil {
 		return err
 	}
 	if change.Site != x.PathArg() {
-		return BadRequest("Invalid site policy: its Site differs from the name in the path")
+		return http.BadRequest("Invalid site policy: its Site differs from the name in the path")
 	}
-	return x.changeSitePolicy(change.Site, &change)
+	return changeSitePolicy(x, change.Site, &change)
 }
 
 // deleteSitePolicy serves DELETE /v1/site-policies/NAME.
-func (s *Server) deleteSitePolicy(x *Exchange) error { return x.changeSitePolicy(x.PathArg(), nil) }
+func deleteSitePolicy(x *http.Exchange) error { return changeSitePolicy(x, x.PathArg(), nil) }
 
 // changeSitePolicy changes the named policy, or removes it if change is nil. For a dry run, it only
 // responds with the plan.
-func (x *Exchange) changeSitePolicy(name string, change *command.SitePolicyChange) error {
-	force, err := x.Query.Boolean(ParamForce)
+func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyChange) error {
+	force, err := x.Query.Boolean(http.ParamForce)
 	if err != nil {
 		return err
 	}
-	dryRun, err := x.Query.Boolean(ParamDryRun)
+	dryRun, err := x.Query.Boolean(http.ParamDryRun)
 	if err != nil {
 		return err
 	}
-	dryRun = dryRun && x.effects != onlyChecked
+	dryRun = dryRun && !x.IsDryRun()
 	var (
 		plan      command.SitePolicyPlan
 		described = "removed"
@@ -82,14 +66,14 @@ func (x *Exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		if plan.Index = guard.Index; err != nil || dryRun {
 			return nil, err
 		}
-		if err := x.reviewSitePolicy(meter, plan, force); err != nil {
+		if err := reviewSitePolicy(x, meter, plan, force); err != nil {
 			return nil, err
 		}
 		put := command.SettingChange{Name: command.SettingsOfSitePolicies + name}
 		if plan.Policy != nil {
 			put.Value, described = bytesutil.MustJSON(plan.Policy), plan.Policy.Describe("")
 		}
-		x.object = &auditObject{ID: name, Name: described}
+		x.NoteObject(name, described)
 		released, err := command.ReleaseKeptSubsets(v, change)
 		rules, endedErr := readWriteRules(v)
 		ended := rules.kept.ChangesTo(rules.after(name, change, plan.Policy).kept)
@@ -152,7 +136,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	}
 	for _, base := range bases {
 		if change.Apply(base).Describe("") != plan.Policy.Describe("") {
-			return plan, BadRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep", name, describePolicy(bases[0], ""), describePolicy(base, ""))).
+			return plan, http.BadRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep", name, describePolicy(bases[0], ""), describePolicy(base, ""))).
 				Advise("give the whole policy with --replace (Replace in the API)")
 		}
 		if base != nil && base.Site != name && change.Apply(nil).Describe("") != plan.Policy.Describe("") {
@@ -223,10 +207,10 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 // checkSitePolicy returns an error unless p is valid, and all members support it.
 func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 	if err := p.Validate(); err != nil {
-		return BadRequest("Invalid site policy: " + err.Error()).Advise("see holdfast sites set --help for examples")
+		return http.BadRequest("Invalid site policy: " + err.Error()).Advise("see holdfast sites set --help for examples")
 	}
 	if p.Site == v.Cluster().HomeSite && !p.Unrestricted {
-		return BadRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").Advise("use ACLs to restrict its clients")
+		return http.BadRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").Advise("use ACLs to restrict its clients")
 	}
 	for _, feature := range []struct {
 		used  bool
@@ -242,7 +226,7 @@ func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 		if !feature.used {
 			continue
 		}
-		if err := CheckSupport(v, feature.level, feature.name); err != nil {
+		if err := http.CheckSupport(v, feature.level, feature.name); err != nil {
 			return err
 		}
 	}
@@ -258,7 +242,7 @@ func checkNewPlaceholders(p, base *command.SitePolicy) error {
 	}
 	for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
 		if _, err := command.CheckPlaceholders(prefix); err != nil && !slices.Contains(kept, prefix) {
-			return BadRequest("Invalid site policy: " + err.Error())
+			return http.BadRequest("Invalid site policy: " + err.Error())
 		}
 	}
 	return nil
@@ -285,13 +269,13 @@ func errSubsetOfMember(title string, p *command.SitePolicy, m *command.Member) e
 	if p.Site == m.Site {
 		hint = "replace the site's members with edges, or use --write-prefix, which limits only writes"
 	}
-	return BadRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).Advise(hint)
+	return http.BadRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).Advise(hint)
 }
 
 // errNoSuchPolicy returns the error for a name that no policy has. applies is the policy that
 // selects a site of that name, or nil.
 func errNoSuchPolicy(applies *command.SitePolicy) error {
-	missing := &Problem{Status: nethttp.StatusNotFound, Code: "unknown_site", Text: "No site policy has that name", Hint: "list the policies with holdfast sites policies"}
+	missing := &http.Problem{Status: nethttp.StatusNotFound, Code: "unknown_site", Text: "No site policy has that name", Hint: "list the policies with holdfast sites policies"}
 	if applies != nil {
 		missing.Hint = "the policy " + applies.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
 	}

@@ -1,7 +1,9 @@
-package http
+package sites
 
 import (
 	"cmp"
+
+	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -26,7 +28,7 @@ func getLostSecurity(v command.View) (command.LostSecurity, error) {
 
 // acknowledgeLostSecurity serves DELETE /v1/operator/lost-security. It empties the setting, because a restore
 // would add a deleted one again.
-func (s *Server) acknowledgeLostSecurity(x *Exchange) error {
+func acknowledgeLostSecurity(x *http.Exchange) error {
 	_, err := x.ChangeSettings(x.Store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
 		value, at, err := v.Setting(command.SettingLostSecurity)
 		if err = cmp.Or(err, x.CheckCAS(at)); err != nil || len(value) == 0 {

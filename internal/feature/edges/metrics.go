@@ -1,11 +1,11 @@
-package http
+package edges
 
 import (
 	"context"
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
+	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -91,7 +91,7 @@ func countEdges(edges []command.Edge) *edgeCounts {
 
 // edgeCounter caches the edgeCounts, because collecting them involves every member.
 type edgeCounter struct {
-	registry EdgeRegistry
+	survey http.EdgeSurvey
 
 	mu             sync.Mutex
 	counts         *edgeCounts
@@ -124,7 +124,7 @@ func (c *edgeCounter) count(done chan<- struct{}) {
 	defer close(done)
 	ctx, cancel := context.WithTimeout(context.Background(), edgeCountsTimeout)
 	defer cancel()
-	if all, err := c.registry.Edges(ctx, AllSites); err == nil {
+	if all, err := c.survey.Edges(ctx, http.AllSites); err == nil {
 		counts := countEdges(all.Edges)
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -133,41 +133,42 @@ func (c *edgeCounter) count(done chan<- struct{}) {
 }
 
 // ofEdges returns a gauge that the leader exports while it has counts of the edges.
-func ofEdges(name, help string, value func(*edgeCounts) int) nodeMetric {
-	return OptionalGauge(name, help, func(s *scrape) float64 {
-		if s.edges == nil {
+func ofEdges(name, help string, value func(*edgeCounts) int) http.MetricOf[*edgeCounts] {
+	return http.OptionalGauge(name, help, func(c *edgeCounts) float64 {
+		if c == nil {
 			return -1
 		}
-		return float64(value(s.edges))
+		return float64(value(c))
 	})
 }
 
 // ofEdgesBy is like ofEdges for a gauge with one label.
-func ofEdgesBy(name, help, label string, values func(*edgeCounts) map[string]int) nodeMetric {
-	return nodeMetric{name, help, []string{label}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
-		if s.edges != nil {
-			for label, n := range values(s.edges) {
+func ofEdgesBy(name, help, label string, values func(*edgeCounts) map[string]int) http.MetricOf[*edgeCounts] {
+	return http.LabeledGauge(name, help, []string{label}, func(c *edgeCounts, put func(float64, ...string)) {
+		if c != nil {
+			for label, n := range values(c) {
 				put(float64(n), label)
 			}
 		}
-	}}
+	})
 }
 
-var edgeMetrics = []nodeMetric{
+// Metrics are the metrics of the feature.
+var Metrics = []http.MetricOf[*edgeCounts]{
 	ofEdgesBy("edges", "Number of edges in the cluster that are in the state. Leader only.", "state", func(c *edgeCounts) map[string]int { return c.byState }),
 	ofEdgesBy("edges_fed", "Number of edges that are connected directly to the member. Leader only.", "upstream", func(c *edgeCounts) map[string]int { return c.fed }),
 	ofEdges("edges_stale", "Number of connected edges whose staleness is above 30 seconds or unknown. Leader only.", func(c *edgeCounts) int { return c.stale }),
 	ofEdges("edge_sites_unreachable", "Number of sites whose edges are all unreachable. Leader only.", func(c *edgeCounts) int { return len(c.lost) }),
 	ofEdges("edges_cloned", "Number of edges whose identity is used by two hosts. Leader only.", func(c *edgeCounts) int { return c.cloned }),
 	ofEdgesBy("edge_site_unreachable", "1 for each site whose edges are all unreachable. Absent for other sites. Leader only.", "site", func(c *edgeCounts) map[string]int { return c.lost }),
-	{
+	http.LabeledGauge(
 		"edge_site_troubled_edges", "Number of the site's edges that are cloned, paused or stale, report a problem, or are unreachable although others are connected. Absent while 0. Leader only.",
-		[]string{"site", "trouble"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
-			if s.edges != nil {
-				for key, n := range s.edges.troubled {
+		[]string{"site", "trouble"}, func(c *edgeCounts, put func(float64, ...string)) {
+			if c != nil {
+				for key, n := range c.troubled {
 					put(float64(n), key.site, key.trouble)
 				}
 			}
 		},
-	},
+	),
 }

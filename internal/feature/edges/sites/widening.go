@@ -1,4 +1,4 @@
-package http
+package sites
 
 import (
 	"cmp"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -227,5 +229,5 @@ func errWider(title, override string, wider ...command.WiderSite) error {
 	if len(wider) > 1 {
 		text += fmt.Sprintf("; %s would also be widened", units.Plural(len(wider)-1, "other site"))
 	}
-	return BadRequest(text).Advise("if that is intended, repeat the change with --allow-wider (" + override + " in the API)")
+	return http.BadRequest(text).Advise("if that is intended, repeat the change with --allow-wider (" + override + " in the API)")
 }

@@ -1,22 +1,14 @@
-package http
+package sites
 
 import (
 	"fmt"
 	nethttp "net/http"
 
+	"github.com/holdfast-db/holdfast/http"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
-
-// SitesWithEdges returns the set of the sites that have an edge.
-func SitesWithEdges(v command.View) (map[string]bool, error) {
-	edges, err := command.ReadEdges(v)
-	sites := map[string]bool{}
-	for _, e := range edges {
-		sites[e.Site] = true
-	}
-	return sites, err
-}
 
 // measureLoss returns what the edges of a site lose if its policy changes from was to is. It returns nil
 // if they keep all of their existing keys, unless they lose their last prefix.
@@ -49,7 +41,7 @@ func (m *gainMeter) measureLoss(site string, was, is *command.SitePolicy) (*comm
 
 // planLosses returns the sites whose edges lose keys if the policies change from before to after.
 func (m *gainMeter) planLosses(sites command.SiteLabels, before, after command.SitePolicies) (losses []command.NarrowerSite, err error) {
-	hasEdges, err := SitesWithEdges(m.view)
+	hasEdges, err := http.SitesWithEdges(m.view)
 	if err != nil {
 		return nil, err
 	}
@@ -74,8 +66,8 @@ func refuseLoss(loss *command.NarrowerSite, change *command.LabelChange) error {
 		return errEmptied("Invalid labels", "AllowEmpty", loss)
 	}
 	if !change.AllowNarrower && !change.AllowEmpty {
-		return &Problem{
-			Status: nethttp.StatusConflict, Code: codeUnconfirmed, Text: loss.Description, HintInText: true,
+		return &http.Problem{
+			Status: nethttp.StatusConflict, Code: "unconfirmed", Text: loss.Description, HintInText: true,
 			Hint: "if that is intended, repeat the change with --allow-narrower (AllowNarrower in the API)",
 		}
 	}
@@ -85,5 +77,5 @@ func refuseLoss(loss *command.NarrowerSite, change *command.LabelChange) error {
 // errEmptied returns the error for a change that takes all keys from a site without permission. The
 // argument override says how a client of the API gives it.
 func errEmptied(title, override string, loss *command.NarrowerSite) error {
-	return BadRequest(title + ": " + loss.Description).Advise("if that is intended, repeat the change with --allow-empty (" + override + " in the API)")
+	return http.BadRequest(title + ": " + loss.Description).Advise("if that is intended, repeat the change with --allow-empty (" + override + " in the API)")
 }

@@ -1,9 +1,11 @@
-package http
+package sites
 
 import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -73,7 +75,7 @@ func (m *gainMeter) finder(required command.EffectKinds) func(*command.Plan) err
 }
 
 // reviewSitePolicy reviews a change of a policy. A released client gets the refusals that it knows.
-func (x *Exchange) reviewSitePolicy(m *gainMeter, plan command.SitePolicyPlan, force bool) error {
+func reviewSitePolicy(x *http.Exchange, m *gainMeter, plan command.SitePolicyPlan, force bool) error {
 	emptied := plan.Emptied()
 	switch {
 	case force || x.AsksForEffects():
@@ -82,17 +84,17 @@ func (x *Exchange) reviewSitePolicy(m *gainMeter, plan command.SitePolicyPlan, f
 	case emptied != nil:
 		return errEmptied("Invalid site policy", "force", emptied)
 	}
-	required := KindsIf(plan.NeedsForce, command.EffectExpose).With(KindsIf(emptied != nil, command.EffectWithdraw)...)
-	return x.ReviewIn(m.view, m.finder(required), KindsIf(force, required.With(command.EffectExpose)...)...)
+	required := http.KindsIf(plan.NeedsForce, command.EffectExpose).With(http.KindsIf(emptied != nil, command.EffectWithdraw)...)
+	return x.ReviewIn(m.view, m.finder(required), http.KindsIf(force, required.With(command.EffectExpose)...)...)
 }
 
 // reviewLabels is like reviewSitePolicy for labels, all of whose effects are required.
-func (x *Exchange) reviewLabels(m *gainMeter, plan labelPlan, change command.LabelChange) error {
+func reviewLabels(x *http.Exchange, m *gainMeter, plan labelPlan, change command.LabelChange) error {
 	if plan.refusal != nil && !x.AsksForEffects() {
 		return plan.refusal
 	}
 	return x.ReviewIn(m.view, m.finder(command.AllEffectKinds()), slices.Concat(
-		KindsIf(change.AllowWider, command.EffectExpose),
-		KindsIf(change.AllowNarrower || change.AllowEmpty, command.EffectWithdraw),
-		KindsIf(change.AllowTokenLoss, command.EffectLockOut))...)
+		http.KindsIf(change.AllowWider, command.EffectExpose),
+		http.KindsIf(change.AllowNarrower || change.AllowEmpty, command.EffectWithdraw),
+		http.KindsIf(change.AllowTokenLoss, command.EffectLockOut))...)
 }
