@@ -167,7 +167,7 @@ func (x *Exchange) guardRequest(rt *route) error {
 	setsMode := changePath(rt.path) == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
 	if x.unenforced = mode == command.ACLOff && !setsMode; x.unenforced {
 		x.Store = x.s.untilEnforced
-		if headerValue(x.Request.Header, headerReason) != "" {
+		if headerValue(x.Request.Header, HeaderReason) != "" {
 			x.Store = &storeWithReason{x.Store, x}
 		}
 		return nil

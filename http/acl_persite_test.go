@@ -134,7 +134,7 @@ func TestSitePlaceholder_IsRejectedIfMisspelledOrUnsupported(t *testing.T) {
 func TestSitePlaceholder_IsRejectedInTheTokenOfAJob(t *testing.T) {
 	s := newGuarded(t)
 	_, accessor := s.token(shopRules)
-	if _, err := s.CopyServer(command.Author{Accessor: command.ParseUUID(accessor)}).Who(t.Context()); !errors.Is(err, command.ErrForbidden) {
+	if err := IdentifyJob(t.Context(), s.Server, command.Author{Accessor: command.ParseUUID(accessor)}); !errors.Is(err, command.ErrForbidden) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -213,42 +213,9 @@ func (x *Exchange) VisibleSubsetError(err error) error {
 	return err
 }
 
-// mayReadScope reports whether the client may read all keys of scope.
-func (x *Exchange) mayReadScope(scope command.Scope) bool {
+// MayReadScope reports whether the client may read all keys of scope.
+func (x *Exchange) MayReadScope(scope command.Scope) bool {
 	return x.guard == nil || x.guard.Identity().DecideScope(acl.Read, scope).Allowed
-}
-
-// mayReadJob reports whether the client may read all keys that a job reads or writes in this cluster.
-func (x *Exchange) mayReadJob(job *command.Job) bool {
-	return !slices.ContainsFunc(append([]command.Endpoint{job.From}, job.To...), func(e command.Endpoint) bool {
-		return e.Local() && !x.mayReadScope(command.Scope{Prefix: e.Prefix, Except: job.Except})
-	})
-}
-
-// visibleJob removes key names, prefixes and counts from a job whose keys the client may not read. The job is still
-// listed with its state, so that monitoring notices a failure.
-func (x *Exchange) visibleJob(job command.Job) command.Job {
-	if x.mayReadJob(&job) {
-		return job
-	}
-	job.From.Prefix, job.Owner.Prefix, job.To = hidden, "", slices.Clone(job.To)
-	for i := range job.To {
-		job.To[i].Prefix = hidden
-	}
-	job.Keys, job.Except, job.Reason, job.Counts, job.Notes = nil, nil, "", command.JobCounts{}, []string{RedactedProblem}
-	RedactProblem(&job.Problem)
-	if job.Lag != nil {
-		job.Lag = &command.MirrorLag{Revision: job.Lag.Revision, Changes: -1, Seconds: job.Lag.Seconds}
-	}
-	return job
-}
-
-// visibleMirror removes the prefixes from a mirror whose keys the client may not read.
-func (x *Exchange) visibleMirror(m command.MirrorStatus) command.MirrorStatus {
-	if !x.mayReadScope(m.Scope) {
-		m.Scope, m.Owner.Prefix = command.Scope{Prefix: hidden}, hidden
-	}
-	return m
 }
 
 // hidden is the placeholder for a redacted value.

@@ -3,14 +3,12 @@ package http
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	nethttp "net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -201,7 +199,7 @@ func TestBulkUpload_EndsWhileIdleWhenTokenIsDeleted(t *testing.T) {
 
 func TestJobs_HideKeysThatTheTokenMayNotRead(t *testing.T) {
 	s := newGuarded(t)
-	s.cfg.Jobs = listedJobs{all: []command.Job{
+	s.n.jobs = FakeJobs{all: []command.Job{
 		{JobSpec: command.JobSpec{ID: "open", From: command.Endpoint{Prefix: "shop/prices/"}, Keys: []string{"apple"}}},
 		{
 			JobSpec:     command.JobSpec{ID: "closed", From: command.Endpoint{Prefix: "vault/"}, Keys: []string{"pin"}},
@@ -216,13 +214,6 @@ func TestJobs_HideKeysThatTheTokenMayNotRead(t *testing.T) {
 		}
 	}
 }
-
-type listedJobs struct {
-	Jobs
-	all []command.Job
-}
-
-func (j listedJobs) List(context.Context) ([]command.Job, error) { return slices.Clone(j.all), nil }
 
 // A client that gets only a part of a transaction must learn of that from the same response.
 func TestChanges_ReportsARightThatWasLostWhileWaiting(t *testing.T) {

@@ -120,3 +120,20 @@ const (
 func Unconfirmed(warning string) error {
 	return &Problem{Status: nethttp.StatusConflict, Code: codeUnconfirmed, Text: warning, Hint: hintUnconfirmed}
 }
+
+// ReviewCostly is like Review for effects that take a comparison of stores to find. It looks for them only
+// in a dry run, or if they could stop the request.
+func (x *Exchange) ReviewCostly(find func(*command.Plan) error, accepted ...command.EffectKind) error {
+	_, wanted, err := x.allowedEffects()
+	if wanted = wanted || x.effects == onlyChecked; err == nil && !wanted {
+		_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+			setting, err := command.ReadSafeguards(v)
+			wanted = setting.Enforced
+			return err
+		})
+	}
+	if err != nil || !wanted {
+		return err
+	}
+	return x.Review(find, accepted...)
+}

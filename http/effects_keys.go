@@ -142,8 +142,8 @@ func (x *Exchange) renaming(mode command.ReadMode, from, to string, move bool) (
 	}
 	if x.s.IsEdge() {
 		r.EdgeSite = x.s.status.Status().Site
-	} else if hasJobs && x.s.cfg.Jobs != nil {
-		if r.Mirrors, err = x.s.cfg.Jobs.List(x.Context()); err != nil {
+	} else if hasJobs {
+		if r.Mirrors, err = x.s.Jobs(x.Context()); err != nil {
 			return nil, err
 		}
 		r.Mirrors = slices.DeleteFunc(r.Mirrors, func(j command.Job) bool { return !j.MirrorsFromHere() })

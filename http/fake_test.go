@@ -23,6 +23,8 @@ import (
 // fakeNode is a single-member Node that stores keys in a map. Each function field that is set
 // overrides the corresponding method.
 type fakeNode struct {
+	jobs FakeJobs
+
 	fakeTeams
 
 	mu       sync.Mutex

@@ -3,6 +3,7 @@ package http_test
 import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/copying"
 	"github.com/holdfast-db/holdfast/internal/feature/edges"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
@@ -23,7 +24,7 @@ func init() {
 		// Security.
 		link := http.SecurityLink{Server: s}
 		link.Attach(security.AddToAPI(s, security.Config{
-			Node: n, Edges: link.Edges, Jobs: link.Jobs, Login: link.Login, Lockouts: http.WillingLockouts{}, Log: link.Log(),
+			Node: n, Edges: link.Edges, Jobs: s.Jobs, Login: link.Login, Lockouts: http.WillingLockouts{}, Log: link.Log(),
 		}))
 
 		// Edges.
@@ -37,6 +38,7 @@ func init() {
 		backup.AddRoutes(s, emptyBackup{})
 
 		// Copying.
+		copying.AddRoutes(s, fakeJobs{FakeJobs: http.JobsOf(n)}, copyingConfig)
 
 		// Rollouts.
 		leader, _ := n.(rollouts.Leader)

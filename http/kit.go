@@ -39,6 +39,19 @@ func (x *Exchange) NeedTree(access acl.Access, resource acl.Resource, prefix str
 	return x.guard.NeedTree(access, resource, prefix)
 }
 
+// SelfAuthorized returns the client's store for a handler that checks all permissions itself, and a function that
+// returns the client's current identity. The function is nil while ACLs are off.
+func (x *Exchange) SelfAuthorized() (Store, func(context.Context) (*acl.Identity, error)) {
+	g := x.guard
+	if g == nil {
+		return x.s.untilEnforced, nil
+	}
+	return meteredStore{x.s.unguarded, x}, func(context.Context) (*acl.Identity, error) {
+		err := g.Identify()
+		return g.Identity(), err
+	}
+}
+
 // NoteObject names the object of the request in the audit log.
 func (x *Exchange) NoteObject(id, name string) { x.object = &auditObject{ID: id, Name: name} }
 
@@ -50,3 +63,6 @@ func (s *Server) Stopping() context.Context { return s.stopping }
 
 // Datacenter returns Config.Datacenter, or its default.
 func (s *Server) Datacenter() string { return s.cfg.Datacenter }
+
+// MaxValue returns Config.MaxValue, or its default.
+func (s *Server) MaxValue() int64 { return s.cfg.MaxValue }

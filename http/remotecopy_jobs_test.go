@@ -2,20 +2,31 @@ package http
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// endedJobs records how the last job was ended.
-type endedJobs struct {
-	Jobs
+// FakeJobs lists fixed jobs, and records how the last one was ended.
+type FakeJobs struct {
+	all []command.Job
 	how string
 }
 
-func (*endedJobs) Get(context.Context, string) (command.Job, error) { return command.Job{}, nil }
+// JobsOf returns the jobs of a fake node.
+func JobsOf(n Node) *FakeJobs { return n.(interface{ ownJobs() *FakeJobs }).ownJobs() }
 
-func (j *endedJobs) End(_ context.Context, _ command.Author, _ string, abandon, _ bool) error {
+func (n *fakeNode) ownJobs() *FakeJobs { return &n.jobs }
+
+// IdentifyJob resolves the token of a job. The external test package sets it.
+var IdentifyJob func(context.Context, *Server, command.Author) error
+
+func (j *FakeJobs) List(context.Context) ([]command.Job, error) { return slices.Clone(j.all), nil }
+
+func (*FakeJobs) Get(context.Context, string) (command.Job, error) { return command.Job{}, nil }
+
+func (j *FakeJobs) End(_ context.Context, _ command.Author, _ string, abandon, _ bool) error {
 	j.how = "ended"
 	if abandon {
 		j.how = "abandoned"
@@ -24,14 +35,14 @@ func (j *endedJobs) End(_ context.Context, _ command.Author, _ string, abandon, 
 }
 
 func TestDeleteJob_ParsesForceAsABoolean(t *testing.T) {
-	s := newTestServer(t, newFakeNode())
+	n := newFakeNode()
+	s, jobs := newTestServer(t, n), &n.jobs
 	for query, want := range map[string]string{
 		"": "ended", "?force=false": "ended", "?force=False": "ended", "?force=0": "ended",
 		"?force": "abandoned", "?force=true": "abandoned", "?force=1": "abandoned",
 		"?force=no": "",
 	} {
-		jobs := &endedJobs{}
-		s.cfg.Jobs = jobs
+		jobs.how = ""
 		w := ask(t, s, "DELETE", "/v1/jobs/a"+query, nil)
 		if jobs.how != want || (w.Code == 400) != (want == "") {
 			t.Errorf("%q: status %d, job %q; want %q", query, w.Code, jobs.how, want)

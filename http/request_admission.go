@@ -146,3 +146,13 @@ func (x *Exchange) checkClientWaits() error {
 		return nil
 	}
 }
+
+// maxCopies is the number of steps of copies and moves that a node holds in memory at a time.
+const maxCopies = 4
+
+var errNoCopyTurn = command.ErrBusy.With("this node runs %d copies or moves at a time; this one timed out waiting, and nothing was written", maxCopies)
+
+// AdmitCopy waits for the memory that one step of a copy or a move needs.
+func (x *Exchange) AdmitCopy() (release func(), err error) {
+	return x.Acquire(x.s.copies, 1, errNoCopyTurn)
+}

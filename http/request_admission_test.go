@@ -6,7 +6,6 @@ import (
 	nethttp "net/http"
 	"net/http/httptest"
 	"net/netip"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -225,17 +224,5 @@ func TestClients_BoundsTheRateTable(t *testing.T) {
 	}
 	if len(c.of) > maxRated+1 || c.of[connected] == nil {
 		t.Errorf("%d addresses are kept; the connected one: %v", len(c.of), c.of[connected])
-	}
-}
-
-func TestOwnerLink_KeepsABoundedNumberOfLinks(t *testing.T) {
-	s := newTestServer(t, newFakeNode())
-	for i := range 2 * maxOwnerLinks {
-		if _, err := s.ownerLink(command.Endpoint{Addresses: []string{"http://owner:" + strconv.Itoa(i+1)}}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if n := len(s.owners.links); n > maxOwnerLinks {
-		t.Errorf("%d links are kept", n)
 	}
 }

@@ -82,3 +82,6 @@ func (x *Exchange) pageAt(revision uint64, page func(command.View) error) error 
 	})
 	return err
 }
+
+// PageSlots returns the semaphore that a request holds while it reads a page of many keys.
+func (s *Server) PageSlots() *fair.Semaphore { return s.pageSlots }

@@ -74,10 +74,3 @@ func (l SecurityLink) Login(ctx context.Context, login command.Login) (json.RawM
 func (l SecurityLink) Edges(ctx context.Context, sites string) (command.Edges, error) {
 	return l.Server.cfg.Edges.Edges(ctx, sites)
 }
-
-func (l SecurityLink) Jobs(ctx context.Context) ([]command.Job, error) {
-	if l.Server.cfg.Jobs == nil {
-		return nil, nil
-	}
-	return l.Server.cfg.Jobs.List(ctx)
-}

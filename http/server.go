@@ -23,7 +23,6 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/fair"
-	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -102,12 +101,6 @@ type Config struct {
 	// Audit, if set, receives one line of JSON for each request that is denied or that changes the
 	// cluster's configuration or ACLs. Each line is a single call of Write.
 	Audit io.Writer
-
-	// Jobs serves the routes for transfers between clusters, such as sends and mirrors. Dial,
-	// below, connects to the cluster that owns a mirror in order to forward writes. If Dial is nil,
-	// TCP is used.
-	Jobs Jobs
-	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	// Edges lists the edges. If it is nil, the cluster has no edges.
 	Edges EdgeSurvey
@@ -194,7 +187,6 @@ type Server struct {
 	barriers       barriers
 	feeds          *feed.Hub
 	pageSlots      *fair.Semaphore // see newPageSlots
-	schemas        valueschema.Cache
 	validator      Validator
 	responseMemory *fair.Semaphore // bytes of large transaction results not yet sent
 	copies         *fair.Semaphore // steps of copies and moves in progress
@@ -211,9 +203,9 @@ type Server struct {
 	// scopesByToken is set once all members run a version that gives each token its own namespace
 	// of idempotency keys.
 	scopesByToken atomic.Bool
-	owners        ownerLinks
 
-	backup Backup // nil without that feature
+	backup  Backup  // nil without that feature
+	mirrors Mirrors // nil without the copying feature, and on an edge
 
 	// stopping is canceled when Shutdown begins. Uploads then stop, and /readyz fails.
 	stopping context.Context
@@ -326,7 +318,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		Handlers: handlers,
 		Prepare:  s.joinBarrier,
 		Prefix:   keyPath,
-		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, ifUnmodifiedSince, headerIdempotencyKey, "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", headerReason, headerRequestID, headerMinIndex, headerRootSite, "Forwarded", "Via"},
+		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, ifUnmodifiedSince, headerIdempotencyKey, "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", HeaderReason, headerRequestID, headerMinIndex, headerRootSite, "Forwarded", "Via"},
 
 		ReadHeaderTimeout: s.cfg.ReadHeaderTimeout, WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout,
 		BaseContext: s.requests, ConnContext: withConn, Foreign: otherProtocol,

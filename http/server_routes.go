@@ -8,7 +8,6 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/holdfast-db/holdfast/http/fastconn"
-	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
@@ -99,8 +98,6 @@ func (s *Server) routeTable() []route {
 		{"PUT", "/v1/kv/*key", s.putKey, RuleData, Options{Params: paramsOfPutKey, conditional: true, Idempotent: true, Edge: true, fast: true}},
 		{"DELETE", "/v1/kv/*key", s.deleteKey, RuleData, Options{Params: ParamsOfWaits | ParamSet(ParamCAS, ParamRecurse, ParamStrict), conditional: true, Idempotent: true, Tolerated: ParamSet(ParamFlags), Edge: true, fast: true, Effects: CheckedOnRequest}},
 		{"PUT", "/v1/txn", s.putTxn, RuleData, Options{Params: ParamsOfConsistency | ParamsOfWaits, Idempotent: true, Edge: true, Effects: CheckedOnRequest}}, // a transaction does not block
-		{"PUT", "/v1/copy", s.putCopy, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
-		{"PUT", "/v1/move", s.putMove, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
 		{"POST", "/v1/plan/keys", asDryRun(s.planKeys), RuleData, Options{Edge: true, Effects: onlyChecked}},
 		{"GET", "/v1/search/*prefix", s.getSearch, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamQ, ParamIn, ParamMatch, ParamSeparator, ParamRev, ParamLimit, ParamAfter, ParamHeld), Edge: true}},
 		{"GET", "/v1/bulk/*prefix", s.getBulk, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamRev, ParamPartial, ParamHeld), Edge: true}},
@@ -124,22 +121,6 @@ func (s *Server) routeTable() []route {
 		// Snapshot files. Reading one requires acl:write, because it contains the tokens.
 		{"GET", "/v1/snapshot", s.getSnapshot, RuleACLWrite, Options{Params: ParamsOfConsistency, Tolerated: ParamSet(ParamIndex)}},
 		{"PUT", "/v1/snapshot", s.putSnapshot, RuleACLWrite, Options{Effects: CheckedOnRequest, Action: LoggedElsewhere}},
-
-		// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
-		// connect to any address that it names.
-		{"GET", jobsPath, jobHandler((*jobRequest).list), RuleOperatorRead, Options{Params: ParamsOfConsistency | ParamSet(ParamIn), ReadBarrier: true}},
-		{"POST", jobsPath, jobHandler((*jobRequest).create), RuleOperatorWrite, Options{Effects: AlwaysChecked, Action: LoggedElsewhere}},
-		{"GET", "/v1/copies/*prefix", s.getCopies, RuleData, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
-		{"POST", "/v1/ended-jobs", jobHandler((*jobRequest).remember), RuleOperatorWrite, Options{Action: "recorded a send that a client has run"}},
-		{"GET", "/v1/jobs/:id", jobHandler((*jobRequest).get), RuleOperatorRead, Options{Params: ParamsOfConsistency, ReadBarrier: true}},
-		{"DELETE", "/v1/jobs/:id", jobHandler((*jobRequest).end), RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamForce, ParamStrict), Action: LoggedElsewhere}},
-		{"GET", "/v1/jobs/:id/results", jobHandler((*jobRequest).results), RuleOperatorRead, Options{Params: ParamsOfConsistency | ParamSet(ParamAfter), ReadBarrier: true}},
-		{"PUT", "/v1/jobs/:id/pause", jobHandler((*jobRequest).pause), RuleOperatorWrite, Options{Action: "paused a job"}},
-		{"PUT", "/v1/jobs/:id/resume", jobHandler((*jobRequest).resume), RuleOperatorWrite, Options{Action: LoggedElsewhere}},
-		{"PUT", "/v1/jobs/:id/switch", jobHandler((*jobRequest).switchOver), RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamForce, ParamStrict), Action: "started switching a mirror over to its target"}},
-		{"GET", "/v1/mirrors", s.getMirrors, RuleOperatorRead, Options{Params: ParamsOfConsistency}},
-		{"DELETE", "/v1/mirrors/*id", s.deleteMirror, RuleOperatorWrite, Options{Effects: AlwaysChecked, Params: ParamSet(ParamStrict), Action: "detached a mirror; its keys are now writable"}},
-		{"POST", remotecopy.Path, s.postRemoteCopy, RuleData, Options{}},
 
 		// Status.
 		{"GET", "/v1/conditions", s.getConditions, RuleToken, Options{Edge: true}},

@@ -23,8 +23,8 @@ func (x *Exchange) ProposeAndReply(c command.Command, session string) error {
 	if err == nil {
 		res, err = x.Propose(c)
 	}
-	if forOwner != nil && errors.Is(err, command.ErrMirrored) {
-		res.OK, err = true, x.forward(forOwner, err)
+	if forOwner != nil && errors.Is(err, command.ErrMirrored) && x.s.mirrors != nil {
+		res.OK, err = true, x.s.mirrors.Forward(x, forOwner, err)
 	}
 	if err != nil {
 		return namingSession(err, session)

@@ -65,8 +65,8 @@ func (x *Exchange) validateUpload(prefix string, records []uploaded) error {
 	return nil // the member is too old to have schemas, or rejects the write itself
 }
 
-// validateCopy validates the rest of a copy that needs several steps.
-func (x *Exchange) validateCopy(req *command.CopyRequest, after string) error {
+// ValidateCopy validates the rest of a copy that needs several steps.
+func (x *Exchange) ValidateCopy(req *command.CopyRequest, after string) error {
 	if x.s.validator == nil {
 		return nil
 	}

@@ -186,8 +186,6 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return core.AnswerWith(ctx, req, n.stack.Edges.AnswerInspect)
 	case peerproto.MethodCheckTokens:
 		return n.stack.Authorizer.AnswerCheckTokens(from, req)
-	case peerproto.MethodJobs:
-		return n.stack.Tasks.AnswerJobs(ctx, req)
 	case peerproto.MethodTasks:
 		return core.AnswerWith(ctx, req, n.stack.Tasks.ListTasks)
 	case peerproto.MethodAckJournal:

@@ -52,6 +52,13 @@ func AskLeader[Q, A any](ctx context.Context, n *Node, method uint8, q Q, local 
 	return core.AskLeader(ctx, &n.stack.Router, method, q, local)
 }
 
+// AskMember calls a method on the member with the given ID, which may be this node. Handle must have added the method.
+func (n *Node) AskMember(ctx context.Context, member string, method uint8, req []byte) ([]byte, error) {
+	return n.stack.Router.CallOn(ctx, member, method, req, func(ctx context.Context, req []byte) ([]byte, error) {
+		return n.handlers[method](ctx, n.AsCaller(), req)
+	})
+}
+
 // OnJournalAck sets the function that the leader calls for each acknowledgement of a journal. Call it before Start.
 func (n *Node) OnJournalAck(fn func(ctx context.Context, name string, ack *command.JournalAck)) {
 	n.stack.Journals.OnAck = fn

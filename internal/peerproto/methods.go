@@ -47,7 +47,7 @@ const (
 	MethodJournals        uint8 = 74  // nothing -> []command.Journal; leader only
 	MethodRequired        uint8 = 75  // revision -> []command.JournalRequirement; sent to the leader
 	MethodWitness         uint8 = 76  // command.Witness -> nothing; forwarded to the leader
-	MethodJobs            uint8 = 90  // the request and response of Config.Jobs
+	MethodJobs            uint8 = 90  // the request and response of jobs.Manager.HandlePeerRequest
 	MethodAdmission       uint8 = 100 // AdmissionChange -> command.LockoutResult; leader only
 	MethodReadmission     uint8 = 101 // readmissionChange -> command.Readmission; leader only
 	MethodRegisterEdge    uint8 = 110 // command.EdgeRecord -> nothing; leader only

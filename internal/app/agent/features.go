@@ -1,10 +1,9 @@
 package agent
 
 import (
-	"context"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/copying"
 	"github.com/holdfast-db/holdfast/internal/feature/edges"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
@@ -20,7 +19,7 @@ func (r *nodeRun) addFeatures() {
 	// Security.
 	login := security.Add(r.node, r.api, r.security(security.Config{
 		Node: r.front, Edges: r.monitor.Edges, View: r.state.View,
-		Jobs: func(ctx context.Context) ([]command.Job, error) { return r.jobs.List(ctx) },
+		Jobs: r.api.Jobs,
 	}))
 
 	// Edges.
@@ -28,12 +27,15 @@ func (r *nodeRun) addFeatures() {
 	r.edges = edges.Add(r.node, r.api, r.monitor, feeder, r.log.Named("edges"))
 
 	// Schemas.
-	schemas.AddRoutes(r.api, nil)
+	compiled := schemas.AddRoutes(r.api, nil)
 
 	// Backup.
 	r.tasks = append(r.tasks, backup.Add(r.node, r.front, r.state, r.api, r.monitor, r.log.Named("backup"))...)
 
 	// Copying.
+	r.tasks = append(r.tasks, copying.Add(r.node, r.front, r.api, r.monitor, copying.Config{
+		Self: r.info.self, Dir: r.cfg.DataDir, Dial: r.host.Dial, WANRate: r.cfg.WANRate, Schemas: compiled, Log: r.log,
+	}))
 
 	// Rollouts.
 	feeder.Reports = rollouts.Add(r.node, r.api, r.monitor, r.node.SurveyEdges, r.log)
@@ -62,6 +64,7 @@ func (r *edgeRun) addFeatures() {
 	backup.AddRoutes(r.api, nil)
 
 	// Copying.
+	copying.AddRoutes(r.api, nil, copying.Config{})
 
 	// Rollouts.
 	rollouts.AddRoutes(r.api, nil, r.edge)

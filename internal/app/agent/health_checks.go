@@ -15,10 +15,6 @@ import (
 func (r *nodeRun) healthChecks() []health.Check {
 	var acls features.ACLs
 	return []health.Check{
-		{Name: "jobs", Run: func(ctx context.Context, _ health.Facts) ([]command.Condition, error) {
-			all, err := r.jobs.ListWith(ctx, command.ReadStale)
-			return features.Jobs(all), err
-		}},
 		{Name: "quotas", Run: func(context.Context, health.Facts) ([]command.Condition, error) {
 			all, err := r.state.Quotas()
 			return append(features.Quotas(all), features.DataSize(r.state.DataBytes(), r.cfg.MaxDataSize)...), err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/copying"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/teams"
 )
@@ -53,9 +54,10 @@ var metricSections = []struct{ title, prefixes, note string }{
 
 func TestReference_Metrics(t *testing.T) {
 	// The components may be nil, because no value is read.
-	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), jobMetrics(nil), new(certificates).metrics(), new(nodeRun).clockMetrics()))
+	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), new(certificates).metrics(), new(nodeRun).clockMetrics()))
 	all = append(all, http.Describe(backup.Metrics)...)
 	all = append(all, http.Describe(teams.Metrics)...)
+	all = append(all, http.Describe(copying.Metrics)...)
 	all = append(all, http.Describe(rollouts.Metrics)...)
 	all = append(all, http.Describe(edges.Metrics)...)
 	seen := map[string]bool{} // members and edges export some of the same metrics

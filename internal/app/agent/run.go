@@ -20,7 +20,6 @@ import (
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
@@ -190,7 +189,6 @@ type nodeRun struct {
 	node         *node.Node
 	replica      *readreplica.Replica
 	tasks        []func(context.Context) // of features; they end with ctx, before the node stops
-	jobs         *jobs.Manager
 	edges        *upstream.MemberServer
 	monitor      *health.Monitor
 	rejections   health.Rejections
@@ -313,7 +311,6 @@ func (r *nodeRun) configureNode() error {
 		Authorize:       r.authorize,
 		CheckTokens:     checkTokens,
 		Problem:         r.memberProblem,
-		Jobs:            r.handleJobsCall,
 		Edges:           edgeFeed{r},
 		Conditions:      r.leaderConditions,
 		Rejected:        r.rejections.Note,
@@ -470,7 +467,6 @@ func (r *nodeRun) newNode() (err error) {
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
 	front := apiNode{n, r.replica, r.certificates, r.clock(), r, r.transport}
 	r.front = front
-	r.jobs = r.newJobs(front)
 	r.monitor = &health.Monitor{Node: front, Ask: n.AskConditions, Checks: r.healthChecks()}
 	r.api = http.New(http.Config{
 		Datacenter:    cfg.Datacenter,
@@ -480,17 +476,15 @@ func (r *nodeRun) newNode() (err error) {
 		SessionTTLMin: cfg.SessionTTLMin,
 		OnceRetention: cfg.OnceRetention,
 		OnceBytes:     cfg.OnceBytes,
-		Jobs:          r.jobs,
 		Edges:         r.monitor,
 		HoldBack:      front.replica.HoldBack,
-		Dial:          r.host.Dial,
 		Conditions:    r.monitor,
 		Strict:        r.cfg.Strict,
 		Access:        r.clientAccess(),
 		ACL:           r.acl(r.state.View),
 		Audit:         auditLog(cfg.AuditLog),
 		OpenAPI:       docs.OpenAPI,
-		Metrics:       slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()),
+		Metrics:       slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), r.certificates.metrics(), r.clockMetrics()),
 		Log:           r.log.Named("http"),
 	}, front)
 	r.addFeatures()
@@ -541,7 +535,6 @@ func (r *nodeRun) serve(watch func() error) {
 	r.background.Go(func() { r.node.ReportHealth(r.ctx, r.memberReport) })
 	r.background.Go(func() { r.monitor.Run(r.ctx) })
 	r.background.Go(r.refreshOverrides)
-	r.background.Go(func() { r.jobs.Run(r.ctx) })
 	if r.cfg.Role == command.RoleLearner && r.readOnly == nil {
 		r.background.Go(func() {
 			r.storeMembers(func() (command.Cluster, []command.Member) { return r.state.Head().Cluster, r.state.Members() })

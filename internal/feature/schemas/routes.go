@@ -24,7 +24,8 @@ type api struct {
 }
 
 // AddRoutes serves the routes of schemas, and validates uploads and copies. Only an edge needs an upstream.
-func AddRoutes(s *http.Server, upstream Upstream) {
+// It returns the compiled schemas, so that other features can share them and their limit on concurrent validations.
+func AddRoutes(s *http.Server, upstream Upstream) *valueschema.Cache {
 	a := &api{server: s, upstream: upstream}
 	s.SetValidator(a)
 	s.Handle("GET", http.SchemasPath, a.getSchemas, http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
@@ -32,6 +33,7 @@ func AddRoutes(s *http.Server, upstream Upstream) {
 	s.Handle("DELETE", "/v1/schemas/*prefix", a.deleteSchema, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere})
 	s.Handle("POST", "/v1/schema-check/*prefix", a.postSchemaCheck, http.RuleData, http.Options{Params: http.ParamSet(http.ParamMatch, http.ParamAfter)})
 	s.Handle("POST", "/v1/validate/*prefix", a.postValidate, http.RuleData, http.Options{Edge: true})
+	return &a.compiled
 }
 
 // readSchemas returns all schemas, whatever the client may see. It finds none on an edge.

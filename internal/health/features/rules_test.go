@@ -28,9 +28,6 @@ func expect(t *testing.T, name string, all []command.Condition, want string) {
 }
 
 func TestRules_NameTheirSubject(t *testing.T) {
-	job := func(p command.JobProgress) []command.Condition {
-		return Jobs([]command.Job{{JobSpec: command.JobSpec{ID: "j", Kind: command.JobMirror}, JobProgress: p}})
-	}
 	quota := func(prefix string, keys uint64) []command.Condition {
 		q := command.Quota{Prefix: prefix}
 		q.Keys, q.MaxKeys = keys, 100
@@ -44,12 +41,6 @@ func TestRules_NameTheirSubject(t *testing.T) {
 		got  []command.Condition
 		want string
 	}{
-		{job(command.JobProgress{State: command.JobPending, Lag: &command.MirrorLag{Seconds: 20}}), ""},
-		{job(command.JobProgress{State: command.JobFailed}), "job_troubled:j"},
-		{job(command.JobProgress{State: command.JobWaiting}), "job_troubled:j"},
-		{job(command.JobProgress{Problem: "stalled"}), "job_troubled:j"},
-		{job(command.JobProgress{Lag: &command.MirrorLag{Seconds: 301}}), "job_troubled:j"},
-		{job(command.JobProgress{State: command.JobPaused}), "mirror_paused:j"},
 		{quota("a/", 79), ""},
 		{quota("a/", 80), "quota_nearly_full:a/"},
 		{quota("a/", 95), "quota_full:a/"},

@@ -123,8 +123,6 @@ type Config struct {
 	Conditions func(ctx context.Context, passive bool) []command.Condition
 	// Rejected, if set, is called when this leader rejects a new node's request to join.
 	Rejected func(name, site string, err error)
-	// Jobs, if set, serves the requests that are sent to this node with node.Node.AskJobs.
-	Jobs func(ctx context.Context, question []byte) ([]byte, error)
 	// Tracer, if set, records spans for the writes whose context has a sampled span.
 	Tracer trace.Tracer
 	Clock  Clock

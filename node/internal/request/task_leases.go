@@ -2,7 +2,6 @@ package request
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -184,18 +183,4 @@ func (tk *TaskLeases) ListTasks(context.Context, struct{}) (all []command.TaskLe
 		}
 	})
 	return all, err
-}
-
-// AskJobs passes a request to the Config.Jobs function of the member with the given ID, which may
-// be this node, and returns the response.
-func (tk *TaskLeases) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
-	return tk.router.CallOn(ctx, member, peerproto.MethodJobs, question, tk.AnswerJobs)
-}
-
-// AnswerJobs serves MethodJobs.
-func (tk *TaskLeases) AnswerJobs(ctx context.Context, question []byte) ([]byte, error) {
-	if tk.Cfg.Jobs == nil {
-		return nil, errors.New("this node runs no jobs")
-	}
-	return tk.Cfg.Jobs(ctx, question)
 }

@@ -28,8 +28,8 @@ import (
 type Node interface {
 	remotecopy.Node
 	tasklease.Leader
-	// AskJobs sends a request to the Manager of the given member, and returns its response.
-	AskJobs(ctx context.Context, member string, question []byte) ([]byte, error)
+	// AskMember calls a method on the given member, and returns its response.
+	AskMember(ctx context.Context, member string, method uint8, question []byte) ([]byte, error)
 }
 
 // Config configures a Manager.

@@ -21,7 +21,7 @@ type peerRequest struct {
 	Offset int64  `json:",omitempty"`
 }
 
-// HandlePeerRequest handles a request that a member has sent with Node.AskJobs.
+// HandlePeerRequest handles a request that a member has sent with peerproto.MethodJobs.
 func (m *Manager) HandlePeerRequest(_ context.Context, request []byte) ([]byte, error) {
 	var q peerRequest
 	if err := json.Unmarshal(request, &q); err != nil {
@@ -46,7 +46,7 @@ func (m *Manager) fetchKey(ctx context.Context, id keyID) []byte {
 	answers := make(chan []byte, len(members))
 	for _, member := range members {
 		asking.Go(func() {
-			key, _ := m.Node.AskJobs(ctx, member.ID, bytesutil.MustJSON(peerRequest{Key: id}))
+			key, _ := m.Node.AskMember(ctx, member.ID, peerproto.MethodJobs, bytesutil.MustJSON(peerRequest{Key: id}))
 			answers <- key
 		})
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -137,7 +138,7 @@ func (m *Manager) Results(ctx context.Context, by command.Author, id, after stri
 	}
 	ctx, cancel := context.WithTimeout(ctx, resultsTimeout)
 	defer cancel()
-	switch page, err := m.Node.AskJobs(ctx, members[i].ID, bytesutil.MustJSON(q)); {
+	switch page, err := m.Node.AskMember(ctx, members[i].ID, peerproto.MethodJobs, bytesutil.MustJSON(q)); {
 	case errors.Is(err, command.ErrCompacted):
 		return nil, errResultsGone
 	case err != nil:

@@ -1,14 +1,15 @@
-package http
+package copying
 
 import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 )
 
-func (x *Exchange) mirrors(o command.ReadOptions) (all []remotecopy.Owned, err error) {
-	_, err = x.s.unguarded.Read(x.Context(), o, func(v command.View) (err error) {
+func (a *api) mirrors(x *http.Exchange, o command.ReadOptions) (all []remotecopy.Owned, err error) {
+	_, err = a.server.Unguarded().Read(x.Context(), o, func(v command.View) (err error) {
 		all, err = remotecopy.Mirrors(v)
 		return err
 	})
@@ -17,29 +18,29 @@ func (x *Exchange) mirrors(o command.ReadOptions) (all []remotecopy.Owned, err e
 
 // getMirrors serves GET /v1/mirrors. It lists the prefixes in this cluster that mirror another
 // store.
-func (s *Server) getMirrors(x *Exchange) error {
+func (a *api) getMirrors(x *http.Exchange) error {
 	o, err := x.ReadOptions()
 	var all []remotecopy.Owned
 	if err == nil {
-		all, err = x.mirrors(o)
+		all, err = a.mirrors(x, o)
 	}
 	list := make([]command.MirrorStatus, len(all))
 	for i := range all {
-		list[i] = x.visibleMirror(all[i].Status())
+		list[i] = visibleMirror(x, all[i].Status())
 	}
 	return x.ReplyOrFail(list, err)
 }
 
 // deleteMirror serves DELETE /v1/mirrors/ID. The mirror's keys remain, and become ordinary writable
 // keys.
-func (s *Server) deleteMirror(x *Exchange) error {
-	strict, err := x.Query.Boolean(ParamStrict)
+func (a *api) deleteMirror(x *http.Exchange) error {
+	strict, err := x.Query.Boolean(http.ParamStrict)
 	if err != nil {
 		return err
 	}
-	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
+	all, err := a.mirrors(x, command.ReadOptions{Mode: command.ReadConsistent})
 	if i := slices.IndexFunc(all, func(m remotecopy.Owned) bool { return m.ID == x.PathArg() }); i >= 0 {
-		if !x.mayReadScope(all[i].Scope) {
+		if !x.MayReadScope(all[i].Scope) {
 			return remotecopy.Forbidden("the token may not read all keys of mirror %s", all[i].ID)
 		}
 		if err := x.Review(func(p *command.Plan) error {
@@ -48,7 +49,7 @@ func (s *Server) deleteMirror(x *Exchange) error {
 		}); err != nil {
 			return err
 		}
-		_, err = x.serveRemoteCopy(&remotecopy.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
+		_, err = a.serveRemoteCopy(x, &remotecopy.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
 		x.NoteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
 		err = command.ErrJobNotFound.With("%q", x.PathArg())

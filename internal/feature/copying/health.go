@@ -1,4 +1,4 @@
-package features
+package copying
 
 import (
 	"time"
@@ -9,8 +9,8 @@ import (
 
 const maxMirrorLag = 5 * time.Minute
 
-// Jobs returns the conditions of sends, mirrors and comparisons.
-func Jobs(all []command.Job) []command.Condition {
+// Conditions returns the conditions of sends, mirrors and comparisons.
+func Conditions(all []command.Job) []command.Condition {
 	var l condition.List
 	for _, j := range all {
 		switch job := condition.Named(j.ID); {

@@ -1,4 +1,4 @@
-package http
+package copying
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 )
 
@@ -35,51 +36,48 @@ const (
 
 // jobRequest is the state of one request to /v1/jobs.
 type jobRequest struct {
-	x    *Exchange
+	x    *http.Exchange
 	ctx  context.Context
 	jobs Jobs
 	by   command.Author
 	id   string
 }
 
-func jobHandler(respond func(*jobRequest) (any, error)) HandlerFunc {
-	return func(x *Exchange) error {
+func (a *api) jobHandler(respond func(*jobRequest) (any, error)) http.HandlerFunc {
+	return func(x *http.Exchange) error {
 		id, _, _ := strings.Cut(strings.TrimPrefix(x.Request.URL.Path, jobsPath+"/"), "/")
-		switch by, err := x.Author(x.Identity()); {
-		case err != nil:
+		by, err := x.Author(x.Identity())
+		if err != nil {
 			return err
-		case x.s.cfg.Jobs == nil:
-			return x.s.noRoute(x)
-		default:
-			return x.ReplyOrFail(respond(&jobRequest{x, x.Context(), x.s.cfg.Jobs, by, id}))
 		}
+		return x.ReplyOrFail(respond(&jobRequest{x, x.Context(), a.jobs, by, id}))
 	}
 }
 
 func (r *jobRequest) list() (any, error) {
-	if r.x.Query.Has(ParamIn) && r.x.Query.Get(ParamIn) != "history" {
-		return nil, BadRequest("Invalid in: it must be history").Advise("omit it to list only the current jobs")
+	if r.x.Query.Has(http.ParamIn) && r.x.Query.Get(http.ParamIn) != "history" {
+		return nil, http.BadRequest("Invalid in: it must be history").Advise("omit it to list only the current jobs")
 	}
 	jobs, err := r.jobs.List(r.ctx)
 	for i := range jobs {
-		jobs[i] = r.x.visibleJob(jobs[i])
+		jobs[i] = visibleJob(r.x, jobs[i])
 	}
 	return jobs, err
 }
 
 func (r *jobRequest) get() (any, error) {
 	job, err := r.jobs.Get(r.ctx, r.id)
-	return r.x.visibleJob(job), err
+	return visibleJob(r.x, job), err
 }
 
 func (r *jobRequest) pause() (any, error) { return r.changeState(r.jobs.Pause) }
 
 func (r *jobRequest) switchOver() (any, error) {
-	strict, err := r.x.Query.Boolean(ParamStrict)
+	strict, err := r.x.Query.Boolean(http.ParamStrict)
 	if err != nil {
 		return nil, err
 	}
-	force, err := r.x.Query.Boolean(ParamForce)
+	force, err := r.x.Query.Boolean(http.ParamForce)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +94,7 @@ func (r *jobRequest) changeState(change func(ctx context.Context, id string) (co
 	before := r.jobForAudit()
 	job, err := change(r.ctx, r.id)
 	r.x.NoteChange("state of job "+r.id, before.State, job.State)
-	return r.x.visibleJob(job), err
+	return visibleJob(r.x, job), err
 }
 
 // jobForAudit returns the job before a change. If the job cannot be read, the change itself reports the error.
@@ -111,7 +109,7 @@ func (r *jobRequest) results() (any, error) {
 	if err := r.checkReadable(func(*command.Job) bool { return true }); err != nil {
 		return nil, err
 	}
-	return r.jobs.Results(r.ctx, r.by, r.id, r.x.Query.Get(ParamAfter))
+	return r.jobs.Results(r.ctx, r.by, r.id, r.x.Query.Get(http.ParamAfter))
 }
 
 // checkReadable rejects a request about a job if the token may not read the job's keys. It applies
@@ -122,18 +120,18 @@ func (r *jobRequest) checkReadable(usesKeys func(*command.Job) bool) error {
 		return nil
 	}
 	job, err := r.jobs.Get(r.ctx, r.id)
-	if err == nil && usesKeys(&job) && !r.x.mayReadJob(&job) {
+	if err == nil && usesKeys(&job) && !mayReadJob(r.x, &job) {
 		return remotecopy.Forbidden("the token may not read all keys of job %s", r.id)
 	}
 	return err
 }
 
 func (r *jobRequest) end() (any, error) {
-	abandon, err := r.x.Query.Boolean(ParamForce)
+	abandon, err := r.x.Query.Boolean(http.ParamForce)
 	if err != nil {
 		return nil, err
 	}
-	strict, err := r.x.Query.Boolean(ParamStrict)
+	strict, err := r.x.Query.Boolean(http.ParamStrict)
 	if err != nil {
 		return nil, err
 	}
@@ -175,13 +173,13 @@ func (r *jobRequest) create() (any, error) {
 		return nil, err
 	}
 	if spec.Keys != nil && len(spec.Keys) == 0 {
-		return nil, BadRequest("Invalid job: its list of keys is empty").Advise("omit the list to send all keys")
+		return nil, http.BadRequest("Invalid job: its list of keys is empty").Advise("omit the list to send all keys")
 	}
 	if err := r.reviewCreate(spec); err != nil {
 		return nil, err
 	}
 	job, err := r.jobs.Create(r.ctx, r.by, spec)
-	r.x.object = &auditObject{ID: job.ID, Name: fmt.Sprintf("%s from %v to %v", job.Kind, job.From, job.To)}
+	r.x.NoteObject(job.ID, fmt.Sprintf("%s from %v to %v", job.Kind, job.From, job.To))
 	r.x.NoteChange("job", nil, auditedJob(job))
 	return job, err
 }
@@ -203,8 +201,8 @@ func (r *jobRequest) resume() (any, error) {
 func (r *jobRequest) decode(into any) error {
 	body, err := r.x.ReadBody(maxJob, "Job is too large", "split its list of keys, or send a prefix")
 	if err == nil && len(body) > 0 {
-		if err = DecodeStrictly(body, into); err != nil {
-			err = BadRequest("Invalid job: " + err.Error())
+		if err = http.DecodeStrictly(body, into); err != nil {
+			err = http.BadRequest("Invalid job: " + err.Error())
 		}
 	}
 	return err

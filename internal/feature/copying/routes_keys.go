@@ -1,15 +1,15 @@
-package http
+package copying
 
 import (
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	nethttp "net/http"
 	"strconv"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/keycopy"
 )
 
@@ -18,35 +18,31 @@ const (
 	maxCopyBody = 64 << 10
 	// copyAttempts is how often a step is planned if other clients change its keys before it commits.
 	copyAttempts = 5
-	// maxCopies is the number of steps that a node holds in memory at a time.
-	maxCopies = 4
 )
 
-var errNoCopyTurn = command.ErrBusy.With("this node runs %d copies or moves at a time; this one timed out waiting, and nothing was written", maxCopies)
-
 // putCopy serves PUT /v1/copy.
-func (s *Server) putCopy(x *Exchange) error { return x.copyKeys(false) }
+func putCopy(x *http.Exchange) error { return copyKeys(x, false) }
 
 // putMove serves PUT /v1/move.
-func (s *Server) putMove(x *Exchange) error { return x.copyKeys(true) }
+func putMove(x *http.Exchange) error { return copyKeys(x, true) }
 
 // copyKeys carries out one step of a copy or a move.
-func (x *Exchange) copyKeys(move bool) error {
+func copyKeys(x *http.Exchange, move bool) error {
 	req := keycopy.Request{Move: move, CheckKey: checkTargetKey}
 	body, err := x.ReadBody(maxCopyBody, "Request is too large", "send only the fields From, To, Recurse, Overwrite, InSteps, After and Progress")
 	if err != nil {
 		return err
 	}
-	if err := DecodeStrictly(body, &req.CopyRequest); err != nil {
-		return BadRequest("Failed to parse body: " + err.Error())
+	if err := http.DecodeStrictly(body, &req.CopyRequest); err != nil {
+		return http.BadRequest("Failed to parse body: " + err.Error())
 	}
 	// An empty prefix stands for the top level, which a forgotten field must not select.
 	var given struct{ From, To *string }
 	if json.Unmarshal(body, &given) != nil || given.From == nil || given.To == nil {
-		return ErrMissingKey.Advise("set both From and To")
+		return http.ErrMissingKey.Advise("set both From and To")
 	}
 	x.ReleaseBody()
-	if err := x.checkCopy(&req.CopyRequest); err != nil {
+	if err := checkCopy(x, &req.CopyRequest); err != nil {
 		return err
 	}
 	w, err := x.ParseWaits()
@@ -54,7 +50,7 @@ func (x *Exchange) copyKeys(move bool) error {
 		return err
 	}
 	if req.Recurse {
-		release, err := x.Acquire(x.s.copies, 1, errNoCopyTurn)
+		release, err := x.AdmitCopy()
 		if err != nil {
 			return err
 		}
@@ -64,7 +60,7 @@ func (x *Exchange) copyKeys(move bool) error {
 	var failure string
 	for attempt := 1; attempt <= copyAttempts; attempt++ {
 		req.Snapshot = req.InSteps && attempt > copyAttempts/2
-		step, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, req.Plan)
+		step, _, err := http.ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, req.Plan)
 		if err != nil {
 			return explainCopy(err)
 		}
@@ -74,19 +70,19 @@ func (x *Exchange) copyKeys(move bool) error {
 			return refusal
 		}
 		if req.After == "" && step.Result.After != "" {
-			if err := x.validateCopy(&req.CopyRequest, step.Result.After); err != nil {
+			if err := x.ValidateCopy(&req.CopyRequest, step.Result.After); err != nil {
 				return err
 			}
 		}
-		if attempt == 1 && (req.After == "" || x.effects == onlyChecked) {
+		if attempt == 1 && (req.After == "" || x.IsDryRun()) {
 			if err := x.ReviewCopy(req.CopyRequest, move, step.Ops); err != nil {
 				return err
 			}
 		}
-		if failure, err = x.commitStep(&step, w); err != nil {
+		if failure, err = commitStep(x, &step, w); err != nil {
 			return err
 		} else if failure == "" {
-			return x.replyStep(&req, step.Result)
+			return replyStep(x, &req, step.Result)
 		}
 	}
 	return command.ErrContended.With("%s", failure)
@@ -94,7 +90,7 @@ func (x *Exchange) copyKeys(move bool) error {
 
 // replyStep responds to a committed step. After the last of several, it first reads the source again,
 // because a condition on so large a prefix would hold up all other writes.
-func (x *Exchange) replyStep(req *keycopy.Request, res command.CopyResult) error {
+func replyStep(x *http.Exchange, req *keycopy.Request, res command.CopyResult) error {
 	if req.Progress != "" && res.After == "" && !res.SourceChanged {
 		if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
 			res.SourceChanged, err = req.ChangedDuringLastStep(v)
@@ -108,7 +104,7 @@ func (x *Exchange) replyStep(req *keycopy.Request, res command.CopyResult) error
 
 // commitStep commits a step and sets the index of its result. If a key has changed since the plan,
 // it returns the reason why the transaction failed.
-func (x *Exchange) commitStep(step *keycopy.Step, w Waits) (failure string, err error) {
+func commitStep(x *http.Exchange, step *keycopy.Step, w http.Waits) (failure string, err error) {
 	if len(step.Ops) == 0 {
 		x.IndexHeader(step.Result.Index)
 		x.AwaitInHeaders(w, step.Result.Index)
@@ -131,7 +127,7 @@ func (x *Exchange) commitStep(step *keycopy.Step, w Waits) (failure string, err 
 }
 
 // checkCopy validates a request, and normalizes its keys.
-func (x *Exchange) checkCopy(req *command.CopyRequest) error {
+func checkCopy(x *http.Exchange, req *command.CopyRequest) error {
 	if req.Recurse {
 		req.From = strings.TrimLeft(req.From, "/")
 	} else {
@@ -139,26 +135,25 @@ func (x *Exchange) checkCopy(req *command.CopyRequest) error {
 	}
 	req.To = strings.TrimLeft(req.To, "/")
 	isFolder := func(prefix string) bool { return prefix == "" || strings.HasSuffix(prefix, "/") }
-	switch err := cmp.Or(CheckKey(req.From), CheckKey(req.To), CheckKey(req.After)); {
+	switch err := cmp.Or(http.CheckKey(req.From), http.CheckKey(req.To), http.CheckKey(req.After)); {
 	case err != nil:
 		return err
 	case req.From == req.To:
-		return BadRequest("Invalid request: the source and the target are the same").Advise("set From and To to different keys")
+		return http.BadRequest("Invalid request: the source and the target are the same").Advise("set From and To to different keys")
 	case !req.Recurse && (req.From == "" || req.To == ""):
-		return ErrMissingKey.Advise("set both From and To")
+		return http.ErrMissingKey.Advise("set both From and To")
 	case !req.Recurse && (req.InSteps || req.After != ""), req.After != "" && !strings.HasPrefix(req.After, req.From):
-		return BadRequest("Invalid request: InSteps and After only apply with Recurse, and After must start with From")
+		return http.BadRequest("Invalid request: InSteps and After only apply with Recurse, and After must start with From")
 	case req.Progress != "" && req.After == "":
-		return BadRequest("Invalid request: Progress only applies with After")
+		return http.BadRequest("Invalid request: Progress only applies with After")
 	case req.Recurse && isFolder(req.From) != isFolder(req.To):
-		return BadRequest(fmt.Sprintf("Invalid request: only one of the prefixes %q and %q ends with a slash", req.From, req.To)).
+		return http.BadRequest(fmt.Sprintf("Invalid request: only one of the prefixes %q and %q ends with a slash", req.From, req.To)).
 			Advise("end both prefixes with a slash")
 	case req.Recurse && !x.MayReadTree(req.From):
 		// Leaving out the unreadable keys would make an incomplete copy look complete.
-		return &Problem{
-			Status: nethttp.StatusForbidden, Code: codeForbidden, HintInText: true,
-			Text: fmt.Sprintf("Permission denied: the token may not read all keys under %q", req.From), Hint: "use a narrower prefix, or another token",
-		}
+		denied := http.Forbidden(fmt.Sprintf("Permission denied: the token may not read all keys under %q", req.From), "use a narrower prefix, or another token")
+		denied.HintInText = true
+		return denied
 	}
 	return nil
 }
@@ -166,16 +161,16 @@ func (x *Exchange) checkCopy(req *command.CopyRequest) error {
 // checkTargetKey returns an error unless a copy may create key.
 func checkTargetKey(key string) error {
 	if key == "" {
-		return BadRequest("Invalid key: the source prefix is itself a key with a value, flags or a TTL, and its name would be empty at the top level").Advise("rename or delete that key first")
+		return http.BadRequest("Invalid key: the source prefix is itself a key with a value, flags or a TTL, and its name would be empty at the top level").Advise("rename or delete that key first")
 	}
 	if key[0] == '/' {
-		return BadRequest("Invalid key: the target " + strconv.Quote(key) + " begins with a slash").Advise("choose another target prefix")
+		return http.BadRequest("Invalid key: the target " + strconv.Quote(key) + " begins with a slash").Advise("choose another target prefix")
 	}
 	if len(key) > command.MaxKey {
-		return BadRequest(fmt.Sprintf("Key is too long: the target that ends with %q has %d bytes, and the limit is %d", key[len(key)-40:], len(key), command.MaxKey)).
+		return http.BadRequest(fmt.Sprintf("Key is too long: the target that ends with %q has %d bytes, and the limit is %d", key[len(key)-40:], len(key), command.MaxKey)).
 			Advise("choose a shorter target prefix")
 	}
-	return CheckKey(key)
+	return http.CheckKey(key)
 }
 
 // explainCopy converts the errors of package keycopy to responses.
@@ -183,11 +178,11 @@ func explainCopy(err error) error {
 	limit := fmt.Sprintf("more than %d keys or %d MiB", command.CopyStepKeys, command.CopyStepBytes>>20)
 	switch {
 	case errors.Is(err, keycopy.ErrTooLarge):
-		return TooLarge("The prefix has "+limit+", which is too large for one atomic step", "allow several steps, or use a narrower prefix")
+		return http.TooLarge("The prefix has "+limit+", which is too large for one atomic step", "allow several steps, or use a narrower prefix")
 	case errors.Is(err, keycopy.ErrOverlap):
-		return TooLarge("The prefix has "+limit+", and some would be written under the source prefix", "first copy or move the keys to a third prefix")
+		return http.TooLarge("The prefix has "+limit+", and some would be written under the source prefix", "first copy or move the keys to a third prefix")
 	case errors.Is(err, keycopy.ErrProgress):
-		return BadRequest("Invalid request: Progress does not come from a step in this cluster").Advise("start again without After and Progress")
+		return http.BadRequest("Invalid request: Progress does not come from a step in this cluster").Advise("start again without After and Progress")
 	}
 	return err
 }

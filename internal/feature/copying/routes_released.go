@@ -1,23 +1,19 @@
-package http
+package copying
 
 import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // The CLIs of earlier releases compare a job with earlier ones through the routes in this file. The cluster keeps no such history.
 
 // getCopies serves GET /v1/copies/PREFIX with an empty history.
-func (s *Server) getCopies(x *Exchange) error {
-	if x.guard != nil {
-		if err := x.guard.Need(acl.Read, acl.Key, x.Root()+x.PathArg()); err != nil {
-			return err
-		}
-	}
-	if s.cfg.Jobs == nil {
-		return s.noRoute(x)
+func getCopies(x *http.Exchange) error {
+	if err := x.Need(acl.Read, acl.Key, x.Root()+x.PathArg()); err != nil {
+		return err
 	}
 	return x.ReplyValue(command.CopyHistory{Jobs: []command.Job{}})
 }

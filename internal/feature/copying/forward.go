@@ -1,4 +1,4 @@
-package http
+package copying
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 )
 
@@ -50,31 +51,31 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 	return w, false
 }
 
-// forward handles a write that was rejected because its key is a read-only mirror. It sends the
+// Forward handles a write that was rejected because its key is a read-only mirror. It sends the
 // write to the cluster that owns the key. It returns the original error if the mirror does not
-// forward writes or this write cannot be forwarded, and on an edge, which does not know the mirrors.
+// forward writes or this write cannot be forwarded.
 // The client's token must allow the write in both clusters.
-func (x *Exchange) forward(c command.Command, rejection error) error {
+func (a *api) Forward(x *http.Exchange, c command.Command, rejection error) error {
 	w, ok := forwardable(c)
-	once := headerValue(x.Request.Header, "Idempotency-Key")
-	if !ok || x.s.IsEdge() || x.Root() != "" || strings.Count(once, forwardMark) >= forwardHops {
+	once := x.Request.Header.Get("Idempotency-Key")
+	if !ok || x.Root() != "" || strings.Count(once, forwardMark) >= forwardHops {
 		return rejection
 	}
-	all, _ := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
+	all, _ := a.mirrors(x, command.ReadOptions{Mode: command.ReadConsistent})
 	i := slices.IndexFunc(all, func(m remotecopy.Owned) bool { return m.Forward && m.Contains(w.Key) })
 	if i < 0 {
 		return rejection
 	}
-	if err := x.checkNeedsNoJournal(c, rejection); err != nil {
+	if err := a.checkNeedsNoJournal(x, c, rejection); err != nil {
 		return err
 	}
 	if !strings.HasPrefix(once, forwardMark) {
 		once = fmt.Sprintf("%x", sha256.Sum256([]byte(cmp.Or(once, rand.Text()))))
 	}
-	if err := x.writeAtOwner(&all[i].Mirror, &w, forwardMark+once); err != nil {
+	if err := a.writeAtOwner(x, &all[i].Mirror, &w, forwardMark+once); err != nil {
 		return err
 	}
-	if !x.awaitEcho(&w) {
+	if !a.awaitEcho(x, &w) {
 		x.SetHeader("X-Holdfast-Await", "behind")
 	}
 	return nil
@@ -82,12 +83,12 @@ func (x *Exchange) forward(c command.Command, rejection error) error {
 
 // checkNeedsNoJournal rejects a write that must wait for this cluster's journals, which the owner cannot do.
 // The caller's consistent read has brought this node up to date.
-func (x *Exchange) checkNeedsNoJournal(c command.Command, rejection error) error {
-	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+func (a *api) checkNeedsNoJournal(x *http.Exchange, c command.Command, rejection error) error {
+	_, err := a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		for _, r := range all {
 			if r.AppliesTo(c) {
-				return Reworded(command.ErrMirrored, rejection.Error()+"; the write is not forwarded, because its prefix requires journals in this cluster")
+				return http.Reworded(command.ErrMirrored, rejection.Error()+"; the write is not forwarded, because its prefix requires journals in this cluster")
 			}
 		}
 		return err
@@ -95,16 +96,16 @@ func (x *Exchange) checkNeedsNoJournal(c command.Command, rejection error) error
 	return err
 }
 
-func (x *Exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once string) error {
-	link, err := x.s.ownerLink(m.Owner)
+func (a *api) writeAtOwner(x *http.Exchange, m *command.Mirror, w *forwardedWrite, once string) error {
+	link, err := a.ownerLink(m.Owner)
 	if err != nil {
-		return Reworded(command.ErrMirrored, "the key is mirrored, and the write was not forwarded to its owner: "+err.Error())
+		return http.Reworded(command.ErrMirrored, "the key is mirrored, and the write was not forwarded to its owner: "+err.Error())
 	}
 	ctx, cancel := context.WithTimeout(x.Context(), forwardTimeout)
 	defer cancel()
-	u := url.URL{Path: keyPath + m.Owner.Prefix + w.Key[len(m.Prefix):], RawQuery: fmt.Sprint("flags=", w.Flags)}
+	u := url.URL{Path: "/v1/kv/" + m.Owner.Prefix + w.Key[len(m.Prefix):], RawQuery: fmt.Sprint("flags=", w.Flags)}
 	res, err := link.Do(ctx, w.method, u.RequestURI(), map[string]string{
-		"Accept": "application/json", "Idempotency-Key": once, "X-Consul-Token": x.Secret(), headerReason: headerValue(x.Request.Header, headerReason),
+		"Accept": "application/json", "Idempotency-Key": once, "X-Consul-Token": x.Secret(), http.HeaderReason: x.Request.Header.Get(http.HeaderReason),
 	}, w.Value)
 	if err == nil {
 		defer res.Body.Close()
@@ -116,7 +117,7 @@ func (x *Exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once strin
 			return err
 		}
 	}
-	return Reworded(command.ErrOutcomeUnknown, "the write was forwarded to the key's owner, and may or may not have happened: "+err.Error())
+	return http.Reworded(command.ErrOutcomeUnknown, "the write was forwarded to the key's owner, and may or may not have happened: "+err.Error())
 }
 
 // maxOwnerLinks limits the size of the ownerLinks cache. Without a limit, the cache would keep a
@@ -129,15 +130,15 @@ type ownerLinks struct {
 	links map[[3]string]*remotecopy.Link // guarded by mu
 }
 
-func (s *Server) ownerLink(owner command.Endpoint) (*remotecopy.Link, error) {
+func (a *api) ownerLink(owner command.Endpoint) (*remotecopy.Link, error) {
 	name := [...]string{fmt.Sprint(owner.Addresses, owner.Prefix), owner.CA, owner.ServerName}
-	o := &s.owners
+	o := &a.owners
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if link := o.links[name]; link != nil {
 		return link, nil
 	}
-	link, err := remotecopy.NewOwnerLink(owner, remotecopy.Network{Dial: s.cfg.Dial})
+	link, err := remotecopy.NewOwnerLink(owner, remotecopy.Network{Dial: a.cfg.Dial})
 	if err != nil {
 		return nil, err
 	}
@@ -150,12 +151,12 @@ func (s *Server) ownerLink(owner command.Endpoint) (*remotecopy.Link, error) {
 
 // awaitEcho waits up to forwardEcho for a forwarded write to become visible on this node, and
 // reports whether it did. If so, it sets the index header to the local revision.
-func (x *Exchange) awaitEcho(w *forwardedWrite) (shown bool) {
+func (a *api) awaitEcho(x *http.Exchange, w *forwardedWrite) (shown bool) {
 	ctx, cancel := context.WithTimeout(x.Context(), forwardEcho)
 	defer cancel()
 	for !shown && ctx.Err() == nil {
-		changed, stop := x.s.unguarded.Watch(command.Target{Kind: command.TargetKey, Key: w.Key})
-		info, _ := x.s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		changed, stop := a.server.Unguarded().Watch(command.Target{Kind: command.TargetKey, Key: w.Key})
+		info, _ := a.server.Unguarded().Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 			rec, err := v.Get(w.Key)
 			if shown = errors.Is(err, command.ErrKeyNotFound); w.method == nethttp.MethodPut {
 				shown = err == nil && rec.Copied().Equal(command.Content{Value: w.Value, Flags: w.Flags})

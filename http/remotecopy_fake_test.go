@@ -1,0 +1,53 @@
+package http_test
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/feature/copying"
+	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
+)
+
+var copyingConfig = copying.Config{Log: hclog.NewNullLogger()}
+
+func init() {
+	http.IdentifyJob = func(ctx context.Context, s *http.Server, a command.Author) error {
+		_, err := copyingConfig.ServerFor(s, a).Who(ctx)
+		return err
+	}
+}
+
+// fakeJobs adds the operations that the tests only need to reach. They all fail.
+type fakeJobs struct{ *http.FakeJobs }
+
+func (fakeJobs) Effects(context.Context, *command.Plan, command.Author, command.JobSpec, remotecopy.KeyPlanner) error {
+	return command.ErrJobNotFound
+}
+
+func (fakeJobs) SwitchEffects(context.Context, *command.Plan, string) error {
+	return command.ErrJobNotFound
+}
+
+func (fakeJobs) Results(context.Context, command.Author, string, string) (json.RawMessage, error) {
+	return nil, command.ErrJobNotFound
+}
+
+func (fakeJobs) Create(context.Context, command.Author, command.JobSpec) (command.Job, error) {
+	return command.Job{}, command.ErrJobNotFound
+}
+
+func (fakeJobs) Pause(context.Context, string) (command.Job, error) {
+	return command.Job{}, command.ErrJobNotFound
+}
+
+func (fakeJobs) Resume(context.Context, command.Author, string, []command.JobRenewal) (command.Job, error) {
+	return command.Job{}, command.ErrJobNotFound
+}
+
+func (fakeJobs) Switch(context.Context, string, bool, bool) (command.Job, error) {
+	return command.Job{}, command.ErrJobNotFound
+}
