@@ -5,6 +5,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/copying"
 	"github.com/holdfast-db/holdfast/internal/feature/edges"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
 	"github.com/holdfast-db/holdfast/internal/feature/security"
@@ -46,5 +47,6 @@ func init() {
 		rollouts.AddRoutes(s, leader, reports)
 
 		// Recovery.
+		recovery.AddRoutes(s, n.(recovery.Promoter))
 	}
 }

@@ -51,9 +51,6 @@ type Operator interface {
 	TransferLeader(ctx context.Context, to string) error
 	// RemovePeer permanently removes the member with the given ID or node address.
 	RemovePeer(ctx context.Context, id, address string) error
-	// PromoteSite returns the plan for making the given site the home site. It also carries out the
-	// plan if the confirm argument equals the plan's confirmation text.
-	PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error)
 }
 
 // EdgeSurvey reports on the cluster's edges, for the writes that await sites and the checks of effects.

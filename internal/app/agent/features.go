@@ -5,6 +5,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/copying"
 	"github.com/holdfast-db/holdfast/internal/feature/edges"
+	recoveryfeature "github.com/holdfast-db/holdfast/internal/feature/recovery"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas"
 	"github.com/holdfast-db/holdfast/internal/feature/security"
@@ -41,6 +42,7 @@ func (r *nodeRun) addFeatures() {
 	feeder.Reports = rollouts.Add(r.node, r.api, r.monitor, r.node.SurveyEdges, r.log)
 
 	// Recovery.
+	recoveryfeature.AddRoutes(r.api, r.node)
 }
 
 // addFeatures adds the features to an edge. It also needs the routes that it does not serve, to say so.
@@ -70,4 +72,5 @@ func (r *edgeRun) addFeatures() {
 	rollouts.AddRoutes(r.api, nil, r.edge)
 
 	// Recovery.
+	recoveryfeature.AddRoutes(r.api, nil)
 }

@@ -282,8 +282,3 @@ func (e *Edge) TransferLeader(context.Context, string) error { return notOnEdge(
 
 // RemovePeer fails on an edge.
 func (e *Edge) RemovePeer(context.Context, string, string) error { return notOnEdge("remove a member") }
-
-// PromoteSite fails on an edge.
-func (e *Edge) PromoteSite(context.Context, string, string, bool) (command.PromotionPlan, error) {
-	return command.PromotionPlan{}, notOnEdge("promote a site")
-}

@@ -1,15 +1,19 @@
-package http
+package recovery
 
 import (
 	"fmt"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
+// maxPauseAttempts is how often a change of the pause is tried if it conflicts with another.
+const maxPauseAttempts = 5
+
 // setLockPause serves POST /v1/operator/lock-pause. The leader starts the pause, because only it has the cluster time.
-func (s *Server) setLockPause(x *Exchange) error {
+func setLockPause(x *http.Exchange) error {
 	var body struct {
 		Length   string
 		Extend   bool
@@ -17,21 +21,21 @@ func (s *Server) setLockPause(x *Exchange) error {
 		Withhold [][]byte
 		Prefixes bool
 	}
-	if err := x.DecodeSetting("Lock pause", DecodeStrictly, &body); err != nil {
+	if err := x.DecodeSetting("Lock pause", http.DecodeStrictly, &body); err != nil {
 		return err
 	}
 	length, err := time.ParseDuration(body.Length)
 	if body.Length == "indefinite" {
 		length = command.IndefinitePause
 	} else if err != nil || length < 0 || length > command.MaxLockPause {
-		return BadRequest(fmt.Sprintf("Invalid Length: must be indefinite or a duration of at most %v", command.MaxLockPause)).
+		return http.BadRequest(fmt.Sprintf("Invalid Length: must be indefinite or a duration of at most %v", command.MaxLockPause)).
 			Advise(`send {"Length": "10m"}, or {"Length": "0s"} to end the pause`)
 	}
 	if len(body.Withhold) > 0 && !body.Extend {
-		return BadRequest("Invalid Withhold: it only applies to an extension").Advise(`add "Extend": true`)
+		return http.BadRequest("Invalid Withhold: it only applies to an extension").Advise(`add "Extend": true`)
 	}
 	if body.Cause != "" && !body.Extend || len(body.Cause) > command.MaxKey {
-		return BadRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").Advise(`add "Extend": true, or shorten it`)
+		return http.BadRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").Advise(`add "Extend": true, or shorten it`)
 	}
 	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
 	plan := func(v command.View) error {
@@ -58,12 +62,12 @@ func (s *Server) setLockPause(x *Exchange) error {
 		if length == 0 && !body.Extend {
 			p.Keys, p.Unknown, p.Unreached = nil, false, 0
 		} else if err == nil { // an older leader would ignore the pause
-			err = CheckSupport(v, command.LevelFleets, "pauses of locks")
+			err = http.CheckSupport(v, command.LevelFleets, "pauses of locks")
 		}
 		put.Value, put.Index = bytesutil.MustJSON(p), revision
 		return err
 	}
-	for range MaxACLAttempts { // the leader changes the pause too
+	for range maxPauseAttempts { // the leader changes the pause too
 		if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, plan); err != nil {
 			return err
 		}
