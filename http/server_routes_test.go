@@ -70,8 +70,15 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	if area == "lock" && method == "DELETE" { // it also destroys the session
 		right += `session_prefix "" { policy = "write" } `
 	}
-	if path == "/v1/edges/{name}/log" { // it can name any key
+	switch {
+	case path == "/v1/edges/{name}/log", path == "/v1/jobs/{id}/results": // they can name any key
 		right += readAll
+	case path == "/v1/restore/{prefix}" && method == "POST":
+		right += readAll
+	case path == "/v1/restore/{prefix}":
+		right += `key_prefix "" { policy = "write" } `
+	case path == "/v1/backup" && method != "GET": // it changes a cluster setting
+		right += `operator = "write" `
 	}
 	return right, weak
 }
