@@ -2,6 +2,7 @@ package store
 
 import (
 	"bufio"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/internal/statefile"
 	"github.com/holdfast-db/holdfast/store/internal/transfer"
+	"github.com/holdfast-db/holdfast/store/restore"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -56,6 +58,16 @@ func (s *State) StagedRestore() (id string, pieces uint64, err error) {
 	})
 	return id, pieces, err
 }
+
+// SpoolRestore merges an uploaded snapshot file with this state; see restore.Merge.
+func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error) error {
+	return restore.Merge(ctx, mergeState{s}, r, ready, use)
+}
+
+// mergeState adapts State to restore.State.
+type mergeState struct{ *State }
+
+func (s mergeState) View() (restore.TimedView, error) { return s.view() }
 
 // Restored returns the ID and the revision of the last restore, or zero values if there was none.
 func (s *State) Restored() (id string, revision uint64) {
@@ -510,4 +522,35 @@ func (r *stagedReader) unchanged(b *Batch) bool {
 	})
 	b.endView()
 	return err == nil && n == len(r.read)
+}
+
+// HasLost reports whether a snapshot file is from a timeline that this cluster has lost in a rollback or a
+// site promotion. A revision that was assigned twice is only recognized while it is in history.
+func (s *State) HasLost(file *snapfile.Info) bool {
+	v, err := s.view()
+	if err != nil {
+		return true
+	}
+	defer v.Close()
+	if file.Cluster != v.Cluster().ID {
+		return false
+	}
+	if file.Reached() > v.Revision() || v.Given(file.Revision) != nil || v.Given(file.Reached()) != nil {
+		return true
+	}
+	own, err := v.pointOf(file.Revision)
+	return err == nil && own.Time.After(file.Wall) // the file has no lineage, but cannot be older than its revision
+}
+
+// CheckPrefixRestore applies snapfile.Info.CheckRestore to the current state.
+func (s *State) CheckPrefixRestore(info *snapfile.Info, prefix string) error {
+	v, err := s.view()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return info.CheckRestore(prefix, func(prefix string) (uint64, error) {
+		keys, _, err := v.TreeSize(prefix)
+		return keys, err
+	})
 }

@@ -14,14 +14,17 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/restore"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // sourceOf returns a source that consists of the snapshot file and the changes that s has made
 // since the given revision.
-func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) RestoreSource {
+func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) restore.Source {
 	at, err := s.PointOf(revision)
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +33,7 @@ func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) RestoreS
 	if err != nil {
 		t.Fatal(err)
 	}
-	return RestoreSource{
+	return restore.Source{
 		Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
 			info, err := snapfile.Replay(bytes.NewReader(snapshot), fn)
 			if info.Revision = s.Revision(); err == nil {
@@ -72,7 +75,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 		info.Locks.Reached = reached
 		return info, err
 	}
-	got, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, source)
+	got, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home"}, source)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +86,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 	if c := s.Head().Cluster; c != got.NewCluster || c.ID == "old" || c.Datacenter != "dc1" || c.HomeSite != "home" || len(s.Members()) != 1 {
 		t.Errorf("cluster %+v with members %+v", c, s.Members())
 	}
-	if s.Revision() != got.Index || got.Index <= reached+epochGap || !got.HasTokens {
+	if s.Revision() != got.Index || got.Index <= reached+schema.EpochGap || !got.HasTokens {
 		t.Errorf("%+v at revision %d", got, s.Revision())
 	}
 	want := liveRecords(t, from)
@@ -115,14 +118,14 @@ func TestRestoreDir_LeavesNothingAfterAFailure(t *testing.T) {
 	}
 	for want, c := range map[error]struct {
 		ctx    context.Context
-		source RestoreSource
+		source restore.Source
 	}{
 		command.ErrSnapshotFile: {t.Context(), sourceOf(t, from, snapshot[:len(snapshot)-9], from.Revision())},
 		syscall.ENOSPC:          {t.Context(), full},
 		context.Canceled:        {cancelled, whole},
 	} {
 		dir := t.TempDir()
-		if _, err := RestoreDir(c.ctx, RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, c.source); !errors.Is(err, want) {
+		if _, err := RestoreDir(c.ctx, restore.Target{Dir: dir, Node: "n1", Site: "home"}, c.source); !errors.Is(err, want) {
 			t.Errorf("%v, want %v", err, want)
 		}
 		if left, _ := filepath.Glob(dir + "/*"); len(left) > 0 {
@@ -134,8 +137,8 @@ func TestRestoreDir_LeavesNothingAfterAFailure(t *testing.T) {
 func TestRestoreDir_RejectsUsedDirectoriesAndRepeatsAfterACrash(t *testing.T) {
 	from, snapshot := clusterWithSnapshot(t)
 	whole := sourceOf(t, from, snapshot, from.Revision())
-	restore := func(dir string, source RestoreSource) error {
-		_, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, source)
+	restore := func(dir string, source restore.Source) error {
+		_, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home"}, source)
 		return err
 	}
 	wantError := func(err error, text string) {
@@ -172,7 +175,7 @@ func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
 	from, snapshot := clusterWithSnapshot(t)
 	base := from.Revision()
 	required := []command.JournalRequirement{{Prefix: "state/", Journaled: "backup", Wait: "5s"}}
-	records := []command.Record{settingRecord(command.SettingRequiredJournals, required), lockPauseRecord(command.LockPause{Longest: time.Hour})}
+	records := []command.Record{settingRecord(command.SettingRequiredJournals, required), restore.LockPauseRecord(command.LockPause{Longest: time.Hour})}
 	held := []string{"semaphore/.lock"}
 	records = append(records, command.Record{Key: "semaphore/endless", Session: "endless"})
 	for i := range 2 * command.MaxPausedKeys {
@@ -187,7 +190,7 @@ func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
 		}
 	})
 	dir := filepath.Join(t.TempDir(), "new")
-	if _, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
+	if _, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
 		t.Fatal(err)
 	}
 	v := mustView(t, openTestState(t, StateConfig{Dir: dir}))
@@ -207,9 +210,9 @@ func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
 
 func TestRestoreDir_PausesLocksAlthoughTheDataHasNoSessions(t *testing.T) {
 	for strict, want := range map[bool]time.Duration{false: command.MinLockPause, true: command.IndefinitePause} {
-		source := RestoreSource{Replay: func(func(*command.Change) error) (snapfile.Info, error) { return snapfile.Info{Revision: 1}, nil }}
+		source := restore.Source{Replay: func(func(*command.Change) error) (snapfile.Info, error) { return snapfile.Info{Revision: 1}, nil }}
 		dir := filepath.Join(t.TempDir(), "new")
-		got, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home", PauseLocks: strict}, source)
+		got, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home", PauseLocks: strict}, source)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -225,13 +228,17 @@ func TestRestoreDir_KeepsRequiringTLS(t *testing.T) {
 		from, snapshot := clusterWithSnapshot(t)
 		base, dir := from.Revision(), filepath.Join(t.TempDir(), "new")
 		inOneEntry(t, from, func(b *Batch) {
-			b.Put(command.Record{Key: tlsSettingKey, Value: []byte(old), CreateRevision: b.NextRevision()})
+			b.Put(command.Record{Key: SpaceSettings + command.SettingTLS, Value: []byte(old), CreateRevision: b.NextRevision()})
 		})
-		if _, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
+		if _, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
 			t.Fatal(err)
 		}
 		if got, _, err := mustView(t, openTestState(t, StateConfig{Dir: dir})).Setting(command.SettingTLS); err != nil || string(got) != want {
 			t.Errorf("%s became %q, %v", old, got, err)
 		}
 	}
+}
+
+func settingRecord(name string, value any) command.Record {
+	return command.Record{Key: SpaceSettings + name, Value: bytesutil.MustJSON(value)}
 }

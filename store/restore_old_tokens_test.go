@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/restore"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -14,7 +15,7 @@ func TestRestoreDir_EnforcesTokensWithoutAMode(t *testing.T) {
 	inOneEntry(t, from, func(b *Batch) {
 		b.Put(command.Record{Key: SpaceSettings + command.SettingACLBootstrap, Value: []byte("id"), CreateRevision: b.NextRevision()})
 	})
-	if _, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
+	if _, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
 		t.Fatal(err)
 	}
 	if got, _, err := command.ReadACLSetting(mustView(t, openTestState(t, StateConfig{Dir: dir}))); err != nil || !got.WasEnforced {

@@ -5,23 +5,25 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/restore"
 )
 
 func TestRebuiltRevision_PassesEarlierRebuilds(t *testing.T) {
 	saved := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	now := saved.Add(time.Hour)
-	first := rebuiltRevision(15, saved, now)
+	first := restore.RebuiltRevision(15, saved, now)
 	for _, source := range []uint64{15, first, 1 << 50} {
-		if a, b := rebuiltRevision(source, saved, now), rebuiltRevision(source, saved, now.Add(time.Second)); b < a+100_000 {
+		if a, b := restore.RebuiltRevision(source, saved, now), restore.RebuiltRevision(source, saved, now.Add(time.Second)); b < a+100_000 {
 			t.Errorf("rebuilds from revision %d begin at %d, and a second later at %d", source, a, b)
 		}
 	}
-	if got := rebuiltRevision(20, now, now.Add(time.Second)); got < first+100_000 {
+	if got := restore.RebuiltRevision(20, now, now.Add(time.Second)); got < first+100_000 {
 		t.Errorf("a rebuild from a newer source begins at %d, after one at %d", got, first)
 	}
 	for _, wrong := range []time.Time{{}, time.Unix(0, 0), now.AddDate(5000, 0, 0)} {
-		for _, got := range []uint64{rebuiltRevision(15, saved, wrong), rebuiltRevision(15, wrong, now)} {
-			if got < 15+epochGap || got > maxJumpTarget/2 {
+		for _, got := range []uint64{restore.RebuiltRevision(15, saved, wrong), restore.RebuiltRevision(15, wrong, now)} {
+			if got < 15+schema.EpochGap || got > maxJumpTarget/2 {
 				t.Errorf("with a clock at %v, a rebuild begins at %d", wrong, got)
 			}
 		}
@@ -30,7 +32,7 @@ func TestRebuiltRevision_PassesEarlierRebuilds(t *testing.T) {
 
 func TestLevelOfSetting_PreventsADowngradeDuringAnIndefinitePause(t *testing.T) {
 	for length, want := range map[time.Duration]uint32{0: command.LevelFirstRelease, time.Minute: command.LevelFirstRelease, command.IndefinitePause: command.LevelFleets} {
-		if got := levelOfSetting(command.Setting{Name: command.SettingLockPause, Value: lockPauseRecord(command.LockPause{Length: length}).Value}); got != want {
+		if got := levelOfSetting(command.Setting{Name: command.SettingLockPause, Value: restore.LockPauseRecord(command.LockPause{Length: length}).Value}); got != want {
 			t.Errorf("a pause of %v needs level %d, want %d", length, got, want)
 		}
 	}
@@ -38,7 +40,7 @@ func TestLevelOfSetting_PreventsADowngradeDuringAnIndefinitePause(t *testing.T) 
 
 func TestRecovery_PassesALostAdvance(t *testing.T) {
 	saved := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	for _, start := range []uint64{0, rebuiltRevision(15, saved, saved)} { // behind the clock, and ahead of it
+	for _, start := range []uint64{0, restore.RebuiltRevision(15, saved, saved)} { // behind the clock, and ahead of it
 		for _, age := range []time.Duration{time.Minute, 24 * time.Hour, 1000 * 24 * time.Hour} {
 			s, _ := promotable(t)
 			inOneEntry(t, s, func(b *Batch) { _, _ = b.AdvanceRevision(start) })
@@ -62,7 +64,7 @@ func TestRecovery_PassesALostAdvance(t *testing.T) {
 			b.meta.Wall = saved.UnixNano()
 			promoted := b.Revision() + b.epochJump(command.EpochStart{Fork: command.Fork{Epoch: 2, At: now}, Voter: "e1"})
 			b.Discard()
-			if again, rebuilt := advance(now), rebuiltRevision(s.Revision(), saved, now); again <= lost || promoted <= again || rebuilt <= promoted {
+			if again, rebuilt := advance(now), restore.RebuiltRevision(s.Revision(), saved, now); again <= lost || promoted <= again || rebuilt <= promoted {
 				t.Errorf("%v after %d: lost %d, advanced to %d, promoted at %d, rebuilt at %d", age, start, lost, again, promoted, rebuilt)
 			}
 		}

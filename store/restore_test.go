@@ -289,12 +289,15 @@ func TestRestore_HandlesLargeSnapshot(t *testing.T) {
 }
 
 func TestSpool_VerifiesUploadAndRemovesIt(t *testing.T) {
-	_, snapshot := clusterWithSnapshot(t)
 	s := openTestState(t, StateConfig{})
+	putKey(t, s, "k", "v") // without sessions, the merge leaves the file as it is
+	var file bytes.Buffer
+	noError(t, s.WriteSnapshot(t.Context(), func(uint64) io.Writer { return &file }))
+	snapshot := file.Bytes()
 	used := false
-	if err := s.spool(t.Context(), bytes.NewReader(snapshot), func(a *spooledSnapshot) error {
+	if err := s.SpoolRestore(t.Context(), bytes.NewReader(snapshot), func() error { return nil }, func(r io.Reader, sum func() [sha256.Size]byte, _ command.SessionLocks) error {
 		used = true
-		if b, err := io.ReadAll(a.file); err != nil || !bytes.Equal(b, snapshot) || a.sum != sha256.Sum256(snapshot) {
+		if b, err := io.ReadAll(r); err != nil || !bytes.Equal(b, snapshot) || sum() != sha256.Sum256(snapshot) {
 			t.Errorf("%d bytes of %d, %v", len(b), len(snapshot), err)
 		}
 		return nil
@@ -306,10 +309,10 @@ func TestSpool_VerifiesUploadAndRemovesIt(t *testing.T) {
 		"damaged": bytes.NewReader(snapshot[:len(snapshot)/2]),
 		"broken":  io.MultiReader(bytes.NewReader(snapshot[:10]), failingReader{broken}),
 	} {
-		err := s.spool(t.Context(), r, func(*spooledSnapshot) error {
+		err := s.SpoolRestore(t.Context(), r, func() error {
 			t.Errorf("%s: it was used", what)
-			return nil
-		})
+			return broken
+		}, nil)
 		if !errors.Is(err, command.ErrSnapshotFile) && !errors.Is(err, broken) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -322,7 +325,7 @@ func TestSpool_VerifiesUploadAndRemovesIt(t *testing.T) {
 // Most clients read the response only after they have sent the whole request.
 func TestSpool_DrainsInvalidUpload(t *testing.T) {
 	upload := bytes.NewReader(make([]byte, 4<<20))
-	if err := openTestState(t, StateConfig{}).spool(t.Context(), upload, nil); !errors.Is(err, command.ErrSnapshotFile) || upload.Len() > 0 {
+	if err := openTestState(t, StateConfig{}).SpoolRestore(t.Context(), upload, nil, nil); !errors.Is(err, command.ErrSnapshotFile) || upload.Len() > 0 {
 		t.Errorf("%v, with %d bytes to go", err, upload.Len())
 	}
 }

@@ -78,7 +78,7 @@ func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Wr
 			t.AddTime(a.firstWritten(c))
 		}
 		a.retained.noteSession(&c.Rec)
-		if c.Rec.Key == lockPauseKey {
+		if c.Rec.Key == schema.LockPauseKey {
 			t.Info.Locks.AddPause(command.DecodeLockPause(c.Rec.Value, m.Cluster.ID), m.Stamp)
 		}
 		return t.Add(c.At, &c.Rec)

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// advanceGap is the margin of an AdvanceRevision. It is less than epochGap, so that a
+	// advanceGap is the margin of an AdvanceRevision. It is less than schema.EpochGap, so that a
 	// promotion or a rebuild also passes a jump that the surviving data has missed.
 	advanceGap = command.MinJump
 	// maxJumpTarget keeps revisions exact in JSON numbers.
@@ -23,13 +23,13 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	from := b.Revision()
 	// The lost history may have continued after the last revision that is known, so leave a margin.
 	jump := (max(after, from)-from)/command.JumpUnit*command.JumpUnit + advanceGap
-	if jump%epochGap == 0 { // the readers of a journal recognize a promotion by such a jump
+	if jump%schema.EpochGap == 0 { // the readers of a journal recognize a promotion by such a jump
 		jump += command.JumpUnit
 	}
 	if max(after, from+jump) > maxJumpTarget {
 		return false, nil
 	}
-	rec, _, err := b.Get(lockPauseKey)
+	rec, _, err := b.Get(schema.LockPauseKey)
 	if err != nil {
 		return false, err
 	}
@@ -45,7 +45,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	}); err != nil {
 		return false, err
 	}
-	if rec, _, err = b.Get(requiredJournalsKey); err != nil {
+	if rec, _, err = b.Get(schema.RequiredJournalsKey); err != nil {
 		return false, err
 	}
 	var required []command.JournalRequirement
@@ -60,7 +60,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	if err := b.dropSessionDeadlines(); err != nil {
 		return false, err
 	}
-	return true, b.Set(lockPauseKey, bytesutil.MustJSON(pause), 0)
+	return true, b.Set(schema.LockPauseKey, bytesutil.MustJSON(pause), 0)
 }
 
 // LastJump returns the revision that followed the last jump of revisions, or 0 if there was none.

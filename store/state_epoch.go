@@ -8,21 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A new epoch begins when a site is promoted to be the new home. No quorum is left to commit an
 // entry, so one node starts the epoch directly in its state, after the last entry of its log. The
 // other members adopt it through a state transfer. Keys, sessions and history carry over. Revisions
 // jump ahead, so that no revision is assigned twice even if the old home is still running.
-
-const (
-	// epochGap is the unit in which revision numbers jump at the start of an epoch.
-	epochGap = 1 << 32
-	// epochRanges is the number of ranges, of epochGap revisions each, in which an epoch can begin.
-	epochRanges = 64
-	// epochSpan is the number of revisions in all ranges of an epoch.
-	epochSpan = epochRanges * epochGap
-)
 
 // epochJump returns the amount by which revisions jump when e begins. Each learner has a range of its
 // own, because two that cannot reach each other may begin the same epoch, and clients identify a point
@@ -40,9 +32,9 @@ func (b *Batch) epochJump(e command.EpochStart) uint64 {
 	if b.s.Level() < command.LevelFleets { // an older seed passes only one range for an epoch that it has missed
 		rank = 0
 	} else if floor > b.Revision()+advanceGap {
-		lift = ((floor-b.Revision())/epochSpan + 1) * epochSpan // whole spans keep the learners' ranges apart
+		lift = ((floor-b.Revision())/schema.EpochSpan + 1) * schema.EpochSpan // whole spans keep the learners' ranges apart
 	}
-	return lift + epochGap*(epochRanges*(e.Fork.Epoch-b.Cluster().Epoch-1)+rank%epochRanges+1)
+	return lift + schema.EpochGap*(schema.EpochRanges*(e.Fork.Epoch-b.Cluster().Epoch-1)+rank%schema.EpochRanges+1)
 }
 
 // BeginEpoch atomically and durably starts an epoch in this state. A crash leaves either the

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // promotable returns two equal states of a cluster that has two voters and two learners.
@@ -60,7 +61,7 @@ func TestBeginEpoch_KeepsDataAndChangesHome(t *testing.T) {
 	check := func(s *State) {
 		t.Helper()
 		h := s.Head()
-		if h.Cluster.Epoch != 2 || h.Cluster.HomeSite != "east" || h.Cluster.ID != "c" || h.Revision != at+epochGap || h.Applied != before.Applied+2 {
+		if h.Cluster.Epoch != 2 || h.Cluster.HomeSite != "east" || h.Cluster.ID != "c" || h.Revision != at+schema.EpochGap || h.Applied != before.Applied+2 {
 			t.Errorf("the head is %+v", h)
 		}
 		if f.Revision != at || f.Lineage != before.Lineage || f.Begins != h.Revision {
@@ -124,7 +125,7 @@ func TestBeginEpoch_SkipsRevisionsOfLostEpoch(t *testing.T) {
 	if err := after.BeginEpoch(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
-	if begins := after.Forks()[0].Begins; begins <= lost || begins < lost+epochGap/2 {
+	if begins := after.Forks()[0].Begins; begins <= lost || begins < lost+schema.EpochGap/2 {
 		t.Errorf("epoch 3 begins with revision %d, epoch 2 had come to %d", begins, lost)
 	}
 }

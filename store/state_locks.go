@@ -3,14 +3,13 @@ package store
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/restore"
 )
-
-const lockPauseKey = SpaceSettings + command.SettingLockPause
 
 // LockState returns a copy of the current sessions, locks and lock-delays.
 func (s *State) LockState() (command.LockState, error) {
@@ -42,9 +41,9 @@ func (s *State) LockState() (command.LockState, error) {
 		if err != nil {
 			return l, err
 		}
-		l.Keys[key] = cloneRecord(rec)
+		l.Keys[key] = schema.CloneRecord(rec)
 	}
-	if l.Semaphores, err = v.semaphores(l.Keys); err != nil {
+	if l.Semaphores, err = restore.Semaphores(v, l.Keys); err != nil {
 		return l, err
 	}
 	l.Pause, _, err = command.ReadLockPause(v)
@@ -76,46 +75,13 @@ func (v *View) RetainedLocks(prefix string, fn func(key, session string) bool) (
 	})
 }
 
-// semaphores returns the unlocked lists of holders of the semaphores that have a contender among the locked keys.
-func (v *View) semaphores(locked map[string]command.Record) (map[string]command.Record, error) {
-	lists := map[string]command.Record{}
-	for _, contender := range locked {
-		key := contender.Semaphore()
-		if _, seen := lists[key]; seen || key == "" {
-			continue
-		}
-		switch rec, err := v.Get(key); {
-		case errors.Is(err, command.ErrKeyNotFound):
-		case err != nil:
-			return nil, err
-		case rec.Session == "":
-			lists[key] = cloneRecord(rec)
-		}
-	}
-	return lists, nil
-}
-
-// lockPause returns the pause that must follow if the writes after this view are lost. Its length is 0
-// if the cluster is not known to use sessions.
-func (v *View) lockPause() (command.LockPause, error) {
-	p, _, err := command.ReadLockPause(v)
-	if err != nil {
-		return p, err
-	}
-	if p = p.Next(v.version.meta.Stamp); command.HasUsedSessions(v) || len(p.Keys) > 0 {
-		p.Length = max(p.Length, command.MinLockPause)
-	}
-	err = v.Sessions(func(s command.Session) bool { p.Cover(s); return true })
-	return p, err
-}
-
 // pauseLocks starts a command.LockPause. It does so even without sessions, because the first ones may have been lost.
 func (b *Batch) pauseLocks(indefinite bool) error {
 	v, err := b.s.view()
 	if err != nil {
 		return err
 	}
-	p, err := v.lockPause()
+	p, err := restore.LockPause(v)
 	required, _, _ := command.ReadJournalRequirements(v) // an invalid setting must not prevent a promotion
 	p.Await(required)
 	v.Close()
@@ -127,9 +93,5 @@ func (b *Batch) pauseLocks(indefinite bool) error {
 	}
 	now, _ := b.Stamp()
 	p.Until, p.ExpireThrough, p.Jumped = now+command.Stamp(p.Length), b.Revision(), now
-	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)
-}
-
-func lockPauseRecord(p command.LockPause) command.Record {
-	return command.Record{Key: lockPauseKey, Value: bytesutil.MustJSON(p), CreateRevision: 1}
+	return b.Set(schema.LockPauseKey, bytesutil.MustJSON(p), 0)
 }

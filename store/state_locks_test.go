@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/restore"
 )
 
 func TestBeginEpoch_PausesLocks(t *testing.T) {
@@ -43,9 +45,9 @@ func TestSetAside_MarksEphemeralKeys(t *testing.T) {
 }
 
 func TestPastLocks_AssumesTheWorstOfAnInvalidRecord(t *testing.T) {
-	var past pastLocks
-	past.observe(&command.Record{Key: lockPauseKey, Value: []byte("{")})
-	for _, p := range []command.LockPause{past.pause, command.DecodeLockPause([]byte("{"), "c")} {
+	var past restore.PastLocks
+	past.Observe(&command.Record{Key: schema.LockPauseKey, Value: []byte("{")})
+	for _, p := range []command.LockPause{past.Pause, command.DecodeLockPause([]byte("{"), "c")} {
 		if p.Length <= command.MaxLockPause || p.Longest != command.MaxLockPause {
 			t.Errorf("the pause is %+v", p)
 		}
@@ -63,7 +65,7 @@ func TestAdvanceRevision_AssumesTheLongestTTLOfAnInvalidSession(t *testing.T) {
 		if ok, err := b.AdvanceRevision(0); !ok || err != nil {
 			t.Errorf("the jump has failed: %v", err)
 		}
-		rec, _, err := b.Get(lockPauseKey)
+		rec, _, err := b.Get(schema.LockPauseKey)
 		if p := command.DecodeLockPause(rec.Value, ""); err != nil || p.Length != command.MaxLockPause {
 			t.Errorf("the pause is %+v, %v", p, err)
 		}

@@ -48,7 +48,7 @@ type spareFile struct {
 // isSpared reports whether the spare file holds the changes of key. No read depends on the time at
 // which a token was last used.
 func isSpared(key string) bool {
-	return strings.HasPrefix(key, SpaceSettings) && !strings.HasPrefix(key, spaceUses)
+	return strings.HasPrefix(key, SpaceSettings) && !strings.HasPrefix(key, SpaceSettings+command.SettingsOfUses)
 }
 
 // record returns the record of key to which p points, if the file has it.

@@ -18,7 +18,7 @@ const (
 	// SpaceSessions holds each command.Session, as JSON, under its ID.
 	SpaceSessions = schema.SpaceSessions
 	// SpaceHolds has an empty record named SESSION/KEY for each lock that is held.
-	SpaceHolds = schema.SystemSpace + "h/"
+	SpaceHolds = schema.SpaceHolds
 	// SpaceDelays holds the keys that cannot be locked until a certain cluster time.
 	SpaceDelays = schema.SystemSpace + "d/"
 	// SpaceOnce holds the results of writes with idempotency keys.

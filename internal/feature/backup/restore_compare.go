@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/restore"
 )
 
 // SettingChange describes how a full restore changes a token, policy, role or other setting.
@@ -39,7 +40,7 @@ func CompareSettings(current, restored io.Reader) ([]SettingChange, error) {
 	if !then.HasAny(command.SettingsOfTokens) { // a file without tokens keeps the current ones
 		maps.DeleteFunc(now, func(name, _ string) bool { return isACL(name) })
 	}
-	added, err := store.AddedSiteSettings(now, then)
+	added, err := restore.AddedSiteSettings(now, then)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +107,7 @@ func LaterRestrictions(ctx context.Context, r *journal.Reader, p journal.Point) 
 		plan.Add(revocationEffects(latest.RestrictionsSince(restored))...)
 		plan.Add(laterRequirements(restored, latest)...)
 	}
-	if incomplete != nil && (latest.HasAny(command.SettingsOfSecrets) || restored.HasAny(command.SettingsOfSecrets) || len(store.SitePoliciesIn(restored)) > 0) {
+	if incomplete != nil && (latest.HasAny(command.SettingsOfSecrets) || restored.HasAny(command.SettingsOfSecrets) || len(restore.SitePoliciesIn(restored)) > 0) {
 		plan.Add(command.Effect{Kind: command.EffectExpose, Summary: "the restore may bring back revoked access, because the later changes cannot be read: " + incomplete.Error()})
 	}
 	return plan, context.Cause(ctx)

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/restore"
 )
 
 // SettingValues holds the restorable settings by name, without the records of when tokens were used.
@@ -19,7 +20,7 @@ type SettingValues map[string]string
 // Apply records c if it changes a setting that a restore would replace.
 func (s SettingValues) Apply(c *command.Change) {
 	switch name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings); {
-	case !ok || !store.Restorable(c.Record.Key) || strings.HasPrefix(name, command.SettingsOfUses):
+	case !ok || !restore.Restorable(c.Record.Key) || strings.HasPrefix(name, command.SettingsOfUses):
 	case c.Deleted:
 		delete(s, name)
 	default:
@@ -45,7 +46,7 @@ func (s SettingValues) SharesToken(other SettingValues) bool {
 
 // policyOf returns a function that finds the policy of a site, or of the sites that a selector matches.
 func (s SettingValues) policyOf() func(selector string) *command.SitePolicy {
-	policies := store.SitePoliciesIn(s)
+	policies := restore.SitePoliciesIn(s)
 	return func(selector string) *command.SitePolicy {
 		site, labels := command.SplitSiteSelector(selector)
 		_ = json.Unmarshal([]byte(s[command.SettingsOfSiteLabels+site]), &labels) // the site may have none
@@ -64,7 +65,7 @@ func (s SettingValues) RestrictionsSince(earlier SettingValues) []string {
 		}
 	}
 	for _, settings := range []SettingValues{earlier, s} {
-		for _, p := range store.SitePoliciesIn(settings) {
+		for _, p := range restore.SitePoliciesIn(settings) {
 			compare(p.Site)
 		}
 		for name := range settings {

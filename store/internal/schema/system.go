@@ -10,6 +10,7 @@ import (
 const (
 	SystemSpace   = "\x00"
 	SpaceSessions = SystemSpace + "s/"
+	SpaceHolds    = SystemSpace + "h/"
 	SpaceSettings = SystemSpace + "c/"
 )
 
@@ -29,4 +30,16 @@ func SessionOf(rec *command.Record) (s command.Session, err error) {
 func IsFleetSetting(rec *command.Record) bool {
 	name, ok := strings.CutPrefix(rec.Key, SpaceSettings)
 	return ok && command.IsFleetSetting(name, rec.Value)
+}
+
+// LockPauseKey is the key of command.SettingLockPause.
+const LockPauseKey = SpaceSettings + command.SettingLockPause
+
+// RequiredJournalsKey is the key of command.SettingRequiredJournals.
+const RequiredJournalsKey = SpaceSettings + command.SettingRequiredJournals
+
+// CloneRecord returns a deep copy of rec, which stays valid after its view is closed.
+func CloneRecord(rec command.Record) command.Record {
+	rec.Key, rec.Session, rec.Value = strings.Clone(rec.Key), strings.Clone(rec.Session), append([]byte(nil), rec.Value...)
+	return rec
 }

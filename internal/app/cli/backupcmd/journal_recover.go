@@ -28,6 +28,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/restore"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -360,7 +361,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 				others["whether TLS between nodes is required"] = true
 			case c.At.Revision <= fork.Revision:
 				kept.Apply(c)
-			case isSetting && store.Restorable(key) && !strings.HasPrefix(name, command.SettingsOfUses):
+			case isSetting && restore.Restorable(key) && !strings.HasPrefix(name, command.SettingsOfUses):
 				if strings.HasPrefix(name, command.SettingsOfTokens) {
 					name = "ACL tokens, policies or roles"
 				}

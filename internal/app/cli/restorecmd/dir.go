@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/restore"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -94,7 +95,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", review.UnknownHolders)
 		}
 		return cliutil.WriteJSON(cmd.OutOrStdout(), struct {
-			store.RestoredDir
+			restore.RestoredDir
 			DataDir, Node string
 		}{restored, f.target.Dir, f.target.Node})
 	}
@@ -102,7 +103,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 }
 
 // writeDir writes the data directory from the journal or snapshot file, and shows the progress.
-func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, err error) {
+func (f *undoFlags) writeDir(cmd *cobra.Command) (restored restore.RestoredDir, err error) {
 	progress, to := cliutil.NewProgress(cmd.ErrOrStderr()), f.target
 	to.Progress = func(keys, bytes uint64) { progress.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
 	confirm := func(err error) error {
@@ -141,7 +142,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 			f.findMissingTokens(&info)
 			return confirm(f.findRequiredJournals(cmd, info, journals))
 		}
-		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
+		restored, err = store.RestoreDir(cmd.Context(), to, restore.Source{Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
 			info, err := snapfile.Replay(plain, func(c *command.Change) error { journals.observe(c); return fn(c) })
 			if len(journals.required) > 0 { // those journals may know of later locks
 				info.Locks.Pause.Length = max(info.Locks.Pause.Length, command.UnknownLocksPause)
@@ -164,7 +165,7 @@ func (f *undoFlags) findMissingTokens(info *snapfile.Info) {
 	}
 }
 
-func (f *undoFlags) printNextSteps(w io.Writer, r store.RestoredDir) error {
+func (f *undoFlags) printNextSteps(w io.Writer, r restore.RestoredDir) error {
 	t, shared := f.target, "--datacenter "+r.NewCluster.Datacenter
 	if r.RequiresTLS {
 		shared += " --tls auto --tls-secret-file SECRET_FILE"

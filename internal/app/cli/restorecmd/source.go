@@ -21,8 +21,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/restore"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -65,7 +65,7 @@ func checkSource(cmd *cobra.Command, c *client.Client, info snapshotFile, prefix
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent
 // to a cluster omits the records that the node would drop, so that the node need not rewrite it.
 func (f *undoFlags) keeps(key string) bool {
-	return f.output != "" || store.InformsRestore(key)
+	return f.output != "" || restore.InformsRestore(key)
 }
 
 // fromJournal writes the selected point in time of a journal as a snapshot file.

@@ -23,7 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/restore"
 )
 
 // undoFlags are the flags of undo and restore.
@@ -33,15 +33,15 @@ type undoFlags struct {
 	when        pointInTimeFlags
 	waits       consistency.WaitFlags // undo only
 	dryRun, yes bool
-	output      string              // restore only: write this file instead of changing the cluster
-	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
-	isJournal   bool                // source was made from a backup or journal
-	timeline    uint64              // the number of its timeline, if isJournal is set
-	superseded  *journal.Point      // the selected point of the journal, unless it is the newest
-	source      snapshotFile        // set by withSnapshotFile and withHolders
-	unjournaled bool                // source is a snapshot file of a cluster that required journals
-	lostChanges bool                // changes are selected from a lost timeline
-	effects     command.Plan        // those that follow from the source alone
+	output      string         // restore only: write this file instead of changing the cluster
+	target      restore.Target // restore only: write this data directory instead of changing a cluster
+	isJournal   bool           // source was made from a backup or journal
+	timeline    uint64         // the number of its timeline, if isJournal is set
+	superseded  *journal.Point // the selected point of the journal, unless it is the newest
+	source      snapshotFile   // set by withSnapshotFile and withHolders
+	unjournaled bool           // source is a snapshot file of a cluster that required journals
+	lostChanges bool           // changes are selected from a lost timeline
+	effects     command.Plan   // those that follow from the source alone
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {

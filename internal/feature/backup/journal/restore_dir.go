@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/restore"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -17,11 +18,11 @@ import (
 // The first attempt skips the checksums of the segments, which would take a quarter of the time.
 // The lineage at p is a hash of all changes, and proves them just as well. Only the checksums can
 // tell which file is corrupt, though, so if the segments seem wrong, RestoreDir starts over with them.
-func (r *Reader) RestoreDir(ctx context.Context, p Point, to store.RestoreTarget) (restored store.RestoredDir, err error) {
+func (r *Reader) RestoreDir(ctx context.Context, p Point, to restore.Target) (restored restore.RestoredDir, err error) {
 	var s *dirSource
 	attempt := func() (err error) {
 		s = &dirSource{Reader: r, ctx: ctx, p: p}
-		from := store.RestoreSource{Replay: s.replay, Replaced: s.replaced}
+		from := restore.Source{Replay: s.replay, Replaced: s.replaced}
 		restored, err = store.RestoreDir(ctx, to, from)
 		return err
 	}
@@ -56,7 +57,7 @@ func hashPredecessor(c *command.Change) uint64 {
 	return maphash.Comparable(predecessorSeed, [2]uint64{c.Prev.Revision, uint64(c.Prev.K)})
 }
 
-// replaced implements store.RestoreSource.Replaced.
+// replaced implements restore.Source.Replaced.
 func (s *dirSource) replaced(fn func(command.Position) error) error {
 	span, base, err := s.baseOf(s.p, s.p.Revision)
 	if err != nil {
@@ -75,7 +76,7 @@ func (s *dirSource) replaced(fn func(command.Position) error) error {
 	return err
 }
 
-// replay implements store.RestoreSource.Replay.
+// replay implements restore.Source.Replay.
 func (s *dirSource) replay(fn func(*command.Change) error) (snapfile.Info, error) {
 	var failed error
 	locks := NewLocks()

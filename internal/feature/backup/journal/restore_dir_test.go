@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal/journaltest"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/restore"
 )
 
 // restoreDir restores a point into a data directory, and fails the test if the result differs from
@@ -19,7 +20,7 @@ import (
 func (s *fixture) restoreDir(r *journal.Reader, p journal.Point) error {
 	s.t.Helper()
 	dir := s.t.TempDir()
-	restored, err := r.RestoreDir(s.t.Context(), p, store.RestoreTarget{Dir: dir, Node: "n1", Site: "home"})
+	restored, err := r.RestoreDir(s.t.Context(), p, restore.Target{Dir: dir, Node: "n1", Site: "home"})
 	if err != nil {
 		return err
 	}

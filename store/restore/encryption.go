@@ -1,4 +1,4 @@
-package store
+package restore
 
 import (
 	"encoding/json"
@@ -6,14 +6,15 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A rebuilt cluster does not continue the old one's backup. It remembers whether that was encrypted, so
 // that its own is not started in plain text by mistake.
 
 const (
-	backupKey         = SpaceSettings + command.SettingBackup
-	backupCoverageKey = SpaceSettings + command.SettingsOfCoverage + command.BackupJournal
+	backupKey         = schema.SpaceSettings + command.SettingBackup
+	backupCoverageKey = schema.SpaceSettings + command.SettingsOfCoverage + command.BackupJournal
 )
 
 // backupRecipients returns the recipients in the value of command.SettingBackup.

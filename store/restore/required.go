@@ -1,4 +1,4 @@
-package store
+package restore
 
 import (
 	"encoding/json"
@@ -7,12 +7,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A rebuilt cluster starts without a backup and without journals, but it keeps the prefixes that require
 // them. Writes there fail until the journals exist, instead of silently becoming asynchronous.
-
-const requiredJournalsKey = SpaceSettings + command.SettingRequiredJournals
 
 // addRequiredJournals adds the requirements in a snapshot file's setting. If the cluster has one for
 // the same prefix, it keeps its own.
@@ -24,9 +23,9 @@ func (p *preservedState) addRequiredJournals(setting []byte) error {
 	if err := json.Unmarshal(setting, &saved); err != nil {
 		return command.ErrSnapshotFile.With("its list of required journals is invalid: %v", err)
 	}
-	i := slices.IndexFunc(p.records, func(rec command.Record) bool { return rec.Key == requiredJournalsKey })
+	i := slices.IndexFunc(p.records, func(rec command.Record) bool { return rec.Key == schema.RequiredJournalsKey })
 	if i < 0 {
-		p.add(command.Record{Key: requiredJournalsKey, Value: setting, CreateRevision: 1})
+		p.add(command.Record{Key: schema.RequiredJournalsKey, Value: setting, CreateRevision: 1})
 		return nil
 	}
 	if err := json.Unmarshal(p.records[i].Value, &all); err != nil {

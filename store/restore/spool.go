@@ -1,4 +1,4 @@
-package store
+package restore
 
 import (
 	"context"
@@ -24,12 +24,12 @@ type spooledSnapshot struct {
 	totals restoredTotals
 }
 
-// spool copies a snapshot file from r to a temporary file, verifies it, and then calls use. The
-// temporary file is deleted when spool returns.
+// spoolUpload copies a snapshot file from r to a temporary file, verifies it, and then calls use. The
+// temporary file is deleted when it returns.
 //
 // It returns command.ErrSnapshotFile or command.ErrDiskFull, and passes on errors from r, use and the
 // context unchanged.
-func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapshot) error) error {
+func spoolUpload(ctx context.Context, s State, r io.Reader, use func(*spooledSnapshot) error) error {
 	scratch, err := s.Scratch()
 	if err != nil {
 		return err
