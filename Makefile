@@ -82,7 +82,7 @@ bench-migrate: bin/peers/etcd ## measure mirroring from a real etcd under load
 	HOLDFAST_SOAK=1 go test -run '^TestMigrateEtcd_UnderLoad$$' -count 1 -timeout 1h -v ./cluster-tests/remotecopy
 
 bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy use on another
-	go test -p 1 -run '^$$' -bench Accounting ./http ./node/internal/ledger
+	go test -p 1 -run '^$$' -bench Accounting ./http ./internal/feature/teams/ledger
 	go test -run '^TestMeasure(Quotas|Neighbors)$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure
 
 .PHONY: bench-login

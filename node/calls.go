@@ -126,10 +126,6 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return json.Marshal(n.stack.Reporter.LagLog.History())
 	case peerproto.MethodTime:
 		return core.EncodeResult(core.HostTime())
-	case peerproto.MethodUsage:
-		return json.Marshal(n.env.Cfg.Meter.Report(n.env.Cfg.Self.Name))
-	case peerproto.MethodAllUsage:
-		return core.AnswerWith(ctx, req, n.stack.Reporter.GatherUsage)
 	case peerproto.MethodRestoring:
 		return n.stack.Restorer.AnswerRestoring(ctx, req)
 	case peerproto.MethodWaiters:

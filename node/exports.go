@@ -56,7 +56,6 @@ const (
 	DefaultLeaderHoldOff = core.DefaultLeaderHoldOff
 	DefaultLogOutage     = core.DefaultLogOutage
 	DefaultLogRetention  = core.DefaultLogRetention
-	DefaultSessionBytes  = core.DefaultSessionBytes
 	DefaultWait          = core.DefaultWait
 )
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
@@ -45,6 +46,37 @@ func JSON[Q, A any](serve func(context.Context, command.Hello, Q) (A, error)) Ca
 	return func(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 		return core.Serve(req, func(q Q) ([]byte, error) { return core.EncodeResult(serve(ctx, from, q)) })
 	}
+}
+
+// Config returns the node's settings, with their defaults filled in.
+func (n *Node) Config() Config { return n.env.Cfg }
+
+// SubmitOwn commits a command that the leader itself issues. It passes no steps, and is admitted even if the disk is full.
+func (n *Node) SubmitOwn(c command.Command) error { return n.stack.Gate.SubmitOwn(c) }
+
+// AskOthers calls a JSON method without a request on all other members at once. It returns their responses, and the
+// names of those that failed or took too long.
+func AskOthers[A any](ctx context.Context, n *Node, method uint8) (answers []A, missing []string) {
+	ctx, cancel := context.WithTimeout(ctx, core.SurveyTimeout+n.parts.Transport.RoundTrip(""))
+	defer cancel()
+	type result struct {
+		name   string
+		answer A
+		err    error
+	}
+	others := slices.DeleteFunc(slices.Clone(n.parts.State.Members()), func(m command.Member) bool { return m.ID == n.env.ID })
+	results := core.FanOut(others, func(m command.Member) result {
+		answer, err := core.AskMember[A](ctx, n.parts.Transport, m.ID, method, nil)
+		return result{m.Name, answer, err}
+	})
+	for range others {
+		if r := <-results; r.err != nil {
+			missing = append(missing, r.name)
+		} else {
+			answers = append(answers, r.answer)
+		}
+	}
+	return answers, missing
 }
 
 // AskLeader calls a JSON method on the leader. If this node leads, it calls local instead.

@@ -76,8 +76,6 @@ func (n *Node) Start() {
 		n.stack.Sessions.RunQueues,
 		n.stack.Timekeeper.Run,
 		n.stack.Expirer.Run,
-		n.stack.Shares.PurgeLoop,
-		func() { n.stack.Shares.Ledger.Run(n.env.Ctx) },
 	} {
 		n.env.Spawn(run)
 	}

@@ -15,7 +15,7 @@ import (
 // addFeatures adds the features to a member, after its core is built and before it starts.
 func (r *nodeRun) addFeatures() {
 	// Teams.
-	teams.Add(r.node, r.api, r.nodeConfig.Meter, r.state.Quotas)
+	r.meter = teams.Add(r.node, r.api, r.monitor, teams.Config{State: r.state, OnceBytes: r.cfg.OnceBytes, SessionBytes: r.cfg.SessionBytes})
 
 	// Security.
 	login := security.Add(r.node, r.api, r.security(security.Config{

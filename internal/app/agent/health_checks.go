@@ -15,11 +15,6 @@ import (
 func (r *nodeRun) healthChecks() []health.Check {
 	var acls features.ACLs
 	return []health.Check{
-		{Name: "quotas", Run: func(context.Context, health.Facts) ([]command.Condition, error) {
-			all, err := r.state.Quotas()
-			return append(features.Quotas(all), features.DataSize(r.state.DataBytes(), r.cfg.MaxDataSize)...), err
-		}},
-		{Name: "shared resources", Run: r.checkUsage},
 		r.checkOfState("restrictions", func(v command.View, _ health.Facts) ([]command.Condition, error) {
 			status, err := acl.Status(v)
 			lost, lostErr := command.ReadLostSecurity(v)
@@ -50,15 +45,4 @@ func (r *nodeRun) checkOfState(name string, run func(command.View, health.Facts)
 		err = r.info.read(func(v command.View) (err error) { list, err = run(v, f); return err })
 		return list, err
 	}}
-}
-
-// usageCountTime is how long a new leader may take to count the shared resources.
-const usageCountTime = time.Minute
-
-func (r *nodeRun) checkUsage(ctx context.Context, _ health.Facts) ([]command.Condition, error) {
-	u, err := r.node.LocalUsage(ctx)
-	if r.node.Leading() < usageCountTime {
-		err = nil
-	}
-	return features.Usage(r.ownSubject(), u), err
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
-	"github.com/holdfast-db/holdfast/internal/health/features"
+	"github.com/holdfast-db/holdfast/internal/feature/teams"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -57,7 +57,7 @@ func (r *nodeRun) scarceResources() (list []command.Condition) {
 	var needFree, needFiles uint64 = minEdgeFreeBytes, minEdgeOpenFiles
 	if !isEdge { // a state transfer needs room for a second copy
 		needFree, needFiles = uint64(max(minFreeBytes, disk.Allocated(filepath.Join(r.cfg.DataDir, datadir.StateFile)))), minOpenFiles
-		list = features.Usage(self, r.nodeConfig.Meter.Report(self.Name))
+		list = teams.UsageConditions(self, r.meter.Report(self.Name))
 	}
 	if free, err := disk.Free(r.cfg.DataDir); err == nil && free < needFree {
 		list = append(list, condition.DiskLow.At(self, "less than %s is free, which may be too little for a state transfer", units.Bytes(needFree)))

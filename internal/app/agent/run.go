@@ -191,6 +191,7 @@ type nodeRun struct {
 	tasks        []func(context.Context) // of features; they end with ctx, before the node stops
 	edges        *upstream.MemberServer
 	monitor      *health.Monitor
+	meter        *share.Meter
 	rejections   health.Rejections
 	api          *http.Server
 	background   sync.WaitGroup // background goroutines of this run
@@ -301,8 +302,6 @@ func (r *nodeRun) configureNode() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader, Strict: cfg.Strict,
-		OnceBytes: cfg.OnceBytes, SessionBytes: cfg.SessionBytes,
-		Meter:           &share.Meter{},
 		OwnCA:           cfg.TLS.Mode == TLSAuto,
 		TrustedCAs:      r.certificates.caFingerprints,
 		RepeatDeletions: acl.RepeatDeletions,

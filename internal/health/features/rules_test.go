@@ -28,28 +28,11 @@ func expect(t *testing.T, name string, all []command.Condition, want string) {
 }
 
 func TestRules_NameTheirSubject(t *testing.T) {
-	quota := func(prefix string, keys uint64) []command.Condition {
-		q := command.Quota{Prefix: prefix}
-		q.Keys, q.MaxKeys = keys, 100
-		return Quotas([]command.Quota{q})
-	}
-	usage := func(name, node string, used int64) []command.Condition {
-		return Usage(condition.Node(node, "hq"), command.Usage{Resources: []command.ResourceUsage{{Name: name, Node: node, Used: used, Capacity: 100}}})
-	}
 	mode := func(s command.ACLStatus) []command.Condition { return Restrictions(s, command.LostSecurity{}) }
 	for i, c := range []struct {
 		got  []command.Condition
 		want string
 	}{
-		{quota("a/", 79), ""},
-		{quota("a/", 80), "quota_nearly_full:a/"},
-		{quota("a/", 95), "quota_full:a/"},
-		{quota("", 100), "quota_full:all keys"},
-		{quota("a/{site}/", 0), "placeholder_literal:quotas"},
-		{usage("history", "", 79), ""},
-		{usage("history", "", 80), "history_nearly_full:history"},
-		{usage(command.HourlyQuota+"a/", "", 90), "hourly_quota_nearly_full:a/"},
-		{usage("connections", "n1", 90), "resource_nearly_full:n1"},
 		{mode(command.ACLStatus{Mode: command.ACLOff}), ""},
 		{mode(command.ACLStatus{Assumed: true}), "acls_assumed_off:cluster"},
 		{mode(command.ACLStatus{DenyingNodes: []string{"n1"}}), "acl_modes_differ:cluster"},

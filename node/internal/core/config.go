@@ -12,7 +12,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
 
 // Config holds a node's identity and settings.
@@ -79,11 +78,6 @@ type Config struct {
 	// puts while it is the leader. 0 means no limit. Writes that are already in flight are still
 	// applied, so the data may slightly exceed the limit.
 	MaxData uint64
-	// OnceBytes and SessionBytes are the capacities of command.ResourceResults and command.ResourceSessions
-	// while this node leads.
-	OnceBytes, SessionBytes int64
-	// Meter records the requests of this node's clients.
-	Meter *share.Meter
 
 	// LeaderPriority is this voter's preference for being the leader. A leader transfers leadership
 	// to a voter with a higher priority. After a leader fails, the priority breaks ties between
@@ -145,10 +139,6 @@ const (
 	DefaultLogOutage      = 24 * time.Hour
 )
 
-// DefaultSessionBytes is the default of Config.SessionBytes. With it, the sessions of a site fit into the
-// one message in which earlier releases send them to an edge.
-const DefaultSessionBytes = 32 << 20
-
 // DefaultHistory is the default of Config.History.
 var DefaultHistory = command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30}
 
@@ -173,8 +163,6 @@ func (c *Config) Validate() error {
 	c.LogRetention = cmp.Or(c.LogRetention, DefaultLogRetention)
 	c.LeaderHoldOff = cmp.Or(c.LeaderHoldOff, DefaultLeaderHoldOff)
 	c.LogOutage = cmp.Or(c.LogOutage, DefaultLogOutage)
-	c.OnceBytes, c.SessionBytes = cmp.Or(c.OnceBytes, command.DefaultOnceBytes), cmp.Or(c.SessionBytes, DefaultSessionBytes)
-	c.Meter = cmp.Or(c.Meter, &share.Meter{})
 	c.History = cmp.Or(c.History, DefaultHistory)
 	if c.Clock == nil {
 		c.Clock = SystemClock{}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
-	"github.com/holdfast-db/holdfast/node/internal/ledger"
 )
 
 // Parts holds the storage, state machine and transport that a node runs on. Package agent builds
@@ -43,7 +42,6 @@ type Disk interface {
 
 // State is the node's store. Each component depends only on the interfaces below that it uses.
 type State interface {
-	ChargeState
 	CompactionState
 	SpaceState
 	TransferState
@@ -141,14 +139,6 @@ type StateReader interface {
 	// Corruptions returns the corruption that has been found. CorruptionFound is signaled at each new finding.
 	Corruptions() []command.Corruption
 	CorruptionFound() <-chan struct{}
-}
-
-// ChargeState shows who uses the shared resources.
-type ChargeState interface {
-	StateReader
-	ledger.State
-	// FirstExpiry returns the earliest deadline of any stored result or lock-delay, or command.Never.
-	FirstExpiry() (command.Stamp, error)
 }
 
 // CompactionState finds the data that the leader can drop.

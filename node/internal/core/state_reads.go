@@ -42,13 +42,19 @@ func ReadRecord(state StateReader, key string) (command.Record, error) {
 // SettingsCache holds a value that is derived from the cluster's settings. The zero value is empty.
 type SettingsCache[T any] struct{ last atomic.Pointer[derived[T]] }
 
+// SettingsState is the part of StateReader that a SettingsCache reads.
+type SettingsState interface {
+	View() (command.View, error)
+	SettingsChanged() uint64
+}
+
 type derived[T any] struct {
 	changed uint64 // StateReader.SettingsChanged before the value was read
 	value   T
 }
 
 // Get returns the cached value, or the results of read if a setting may have changed. It caches no failure.
-func (c *SettingsCache[T]) Get(state StateReader, read func(command.View) (T, error)) (value T, err error) {
+func (c *SettingsCache[T]) Get(state SettingsState, read func(command.View) (T, error)) (value T, err error) {
 	changed := state.SettingsChanged()
 	if last := c.last.Load(); last != nil && last.changed == changed {
 		return last.value, nil

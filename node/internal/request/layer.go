@@ -1,7 +1,7 @@
 // Package request serves reads and writes.
 //
 // The [Proposer] forwards a write unless this node leads. On the leader, the [Authorizer] checks a forwarded
-// command, and every write passes the [WriteTracer], the [SchemaGate], the [ShareGate] and the [WriteGate]. It then shares a log
+// command, and every write passes the [WriteTracer], the [SchemaGate], the [Steps] of features and the [WriteGate]. It then shares a log
 // entry with concurrent writes. If the response is lost, the proposer learns the outcome from the entries
 // that this node applies.
 //
@@ -11,7 +11,6 @@ package request
 
 import (
 	"github.com/holdfast-db/holdfast/internal/fair"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
@@ -25,7 +24,6 @@ type Layer struct {
 	Tasks      TaskLeases  // assigns background tasks to nodes
 	Witnesses  WitnessGate // holds back locks while a rollback may come to light
 	Gate       WriteGate   // applies the quota, the disk reserve and the limits on large writes
-	Shares     ShareGate   // keeps each team within its shares
 	Schemas    SchemaGate  // rejects the values that violate a schema
 	Tracer     WriteTracer // passes every write on, and records the spans of traced ones
 	Writes     Proposer    // sends writes to the leader, and resolves lost responses
@@ -48,9 +46,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		disk: &l.Disk, heavy: fair.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
 		journals: &l.Journals, witnesses: &l.Witnesses,
 	}
-	l.Shares = ShareGate{Env: e, state: p.State, cluster: &l.Cluster, gate: &l.Gate, small: share.NewPacer(), large: share.NewPacer()}
-	l.Shares.Ledger = l.Shares.newLedger()
-	l.Schemas = SchemaGate{Env: e, state: p.State, cluster: &l.Cluster, shares: &l.Shares, gate: &l.Gate}
+	l.Schemas = SchemaGate{Env: e, state: p.State, cluster: &l.Cluster, gate: &l.Gate}
 	l.Gate.schemaVersion.Store(1)
 	l.Tracer = WriteTracer{Env: e, state: p.State, gate: &l.Schemas, router: &l.Router, notices: map[string]int{}}
 	l.Writes = Proposer{

@@ -25,7 +25,6 @@ type SchemaGate struct {
 	*core.Env
 	state   core.StateReader
 	cluster *core.ClusterView
-	shares  *ShareGate
 	gate    *WriteGate
 
 	compiled valueschema.Cache
@@ -36,7 +35,7 @@ type SchemaGate struct {
 func (sg *SchemaGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	changes := command.ChangesSchemas(w.Command)
 	if !changes && !putsAny(w.Command, func(string) bool { return true }) {
-		return sg.shares.submit(ctx, w)
+		return sg.gate.submit(ctx, w)
 	}
 	for {
 		version, err := sg.awaitKnown(ctx, &w)
@@ -88,7 +87,7 @@ func (sg *SchemaGate) awaitKnown(ctx context.Context, w *groupcommit.Write) (ver
 // submitChange commits a change of schemas after the writes in flight, and then makes the version odd again.
 func (sg *SchemaGate) submitChange(ctx context.Context, w groupcommit.Write) (res command.Result, err error) {
 	if err = sg.gate.group.Drain(ctx); err == nil {
-		res, err = sg.shares.submit(ctx, w)
+		res, err = sg.gate.submit(ctx, w)
 	}
 	if !errors.Is(err, command.ErrOutcomeUnknown) {
 		sg.gate.schemaVersion.Add(1)
@@ -116,5 +115,5 @@ func (sg *SchemaGate) submitIfValid(ctx context.Context, w groupcommit.Write, ve
 		return command.Result{}, err
 	}
 	w.SchemaVersion = version
-	return sg.shares.submit(ctx, w)
+	return sg.gate.submit(ctx, w)
 }

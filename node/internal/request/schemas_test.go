@@ -108,6 +108,6 @@ func TestSchemaGate_DoesNotAllocateWithoutSchemas(t *testing.T) {
 		w := groupcommit.Write{Command: &command.Put{Key: "k"}}
 		l.Group.End() // the write then ends at group commit, which makes the count exact
 		with := testing.AllocsPerRun(100, func() { _, _ = l.Schemas.submit(t.Context(), w) })
-		coretest.Equal(t, "allocations", with, testing.AllocsPerRun(100, func() { _, _ = l.Shares.submit(t.Context(), w) }))
+		coretest.Equal(t, "allocations", with, testing.AllocsPerRun(100, func() { _, _ = l.Gate.submit(t.Context(), w) }))
 	})
 }

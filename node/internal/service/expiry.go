@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
+	"github.com/holdfast-db/holdfast/node/renewal"
 )
 
 const (
@@ -106,7 +107,7 @@ func (ex *Expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err e
 	defer cancel()
 	w := groupcommit.Write{
 		Encoded: command.Append(nil, &c), Level: command.LevelExpiry,
-		Deletes: len(c.Deadlines) > 0, Space: uint64(request.ExpirySpace*len(c.Deadlines) + 4*bytes),
+		Deletes: len(c.Deadlines) > 0, Space: uint64(renewal.ExpirySpace*len(c.Deadlines) + 4*bytes),
 	}
 	if _, err = ex.gate.SubmitWithRoom(ctx, w, 0); full && err == nil {
 		return time.Duration(clock.Now()-now) + 1, nil // give other writes as much time as this one has taken

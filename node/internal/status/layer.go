@@ -40,6 +40,6 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
 		reports: &l.Reports, logKeeper: &l.LogKeeper, guard: &l.Guard, pauser: &l.Pauser,
 		disk: &l.Disk, detector: &l.Detector, watchdog: &l.Watchdog, peers: &l.Peers,
-		router: &l.Router, availability: &l.Availability, ledger: l.Shares.Ledger,
+		router: &l.Router, availability: &l.Availability,
 	}
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
-	"github.com/holdfast-db/holdfast/node/internal/ledger"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -43,7 +42,6 @@ type Reporter struct {
 	peers        *membership.Peers
 	router       *core.Router
 	availability *core.Availability
-	ledger       *ledger.Ledger
 
 	LagLog lagLog // the samples that RecordLag has taken on this node
 }

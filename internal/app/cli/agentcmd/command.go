@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/otlp"
+	"github.com/holdfast-db/holdfast/internal/feature/teams"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -119,7 +120,7 @@ type agentFlags struct {
 func NewCommand(run Runner) *cobra.Command {
 	f := agentFlags{
 		maxValue: command.DefaultMaxValue, historyBytes: cliutil.ByteSize(node.DefaultHistory.Bytes), logRetention: node.DefaultLogRetention,
-		onceBytes: http.DefaultOnceBytes, sessionBytes: node.DefaultSessionBytes, diskReserve: cliutil.ByteSize(disk.DefaultLimits.Reserve),
+		onceBytes: http.DefaultOnceBytes, sessionBytes: teams.DefaultSessionBytes, diskReserve: cliutil.ByteSize(disk.DefaultLimits.Reserve),
 	}
 	cmd := &cobra.Command{
 		Use:   "agent --node NAME --site NAME --data-dir DIR [flags]",

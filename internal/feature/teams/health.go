@@ -1,19 +1,22 @@
-package features
+package teams
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // fullAt is the fraction at which a quota counts as full. A limit in bytes rejects writes before it is reached exactly.
 const fullAt = 0.95
 
-// DataSize returns the condition of a store that has reached its limit. A limit of 0 means none.
-func DataSize(size, limit uint64) []command.Condition {
+// sizeConditions returns the condition of a store that has reached its limit. A limit of 0 means none.
+func sizeConditions(size, limit uint64) []command.Condition {
 	var l condition.List
 	if limit > 0 && size >= limit {
 		l.Add(condition.DataFull, condition.Cluster, "it holds %s of %s", units.Bytes(size), units.Bytes(limit))
@@ -21,8 +24,8 @@ func DataSize(size, limit uint64) []command.Condition {
 	return l
 }
 
-// Quotas returns the conditions of the quotas.
-func Quotas(all []command.Quota) []command.Condition {
+// QuotaConditions returns the conditions of the quotas.
+func QuotaConditions(all []command.Quota) []command.Condition {
 	var l condition.List
 	var literal []string
 	for _, q := range all {
@@ -50,8 +53,8 @@ func describeUse(q command.Quota) string {
 	return "the prefix holds " + strings.Join(used, " and ")
 }
 
-// Usage returns the conditions of the shared resources that are running short, as the node self counts them.
-func Usage(self condition.Subject, u command.Usage) []command.Condition {
+// UsageConditions returns the conditions of the shared resources that are running short, as the node self counts them.
+func UsageConditions(self condition.Subject, u command.Usage) []command.Condition {
 	var l condition.List
 	for _, r := range u.Resources {
 		if r.Ratio() < command.ScarceAt {
@@ -72,4 +75,15 @@ func Usage(self condition.Subject, u command.Usage) []command.Condition {
 		l.Add(kind, subject, "the resource %s is %d%% used%s", r.Name, int(100*r.Ratio()), user)
 	}
 	return l
+}
+
+// usageCountTime is how long a new leader may take to count the shared resources.
+const usageCountTime = time.Minute
+
+func (c clusterUsage) check(ctx context.Context, _ health.Facts) ([]command.Condition, error) {
+	u, err := c.LocalUsage(ctx)
+	if c.node.Leading() < usageCountTime {
+		err = nil
+	}
+	return UsageConditions(condition.Node(c.node.Self().Name, c.node.Self().Site), u), err
 }
