@@ -32,10 +32,10 @@ var plants = []plant{
 	}
 	return nil
 }`},
-	{"no-pause-after-promotion", "store/state_locks.go", `	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)`, `	if planted.Bug("no-pause-after-promotion") {
+	{"no-pause-after-promotion", "store/state_locks.go", `	return b.Set(schema.LockPauseKey, bytesutil.MustJSON(p), 0)`, `	if planted.Bug("no-pause-after-promotion") {
 		return nil
 	}
-	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)`},
+	return b.Set(schema.LockPauseKey, bytesutil.MustJSON(p), 0)`},
 	{"wave-not-baked", "internal/feature/rollouts/rollout/decide.go", `v.heard.Sub(p.applied) >= bake {`, `v.heard.Sub(p.applied) >= bake || planted.Bug("wave-not-baked") {`},
 	{"undo-drops-the-ttl", "internal/feature/backup/undo/commit.go", `		if v == nil {`, `		if planted.Bug("undo-drops-the-ttl") {
 			op.TTL = 0
