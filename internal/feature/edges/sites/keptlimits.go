@@ -41,3 +41,12 @@ func (r writeRules) liftedBy(next writeRules) (wider []command.WiderSite) {
 	}
 	return wider
 }
+
+// WriteLimited returns the sites whose writes are limited by policies that they have kept since a recovery.
+func WriteLimited(v command.View) (names []string, err error) {
+	rules, err := readWriteRules(v)
+	for _, lifted := range rules.liftedBy(writeRules{policies: rules.policies, sites: rules.sites}) {
+		names = append(names, lifted.Site)
+	}
+	return names, err
+}

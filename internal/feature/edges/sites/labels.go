@@ -34,7 +34,7 @@ func putSiteLabels(x *http.Exchange) error {
 	if err := x.DecodeSetting("Labels", http.DecodeStrictly, &change); err != nil {
 		return err
 	}
-	for range maxSiteRulesAttempts {
+	for range MaxRulesAttempts {
 		plan, _, err := http.ReadFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) {
 			meter := newGainMeter(v)
 			plan, err := planLabels(meter, site, &change)

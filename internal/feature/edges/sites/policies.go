@@ -54,7 +54,7 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 		plan      command.SitePolicyPlan
 		described = "removed"
 	)
-	_, err = x.ChangeSettings(x.Store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
+	_, err = x.ChangeSettings(x.Store, MaxRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
 		meter := newGainMeter(v)
 		guard, err := siteRulesGuard(v)
 		if err == nil {

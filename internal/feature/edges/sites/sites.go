@@ -5,13 +5,11 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 )
 
-// AddRoutes serves the routes of site policies, labels, and the limits that a recovery has kept.
+// AddRoutes serves the routes of site policies and labels.
 func AddRoutes(s *http.Server) {
 	s.Handle("GET", "/v1/site-policies", getSitePolicies, http.RuleToken, http.Options{Params: http.ParamsOfConsistency, Edge: true})
 	s.Handle("PUT", "/v1/site-policies/*name", putSitePolicy, http.RuleOperatorWrite, http.Options{Effects: http.AlwaysChecked, Params: http.ParamSet(http.ParamForce, http.ParamDryRun, http.ParamCAS), Action: http.LoggedElsewhere})
 	s.Handle("DELETE", "/v1/site-policies/*name", deleteSitePolicy, http.RuleOperatorWrite, http.Options{Effects: http.AlwaysChecked, Params: http.ParamSet(http.ParamForce, http.ParamDryRun, http.ParamCAS), Action: http.LoggedElsewhere})
 	s.Handle("GET", "/v1/site-labels", getSiteLabels, http.RuleToken, http.Options{Params: http.ParamsOfConsistency, Edge: true})
 	s.Handle("PUT", "/v1/site-labels/*name", putSiteLabels, http.RuleOperatorWrite, http.Options{Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
-	s.Handle("GET", "/v1/operator/lost-security", http.SettingsHandler(getLostSecurity), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
-	s.Handle("DELETE", "/v1/operator/lost-security", acknowledgeLostSecurity, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS), Action: "acknowledged the lost security changes"})
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// maxSiteRulesAttempts limits the attempts to change a site policy or labels. It is high because all such
+// MaxRulesAttempts limits the attempts to change a site policy or labels. It is high because all such
 // changes conflict with each other, and scripts configure many sites in parallel.
-const maxSiteRulesAttempts = 500
+const MaxRulesAttempts = 500
 
 // siteRulesGuard returns the change to commit together with every change of a site policy or of
 // labels. It fails if another such change was committed after v, so that the checks in v still hold.

@@ -1,4 +1,4 @@
-package sites
+package recovery
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/edges/sites"
 )
 
 // getLostSecurity serves GET /v1/operator/lost-security.
@@ -16,10 +17,8 @@ func getLostSecurity(v command.View) (command.LostSecurity, error) {
 	for i := range lost.Records {
 		lost.Records[i].Setting = ""
 	}
-	rules, rulesErr := readWriteRules(v)
-	for _, lifted := range rules.liftedBy(writeRules{policies: rules.policies, sites: rules.sites}) {
-		lost.WriteLimited = append(lost.WriteLimited, lifted.Site)
-	}
+	limited, rulesErr := sites.WriteLimited(v)
+	lost.WriteLimited = append(lost.WriteLimited, limited...)
 	if err = cmp.Or(err, rulesErr); err == nil {
 		lost.KeyLimited, err = command.NarrowedSites(v)
 	}
@@ -29,7 +28,7 @@ func getLostSecurity(v command.View) (command.LostSecurity, error) {
 // acknowledgeLostSecurity serves DELETE /v1/operator/lost-security. It empties the setting, because a restore
 // would add a deleted one again.
 func acknowledgeLostSecurity(x *http.Exchange) error {
-	_, err := x.ChangeSettings(x.Store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
+	_, err := x.ChangeSettings(x.Store, sites.MaxRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
 		value, at, err := v.Setting(command.SettingLostSecurity)
 		if err = cmp.Or(err, x.CheckCAS(at)); err != nil || len(value) == 0 {
 			return nil, err
