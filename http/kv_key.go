@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// ErrMissingKey is the response to a request that names no key.
 var ErrMissingKey = BadRequest("Missing key name").Advise("add a key to the path, as in /v1/kv/app/colour, or list everything with ?keys or ?recurse")
 
 // PathArg returns the decoded part of the path after the route's fixed prefix, without leading

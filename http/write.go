@@ -141,7 +141,7 @@ func (x *Exchange) Await(w Waits, revision uint64) (a command.Awaited) {
 	return a
 }
 
-// AwaitInHeaders is await for a response that has not begun, and reports the outcome in its headers.
+// AwaitInHeaders is Await for a response that has not begun, and reports the outcome in its headers.
 func (x *Exchange) AwaitInHeaders(w Waits, revision uint64) {
 	a := x.Await(w, revision)
 	if a.ExcludedKeys != "" {
