@@ -264,7 +264,7 @@ func New(cfg Config, n Node) *Server {
 		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: s.defaultAccess, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}
 	}
 	s.metrics = newMetrics(&s.cfg)
-	s.addMetrics()
+	AddMetrics(s, s.scrapeNode, nodeMetrics)
 	s.fast = fastconn.New(s.fastConfig(s.registerCore()))
 	s.server = &nethttp.Server{
 		Handler:           s,

@@ -218,8 +218,3 @@ func (s *Server) scrapeNode() *scrape {
 	}
 	return now
 }
-
-// addMetrics exports the metrics of the node.
-func (s *Server) addMetrics() {
-	AddMetrics(s, s.scrapeNode, nodeMetrics)
-}

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
@@ -36,7 +35,6 @@ type api struct {
 	*request.Reader
 	*request.TaskLeases
 	*failover.FailureDetector
-	*fleet.EdgeRegistry
 	*membership.Joiner
 	*membership.Lockouts
 	*membership.Peers
@@ -58,7 +56,6 @@ func apiOf(l *status.Layer) api {
 		StateTransfer: &l.Transfers, Verifier: &l.Verifier,
 		Authorizer: &l.Authorizer, Proposer: &l.Writes, Reader: &l.Reads, TaskLeases: &l.Tasks,
 		FailureDetector: &l.Detector,
-		EdgeRegistry:    &l.Edges,
 		Joiner:          &l.Joiner, Lockouts: &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
 		JournalAcks: &l.Acks, Restorer: &l.Restorer, Sessions: &l.Sessions,
 		Prober: &l.Prober, Reporter: &l.Reporter, TokenChecker: &l.Tokens,
@@ -102,14 +99,6 @@ func (n *Node) Disk() command.Disk { return n.stack.Disk.Disk() }
 // case when its disk is down, so that Raft still considers itself the leader but can neither make
 // progress nor step down.
 func (n *Node) Muted() bool { return n.stack.Disk.Muted() }
-
-// Edges returns the status of the registered edges whose site matches a name or a pattern, as
-// defined by command.SelectsSite. It combines the reports of the Config.Edges of all members that can feed
-// edges, none of which is older than the call. It works without a leader, and contacts no other
-// node if no edge matches.
-func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
-	return n.stack.Survey.Selected(ctx, sites)
-}
 
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
 // none did.
@@ -196,9 +185,4 @@ func (n *Node) FencedNodes() (names []string) { return n.stack.Rollbacks.FencedN
 // ReportHealth keeps the leader informed of the result of own, until ctx is done.
 func (n *Node) ReportHealth(ctx context.Context, own func() command.NodeHealth) {
 	n.stack.HealthReports.Run(ctx, own)
-}
-
-// SurveyEdges is like Edges, but selects by no label.
-func (n *Node) SurveyEdges(ctx context.Context, sites string) (command.Edges, error) {
-	return n.stack.Survey.Edges(ctx, sites)
 }

@@ -168,18 +168,6 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return n.stack.Lockouts.AnswerAdmission(ctx, from, req)
 	case peerproto.MethodReadmission:
 		return n.stack.Lockouts.AnswerReadmission(ctx, from, req)
-	case peerproto.MethodRegisterEdge:
-		return n.stack.Edges.AnswerRegister(ctx, from, req)
-	case peerproto.MethodRemoveEdge:
-		return n.stack.Edges.AnswerRemove(ctx, req)
-	case peerproto.MethodEdgeReports:
-		return core.Serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.stack.Survey.Local(sites)) })
-	case peerproto.MethodDeflatedReports:
-		return core.Serve(req, n.stack.Survey.AnswerCompressed)
-	case peerproto.MethodAllEdgeReports:
-		return core.AnswerWith(ctx, req, n.stack.Survey.Gather)
-	case peerproto.MethodInspectEdge:
-		return core.AnswerWith(ctx, req, n.stack.Edges.AnswerInspect)
 	case peerproto.MethodCheckTokens:
 		return n.stack.Authorizer.AnswerCheckTokens(from, req)
 	case peerproto.MethodTasks:

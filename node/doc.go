@@ -12,7 +12,6 @@
 //	service     the leader's own work: terms, sessions, expiry, compaction and restores
 //	rollback    detection of lost writes
 //	membership  joining, autopilot, lockouts and site promotion
-//	fleet       the registry of edges
 //	failover    detection of a failed leader, stalled replication and faulty links
 //	request     reads and writes
 //	replica     verification, repair and state transfers
@@ -25,7 +24,7 @@
 // assembles any layer without a cluster.
 //
 // A component that needs something from a higher layer reads a fact that has been published in core.Facts, or
-// posts a request on a channel. The exceptions are in core.Callbacks, with their reasons. Events of Raft and of
+// posts a request on a channel. The exceptions are core.Fleet and those in core.Callbacks. Events of Raft and of
 // the state machine arrive at the Node, which passes them down.
 //
 // # Goroutines

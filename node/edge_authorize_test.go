@@ -83,7 +83,7 @@ func TestPropose_LimitsAnEdgeToItsSite(t *testing.T) {
 				t.Errorf("%s: %+v, %v, want %v", what, res, err, test.want)
 			}
 		}
-		if err := c.leader().n.Load().RemoveEdge(t.Context(), "b"); err != nil {
+		if err := c.leader().fleet.Load().RemoveEdge(t.Context(), "b"); err != nil {
 			t.Fatal(err)
 		}
 		for _, o := range []command.EdgeOrigin{{Node: "a", Site: "plant"}, {Node: "b", Site: "shop-1"}, {Node: "unknown", Site: "plant"}, {}} {

@@ -20,7 +20,7 @@ func edgeRecord(name, site string) command.EdgeRecord {
 }
 
 func (m *member) register(r command.EdgeRecord) error {
-	return m.n.Load().RegisterEdge(m.t.Context(), r)
+	return m.fleet.Load().RegisterEdge(m.t.Context(), r)
 }
 
 // addEdges registers edges at a site.
@@ -73,7 +73,7 @@ func TestRegisterEdge_WritesOnlyChanges(t *testing.T) {
 		}
 		r.Version, r.Barred = "newer", []string{"till-02"}
 		ctx := command.WithEdge(t.Context(), command.EdgeOrigin{Node: r.Name, Site: r.Site})
-		if err := c.leader().n.Load().RegisterEdge(ctx, r); err != nil {
+		if err := c.leader().fleet.Load().RegisterEdge(ctx, r); err != nil {
 			t.Fatal(err)
 		}
 		if got := c.storedEdge("till"); !got.SameAs(r) || got.Barred != nil {
@@ -85,7 +85,7 @@ func TestRegisterEdge_WritesOnlyChanges(t *testing.T) {
 func TestRegisterEdge_RejectsConflictsAndMalformedRecords(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var feeds fedEdges
-		c := newCluster(t, feeds.install)
+		c := newClusterOf(t, nil, feeds.install)
 		restricted := c.add("w1", "west", command.RoleLearner)
 		c.setPolicy(command.SitePolicy{Site: "west", ReadOnly: true})
 		c.addEdges("shop", "till")
@@ -186,14 +186,14 @@ func TestRemoveEdge_BarsTheIDAndFreesTheName(t *testing.T) {
 		})
 		c.addEdges("shop", "till")
 		at, operator := c.followers()[0], command.WithProof(t.Context(), command.Proof{Secret: "operator"})
-		if err := at.n.Load().RemoveEdge(t.Context(), "till"); !errors.Is(err, command.ErrForbidden) {
+		if err := at.fleet.Load().RemoveEdge(t.Context(), "till"); !errors.Is(err, command.ErrForbidden) {
 			t.Errorf("without a token: %v", err)
 		}
 		if err := c.leader().asLearner(at, peerproto.MethodRemoveEdge, []byte(`{"name":"till"}`)); !errors.Is(err, command.ErrWrongCertificate) {
 			t.Errorf("with a learner's certificate: %v", err)
 		}
 		for _, want := range []error{nil, command.ErrNoTarget} {
-			if err := at.n.Load().RemoveEdge(operator, "till"); !errors.Is(err, want) {
+			if err := at.fleet.Load().RemoveEdge(operator, "till"); !errors.Is(err, want) {
 				t.Errorf("%v, want %v", err, want)
 			}
 		}
@@ -347,7 +347,7 @@ func TestRestore_KeepsTheRegistryOfEdges(t *testing.T) {
 			m.wrapState = func(s node.State) node.State { return spoolHook{s, func() { during() }} }
 		})
 		remove := func(name string) {
-			if err := c.leader().n.Load().RemoveEdge(t.Context(), name); err != nil {
+			if err := c.leader().fleet.Load().RemoveEdge(t.Context(), name); err != nil {
 				t.Error(err)
 			}
 		}

@@ -7,8 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
+
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node"
 )
 
 // fedEdges holds the reports of all members, and counts how often any member is asked for them.
@@ -18,11 +19,11 @@ type fedEdges struct {
 	asked    int                             // guarded by mu
 }
 
-func (f *fedEdges) install(cfg *node.Config) { cfg.Edges = feedOf{all: f, member: cfg.Self.Name} }
+func (f *fedEdges) install(m *member) { m.feed = feedOf{all: f, member: m.name} }
 
 // feedOf is one member's part of fedEdges. It cannot pass inquiries on.
 type feedOf struct {
-	node.EdgeFeed
+	fleet.Feed
 	all    *fedEdges
 	member string
 }
@@ -75,7 +76,7 @@ func edgeNames(all command.Edges) string {
 func TestEdges_ChoosesTheBestReportOfEachEdge(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var feeds fedEdges
-		c := newCluster(t, feeds.install)
+		c := newClusterOf(t, nil, feeds.install)
 		c.addEdges("shop-2", "a", "b")
 		c.addEdges("shop-1", "c")
 		c.addEdges("plant", "d")
@@ -101,7 +102,7 @@ func TestEdges_ChoosesTheBestReportOfEachEdge(t *testing.T) {
 func TestEdges_AsksOnlyAsOftenAsNeeded(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var feeds fedEdges
-		c := newCluster(t, feeds.install)
+		c := newClusterOf(t, nil, feeds.install)
 		c.addEdges("shop", "a")
 		c.awaitInSync()
 		at := c.followers()[0]
@@ -122,7 +123,7 @@ func TestEdges_AsksOnlyAsOftenAsNeeded(t *testing.T) {
 func TestEdges_ListsSilentMembersWithoutWaitingAgain(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var feeds fedEdges
-		c := newCluster(t, feeds.install)
+		c := newClusterOf(t, nil, feeds.install)
 		c.addEdges("shop", "a")
 		c.awaitInSync()
 		at, lost := c.followers()[0], c.followers()[1]

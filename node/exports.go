@@ -36,8 +36,6 @@ type (
 	Caller = core.Caller
 	// Disk reports the health of the disk that holds the data directory.
 	Disk = core.Disk
-	// EdgeFeed is the part of a member that feeds edges.
-	EdgeFeed = core.EdgeFeed
 	// Clock is the source of time by which a node measures leases and staleness.
 	Clock = core.Clock
 	// SystemClock is the clock of the host.

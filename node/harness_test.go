@@ -19,6 +19,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
+
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
@@ -87,6 +89,8 @@ type member struct {
 	running  bool
 	began    time.Time
 	host     *simnet.Host // nil in tests that use loopback and real time
+	fleet    atomic.Pointer[fleet.Registry]
+	feed     fleet.Feed
 	// noHoldsEntry makes peerSide.HoldsEntry always return false.
 	noHoldsEntry bool
 	// Tests set these fields before a start, to wrap or replace the node's parts and to change its
@@ -391,6 +395,8 @@ func (m *member) tryStart(ctx context.Context) (err error) {
 	if m.addFeatures != nil {
 		m.addFeatures(n)
 	}
+	m.fleet.Store(fleet.Add(n))
+	m.fleet.Load().Feed = m.feed
 	m.tr.Serve(n)
 	n.Start()
 	m.replica.Start()

@@ -37,14 +37,3 @@ func (m feedingMember) WaitRevision(ctx context.Context, revision uint64) error 
 // serveEdge implements transport.Config.Edges. r.edges is set by then, because the transport accepts
 // connections only after the node has been created.
 func (r *nodeRun) serveEdge(ctx context.Context, l *transport.EdgeLink) { r.edges.Serve(ctx, l) }
-
-// edgeFeed implements node.EdgeFeed. The node needs it before r.edges can be created, but uses it only later.
-type edgeFeed struct{ r *nodeRun }
-
-func (f edgeFeed) Reports(sites string) []command.EdgeSighting { return f.r.edges.Reports(sites) }
-
-func (f edgeFeed) HasEdges() bool { return f.r.edges.HasEdges() }
-
-func (f edgeFeed) Inspect(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
-	return f.r.edges.Inspect(ctx, q)
-}

@@ -25,7 +25,8 @@ func (r *nodeRun) addFeatures() {
 
 	// Edges.
 	feeder := &feedingMember{apiNode: r.front, monitor: r.monitor, login: login}
-	r.edges = edges.Add(r.node, r.api, r.monitor, feeder, r.log.Named("edges"))
+	edgeServer, survey := edges.Add(r.node, r.api, r.monitor, feeder, r.log.Named("edges"))
+	r.edges = edgeServer
 
 	// Schemas.
 	compiled := schemas.AddRoutes(r.api, nil)
@@ -39,7 +40,7 @@ func (r *nodeRun) addFeatures() {
 	}))
 
 	// Rollouts.
-	feeder.Reports = rollouts.Add(r.node, r.api, r.monitor, r.node.SurveyEdges, r.log)
+	feeder.Reports = rollouts.Add(r.node, r.api, r.monitor, survey.Edges, r.log)
 
 	// Recovery.
 	recoveryfeature.AddRoutes(r.api, r.node)

@@ -310,7 +310,6 @@ func (r *nodeRun) configureNode() error {
 		Authorize:       r.authorize,
 		CheckTokens:     checkTokens,
 		Problem:         r.memberProblem,
-		Edges:           edgeFeed{r},
 		Conditions:      r.leaderConditions,
 		Rejected:        r.rejections.Note,
 		SetAside: func(ctx context.Context, after uint64) error {

@@ -3,11 +3,14 @@
 //	edge      an edge, which follows an upstream
 //	upstream  the server that feeds edges, on a member or a relay
 //	protocol  the calls between the two
+//	fleet     the registry of edges, and the survey of their status
 //	sites     the routes of site policies and labels
 package edges
 
 import (
 	"context"
+
+	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -19,11 +22,13 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// Add adds the feature to a member. The caller passes the links of edges to the result.
-func Add(n *node.Node, s *http.Server, monitor *health.Monitor, member upstream.Member, log hclog.Logger) *upstream.MemberServer {
-	server := upstream.NewMemberServer(member, log)
+// Add adds the feature to a member. The caller passes the links of edges to the returned server.
+func Add(n *node.Node, s *http.Server, monitor *health.Monitor, member upstream.Member, log hclog.Logger) (*upstream.MemberServer, *fleet.Survey) {
+	registry := fleet.Add(n)
+	server := upstream.NewMemberServer(member, registry, log)
+	registry.Feed = server
 	n.Go(server.Run)
-	AddRoutes(s, monitor, n) // the monitor reuses the API's surveys, so that a scrape needs only one
+	AddRoutes(s, monitor, registry) // the monitor reuses the API's surveys, so that a scrape needs only one
 	monitor.Checks = append(monitor.Checks, health.Check{Name: "site policies", Run: func(_ context.Context, f health.Facts) ([]command.Condition, error) {
 		v, err := n.State().View()
 		if err != nil {
@@ -33,5 +38,5 @@ func Add(n *node.Node, s *http.Server, monitor *health.Monitor, member upstream.
 		policies, err := command.ReadSitePolicies(v)
 		return sites.Conditions(policies, f), err
 	}})
-	return server
+	return server, &registry.Survey
 }

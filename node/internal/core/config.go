@@ -111,8 +111,6 @@ type Config struct {
 	Problem func() string
 	// SetAside, if set, saves the changes after a revision before a diverged state is replaced.
 	SetAside func(ctx context.Context, after uint64) error
-	// Edges, if set, knows the edges that this node feeds.
-	Edges EdgeFeed
 	// Conditions, if set, returns the cluster's problems while this node leads. If passive is set, it must not contact other sites.
 	Conditions func(ctx context.Context, passive bool) []command.Condition
 	// Rejected, if set, is called when this leader rejects a new node's request to join.

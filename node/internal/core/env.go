@@ -40,6 +40,7 @@ type Env struct {
 	Cancel context.CancelFunc
 	Loops  sync.WaitGroup
 	Facts  Facts
+	Fleet  Fleet // see Node.SetFleet
 	// ReadOnly is nil unless the node was made by node.NewReadOnly.
 	ReadOnly *ReadOnly
 	failMu   sync.Mutex
@@ -58,7 +59,7 @@ type ReadOnly struct {
 
 // NewEnv returns the environment of a new node, which lasts until Cancel is called.
 func NewEnv(cfg Config) *Env {
-	e := &Env{Cfg: cfg, ID: cfg.Self.ID, Log: cfg.Log, fatal: make(chan error, 1)}
+	e := &Env{Cfg: cfg, ID: cfg.Self.ID, Log: cfg.Log, Fleet: noFleet{}, fatal: make(chan error, 1)}
 	e.Ctx, e.Cancel = context.WithCancel(context.Background())
 	return e
 }

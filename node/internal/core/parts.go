@@ -397,14 +397,3 @@ type MonitoredCaller interface {
 	Caller
 	LinkMonitor
 }
-
-// EdgeFeed is the part of a member that feeds edges.
-type EdgeFeed interface {
-	// Reports returns what the member knows about the edges that it feeds or has fed. It returns only the
-	// edges whose site matches a name or a pattern, as defined by command.MatchSite.
-	Reports(sites string) []command.EdgeSighting
-	// HasEdges reports whether an edge is connected, or has followed the member since it started.
-	HasEdges() bool
-	// Inspect passes an inquiry on to an edge that the member feeds.
-	Inspect(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error)
-}

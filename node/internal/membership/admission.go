@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
@@ -35,7 +34,6 @@ type Roster struct {
 		Wait(f raft.Future) error
 	}
 	router *core.Router
-	edges  *fleet.EdgeRegistry
 
 	turn chan struct{} // semaphore of capacity 1; see lockMembers
 }
@@ -71,7 +69,7 @@ func (ro *Roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		return joined{}, err
 	}
 	defer unlock()
-	unlockName, err := ro.edges.LockName(ctx, j.Member.Name)
+	unlockName, err := ro.Fleet.LockName(ctx, j.Member.Name)
 	if err != nil {
 		return joined{}, err
 	}
@@ -135,7 +133,7 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	}
 	// An existing member already holds all keys, and must still be able to update its entry.
 	if !slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID && old.Name == m.Name && old.Site == m.Site }) {
-		if err := ro.edges.AdmitMember(m, j.HasData); err != nil {
+		if err := ro.Fleet.AdmitMember(m, j.HasData); err != nil {
 			return "", err
 		}
 	}

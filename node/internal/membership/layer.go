@@ -5,13 +5,14 @@ package membership
 import (
 	"time"
 
+	"github.com/holdfast-db/holdfast/node/internal/failover"
+
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 )
 
 // Layer holds the components of this package, and those of all layers below it.
 type Layer struct {
-	fleet.Layer
+	failover.Layer
 	Roster    Roster      // adds and removes members
 	Peers     Peers       // accepts or rejects connecting nodes
 	Joiner    Joiner      // forms or joins a cluster
@@ -26,7 +27,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Roster = Roster{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports,
 		reads: &l.Reads, writes: &l.Writes, handover: &l.Handover, health: &l.Health, raft: &l.Raft,
-		router: &l.Router, turn: make(chan struct{}, 1), edges: &l.Edges,
+		router: &l.Router, turn: make(chan struct{}, 1),
 	}
 	l.Peers = Peers{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
@@ -113,7 +112,7 @@ func (lo *Lockouts) changeAdmission(ctx context.Context, c AdmissionChange) (res
 	}
 	lockouts, lockoutsErr := command.Lockouts(view)
 	tokens, tokensErr := command.JoinTokenRecords(view)
-	edges, edgesErr := fleet.ReadStoredEdges(view)
+	edges, edgesErr := core.ReadStoredEdges(view)
 	tls, _, tlsErr := view.Setting(command.SettingTLS)
 	view.Close()
 	if err := cmp.Or(lockoutsErr, tokensErr, edgesErr, tlsErr); err != nil {
@@ -154,7 +153,7 @@ func (lo *Lockouts) requireLevelSites(except []string) error {
 	return nil
 }
 
-func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []fleet.StoredEdge, tlsSetting string) (command.LockoutResult, error) {
+func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []core.StoredEdge, tlsSetting string) (command.LockoutResult, error) {
 	var result command.LockoutResult
 	cluster, members, err := lo.cluster.ClusterTable()
 	if err != nil {
@@ -165,7 +164,7 @@ func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	if err != nil {
 		return result, err
 	}
-	replaced := slices.IndexFunc(edges, func(e fleet.StoredEdge) bool { return e.Site == l.Site && slices.Contains(e.Replaced, l.Node) })
+	replaced := slices.IndexFunc(edges, func(e core.StoredEdge) bool { return e.Site == l.Site && slices.Contains(e.Replaced, l.Node) })
 	if replaced >= 0 {
 		l.Removed = []string{l.Node}
 	}
@@ -223,7 +222,7 @@ func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 			result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s, like that of its replacement, and stays valid. Lock out %s too, and add it again with a new certificate.", e.Name, e.ID))
 		}
 	}
-	if err := fleet.CommitIfUnchanged(ctx, lo.writes, changes...); err != nil {
+	if err := request.CommitIfUnchanged(ctx, lo.writes, changes...); err != nil {
 		return result, err
 	}
 	lo.Log.Warn("locked out a node or site", "name", l.Name(), "members", l.Removed)
@@ -316,7 +315,7 @@ func (lo *Lockouts) sessionsWarning(nodes []command.Member) (string, error) {
 
 // WithEdges returns the members followed by the edges, which it describes as members with the role
 // command.RoleEdge. Lockouts and revocations treat both alike.
-func WithEdges(members []command.Member, edges []fleet.StoredEdge) []command.Member {
+func WithEdges(members []command.Member, edges []core.StoredEdge) []command.Member {
 	nodes := slices.Clone(members)
 	for _, e := range edges {
 		nodes = append(nodes, command.Member{ID: e.ID, Name: e.Name, Site: e.Site, Role: command.RoleEdge})
@@ -440,7 +439,7 @@ const expiredTokenRetention = 24 * time.Hour
 const revokedTokenRetention = command.MaxCertificateLifetime + expiredTokenRetention
 
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
-func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []fleet.StoredEdge) error {
+func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []core.StoredEdge) error {
 	if err := lo.requireLevelSites(nil); err != nil {
 		return err
 	}

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -25,11 +27,16 @@ func TestLockOut_RemovesTheMembersAndEdgesOfOneSite(t *testing.T) {
 		n.SetMember(coretest.Learner("l1", "east"))
 		n.SetMember(coretest.Learner("l2", "west"))
 		edge := command.EdgeRecord{ID: "e1-a", Name: "e1", Site: "east"}
-		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge))
+		n.Apply(&command.SettingPut{Name: command.SettingsOfEdges + edge.Name, Value: bytesutil.MustJSON(edge)})
 		coretest.Must(t, coretest.Err(l.Lockouts.LockOut(n.Ctx, command.LockoutRequest{Site: "east"})))
 		coretest.Equal(t, "servers", serverIDs(l), []string{"n1", "n2", "n3", "l2"})
 		coretest.Is(t, l.Peers.Check(command.Hello{ID: "l1"}), command.ErrRemoved)
-		coretest.Is(t, l.Edges.RegisterEdge(n.Ctx, edge), command.ErrRemoved)
+		v, err := n.Store.View()
+		coretest.Must(t, err)
+		defer v.Close()
+		stored, err := command.ReadEdge(v, edge.Name)
+		coretest.Must(t, err)
+		coretest.Is(t, stored.CheckRemoved(edge.ID), command.ErrRemoved)
 	})
 }
 

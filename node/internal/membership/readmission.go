@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 )
 
 // readmissionChange is the request of MethodReadmission. Exactly one field is set.
@@ -123,7 +122,7 @@ func (lo *Lockouts) cancelReadmissions(ctx context.Context, name string, stored 
 // no longer members but may join again.
 func readmissibleNodes(v command.View, expired []command.ExpiredNode) ([]command.Member, error) {
 	members, membersErr := v.Members()
-	edges, edgesErr := fleet.ReadStoredEdges(v)
+	edges, edgesErr := core.ReadStoredEdges(v)
 	if err := cmp.Or(membersErr, edgesErr); err != nil {
 		return nil, err
 	}

@@ -27,6 +27,7 @@ type Layer struct {
 	Schemas    SchemaGate  // rejects the values that violate a schema
 	Tracer     WriteTracer // passes every write on, and records the spans of traced ones
 	Writes     Proposer    // sends writes to the leader, and resolves lost responses
+	FleetHost  FleetHost   // carries the registry of edges, which is a feature
 }
 
 // Assemble builds the components and connects them.
@@ -37,6 +38,10 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		verifier: &l.Verifier, fence: &l.Fence, router: &l.Router,
 	}
 	l.Authorizer = Authorizer{Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, guard: &l.Guard, tasks: &l.Tasks, router: &l.Router}
+	l.FleetHost = FleetHost{
+		Env: e, State: p.State, Transport: p.Transport, Cluster: &l.Cluster, Router: &l.Router, Pauser: &l.Pauser,
+		Authorizer: &l.Authorizer, reports: &l.Reports, writes: &l.Writes,
+	}
 	l.Tasks = TaskLeases{Env: e, state: p.State, cluster: &l.Cluster, authorizer: &l.Authorizer, router: &l.Router}
 	l.Witnesses = WitnessGate{
 		Env: e, state: p.State, identity: p.Identity, cluster: &l.Cluster, Turn: make(chan struct{}, 1), Requests: make(chan witnessRequest),

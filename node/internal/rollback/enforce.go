@@ -6,8 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-db/holdfast/node/internal/request"
+
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 )
 
 // maxKeptPolicies limits the encoded size of one witness's command.KeptPolicies.
@@ -113,7 +114,7 @@ func (rb *Detector) enforce(w command.Witness, lost []command.LostRecord) error 
 		return err
 	}
 	if changes := slices.Concat(policies, deletions); len(changes) > 0 {
-		if err = fleet.CommitIfUnchanged(rb.Ctx, rb.writes, changes...); err == nil {
+		if err = request.CommitIfUnchanged(rb.Ctx, rb.writes, changes...); err == nil {
 			rb.Log.Warn("enforced lost security changes", "witness", w.Name, "kept-policies", policies != nil, "deleted-tokens", deletions != nil)
 		}
 	}

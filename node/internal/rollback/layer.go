@@ -18,7 +18,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Layer.Assemble(e, p, up)
 	l.Rollbacks = Detector{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, router: &l.Router,
-		reads: &l.Reads, writes: &l.Writes, survey: &l.Survey, journals: &l.Journals,
+		reads: &l.Reads, writes: &l.Writes, journals: &l.Journals,
 		gate: &l.Gate, lockouts: &l.Lockouts, witnesses: &l.Witnesses, guard: &l.Guard,
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-db/holdfast/node/internal/core"
+
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 )
 
@@ -36,7 +37,7 @@ func noteRemoved(list *command.LostSecurity, w command.Witness, lost []command.L
 	for _, r := range lost {
 		l := witnessedLockout(w, r)
 		for _, id := range l.Removed {
-			if ids := list.Removed[r.Setting]; room > 0 && fleet.IsNodeID(id) && !slices.Contains(ids, id) {
+			if ids := list.Removed[r.Setting]; room > 0 && core.IsNodeID(id) && !slices.Contains(ids, id) {
 				list.Removed[r.Setting], room, noted = append(ids, id), room-1, true
 				list.RemovedAt[id] = l.Time
 			}
@@ -59,7 +60,7 @@ func (rb *Detector) lostLockouts(v command.View, w command.Witness, lost []comma
 		return nil, nil
 	}
 	members, err := v.Members()
-	edges, edgesErr := fleet.ReadStoredEdges(v)
+	edges, edgesErr := core.ReadStoredEdges(v)
 	add := func(site, id string) {
 		if removed[id] != nil && site != v.Cluster().HomeSite {
 			requests = append(requests, membership.AdmissionChange{LockOut: &command.LockoutRequest{Site: site, Node: id, Force: true}, Lost: removed[id]})

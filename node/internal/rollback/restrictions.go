@@ -5,9 +5,10 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/holdfast-db/holdfast/node/internal/request"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 )
 
 // keepRestrictions records the restrictions that w enforces and the cluster has lost. See command.SettingsOfKept.
@@ -29,7 +30,7 @@ func (rb *Detector) keepRestrictions(w command.Witness) error {
 	}
 	if raised != nil {
 		rb.Log.Warn("the cluster had lost a stricter ACL mode, and enforces it again", "witness", w.Name, "mode", w.Restrictions.Mode)
-		return fleet.CommitIfUnchanged(rb.Ctx, rb.writes, raised...)
+		return request.CommitIfUnchanged(rb.Ctx, rb.writes, raised...)
 	}
 	if mode != nil {
 		rb.Log.Error("the cluster has lost a stricter ACL mode, which only its witnesses keep", "witness", w.Name, "mode", w.Restrictions.Mode, "remedy", command.LostModeRemedy)
@@ -122,7 +123,7 @@ func (rb *Detector) RestoreRequirements(w command.Witness) error {
 	if restored == nil {
 		return nil
 	}
-	err = fleet.CommitIfUnchanged(rb.Ctx, rb.writes,
+	err = request.CommitIfUnchanged(rb.Ctx, rb.writes,
 		command.SettingChange{Name: command.SettingRequiredJournals, Value: bytesutil.MustJSON(all), CAS: true, Index: at},
 		command.SettingChange{Name: settingRequirementsSource, Value: binary.AppendUvarint(nil, w.Revision)})
 	if err == nil {

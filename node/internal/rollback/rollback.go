@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -41,7 +40,6 @@ type Detector struct {
 	router    *core.Router
 	reads     *request.Reader
 	writes    *request.Proposer
-	survey    *fleet.EdgeSurvey
 	gate      *request.WriteGate
 	journals  *storage.JournalTracker
 	witnesses *request.WitnessGate

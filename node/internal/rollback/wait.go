@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
@@ -55,9 +54,9 @@ func (rb *Detector) pollWitnesses() {
 // maySettle makes the checks of pollWitnesses, beginning with those that need no other node. Each witness
 // is examined before its report is recorded.
 func (rb *Detector) maySettle() bool {
-	edges, err := rb.survey.Registered("*")
+	edges, err := rb.Fleet.Registered("*")
 	heard := err == nil && rb.heardMembersAndJournals()
-	return heard && len(edges) == 0 || rb.anotherVoterIsSettled() || heard && rb.heardEdges(edges)
+	return heard && len(edges) == 0 || rb.anotherVoterIsSettled() || heard && rb.Fleet.AreConnected(rb.Ctx, edges)
 }
 
 func (rb *Detector) anotherVoterIsSettled() bool {
@@ -80,11 +79,6 @@ func (rb *Detector) heardMembersAndJournals() bool {
 	// A position is recorded only if it is in this node's history.
 	journals, err := rb.journals.ListJournals(rb.Ctx, struct{}{})
 	return err == nil && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Durable.Revision == 0 })
-}
-
-func (rb *Detector) heardEdges(edges []fleet.StoredEdge) bool {
-	reports, err := rb.survey.Collect(rb.Ctx, "*")
-	return err == nil && !slices.ContainsFunc(edges, func(e fleet.StoredEdge) bool { return !reports.Of(e.EdgeRecord).Connected() })
 }
 
 // UnheardWatch tracks the journals that have had no chance to reveal a rollback since this node started.

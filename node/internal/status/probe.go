@@ -106,7 +106,7 @@ func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 		r.KeptTime = pb.keeper.KeptTime()
 	}
 	r.FeedsJournal = pb.state.FeedsJournal()
-	r.NoEdges = pb.Cfg.Edges == nil || !pb.Cfg.Edges.HasEdges()
+	r.NoEdges = !pb.Fleet.FeedsEdges()
 	if !pb.health.delivered.Load() || pb.Failure() != nil { // a failed node stores no new term, so it misses elections
 		r.Problem = pb.health.problem()
 	}

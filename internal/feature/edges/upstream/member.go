@@ -30,7 +30,6 @@ type Member interface {
 	View() (command.View, error)
 	WaitRevision(ctx context.Context, revision uint64) error
 	RoundTrip() time.Duration
-	RegisterEdge(ctx context.Context, r command.EdgeRecord) error
 	ReportWitness(ctx context.Context, w command.Witness) error
 
 	Status() command.NodeStatus
@@ -43,6 +42,11 @@ type Member interface {
 	Login(ctx context.Context, l command.Login) (json.RawMessage, error)
 	SendReports(ctx context.Context, m sitereport.Message) (sitereport.Response, error)
 	ListReports(ctx context.Context, prefix string) ([]command.SiteReport, error)
+}
+
+// Registry records the edges that connect to a member.
+type Registry interface {
+	RegisterEdge(ctx context.Context, r command.EdgeRecord) error
 }
 
 // MemberView is a view of a member's state. *store.View implements it.
@@ -63,8 +67,8 @@ type MemberServer struct {
 }
 
 // NewMemberServer returns a Server that feeds edges from the state of m. The caller must call Run.
-func NewMemberServer(m Member, log hclog.Logger) *MemberServer {
-	source := &memberSource{member: m, self: m.Self(), needed: make(chan struct{})}
+func NewMemberServer(m Member, registry Registry, log hclog.Logger) *MemberServer {
+	source := &memberSource{member: m, registry: registry, self: m.Self(), needed: make(chan struct{})}
 	return &MemberServer{NewServer(source.self.Name, m, source, log), source}
 }
 
@@ -97,9 +101,10 @@ const indexRecheck = time.Second
 
 // memberSource is a member as a source.
 type memberSource struct {
-	member Member
-	self   command.Member
-	needed chan struct{} // closed when the index is first used
+	member   Member
+	registry Registry
+	self     command.Member
+	needed   chan struct{} // closed when the index is first used
 
 	schemas valueschema.Cache
 
@@ -174,7 +179,7 @@ func (m *memberSource) Admit(ctx context.Context, cluster string, r command.Edge
 	if known.ID == "" && m.countEdges(r.Site) >= maxFed {
 		return command.ErrForbidden.With("site %s already has %d edges, which is the limit; remove those that are gone with holdfast nodes remove", r.Site, maxFed)
 	}
-	if err := m.member.RegisterEdge(ctx, r); err != nil {
+	if err := m.registry.RegisterEdge(ctx, r); err != nil {
 		return err
 	}
 	_, err := m.member.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, read)

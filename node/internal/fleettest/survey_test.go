@@ -1,10 +1,12 @@
-package fleet
+package fleettest
 
 import (
 	"context"
 	"encoding/json"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
@@ -18,13 +20,13 @@ func feed(n *coretest.Node, r command.EdgeReport) {
 		if to != "n2" {
 			return nil, coretest.ErrUnreachable
 		}
-		return json.Marshal(edgeReports{ByID: map[string]command.EdgeSighting{r.ID: {EdgeReport: r, Member: to}}})
+		return json.Marshal(fleet.Reports{ByID: map[string]command.EdgeSighting{r.ID: {EdgeReport: r, Member: to}}})
 	})
 }
 
 func survey(t *testing.T, l *Layer) command.Edges {
 	t.Helper()
-	all, err := l.Survey.Edges(t.Context(), "*")
+	all, err := l.Edges.Edges(t.Context(), "*")
 	coretest.Must(t, err)
 	return all
 }
@@ -73,7 +75,7 @@ func TestInspectEdge_SaysWhyTheEdgeIsOutOfReach(t *testing.T) {
 		coretest.Is(t, inspect(), command.ErrUnknownEdge)
 		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
 		coretest.Says(t, inspect(), "unless to a member that did not respond")
-		n.Transport.Respond(peerproto.MethodEdgeReports, edgeReports{})
+		n.Transport.Respond(peerproto.MethodEdgeReports, fleet.Reports{})
 		coretest.Says(t, inspect(), "has not connected")
 		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel})
 		coretest.Says(t, inspect(), "on the way to e1, did not respond")

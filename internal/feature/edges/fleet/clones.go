@@ -4,8 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast-db/holdfast/node"
+
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -17,8 +18,8 @@ const (
 
 // noteRival stores that the host r was denied the name of the connected edge old. Such a host keeps trying,
 // and serves whatever data it has.
-func (es *EdgeSurvey) noteRival(old StoredEdge, r command.EdgeRecord) {
-	now := es.Cfg.Clock.Wall()
+func (es *Survey) noteRival(old node.StoredEdge, r command.EdgeRecord) {
+	now := es.host.Cfg.Clock.Wall()
 	if now.Sub(old.Clone.Seen).Abs() < cloneRefresh {
 		return
 	}
@@ -31,13 +32,13 @@ func (es *EdgeSurvey) noteRival(old StoredEdge, r command.EdgeRecord) {
 
 // reconcileClones adds the stored evidence of clones to the reports. On the leader, it also stores the
 // evidence that is only in the reports.
-func (es *EdgeSurvey) reconcileClones(reports *edgeReports, edges []StoredEdge) {
-	now := es.Cfg.Clock.Wall()
+func (es *Survey) reconcileClones(reports *Reports, edges []node.StoredEdge) {
+	now := es.host.Cfg.Clock.Wall()
 	var changes []command.SettingChange
 	for _, e := range edges {
 		clone, sighting := e.Clone, reports.ByID[e.ID]
 		// An edge that has applied the record of its rival was running at the same time as that host.
-		clone.Proven = clone.IsRecent(now) && (clone.Proven || sighting.Applied >= e.revision)
+		clone.Proven = clone.IsRecent(now) && (clone.Proven || sighting.Applied >= e.Revision)
 		seen := now.Add(-time.Duration(sighting.CloneAge * float64(time.Second)))
 		if sighting.Cloned && (!clone.Proven || seen.Sub(clone.Seen) >= cloneRefresh) {
 			clone = command.EdgeClone{Problem: sighting.Problem, Seen: seen.UTC(), Proven: true}
@@ -55,17 +56,17 @@ func (es *EdgeSurvey) reconcileClones(reports *edgeReports, edges []StoredEdge) 
 			changes = append(changes, e.ReplaceWith(e.EdgeRecord))
 		}
 	}
-	if len(changes) > 0 && es.cluster.IsLeader() {
+	if len(changes) > 0 && es.host.Cluster.IsLeader() {
 		es.storeClones(changes...)
 	}
 }
 
 // storeClones commits changes of EdgeRecord.Clone. If that fails, the next survey or the rival's next
 // attempt repeats it.
-func (es *EdgeSurvey) storeClones(changes ...command.SettingChange) {
-	ctx, cancel := context.WithTimeout(es.Ctx, core.SurveyTimeout)
+func (es *Survey) storeClones(changes ...command.SettingChange) {
+	ctx, cancel := context.WithTimeout(es.host.Ctx, node.SurveyTimeout)
 	defer cancel()
-	if err := CommitIfUnchanged(ctx, es.writes, changes...); err != nil {
-		es.Log.Debug("cannot store that an edge is cloned", "error", err)
+	if err := es.host.Commit(ctx, changes...); err != nil {
+		es.host.Log.Debug("cannot store that an edge is cloned", "error", err)
 	}
 }

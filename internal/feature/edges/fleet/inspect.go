@@ -6,9 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-db/holdfast/node"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // inspectTimeout limits an inquiry on its way to an edge and back. It is longer than the time for which
@@ -25,7 +26,7 @@ type memberInquiry struct {
 // InspectEdge passes an inquiry to the edge that it names, and returns the response. The
 // inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
 // command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
-func (er *EdgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInquiry) (result command.EdgeInspection, _ error) {
+func (er *Registry) InspectEdge(ctx context.Context, inquiry command.EdgeInquiry) (result command.EdgeInspection, _ error) {
 	name := inquiry.Name
 	stored, err := er.stored(name)
 	if err != nil {
@@ -33,11 +34,11 @@ func (er *EdgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInq
 	} else if stored.ID == "" {
 		return result, command.ErrUnknownEdge.With("%.80q", name)
 	}
-	members := er.state.Members()
+	members := er.host.State.Members()
 	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets }); i >= 0 {
 		return result, command.ErrCommandLevel.With("%s runs version %s, which cannot pass requests on to edges", members[i].Name, members[i].Version)
 	}
-	reports, err := er.survey.Collect(ctx, stored.Site)
+	reports, err := er.collect(ctx, stored.Site)
 	if err != nil {
 		return result, err
 	}
@@ -52,7 +53,7 @@ func (er *EdgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInq
 	q := memberInquiry{inquiry, reports.ByID[stored.ID].Member}
 	// Remote sites may be unable to reach each other, so the leader passes the inquiry on.
 	next := q.Member
-	if leader := er.cluster.LeaderID(); next != er.ID && leader != er.ID && leader != "" {
+	if leader := er.host.Cluster.LeaderID(); next != er.host.ID && leader != er.host.ID && leader != "" {
 		next = leader
 	}
 	result, err = er.inquireAt(ctx, next, q)
@@ -71,21 +72,23 @@ func errNotConnected(name string, report command.EdgeReport, silent []string) er
 	return command.ErrEdgeUnreachable.With("%s has not connected since the members started", name)
 }
 
-// AnswerInspect serves MethodInspectEdge.
-func (er *EdgeRegistry) AnswerInspect(ctx context.Context, q memberInquiry) (command.EdgeInspection, error) {
+// answerInspect serves MethodInspectEdge.
+func (er *Registry) answerInspect(ctx context.Context, _ command.Hello, q memberInquiry) (command.EdgeInspection, error) {
 	return er.inquireAt(ctx, q.Member, q)
 }
 
 // inquireAt passes an inquiry to the member with the given ID, which may be this node.
-func (er *EdgeRegistry) inquireAt(ctx context.Context, id string, q memberInquiry) (command.EdgeInspection, error) {
-	if id == er.ID && er.Cfg.Edges == nil {
-		return command.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.Cfg.Self.Name)
-	} else if id == er.ID {
-		return er.Cfg.Edges.Inspect(ctx, q.EdgeInquiry)
+func (er *Registry) inquireAt(ctx context.Context, id string, q memberInquiry) (command.EdgeInspection, error) {
+	if id == er.host.ID && er.Feed == nil {
+		return command.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.host.Cfg.Self.Name)
+	} else if id == er.host.ID {
+		return er.Feed.Inspect(ctx, q.EdgeInquiry)
 	}
-	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(er.survey.transport, inspectTimeout))
+	ctx, cancel := context.WithTimeout(ctx, er.host.AnySiteTimeout(inspectTimeout))
 	defer cancel()
-	result, err := core.AskMember[command.EdgeInspection](ctx, er.survey.transport, id, peerproto.MethodInspectEdge, q)
+	result, err := node.CallJSON[command.EdgeInspection](id, q, func(req []byte) ([]byte, error) {
+		return er.host.Transport.Call(ctx, id, peerproto.MethodInspectEdge, req)
+	})
 	if _, coded := errors.AsType[*command.Error](err); err != nil && (!coded || errors.Is(err, command.ErrOutcomeUnknown)) {
 		err = command.ErrEdgeUnreachable.With("%s, which is on the way to %s, did not respond", command.NameOfID(id), q.Name)
 	}

@@ -9,13 +9,13 @@ import (
 
 // Selected returns the status and the labels of the edges whose site matches a selector. The members
 // are asked only by the selector's pattern, so that they need not agree on the labels.
-func (es *EdgeSurvey) Selected(ctx context.Context, selector string) (command.Edges, error) {
+func (es *Survey) Selected(ctx context.Context, selector string) (command.Edges, error) {
 	pattern, _ := command.SplitSiteSelector(selector)
 	all, err := es.Edges(ctx, pattern)
 	if err != nil || len(all.Edges) == 0 {
 		return all, err
 	}
-	rules, err := es.authorizer.CurrentSiteRules()
+	rules, err := es.host.Authorizer.CurrentSiteRules()
 	if err != nil {
 		return command.Edges{}, err
 	}

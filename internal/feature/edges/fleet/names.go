@@ -13,7 +13,7 @@ type nameLocks struct {
 }
 
 // LockName acquires the lock of a name, and returns the function that releases it.
-func (er *EdgeRegistry) LockName(ctx context.Context, name string) (unlock func(), err error) {
+func (er *Registry) LockName(ctx context.Context, name string) (unlock func(), err error) {
 	l := &er.names
 	for {
 		l.mu.Lock()

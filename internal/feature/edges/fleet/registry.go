@@ -1,33 +1,24 @@
 package fleet
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/holdfast-db/holdfast/node"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// EdgeRegistry registers and removes edges. The leader decides each request from its own state, and
+// Registry registers and removes edges. The leader decides each request from its own state, and
 // stores the record with a check-and-set, so that requests for different names run concurrently.
-type EdgeRegistry struct {
-	*core.Env
-	state      core.StateReader
-	cluster    *core.ClusterView
-	router     *core.Router
-	writes     *request.Proposer
-	authorizer *request.Authorizer
-	survey     *EdgeSurvey
-
+type Registry struct {
+	Survey
 	names nameLocks
 }
 
@@ -43,22 +34,22 @@ type EdgeRegistry struct {
 //   - command.ErrRemoved: the edge was removed.
 //   - command.ErrNameInUse: a member, an edge of another site or a connected edge has the name.
 //   - command.ErrForbidden: a policy restricts this node's site, so it may not feed edges.
-func (er *EdgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
+func (er *Registry) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
 	if err := validateEdge(r); err != nil {
 		return err
 	}
 	r.Barred, r.Replaced, r.Clone = nil, nil, command.EdgeClone{}
-	return er.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.CallOn(ctx, leader, peerproto.MethodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
-			return nil, er.register(ctx, er.Self(), r)
+	return er.host.Router.WithLeader(ctx, func(ctx context.Context, leader string) error {
+		_, err := er.host.Router.CallOn(ctx, leader, peerproto.MethodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
+			return nil, er.register(ctx, er.host.Self(), r)
 		})
-		return core.RetryIfLost(er.router.ExplainEdgeCall(leader, err))
+		return er.host.RetryIfLost(leader, err)
 	})
 }
 
 // AnswerRegister serves MethodRegisterEdge.
-func (er *EdgeRegistry) AnswerRegister(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
-	return core.Serve(req, func(r command.EdgeRecord) ([]byte, error) {
+func (er *Registry) AnswerRegister(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+	return node.Serve(req, func(r command.EdgeRecord) ([]byte, error) {
 		if err := validateEdge(r); err != nil {
 			return nil, err
 		}
@@ -66,18 +57,8 @@ func (er *EdgeRegistry) AnswerRegister(ctx context.Context, from command.Hello, 
 	})
 }
 
-var (
-	// randomPattern matches the part of a node's ID that follows its name and a hyphen.
-	randomPattern = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
-	// labelPattern matches an edge's addresses and version, which are shown to operators.
-	labelPattern = regexp.MustCompile(`^[ -~]{0,300}$`)
-)
-
-// IsNodeID reports whether id consists of a valid name, a hyphen and a random part.
-func IsNodeID(id string) bool {
-	i := strings.LastIndexByte(id, '-')
-	return i > 0 && command.NamePattern.MatchString(id[:i]) && randomPattern.MatchString(id[i+1:])
-}
+// labelPattern matches an edge's addresses and version, which are shown to operators.
+var labelPattern = regexp.MustCompile(`^[ -~]{0,300}$`)
 
 // validateEdge returns command.ErrInvalidCommand if a field of r is malformed.
 func validateEdge(r command.EdgeRecord) error {
@@ -87,7 +68,7 @@ func validateEdge(r command.EdgeRecord) error {
 		return command.ErrInvalidCommand.With("%.80q is not a valid name for an edge", r.Name)
 	case !command.NamePattern.MatchString(r.Site):
 		return command.ErrInvalidCommand.With("%.80q is not a valid name for a site", r.Site)
-	case !named || !randomPattern.MatchString(random):
+	case !named || strings.Contains(random, "-") || !node.IsNodeID(r.ID):
 		return command.ErrInvalidCommand.With("the ID %.80q does not consist of the name %s, a hyphen and a random part", r.ID, r.Name)
 	case !labelPattern.MatchString(r.Address) || !labelPattern.MatchString(r.HTTP) || !labelPattern.MatchString(r.Version):
 		return command.ErrInvalidCommand.With("the addresses and the version of edge %s must each be at most 300 printable ASCII characters", r.Name)
@@ -96,17 +77,17 @@ func validateEdge(r command.EdgeRecord) error {
 }
 
 // register implements RegisterEdge on the leader, for the member that feeds the edge.
-func (er *EdgeRegistry) register(ctx context.Context, feeder command.Hello, r command.EdgeRecord) error {
+func (er *Registry) register(ctx context.Context, feeder command.Hello, r command.EdgeRecord) error {
 	unlock, err := er.LockName(ctx, r.Name)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	rules, err := er.authorizer.LeaderRules()
+	rules, err := er.host.Authorizer.LeaderRules()
 	if err != nil {
 		return err
 	}
-	if err := er.authorizer.CheckFeeder(rules, feeder, r.Site); err != nil {
+	if err := er.host.Authorizer.CheckFeeder(rules, feeder, r.Site); err != nil {
 		return err
 	}
 	old, err := er.stored(r.Name)
@@ -121,7 +102,7 @@ func (er *EdgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 	if err := er.admit(ctx, r, old); err != nil || old.SameAs(r) {
 		return err
 	}
-	r.Barred, r.Replaced, r.Clone = old.Barred, old.replacedBy(r.ID), old.Clone
+	r.Barred, r.Replaced, r.Clone = old.Barred, replacedBy(old, r.ID), old.Clone
 	if r.ID != old.ID && !old.Clone.Proven {
 		r.Clone = command.EdgeClone{} // the new host has only waited for the link of a dead one to time out
 	}
@@ -130,51 +111,51 @@ func (er *EdgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 		return err
 	}
 	// The leader writes the record on its own behalf, whichever client or edge ctx names.
-	own, cancel := context.WithTimeout(er.Ctx, er.Cfg.Wait)
+	own, cancel := context.WithTimeout(er.host.Ctx, er.host.Cfg.Wait)
 	defer cancel()
-	if err := CommitIfUnchanged(own, er.writes, append(limits, old.ReplaceWith(r))...); err != nil {
-		if er.Ctx.Err() != nil {
+	if err := er.host.Commit(own, append(limits, old.ReplaceWith(r))...); err != nil {
+		if er.host.Ctx.Err() != nil {
 			return command.ErrStopping
 		}
 		return err
 	}
-	er.Log.Info("registered an edge", "name", r.Name, "site", r.Site, "id", r.ID)
+	er.host.Log.Info("registered an edge", "name", r.Name, "site", r.Site, "id", r.ID)
 	return nil
 }
 
 // limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
-func (er *EdgeRegistry) limitNewSite(rules *request.SiteRules, site string) ([]command.SettingChange, error) {
+func (er *Registry) limitNewSite(rules *node.SiteRules, site string) ([]command.SettingChange, error) {
 	keys := rules.KeptSubset(site)
 	if keys.Includes(rules.EdgeRestriction(site).Subset(site)) {
 		return nil, nil
 	}
-	if edges, err := er.survey.Registered(site); err != nil || len(edges) > 0 {
+	if edges, err := er.Registered(site); err != nil || len(edges) > 0 {
 		return nil, err
 	}
-	v, err := er.state.View()
+	v, err := er.host.State.View()
 	if err != nil {
 		return nil, err
 	}
 	defer v.Close()
 	keys, err = command.WithKeptSubset(v, site, keys)
 	value, _ := json.Marshal(keys) // strings cannot fail to encode
-	er.Log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
+	er.host.Log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
 	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + site, Value: value}}, err
 }
 
 // admit returns an error if r may not take the place of old, the stored record of the same name.
-func (er *EdgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old StoredEdge) error {
-	removed, err := er.cluster.IsRemoved(r.ID)
+func (er *Registry) admit(ctx context.Context, r command.EdgeRecord, old node.StoredEdge) error {
+	removed, err := er.host.Cluster.IsRemoved(r.ID)
 	if err != nil {
 		return err
 	}
 	if removed || slices.Contains(old.Barred, r.ID) {
 		return command.ErrRemoved.With("%s", r.Name)
 	}
-	for _, m := range er.state.Members() {
+	for _, m := range er.host.State.Members() {
 		switch {
 		case m.Level < command.LevelEdges:
-			return core.ErrIgnoresEdges(m)
+			return node.ErrIgnoresEdges(m)
 		case m.Name == r.Name:
 			return command.ErrNameInUse.With("%s is a member at site %s", m.Name, m.Site)
 		}
@@ -184,12 +165,12 @@ func (er *EdgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old Sto
 	case old.Site != r.Site:
 		return errNameOfEdge(old.EdgeRecord)
 	case old.ID != r.ID:
-		reports, err := er.survey.Collect(ctx, old.Site)
+		reports, err := er.collect(ctx, old.Site)
 		if err != nil {
 			return err
 		}
 		if report := reports.Of(old.EdgeRecord); report.Connected() {
-			er.survey.noteRival(old, r)
+			er.noteRival(old, r)
 			return command.ErrNameInUse.With("another edge named %s is connected to %s", old.Name, report.Upstream)
 		}
 	}
@@ -202,8 +183,8 @@ func errNameOfEdge(r command.EdgeRecord) error {
 
 // AdmitMember returns an error if a new member may not join, because an edge has its name or its
 // site may hold only a subset of the keys. The caller must hold the lock of the name (see LockName).
-func (er *EdgeRegistry) AdmitMember(m command.Member, hasData bool) error {
-	rules, err := er.authorizer.LeaderRules()
+func (er *Registry) AdmitMember(m command.Member, hasData bool) error {
+	rules, err := er.host.Authorizer.LeaderRules()
 	if err != nil {
 		return err
 	}
@@ -211,7 +192,7 @@ func (er *EdgeRegistry) AdmitMember(m command.Member, hasData bool) error {
 		return command.ErrForbidden.With("site %s can have only edges, because of the site policy %q (%s), and a %s would hold all keys; start %s with --role edge",
 			m.Site, p.Site, p.Describe(m.Site), m.Role, m.Name)
 	}
-	first := !slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site })
+	first := !slices.ContainsFunc(er.host.State.Members(), func(old command.Member) bool { return old.Site == m.Site })
 	if p := rules.EdgeRestriction(m.Site); first && p != nil && p.NoKeys {
 		if err := er.admitWithoutKeys(m, p, hasData); err != nil {
 			return err
@@ -229,9 +210,9 @@ func (er *EdgeRegistry) AdmitMember(m command.Member, hasData bool) error {
 
 // admitWithoutKeys rejects the first member of a site whose policy p has NoKeys. At a site without edges,
 // it admits a former member that still has its data.
-func (er *EdgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy, hasData bool) error {
+func (er *Registry) admitWithoutKeys(m command.Member, p *command.SitePolicy, hasData bool) error {
 	if hasData {
-		v, err := er.state.View()
+		v, err := er.host.State.View()
 		if err != nil {
 			return err
 		}
@@ -259,23 +240,23 @@ type edgeRemoval struct {
 
 // RemoveEdge permanently removes the edge with the given name, which cannot register again under its
 // old ID. It returns command.ErrNoTarget if there is no such edge.
-func (er *EdgeRegistry) RemoveEdge(ctx context.Context, name string) error {
+func (er *Registry) RemoveEdge(ctx context.Context, name string) error {
 	r := edgeRemoval{Name: name}
-	return er.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.CallOn(ctx, leader, peerproto.MethodRemoveEdge, bytesutil.MustJSON(r), er.AnswerRemove)
+	return er.host.Router.WithLeader(ctx, func(ctx context.Context, leader string) error {
+		_, err := er.host.Router.CallOn(ctx, leader, peerproto.MethodRemoveEdge, bytesutil.MustJSON(r), er.AnswerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
-		return core.RetryIfLost(er.router.ExplainEdgeCall(leader, err))
+		return er.host.RetryIfLost(leader, err)
 	})
 }
 
 // AnswerRemove serves MethodRemoveEdge.
-func (er *EdgeRegistry) AnswerRemove(ctx context.Context, req []byte) ([]byte, error) {
-	return core.Serve(req, func(r edgeRemoval) ([]byte, error) { return nil, er.remove(ctx, r) })
+func (er *Registry) AnswerRemove(ctx context.Context, req []byte) ([]byte, error) {
+	return node.Serve(req, func(r edgeRemoval) ([]byte, error) { return nil, er.remove(ctx, r) })
 }
 
 // remove implements RemoveEdge on the leader.
-func (er *EdgeRegistry) remove(ctx context.Context, r edgeRemoval) error {
-	if _, err := er.authorizer.LeaderRules(); err != nil { // fails on any node but the leader
+func (er *Registry) remove(ctx context.Context, r edgeRemoval) error {
+	if _, err := er.host.Authorizer.LeaderRules(); err != nil { // fails on any node but the leader
 		return err
 	}
 	edge, err := er.stored(r.Name)
@@ -287,78 +268,32 @@ func (er *EdgeRegistry) remove(ctx context.Context, r edgeRemoval) error {
 	case edge.ID == "":
 		return command.ErrNoTarget.With("there is no edge named %.80q", r.Name)
 	}
-	if err := CommitIfUnchanged(ctx, er.writes, edge.Removal()); err != nil {
+	if err := er.host.Commit(ctx, edge.Removal()); err != nil {
 		return err
 	}
-	er.Log.Info("removed an edge", "name", edge.Name, "site", edge.Site, "id", edge.ID)
+	er.host.Log.Info("removed an edge", "name", edge.Name, "site", edge.Site, "id", edge.ID)
 	return nil
 }
 
-// StoredEdge is the record of an edge, with the revision of its setting. The revision is 0 if no
-// edge ever had the name.
-type StoredEdge struct {
-	command.EdgeRecord
-	revision uint64
-}
-
 // stored returns the record for a name from this node's state.
-func (er *EdgeRegistry) stored(name string) (StoredEdge, error) {
-	view, err := er.state.View()
+func (er *Registry) stored(name string) (node.StoredEdge, error) {
+	view, err := er.host.State.View()
 	if err != nil {
-		return StoredEdge{}, err
+		return node.StoredEdge{}, err
 	}
 	defer view.Close()
-	var s StoredEdge
-	if _, s.revision, err = view.Setting(command.SettingsOfEdges + name); err == nil {
+	var s node.StoredEdge
+	if _, s.Revision, err = view.Setting(command.SettingsOfEdges + name); err == nil {
 		s.EdgeRecord, err = command.ReadEdge(view, name)
 	}
 	return s, err
-}
-
-// ReadStoredEdges returns the edges in v that have not been removed, ordered by name.
-func ReadStoredEdges(v command.View) (all []StoredEdge, err error) {
-	var invalid error
-	err = v.Settings(command.SettingsOfEdges, "", func(s command.Setting) bool {
-		edge := StoredEdge{revision: s.ModifyRevision}
-		if err := json.Unmarshal(s.Value, &edge.EdgeRecord); err != nil {
-			invalid = fmt.Errorf("decode setting %s: %w", s.Name, err)
-		} else if edge.ID != "" {
-			all = append(all, edge)
-		}
-		return invalid == nil
-	})
-	return all, cmp.Or(err, invalid)
-}
-
-// ReplaceWith returns the change that stores r, unless the record has changed since s was read.
-func (s StoredEdge) ReplaceWith(r command.EdgeRecord) command.SettingChange {
-	return command.SettingChange{Name: command.SettingsOfEdges + r.Name, Value: bytesutil.MustJSON(r), CAS: true, Index: s.revision}
 }
 
 // maxReplaced limits EdgeRecord.Replaced, because a host without a persistent disk gets a new ID at every start.
 const maxReplaced = 32
 
 // replacedBy returns the value of EdgeRecord.Replaced once the edge with the given ID has the name.
-func (s StoredEdge) replacedBy(id string) []string {
+func replacedBy(s node.StoredEdge, id string) []string {
 	ids := slices.DeleteFunc(append(slices.Clone(s.Replaced), s.ID), func(old string) bool { return old == id || old == "" })
 	return ids[max(len(ids)-maxReplaced, 0):]
-}
-
-// Removal returns the change that removes the edge and the hosts that it has replaced. The record stays,
-// so that none of them can register again and a restore cannot bring them back.
-func (s StoredEdge) Removal() command.SettingChange {
-	r := s.EdgeRecord
-	r.Clone = command.EdgeClone{}
-	r.ID, r.Replaced, r.Barred = "", nil, slices.Concat(r.Barred, r.Replaced, []string{r.ID})
-	return s.ReplaceWith(r)
-}
-
-// CommitIfUnchanged commits changes of settings. If the condition of one does not hold, it returns
-// an error that makes the router repeat the request, which is then decided from the new state.
-func CommitIfUnchanged(ctx context.Context, writes request.CommandProposer, changes ...command.SettingChange) error {
-	res, err := writes.Propose(ctx, &command.SettingsChange{Changes: changes})
-	if err = cmp.Or(err, res.Err); err == nil && !res.OK {
-		return command.ErrNotLeader.With("the record of an edge was changed concurrently")
-	}
-	return err
 }
