@@ -165,11 +165,8 @@ func (x *Exchange) guardRequest(rt *route) error {
 	mode := x.s.ACLMode()
 	// Setting the mode needs a management token even while ACLs are off, so that it cannot lock out the operator.
 	setsMode := changePath(rt.path) == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
-	if x.unenforced = mode == command.ACLOff && !setsMode; x.unenforced {
-		x.Store = x.s.untilEnforced
-		if headerValue(x.Request.Header, HeaderReason) != "" {
-			x.Store = &storeWithReason{x.Store, x}
-		}
+	if mode == command.ACLOff && !setsMode {
+		x.ownStore.checks, x.ownStore.withReason = untilEnforced, headerValue(x.Request.Header, HeaderReason) != ""
 		return nil
 	}
 	err := x.authorize(rt)
@@ -183,3 +180,11 @@ func (x *Exchange) guardRequest(rt *route) error {
 
 // ACLFlags returns the mode with which the node was started.
 func (s *Server) ACLFlags() command.ACLMode { return s.cfg.ACL.flags() }
+
+// errIfEnforcing returns the error for a request that began while ACLs were off, or nil if they are still off.
+func (s *Server) errIfEnforcing() error {
+	if s.ChecksTokens() {
+		return command.ErrNotReady.With("it has begun to enforce ACLs, so repeat the request")
+	}
+	return nil
+}

@@ -64,26 +64,26 @@ const certLookupTimeout = 2 * time.Second
 // lookUpCertificate asks the leader about a client certificate that the local state does not map to
 // a token, because the mapping may be new. It runs before the request is denied or its results are
 // filtered. If the leader does not respond, the client remains anonymous.
-func (g *tokenGuard) lookUpCertificate(rt *route) error {
-	if g.Identity().Accessor != acl.Anonymous || g.x.Secret() != "" {
+func (tok *requestToken) lookUpCertificate(rt *route) error {
+	if tok.guard.Identity().Accessor != acl.Anonymous || tok.x.Secret() != "" {
 		return nil
 	}
-	names := certifiedNames(g.x.Context())
-	if len(names) == 0 || g.surelyAllowed(rt) {
+	names := certifiedNames(tok.x.Context())
+	if len(names) == 0 || tok.surelyAllowed(rt) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(g.x.Context(), certLookupTimeout+2*g.x.s.status.Status().RoundTrip)
+	ctx, cancel := context.WithTimeout(tok.x.Context(), certLookupTimeout+2*tok.x.s.status.Status().RoundTrip)
 	defer cancel()
-	if g.x.s.tokens.SeekCertificate(ctx, names) {
-		g.admitted.Store(nil)
+	if tok.x.s.tokens.SeekCertificate(ctx, names) {
+		tok.admitted.Store(nil)
 	}
-	return g.Identify()
+	return tok.Identify()
 }
 
 // surelyAllowed reports whether the token allows the request regardless of the contents of its
 // body.
-func (g *tokenGuard) surelyAllowed(rt *route) bool {
-	x, who, access := g.x, g.Identity(), acl.Write
+func (tok *requestToken) surelyAllowed(rt *route) bool {
+	x, who, access := tok.x, tok.guard.Identity(), acl.Write
 	if rt.method == nethttp.MethodGet {
 		access = acl.Read
 	}
@@ -101,5 +101,5 @@ func (g *tokenGuard) surelyAllowed(rt *route) bool {
 	if strings.HasPrefix(x.base, "/v1/session/") {
 		return who.DecideTree(access, acl.Session, "").Allowed
 	}
-	return rt.rule != RuleData && g.satisfies(rt.rule) == nil
+	return rt.rule != RuleData && tok.satisfies(rt.rule) == nil
 }

@@ -19,11 +19,11 @@ import (
 // selfPath is where a client reads its own token. The audit log records that as a login.
 const selfPath = "/v1/acl/token/self"
 
-// tokenGuard is the guard of one request. It resolves the request's token and keeps it current while
-// the request runs. It also makes large writes give way, and redacts errors that could name hidden keys.
-type tokenGuard struct {
-	guard.Guard
-	x *Exchange
+// requestToken is the guard.Client of one request. It resolves the request's token and keeps it current while
+// the request runs. It also redacts errors that could name hidden keys.
+type requestToken struct {
+	guard guard.Guard
+	x     *Exchange
 	// admitted holds the guard's identity, but is set only after the token has passed the checks of
 	// its site and address restrictions.
 	admitted atomic.Pointer[acl.Identity]
@@ -92,52 +92,52 @@ func (x *Exchange) authorize(rt *route) error {
 	if rt.rule == RuleOpen {
 		return nil
 	}
-	g := &x.ownGuard
-	g.Unguarded, g.Client, g.x, g.Strict = x.s.unguarded, g, x, x.s.cfg.Strict
+	tok := &x.token
+	tok.guard.Unguarded, tok.guard.Client, tok.x, tok.guard.Strict = x.s.unguarded, tok, x, x.s.cfg.Strict
 	// The guard is set before the checks, so that the audit log can name a rejected token.
-	x.Store, x.guard = g, g
-	if err := g.Identify(); err != nil {
+	x.guard, x.ownStore.next, x.ownStore.checks = &tok.guard, &tok.guard, byGuard
+	if err := tok.Identify(); err != nil {
 		return err
 	}
-	if err := g.lookUpCertificate(rt); err != nil {
+	if err := tok.lookUpCertificate(rt); err != nil {
 		return err
 	}
 	if err := x.openAccount(rt); err != nil {
 		return err
 	}
-	first := g.Identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.Request); return a })
-	x.login = (first || x.Request.URL.Path == selfPath) && g.Identity().Accessor != acl.Anonymous
+	first := tok.guard.Identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.Request); return a })
+	x.login = (first || x.Request.URL.Path == selfPath) && tok.guard.Identity().Accessor != acl.Anonymous
 	if err := x.checkTokenSite(rt); err != nil {
 		return err
 	}
-	if root := g.Identity().Root; root != "" {
-		x.Store = guard.WithRoot(g, root)
+	if root := tok.guard.Identity().Root; root != "" {
+		x.Store = guard.WithRoot(x.Store, root)
 	}
-	g.route = rt.rule
-	return g.satisfies(rt.rule)
+	tok.route = rt.rule
+	return tok.satisfies(rt.rule)
 }
 
-func (g *tokenGuard) satisfies(r Rule) error {
+func (tok *requestToken) satisfies(r Rule) error {
 	switch r {
 	case RuleData:
 		return nil
 	case RuleEdgeRead:
-		return g.Need(acl.Read, acl.Agent, g.x.EdgeName())
+		return tok.guard.Need(acl.Read, acl.Agent, tok.x.EdgeName())
 	case RuleToken:
-		if g.Identity().Accessor != acl.Anonymous {
+		if tok.guard.Identity().Accessor != acl.Anonymous {
 			return nil
 		}
-		return g.Need(acl.Read, acl.Agent, g.x.s.status.Status().Name)
+		return tok.guard.Need(acl.Read, acl.Agent, tok.x.s.status.Status().Name)
 	}
 	need, ok := ruleRights[r]
 	if !ok {
-		return g.Deny("", "", nil, "")
+		return tok.guard.Deny("", "", nil, "")
 	}
 	name := ""
 	if need.resource == acl.Agent {
-		name = g.x.s.status.Status().Name
+		name = tok.x.s.status.Status().Name
 	}
-	return g.Need(need.access, need.resource, name)
+	return tok.guard.Need(need.access, need.resource, name)
 }
 
 // Secret returns the secret of the request's token, or "" if there is none.
@@ -157,28 +157,28 @@ func (x *Exchange) presentedSecret() string {
 	return x.Query.Get(ParamToken)
 }
 
-// current reports whether the identity in g.admitted is still valid. That is the case if its token
+// current reports whether the identity in tok.admitted is still valid. That is the case if its token
 // has not expired and no cluster setting has changed since the token was looked up.
-func (g *tokenGuard) current() bool {
-	who := g.admitted.Load()
-	return who != nil && who == g.Identity() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Expired(g.x.s.tokens.Time()))
+func (tok *requestToken) current() bool {
+	who := tok.admitted.Load()
+	return who != nil && who == tok.guard.Identity() && who.Changed == tok.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Expired(tok.x.s.tokens.Time()))
 }
 
 // Identify resolves the client's token, and checks its bindings and the route's rule. It does
 // nothing if the previous result is still current.
-func (g *tokenGuard) Identify() error {
-	if g.current() {
+func (tok *requestToken) Identify() error {
+	if tok.current() {
 		return nil
 	}
-	ctx, secret := g.x.Context(), g.x.Secret()
+	ctx, secret := tok.x.Context(), tok.x.Secret()
 	var names []string
 	if secret == "" {
 		names = certifiedNames(ctx)
 	}
-	who, err := g.x.s.tokens.Resolve(ctx, secret, names)
+	who, err := tok.x.s.tokens.Resolve(ctx, secret, names)
 	if errors.Is(err, acl.ErrNotFound) {
 		p := Forbidden(err.Error(), "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID")
-		if p.local = g.x.s.IsEdge(); p.local { // It holds only the tokens that are valid at its site.
+		if p.local = tok.x.s.IsEdge(); p.local { // It holds only the tokens that are valid at its site.
 			p.Hint = "the token is not valid at this edge's site, has expired or was deleted; check its sites, and that you sent its secret, not its accessor ID"
 		}
 		if e, ok := errors.AsType[*acl.ExpiredError](err); ok {
@@ -186,7 +186,7 @@ func (g *tokenGuard) Identify() error {
 			p.Hint = fmt.Sprintf("the token expired at %s, and this node's time is %s; get a new token, or set the node's clock if it is wrong",
 				e.Expires.UTC().Format(time.RFC3339), e.Now.UTC().Format(time.RFC3339))
 		}
-		if awaitsBootstrap(ctx, g.Unguarded) {
+		if awaitsBootstrap(ctx, tok.guard.Unguarded) {
 			p.Text = "ACL system must be bootstrapped before making any requests that require authorization: " + p.Text
 			p.Hint = "run holdfast acl bootstrap to create the first token"
 		} else {
@@ -203,16 +203,16 @@ func (g *tokenGuard) Identify() error {
 	if err != nil {
 		return err
 	}
-	g.SetIdentity(who)
-	if err := g.checkBindings(who.Token); err != nil {
+	tok.guard.SetIdentity(who)
+	if err := tok.checkBindings(who.Token); err != nil {
 		return err
 	}
-	if g.route != ruleNone {
-		if err := g.satisfies(g.route); err != nil {
+	if tok.route != ruleNone {
+		if err := tok.satisfies(tok.route); err != nil {
 			return err
 		}
 	}
-	g.admitted.Store(who)
+	tok.admitted.Store(who)
 	return nil
 }
 
@@ -222,14 +222,14 @@ func (x *Exchange) stillAllowed() bool {
 	if x.guard == nil && x.s.ChecksTokens() {
 		return false
 	}
-	return x.checkAddress(x.s.cfg.Access()) == nil && (x.guard == nil || x.guard.Identify() == nil)
+	return x.checkAddress(x.s.cfg.Access()) == nil && (x.guard == nil || x.token.Identify() == nil)
 }
 
 // limitToTokenExpiry returns deadline or the expiry time of the request's token, whichever is
 // earlier.
 func (x *Exchange) limitToTokenExpiry(deadline time.Time) time.Time {
 	if x.guard != nil && !x.guard.Identity().Expires.IsZero() {
-		if left := x.guard.timeLeft(); left < time.Until(deadline) {
+		if left := x.token.timeLeft(); left < time.Until(deadline) {
 			return time.Now().Add(left)
 		}
 	}
@@ -237,24 +237,26 @@ func (x *Exchange) limitToTokenExpiry(deadline time.Time) time.Time {
 }
 
 // timeLeft returns the time until the request's token expires. The token must have an expiry time.
-func (g *tokenGuard) timeLeft() time.Duration { return g.Identity().Expires.Sub(g.x.s.tokens.Time()) }
+func (tok *requestToken) timeLeft() time.Duration {
+	return tok.guard.Identity().Expires.Sub(tok.x.s.tokens.Time())
+}
 
 // checkBindings rejects a token that is bound to other sites, or to address ranges that do not
 // contain the client.
-func (g *tokenGuard) checkBindings(t *acl.Token) error {
+func (tok *requestToken) checkBindings(t *acl.Token) error {
 	reject := func(what string, where any) error {
 		return refusedHere(fmt.Sprintf("the token is bound to %v", where), "token with AccessorID '%s' is not valid %s", t.Accessor, what)
 	}
 	if len(t.Sites) > 0 {
-		site := g.x.s.status.Status().Site
-		if valid, err := g.x.s.IsValidAt(g.x.Context(), t, site); err != nil {
+		site := tok.x.s.status.Status().Site
+		if valid, err := tok.x.s.IsValidAt(tok.x.Context(), t, site); err != nil {
 			return err
 		} else if !valid {
 			return reject("at site "+site, t.Sites)
 		}
 	}
 	if len(t.Addresses) > 0 {
-		if address, _ := g.x.s.cfg.Access().clientAddress(g.x.Request); !within(t.Addresses, address) {
+		if address, _ := tok.x.s.cfg.Access().clientAddress(tok.x.Request); !within(t.Addresses, address) {
 			return reject("from "+address.String(), t.Addresses)
 		}
 	}
@@ -284,20 +286,20 @@ type tokenWatch struct {
 
 // watchToken starts a tokenWatch. It returns an error if the request's token is no longer valid.
 func (x *Exchange) watchToken() (tokenWatch, error) {
-	g := x.guard
-	if g == nil {
+	tok := &x.token
+	if x.guard == nil {
 		return tokenWatch{stop: func() {}}, nil
 	}
-	changed, stop := g.Unguarded.Watch(command.Target{Kind: command.TargetSettings})
-	if err := g.Identify(); err != nil {
+	changed, stop := tok.guard.Unguarded.Watch(command.Target{Kind: command.TargetSettings})
+	if err := tok.Identify(); err != nil {
 		stop()
 		return tokenWatch{}, err
 	}
-	if g.Identity().Expires.IsZero() {
+	if tok.guard.Identity().Expires.IsZero() {
 		return tokenWatch{changed, stop}, nil
 	}
 	either := make(chan struct{})
-	ctx, cancel := context.WithTimeout(x.Context(), g.timeLeft())
+	ctx, cancel := context.WithTimeout(x.Context(), tok.timeLeft())
 	go func() { // exits at the latest when the watch is stopped
 		defer close(either)
 		select {
@@ -319,56 +321,61 @@ func (s *Server) ReadTokens(ctx context.Context, newest bool, fn func(command.Vi
 	return err
 }
 
-// Propose implements guard.Store.
-func (g *tokenGuard) Propose(ctx context.Context, c command.Command) (command.Result, error) {
-	return g.x.proposeShared(ctx, c, func() (command.Result, error) { return g.Guard.Propose(ctx, c) })
-}
-
 // Submit implements guard.Client.
-func (g *tokenGuard) Submit(ctx context.Context, c command.Command) (command.Result, error) {
-	a, err := g.x.Author(g.Identity())
+func (tok *requestToken) Submit(ctx context.Context, c command.Command) (command.Result, error) {
+	a, err := tok.x.Author(tok.guard.Identity())
 	if err != nil {
 		return command.Result{}, err
 	}
-	res, err := g.Unguarded.Propose(command.WithAuthor(ctx, &a), c)
-	res.Err = g.x.visibleQuotaError(res.Err)
-	res.Err = g.x.visibleViolation(res.Err)
-	return res, g.x.VisibleSubsetError(err)
+	res, err := tok.guard.Unguarded.Propose(command.WithAuthor(ctx, &a), c)
+	res.Err = tok.x.visibleQuotaError(res.Err)
+	res.Err = tok.x.visibleViolation(res.Err)
+	return res, tok.x.VisibleSubsetError(err)
 }
 
-// Read implements guard.Store. A read may wait for minutes, so it is repeated if the token may have
+// mayStillWrite repeats a handler's check of a write, because the token may have lost a right during a delay.
+func (tok *requestToken) mayStillWrite(c command.Command) error {
+	if err := tok.Identify(); err != nil {
+		return err
+	}
+	for op := range command.Ops(c) {
+		if op.Verb.Writes() && op.Verb != command.VerbDeleteTree {
+			if err := tok.guard.Need(acl.Write, acl.Key, op.Key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// read reads through the guard. A read may wait for minutes, so it is repeated if the token may have
 // changed in the meantime.
-func (g *tokenGuard) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
-	if err := g.Identify(); err != nil {
+func (tok *requestToken) read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
+	if err := tok.Identify(); err != nil {
 		return command.ReadInfo{}, err
 	}
-	before, read := g.Identity(), g.Guard.Read
-	if o.Wait > 0 && o.MinRevision > 0 && o.MinRevision > g.x.s.status.Status().Revision {
-		read = g.readFuture
+	before, read := tok.guard.Identity(), tok.guard.Read
+	if o.Wait > 0 && o.MinRevision > 0 && o.MinRevision > tok.x.s.status.Status().Revision {
+		read = tok.readFuture
 	}
 	info, err := read(ctx, o, fn)
-	if err == nil && (!g.current() || g.Identity() != before) { // another goroutine may have refreshed the identity
-		info, err = g.Guard.Read(ctx, o, fn)
+	if err == nil && (!tok.current() || tok.guard.Identity() != before) { // another goroutine may have refreshed the identity
+		info, err = tok.guard.Read(ctx, o, fn)
 	}
-	if errors.Is(err, command.ErrCorrupt) && !g.x.SeesEverything() {
+	if errors.Is(err, command.ErrCorrupt) && !tok.x.SeesEverything() {
 		err = command.ErrCorrupt.With("%s", RedactedProblem) // the details name the affected keys
 	}
-	return info, g.x.VisibleSubsetError(err)
+	return info, tok.x.VisibleSubsetError(err)
 }
 
 // readFuture is like guard.Guard.Read, but for a read that must wait until this node has applied a
 // revision. It stops waiting if the token is revoked.
-func (g *tokenGuard) readFuture(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (info command.ReadInfo, err error) {
-	err = g.x.WhileAuthorized(ctx, func(ctx context.Context) (err error) {
-		info, err = g.Guard.Read(ctx, o, fn)
+func (tok *requestToken) readFuture(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (info command.ReadInfo, err error) {
+	err = tok.x.WhileAuthorized(ctx, func(ctx context.Context) (err error) {
+		info, err = tok.guard.Read(ctx, o, fn)
 		return err
 	})
 	return info, err
-}
-
-// Export implements guard.Store.
-func (g *tokenGuard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	return g.x.VisibleSubsetError(g.Guard.Export(ctx, prefix, revision, fn))
 }
 
 // Identity returns the client's identity, or nil if the request has no guard or an unknown token.

@@ -10,13 +10,10 @@ import (
 // Reauthorize returns an error if the request may no longer use its route, because its token was revoked or
 // ACLs were turned on. It follows each transfer whose duration the client controls.
 func (x *Exchange) Reauthorize() error {
-	switch {
-	case x.guard != nil:
-		return x.guard.Identify()
-	case x.unenforced:
-		return x.s.errIfEnforcing()
+	if x.guard != nil {
+		return x.token.Identify()
 	}
-	return nil
+	return x.ownStore.checkMode()
 }
 
 // onRevocation runs a callback on another goroutine when the request's token expires, is deleted or

@@ -67,7 +67,7 @@ func TestUntilEnforced_RejectsCallsOnceACLsAreOn(t *testing.T) {
 	n.restore = func(io.Reader) (uint64, error) { return 1, nil }
 	s, enforce := newUnenforced(t, n)
 	enforce()
-	u, errs := s.untilEnforced, map[string]error{}
+	u, errs := &requestStore{x: &Exchange{s: s}, next: n, checks: untilEnforced}, map[string]error{}
 	_, errs["Restore"] = u.Restore(t.Context(), nil)
 	_, errs["RenewSession"] = u.RenewSession(t.Context(), "id")
 	errs["Export"] = u.Export(t.Context(), "", 1, func(command.Record) error { return nil })

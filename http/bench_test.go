@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 )
 
 // instant is a node that does no work, so that benchmarks measure only the API.
@@ -247,7 +248,7 @@ func BenchmarkAccounting(b *testing.B) {
 				b.Fatal(err)
 			}
 			ctx := withConn(b.Context(), s.openConns.add(nil, nil))
-			x := &Exchange{s: s, guard: &tokenGuard{}, Request: httptest.NewRequestWithContext(ctx, method, keyPath, nil), start: time.Now()}
+			x := &Exchange{s: s, guard: &guard.Guard{}, Request: httptest.NewRequestWithContext(ctx, method, keyPath, nil), start: time.Now()}
 			x.guard.SetIdentity(who)
 			rt, put, reply := &route{rule: RuleData, Options: Options{fast: true}}, &command.Put{Key: "app/config/key", Value: []byte(body)}, make([]byte, 4096)
 			var whole, accounting time.Duration

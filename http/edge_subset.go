@@ -21,11 +21,10 @@ const headerHeldSubset = "X-Holdfast-Held-Subset"
 // without a change in history, so the rest of the response would not fit the client's state.
 var errSubsetChanged = command.ErrOutsideSubset.With("its subset changed during the request, so list the keys again")
 
-// listingStore is the Store of a request that lists keys at an edge. A handler may read several
-// times, and some of those reads touch no key. The store therefore checks the subset in every read.
-// It lies below the guard, which skips the scan of a prefix that the token may not read.
-type listingStore struct {
-	guard.Store
+// subsetListing describes a request that lists keys at an edge. A handler may read several times, and some
+// of those reads touch no key, so the subset is checked in every read. That happens below the guard, which
+// skips the scan of a prefix that the token may not read.
+type subsetListing struct {
 	status StatusSource
 	// prefixes are the prefixes that the request lists, preceded by the token's root.
 	prefixes []string
@@ -36,7 +35,7 @@ type listingStore struct {
 }
 
 // BeginListing must be called before a handler reads the keys under the prefixes. It parses the
-// held parameter, and on an edge it puts a listingStore in front of the node.
+// held parameter, and on an edge it has the subset checked in every read.
 func (x *Exchange) BeginListing(prefixes ...string) error {
 	held, err := x.Query.Boolean(ParamHeld)
 	if err != nil || !x.s.IsEdge() {
@@ -46,7 +45,7 @@ func (x *Exchange) BeginListing(prefixes ...string) error {
 	if x.guard != nil {
 		below = &x.guard.Unguarded
 	}
-	l := &listingStore{Store: *below, status: x.s.status, held: held}
+	l := &subsetListing{status: x.s.status, held: held}
 	for _, prefix := range prefixes {
 		l.prefixes = append(l.prefixes, x.Root()+prefix)
 	}
@@ -58,28 +57,28 @@ func (x *Exchange) BeginListing(prefixes ...string) error {
 			x.SetHeader(headerHeldSubset, fmt.Sprintf("%x", digest[:16]))
 		}
 	}
-	*below = l
+	*below = &requestStore{x: x, next: *below, checks: byCaller, listing: l}
 	return nil
 }
 
 // covered returns the part of the edge's subset that is under the listed prefixes.
-func (l *listingStore) covered() command.Subset {
+func (l *subsetListing) covered() command.Subset {
 	if edge := l.status.ReplicaStatus().Edge; edge != nil {
 		return edge.Subset.Intersect(command.NewSubset(l.prefixes...))
 	}
 	return nil
 }
 
-// Read implements guard.Store.
-func (l *listingStore) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
+// read is like store.Read, but fails if the edge does not hold the listed keys.
+func (l *subsetListing) read(ctx context.Context, store guard.Store, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	if o.Held = l.held; l.held {
-		info, err := l.Store.Read(ctx, o, fn)
+		info, err := store.Read(ctx, o, fn)
 		if err == nil && !slices.Equal(l.covered(), l.began) {
 			err = errSubsetChanged
 		}
 		return info, err
 	}
-	return l.Store.Read(ctx, o, func(v command.View) error {
+	return store.Read(ctx, o, func(v command.View) error {
 		for _, prefix := range l.prefixes {
 			if err := v.ScanKeys(prefix, "", func(string, uint64) bool { return false }); err != nil {
 				return err
@@ -89,13 +88,13 @@ func (l *listingStore) Read(ctx context.Context, o command.ReadOptions, fn func(
 	})
 }
 
-// Export implements guard.Store. It reads one page at a time, so that no view is open while fn waits for
+// exportByPages is like store.Export, but reads one page at a time, so that no view is open while fn waits for
 // the client.
-func (l *listingStore) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
+func exportByPages(ctx context.Context, store guard.Store, prefix string, revision uint64, fn func(command.Record) error) error {
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
 	var page []command.Record
 	for after, more := "", true; more; {
-		_, err := l.Read(ctx, o, func(v command.View) error {
+		_, err := store.Read(ctx, o, func(v command.View) error {
 			size := 0
 			page, more = page[:0], false
 			return v.ScanAt(prefix, after, revision, func(rec command.Record) bool {

@@ -1,13 +1,10 @@
 package http
 
 import (
-	"context"
 	"errors"
-	"io"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/guard"
 )
 
 // planPath takes the place of /v1/ in the path of a dry run.
@@ -33,7 +30,7 @@ func asDryRun(change HandlerFunc) HandlerFunc {
 	return func(x *Exchange) error {
 		asked, base := x.Request, x.base
 		defer func() { x.Request, x.base = asked, base }()
-		x.Request, x.base, x.Store = asked.Clone(asked.Context()), changePath(base), readOnlyStore{x.Store}
+		x.Request, x.base, x.ownStore.dryRun = asked.Clone(asked.Context()), changePath(base), true
 		x.Request.URL.Path, x.Request.URL.RawPath = changePath(asked.URL.Path), ""
 		err := change(x)
 		if done, ok := errors.AsType[*dryRunResult](err); ok {
@@ -51,17 +48,6 @@ func (*dryRunResult) Error() string { return "the request is a dry run" }
 
 // errUnreviewed stops a handler that writes or reports success during a dry run.
 var errUnreviewed = errors.New("the handler of a dry run did not review the change")
-
-// readOnlyStore is the store of a dry run.
-type readOnlyStore struct{ guard.Store }
-
-// Propose implements guard.Store.
-func (readOnlyStore) Propose(context.Context, command.Command) (command.Result, error) {
-	return command.Result{}, errUnreviewed
-}
-
-// Restore implements guard.Store.
-func (readOnlyStore) Restore(context.Context, io.Reader) (uint64, error) { return 0, errUnreviewed }
 
 // IsDryRun reports whether the request is the dry run of a route, which only lists its effects.
 func (x *Exchange) IsDryRun() bool { return x.effects == onlyChecked }

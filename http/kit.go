@@ -44,10 +44,10 @@ func (x *Exchange) NeedTree(access acl.Access, resource acl.Resource, prefix str
 func (x *Exchange) SelfAuthorized() (Store, func(context.Context) (*acl.Identity, error)) {
 	g := x.guard
 	if g == nil {
-		return x.s.untilEnforced, nil
+		return &requestStore{x: x, next: x.s.unguarded, checks: untilEnforced}, nil
 	}
-	return meteredStore{x.s.unguarded, x}, func(context.Context) (*acl.Identity, error) {
-		err := g.Identify()
+	return &requestStore{x: x, next: x.s.unguarded, checks: byHandler}, func(context.Context) (*acl.Identity, error) {
+		err := x.token.Identify()
 		return g.Identity(), err
 	}
 }

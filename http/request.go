@@ -28,8 +28,8 @@ const (
 // may keep a reference to one after its handler returns.
 type Exchange struct {
 	s       *Server
-	Store   guard.Store // checks the token of this client
-	guard   *tokenGuard // nil without ACLs
+	Store   guard.Store  // checks the token of this client
+	guard   *guard.Guard // nil without ACLs
 	Writer  replier
 	Request *nethttp.Request
 	start   time.Time
@@ -66,11 +66,10 @@ type Exchange struct {
 	object      *auditObject
 	changes     []auditChange
 
-	// ownGuard is the storage that the guard field points to. Keeping it in the pooled exchange
-	// saves an allocation.
-	ownGuard tokenGuard
-	// unenforced is set if the request began while ACLs were off.
-	unenforced bool
+	// token and ownStore are the storage that guard and Store point to. Keeping them in the pooled exchange
+	// saves allocations.
+	token    requestToken
+	ownStore requestStore
 
 	memory bodyMemory
 
@@ -164,7 +163,8 @@ func handler(respond responder) gin.HandlerFunc {
 }
 
 func (x *Exchange) serve(rt *route) error {
-	x.Store, x.effects = x.s.unguarded, rt.Effects
+	x.ownStore = requestStore{x: x, next: x.s.unguarded, checks: byCaller}
+	x.Store, x.effects = &x.ownStore, rt.Effects
 	// Close the connection if the server is stopping. exchange.begin does the same, but the
 	// handlers of streams and metrics do not call it.
 	if x.s.stopping.Err() != nil {
@@ -235,8 +235,8 @@ func (x *Exchange) release() {
 	}
 	x.s, x.Store, x.guard, x.Writer, x.setter, x.Request = nil, nil, nil, nil, nil, nil
 	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
-	x.ownGuard, x.changes = tokenGuard{}, nil
-	x.user, x.account, x.unenforced = fair.User{}, nil, false
+	x.token, x.changes = requestToken{}, nil
+	x.user, x.account, x.ownStore = fair.User{}, nil, requestStore{}
 	x.read.clear()
 	x.compact = false
 	x.known, x.pending, x.indenter, x.lateStatus, x.overQuota = 0, pending{}, nil, 0, false

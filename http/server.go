@@ -197,7 +197,6 @@ type Server struct {
 	teams          Teams         // nil unless SetTeams was called
 	tokens         *acl.Resolver // nil if Config.ACL is nil
 	enforcement    enforcement
-	untilEnforced  *untilEnforced
 	// storeInitialToken is nil unless ExpectInitialToken was called.
 	storeInitialToken func(context.Context) error
 	// scopesByToken is set once all members run a version that gives each token its own namespace
@@ -259,7 +258,6 @@ func New(cfg Config, n Node) *Server {
 	s.admission = newAdmission(cfg.MaxValue)
 	s.openConns.capacity = s.connectionCapacity
 	fill[ConditionSource](&s.cfg.Conditions, noConditions{})
-	s.untilEnforced = &untilEnforced{n, s}
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: s.defaultAccess, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}
 	}

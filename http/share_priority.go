@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -67,27 +66,4 @@ func (x *Exchange) proposeShared(ctx context.Context, c command.Command, propose
 			return command.Result{}, refusal
 		}
 	}
-}
-
-// meteredStore applies proposeShared for a handler that checks permissions without the guard.
-type meteredStore struct {
-	guard.Store
-	x *Exchange
-}
-
-// Propose implements guard.Store.
-func (m meteredStore) Propose(ctx context.Context, c command.Command) (command.Result, error) {
-	return m.x.proposeShared(ctx, c, func() (command.Result, error) {
-		if err := m.x.guard.Identify(); err != nil {
-			return command.Result{}, err
-		}
-		for op := range command.Ops(c) { // the token may have lost a right during the delay
-			if op.Verb.Writes() && op.Verb != command.VerbDeleteTree {
-				if err := m.x.guard.Need(acl.Write, acl.Key, op.Key); err != nil {
-					return command.Result{}, err
-				}
-			}
-		}
-		return m.Store.Propose(ctx, c)
-	})
 }

@@ -1,11 +1,9 @@
 package http
 
 import (
-	"context"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
@@ -25,20 +23,4 @@ func (x *Exchange) Author(who *acl.Identity) (command.Author, error) {
 		who.Sign(&a)
 	}
 	return a, nil
-}
-
-// storeWithReason is a Store that records the author of each write. It is used when ACLs are off
-// and the request has a reason header. With ACLs, the guard records the author.
-type storeWithReason struct {
-	guard.Store
-	x *Exchange
-}
-
-// Propose implements guard.Store.
-func (n *storeWithReason) Propose(ctx context.Context, c command.Command) (command.Result, error) {
-	a, err := n.x.Author(nil)
-	if err != nil {
-		return command.Result{}, err
-	}
-	return n.Store.Propose(command.WithAuthor(ctx, &a), c)
 }
