@@ -18,7 +18,7 @@ func (r *nodeRun) addFeatures() {
 	r.meter = teams.Add(r.node, r.api, r.monitor, teams.Config{State: r.state, OnceBytes: r.cfg.OnceBytes, SessionBytes: r.cfg.SessionBytes})
 
 	// Security.
-	login := security.Add(r.node, r.api, r.security(security.Config{
+	login := security.Add(r.node, r.api, r.monitor, r.security(security.Config{
 		Node: r.front, Edges: r.monitor.Edges, View: r.state.View,
 		Jobs: r.api.Jobs,
 	}))

@@ -465,7 +465,7 @@ func (r *nodeRun) newNode() (err error) {
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
 	front := apiNode{n, r.replica, r.certificates, r.clock(), r, r.transport}
 	r.front = front
-	r.monitor = &health.Monitor{Node: front, Ask: n.AskConditions, Checks: r.healthChecks()}
+	r.monitor = &health.Monitor{Node: front, Ask: n.AskConditions}
 	r.api = http.New(http.Config{
 		Datacenter:    cfg.Datacenter,
 		Version:       cfg.Version,

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
+	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -19,7 +20,7 @@ type Config struct {
 	// Node reports on the node and the members, and Edges on the edges of the selected sites.
 	Node  http.StatusSource
 	Edges func(ctx context.Context, sites string) (command.Edges, error)
-	// View, if set, returns the local state, as http.ACL.View does.
+	// View returns the local state, as http.ACL.View does. AddToAPI also works without it.
 	View func() (command.View, error)
 	// Login passes a request to [Service.ServeLogin] on the leader. Add sets it.
 	Login LoginFunc
@@ -47,10 +48,11 @@ type Service struct {
 }
 
 // Add adds the feature to a member. The result also takes the logins of the edges that the member feeds.
-func Add(n *node.Node, api *http.Server, cfg Config) LoginFunc {
+func Add(n *node.Node, api *http.Server, monitor *health.Monitor, cfg Config) LoginFunc {
 	cfg.Lockouts = n
 	s := AddToAPI(api, cfg)
 	s.cfg.Login = ForwardLogins(n, s.ServeLogin)
+	monitor.Checks = append(monitor.Checks, s.checks(n)...)
 	return s.cfg.Login
 }
 

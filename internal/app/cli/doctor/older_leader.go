@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/copying"
+	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/feature/teams"
-	"github.com/holdfast-db/holdfast/internal/health/features"
 )
 
 // checkFeatures applies the leader's rules to the routes of a cluster whose leader keeps no list. A check whose route
@@ -21,7 +21,7 @@ func checkFeatures(ctx context.Context, c *client.Client) []command.Condition {
 	quotas, _, _ := c.Quotas(ctx)
 	status, _, _ := c.ACLStatus(ctx)
 	lost, _, _ := c.LostSecurity(ctx)
-	list := slices.Concat(copying.Conditions(jobs), teams.QuotaConditions(quotas), features.Restrictions(status, lost))
+	list := slices.Concat(copying.Conditions(jobs), teams.QuotaConditions(quotas), security.Restrictions(status, lost))
 	state, backupErr := c.Backup(ctx)
 	if journals, err := c.Journals(ctx); err == nil && backupErr == nil {
 		b := backup.Overview{Backup: state, Journals: journals, Now: time.Now(), Leading: math.MaxInt64}

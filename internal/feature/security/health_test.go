@@ -1,4 +1,4 @@
-package features
+package security
 
 import (
 	"fmt"
@@ -27,7 +27,7 @@ func expect(t *testing.T, name string, all []command.Condition, want string) {
 	}
 }
 
-func TestRules_NameTheirSubject(t *testing.T) {
+func TestRestrictions_NameTheirSubject(t *testing.T) {
 	mode := func(s command.ACLStatus) []command.Condition { return Restrictions(s, command.LostSecurity{}) }
 	for i, c := range []struct {
 		got  []command.Condition
