@@ -83,10 +83,10 @@ func (r *nodeRun) portProblem() string {
 			return fmt.Sprintf("it cannot listen on %s %s yet: %v", l.flag, l.address, err)
 		}
 	}
-	if err := r.recovery.clientCA.unusable(); err != nil {
+	if err := r.recovery.clientCA.Unusable(); err != nil {
 		return fmt.Sprintf("it rejects all HTTPS clients until --client-ca is valid: %v", err)
 	}
-	if _, err := r.recovery.clientCA.current(); err != nil && !r.cfg.Role.MayVote() {
+	if _, err := r.recovery.clientCA.Current(); err != nil && !r.cfg.Role.MayVote() {
 		return fmt.Sprintf("it uses the previous client CAs until --client-ca is valid: %v", err)
 	}
 	return ""

@@ -155,6 +155,3 @@ func (a *nodeAdmission) UseToken(ctx context.Context, t command.JoinTokenRecord)
 	}
 	return err
 }
-
-// recheckPeriod is how often the certificates of open connections are checked again.
-const recheckPeriod = time.Second

@@ -112,11 +112,11 @@ func TestClientCAs_RestartWithTheLastGoodFile(t *testing.T) {
 		running := start(file)
 		must(os.Truncate(file, 200))
 		for _, r := range []*nodeRun{running, start(file)} {
-			if err := r.recovery.clientCA.unusable(); err != nil || !strings.Contains(r.portProblem(), file) {
+			if err := r.recovery.clientCA.Unusable(); err != nil || !strings.Contains(r.portProblem(), file) {
 				t.Errorf("clients get the error %v, and the problem is %q", err, r.portProblem())
 			}
 		}
-		if start(file+"2").recovery.clientCA.unusable() == nil {
+		if start(file+"2").recovery.clientCA.Unusable() == nil {
 			t.Error("the copy stands in for another file")
 		}
 	})

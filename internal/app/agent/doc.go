@@ -16,7 +16,6 @@
 //	listeners.go  the client ports
 //	access.go     address ranges for clients and peers
 //	tls.go        the node's certificate, and the cluster's TLS setting
-//	clientca.go   client certificates
 //	admission.go  lockouts and join tokens
 //	acl.go        ACL bootstrap and the audit log
 //	jobs.go       sends and mirrors

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/feature/security/tlsnet"
 )
 
 // listenUnix listens on a Unix socket. It first removes a stale socket that a killed process has
@@ -31,7 +33,7 @@ func listenUnix(path string) (net.Listener, error) {
 type tlsListener struct {
 	net.Listener
 	conf    *tls.Config
-	clients *clientCAs
+	clients *tlsnet.ClientCAs
 }
 
 // Accept implements net.Listener.
@@ -46,7 +48,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 // clientConn is a TLS connection from a client that also gives access to its underlying socket.
 type clientConn struct {
 	*tls.Conn
-	clients *clientCAs
+	clients *tlsnet.ClientCAs
 }
 
 // plainRequestResponse is sent to a client that speaks plain HTTP to the HTTPS port.
@@ -75,7 +77,7 @@ func (c *clientConn) Read(b []byte) (int, error) {
 // Close implements net.Conn.
 func (c *clientConn) Close() error {
 	err := c.Conn.Close()
-	c.clients.open.Delete(c.NetConn())
+	c.clients.Forget(c.NetConn())
 	return err
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
+	"github.com/holdfast-db/holdfast/internal/feature/security/tlsnet"
 )
 
 // newTestCertificate returns a certificate signed by parent, or a CA if parent is nil.
@@ -53,9 +54,9 @@ func TestClientConn_ClosesWhenTheCertificateBecomesInvalid(t *testing.T) {
 				}
 			}
 			write(bundle)
-			var clients clientCAs
+			var clients tlsnet.ClientCAs
 			conf := &tls.Config{Certificates: []tls.Certificate{ca}, SessionTicketsDisabled: true}
-			clients.require(t.Context(), conf, file, func(*x509.Certificate) error { return nil }, hclog.NewNullLogger())
+			clients.Require(t.Context(), conf, file, func(*x509.Certificate) error { return nil }, hclog.NewNullLogger())
 			near, far := net.Pipe()
 			defer near.Close()
 			go func() { _, _ = io.Copy(io.Discard, &clientConn{tls.Server(far, conf), &clients}) }()
@@ -77,7 +78,7 @@ func TestClientConn_ClosesWhenTheCertificateBecomesInvalid(t *testing.T) {
 			case "CA removed":
 				write(pki.EncodeCertificates([]*x509.Certificate{newTestCertificate(t, nil, time.Hour).Leaf}))
 			}
-			<-time.After(3 * recheckPeriod)
+			<-time.After(3 * tlsnet.RecheckPeriod)
 			if _, err := client.Write([]byte("x")); (err == nil) != (cause == "none") {
 				t.Errorf("cause %s: writing to the connection: %v", cause, err)
 			}
@@ -89,7 +90,7 @@ func TestClientConn_ExplainsPlainHTTP(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
 	go func() {
-		_, _ = io.Copy(io.Discard, &clientConn{tls.Server(far, &tls.Config{}), &clientCAs{}})
+		_, _ = io.Copy(io.Discard, &clientConn{tls.Server(far, &tls.Config{}), &tlsnet.ClientCAs{}})
 		_ = far.Close()
 	}()
 	go func() { _, _ = io.WriteString(near, "GET / HTTP/1.1\r\nHost: n1\r\n\r\n") }()

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
+	"github.com/holdfast-db/holdfast/internal/feature/security/tlsnet"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
@@ -50,7 +51,7 @@ type recovery struct {
 	// met outlives a run, because a learner with a new identity requests a certificate before it opens its state.
 	met metAddresses
 	// clientCA also outlives a run, because its file may be unusable at the next start.
-	clientCA clientCAs
+	clientCA tlsnet.ClientCAs
 	// overrides holds the revocations that the node has learned of while it could not apply entries.
 	overrides acl.Overrides
 	// revocations records the overrides of a learner.

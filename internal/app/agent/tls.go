@@ -66,7 +66,7 @@ type certificates struct {
 	net       atomic.Pointer[tlsnet.Network] // nil until the transport is opened
 	log       hclog.Logger
 	info      *nodeInfo
-	clients   *clientCAs
+	clients   *tlsnet.ClientCAs
 	admission *nodeAdmission
 	changed   chan struct{} // signaled when the certificates change; capacity 1
 	// joinedWithTLS is true if the node belonged to no cluster at the start of this run, or has ACL.Initial, and so has
@@ -291,7 +291,7 @@ func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), fun
 	if c := r.certificates; c != nil {
 		secure := tlsnet.New(tlsnet.Config{Keeper: c.keeper, Listener: listen, Dialer: dial, Plain: c.plainAllowed, Admission: c.admission, Log: c.log})
 		c.net.Store(secure)
-		r.background.Go(func() { retry.Every(r.ctx, recheckPeriod, secure.Recheck) })
+		r.background.Go(func() { retry.Every(r.ctx, tlsnet.RecheckPeriod, secure.Recheck) })
 		listen, dial = secure.Listen, secure.Dial
 	}
 	if r.host.Between != nil {
@@ -350,7 +350,7 @@ func (a *nodeInfo) tlsSetting() (setting string, revision uint64) {
 // state returns the status of the certificate, and the peers that were rejected for lacking one.
 func (c *certificates) state() command.TLSState {
 	s := c.keeper.State()
-	if _, err := c.clients.current(); err != nil && s.Problem == "" {
+	if _, err := c.clients.Current(); err != nil && s.Problem == "" {
 		s.Problem = "--client-ca: " + err.Error()
 	}
 	if n := c.net.Load(); n != nil {
@@ -522,9 +522,9 @@ func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 		},
 	}
 	if file := r.cfg.TLS.ClientCAFile; file != "" {
-		r.recovery.clientCA.require(r.ctx, conf, file, r.admitClient, r.log.Named("tls"))
+		r.recovery.clientCA.Require(r.ctx, conf, file, r.admitClient, r.log.Named("tls"))
 		if good := r.lastGoodClientCAs(); !r.cfg.Role.MayVote() {
-			go retry.Every(r.ctx, recheckPeriod, func() { r.recovery.clientCA.save(good) })
+			go retry.Every(r.ctx, tlsnet.RecheckPeriod, func() { r.recovery.clientCA.Save(good) })
 		}
 	}
 	if r.cfg.Role.MayVote() {
@@ -535,10 +535,10 @@ func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 
 // checkClientCAs warns of an unusable --client-ca file if the node has data, and otherwise fails.
 func (r *nodeRun) checkClientCAs(hasData bool) error {
-	if hasData && r.recovery.clientCA.unusable() != nil {
-		r.recovery.clientCA.restore(r.lastGoodClientCAs(), r.log)
+	if hasData && r.recovery.clientCA.Unusable() != nil {
+		r.recovery.clientCA.Restore(r.lastGoodClientCAs(), r.log)
 	}
-	switch err := r.recovery.clientCA.unusable(); {
+	switch err := r.recovery.clientCA.Unusable(); {
 	case err == nil:
 	case !hasData:
 		return problem.New("check --client-ca", "cannot verify client certificates: %w", err)
@@ -561,4 +561,9 @@ func (r *nodeRun) admitClient(cert *x509.Certificate) error {
 		return errors.New("the node has no certificate yet")
 	}
 	return c.admission.CheckNode(name.Credential(), pki.EnrollmentOf(cert))
+}
+
+// lastGoodClientCAs returns the copy of the --client-ca file.
+func (r *nodeRun) lastGoodClientCAs() *pki.LastGood {
+	return pki.NewLastGood(filepath.Join(r.certificatesDir(), "last-good-client-ca"), r.cfg.TLS.ClientCAFile)
 }

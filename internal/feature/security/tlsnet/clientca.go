@@ -1,4 +1,4 @@
-package agent
+package tlsnet
 
 import (
 	"bytes"
@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -17,8 +16,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// clientCAs verifies client certificates against the last usable contents of the --client-ca file.
-type clientCAs struct {
+// RecheckPeriod is how often the certificates of open connections are checked again.
+const RecheckPeriod = time.Second
+
+// ClientCAs verifies client certificates against the last usable contents of the --client-ca file.
+type ClientCAs struct {
 	mu      sync.Mutex
 	text    []byte     // guarded by mu
 	trust   *pki.Trust // guarded by mu; nil before the file was usable
@@ -28,21 +30,22 @@ type clientCAs struct {
 	open       sync.Map   // net.Conn to *pki.Peer, for the connections whose certificate was accepted
 }
 
-func (a *clientCAs) current() (*pki.Trust, error) {
+// Current returns the CAs in force, which may be nil, and why their file is not usable now.
+func (a *ClientCAs) Current() (*pki.Trust, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.trust, a.problem
 }
 
-// unusable returns why no client can be verified, or nil. It is also nil without --client-ca.
-func (a *clientCAs) unusable() error {
-	if trust, err := a.current(); trust == nil {
+// Unusable returns why no client can be verified, or nil. It is also nil without --client-ca.
+func (a *ClientCAs) Unusable() error {
+	if trust, err := a.Current(); trust == nil {
 		return err
 	}
 	return nil
 }
 
-func (a *clientCAs) read(file string, log hclog.Logger) {
+func (a *ClientCAs) read(file string, log hclog.Logger) {
 	text, err := pki.ReadText(file)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -59,8 +62,8 @@ func (a *clientCAs) read(file string, log hclog.Logger) {
 	a.problem = err
 }
 
-// save copies the CAs in force to good.
-func (a *clientCAs) save(good *pki.LastGood) {
+// Save copies the CAs in force to good.
+func (a *ClientCAs) Save(good *pki.LastGood) {
 	a.mu.Lock()
 	text := a.text
 	a.mu.Unlock()
@@ -69,8 +72,8 @@ func (a *clientCAs) save(good *pki.LastGood) {
 	}
 }
 
-// restore uses the CAs in good if the file has not been usable since the start.
-func (a *clientCAs) restore(good *pki.LastGood, log hclog.Logger) {
+// Restore uses the CAs in good if the file has not been usable since the start.
+func (a *ClientCAs) Restore(good *pki.LastGood, log hclog.Logger) {
 	text := good.Load()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -80,22 +83,17 @@ func (a *clientCAs) restore(good *pki.LastGood, log hclog.Logger) {
 	}
 }
 
-// lastGoodClientCAs returns the copy of the --client-ca file.
-func (r *nodeRun) lastGoodClientCAs() *pki.LastGood {
-	return pki.NewLastGood(filepath.Join(r.certificatesDir(), "last-good-client-ca"), r.cfg.TLS.ClientCAFile)
-}
-
-// require makes conf demand a client certificate from the CAs in file. Until ctx is cancelled, it
+// Require makes conf demand a client certificate from the CAs in file. Until ctx is cancelled, it
 // reloads the file and closes connections whose certificate is no longer valid. admit can reject a
 // certificate that is otherwise valid. All handshakes fail until the file has been usable once.
-func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, admit func(*x509.Certificate) error, log hclog.Logger) {
+func (a *ClientCAs) Require(ctx context.Context, conf *tls.Config, file string, admit func(*x509.Certificate) error, log hclog.Logger) {
 	a.read(file, log)
 	now := conf.Time
 	if now == nil {
 		now = time.Now
 	}
 	check := func(peer *pki.Peer) error {
-		trust, _ := a.current()
+		trust, _ := a.Current()
 		if err := peer.Check(trust, now()); err != nil {
 			return err
 		}
@@ -104,7 +102,7 @@ func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, 
 	conf.ClientAuth = tls.RequireAndVerifyClientCert
 	base := conf.Clone()
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		trust, err := a.current()
+		trust, err := a.Current()
 		if trust == nil {
 			return nil, fmt.Errorf("--client-ca: %w", err)
 		}
@@ -120,14 +118,14 @@ func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, 
 		}
 		return next, nil
 	}
-	go retry.Every(ctx, recheckPeriod, func() {
+	go retry.Every(ctx, RecheckPeriod, func() {
 		a.read(file, log)
 		a.recheck(check, log)
 	})
 }
 
 // recheck closes the connections that fail check.
-func (a *clientCAs) recheck(check func(*pki.Peer) error, log hclog.Logger) {
+func (a *ClientCAs) recheck(check func(*pki.Peer) error, log hclog.Logger) {
 	a.rechecking.Lock()
 	defer a.rechecking.Unlock()
 	a.open.Range(func(key, peer any) bool {
@@ -140,3 +138,6 @@ func (a *clientCAs) recheck(check func(*pki.Peer) error, log hclog.Logger) {
 		return true
 	})
 }
+
+// Forget stops checking a closed connection. raw is the connection below TLS.
+func (a *ClientCAs) Forget(raw net.Conn) { a.open.Delete(raw) }
