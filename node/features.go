@@ -32,6 +32,12 @@ type (
 // Refuse returns the error of a step that refuses a write for good. The sender gets err as command.Result.Err.
 func Refuse(err error) error { return request.Refuse(err) }
 
+// Amend replaces the proposal in w.
+func Amend(w *Write, p *command.Proposal) { request.Amend(w, p) }
+
+// ReadRecord returns the record of a key, or the zero value if the key does not exist.
+func ReadRecord(state State, key string) (command.Record, error) { return core.ReadRecord(state, key) }
+
 // HasResultOf reports whether a write with the given idempotency key has already been applied.
 func (n *Node) HasResultOf(onceKey string) bool { return core.HasResultOf(n.parts.State, onceKey) }
 

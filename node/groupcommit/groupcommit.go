@@ -90,6 +90,17 @@ type Write struct {
 	SchemaVersion uint64
 }
 
+// HasExpired reports whether w has reached its Expires time.
+func (w *Write) HasExpired() bool { return !w.Expires.IsZero() && time.Now().After(w.Expires) }
+
+// UntilExpiry returns a context that also ends at the Expires time of w.
+func (w *Write) UntilExpiry(ctx context.Context) (context.Context, context.CancelFunc) {
+	if w.Expires.IsZero() {
+		return ctx, func() {}
+	}
+	return context.WithDeadline(ctx, w.Expires)
+}
+
 // proposal is a write that is pending or in flight, together with its result.
 type proposal struct {
 	Write

@@ -29,7 +29,7 @@ func (r *nodeRun) addFeatures() {
 	r.edges = edgeServer
 
 	// Schemas.
-	compiled := schemas.AddRoutes(r.api, nil)
+	compiled := schemas.Add(r.node, r.api)
 
 	// Backup.
 	r.tasks = append(r.tasks, backup.Add(r.node, r.front, r.state, r.api, r.monitor, r.log.Named("backup"))...)

@@ -3,7 +3,6 @@ package request
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/fair"
@@ -12,24 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
-// The cost of most writes is proportional to their size. But a write of a few bytes that deletes or
-// reads a whole prefix costs as much as the keys under that prefix. The leader estimates this cost
-// before it admits such a write to the log. It admits the large ones one at a time, with pauses
-// between them. However many are sent, their responses then cannot exhaust memory, and they cannot
-// starve other writes.
-const (
-	// A write that deletes at least largeTree keys must wait for its turn. One that deletes at
-	// least hugeTree keys fills the store's buffer, so it also waits until earlier writes have been
-	// flushed.
-	largeTree, hugeTree = 1024, 100_000
-	// largeResponse is the estimated response size, in bytes, at which a write must wait for its
-	// turn.
-	largeResponse = 1 << 20
-)
-
-var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at a time; this one timed out waiting, and nothing was written")
-
-// WriteGate runs on the leader, and admits writes to the log only if the cluster has room for them.
+// WriteGate runs on the leader, and admits writes to the log. Its method submit lists the steps.
 type WriteGate struct {
 	*core.Env
 	state   core.SpaceState
@@ -44,100 +26,17 @@ type WriteGate struct {
 	}
 	journals  *storage.JournalTracker
 	witnesses *WitnessGate
+	tracer    *WriteTracer
 
 	Steps   Steps
 	Deletes DeleteBudget
 	heavy   *fair.Semaphore // of size 1, held by the large write whose turn it is
 
-	restricting chan struct{} // semaphore of size 1; see submitInTurn
+	restricting chan struct{} // semaphore of size 1; see awaitRestrictionsTurn
 	restoring   atomic.Bool   // see submitRestore
 
-	// schemaVersion increases whenever this leader may have changed a schema, and is even during a change; see SchemaGate.
+	// schemaVersion increases whenever this leader may have changed a schema, and is even during a change; see awaitSchemas.
 	schemaVersion atomic.Uint64
-}
-
-// submitUnlessPaused commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.
-func (wg *WriteGate) submitUnlessPaused(ctx context.Context, w groupcommit.Write) (command.Result, error) {
-	wg.revokeIfForeign(&w)
-	for {
-		if !wg.restoring.Load() || !mayChangeLocks(w) {
-			if res, refused, err := wg.enforceLockPause(ctx, w); refused || err != nil {
-				return res, err
-			}
-			if err := wg.prepareRelease(w.Command); err != nil {
-				return command.Result{}, err
-			}
-			if res, err := wg.submitEvenIfFull(ctx, w); err != errRestoring {
-				return res, err
-			}
-		}
-		if !w.Expires.IsZero() && time.Now().After(w.Expires) || core.AwaitRetry(ctx) != nil {
-			return command.Result{}, errRestoring
-		}
-	}
-}
-
-// submitByCost commits a write through group.Submit, after waiting for its turn if the write is large. In
-// addition to the errors of Submit, it returns command.ErrAnswerTooLarge, command.ErrBusy or
-// command.ErrDiskFull, after which nothing was written.
-func (wg *WriteGate) submitByCost(ctx context.Context, w groupcommit.Write) (command.Result, error) {
-	if w.Restricts || w.Restore != "" {
-		return wg.submitInTurn(ctx, w)
-	}
-	if w.Trees == nil {
-		return wg.SubmitWithRoom(ctx, w, 0)
-	}
-	deletes, answer, err := wg.cost(w.Trees)
-	switch {
-	case err != nil:
-		return command.Result{}, err
-	case answer > command.MaxAnswer && !core.HasResultOf(wg.state, w.Once):
-		return command.Result{}, command.ErrAnswerTooLarge
-	case deletes < largeTree && answer < largeResponse:
-		return wg.SubmitWithRoom(ctx, w, deletes)
-	}
-	turn := ctx
-	if !w.Expires.IsZero() {
-		var cancel context.CancelFunc
-		turn, cancel = context.WithDeadline(ctx, w.Expires)
-		defer cancel()
-	}
-	user := fair.UserOf(w.Author)
-	if wg.heavy.Acquire(turn, user, 1) != nil {
-		return command.Result{}, errNoTurn
-	}
-	began := time.Now()
-	defer func() { // give other writes as much time as this one has taken
-		time.AfterFunc(time.Since(began), func() { wg.heavy.Release(user, 1) })
-	}()
-	// On a disk that is low on space, the free space must reflect earlier deletes.
-	if (deletes >= hugeTree || deletes >= largeTree && storage.IsLow(wg.disk.Disk())) && wg.state.Flush(turn) != nil {
-		return command.Result{}, errNoTurn
-	}
-	return wg.SubmitWithRoom(ctx, w, deletes)
-}
-
-// cost estimates, from the current state, how many keys a command deletes and how large its
-// response is.
-func (wg *WriteGate) cost(c command.Command) (deletes uint64, answer int64, err error) {
-	view, err := wg.state.View()
-	if err != nil {
-		return 0, 0, err
-	}
-	defer view.Close()
-	for op := range command.Ops(c) {
-		if op.Verb == command.VerbDeleteTree && deletes < hugeTree {
-			keys, _, err := view.TreeSize(op.Key)
-			if err != nil {
-				return 0, 0, err
-			}
-			deletes += keys
-		}
-	}
-	if txn, ok := c.(*command.Txn); ok { // only a transaction returns records
-		answer, err = txn.Cost(view)
-	}
-	return deletes, answer, err
 }
 
 // AdmitWrite returns an error if this leader must not propose w now: because another site has
@@ -146,7 +45,7 @@ func (wg *WriteGate) cost(c command.Command) (deletes uint64, answer int64, err 
 //
 // The leader's MaxData applies to all writes, whichever node received them. It is checked before
 // the write enters the log, because nodes with different limits must not apply one entry
-// differently. At the limit, a put is rejected even if it would replace a larger value; see submitEvenIfFull.
+// differently. At the limit, a put is rejected even if it would replace a larger value; see exemptIfFull.
 func (wg *WriteGate) AdmitWrite(w groupcommit.Write) error {
 	if err := wg.Facts.FencedOff(); err != nil {
 		return err

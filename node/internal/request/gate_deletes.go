@@ -108,60 +108,60 @@ func (b *DeleteBudget) shouldLogRejection(now time.Time) bool {
 	return true
 }
 
-// SubmitWithRoom submits a write, waiting first until the disks have room to record its deletes.
-// treeKeys is the number of keys that it deletes by prefix.
-func (wg *WriteGate) SubmitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
-	if err := wg.raiseLevelFor(ctx, w); err != nil {
-		return command.Result{}, err
-	}
+// SubmitWithRoom commits a write with which the leader itself expires keys or a session.
+func (wg *WriteGate) SubmitWithRoom(ctx context.Context, w groupcommit.Write) error {
+	a := admission{WriteGate: wg, ctx: ctx, w: w}
+	return a.run(stageCommit, []func() error{a.enableRules, a.reserveRoom, a.commit})
+}
+
+// reserveRoom waits until the disks have room to record the deletes of the write.
+func (a *admission) reserveRoom() error {
+	w := &a.w
 	if !w.Deletes && w.Ends == "" {
-		return wg.group.Submit(ctx, w)
+		return nil
 	}
-	d := wg.disk.Disk()
-	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || core.HasResultOf(wg.state, w.Once) {
-		return wg.group.Submit(ctx, w) // it takes no space, or is rejected anyway
+	d := a.disk.Disk()
+	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || core.HasResultOf(a.state, w.Once) {
+		return nil // it takes no space, or is rejected anyway
 	}
-	if w.Once != "" && treeKeys == 0 && !wg.Deletes.takeResult(wg.disk.UsableFree(), d.Reserve) {
-		return command.Result{}, errNoRoomForResults
+	if w.Once != "" && a.treeKeys == 0 && !a.Deletes.takeResult(a.disk.UsableFree(), d.Reserve) {
+		return errNoRoomForResults
 	}
 	// A deleted key is stored three times: in the log, in history and in a tombstone.
 	need := 3*uint64(len(w.Encoded)) + w.Space
-	if treeKeys > 0 {
-		trees, err := wg.state.SpaceToDelete(deletedPrefixes(w.Trees))
+	if a.treeKeys > 0 {
+		trees, err := a.state.SpaceToDelete(deletedPrefixes(w.Trees))
 		if err != nil {
-			return command.Result{}, err
+			return err
 		}
 		need += trees
 	}
 	var tooLarge string // advice for a write that is large enough to fill the disks by itself
-	if treeKeys >= largeTree {
+	if a.treeKeys >= largeTree {
 		tooLarge = "delete smaller prefixes"
 	}
 	if w.Ends != "" {
-		bytes, err := wg.state.SpaceToEndSession(w.Ends)
+		bytes, err := a.state.SpaceToEndSession(w.Ends)
 		if err != nil {
-			return command.Result{}, err
+			return err
 		}
 		if need += bytes; bytes > d.Reserve/deleteRoundShare {
 			tooLarge = "first delete some of the keys that the session holds"
 		}
 	}
-	if err := wg.checkRoomToDelete(need, tooLarge); err != nil {
-		return command.Result{}, err // fail before using up a round that smaller deletes could use
+	if err := a.checkRoomToDelete(need, tooLarge); err != nil {
+		return err // fail before using up a round that smaller deletes could use
 	}
-	for !wg.Deletes.take(need, wg.disk.UsableFree(), d.Reserve) {
-		if wg.cluster.Tenure() == nil {
-			return command.Result{}, command.ErrNotLeader
+	for !a.Deletes.take(need, a.disk.UsableFree(), d.Reserve) {
+		if a.cluster.Tenure() == nil {
+			return command.ErrNotLeader
 		}
-		if !w.Expires.IsZero() && time.Now().After(w.Expires) || core.AwaitRetry(ctx) != nil {
-			return command.Result{}, errDeletesAhead
+		if w.HasExpired() || core.AwaitRetry(a.ctx) != nil {
+			return errDeletesAhead
 		}
 	}
-	defer wg.Deletes.done(need)
-	if err := wg.checkRoomToDelete(need, tooLarge); err != nil {
-		return command.Result{}, err
-	}
-	return wg.group.Submit(ctx, w)
+	a.room = need
+	return a.checkRoomToDelete(need, tooLarge)
 }
 
 // deletedPrefixes returns the prefixes under which a command deletes all keys.
@@ -200,7 +200,7 @@ func (wg *WriteGate) ExpireSession(term uint64, id string) error {
 		}
 	}
 	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, c)}
-	_, err := wg.SubmitWithRoom(wg.Ctx, w, 0)
+	err := wg.SubmitWithRoom(wg.Ctx, w)
 	if errors.Is(err, command.ErrDiskFull) && wg.Deletes.shouldLogRejection(time.Now()) {
 		wg.Log.Error("an expired session keeps its locks until there is enough disk space to delete it", "session", id, "error", err)
 	}

@@ -15,6 +15,13 @@ import (
 // behave as in Consul. Such a command rules out a downgrade, so the leader commits one only before a write for
 // which its rules can matter.
 
+func (a *admission) enableRules() error {
+	if a.w.Restore != "" {
+		return nil // submitRestore does so, once it holds back other writes
+	}
+	return a.raiseLevelFor(a.ctx, a.w)
+}
+
 // raiseLevelFor calls raiseLevel for the levels whose rules can matter to w. After an error, w must not be submitted.
 func (wg *WriteGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) error {
 	if w.Deletes && wg.mayRaiseTo(command.LevelLockRules) {
@@ -24,7 +31,7 @@ func (wg *WriteGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) err
 			return wg.raiseLevel(ctx, w.Term, useLockRules)
 		}
 	}
-	if wg.mayRaiseTo(command.LevelFleets) && wg.needsFleets(w) {
+	if !wg.state.HasUsedLevel(command.LevelFleets) && wg.needsFleets(w) { // most writes never compare the levels of the members
 		return wg.raiseLevel(ctx, w.Term, useFleets)
 	}
 	return nil

@@ -17,16 +17,16 @@ func releasedMirror(c command.Command) *command.MirrorSet {
 	return nil
 }
 
-// prepareRelease commits the changes that must precede c, if it releases a mirror.
-func (wg *WriteGate) prepareRelease(c command.Command) error {
-	set := releasedMirror(c)
+// prepareRelease commits the changes that must precede the write, if it releases a mirror.
+func (a *admission) prepareRelease() error {
+	set := releasedMirror(a.w.Command)
 	if set == nil {
 		return nil
 	}
-	if err := wg.pauseReleasedLocks(set); err != nil {
+	if err := a.pauseReleasedLocks(set); err != nil {
 		return err
 	}
-	return wg.recordReleased(set.Mirror.ID)
+	return a.recordReleased(set.Mirror.ID)
 }
 
 // recordReleased adds a mirror to command.SettingReleasedMirrors.

@@ -2,7 +2,6 @@ package request
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -10,61 +9,59 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// enforceLockPause refuses w if it acquires or relies on a lock that is in doubt, because of a command.LockPause
-// or during the wait for the witnesses of a rollback. If w may proceed, it first makes sure that later pauses
-// cover the sessions of w. It also refuses to confirm a lost lock to a retry; see replayUnconfirmed.
-func (wg *WriteGate) enforceLockPause(ctx context.Context, w groupcommit.Write) (res command.Result, refused bool, err error) {
-	conditional, err := wg.examineReleases(w.Command)
-	if err != nil || !conditional && !usesLocks(w.Command) {
-		return res, false, err
+// enforceLockPause refuses a write that acquires or relies on a lock that is in doubt, because of a command.LockPause
+// or during the wait for the witnesses of a rollback. If the write may proceed, it first makes sure that later pauses
+// cover its sessions. It also refuses to confirm a lost lock to a retry; see replayUnconfirmed.
+func (a *admission) enforceLockPause() error {
+	a.replays = false
+	c := a.w.Command
+	conditional, err := a.examineReleases(c)
+	if err != nil || !conditional && !usesLocks(c) {
+		return err
 	}
-	clock := wg.cluster.Tenure()
+	clock := a.cluster.Tenure()
 	if clock == nil { // the entry with the pause may not be applied yet
-		return res, false, command.ErrNotLeader
+		return command.ErrNotLeader
 	}
-	if !wg.continuesAfterCleanStop(w.Command) && !wg.witnesses.awaitWitnesses(ctx) {
-		if wg.cluster.Tenure() != clock {
-			return res, false, command.ErrNotLeader
+	if !a.continuesAfterCleanStop(c) && !a.witnesses.awaitWitnesses(a.ctx) {
+		if a.cluster.Tenure() != clock {
+			return command.ErrNotLeader
 		}
-		return res, true, command.ErrLocksUndecided
+		return command.ErrLocksUndecided
 	}
 	var left, giveUp time.Duration
 	var expired []command.TxnError
 	var acquired map[string]string
-	repeated, lost := core.HasResultOf(wg.state, w.Once), false
+	repeated, lost := core.HasResultOf(a.state, a.w.Once), false
 	if repeated {
-		acquired = core.AcquiredLocks(w.Command)
+		acquired = core.AcquiredLocks(c)
 	}
-	p, err := wg.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
+	p, err := a.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
 		now := clock.Now()
 		if MaintainLockPause(view, p, now) {
 			return true
 		}
-		left, giveUp, expired = examineLocks(view, w.Command, p, now)
+		left, giveUp, expired = examineLocks(view, c, p, now)
 		for key, session := range acquired {
 			rec, _ := view.Get(key) // a lock that cannot be read is not confirmed
 			lost = lost || rec.Session != session
 		}
 		return false
 	})
-	switch refused = left > 0 || len(expired) > 0; {
-	case err != nil:
-		return res, false, err
-	case repeated && len(acquired) == 0:
-		refused = false
-	case lost, refused && repeated && w.Command.Kind() == command.KindTxn:
-		refused = true
-		res, err = wg.replayUnconfirmed(ctx, w)
+	switch refused := left > 0 || len(expired) > 0; {
+	case err != nil, repeated && len(acquired) == 0:
+		return err
+	case lost, refused && repeated && c.Kind() == command.KindTxn:
+		return a.replayUnconfirmed()
 	case refused:
-		res, err = wg.refuseLock(w.Command, left, expired)
+		return a.refuseLock(c, left, expired)
 	case giveUp > max(p.Recent, command.MinLockPause):
-		err = wg.recordGiveUpTime(ctx, giveUp, clock.Now())
+		return a.recordGiveUpTime(a.ctx, giveUp, clock.Now())
 	}
-	return res, refused, err
+	return nil
 }
 
 // continuesAfterCleanStop reports whether c need not wait for witnesses, because it gives no lock a new holder, this
@@ -92,27 +89,32 @@ func (wg *WriteGate) continuesAfterCleanStop(c command.Command) bool {
 	return true
 }
 
-// replayUnconfirmed returns the stored result of w, whose lock is lost or in doubt, unless that result would
-// confirm the lock. It proposes w without its ID, or else the sender could take the result from its own replica.
-func (wg *WriteGate) replayUnconfirmed(ctx context.Context, w groupcommit.Write) (command.Result, error) {
-	p, _, err := command.DecodeProposal(w.Encoded)
+// replayUnconfirmed prepares the repetition of a write whose lock is lost or in doubt for withholdLostLock. It
+// removes the ID from the proposal, or else the sender could take the stored result from its own replica.
+func (a *admission) replayUnconfirmed() error {
+	p, _, err := command.DecodeProposal(a.w.Encoded)
 	if err != nil {
-		return command.Result{}, err
+		return err
 	}
 	p.ID = command.ID{}
-	w.Encoded = command.AppendProposal(nil, &p)
-	before := wg.state.Revision()
-	res, err := wg.submitEvenIfFull(ctx, w)
-	switch {
-	case err != nil || !res.OK:
-	case res.Revision > before: // the stored result had expired, so make the sender retry, which examines the new one
-		return command.Result{}, command.ErrNotLeader
-	case w.Command.Kind() == command.KindTxn:
+	a.w.Encoded = command.AppendProposal(nil, &p)
+	a.replays, a.replaysAfter = true, a.state.Revision()
+	return nil
+}
+
+// withholdLostLock changes the stored result that a write has got after replayUnconfirmed, if it would confirm the lock.
+func (a *admission) withholdLostLock() error {
+	switch res := &a.result; {
+	case !a.replays || !res.OK:
+	case res.Revision > a.replaysAfter: // the stored result had expired, so make the sender retry, which examines the new one
+		*res = command.Result{}
+		return command.ErrNotLeader
+	case a.w.Command.Kind() == command.KindTxn:
 		res.Txn, res.Err = nil, command.ErrLockUnconfirmed.With("the transaction was committed at revision %d, but its lock may no longer be held", res.Revision)
 	default:
 		res.OK = false
 	}
-	return res, err
+	return nil
 }
 
 // examineReleases ends the pauses of the lost locks that their holders release with c. It reports whether a
@@ -213,16 +215,16 @@ func addsHolder(view command.View, key string, list []byte) (adds bool) {
 	return adds || err != nil
 }
 
-// refuseLock returns the outcome of c, given the results of examineLocks. It is never a plain false, which would
+// refuseLock returns the refusal of c, given the results of examineLocks. It is never a plain false, which would
 // mean that another session has the lock.
-func (wg *WriteGate) refuseLock(c command.Command, left time.Duration, expired []command.TxnError) (command.Result, error) {
+func (wg *WriteGate) refuseLock(c command.Command, left time.Duration, expired []command.TxnError) error {
 	switch put, _ := c.(*command.Put); {
 	case len(expired) > 0 && c.Kind() == command.KindTxn:
-		return command.Result{Revision: wg.state.Revision(), Txn: &command.TxnResult{Errors: expired}}, nil
+		return &refusal{command.Result{Revision: wg.state.Revision(), Txn: &command.TxnResult{Errors: expired}}}
 	case len(expired) > 0 && put != nil:
-		return command.Result{Err: command.ErrInvalidSession.With("%q", put.Session)}, nil
+		return Refuse(command.ErrInvalidSession.With("%q", put.Session))
 	case left == 0:
-		return command.Result{}, command.ErrSessionNotFound
+		return command.ErrSessionNotFound
 	}
-	return command.Result{}, command.ErrBusy.With("%s", command.DescribeLockPause(left)).Because(command.ReasonLocksPaused)
+	return command.ErrBusy.With("%s", command.DescribeLockPause(left)).Because(command.ReasonLocksPaused)
 }

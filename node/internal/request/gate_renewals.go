@@ -1,12 +1,10 @@
 package request
 
 import (
-	"context"
 	"errors"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/renewal"
 )
 
@@ -14,22 +12,23 @@ import (
 // within this time share a command.
 const ExpiryPause = 50 * time.Millisecond
 
-// submitEvenIfFull commits a write; see submitByCost. If the store or the disks are full, it still admits a write
-// that only renews keys or releases locks. Otherwise the keys of live clients would expire, and locks
-// would stay taken. Like a delete, such a write takes space only until history is compacted.
-func (wg *WriteGate) submitEvenIfFull(ctx context.Context, w groupcommit.Write) (command.Result, error) {
-	res, err := wg.submitByCost(ctx, w)
+// exemptIfFull reports whether a write that has failed with err may try again with an exemption, which it then
+// grants. If the store or the disks are full, a write that only renews keys or releases locks is still admitted.
+// Otherwise the keys of live clients would expire, and locks would stay taken. Like a delete, such a write takes
+// space only until history is compacted.
+func (a *admission) exemptIfFull(err error) bool {
+	w := &a.w
 	if w.Adds && command.ClassNoSpace.Has(err) {
-		if space, ok := renewal.Space(wg.state, w.Command); ok {
+		if space, ok := renewal.Space(a.state, w.Command); ok {
 			w.Grows, w.Adds, w.Deletes, w.Space = false, false, true, w.Space+space
-			return wg.submitByCost(ctx, w)
+			return true
 		}
 	}
-	if errors.Is(err, command.ErrDataFull) && wg.rewritesExpiringKeys(w.Command) {
+	if w.Grows && errors.Is(err, command.ErrDataFull) && a.rewritesExpiringKeys(w.Command) {
 		w.Grows = false
-		return wg.submitByCost(ctx, w)
+		return true
 	}
-	return res, err
+	return false
 }
 
 // rewritesExpiringKeys reports whether c only replaces the values of keys with a TTL and enlarges none,

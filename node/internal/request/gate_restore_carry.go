@@ -36,9 +36,19 @@ func mayChangeLocks(w groupcommit.Write) bool {
 // IsRestoring reports whether this leader is committing a restore, or carrying locks over it.
 func (wg *WriteGate) IsRestoring() bool { return wg.restoring.Load() }
 
+// yieldToRestore returns errRestoring if the write must wait for a restore.
+func (a *admission) yieldToRestore() error {
+	if a.restoring.Load() && mayChangeLocks(a.w) {
+		return errRestoring
+	}
+	return nil
+}
+
 // submitRestore commits a restore, and carries the sessions, locks and lock-delays over it. Once it has
 // proposed the restore, it continues even if ctx ends.
 func (wg *WriteGate) submitRestore(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	ctx, stop := w.UntilExpiry(ctx)
+	defer stop()
 	wg.restoring.Store(true)
 	defer wg.restoring.Store(false)
 	defer wg.schemaVersion.Add(2) // the restore replaces the schemas

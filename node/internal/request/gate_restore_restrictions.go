@@ -2,14 +2,12 @@ package request
 
 import (
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -70,27 +68,18 @@ func changesRestrictions(c command.Command) bool {
 	return false
 }
 
-// submitInTurn commits a restore or a change of restrictions, one at a time.
-func (wg *WriteGate) submitInTurn(ctx context.Context, w groupcommit.Write) (command.Result, error) {
-	turn := ctx
-	if !w.Expires.IsZero() {
-		var cancel context.CancelFunc
-		turn, cancel = context.WithDeadline(ctx, w.Expires)
-		defer cancel()
-	}
+// awaitRestrictionsTurn admits restores and changes of restrictions one at a time.
+func (a *admission) awaitRestrictionsTurn() error {
+	turn, cancel := a.w.UntilExpiry(a.ctx)
+	defer cancel()
 	select {
-	case wg.restricting <- struct{}{}:
-		defer func() { <-wg.restricting }()
+	case a.restricting <- struct{}{}:
+		restricting := a.restricting
+		a.endTurn = func() { <-restricting }
 	case <-turn.Done():
-		return command.Result{}, command.ErrBusy.With("a restore or another change of restrictions is being committed")
+		return command.ErrBusy.With("a restore or another change of restrictions is being committed")
 	}
-	if err := wg.dropIfOutdated(w.Restore); err != nil {
-		return command.Result{}, err
-	}
-	if w.Restore != "" {
-		return wg.submitRestore(turn, w)
-	}
-	return wg.SubmitWithRoom(ctx, w, 0)
+	return a.dropIfOutdated(a.w.Restore)
 }
 
 // dropIfOutdated deletes the chunks of a restore whose digest no longer matches, so that its entry fails.

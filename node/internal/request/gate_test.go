@@ -69,7 +69,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &treeState{view: treeView{keys: row.keys, bytes: row.bytes}}
-			gate := WriteGate{state: s, disk: roomyDisk{}, heavy: fair.NewSemaphore(1, 0)}
+			gate := WriteGate{tracer: &WriteTracer{Env: coretest.Env(core.Config{})}, state: s, disk: roomyDisk{}, heavy: fair.NewSemaphore(1, 0)}
 			gate.group = groupcommit.New(groupcommit.Config{Apply: applied, MaxInFlight: 1, Stamp: func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) }})
 			gate.group.Lead(1)
 			ask := func() error {

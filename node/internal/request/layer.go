@@ -1,9 +1,8 @@
 // Package request serves reads and writes.
 //
 // The [Proposer] forwards a write unless this node leads. On the leader, the [Authorizer] checks a forwarded
-// command, and every write passes the [WriteTracer], the [SchemaGate], the [Steps] of features and the [WriteGate]. It then shares a log
-// entry with concurrent writes. If the response is lost, the proposer learns the outcome from the entries
-// that this node applies.
+// command, and every write passes the steps that admission.go lists. It then shares a log entry with concurrent
+// writes. If the response is lost, the proposer learns the outcome from the entries that this node applies.
 //
 // A read is always evaluated on the node that received it. The [Reader] gets the index that the node must apply
 // first from the leader, which confirms its leadership with a majority of the voters.
@@ -23,9 +22,8 @@ type Layer struct {
 	Authorizer Authorizer  // applies site policies and ACLs to forwarded requests
 	Tasks      TaskLeases  // assigns background tasks to nodes
 	Witnesses  WitnessGate // holds back locks while a rollback may come to light
-	Gate       WriteGate   // applies the quota, the disk reserve and the limits on large writes
-	Schemas    SchemaGate  // rejects the values that violate a schema
-	Tracer     WriteTracer // passes every write on, and records the spans of traced ones
+	Tracer     WriteTracer // records the spans of traced writes
+	Gate       WriteGate   // admits writes to the log, step by step
 	Writes     Proposer    // sends writes to the leader, and resolves lost responses
 	FleetHost  FleetHost   // carries the registry of edges, which is a feature
 }
@@ -46,17 +44,16 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Witnesses = WitnessGate{
 		Env: e, state: p.State, identity: p.Identity, cluster: &l.Cluster, Turn: make(chan struct{}, 1), Requests: make(chan witnessRequest),
 	}
+	l.Tracer = WriteTracer{Env: e, state: p.State, router: &l.Router, notices: map[string]int{}}
 	l.Gate = WriteGate{
 		Env: e, state: p.State, group: l.Group, cluster: &l.Cluster, guard: &l.Guard,
 		disk: &l.Disk, heavy: fair.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
-		journals: &l.Journals, witnesses: &l.Witnesses,
+		journals: &l.Journals, witnesses: &l.Witnesses, tracer: &l.Tracer,
 	}
-	l.Schemas = SchemaGate{Env: e, state: p.State, cluster: &l.Cluster, gate: &l.Gate}
 	l.Gate.schemaVersion.Store(1)
-	l.Tracer = WriteTracer{Env: e, state: p.State, gate: &l.Schemas, router: &l.Router, notices: map[string]int{}}
 	l.Writes = Proposer{
 		Env: e, state: p.State, transport: p.Transport, group: l.Group, PendingWrites: pending.NewTracker(),
 		cluster: &l.Cluster, router: &l.Router, pauser: &l.Pauser, reads: &l.Reads, authorizer: &l.Authorizer,
-		tracer: &l.Tracer, availability: &l.Availability, journals: &l.Journals,
+		tracer: &l.Tracer, gate: &l.Gate, availability: &l.Availability, journals: &l.Journals,
 	}
 }

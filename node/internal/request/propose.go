@@ -35,6 +35,7 @@ type Proposer struct {
 	reads         *Reader
 	authorizer    *Authorizer
 	tracer        *WriteTracer
+	gate          *WriteGate
 	availability  *core.Availability
 	journals      *storage.JournalTracker
 
@@ -179,7 +180,7 @@ func (pr *Proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 		if !pr.PendingWrites.Send(tracked, w.Term, applied, nil) {
 			return command.Result{}, command.ErrNotLeader
 		}
-		return pr.tracer.commit(ctx, w)
+		return pr.gate.submit(ctx, w)
 	}
 	short, cancel := deadline.WithCancel(ctx)
 	defer cancel()
@@ -279,7 +280,7 @@ func (pr *Proposer) commitForwarded(ctx context.Context, from command.Hello, w g
 		// earlier, so that the sender learns in time that nothing was written.
 		w.Expires = end.Add(-time.Until(end) / 4)
 	}
-	res, err := pr.tracer.commit(ctx, w)
+	res, err := pr.gate.submit(ctx, w)
 	pr.transport.Hurry(from.ID)
 	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) && command.TraitsOf(c).FromLearner {
 		// Any leader would reject this write. Encode the error as a result, so that even a sender

@@ -47,21 +47,22 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 		"large delete": &command.DeleteTree{Prefix: "t/"},
 		"setting":      &command.SettingPut{Name: "s"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 			quorum, entries := make(chan struct{}), 0
 			state := neverApplied{&treeState{view: treeView{keys: largeTree}}}
-			gate := &WriteGate{state: state, disk: roomyDisk{}, heavy: fair.NewSemaphore(1, 0)}
+			gate, term := &l.Gate, n.Raft.CurrentTerm()
+			gate.state = state
 			gate.heavy.TryAcquire(fair.User{}, 1)
 			gate.group = groupcommit.New(groupcommit.Config{
 				Apply:       func([]byte) raft.ApplyFuture { <-quorum; entries++; return oneResult{} },
 				Stamp:       func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) },
 				MaxInFlight: 1,
 			})
-			gate.group.Lead(1)
+			gate.group.Lead(term)
 			go gate.group.Submit(t.Context(), groupcommit.Write{Encoded: command.Append(nil, &command.Put{Key: "first"})})
 			synctest.Wait()
 
-			leader := &Proposer{transport: proposeLink{}, tracer: &WriteTracer{Env: coretest.Env(core.Config{}), gate: gate}}
+			leader := &Proposer{transport: proposeLink{}, gate: gate}
 			e := coretest.Env(core.Config{Self: command.Member{ID: "follower"}})
 			follower := &Proposer{
 				Env: e, state: state, PendingWrites: pending.NewTracker(),
@@ -70,7 +71,7 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 			defer cancel()
 			tracked := follower.PendingWrites.Begin()
-			w := groupcommit.Write{Term: 1, ID: tracked.ID, Encoded: command.AppendProposal(nil, &command.Proposal{ID: tracked.ID, Command: c})}
+			w := groupcommit.Write{Term: term, ID: tracked.ID, Encoded: command.AppendProposal(nil, &command.Proposal{ID: tracked.ID, Command: c})}
 			if _, err := follower.sendToLeader(ctx, tracked, w, "leader"); !errors.Is(err, command.ErrBusy) {
 				t.Errorf("%s: got %v, want ErrBusy", name, err)
 			}

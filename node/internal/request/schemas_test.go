@@ -14,6 +14,16 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
+// NewSchemaGate returns the step of the feature, which only an external test file can import.
+var NewSchemaGate func(core.State) Step
+
+func runWithSchemas(t *testing.T, test func(*testing.T, *coretest.Node, *Layer)) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		l.Gate.Steps.Schemas = NewSchemaGate(n.Parts.State)
+		test(t, n, l)
+	})
+}
+
 // atMostFive sets a schema on the whole store.
 var atMostFive = &command.SettingsChange{Changes: []command.SettingChange{
 	{Name: new(command.Schema).SettingName(), Value: []byte(`{"Format":"int","JSONSchema":{"maximum":5}}`)},
@@ -28,7 +38,7 @@ func storedValue(t *testing.T, n *coretest.Node, key string) string {
 }
 
 func TestSchemaGate_RejectsEveryKindOfInvalidWrite(t *testing.T) {
-	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+	runWithSchemas(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		id, bad := newSession(n, "n1"), command.KV{Key: "k", Value: []byte("6")}
 		n.Apply(atMostFive)
 		before := n.Store.Revision()
@@ -51,7 +61,7 @@ func TestSchemaGate_RejectsEveryKindOfInvalidWrite(t *testing.T) {
 }
 
 func TestSchemaGate_LetsOlderKeysBeRenewedReleasedAndDeleted(t *testing.T) {
-	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+	runWithSchemas(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		connect(n, l)
 		id, old := newSession(n, "n1"), []byte("old")
 		first := once("o", &command.Put{Key: "k", Value: old})
@@ -72,7 +82,7 @@ func TestSchemaGate_LetsOlderKeysBeRenewedReleasedAndDeleted(t *testing.T) {
 }
 
 func TestSchemaGate_BoundsConcurrentIncrements(t *testing.T) {
-	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+	runWithSchemas(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Apply(atMostFive)
 		add := command.TxnOp{Verb: command.VerbIncr, Key: "k", Incr: command.NewIncrement(2, nil, nil)}
 		coretest.Is(t, propose(t.Context(), l, txnOf(add, add, add)), errFalse)
@@ -86,28 +96,27 @@ func TestSchemaGate_BoundsConcurrentIncrements(t *testing.T) {
 }
 
 func TestSchemaGate_NeverAdmitsAgainstOutdatedSchemas(t *testing.T) {
-	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+	runWithSchemas(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		connect(n, l)
-		put := &command.Put{Key: "k", Value: []byte("1")}
+		put := &command.Put{Key: "k", Value: []byte("6")}
 		w := groupcommit.Write{Command: put, Encoded: command.Append(nil, put)}
-		version := l.Gate.schemaVersion.Load()
-		coretest.Must(t, propose(t.Context(), l, atMostFive))
-		coretest.Is(t, coretest.Err(l.Schemas.submitIfValid(t.Context(), w, version)), errSchemasChanging)
+		l.Gate.Steps.Shares = &countingStep{first: func() { coretest.Must(t, propose(t.Context(), l, atMostFive)) }} // after the validation
+		coretest.Is(t, propose(t.Context(), l, put), command.ErrSchemaViolation)
 
 		term := n.Raft.CurrentTerm() + 1 // its first entry is never applied
 		n.Raft.Set(raft.Leader, term, n.ID)
 		l.Group.Lead(term)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		coretest.Is(t, coretest.Err(l.Schemas.submit(ctx, w)), command.ErrNotLeader)
+		coretest.Is(t, coretest.Err(l.Gate.submit(ctx, w)), command.ErrNotLeader)
 	})
 }
 
 func TestSchemaGate_DoesNotAllocateWithoutSchemas(t *testing.T) {
-	coretest.Run(t, func(t *testing.T, _ *coretest.Node, l *Layer) {
+	runWithSchemas(t, func(t *testing.T, _ *coretest.Node, l *Layer) {
 		w := groupcommit.Write{Command: &command.Put{Key: "k"}}
 		l.Group.End() // the write then ends at group commit, which makes the count exact
-		with := testing.AllocsPerRun(100, func() { _, _ = l.Schemas.submit(t.Context(), w) })
-		coretest.Equal(t, "allocations", with, testing.AllocsPerRun(100, func() { _, _ = l.Gate.submit(t.Context(), w) }))
+		with := testing.AllocsPerRun(100, func() { _, _ = l.Gate.submit(t.Context(), w) })
+		coretest.Equal(t, "allocations", with, testing.AllocsPerRun(100, func() { _, _ = l.Group.Submit(t.Context(), w) }))
 	})
 }

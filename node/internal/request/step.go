@@ -9,7 +9,7 @@ import (
 
 // Steps holds the steps that features add to the leader's admission of writes. A step that is nil admits every write.
 type Steps struct {
-	Schemas Step // validates the values
+	Schemas Step // validates the values of a write that has any; see awaitSchemas
 	Shares  Step // keeps each team within its shares
 }
 
@@ -30,23 +30,13 @@ type Hold interface {
 // which all releases treat as final, even if they do not know its code.
 func Refuse(err error) error { return &refusal{command.Result{Err: err}} }
 
+// Amend replaces the proposal in w.
+func Amend(w *groupcommit.Write, p *command.Proposal) {
+	w.Encoded = command.AppendProposal(nil, p)
+	describe(w, p.Command)
+}
+
 // refusal is the error of a step that decides the result of a write itself.
 type refusal struct{ result command.Result }
 
 func (*refusal) Error() string { return "the leader refused the write" }
-
-// submit commits w if Steps.Shares admits it.
-func (wg *WriteGate) submit(ctx context.Context, w groupcommit.Write) (res command.Result, err error) {
-	if wg.Steps.Shares != nil {
-		var hold Hold
-		w, hold, err = wg.Steps.Shares.Admit(ctx, w)
-		if r, ok := err.(*refusal); ok {
-			return r.result, nil
-		} else if err != nil {
-			return res, err
-		} else if hold != nil {
-			defer func() { hold.Release(err) }()
-		}
-	}
-	return wg.submitUnlessPaused(ctx, w)
-}

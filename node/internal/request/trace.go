@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -42,10 +41,7 @@ const spanSize = 16 + 8
 // arrive in either order.
 type WriteTracer struct {
 	*core.Env
-	state core.StateReader
-	gate  interface {
-		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
-	}
+	state  core.StateReader
 	router *core.Router
 
 	mu      sync.Mutex
@@ -90,22 +86,24 @@ func (wt *WriteTracer) forward(ctx context.Context, leader string, req []byte) (
 	return answer, err
 }
 
-// commit submits a write on the leader, within a "commit" span if the write is traced.
-func (wt *WriteTracer) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
-	if !wt.traced(ctx) {
-		return wt.gate.submit(ctx, w)
+// beginCommit starts the "commit" span of a write on the leader. It returns nil unless the write is traced.
+func (wt *WriteTracer) beginCommit(ctx context.Context) (span trace.Span) {
+	if wt.traced(ctx) {
+		_, span = wt.Cfg.Tracer.Start(ctx, "commit")
 	}
-	_, span := wt.Cfg.Tracer.Start(ctx, "commit")
-	res, err := wt.gate.submit(ctx, w)
+	return span
+}
+
+// endCommit ends the span of beginCommit, and asks the members for their "apply" spans.
+func (wt *WriteTracer) endCommit(span trace.Span, term uint64, res command.Result, err error) {
 	span.SetAttributes(
-		attribute.Int64("holdfast.raft.term", int64(w.Term)), attribute.Int64("holdfast.raft.index", int64(res.Entry)),
+		attribute.Int64("holdfast.raft.term", int64(term)), attribute.Int64("holdfast.raft.index", int64(res.Entry)),
 		attribute.Int64("holdfast.revision", int64(res.Revision)),
 	)
 	endSpan(span, err)
 	if err == nil {
 		wt.announceTrace(span.SpanContext(), res.Entry)
 	}
-	return res, err
 }
 
 // announceTrace notifies all members that an entry is traced. It does not wait for their responses.

@@ -109,7 +109,7 @@ func (ex *Expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err e
 		Encoded: command.Append(nil, &c), Level: command.LevelExpiry,
 		Deletes: len(c.Deadlines) > 0, Space: uint64(renewal.ExpirySpace*len(c.Deadlines) + 4*bytes),
 	}
-	if _, err = ex.gate.SubmitWithRoom(ctx, w, 0); full && err == nil {
+	if err = ex.gate.SubmitWithRoom(ctx, w); full && err == nil {
 		return time.Duration(clock.Now()-now) + 1, nil // give other writes as much time as this one has taken
 	}
 	return request.ExpiryPause, err

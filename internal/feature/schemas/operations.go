@@ -1,4 +1,4 @@
-package request
+package schemas
 
 import (
 	"bytes"
@@ -8,24 +8,20 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
-	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node"
 )
 
 // validation applies schemas to the operations of a write, some of which depend on the current state.
 type validation struct {
-	state   core.StateReader
+	state   node.State
 	schemas *valueschema.Set
 }
 
 // checkWrite returns a *command.Violation for the first invalid operation of w. It amends increments, and
 // releases without a value, so that they cannot store an invalid value.
-func (va validation) checkWrite(ctx context.Context, w *groupcommit.Write) error {
-	if !w.Expires.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, w.Expires)
-		defer cancel()
-	}
+func (va validation) checkWrite(ctx context.Context, w *node.Write) error {
+	ctx, cancel := w.UntilExpiry(ctx)
+	defer cancel()
 	ctx = command.WithAuthor(ctx, w.Author)
 	amended := map[int]command.TxnOp{}
 	for i, op := range command.ValidatedOps(w.Command) {
@@ -49,7 +45,7 @@ func (va validation) checkOp(ctx context.Context, c command.Command, i int, op *
 	if (op.Verb == command.VerbSet || op.Verb == command.VerbCAS) && op.TTL == 0 {
 		return false, va.schemas.Validate(ctx, op.Key, op.Value)
 	}
-	rec, err := core.ReadRecord(va.state, op.Key)
+	rec, err := node.ReadRecord(va.state, op.Key)
 	if err != nil {
 		return false, err
 	}
@@ -114,7 +110,7 @@ func followsWrite(c command.Command, n int, key string) bool {
 }
 
 // amend replaces the operations of w at the given positions. It does not modify the caller's command.
-func amend(w *groupcommit.Write, ops map[int]command.TxnOp) error {
+func amend(w *node.Write, ops map[int]command.TxnOp) error {
 	if len(ops) == 0 {
 		return nil
 	}
@@ -122,7 +118,11 @@ func amend(w *groupcommit.Write, ops map[int]command.TxnOp) error {
 	if err != nil {
 		return command.ErrInvalidCommand.With("%v", err)
 	}
-	switch c := core.WithoutOnce(p.Command).(type) {
+	c := p.Command
+	if once, ok := c.(*command.Once); ok {
+		c = once.Command
+	}
+	switch c := c.(type) {
 	case *command.Put:
 		c.Value = ops[0].Value
 	case *command.Txn:
@@ -132,7 +132,6 @@ func amend(w *groupcommit.Write, ops map[int]command.TxnOp) error {
 	default:
 		return command.ErrInvalidCommand.With("schemas cannot be applied to a %T", c)
 	}
-	w.Encoded = command.AppendProposal(nil, &p)
-	describe(w, p.Command)
+	node.Amend(w, &p)
 	return nil
 }
