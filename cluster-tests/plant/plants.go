@@ -56,7 +56,7 @@ var plants = []plant{
 	{"view-per-operation", "http/kv_txn.go", `		if err := do(v); err != nil {`, `		var err error
 		if planted.Bug("view-per-operation") {
 			time.Sleep(20 * time.Millisecond) // simulates a slow operation
-			_, err = t.x.s.unguarded.Read(t.x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, do)
+			_, err = t.x.s.unguarded.Read(t.x.Context(), command.ReadOptions{Mode: command.ReadStale}, do)
 		} else {
 			err = do(v)
 		}
