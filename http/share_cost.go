@@ -2,11 +2,13 @@ package http
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Teams accounts for the requests of each token, and slows down those that hold up others. Without it, only the
@@ -82,4 +84,18 @@ func (s *Server) AdmitLogin(t *acl.Token) error {
 		return nil
 	}
 	return s.teams.AdmitLogin(t)
+}
+
+// MinTokenRate is the lowest rate limit of a token.
+const MinTokenRate = 0.01
+
+// rejectionDelay is the average time for which DelayRejection waits.
+const rejectionDelay = 250 * time.Millisecond
+
+// DelayRejection holds back the response to a client that is over a limit. Rejecting a request costs
+// almost as much as serving it, so a client that retries at once would otherwise slow down all others.
+// The delay is random, so that such clients do not return together.
+func (x *Exchange) DelayRejection() {
+	x.ReleaseBody()
+	retry.Sleep(x.Context(), rejectionDelay/2+rand.N(rejectionDelay))
 }
