@@ -46,7 +46,10 @@ func (o *overlay) newestUnder(prefix string) (rev uint64, ok bool) {
 	}
 	for _, l := range [...]*memtable{o.top, o.under} {
 		if c := l.newest(prefix); c != nil {
-			return c.At.Rev, !o.isCompactedDelete(inMemory(c))
+			if o.isCompactedDelete(inMemory(c)) {
+				return 0, false
+			}
+			return c.At.Rev, true
 		}
 	}
 	t, err := o.tx()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
@@ -97,5 +98,21 @@ func TestLookback_IgnoresMemberWithSameName(t *testing.T) {
 		rec, err := v.GetAt("n1", at)
 		wantValue(t, rec, err, "old")
 		v.Close()
+	}
+}
+
+func TestPrefixRevision_IgnoresACompactedDeleteBeforeAndAfterItsFlush(t *testing.T) {
+	s := openTestState(t, StateConfig{BufferAge: time.Hour})
+	putKey(t, s, "gone/k", "v")
+	inOneEntry(t, s, func(b *Batch) { b.Delete("gone/k") })
+	putKey(t, s, "other", "v")
+	inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) })
+	for _, when := range []string{"before", "after"} {
+		v := mustView(t, s)
+		if got, err := v.PrefixRevision("gone/"); err != nil || got != v.KVRevision() {
+			t.Errorf("%s the flush: got %d, %v; want %d", when, got, err, v.KVRevision())
+		}
+		v.Close()
+		mustFlush(t, s)
 	}
 }
