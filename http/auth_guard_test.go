@@ -215,3 +215,17 @@ func TestGuard_NamesTheExpiryOfATokenAndTheNodesTime(t *testing.T) {
 		wantCode(t, accept, ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", token.SecretID, "Accept", accept), 403, text+times)
 	}
 }
+
+func TestServer_EnforcesTokensWithoutFeatures(t *testing.T) {
+	full := newGuarded(t)
+	core := New(Config{ACL: full.cfg.ACL}, full.n)
+	for secret, status := range map[string]int{"": 403, NewUUID(): 403, full.root: 200} {
+		if w := ask(t, core, "PUT", "/v1/kv/a", "v", "X-Consul-Token", secret); w.Code != status {
+			t.Errorf("a direct write gets %d, want %d", w.Code, status)
+		}
+		_, err := core.Authorize(t.Context(), &command.Forwarded{Command: &command.Put{Key: "a"}, Proof: &command.Proof{Secret: secret}})
+		if (err == nil) != (status == 200) {
+			t.Errorf("a forwarded write gets %v, want the status %d", err, status)
+		}
+	}
+}

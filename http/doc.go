@@ -17,7 +17,7 @@
 //   - audit: the audit log
 //   - read, write: consistency options, waiting and idempotency keys
 //
-// The handlers are in kv, watch, session, acl, status, operator, snapshot and ui.
+// The handlers are in kv, watch, session, status, operator, snapshot and ui.
 //
 // Reading or writing one key is the hot path. Package fastconn serves it, its JSON is written by hand
 // into a pooled buffer, its parameters are parsed without a map, and nothing is logged. All other

@@ -106,6 +106,3 @@ const CodeChanged = "changed"
 func ErrChanged() error {
 	return &Problem{Status: nethttp.StatusConflict, Code: CodeChanged, Text: "The object was modified after the given index", Hint: "read it again and retry the change"}
 }
-
-// MaxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
-const MaxACLAttempts = 5

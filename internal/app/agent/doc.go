@@ -17,7 +17,7 @@
 //	access.go     address ranges for clients and peers
 //	tls.go        the node's certificate, and the cluster's TLS setting
 //	admission.go  lockouts and join tokens
-//	acl.go        ACL bootstrap and the audit log
+//	acl.go        ACL settings and the audit log
 //	jobs.go       sends and mirrors
 //	metrics.go    the components' metrics
 //	logfilter.go  suppression of repeated warnings

@@ -19,7 +19,7 @@ func (r *nodeRun) addFeatures() {
 
 	// Security.
 	login := security.Add(r.node, r.api, r.monitor, r.security(security.Config{
-		Node: r.front, Edges: r.monitor.Edges, View: r.state.View,
+		Node: r.front, Edges: r.monitor.Edges, View: r.state.View, Level: r.state.Level,
 		Jobs: r.api.Jobs,
 	}))
 

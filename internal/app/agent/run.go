@@ -526,7 +526,6 @@ func (r *nodeRun) serve(watch func() error) {
 	}
 	r.background.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
 	r.background.Go(r.enforceNodeRanges)
-	r.background.Go(r.watchACLBootstrap)
 	r.background.Go(r.recordFormation)
 	r.dirFaults.start(r.ctx, dirWatchPeriod, r.memberDirFaults)
 	r.resources.start(r.ctx, resourceWatchPeriod, r.scarceResources)

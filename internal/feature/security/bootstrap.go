@@ -38,7 +38,7 @@ func (s *Service) initializeLoop(ctx context.Context) {
 		if err == nil || !retry.Sleep(ctx, aclModePeriod) {
 			return
 		}
-		s.cfg.Log.Debug("cannot store the initial settings yet", "error", err)
+		s.log.Debug("cannot store the initial settings yet", "error", err)
 	}
 }
 
@@ -70,7 +70,7 @@ func (s *Service) initialize(caller context.Context) error {
 			return err
 		}
 		if res.OK {
-			s.cfg.Log.Info("stored the new cluster's management token and initial settings")
+			s.log.Info("stored the new cluster's management token and initial settings")
 		}
 	}
 }
@@ -81,7 +81,7 @@ func (s *Service) initialChange(v command.View, self string) (*command.SettingsC
 		return nil, err
 	}
 	if v.KVRevision() > 0 || v.Restored() > 0 || v.Revision() >= command.MinJump {
-		s.cfg.Log.Warn("the cluster has no tokens, but is not new, so --initial-token-hash does not apply; run holdfast acl reset, and then holdfast acl bootstrap")
+		s.log.Warn("the cluster has no tokens, but is not new, so --initial-token-hash does not apply; run holdfast acl reset, and then holdfast acl bootstrap")
 		return nil, nil
 	}
 	initial := s.cfg.Initial
@@ -112,13 +112,12 @@ func (s *Service) bootstrapACL(x *http.Exchange) error {
 		return err
 	}
 	t := bootstrapToken(acl.Hash(secret))
-	again, self := false, s.api.Status().Name
-	if s.cfg.Reset != nil {
-		if again, err = s.cfg.Reset(); err != nil {
-			return http.Forbidden("Permission denied: "+err.Error(), "run holdfast acl reset on a voter's host, and send the request to a voter")
-		}
+	self := s.api.Status().Name
+	again, err := s.isResetRequested()
+	if err != nil {
+		return http.Forbidden("Permission denied: "+err.Error(), "run holdfast acl reset on a voter's host, and send the request to a voter")
 	}
-	at, err := x.ChangeSettings(s.api.Unguarded(), http.MaxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
+	at, err := x.ChangeSettings(s.api.Unguarded(), maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		before, err := acl.Bootstrapped(v)
 		if err == nil && (before > 0 || s.cfg.Initial != nil) && !again {
 			err = http.Forbidden(fmt.Sprintf("Permission denied: ACL bootstrap no longer allowed (reset index: %d)", before),
@@ -139,7 +138,7 @@ func (s *Service) bootstrapACL(x *http.Exchange) error {
 		return err
 	}
 	if again {
-		s.cfg.Done()
+		s.clearReset()
 	}
 	t.Revisions = acl.Revisions{Create: at, Modify: at}
 	reply := tokenReplyOf(t, map[string]string{acl.ManagementPolicy: "global-management"}, nil)

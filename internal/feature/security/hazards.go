@@ -18,7 +18,7 @@ func (s *Service) changeGrants(x *http.Exchange, change func(v command.View) (*c
 		return 0, err
 	}
 	var warning string
-	at, err := x.ChangeSettings(x.Store, http.MaxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
+	at, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		c, err := change(v)
 		if err == nil && c != nil {
 			err = x.ReviewIn(v, func(p *command.Plan) error { return s.api.Tokens().Effects(v, c, p) }, http.KindsIf(force, command.EffectExpose)...)

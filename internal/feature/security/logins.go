@@ -292,7 +292,7 @@ func (s *Service) storeLogin(ctx context.Context, t *acl.Token, version uint64) 
 }
 
 func (s *Service) logOut(ctx context.Context, l command.Login) (*tokenReply, error) {
-	for range http.MaxACLAttempts {
+	for range maxACLAttempts {
 		var t *acl.Token
 		err := s.api.ReadTokens(ctx, true, func(v command.View) (err error) {
 			t, err = acl.TokenBySecret(v, acl.Hash(l.Logout))
@@ -321,7 +321,7 @@ func (s *Service) sweepLoginsLoop(ctx context.Context) {
 			continue
 		}
 		if err := s.SweepLogins(ctx, time.Now()); err != nil {
-			s.cfg.Log.Debug("cannot delete expired tokens", "error", err)
+			s.log.Debug("cannot delete expired tokens", "error", err)
 		}
 	}
 }

@@ -200,7 +200,7 @@ func (s *Service) deleteAuthMethod(x *http.Exchange) error {
 	name := x.PathArg()
 	for deleted, done := false, false; !done; {
 		var deleting bool
-		_, err := x.ChangeSettings(x.Store, http.MaxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
+		_, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 			deleting, done = false, false
 			m, err := acl.AuthMethodByName(v, name)
 			switch {

@@ -28,7 +28,7 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 	}
 	self := s.api.Status().Name
 	edges, edgesErr := s.listEdges(x, http.AllSites)
-	_, err := x.ChangeSettings(x.Store, http.MaxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
+	_, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		setting, at, err := command.ReadACLSetting(v)
 		members, membersErr := v.Members()
 		if err := cmp.Or(err, membersErr, http.CheckSupport(v, command.LevelFleets, "an ACL mode for the whole cluster")); err != nil {

@@ -32,7 +32,7 @@ func (s *Service) recordACLModeLoop(serving context.Context) {
 		if !recorded || seen != changed {
 			err := s.recordACLFlags(ctx)
 			if seen, recorded = changed, err == nil; !recorded && !errors.Is(err, errNothingToRecord) {
-				s.cfg.Log.Debug("cannot record this node's ACL flags yet", "error", err)
+				s.log.Debug("cannot record this node's ACL flags yet", "error", err)
 			}
 		}
 		if cancel(); !retry.Sleep(serving, aclModePeriod) {

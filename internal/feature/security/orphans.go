@@ -51,7 +51,7 @@ func (s *Service) SweepSessions(ctx context.Context, since map[string]time.Time,
 		}
 	}
 	if ended > 0 {
-		s.cfg.Log.Info("ended idle sessions without a TTL whose tokens are gone or have lost their rights", "sessions", ended)
+		s.log.Info("ended idle sessions without a TTL whose tokens are gone or have lost their rights", "sessions", ended)
 	}
 	return next
 }

@@ -198,3 +198,6 @@ func identitiesOf(fields map[string]json.RawMessage) map[string]json.RawMessage 
 	}
 	return fields
 }
+
+// maxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
+const maxACLAttempts = 5

@@ -28,11 +28,12 @@ type Config struct {
 	Lockouts Lockouts
 	// Jobs, if set, lists the jobs that copy keys between clusters.
 	Jobs func(context.Context) ([]command.Job, error)
-	// Reset reports whether an operator on this host has requested a second bootstrap. It returns
-	// an error if this node cannot allow one. Done clears the request after the bootstrap.
-	Reset func() (wanted bool, err error)
-	Done  func()
-	// Initial, if set, is stored in a new cluster. Every bootstrap by a client then needs a Reset.
+	// DataDir, if set, is where AllowBootstrap leaves its request. Role is the role in the node's flags.
+	DataDir string
+	Role    command.Role
+	// Level returns the protocol version that all members support. Only Add needs it.
+	Level func() uint32
+	// Initial, if set, is stored in a new cluster. Every bootstrap by a client then needs AllowBootstrap.
 	Initial *Initial
 	Log     hclog.Logger
 }
@@ -41,6 +42,7 @@ type Config struct {
 type Service struct {
 	api       *http.Server
 	cfg       Config
+	log       hclog.Logger
 	verifier  login.Verifier // used only on the leader
 	workloads workloadLimit  // used only on the leader
 	// initialized is set once the cluster is known not to need Config.Initial.
@@ -52,15 +54,16 @@ func Add(n *node.Node, api *http.Server, monitor *health.Monitor, cfg Config) Lo
 	cfg.Lockouts = n
 	s := AddToAPI(api, cfg)
 	s.cfg.Login = ForwardLogins(n, s.ServeLogin)
+	api.Go(s.watchACLBootstrap)
 	monitor.Checks = append(monitor.Checks, s.checks(n)...)
 	return s.cfg.Login
 }
 
 // AddToAPI adds the routes and the background tasks, which are all that an edge needs.
 func AddToAPI(api *http.Server, cfg Config) *Service {
-	s := &Service{api: api, cfg: cfg}
+	s := &Service{api: api, cfg: cfg, log: cfg.Log.Named("http")}
 	s.verifier.FetchFailed = func(method string, err error) {
-		cfg.Log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
+		s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
 	}
 	s.addRoutes()
 	if api.Tokens() == nil {

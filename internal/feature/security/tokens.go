@@ -269,7 +269,7 @@ func (s *Service) reportUsesLoop(ctx context.Context) {
 			continue
 		}
 		if err := s.ReportUses(ctx); err != nil {
-			s.cfg.Log.Debug("cannot record when tokens were last used", "error", err)
+			s.log.Debug("cannot record when tokens were last used", "error", err)
 		}
 	}
 }

@@ -16,10 +16,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
+	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -89,7 +89,7 @@ every node logs the reset.`,
 			if dir == "" {
 				return problem.New("specify the data directory of the voter on this host", "--data-dir is missing")
 			}
-			if err := agent.AllowBootstrap(dir); err != nil {
+			if err := security.AllowBootstrap(dir); err != nil {
 				return err
 			}
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), "this voter now allows one more ACL bootstrap: run holdfast acl bootstrap against it")
