@@ -20,6 +20,7 @@ import (
 	"encoding/json"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -135,7 +136,7 @@ func New(cfg Config) (*Client, error) {
 	if err := command.CheckReason(cfg.Reason); err != nil {
 		return nil, fmt.Errorf("invalid reason: %w", err)
 	}
-	if cfg.RootSite != "" && !command.NamePattern.MatchString(cfg.RootSite) {
+	if cfg.RootSite != "" && !siterules.NamePattern.MatchString(cfg.RootSite) {
 		return nil, fmt.Errorf("the root site %.80q is not the name of a site", cfg.RootSite)
 	}
 	if len(cfg.Addresses) == 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -61,7 +62,7 @@ func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
 	}
 	if l.FallbackTokenFile != "" && c.RootSite() == "" {
 		text, _ := readText(l.FallbackTokenFile) // It is missing before the first login.
-		if _, site, _ := strings.Cut(strings.TrimSpace(string(text)), "@"); command.NamePattern.MatchString(site) {
+		if _, site, _ := strings.Cut(strings.TrimSpace(string(text)), "@"); siterules.NamePattern.MatchString(site) {
 			c.rootSite.earlier.Store(&site)
 		}
 	}
@@ -231,7 +232,7 @@ func (l *loginState) borrowDuringLogin(ctx context.Context) string {
 // publish passes a token or an error to the waiting requests. pending is nil unless the login continues.
 func (l *loginState) publish(t Token, borrows bool, err error, pending chan struct{}) {
 	if _, site, named := strings.Cut(t.SecretID, "@"); named && t.PerSite {
-		t.Root = command.ExpandSite(t.Root, site) // as an edge reports it
+		t.Root = siterules.ExpandSite(t.Root, site) // as an edge reports it
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

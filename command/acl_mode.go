@@ -7,13 +7,6 @@ import (
 	"slices"
 )
 
-// SettingACLMode names the setting that holds the cluster's ACLSetting. It exists only in a cluster
-// that has tokens, or whose keys a voter protects until it has some. Earlier versions ignore it.
-const SettingACLMode = SettingsOfTokens + "mode"
-
-// SettingACLBootstrap names the setting that exists once a cluster of any version has tokens.
-const SettingACLBootstrap = SettingsOfTokens + "bootstrap"
-
 // ACLMode says whether ACLs are enforced, and how requests are treated that no rule matches.
 type ACLMode string
 
@@ -149,3 +142,9 @@ func (s ACLSetting) BeforeBootstrap(members []Member, name string, flags ACLMode
 func (s ACLSetting) StricterThan(mode ACLMode) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Flags)), func(name string) bool { return s.Flags[name].Compare(mode) <= 0 })
 }
+
+// The scopes of the tokens that an auth method creates.
+const (
+	TokenScopeCluster = "cluster" // valid at every site
+	TokenScopeSite    = "site"    // valid only at the site of the login
+)

@@ -4,36 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
-	"slices"
-	"strings"
 	"time"
 )
-
-// MinJump is the least by which revisions jump in a recovery.
-const MinJump = 1 << 30
-
-// MaxAdvance is the highest AdvanceRevision.After. It leaves room for millions of further jumps below
-// 2^53, above which JSON numbers are not exact.
-const MaxAdvance = 1 << 50
-
-// AdvanceRevision makes revisions jump far above both the current revision and After, so that the fencing
-// tokens of a lost history are not issued again. It keeps keys, sessions and history. It also starts a
-// LockPause, because holders from the lost history may still be running.
-type AdvanceRevision struct{ After uint64 }
-
-// Kind implements Command.
-func (*AdvanceRevision) Kind() Kind { return KindAdvanceRevision }
-
-func (c *AdvanceRevision) append(b []byte) []byte { return binary.AppendUvarint(b, c.After) }
-
-// FencingRemedy says how the former target of a mirror continues above the given revision of its source.
-func FencingRemedy(revision uint64) string {
-	return fmt.Sprintf("if clients lock these keys, stop them at the source and run holdfast operator advance-revision --after-rev %d at the target", revision)
-}
 
 // Witness is a replica or a journal that has a revision which the cluster may have lost in a rollback.
 type Witness struct {
@@ -130,21 +105,6 @@ func (l *WitnessedLock) NoteAdmission(list Record) {
 	}
 }
 
-// DeletedLocks lists the latest locks whose keys were deleted while they were held. Edges and journals lack the
-// records of retained locks, so they must assume that such a delete was not the holder's release.
-type DeletedLocks []WitnessedLock
-
-// Add appends l. The list is bounded, so that a client that releases many locks by deleting them does not
-// fill LockPause.Keys, which would pause unrelated keys.
-func (d *DeletedLocks) Add(l WitnessedLock) {
-	*d = append((*d)[max(len(*d)+1-MaxPausedKeys/2, 0):], l)
-}
-
-// Remove drops the lock on key, which has been acquired again.
-func (d *DeletedLocks) Remove(key string) {
-	*d = slices.DeleteFunc(*d, func(l WitnessedLock) bool { return string(l.Key) == key })
-}
-
 // witnessTimeout limits one attempt to report. Each lock adds lockTimeout, for the sake of low-bandwidth links.
 const witnessTimeout, lockTimeout = 5 * time.Second, 250 * time.Millisecond
 
@@ -173,89 +133,11 @@ func (w Witness) Send(ctx context.Context, report func(context.Context, Witness)
 	return nil
 }
 
-// ReportLoss calls ReportLostLocks, ReportACLMode and reportAllRecords for the replica of the named member.
-func ReportLoss(ctx context.Context, open func() (View, error), name string, common uint64, report func(context.Context, Witness) error) error {
-	err := ReportLostLocks(ctx, open, common, func(ctx context.Context, w Witness) error {
-		w.Name = name
-		return report(ctx, w)
-	})
-	if IsUnheard(err) {
-		return err
-	}
-	if modeErr := ReportACLMode(ctx, open, name, common, report); modeErr != nil {
-		if err = errors.Join(err, fmt.Errorf("the ACL mode may be lost, so check holdfast acl mode: %w", modeErr)); IsUnheard(modeErr) {
-			return err
-		}
-	}
-	if recordsErr := reportAllRecords(ctx, open, name, common, report); recordsErr != nil {
-		return errors.Join(err, fmt.Errorf("security changes may be lost, so check the tokens, lockouts and site policies: %w", recordsErr))
-	}
-	return err
-}
-
 // The explanation of ReplicaStatus.UnheardJournals, and its remedy.
 const (
 	UnheardJournals       = "the leader grants locks without having heard from a backup or journal that could reveal a rollback"
 	UnheardJournalsRemedy = "make it available; if the voters' disks were rolled back, run holdfast operator advance-revision now, and stop the earlier holders of locks"
 )
 
-// UnreportedLocks is the log message for an error of ReportLostLocks.
+// UnreportedLocks is the log message for an error of lossreport.ReportLostLocks.
 const UnreportedLocks = "cannot tell the leader of the locks in the lost writes, so they can get a second holder"
-
-// ReportLostLocks calls report with a replica's revision, and the locks that may have been acquired after the revision common.
-func ReportLostLocks(ctx context.Context, open func() (View, error), common uint64, report func(context.Context, Witness) error) error {
-	v, err := open()
-	if err != nil {
-		return err
-	}
-	w, err := witnessOf(v, common)
-	v.Close()
-	return cmp.Or(w.Send(ctx, report), err)
-}
-
-// witnessOf returns as much as it can read, also with an error.
-func witnessOf(v View, common uint64) (Witness, error) {
-	pause, pausedAt, err := ReadLockPause(v)
-	w := Witness{Epoch: v.Cluster().Epoch, Revision: v.Revision(), Longest: pause.Longest}
-	var now Stamp
-	if stamped, ok := v.(interface{ Stamp() (Stamp, time.Time) }); ok {
-		stamp, wall := stamped.Stamp()
-		now, w.Wall = stamp, wall.UnixNano()
-	}
-	var locks []WitnessedLock
-	add := func(key, session string) bool {
-		locks = append(locks, WitnessedLock{Key: []byte(key), Session: Session{ID: strings.Clone(session)}})
-		return true
-	}
-	err = cmp.Or(err, v.Locks("", add))
-	held := len(locks)
-	err = cmp.Or(err, v.RetainedLocks("", add))
-	for i, l := range locks {
-		s, missing := v.Session(l.Session.ID)
-		l.Session.TTL, l.Session.LockDelay = s.TTL, s.LockDelay
-		if i < held {
-			rec, failed := v.Get(string(l.Key))
-			l.Revision, l.Unknown, err = rec.ModifyRevision, missing != nil, cmp.Or(err, failed)
-			if errors.Is(failed, ErrCorrupt) {
-				l.Revision = w.Revision
-			}
-		} else {
-			l.Revision = v.OldestRevision() // in case the delete is no longer in history
-			_ = v.KeyHistory(string(l.Key), func(c Change) bool { l.Revision = c.At.Revision; return false })
-			if missing != nil { // the session has probably ended, so its lock must not wait for an operator
-				l.Session.TTL = max(w.Longest, MinLockPause).String()
-			}
-		}
-		list, _ := v.Get(l.Name()) // a semaphore may have no list yet
-		if l.NoteAdmission(list); l.Revision > common {
-			w.Locks = append(w.Locks, l)
-		}
-	}
-	w.Unreadable = errors.Is(err, ErrCorrupt) && w.Revision > common
-	// An edge receives the recovered cluster's settings before its keys. A pause with a higher revision than
-	// the keys may therefore be the cluster's current pause, which is not lost.
-	if common < pausedAt && pausedAt <= w.Revision {
-		w.AddPause(pause, pausedAt, now)
-	}
-	return w, err
-}

@@ -1,6 +1,10 @@
 package command
 
-import "time"
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+)
 
 // Recovered data has no record of the earlier recoveries from the same data. The revision at which a recovery
 // continues therefore grows with the clock, faster than the fencing tokens of those recoveries can.
@@ -35,4 +39,26 @@ func (l Outages) RecoveryFloor(revision uint64, saved, now time.Time) uint64 {
 		floor = max(floor, o.Revision+Ticks(time.Unix(0, o.From), now)/2)
 	}
 	return min(floor, MaxAdvance)
+}
+
+// MinJump is the least by which revisions jump in a recovery.
+const MinJump = 1 << 30
+
+// MaxAdvance is the highest AdvanceRevision.After. It leaves room for millions of further jumps below
+// 2^53, above which JSON numbers are not exact.
+const MaxAdvance = 1 << 50
+
+// AdvanceRevision makes revisions jump far above both the current revision and After, so that the fencing
+// tokens of a lost history are not issued again. It keeps keys, sessions and history. It also starts a
+// LockPause, because holders from the lost history may still be running.
+type AdvanceRevision struct{ After uint64 }
+
+// Kind implements Command.
+func (*AdvanceRevision) Kind() Kind { return KindAdvanceRevision }
+
+func (c *AdvanceRevision) append(b []byte) []byte { return binary.AppendUvarint(b, c.After) }
+
+// FencingRemedy says how the former target of a mirror continues above the given revision of its source.
+func FencingRemedy(revision uint64) string {
+	return fmt.Sprintf("if clients lock these keys, stop them at the source and run holdfast operator advance-revision --after-rev %d at the target", revision)
 }

@@ -2,7 +2,6 @@ package command
 
 import (
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -62,21 +61,6 @@ const (
 	// change.
 	maxTokenName = 64
 )
-
-// WithAuthor returns a context that attributes the writes proposed with it to the given author. If
-// the author is nil, those writes have no author, even if ctx has one.
-func WithAuthor(ctx context.Context, a *Author) context.Context {
-	if a == nil {
-		return context.WithValue(ctx, contextKey[Author]{}, nil)
-	}
-	return &valueContext[Author]{ctx, *a}
-}
-
-// AuthorIn returns the author that the context carries, or nil.
-func AuthorIn(ctx context.Context) *Author { return valueIn[Author](ctx) }
-
-// AuthorOf returns the encoded author that the context carries, or nil.
-func AuthorOf(ctx context.Context) []byte { return AuthorIn(ctx).Encode() }
 
 // Encode returns the author in the form that the log and history store, or nil if a is nil.
 //

@@ -46,8 +46,6 @@ const LevelFirstRelease = LevelTokens - 1
 // Size limits that all nodes agree on. They are checked before a command is proposed, never in the
 // state machine.
 const (
-	// MaxKey is the maximum length of a key in bytes.
-	MaxKey = 2 << 10
 	// DefaultMaxValue is the default maximum size of a value in bytes.
 	DefaultMaxValue = 512 << 10
 	// MaxEntry limits the total size in bytes of the writes that share one log entry. A single

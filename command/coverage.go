@@ -37,7 +37,8 @@ type Interval struct {
 	Repaired bool `json:",omitempty"`
 }
 
-func (i *Interval) sameTimeline(o *Interval) bool {
+// SameTimeline reports whether i and o belong to the same timeline.
+func (i *Interval) SameTimeline(o *Interval) bool {
 	return i.Source == o.Source && i.Name == o.Name && i.Timeline == o.Timeline && i.Start == o.Start && i.First.Epoch == o.First.Epoch
 }
 

@@ -1,7 +1,5 @@
 package command
 
-import "time"
-
 // DiskState is the health of a node's disk. The empty string means that it is unknown.
 type DiskState string
 
@@ -29,16 +27,3 @@ func (s DiskState) Well() bool { return s == DiskOK || s == "" }
 
 // Down reports whether the disk currently accepts no writes.
 func (s DiskState) Down() bool { return s == DiskStalled || s == DiskFailed }
-
-// Disk is the current status of a node's disk.
-type Disk struct {
-	State DiskState
-	// Stalled is how long the oldest unfinished disk operation has been running.
-	Stalled time.Duration
-	// Call is the name of that operation.
-	Call string
-	// Latency is a moving average of the time that an append to the Raft log takes.
-	Latency time.Duration
-	// Free is the free space in bytes. The disk counts as full when Free is below Reserve.
-	Free, Reserve uint64
-}

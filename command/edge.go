@@ -1,15 +1,13 @@
 package command
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
-)
 
-// SettingsOfEdges is the prefix of the settings that hold each EdgeRecord under its Name.
-const SettingsOfEdges = SettingsOfSites + "edge/"
+	"github.com/holdfast-db/holdfast/command/siterules"
+)
 
 // EdgeRecord is the cluster's record of an edge. An edge is not a member, so the record is a
 // setting. It changes only when the edge first connects, changes its address or version, is cloned,
@@ -74,39 +72,6 @@ func ReadEdge(v View, name string) (r EdgeRecord, err error) {
 	return r, err
 }
 
-// ReadEdges returns the records of all edges that have not been removed, ordered by name.
-func ReadEdges(v View) ([]EdgeRecord, error) {
-	all, err := decodeSettingsUnder[EdgeRecord](v, SettingsOfEdges)
-	return slices.DeleteFunc(all, func(r EdgeRecord) bool { return r.ID == "" }), err
-}
-
-// EdgeOrigin names the edge that received a request from a client. The member that serves the edge
-// has verified the site, and passes the origin to the leader, which authorizes the request for
-// that site.
-type EdgeOrigin struct{ Node, Site string }
-
-// WithEdge returns a context whose requests to the leader are made on behalf of an edge.
-func WithEdge(ctx context.Context, o EdgeOrigin) context.Context {
-	return &valueContext[EdgeOrigin]{ctx, o}
-}
-
-// EdgeIn returns the edge on whose behalf ctx makes requests, or nil.
-func EdgeIn(ctx context.Context) *EdgeOrigin { return valueIn[EdgeOrigin](ctx) }
-
-// CheckFeeder returns ErrForbidden if a member may not feed the edges of a site. A member that feeds
-// an edge acts for that site, so it must not gain rights by doing so. A voter has all rights anyway.
-// policy is the one that applies to the member's own site, or nil.
-func CheckFeeder(feeder Member, voter bool, policy *SitePolicy, site string, members []Member) error {
-	switch {
-	case voter:
-	case policy.RestrictsMembers():
-		return ErrForbidden.With("%s may not feed edges, because the site policy %q restricts its site %s; connect the edge to a node at another site", feeder.Name, policy.Site, feeder.Site)
-	case site != feeder.Site && slices.ContainsFunc(members, func(m Member) bool { return m.Site == site }):
-		return ErrForbidden.With("%s may not feed the edges of site %s, which has members of its own; connect the edge to one of those, or to a voter", feeder.Name, site)
-	}
-	return nil
-}
-
 // The states of an edge.
 const (
 	// EdgeLevel means that the edge is connected and has caught up.
@@ -167,7 +132,7 @@ type Edge struct {
 // and is valid at the edge's site. sites are the selectors of the token. An older edge cannot tell whether
 // a client has failed over from another site, so it accepts only a token for its own site alone.
 func (e Edge) MayRejectSiteRoot(sites []string) bool {
-	selects := func(selector string) bool { return SelectsSite(selector, e.Site, e.Labels) }
+	selects := func(selector string) bool { return siterules.SelectsSite(selector, e.Site, e.Labels) }
 	return e.Older && !slices.Equal(sites, []string{e.Site}) && (len(sites) == 0 || slices.ContainsFunc(sites, selects))
 }
 
@@ -180,4 +145,14 @@ type Edges struct {
 	// Silent lists the members that could not be asked. The edges that they feed appear as
 	// unreachable, although they may be up to date.
 	Silent []string `json:",omitempty"`
+}
+
+// CloneMemory is how long an edge counts as cloned after one of its hosts was last heard from. A host
+// that is frozen or cut off may return, and its clients may still be reading from it.
+const CloneMemory = 10 * time.Minute
+
+// MarkCloned records that the edge is cloned. The progress of one host says nothing about the other, so
+// it becomes unknown.
+func (r *EdgeReport) MarkCloned(problem string) {
+	r.Cloned, r.Problem, r.Applied, r.Staleness = true, problem, 0, -1
 }

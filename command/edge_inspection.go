@@ -31,16 +31,6 @@ type EdgeLog struct {
 	Lines []string
 }
 
-// EdgeInquiry is an operator's request to a running edge.
-type EdgeInquiry struct {
-	// Name and ID identify the edge.
-	Name, ID string
-	// Lines is the number of log lines to return.
-	Lines int `json:",omitempty"`
-	// SetAside, if set, asks about the edge's set-aside files instead of its status and log.
-	SetAside *SetAsideRequest `json:",omitempty"`
-}
-
 // SetAsideRequest lists an edge's set-aside files. If File is set, it first reads that file from Offset,
 // or deletes it.
 type SetAsideRequest struct {
@@ -60,11 +50,4 @@ type SetAsideFiles struct {
 type SetAsideFile struct {
 	Name string
 	Size uint64
-}
-
-// EdgeInspection is an edge's response to an EdgeInquiry.
-type EdgeInspection struct {
-	Status   EdgeStatus
-	Log      EdgeLog
-	SetAside SetAsideFiles `json:",omitzero"`
 }

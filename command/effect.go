@@ -188,9 +188,6 @@ type BulkSource struct {
 	Moved bool `json:",omitzero"`
 }
 
-// SettingSafeguards names the setting that holds Safeguards.
-const SettingSafeguards = "safeguards"
-
 // Safeguards says how a cluster treats the effects of changes.
 type Safeguards struct {
 	// Enforced makes Holdfast's own routes refuse effects that a request does not accept.
@@ -199,6 +196,6 @@ type Safeguards struct {
 
 // ReadSafeguards returns the cluster's Safeguards.
 func ReadSafeguards(r SettingsReader) (Safeguards, error) {
-	s, _, err := readJSON[Safeguards](r, SettingSafeguards)
+	s, _, err := ReadJSONSetting[Safeguards](r, SettingSafeguards)
 	return s, err
 }

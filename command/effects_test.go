@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -25,8 +26,8 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 	var index uint64
 	apply := func(c command.Command) {
 		index++
-		entry := command.Append(command.NewEntry(0), c)
-		command.SetTime(entry, now, time.Unix(0, 0))
+		entry := command.Append(logentry.NewEntry(0), c)
+		logentry.SetTime(entry, now, time.Unix(0, 0))
 		machine.Apply(&raft.Log{Index: index, Term: 1, Data: entry})
 	}
 	seed := &command.PutMany{KVs: []command.KV{{Key: "bystander"}}}

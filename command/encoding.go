@@ -3,6 +3,7 @@ package command
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,11 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A log entry has the format
-//
-//	version (1 byte) | term (8) | stamp (8) | wall (8) | commands
-//
-// and each command has the format
+// A command in a log entry has the format
 //
 //	kind (1 byte) | length of body (uvarint) | body
 //
@@ -24,12 +21,7 @@ import (
 // Integers are big endian or uvarints. Strings and byte slices are a uvarint length followed by the
 // bytes. The bodies of rare commands are JSON.
 const (
-	entryVersion = 2 // no older version was ever released
-	entryHeader  = 1 + 8 + 8 + 8
-	kindHasID    = 0x80
-	// fleetsEntryVersion replaces entryVersion in an entry with a command of LevelFleets. The layout
-	// is the same.
-	fleetsEntryVersion = 3
+	kindHasID = 0x80
 	// kindHasAuthor was added in command level 3.
 	kindHasAuthor = 0x40
 	// hasTTL is set in the mode of a put, or in the verb of an operation, if a TTL follows its value.
@@ -42,58 +34,6 @@ const (
 // applied stamp. So it never goes back, and changes of the wall clock do not affect it.
 type Stamp int64
 
-// Entry is the decoded data of one Raft log entry: a batch of commands and the time at which it was
-// proposed.
-type Entry struct {
-	// Term is the Raft term for which the entry was proposed, or 0 for any term. If the entry is
-	// committed in another term, none of its commands are applied. This keeps a write that was
-	// meant for one leader from taking effect under a later leader, after its sender has concluded
-	// that it was lost.
-	Term  uint64
-	Stamp Stamp
-	// Wall is the proposer's wall clock, for display only.
-	Wall     time.Time
-	Commands []Command
-	// IDs holds the ID of each command.
-	IDs []ID
-	// Authors holds the encoded author of each command. It is nil if no command has an author.
-	Authors [][]byte
-}
-
-// Author returns the encoded author of the command with the given index, or nil if it has none.
-func (e *Entry) Author(command int) []byte {
-	if e.Authors == nil {
-		return nil
-	}
-	return e.Authors[command]
-}
-
-// NewEntry returns the header of an encoded entry, with capacity for size more bytes. Use Append to
-// add commands.
-func NewEntry(size int) []byte {
-	b := make([]byte, entryHeader, entryHeader+size)
-	b[0] = entryVersion
-	return b
-}
-
-// RequireLevel makes an encoded entry undecodable for versions below the given command level. Only
-// LevelFleets needs this. Its settings look like any other, so a member that was downgraded with such
-// an entry in its log would apply the entry and misread them.
-func RequireLevel(entry []byte, level uint32) {
-	if level >= LevelFleets {
-		entry[0] = fleetsEntryVersion
-	}
-}
-
-// SetTerm sets [Entry.Term] in an encoded entry.
-func SetTerm(entry []byte, term uint64) { binary.BigEndian.PutUint64(entry[1:], term) }
-
-// SetTime sets [Entry.Stamp] and [Entry.Wall] in an encoded entry.
-func SetTime(entry []byte, stamp Stamp, wall time.Time) {
-	binary.BigEndian.PutUint64(entry[9:], uint64(stamp))
-	binary.BigEndian.PutUint64(entry[17:], uint64(wall.UnixNano()))
-}
-
 // Append appends the encoding of c to an entry. With an empty entry, it returns the encoding of c
 // alone.
 func Append(entry []byte, c Command) []byte {
@@ -101,41 +41,6 @@ func Append(entry []byte, c Command) []byte {
 	body := c.append(nil)
 	entry = binary.AppendUvarint(entry, uint64(len(body)))
 	return bytesutil.AppendLarge(entry, body)
-}
-
-// AppendEncoded appends a command that is already encoded to an entry.
-func AppendEncoded(entry, encoded []byte) []byte { return bytesutil.AppendLarge(entry, encoded) }
-
-// DecodeEntry decodes an entry that was built with NewEntry and Append. The byte slices in the
-// result share memory with b.
-func DecodeEntry(b []byte) (Entry, error) {
-	if len(b) < entryHeader {
-		return Entry{}, fmt.Errorf("entry of %d bytes is shorter than its header", len(b))
-	}
-	if b[0] != entryVersion && b[0] != fleetsEntryVersion {
-		return Entry{}, fmt.Errorf("entry version %d is not supported by this version of Holdfast", b[0])
-	}
-	e := Entry{
-		Term:  binary.BigEndian.Uint64(b[1:]),
-		Stamp: Stamp(binary.BigEndian.Uint64(b[9:])),
-		Wall:  time.Unix(0, int64(binary.BigEndian.Uint64(b[17:]))),
-	}
-	b = b[entryHeader:]
-	for len(b) > 0 {
-		p, rest, err := DecodeProposal(b)
-		if err != nil {
-			return Entry{}, fmt.Errorf("command %d: %w", len(e.Commands), err)
-		}
-		e.Commands, e.IDs = append(e.Commands, p.Command), append(e.IDs, p.ID)
-		if len(p.Author) > 0 && e.Authors == nil {
-			e.Authors = make([][]byte, len(e.Commands)-1, cap(e.Commands))
-		}
-		if e.Authors != nil {
-			e.Authors = append(e.Authors, p.Author)
-		}
-		b = rest
-	}
-	return e, nil
 }
 
 // KindOf returns the kind of an encoded command or proposal, or 0 if encoded is empty.
@@ -496,3 +401,6 @@ func (r *reader) json(v any) {
 	}
 	r.Left = nil
 }
+
+// ErrUnsealed means that the data of a log entry differs from the data that was proposed.
+var ErrUnsealed = errors.New("a Raft log entry was modified after it was proposed")

@@ -1,12 +1,9 @@
 package command
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
-	"net/netip"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -106,68 +103,6 @@ var everyResult = []Result{
 	}}},
 }
 
-func TestEntry_RoundTrips(t *testing.T) {
-	b := NewEntry(0)
-	for _, c := range everyCommand {
-		b = Append(b, c)
-	}
-	wall := time.Unix(12, 34)
-	SetTime(b, 99, wall)
-	SetTerm(b, 7)
-	e, err := DecodeEntry(b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if e.Term != 7 || e.Stamp != 99 || !e.Wall.Equal(wall) {
-		t.Errorf("term %d, time %v %v", e.Term, e.Stamp, e.Wall)
-	}
-	if !reflect.DeepEqual(e.Commands, everyCommand) {
-		t.Errorf("got  %+v\nwant %+v", e.Commands, everyCommand)
-	}
-}
-
-// A truncated or corrupt entry must decode to an error or to another command. It must never cause a
-// panic or a huge allocation, because the log is read at startup, before an operator can intervene.
-func TestDecodeEntry_RejectsTruncatedEntries(t *testing.T) {
-	for _, c := range everyCommand {
-		whole := Append(NewEntry(0), c)
-		for n := range whole {
-			if e, err := DecodeEntry(whole[:n]); err == nil && len(e.Commands) > 0 {
-				t.Errorf("%T cut to %d of %d bytes decodes to %+v", c, n, len(whole), e.Commands)
-			}
-		}
-	}
-}
-
-// An entry that decodes successfully must survive another round trip unchanged.
-func FuzzDecodeEntry(f *testing.F) {
-	for _, c := range everyCommand {
-		f.Add(Append(NewEntry(0), c))
-		f.Add(AppendProposal(NewEntry(0), &Proposal{ID: ID{1 << 60, 3}, Command: c}))
-		f.Add(AppendProposal(NewEntry(0), &Proposal{Author: []byte("\x00\x01t"), Command: c}))
-	}
-	encode := func(e Entry) []byte {
-		b := NewEntry(0)
-		for i, c := range e.Commands {
-			b = AppendProposal(b, &Proposal{ID: e.IDs[i], Author: e.Author(i), Command: c})
-		}
-		SetTime(b, e.Stamp, e.Wall)
-		SetTerm(b, e.Term)
-		return b
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		e, err := DecodeEntry(b)
-		if err != nil {
-			return
-		}
-		again := encode(e)
-		second, err := DecodeEntry(again)
-		if err != nil || !bytes.Equal(encode(second), again) || !slices.Equal(second.IDs, e.IDs) || !reflect.DeepEqual(second.Authors, e.Authors) {
-			t.Errorf("%+v encodes to something else: %+v, %v", e.Commands, second.Commands, err)
-		}
-	})
-}
-
 func TestProposal_RoundTripsWithIDAndAuthor(t *testing.T) {
 	for _, c := range everyCommand {
 		for _, p := range []Proposal{{}, {ID: ID{1 << 60, 9}}, {Author: []byte("who")}, {ID: ID{1, 200}, Author: []byte("who")}} {
@@ -181,34 +116,6 @@ func TestProposal_RoundTripsWithIDAndAuthor(t *testing.T) {
 				t.Errorf("%T is of kind %d", c, KindOf(b))
 			}
 		}
-	}
-}
-
-func TestAuthor_RoundTrips(t *testing.T) {
-	if a := AuthorOf(t.Context()); a != nil || DecodeAuthor(a) != nil {
-		t.Errorf("nobody is %q", a)
-	}
-	const accessor = "7bf1cbb2-0c85-4d11-a9a2-0123456789ab"
-	for _, want := range []Author{
-		{},
-		{Reason: "ticket 42"},
-		{Accessor: ParseUUID(accessor), Token: "deploy", Address: netip.MustParseAddr("10.1.2.3"), Reason: "rolled back"},
-		{Address: netip.MustParseAddr("2001:db8::1")},
-	} {
-		got := DecodeAuthor(AuthorOf(WithAuthor(t.Context(), &want)))
-		if got == nil || *got != want {
-			t.Errorf("%+v comes back as %+v", want, got)
-		}
-	}
-	if id := ParseUUID(accessor).String(); id != accessor {
-		t.Errorf("%s comes back as %s", accessor, id)
-	}
-	if ParseUUID("no uuid") != (UUID{}) || (UUID{}).String() != "" {
-		t.Error("what is no UUID is taken for one")
-	}
-	long := Author{Token: strings.Repeat("é", 100)}
-	if got := DecodeAuthor(AuthorOf(WithAuthor(t.Context(), &long))); got.Token != long.Token[:maxTokenName] {
-		t.Errorf("a long name is kept as %q", got.Token)
 	}
 }
 
@@ -238,19 +145,6 @@ func TestResult_RoundTrips(t *testing.T) {
 	for _, r := range everyResult {
 		if got, err := DecodeResult(AppendResult(nil, r)); err != nil || !reflect.DeepEqual(got, r) {
 			t.Errorf("%+v %+v comes back as %+v %+v, %v", r, r.Txn, got, got.Txn, err)
-		}
-	}
-}
-
-func BenchmarkDecodeEntryOf64Puts(b *testing.B) {
-	e := NewEntry(0)
-	for range 64 {
-		e = Append(e, &Put{Key: "bench/0123456789", Value: make([]byte, 256)})
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := DecodeEntry(e); err != nil {
-			b.Fatal(err)
 		}
 	}
 }
@@ -285,6 +179,45 @@ func TestVerbNamed_FindsEveryVerb(t *testing.T) {
 	for _, name := range []string{"", "SET", "verb 0"} {
 		if v, ok := VerbNamed(name); ok {
 			t.Errorf("%q is %v", name, v)
+		}
+	}
+}
+
+func FuzzResult_RoundTrips(f *testing.F) {
+	f.Add(byte(7), uint64(9), byte(3), byte(2), "key", []byte("value"), uint64(1)<<63, "session")
+	f.Fuzz(func(t *testing.T, has byte, revision uint64, records, errs byte, text string, value []byte, n uint64, session string) {
+		r := Result{OK: has&resultOK != 0, Revision: revision}
+		if has&resultErr != 0 {
+			r.Err = ErrKeyReused.With("%s", strings.ToValidUTF8(text, "?"))
+			if text == "" {
+				r.Err = ErrKeyReused
+			}
+		}
+		if value == nil {
+			value = []byte{}
+		}
+		if has&resultTxn != 0 {
+			r.Txn = &TxnResult{}
+			for i := range uint64(records) {
+				r.Txn.Records = append(r.Txn.Records, Record{
+					Key: text, Value: value, Flags: n, LockIndex: n + i, Session: session, CreateRevision: i, ModifyRevision: revision - i,
+				})
+			}
+			for i := range int(errs) {
+				r.Txn.Errors = append(r.Txn.Errors, TxnError{Op: i, What: text})
+			}
+		}
+		got, err := DecodeResult(AppendResult(nil, r))
+		if err != nil || !reflect.DeepEqual(got, r) {
+			t.Errorf("%+v %+v comes back as %+v %+v, %v", r, r.Txn, got, got.Txn, err)
+		}
+	})
+}
+
+func TestAuthor_KeepsItsOriginThroughEncoding(t *testing.T) {
+	for _, a := range []Author{{Reason: "why"}, {Node: "e1", Site: "east"}, {Written: time.Unix(5, 0).UTC(), Node: "e1", Site: "east"}} {
+		if got := DecodeAuthor(a.Encode()); *got != a {
+			t.Errorf("%+v comes back as %+v", a, got)
 		}
 	}
 }

@@ -83,14 +83,6 @@ func Narrowest(all []Crossing) (f Found) {
 	return f
 }
 
-// The names of the settings for backups and journals. A restore does not change them, because a
-// cluster that is restored from a copy must not write into the backup of the original.
-const (
-	SettingsOfBackups  = "backup/"
-	SettingBackup      = SettingsOfBackups + "settings"
-	SettingsOfJournals = SettingsOfBackups + "journal/"
-)
-
 // BackupJournal is the name of the backup, which is the journal that the cluster writes itself.
 const BackupJournal = "backup"
 

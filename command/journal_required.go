@@ -7,10 +7,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
-)
 
-// SettingRequiredJournals holds a JSON list of JournalRequirement, ordered by prefix. It needs LevelFleets.
-const SettingRequiredJournals = SettingsOfBackups + "required"
+	"github.com/holdfast-db/holdfast/command/siterules"
+)
 
 const (
 	// MaxJournalRequirements is the maximum number of prefixes that can require journals.
@@ -69,7 +68,7 @@ func (r JournalRequirement) Validate() error {
 	switch _, need := ParseJournaled(r.Journaled); {
 	case strings.HasPrefix(r.Prefix, "/"):
 		return errors.New("the prefix begins with a slash, which no key does")
-	case HasSitePlaceholder(r.Prefix) || strings.Contains(r.Prefix, "*"):
+	case siterules.HasSitePlaceholder(r.Prefix) || strings.Contains(r.Prefix, "*"):
 		return errors.New("the prefix cannot contain * or {site}")
 	case need == 0:
 		return fmt.Errorf("%.80q is not a list of journals such as vault,offsite or 2:a,b,c", r.Journaled)
@@ -126,7 +125,7 @@ func (r JournalRequirement) AppliesTo(c Command) bool {
 
 // ReadJournalRequirements returns the requirements in v, and the revision of their setting.
 func ReadJournalRequirements(v View) (all []JournalRequirement, revision uint64, err error) {
-	return readJSON[[]JournalRequirement](v, SettingRequiredJournals)
+	return ReadJSONSetting[[]JournalRequirement](v, SettingRequiredJournals)
 }
 
 // MissingJournalRemedy tells an operator what to do about a requirement whose journals do not exist.

@@ -8,10 +8,6 @@ import (
 	"time"
 )
 
-// SettingLockPause holds a [LockPause] as JSON. A restore never copies it from a snapshot file, but
-// derives a new one.
-const SettingLockPause = "lock-pause"
-
 // ErrLocksUndecided is the [ErrBusy] of a leader that has yet to hear the witnesses of a possible rollback.
 var ErrLocksUndecided = ErrBusy.With("%s yet, because the voters have just started and are waiting to hear from the sites and the backup", LocksPaused).Because(ReasonLocksUndecided)
 

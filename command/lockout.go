@@ -1,18 +1,8 @@
 package command
 
 import (
-	"crypto/sha256"
-	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
-)
-
-// SettingsOfLockouts and SettingsOfJoinTokens are prefixes of setting names. The first holds each
-// Lockout, as LockoutSetting describes, and the second each JoinTokenRecord under its ID.
-const (
-	SettingsOfLockouts   = "sites/lockout/"
-	SettingsOfJoinTokens = "sites/join/"
 )
 
 // A Lockout invalidates the certificates and join tokens that a host or a whole site held at a point in time.
@@ -48,19 +38,7 @@ func (l Lockout) Name() string {
 }
 
 // LockoutSetting returns the setting that holds the lockout with the given Name.
-func LockoutSetting(name string) string { return fitSettingName(SettingsOfLockouts, name) }
-
-// fitSettingName returns prefix followed by name. If that is too long for a setting, its end is
-// replaced by "#" and a hash. No site or node has "#" in its name.
-func fitSettingName(prefix, name string) string {
-	setting := prefix + name
-	if len(setting) <= MaxSettingName {
-		return setting
-	}
-	hash := sha256.Sum256([]byte(name))
-	end := fmt.Sprintf("#%x", hash[:16])
-	return setting[:MaxSettingName-len(end)] + end
-}
+func LockoutSetting(name string) string { return FitSettingName(SettingsOfLockouts, name) }
 
 // Enrollment describes where a node's certificate comes from.
 type Enrollment struct {
@@ -167,28 +145,11 @@ func (t JoinTokenRecord) RevokedBy(lockouts []Lockout) (Lockout, bool) {
 }
 
 // Lockouts returns the lockouts in a view, ordered by name.
-func Lockouts(v View) ([]Lockout, error) { return decodeSettingsUnder[Lockout](v, SettingsOfLockouts) }
+func Lockouts(v View) ([]Lockout, error) { return ReadJSONSettings[Lockout](v, SettingsOfLockouts) }
 
 // JoinTokenRecords returns the join tokens in a view, ordered by ID.
 func JoinTokenRecords(v View) ([]JoinTokenRecord, error) {
-	return decodeSettingsUnder[JoinTokenRecord](v, SettingsOfJoinTokens)
-}
-
-func decodeSettingsUnder[T any](v View, prefix string) ([]T, error) {
-	all := []T{}
-	var invalid error
-	err := v.Settings(prefix, "", func(s Setting) bool {
-		var value T
-		if err := json.Unmarshal(s.Value, &value); err != nil {
-			invalid = fmt.Errorf("decode setting %s: %w", s.Name, err)
-		}
-		all = append(all, value)
-		return invalid == nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return all, invalid
+	return ReadJSONSettings[JoinTokenRecord](v, SettingsOfJoinTokens)
 }
 
 // UnconfirmedError is a permanent error, such as ErrRemoved, reported by a peer with a learner's certificate. It has no

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc64"
 	"slices"
@@ -14,24 +13,18 @@ import (
 
 // A promotion or a rollback may lose changes of the records that control access and backups. A Witness describes its
 // versions of them, and the leader lists those that differ until an operator acknowledges the list. The
-// leader changes the records only for a trusted witness. See also KeptPolicies.
-
-// SettingLostSecurity names the setting that holds LostSecurity.
-const SettingLostSecurity = SettingsOfSites + "lost-security"
+// leader changes the records only for a trusted witness. See also keptrules.KeptPolicies.
 
 // LostSecurityRemedy says how to empty LostSecurity.
 const LostSecurityRemedy = "list them with holdfast operator lost-security, repeat the changes, and then run that command with --acknowledge"
-
-// RecordsPerReport limits the size of WitnessedRecords and of LostSecurity.
-const RecordsPerReport = 500
 
 // IsSecurityRecord reports whether a witness reports the setting with the given name.
 func IsSecurityRecord(name string) bool {
 	return len(name) <= MaxSettingName && RulesOfSetting(name).Loss.Noun != ""
 }
 
-// scanSecurityRecords calls fn in order for the records whose names follow after, until it returns false.
-func scanSecurityRecords(v SettingsReader, after string, fn func(Setting) bool) error {
+// ScanSecurityRecords calls fn in order for the records whose names follow after, until it returns false.
+func ScanSecurityRecords(v SettingsReader, after string, fn func(Setting) bool) error {
 	more := true
 	for _, kind := range WitnessedSettings() {
 		from := ""
@@ -91,40 +84,6 @@ func (w Witness) ReportRecords(ctx context.Context, all []WitnessedRecords, repo
 	return nil
 }
 
-// reportAllRecords reports the security records of the named member, if it has revisions after common.
-func reportAllRecords(ctx context.Context, open func() (View, error), name string, common uint64, report func(context.Context, Witness) error) error {
-	v, err := open()
-	if err != nil {
-		return err
-	}
-	w := Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision(), Trusted: true, Common: common}
-	all, err := readWitnessedRecords(v, common)
-	if v.Close(); err != nil && !errors.Is(err, ErrCorrupt) || w.Revision <= common {
-		return err
-	}
-	w.Trusted = err == nil // the leader must not delete a token that is only unreadable
-	return cmp.Or(w.ReportRecords(ctx, all, report), err)
-}
-
-// readWitnessedRecords returns all security records of a member, divided into reports. With an error,
-// it returns those before the first that it cannot read.
-func readWitnessedRecords(v SettingsReader, common uint64) (all []WitnessedRecords, err error) {
-	next := WitnessedRecords{Versions: map[string]RecordVersion{}}
-	err = scanSecurityRecords(v, "", func(s Setting) bool {
-		if s.ModifyRevision > common {
-			next.AddValue(s.Name, s.Value)
-		}
-		if next.Versions[s.Name], next.Through = s.Version(), s.Name; len(next.Versions) == RecordsPerReport {
-			all, next = append(all, next), WitnessedRecords{Versions: map[string]RecordVersion{}, After: s.Name}
-		}
-		return true
-	})
-	if next.Incomplete = err != nil; !next.Incomplete {
-		next.Through = "~" // follows all WitnessedSettings
-	}
-	return append(all, next), err
-}
-
 // LostIn returns the records in which v may lack a change that the witness had at the given revision.
 func (w WitnessedRecords) LostIn(v View, revision uint64) (lost []LostRecord, err error) {
 	for name, theirs := range w.Versions {
@@ -145,7 +104,7 @@ func (w WitnessedRecords) LostIn(v View, revision uint64) (lost []LostRecord, er
 			lost = append(lost, w.withRequirements(lostRecord(ours)))
 		}
 	}
-	err = scanSecurityRecords(v, w.After, func(s Setting) bool {
+	err = ScanSecurityRecords(v, w.After, func(s Setting) bool {
 		if _, listed := w.Versions[s.Name]; !listed && s.Name <= w.Through && lacksChange(v, s, RecordVersion{}, revision) {
 			lost = append(lost, lostRecord(s))
 		}
@@ -190,12 +149,6 @@ type LostRecord struct {
 	Description string
 }
 
-// UnknownRecords stands for the records that the named witness cannot read. Its setting is the list itself,
-// so that it stays until the list is acknowledged.
-func UnknownRecords(witness string) LostRecord {
-	return LostRecord{SettingLostSecurity, fmt.Sprintf("unknown records (this list is incomplete, because %.128s was corrupt)", witness)}
-}
-
 func lostRecord(s Setting) LostRecord {
 	kind := RulesOfSetting(s.Name).Loss
 	var record struct{ Accessor, Name string }
@@ -223,30 +176,4 @@ type LostSecurity struct {
 	Truncated bool `json:",omitempty"`
 	// Index identifies the list, for check-and-set.
 	Index uint64
-}
-
-// ReadLostSecurity returns the list, without the ACL records that have been deleted since, and the
-// lockouts that have been repeated.
-func ReadLostSecurity(v View) (lost LostSecurity, err error) {
-	lost, at, err := readJSON[LostSecurity](v, SettingLostSecurity)
-	lost.Index = at
-	lockouts, lockoutsErr := Lockouts(v)
-	lost.Records = slices.DeleteFunc(lost.Records, func(r LostRecord) bool {
-		value, _, err := v.Setting(r.Setting)
-		return err == nil && len(value) == 0 && !RulesOfSetting(r.Setting).Loss.Restricts || isRepeated(r.Setting, lost.Removed[r.Setting], lockouts)
-	})
-	return lost, cmp.Or(err, lockoutsErr)
-}
-
-// isRepeated reports whether each node that the lost lockout in a setting had removed is locked out again, by
-// a lockout of the same name or by one of its ID.
-func isRepeated(setting string, removed []string, lockouts []Lockout) bool {
-	for _, id := range removed {
-		if !slices.ContainsFunc(lockouts, func(l Lockout) bool {
-			return slices.Contains(l.Removed, id) && (l.Node == id || LockoutSetting(l.Name()) == setting)
-		}) {
-			return false
-		}
-	}
-	return len(removed) > 0
 }

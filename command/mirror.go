@@ -2,28 +2,11 @@ package command
 
 import (
 	"encoding/json"
-	"slices"
 	"time"
 )
 
 // LevelMirrors is the lowest command level that supports RemoteCopy and MirrorSet.
 const LevelMirrors = 3
-
-// The names of the settings for jobs and mirrors. They describe work that is running now, so a
-// restore does not change them.
-const (
-	SettingsOfMoves = "move/"
-	// SettingMirrors holds the list of all mirrors whose target is this cluster.
-	SettingMirrors = SettingsOfMoves + "mirrors"
-	// SettingReleasedMirrors lists the last MaxMirrors mirrors that this cluster has released as their target.
-	SettingReleasedMirrors = SettingsOfMoves + "released"
-	// SettingEndedJobs lists the last removed jobs that a later job could undo by mistake.
-	SettingEndedJobs = SettingsOfMoves + "ended"
-	// SettingsOfJobs holds each job under its ID, and SettingsOfOutcomes the job's outcome. The
-	// outcome is written by the node that ran the job, which may be a learner.
-	SettingsOfJobs     = SettingsOfMoves + "jobs/"
-	SettingsOfOutcomes = SettingsOfMoves + "outcomes/"
-)
 
 // MaxMirrors is the maximum number of mirrors with the same target cluster. Each write is checked
 // against all of them.
@@ -51,62 +34,6 @@ type MirrorCopy struct {
 	Unfinished bool `json:",omitempty"`
 	// Ephemeral is as in SourceGuarantees. The target does not know which of the keys it applies to.
 	Ephemeral bool `json:",omitempty"`
-}
-
-// MirroredScope describes the keys of a mirror.
-type MirroredScope struct {
-	Scope
-	Copy MirrorCopy `json:",omitzero"`
-}
-
-// MirroredScopes is the part of SettingMirrors that edges and the headers of snapshot files have.
-type MirroredScopes []MirroredScope
-
-// ReadMirroredScopes returns the scopes of the mirrors whose target is this cluster.
-func ReadMirroredScopes(v View) (all MirroredScopes, err error) {
-	all, _, err = readJSON[MirroredScopes](v, SettingMirrors)
-	return all, err
-}
-
-// ReleasedMirror is an element of SettingReleasedMirrors.
-type ReleasedMirror struct {
-	Mirror
-	// Until is the last revision before the release, and At is its time.
-	Until uint64
-	At    time.Time
-	// Delivered is the last revision of the owner that the keys reflected, or 0 if it is unknown.
-	Delivered uint64 `json:",omitempty"`
-}
-
-// ReadReleasedMirrors returns the value of SettingReleasedMirrors and its revision.
-func ReadReleasedMirrors(v View) (all []ReleasedMirror, revision uint64, err error) {
-	return readJSON[[]ReleasedMirror](v, SettingReleasedMirrors)
-}
-
-// ScopesReleasedSince returns the scopes in SettingReleasedMirrors that were still mirrored at a past revision.
-func ScopesReleasedSince(v View, revision uint64) (scopes MirroredScopes, err error) {
-	released, _, err := ReadReleasedMirrors(v)
-	for _, m := range released {
-		if revision < m.Until {
-			scopes = append(scopes, MirroredScope{m.Scope, m.Copy})
-		}
-	}
-	return scopes, err
-}
-
-// MayEnd reports whether a key may end with a session or lease at the source of its mirror.
-func (all MirroredScopes) MayEnd(key string) bool {
-	return slices.ContainsFunc(all, func(m MirroredScope) bool { return m.Copy.Ephemeral && m.Contains(key) })
-}
-
-// Within combines the facts about all mirrors that overlap s.
-func (all MirroredScopes) Within(s Scope) (c MirrorCopy) {
-	for _, m := range all {
-		if m.Overlaps(s) {
-			c = MirrorCopy{Unfinished: c.Unfinished || m.Copy.Unfinished, Ephemeral: c.Ephemeral || m.Copy.Ephemeral}
-		}
-	}
-	return c
 }
 
 // Refusal returns the error for a write to the mirror's keys.

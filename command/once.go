@@ -28,7 +28,7 @@ type Once struct {
 const DefaultOnceBytes = 64 << 20
 
 // MaxOnceKey is the maximum length of an idempotency key in bytes.
-const MaxOnceKey = 128
+const MaxOnceKey = MaxSettingName
 
 // Kind implements Command.
 func (*Once) Kind() Kind { return KindOnce }

@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // LevelQuotas is the lowest command level that supports quotas, and the rate limits of tokens.
 const LevelQuotas = 7
-
-// SettingsOfQuotas holds the QuotaLimits of each quota, as JSON, under its prefix.
-const SettingsOfQuotas = "quota/"
 
 // MaxQuotas is the maximum number of quotas. The state machine enforces it, so changing it needs a
 // new command level.
@@ -48,7 +47,7 @@ type Quota struct {
 // ValidatePerSiteQuota returns an error unless prefix has exactly one {site}, followed by a slash.
 func ValidatePerSiteQuota(prefix string) error {
 	switch _, after, _ := strings.Cut(prefix, SitePlaceholder); {
-	case HasSitePlaceholder(after):
+	case siterules.HasSitePlaceholder(after):
 		return fmt.Errorf("the prefix %.80q has %s more than once", prefix, SitePlaceholder)
 	case !strings.HasPrefix(after, "/"):
 		return fmt.Errorf("in the prefix %.80q, a slash must follow %s", prefix, SitePlaceholder)
@@ -58,12 +57,12 @@ func ValidatePerSiteQuota(prefix string) error {
 
 // AllowanceOf returns the prefix and the site of the allowance that a key counts toward, given the
 // prefix of a per-site quota. ok is false if the key is outside of that quota. The state machine
-// depends on the result, so changing it, or NamePattern, needs a new command level.
+// depends on the result, so changing it, or siterules.NamePattern, needs a new command level.
 func AllowanceOf(perSite, key string) (prefix, site string, ok bool) {
 	before, after, _ := strings.Cut(perSite, SitePlaceholder)
 	rest, ok := strings.CutPrefix(key, before)
 	site, _, _ = strings.Cut(rest, "/")
-	if !ok || !strings.HasPrefix(rest[len(site):], after) || !NamePattern.MatchString(site) {
+	if !ok || !strings.HasPrefix(rest[len(site):], after) || !siterules.NamePattern.MatchString(site) {
 		return "", "", false
 	}
 	return key[:len(before)+len(site)+len(after)], site, true

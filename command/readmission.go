@@ -5,14 +5,6 @@ import (
 	"time"
 )
 
-// SettingsOfReadmissions and SettingsOfExpiredNodes are prefixes of setting names. The first holds
-// each Readmission, as ReadmissionSetting describes, and the second each ExpiredNode under its Name.
-// Earlier versions ignore both, and renew no expired certificate.
-const (
-	SettingsOfReadmissions = SettingsOfSites + "readmit/"
-	SettingsOfExpiredNodes = SettingsOfSites + "expired/"
-)
-
 // The default and the largest value of ReadmissionRequest.TTL.
 const (
 	DefaultReadmissionTTL = 24 * time.Hour
@@ -38,7 +30,7 @@ func (r Readmission) Covers(n ExpiredNode, now time.Time) bool {
 }
 
 // ReadmissionSetting returns the setting that holds the readmission with the given Name.
-func ReadmissionSetting(name string) string { return fitSettingName(SettingsOfReadmissions, name) }
+func ReadmissionSetting(name string) string { return FitSettingName(SettingsOfReadmissions, name) }
 
 // ReadmissionRequest names the node or the site to readmit.
 type ReadmissionRequest struct {
@@ -77,8 +69,8 @@ type Readmissions struct {
 
 // StoredReadmissions returns all records in a view, including the obsolete ones, ordered by name.
 func StoredReadmissions(v View) (all Readmissions, err error) {
-	if all.Readmitted, err = decodeSettingsUnder[Readmission](v, SettingsOfReadmissions); err == nil {
-		all.Waiting, err = decodeSettingsUnder[ExpiredNode](v, SettingsOfExpiredNodes)
+	if all.Readmitted, err = ReadJSONSettings[Readmission](v, SettingsOfReadmissions); err == nil {
+		all.Waiting, err = ReadJSONSettings[ExpiredNode](v, SettingsOfExpiredNodes)
 	}
 	return all, err
 }

@@ -7,36 +7,6 @@ import (
 	"time"
 )
 
-// Record is the state of one key at some revision.
-type Record struct {
-	Key   string
-	Value []byte // must not be modified, because it may share memory with the store
-	// Flags is opaque to Holdfast.
-	Flags uint64
-	// LockIndex counts how often the key's lock has been acquired. It never decreases while the key
-	// exists. It starts again if the key is deleted, so it is not a fencing token.
-	LockIndex uint64
-	// Session is the ID of the session that holds the lock, or empty if the lock is free.
-	Session string
-	// CreateRevision and ModifyRevision are the revisions at which the key was created and last
-	// changed.
-	CreateRevision uint64
-	ModifyRevision uint64
-	// TTL is the time after its last write or renewal at which the key expires, or zero if it does
-	// not expire.
-	TTL time.Duration
-	// Expires is that point in time by the leader's wall clock, for display. Renewals are not changes
-	// of the key, so it is set only if a voter or a learner has read the key's current record.
-	Expires time.Time
-}
-
-// recordCost is the overhead in bytes that is charged for each record in addition to its key and
-// value. It stands for both the memory and the time that collecting a record takes.
-const recordCost = 512
-
-// Cost estimates the cost of collecting the record for a response, in bytes.
-func (r *Record) Cost() int64 { return recordCost + int64(len(r.Key)+len(r.Value)) }
-
 // Role is the role that a member was configured with. Whether it votes right now depends on the
 // Raft configuration: a new voter is a non-voter until it has caught up.
 type Role string
@@ -208,48 +178,8 @@ type View interface {
 	Close()
 }
 
-// Position identifies one change in history: change number K, counted from 0, within a revision.
-// The zero Position identifies no change.
-type Position struct {
-	Revision uint64
-	K        uint32
-}
-
 // EndOf returns the position after all changes of a revision.
 func EndOf(revision uint64) Position { return Position{Revision: revision, K: math.MaxUint32} }
-
-// IsEnd reports whether p is after all changes of its revision.
-func (p Position) IsEnd() bool { return p.K == math.MaxUint32 }
-
-// WholeRevision returns the last revision that ends at or before p.
-func (p Position) WholeRevision() uint64 {
-	if p.IsEnd() || p.Revision == 0 {
-		return p.Revision
-	}
-	return p.Revision - 1
-}
-
-// Before reports whether p comes before q in history.
-func (p Position) Before(q Position) bool {
-	return p.Revision < q.Revision || p.Revision == q.Revision && p.K < q.K
-}
-
-// Change is one change of a key.
-type Change struct {
-	At Position
-	// Prev is the position of the key's previous change. It is zero if the key did not exist.
-	Prev    Position
-	Deleted bool
-	// Record is the state of the key after the change. For a delete, only Key and ModifyRevision
-	// are set.
-	Record Record
-	// Wall is the leader's wall-clock time when the revision was proposed, for display. It is zero
-	// if the time is no longer known.
-	Wall time.Time
-	// Author is the encoded author of the change (see DecodeAuthor), or nil if the author is
-	// unknown.
-	Author []byte
-}
 
 // Retention configures how much history is kept. The store keeps enough to satisfy both Age and
 // Changes, but never more than Bytes.

@@ -1,8 +1,6 @@
 package command
 
-import (
-	"time"
-)
+import "time"
 
 // RolloutSpec describes a rollout.
 type RolloutSpec struct {

@@ -6,9 +6,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// SettingsOfRollouts is the prefix of the settings that hold rollouts, their sites and their versions.
-const SettingsOfRollouts = "rollouts/"
-
 // RolloutStep changes keys and the records of a rollout in one revision, or changes nothing if any of its
 // conditions fails. Only the leader can issue it.
 type RolloutStep struct {

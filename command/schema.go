@@ -8,9 +8,6 @@ import (
 	"strings"
 )
 
-// SettingsOfSchemas holds the SchemaRules of each schema, as JSON, under MATCH/PREFIX. They need LevelFleets.
-const SettingsOfSchemas = "schema/"
-
 // MaxSchemas is the maximum number of schemas.
 const MaxSchemas = 256
 

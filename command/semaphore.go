@@ -5,19 +5,6 @@ import (
 	"strings"
 )
 
-// SemaphoreSuffix ends the name of the key that lists the holders of a semaphore. In Consul's recipe, each
-// contender locks PREFIX/SESSION, and adds itself to PREFIX/.lock. No session holds that list, but a
-// recovery must keep it like a locked key, because an older list would admit too many holders.
-const SemaphoreSuffix = "/.lock"
-
-// Semaphore returns the key of the list of holders if r is the key of a semaphore's contender, and "" otherwise.
-func (r *Record) Semaphore() string {
-	if prefix, ok := strings.CutSuffix(r.Key, "/"+r.Session); ok && r.Session != "" {
-		return prefix + SemaphoreSuffix
-	}
-	return ""
-}
-
 // CheckSemaphoreIdle returns ErrKeyLocked if key lists the holders of a semaphore that has a contender.
 func CheckSemaphoreIdle(v View, key string) error {
 	prefix, ok := strings.CutSuffix(key, SemaphoreSuffix)

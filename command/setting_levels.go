@@ -3,6 +3,8 @@ package command
 import (
 	"bytes"
 	"encoding/json"
+
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // Level returns the lowest protocol version at which members honor the setting with the given value.
@@ -50,7 +52,7 @@ func levelOfLockPause(value []byte) uint32 {
 
 func levelOfSitePolicy(value []byte) uint32 {
 	var p SitePolicy
-	if json.Unmarshal(value, &p) == nil && (p.HistoryAge != "" || p.NoKeys || SelectsByLabel(p.Site)) {
+	if json.Unmarshal(value, &p) == nil && (p.HistoryAge != "" || p.NoKeys || siterules.SelectsByLabel(p.Site)) {
 		return LevelFleets
 	}
 	return levelIf(len(p.Prefixes) > 0, LevelEdges)

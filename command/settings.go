@@ -1,8 +1,10 @@
 package command
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -77,18 +79,47 @@ func decodeSettings(body *reader) *SettingsChange {
 	return c
 }
 
-// SettingsOfTokens is the prefix of the names of all ACL settings. SettingsOfUses is the prefix of
-// the ACL settings that record when each token was last used.
-const (
-	SettingsOfTokens = "acl/"
-	SettingsOfUses   = SettingsOfTokens + "use/"
-)
-
-// readJSON returns the decoded value of a setting and its revision. A missing setting has the zero value.
-func readJSON[T any](r SettingsReader, name string) (decoded T, revision uint64, err error) {
+// ReadJSONSetting returns the decoded value of a setting and its revision. A missing setting has the zero value.
+func ReadJSONSetting[T any](r SettingsReader, name string) (decoded T, revision uint64, err error) {
 	value, revision, err := r.Setting(name)
 	if err == nil && len(value) > 0 {
 		err = json.Unmarshal(value, &decoded)
 	}
 	return decoded, revision, err
+}
+
+// FitSettingName returns prefix followed by name. If that is too long for a setting, its end is
+// replaced by "#" and a hash. No site or node has "#" in its name.
+func FitSettingName(prefix, name string) string {
+	setting := prefix + name
+	if len(setting) <= MaxSettingName {
+		return setting
+	}
+	hash := sha256.Sum256([]byte(name))
+	end := fmt.Sprintf("#%x", hash[:16])
+	return setting[:MaxSettingName-len(end)] + end
+}
+
+// ReadJSONSettings returns the decoded values of the settings under a prefix.
+func ReadJSONSettings[T any](v View, prefix string) ([]T, error) {
+	all := []T{}
+	var invalid error
+	err := v.Settings(prefix, "", func(s Setting) bool {
+		var value T
+		if err := json.Unmarshal(s.Value, &value); err != nil {
+			invalid = fmt.Errorf("decode setting %s: %w", s.Name, err)
+		}
+		all = append(all, value)
+		return invalid == nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, invalid
+}
+
+// SettingsReader is the part of a View that reads settings.
+type SettingsReader interface {
+	Setting(name string) (value []byte, modifyRevision uint64, err error)
+	Settings(prefix, after string, fn func(Setting) bool) error
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 func TestSelectsSite_RequiresEveryTerm(t *testing.T) {
@@ -15,7 +16,7 @@ func TestSelectsSite_RequiresEveryTerm(t *testing.T) {
 		"ring=canary+region=north": true, "region=north+ring=stable": false,
 		"shop-*+ring=canary": true, "depot-*+ring=canary": false,
 	} {
-		if got := command.SelectsSite(selector, "shop-1", labels); got != want {
+		if got := siterules.SelectsSite(selector, "shop-1", labels); got != want {
 			t.Errorf("SelectsSite(%q) = %v, want %v", selector, got, want)
 		}
 	}

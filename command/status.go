@@ -37,31 +37,6 @@ type Hello struct {
 	MayOnlyLearn bool `json:"-"`
 }
 
-// Predecessor records that an earlier cluster still counts this voter as a member. A new cluster at the
-// voter's address is then probably a mistake.
-type Predecessor struct {
-	Evidence string `json:"evidence"`
-	// Replaced is set if the voter's own cluster exists already.
-	Replaced bool `json:"replaced,omitempty"`
-}
-
-// Outdated records why a data directory is no longer valid for its member. The node can only join
-// again as a new member.
-type Outdated struct {
-	Why string `json:"why"`
-	// Ahead is true if the directory holds entries that the cluster lacks, for example after the
-	// voters were rolled back to a backup. Otherwise the directory itself was rolled back.
-	Ahead bool `json:"ahead,omitempty"`
-}
-
-// Err returns ErrAhead or ErrWentBack, with the reason as its detail.
-func (o *Outdated) Err() error {
-	if o.Ahead {
-		return ErrAhead.With("%s", o.Why)
-	}
-	return ErrWentBack.With("%s", o.Why)
-}
-
 // Site is one location and its servers, as /v1/sites returns it.
 type Site struct {
 	Name    string
@@ -258,31 +233,6 @@ const (
 	CopyFull   = "full"  // the whole state
 )
 
-// Link holds a node's statistics about its connection to another node, the peer.
-type Link struct {
-	Connected   bool
-	Encrypted   bool      // connected, and only with TLS
-	LastContact time.Time // when data last arrived from the peer; zero if never
-	RemoteAddr  string    // remote host:port of the newest connection
-	BytesSent   uint64
-	EntriesSent uint64 // entries that the peer has accepted from this node as leader
-	Paused      bool   // the peer has told this node, as leader, that its replication is paused
-	// Taken is the index of the last entry that the peer has accepted from this node while this
-	// node was the leader.
-	//
-	// Pace is the recent replication rate in bytes of entries per second, or 0 if it is unknown.
-	//
-	// UnderWay is the number of bytes of later entries that have already reached the peer. It is an
-	// estimate based on Pace.
-	Taken          uint64
-	Pace, UnderWay float64
-	// Bandwidth is the throughput of replication in bytes per second while the link limits it, and otherwise 0.
-	Bandwidth float64
-	// TransferError is the reason why this node recently failed to connect to the peer for a state
-	// transfer.
-	TransferError string
-}
-
 // Replica is the leader's view of one learner, as /v1/replicas returns it. The counters cover the
 // time since the current leader's process started.
 type Replica struct {
@@ -329,126 +279,44 @@ type LogPlace struct {
 	Warning bool
 }
 
-// NodeStatus is a node's current view of itself and of the cluster.
-type NodeStatus struct {
-	ID, Name, Site  string
-	HTTPAddr        string
-	RaftAddr        string
-	Cluster         Cluster
-	State           string // "Leader", "Follower", "Candidate", "Learner", "Shutdown"
-	Leader          string // name of the leader; empty if unknown
-	LeaderID        string
-	LeaderRaftAddr  string
-	VoterRaftAddrs  []string
-	Term            uint64
-	LastIndex       uint64 // last entry in the log
-	CommitIndex     uint64
-	AppliedIndex    uint64 // applied by the state machine
-	Revision        uint64
-	Lineage         Lineage
-	LastContact     time.Duration
-	RoundTrip       time.Duration // to the home site; 0 at the home site
-	Ready           bool
-	NotReadyBecause string // why Ready is false
-	// Degraded and FaultyLinks have the same meaning as in ReplicaStatus. A degraded learner is
-	// still ready.
-	Degraded    string
-	FaultyLinks []FaultyLink
-	// LocksPaused is for how much longer this node, as the leader, grants no locks.
-	LocksPaused time.Duration
-	// LocksUnknown is LockPause.Unknown, if this node is the leader.
-	LocksUnknown bool
-	// UnprotectedKeys, WithheldKeys, UnheardJournals and UnreachedRevision are as in ReplicaStatus.
-	UnheardJournals   string
-	UnprotectedKeys   string
-	WithheldKeys      string
-	UnreachedRevision uint64
-	Disk              Disk
-	Started           time.Time
-	Version           string
-	// LeaderChanges counts the changes of leader that this process has seen. ElectionsForced counts
-	// how often this node forced its own election because the voters found that there was no
-	// leader.
-	LeaderChanges, ElectionsForced uint64
-}
-
-// SilentAfter is the time without a liveness report after which the leader considers a member
-// unreachable. Members report twice a second.
-const SilentAfter = 3 * time.Second
-
-// Health is the leader's view of the cluster's health.
-type Health struct {
-	// Healthy is true if every member is healthy. FailureTolerance is the number of voters that may
-	// fail without losing a healthy majority.
-	Healthy          bool
-	FailureTolerance int
-	Leader           string // the leader's ID
-	// Configuration is the log index of the Raft configuration from which Members was built.
-	Configuration uint64
-	Members       []MemberHealth // ordered by name
-}
-
-// MemberHealth is the leader's view of one member's health.
-type MemberHealth struct {
-	ID, Name, Site, Address, Version string
-	Role                             Role
-	Voter, Leader                    bool
-	// LastContact is the time since the member last reported to the leader. It is negative if the
-	// member has not reported.
-	LastContact time.Duration
-	// RoundTrip is the round-trip time to a member at another site. The interval between its
-	// reports is longer by that time.
-	RoundTrip           time.Duration `json:",omitempty"`
-	LastTerm, LastIndex uint64        // the last entry in its log
-	Disk                DiskState
-	Healthy             bool
-	// StableSince is when Healthy last changed, as far as this leader has seen.
-	StableSince time.Time
-	// UnhealthyBecause is the reason why the member is unhealthy. It is empty for a healthy member.
-	UnhealthyBecause string
-}
-
-// Autopilot configures how the leader promotes, replaces and removes members automatically.
-type Autopilot struct {
-	// CleanupDeadServers enables the removal of dead members: voters and spares after
-	// VoterCleanupTime, and learners after LearnerCleanupTime. Voters are removed only down to
-	// MinQuorum, or down to three if MinQuorum is 0. A removed member that returns joins again
-	// automatically.
-	CleanupDeadServers bool
-	// LastContactThreshold is how long a healthy member may be silent, in addition to the half
-	// second between its reports. MaxTrailingLogs is how many log entries it may lack.
-	LastContactThreshold time.Duration
-	MaxTrailingLogs      uint64
-	MinQuorum            uint64
-	// ServerStabilizationTime is how long a member must have been healthy before it
-	// becomes a voter.
-	ServerStabilizationTime time.Duration
-	// The next three fields exist for compatibility with Consul, and have no effect.
-	RedundancyZoneTag       string
-	DisableUpgradeMigration bool
-	UpgradeVersionTag       string
-	// DeadServerTime is the time without a report after which a voter is considered dead, and a
-	// spare replaces it.
-	DeadServerTime     time.Duration
-	VoterCleanupTime   time.Duration
-	LearnerCleanupTime time.Duration
-}
-
-// SettingAutopilot names the setting that holds an Autopilot as JSON.
-const SettingAutopilot = "autopilot"
-
-// DefaultAutopilot applies until the setting is first set. It does not remove dead members, so that
-// a site that is cut off for days stays visible. If cleanup is enabled, the default times leave
-// room to repair and restart a host.
-var DefaultAutopilot = Autopilot{
-	LastContactThreshold: 200 * time.Millisecond, MaxTrailingLogs: 250,
-	DeadServerTime: 10 * time.Second, VoterCleanupTime: 15 * time.Minute, LearnerCleanupTime: 72 * time.Hour,
-}
-
 // FaultyLink is a link between two nodes that does not carry full-size messages.
 type FaultyLink struct {
 	// From and To are the names of the nodes, in the direction that fails.
 	From, To string
 	// Problem describes the fault in a sentence that names both nodes.
 	Problem string
+}
+
+// A ForeignNode is a node that has tried to connect with the data of another cluster, as the learners
+// and edges of a lost cluster do after a rebuild. It is only a report, and must never grant anything.
+type ForeignNode struct {
+	Site, Name, ClusterID string
+	// Votes is set if the node has tried to send Raft messages, so its cluster may still grant locks.
+	Votes bool `json:"-"`
+}
+
+// ForeignNodeProblem and ForeignNodeRemedy describe a ForeignNode to the operator.
+const (
+	ForeignNodeProblem = "rejected for belonging to another cluster; such a node keeps serving that cluster's data, and accepts tokens that were deleted here"
+	ForeignNodeRemedy  = "if this cluster replaces that one, move the node's data directory away (keep it, as it may have later writes) " +
+		"and restart the node, with a new join token if it used one; otherwise correct its --join"
+)
+
+// String returns the node's site and name.
+func (n ForeignNode) String() string { return n.Site + "/" + n.Name }
+
+// DroppedNodeProblem and DroppedNodeRemedy describe an entry of ReplicaStatus.DroppedNodes to the operator.
+const (
+	DroppedNodeProblem = "still running after being dropped from the cluster; such a node serves old data until it can rejoin"
+	DroppedNodeRemedy  = "run holdfast status on the node to see why it cannot rejoin, or stop it with holdfast operator lockout add --site SITE --node NAME --force"
+)
+
+// Rival describes a node of this cluster that follows another promotion to the same epoch.
+type Rival struct {
+	// Node is the node's name, and Revision the revision that it has reached.
+	Node     string
+	Revision uint64
+	// Home is the site that the node takes for the home site, and Promoted is the time of that promotion.
+	Home     string
+	Promoted time.Time
 }

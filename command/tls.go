@@ -7,9 +7,6 @@ import (
 	"time"
 )
 
-// SettingTLS names the setting that decides whether connections between nodes require TLS.
-const SettingTLS = "tls"
-
 // The values of SettingTLS. If the setting does not exist, the leader requires TLS as soon as all
 // members support it.
 const (

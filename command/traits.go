@@ -1,8 +1,6 @@
 package command
 
-import (
-	"slices"
-)
+import "slices"
 
 // Traits describes the rights that a command needs and its effects beyond the keys in [Ops]. Every
 // command must set Right and Growth; [Validate] rejects a command that does not.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -222,7 +223,7 @@ func (c *Txn) Read(v View) (*TxnResult, error) {
 // Cost returns the total [Record.Cost] of the records that the transaction would return if it ran
 // on v. It stops counting once the total exceeds MaxAnswer.
 func (c *Txn) Cost(v View) (int64, error) {
-	cost := func(records, bytes uint64) int64 { return int64(records*recordCost + bytes) }
+	cost := func(records, bytes uint64) int64 { return int64(records*keyrecord.BaseCost + bytes) }
 	records, bytes, err := c.Gives(v, func(records, bytes uint64) bool { return cost(records, bytes) > MaxAnswer })
 	return cost(records, bytes), err
 }

@@ -70,15 +70,7 @@ type UndoChange struct {
 	Ephemeral bool `json:",omitempty"`
 }
 
-// UndoChangeOf converts a change to the form in which it is uploaded.
-func UndoChangeOf(c *Change) UndoChange {
-	return UndoChange{
-		Key: []byte(c.Record.Key), Index: c.At.Revision, Deleted: c.Deleted, Value: c.Record.Value, Flags: c.Record.Flags,
-		TTL: c.Record.TTL, Time: c.Wall, Author: DecodeAuthor(c.Author), Ephemeral: c.Record.Session == EphemeralSession,
-	}
-}
-
-// Change is the inverse of UndoChangeOf.
+// Change is the inverse of restorecmd.undoChangeOf.
 func (u *UndoChange) Change() Change {
 	c := Change{
 		At: Position{Revision: u.Index}, Deleted: u.Deleted, Wall: u.Time,

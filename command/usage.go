@@ -3,11 +3,11 @@ package command
 import (
 	"cmp"
 	"encoding/binary"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/maphash"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // Owner identifies the token or login subject to which the use of shared resources is charged. It is
@@ -23,7 +23,7 @@ func (id UUID) Owner() Owner {
 // Team returns the owner whose share o uses. All tokens with the same root prefix have one share, so that a team
 // gains nothing by having many tokens. A root with {site} stands for many teams, and is disregarded.
 func (o Owner) Team(root string) Owner {
-	if root == "" || HasSitePlaceholder(root) {
+	if root == "" || siterules.HasSitePlaceholder(root) {
 		return o
 	}
 	return Owner(maphash.String(teamSeed, root)) | 1<<63
@@ -31,14 +31,6 @@ func (o Owner) Team(root string) Owner {
 
 // teamSeed may differ between processes, because teams are neither stored nor sent.
 var teamSeed = maphash.MakeSeed()
-
-// OwnerOf returns the owner of an encoded Author, which may be empty.
-func OwnerOf(author []byte) Owner {
-	if size := len(UUID{}); len(author) <= size || int(author[0]) != size {
-		return 0
-	}
-	return UUID(author[1:]).Owner()
-}
 
 // OwnerInfo describes an Owner to an operator.
 type OwnerInfo struct {
@@ -63,58 +55,6 @@ func (o OwnerInfo) String() string {
 
 // LoginDescription begins the description of each token that a login has created.
 const LoginDescription = "token created via login"
-
-// StoredToken holds the fields of a token's setting that decide whom it is charged to.
-type StoredToken struct {
-	Accessor                      UUID
-	Description, AuthMethod, Root string
-}
-
-// TokenOf returns the token that a setting stores, or nil if it stores none.
-func TokenOf(name string, value []byte) (t *StoredToken) {
-	if !strings.HasPrefix(name, SettingsOfSecrets) || json.Unmarshal(value, &t) != nil {
-		return nil
-	}
-	return t
-}
-
-// Resource is something that the whole cluster shares, and that the leader accounts for.
-type Resource uint8
-
-// The shared resources of the cluster, which are all measured in bytes.
-const (
-	ResourceResults  Resource = iota // the results of writes with idempotency keys
-	ResourceSessions                 // sessions, and their places in the queues of locks
-	ResourceLogins                   // tokens from logins
-	ResourceWrites                   // writes that wait to be committed
-	ResourceHistory                  // changes that are younger than Retention.Age
-	NumResources
-)
-
-// String returns the name of the resource in the API and the metrics.
-func (r Resource) String() string {
-	return [NumResources]string{"idempotency", "sessions", "logins", "write-queue", "history"}[r]
-}
-
-// Charge is a change in the use of a resource. Its Author and Key are valid only during the call that receives it.
-type Charge struct {
-	Resource Resource
-	Author   []byte // encoded
-	Bytes    int64  // negative if the resource was freed
-	// Token replaces Author for ResourceLogins. Other tokens are passed too, because their roots define the teams.
-	Token *StoredToken
-	// Root is that of a session, which may outlive the token that tells its team.
-	Root string
-	// The remaining fields are set for ResourceHistory. Key is empty unless a user's key has changed, and
-	// Written is then the size of that key and its value, or 0 for a delete.
-	Revision uint64
-	Stamp    Stamp
-	Key      string
-	Written  int64
-}
-
-// ScarceAt is the fraction of a shared resource above which its largest users are held back.
-const ScarceAt = 0.8
 
 // Usage reports who uses the shared resources.
 type Usage struct {
@@ -175,23 +115,5 @@ const (
 	HourlyQuotaRemedy = "wait until earlier writes are an hour old, or have an operator raise the quota"
 )
 
-// ShareExceeded returns the error for an owner that has no room left in r. It uses codes that all releases know.
-func ShareExceeded(r Resource, used, capacity int64) *Error {
-	code := ErrBusy
-	switch r {
-	case ResourceResults:
-		code = ErrOnceFull
-	case ResourceSessions, ResourceLogins:
-		code = ErrQuotaExceeded
-	}
-	return code.With("%s of the resource %q (%d of %d bytes), and nothing was written", OverShare, r, used, capacity).Because(ReasonOverShare)
-}
-
-// ErrHistoryShare is like the result of ShareExceeded for ResourceHistory.
+// ErrHistoryShare is like the result of accounting.ShareExceeded for accounting.ResourceHistory.
 var ErrHistoryShare = ErrBusy.With("%s of recent history, and nothing was written", OverShare).Because(ReasonOverShare)
-
-// IsWriteDelayed reports whether the leader has only held back a write, so that it should be proposed again.
-func IsWriteDelayed(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.Code == ErrBusy.Code && e.Reason == ReasonOverShare
-}

@@ -3,14 +3,9 @@ package command
 import (
 	"cmp"
 	"encoding/json"
-	"regexp"
 	"slices"
 	"strings"
 )
-
-// NamePattern matches valid node, site and datacenter names. Such names are safe to use in fault
-// switch addresses, tables, HTTP headers and file names.
-var NamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
 // Validate returns ErrInvalidCommand if the state machine could not apply c. Nodes call it before
 // they propose a command, because every node must be able to apply every committed command.
@@ -142,9 +137,6 @@ func validPrefix(prefix string) error {
 	}
 	return validKey(prefix)
 }
-
-// MaxSettingName is the maximum length in bytes of a setting's name, including its prefix.
-const MaxSettingName = MaxOnceKey
 
 func validName(what, name string) error {
 	if name == "" || len(name) > MaxSettingName {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -35,7 +36,7 @@ func BenchmarkCatchUp(b *testing.B) {
 	index, version := uint64(0), uint64(0)
 	entry := func(keys []int) *raft.Log {
 		index++
-		e := command.NewEntry(320 * len(keys))
+		e := logentry.NewEntry(320 * len(keys))
 		for _, k := range keys {
 			version++
 			binary.BigEndian.PutUint64(value, version)
@@ -92,7 +93,7 @@ func BenchmarkApplyTxns(b *testing.B) {
 	txn := command.Txn{Ops: make([]command.TxnOp, 10)}
 	b.ReportAllocs()
 	for index := uint64(1); b.Loop(); index++ {
-		e := command.NewEntry(16 * 3000)
+		e := logentry.NewEntry(16 * 3000)
 		for range 16 {
 			for i := range txn.Ops {
 				txn.Ops[i] = command.TxnOp{Verb: command.VerbSet, Key: keys[rand.IntN(len(keys))], Value: value, Flags: index}

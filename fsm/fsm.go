@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -98,10 +99,10 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 		case raft.LogConfiguration:
 			b.Configuration(l.Index, l.Term, raft.DecodeConfiguration(l.Data))
 		case raft.LogCommand:
-			if err := command.CheckSeal(l.Data, l.Extensions); err != nil {
+			if err := logentry.CheckSeal(l.Data, l.Extensions); err != nil {
 				return fmt.Errorf("apply entry %d: %w", l.Index, err)
 			}
-			entry, err := command.DecodeEntry(l.Data)
+			entry, err := logentry.DecodeEntry(l.Data)
 			if err != nil {
 				panic(fmt.Sprintf("fsm: entry %d of term %d: %v", l.Index, l.Term, err))
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -37,11 +38,11 @@ func newFSM(t *testing.T) (*FSM, *store.State) {
 
 // entry returns a log entry that contains the commands.
 func entry(index uint64, stamp command.Stamp, commands ...command.Command) *raft.Log {
-	b := command.NewEntry(0)
+	b := logentry.NewEntry(0)
 	for _, c := range commands {
 		b = command.Append(b, c)
 	}
-	command.SetTime(b, stamp, time.Unix(int64(index), 0))
+	logentry.SetTime(b, stamp, time.Unix(int64(index), 0))
 	return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: b}
 }
 
@@ -315,10 +316,10 @@ func TestApply_RejectsAnEntryWithABadChecksum(t *testing.T) {
 	var failure error
 	f := New(s, func(err error) { failure = err })
 	l := entry(1, 0, putOf("k", "red", 0))
-	l.Extensions = command.Seal(l.Data)
+	l.Extensions = logentry.Seal(l.Data)
 	apply(t, f, l)
 	l = entry(2, 0, putOf("k", "blue", 0))
-	l.Extensions = command.Seal(l.Data)
+	l.Extensions = logentry.Seal(l.Data)
 	l.Data[len(l.Data)-1]++
 	if _, bad := f.Apply(l).(error); !bad || !errors.Is(failure, command.ErrUnsealed) {
 		t.Errorf("a changed entry was applied; failure: %v", failure)
@@ -399,7 +400,7 @@ func BenchmarkApplyBatchOf64Puts(b *testing.B) {
 	index := uint64(0)
 	for b.Loop() {
 		index++
-		e := command.NewEntry(64 * 300)
+		e := logentry.NewEntry(64 * 300)
 		for i := range 64 {
 			e = command.Append(e, &command.Put{Key: fmt.Sprintf("bench/%08d", (index*64+uint64(i))%100_000), Value: make([]byte, 256), Flags: index})
 		}

@@ -4,19 +4,20 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 )
 
 // observer reports entries to a callback after they have been applied. Only the goroutine that
 // applies entries uses it.
 type observer struct {
-	observe func(index, term uint64, e *command.Entry, results []command.Result)
+	observe func(index, term uint64, e *logentry.Entry, results []command.Result)
 	pending []appliedEntry // entries of the current batch
 }
 
 // appliedEntry is an entry that has not been reported yet.
 type appliedEntry struct {
 	index, term uint64
-	entry       *command.Entry
+	entry       *logentry.Entry
 	results     []command.Result
 }
 
@@ -27,7 +28,7 @@ type appliedEntry struct {
 //
 // fn runs on the goroutine that applies entries, so it must be quick. It must not retain e. Observe
 // must be called before the first entry is applied.
-func (f *FSM) Observe(fn func(index, term uint64, e *command.Entry, results []command.Result)) {
+func (f *FSM) Observe(fn func(index, term uint64, e *logentry.Entry, results []command.Result)) {
 	f.observe = fn
 }
 
@@ -37,7 +38,7 @@ func (f *FSM) Observe(fn func(index, term uint64, e *command.Entry, results []co
 func (f *FSM) Awaited(waits func(id command.ID) bool) { f.records.awaited = waits }
 
 // enqueue records an entry of the current batch, to be reported once the batch is visible.
-func (o *observer) enqueue(l *raft.Log, e *command.Entry, results []command.Result) {
+func (o *observer) enqueue(l *raft.Log, e *logentry.Entry, results []command.Result) {
 	if o.observe != nil && l.Type == raft.LogCommand {
 		o.pending = append(o.pending, appliedEntry{l.Index, l.Term, e, results})
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 )
 
 // A write that its sender considers lost must not take effect under a later leader.
@@ -15,7 +16,7 @@ func TestApply_IgnoresAnEntryProposedForAnotherTerm(t *testing.T) {
 	f, s := newFSM(t)
 	meant := func(index, term uint64, commands ...command.Command) []command.Result {
 		l := entry(index, command.Stamp(10*index), commands...)
-		command.SetTerm(l.Data, term)
+		logentry.SetTerm(l.Data, term)
 		l.Term = 7
 		return apply(t, f, l)
 	}
@@ -53,7 +54,7 @@ func TestObserve_ReportsEntriesOnceTheyAreVisible(t *testing.T) {
 		revision    uint64
 	}
 	var got []told
-	f.Observe(func(index, term uint64, e *command.Entry, results []command.Result) {
+	f.Observe(func(index, term uint64, e *logentry.Entry, results []command.Result) {
 		if applied, _ := s.Applied(); applied < index {
 			t.Errorf("told of entry %d while readers see %d", index, applied)
 		}
@@ -77,7 +78,7 @@ func TestObserve_DoesNotReportAFailedBatch(t *testing.T) {
 	s := openState(t, t.TempDir())
 	f := New(s, func(error) {})
 	told := 0
-	f.Observe(func(uint64, uint64, *command.Entry, []command.Result) { told++ })
+	f.Observe(func(uint64, uint64, *logentry.Entry, []command.Result) { told++ })
 	// A real proposal with a key of this size would fail validation.
 	f.ApplyBatch([]*raft.Log{entry(1, 0, putOf("a", "1", 0)), entry(2, 0, putOf(string(make([]byte, 64<<10)), "x", 0))})
 	if told != 0 {
@@ -89,7 +90,7 @@ func TestApply_IgnoresTheStampOfARejectedEntryAtLevelFleets(t *testing.T) {
 	f, s := newFSM(t)
 	apply(t, f, entry(1, 10, &command.SetSessionDeadlines{}))
 	late := entry(2, 1000, putOf("k", "1", 0))
-	command.SetTerm(late.Data, 5)
+	logentry.SetTerm(late.Data, 5)
 	late.Term = 7
 	apply(t, f, late)
 	if now, _ := s.Stamp(); now != 10 {

@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store"
 )
 
 func quotaOf(prefix string, keys, bytes uint64) *command.QuotaSet {
-	return &command.QuotaSet{Prefix: prefix, PerSite: command.HasSitePlaceholder(prefix), Limits: command.QuotaLimits{MaxKeys: keys, MaxBytes: bytes}}
+	return &command.QuotaSet{Prefix: prefix, PerSite: siterules.HasSitePlaceholder(prefix), Limits: command.QuotaLimits{MaxKeys: keys, MaxBytes: bytes}}
 }
 
 // quotas returns the quotas, after checking their usage against a scan of the keys.

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -103,7 +104,7 @@ func TestRestore_HasTheSameResultInAnyBatching(t *testing.T) {
 	for batching, sizes := range [][]int{{6}, {1, 1, 1, 1, 1, 1}, {3, 3}, {4, 2}} {
 		f, s := newFSM(t)
 		var told []uint64
-		f.Observe(func(index, _ uint64, e *command.Entry, results []command.Result) {
+		f.Observe(func(index, _ uint64, e *logentry.Entry, results []command.Result) {
 			if e == nil {
 				return // the state already included the entry
 			}

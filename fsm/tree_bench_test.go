@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -24,7 +25,7 @@ func BenchmarkDeleteTree(b *testing.B) {
 		f, index := New(s, func(err error) { b.Error(err) }), uint64(0)
 		do := func(c command.Command) {
 			index++
-			f.Apply(&raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: command.Append(command.NewEntry(0), c)})
+			f.Apply(&raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: command.Append(logentry.NewEntry(0), c)})
 		}
 		for k := 0; k < keys; k += 1000 {
 			var many command.PutMany

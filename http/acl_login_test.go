@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login/logintest"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -160,7 +161,7 @@ func (s *interruptedStore) Propose(ctx context.Context, c command.Command) (comm
 func TestLogin_WithholdsTheTokenIfTheMethodHasChanged(t *testing.T) {
 	s := newLoginServer(t, binds("policy", "team-a", ""))
 	s.unguarded = &interruptedStore{s.unguarded, func() { s.putRule(binds("root", "a/", "")) }}
-	_, err := s.security().ServeLogin(t.Context(), command.Login{AuthMethod: "k8s", BearerToken: s.issuer.JWT("a", nil)})
+	_, err := s.security().ServeLogin(t.Context(), provenance.Login{AuthMethod: "k8s", BearerToken: s.issuer.JWT("a", nil)})
 	if tokens := s.stored("acl/token/"); !errors.Is(err, command.ErrBusy) || tokens != 1 {
 		t.Errorf("got %v, and %d tokens with the bootstrap token", err, tokens)
 	}

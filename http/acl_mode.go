@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 )
 
 // A node enforces the stricter of its own flags and the cluster's command.ACLSetting.
@@ -117,7 +118,7 @@ func (s *Server) modeIn(v command.View) (command.ACLMode, error) {
 func (s *Server) keptMode(v command.View, setting command.ACLSetting) command.ACLMode {
 	mode, _ := command.ReadKeptMode(v, command.SettingsOfKeptModes, setting)
 	if mode != "" && !s.IsEdge() {
-		mode, _ = command.ReadKeptMode(v, command.KeptModeOfLearner(s.status.Status().Name), setting)
+		mode, _ = command.ReadKeptMode(v, keptrules.KeptModeOfLearner(s.status.Status().Name), setting)
 	}
 	return mode
 }

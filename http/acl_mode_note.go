@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // isLeaderIgnoringTokens reports the leader's answer to askLeaderAboutTokens. Until it has one, it uses the
@@ -66,7 +67,7 @@ func (s *Server) askLeaderAboutTokens(ctx context.Context) {
 	if s.enforcement.ofLeader.Load() != 0 || leads() {
 		return
 	}
-	_, err := s.unguarded.RenewSession(command.WithProof(ctx, command.Proof{Secret: NewUUID()}), NewUUID())
+	_, err := s.unguarded.RenewSession(provenance.WithProof(ctx, provenance.Proof{Secret: NewUUID()}), NewUUID())
 	switch {
 	case command.ReasonOf(err) == command.ReasonUnknownToken:
 		s.enforcement.ofLeader.Store(leaderChecksTokens)

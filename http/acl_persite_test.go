@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -42,7 +43,7 @@ func TestSitePlaceholder_StandsForTheSiteThatReceivedTheRequest(t *testing.T) {
 			t.Errorf("%s at %s: %d %s", c.key, c.site, w.Code, w.Body)
 		}
 		// The leader has one cached identity of the token for all sites.
-		_, err := leader.Authorize(t.Context(), &command.Forwarded{Command: &command.Put{Key: c.key}, Site: c.site, Proof: &command.Proof{Secret: secret}})
+		_, err := leader.Authorize(t.Context(), &provenance.Forwarded{Command: &command.Put{Key: c.key}, Site: c.site, Proof: &provenance.Proof{Secret: secret}})
 		if (err == nil) != c.allowed {
 			t.Errorf("%s forwarded from %s: %v", c.key, c.site, err)
 		}
@@ -59,7 +60,7 @@ func TestSitePlaceholder_GivesEachSiteItsOwnRootAndIdempotencyKeys(t *testing.T)
 		return shop.n.proposed[0].(*command.Once)
 	}
 	authorize := func(c command.Command, site string) error {
-		_, err := leader.Authorize(t.Context(), &command.Forwarded{Command: c, Site: site, Proof: &command.Proof{Secret: secret}})
+		_, err := leader.Authorize(t.Context(), &provenance.Forwarded{Command: c, Site: site, Proof: &provenance.Proof{Secret: secret}})
 		return err
 	}
 	first, retry, other := write("shop-1"), write("shop-1"), write("shop-2")
@@ -183,7 +184,7 @@ func TestSitePlaceholder_KeepsTheIdempotencyKeysOfATokenForOneSite(t *testing.T)
 	ask(t, shop, "PUT", "/v1/kv/closed", "yes", "X-Consul-Token", token.SecretID, "Idempotency-Key", "monday")
 	// An older edge of the site derives the same key, and the leader accepts it.
 	once := shop.n.proposed[0].(*command.Once)
-	if _, err := leader.Authorize(t.Context(), &command.Forwarded{Command: once, Site: "shop-1", Proof: &command.Proof{Secret: token.SecretID}}); err != nil || strings.Contains(once.Key, "@") {
+	if _, err := leader.Authorize(t.Context(), &provenance.Forwarded{Command: once, Site: "shop-1", Proof: &provenance.Proof{Secret: token.SecretID}}); err != nil || strings.Contains(once.Key, "@") {
 		t.Errorf("the key %s: %v", once.Key, err)
 	}
 }

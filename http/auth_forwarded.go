@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // attachProof adds the client's secret to the request context, so that the leader can authorize any
@@ -20,12 +21,12 @@ func (x *Exchange) attachProof(rt *route) {
 		return
 	}
 	secret := x.Secret()
-	// Without a secret, a write of keys or sessions needs no command.Proof. The leader treats a
+	// Without a secret, a write of keys or sessions needs no provenance.Proof. The leader treats a
 	// write that has none as anonymous.
 	if secret == "" && rt.rule == RuleData {
 		return
 	}
-	x.Request = x.Request.WithContext(command.WithProof(x.Context(), command.Proof{
+	x.Request = x.Request.WithContext(provenance.WithProof(x.Context(), provenance.Proof{
 		Secret: secret, Restore: rt.path == "/v1/snapshot", Operator: rt.rule == RuleOperatorWrite, Checked: x.guard != nil,
 	}))
 }
@@ -33,13 +34,13 @@ func (x *Exchange) attachProof(rt *route) {
 // Authorize is called on the leader for each request that another node forwards. It returns
 // command.ErrForbidden unless the client's token allows the request. Otherwise it returns the
 // author to record, with the token fields taken from the leader's own state.
-func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
+func (s *Server) Authorize(ctx context.Context, f *provenance.Forwarded) (*command.Author, error) {
 	mode := s.ACLMode()
 	if mode == command.ACLOff || needsNoToken(f) || s.isFirstBootstrap(ctx, f) {
 		return f.Author, nil
 	}
 	who, err := s.identifyForwarded(ctx, f)
-	if err == nil && f.Action == command.ActionWrite && f.Command != nil && s.giveWay(ctx, who, f.Command) {
+	if err == nil && f.Action == provenance.ActionWrite && f.Command != nil && s.giveWay(ctx, who, f.Command) {
 		who, err = s.identifyForwarded(ctx, f) // the token may have changed meanwhile
 	}
 	if mode == "" && s.enforcement.ofLeader.Load() == 0 && (err != nil || who.Accessor == acl.Anonymous) {
@@ -74,7 +75,7 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 
 // warnOfRemoteManagement logs, once for each token, that a node at a remote site has seen a secret
 // with which an intruder on its host could create any other token.
-func (s *Server) warnOfRemoteManagement(who *acl.Identity, f *command.Forwarded) {
+func (s *Server) warnOfRemoteManagement(who *acl.Identity, f *provenance.Forwarded) {
 	if f.Voter || f.Proof == nil || f.Proof.Secret == "" || !who.May(acl.Write, acl.ACL, "") {
 		return
 	}
@@ -89,13 +90,13 @@ func (s *Server) warnOfRemoteManagement(who *acl.Identity, f *command.Forwarded)
 // authorized. The leader does not check a restore again, because the restore replaces the token
 // that started it. While f.Lenient is set, some requests that older versions forward without a
 // client identity are exempt too.
-func needsNoToken(f *command.Forwarded) bool {
+func needsNoToken(f *provenance.Forwarded) bool {
 	switch {
 	case f.Proof != nil:
 		return f.Voter && f.Proof.Restore && f.Proof.Checked
 	case f.Author != nil:
 		return false
-	case f.Action == command.ActionRenew, f.Action == command.ActionJournal:
+	case f.Action == provenance.ActionRenew, f.Action == provenance.ActionJournal:
 		// Older versions send no client identity with these actions.
 		return f.Lenient
 	case command.IsData(f.Command):
@@ -106,7 +107,7 @@ func needsNoToken(f *command.Forwarded) bool {
 
 // isFirstBootstrap reports whether a request creates the cluster's first token. That request needs
 // no token.
-func (s *Server) isFirstBootstrap(ctx context.Context, f *command.Forwarded) bool {
+func (s *Server) isFirstBootstrap(ctx context.Context, f *provenance.Forwarded) bool {
 	change, ok := f.Command.(*command.SettingsChange)
 	if !ok || f.Proof != nil || slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
 		return false
@@ -127,7 +128,7 @@ func awaitsBootstrap(ctx context.Context, store guard.Store) bool {
 // identifyForwarded resolves the token of a forwarded request. Every member stores the accessors
 // and hashes of all tokens, so only the secret proves that the request came from the token's
 // holder.
-func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*acl.Identity, error) {
+func (s *Server) identifyForwarded(ctx context.Context, f *provenance.Forwarded) (*acl.Identity, error) {
 	var secret string
 	if f.Proof != nil {
 		secret = f.Proof.Secret
@@ -152,13 +153,13 @@ func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*
 
 // mayForward returns an error unless the client's token allows a forwarded request. It repeats the
 // checks that the forwarding node should have made.
-func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.Forwarded) error {
+func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *provenance.Forwarded) error {
 	if valid, err := s.IsValidAt(ctx, who.Token, f.Site); err != nil {
 		return err
 	} else if !valid {
 		return command.ErrForbidden.With("token with AccessorID '%s' is not valid at site %s", who.Accessor, f.Site)
 	}
-	if len(who.Addresses) > 0 && f.Action == command.ActionWrite && command.IsData(f.Command) && (f.Author == nil || !within(who.Addresses, f.Author.Address)) {
+	if len(who.Addresses) > 0 && f.Action == provenance.ActionWrite && command.IsData(f.Command) && (f.Author == nil || !within(who.Addresses, f.Author.Address)) {
 		return command.ErrForbidden.With("token with AccessorID '%s' is bound to addresses, and %s did not report one of them as the client's address; check that the node runs with --acl", who.Accessor, f.Node)
 	}
 	for key := range command.NamedKeys(f.Command) {
@@ -188,11 +189,11 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 		}
 	}
 	switch {
-	case f.Action == command.ActionJournal, f.Proof != nil && f.Proof.Restore:
+	case f.Action == provenance.ActionJournal, f.Proof != nil && f.Proof.Restore:
 		return g.Need(acl.Write, acl.ACL, "")
-	case f.Action == command.ActionRenew:
+	case f.Action == provenance.ActionRenew:
 		return g.MayUseSession(ctx, command.TraitsOf(f.Command).EndsSession)
-	case f.Action == command.ActionOperate, changesOnlyJobs(f.Command):
+	case f.Action == provenance.ActionOperate, changesOnlyJobs(f.Command):
 		return g.Need(acl.Write, acl.Operator, "")
 	}
 	return g.MayPropose(ctx, f.Command)
@@ -205,7 +206,7 @@ func changesOnlyJobs(c command.Command) bool {
 
 // auditForwarded logs that the leader has rejected a forwarded request. The identity is nil if the
 // client's token is unknown.
-func (s *Server) auditForwarded(f *command.Forwarded, who *acl.Identity) {
+func (s *Server) auditForwarded(f *provenance.Forwarded, who *acl.Identity) {
 	s.log.Warn("rejected an unauthorized request that another node forwarded", "via", f.Node, "site", f.Site)
 	if s.cfg.Audit == nil {
 		return

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
@@ -22,8 +23,8 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 		return &command.Author{Accessor: command.ParseUUID(accessor), Token: "made up"}
 	}
 	own, other, setting := &command.Put{Key: "team/a"}, &command.Put{Key: "prod/db"}, &command.SettingPut{Name: "autopilot"}
-	shown := &command.Proof{Secret: secret}
-	type forwarded = command.Forwarded
+	shown := &provenance.Proof{Secret: secret}
+	type forwarded = provenance.Forwarded
 	for name, test := range map[string]struct {
 		f         forwarded
 		rejection string
@@ -31,7 +32,7 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 		"the secret":                     {forwarded{Command: own, Proof: shown}, ""},
 		"the secret, for another key":    {forwarded{Command: other, Proof: shown}, `'key:write' on "prod/db"`},
 		"a weak secret, a strong author": {forwarded{Command: other, Proof: shown, Author: by(admin.AccessorID)}, `'key:write' on "prod/db"`},
-		"an unknown secret":              {forwarded{Command: own, Proof: &command.Proof{Secret: "guess"}}, "ACL not found"},
+		"an unknown secret":              {forwarded{Command: own, Proof: &provenance.Proof{Secret: "guess"}}, "ACL not found"},
 		"only the accessor":              {forwarded{Command: own, Author: by(accessor)}, "did not forward the secret"},
 		"the accessor, from a voter":     {forwarded{Command: own, Author: by(accessor), Voter: true}, ""},
 		"the accessor, in an upgrade":    {forwarded{Command: own, Author: by(accessor), Lenient: true}, ""},
@@ -39,12 +40,12 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 		"no token, from a voter":         {forwarded{Command: own, Voter: true, Lenient: true}, "anonymous"},
 		"a setting without a token":      {forwarded{Command: setting}, "anonymous"},
 		"a voter's own setting":          {forwarded{Command: setting, Voter: true}, ""},
-		"a setting of a voter's client":  {forwarded{Command: setting, Voter: true, Proof: &command.Proof{}}, "anonymous"},
-		"a restore said to be checked":   {forwarded{Command: &command.Stage{ID: "x"}, Proof: &command.Proof{Restore: true, Checked: true}}, "acl:write"},
+		"a setting of a voter's client":  {forwarded{Command: setting, Voter: true, Proof: &provenance.Proof{}}, "anonymous"},
+		"a restore said to be checked":   {forwarded{Command: &command.Stage{ID: "x"}, Proof: &provenance.Proof{Restore: true, Checked: true}}, "acl:write"},
 		"a second first token":           {forwarded{Command: &command.SettingsChange{Changes: []command.SettingChange{{Name: "acl/bootstrap"}}}}, "acl:write"},
-		"an operator's route":            {forwarded{Command: own, Proof: &command.Proof{Secret: secret, Operator: true}}, "operator:write"},
-		"removing a member":              {forwarded{Action: command.ActionOperate, Proof: shown}, "operator:write"},
-		"a journal's report":             {forwarded{Action: command.ActionJournal}, "acl:write"},
+		"an operator's route":            {forwarded{Command: own, Proof: &provenance.Proof{Secret: secret, Operator: true}}, "operator:write"},
+		"removing a member":              {forwarded{Action: provenance.ActionOperate, Proof: shown}, "operator:write"},
+		"a journal's report":             {forwarded{Action: provenance.ActionJournal}, "acl:write"},
 	} {
 		author, err := s.Authorize(t.Context(), &test.f)
 		if test.rejection == "" && err != nil || test.rejection != "" && (!errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), test.rejection)) {
@@ -66,7 +67,7 @@ func TestAuthorize_EscapesControlCharactersInTheAuditLog(t *testing.T) {
 	var audit bytes.Buffer
 	s.cfg.Audit = &audit
 	const key = "a\u009b\x7f" // encoding/json escapes neither character
-	if _, err := s.Authorize(t.Context(), &command.Forwarded{Command: &command.Put{Key: key}}); !errors.Is(err, command.ErrForbidden) {
+	if _, err := s.Authorize(t.Context(), &provenance.Forwarded{Command: &command.Put{Key: key}}); !errors.Is(err, command.ErrForbidden) {
 		t.Fatalf("an anonymous write: %v", err)
 	}
 	var e auditEntry
@@ -89,7 +90,7 @@ func TestAuthorize_WarnsOnceOfAManagementTokenAtARemoteSite(t *testing.T) {
 		secret, site string
 		warnings     int
 	}{{team, "east", 0}, {s.root, "home", 0}, {s.root, "east", 1}, {s.root, "east", 1}} {
-		_, err := s.Authorize(t.Context(), &command.Forwarded{Command: &command.Put{Key: "a"}, Site: step.site, Proof: &command.Proof{Secret: step.secret}})
+		_, err := s.Authorize(t.Context(), &provenance.Forwarded{Command: &command.Put{Key: "a"}, Site: step.site, Proof: &provenance.Proof{Secret: step.secret}})
 		if err != nil || strings.Count(log.String(), "remote site") != step.warnings || strings.Contains(log.String(), s.root) {
 			t.Fatalf("step %d: %v\n%s", i, err, &log)
 		}

@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // selfPath is where a client reads its own token. The audit log records that as a login.
@@ -266,7 +268,7 @@ func (tok *requestToken) checkBindings(t *acl.Token) error {
 // IsValidAt reports whether a token may be used at a site. It reads the site's labels only if they
 // can make a difference.
 func (s *Server) IsValidAt(ctx context.Context, t *acl.Token, site string) (valid bool, err error) {
-	if valid = t.ValidAt(site, nil); valid || !slices.ContainsFunc(t.Sites, command.SelectsByLabel) {
+	if valid = t.ValidAt(site, nil); valid || !slices.ContainsFunc(t.Sites, siterules.SelectsByLabel) {
 		return valid, nil
 	}
 	err = s.ReadTokens(ctx, false, func(v command.View) error {
@@ -327,7 +329,7 @@ func (tok *requestToken) Submit(ctx context.Context, c command.Command) (command
 	if err != nil {
 		return command.Result{}, err
 	}
-	res, err := tok.guard.Unguarded.Propose(command.WithAuthor(ctx, &a), c)
+	res, err := tok.guard.Unguarded.Propose(provenance.WithAuthor(ctx, &a), c)
 	res.Err = tok.x.visibleQuotaError(res.Err)
 	res.Err = tok.x.visibleViolation(res.Err)
 	return res, tok.x.VisibleSubsetError(err)

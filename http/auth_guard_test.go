@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // revocations maps each way of revoking a token to the method and body of the request that does it.
@@ -223,7 +224,7 @@ func TestServer_EnforcesTokensWithoutFeatures(t *testing.T) {
 		if w := ask(t, core, "PUT", "/v1/kv/a", "v", "X-Consul-Token", secret); w.Code != status {
 			t.Errorf("a direct write gets %d, want %d", w.Code, status)
 		}
-		_, err := core.Authorize(t.Context(), &command.Forwarded{Command: &command.Put{Key: "a"}, Proof: &command.Proof{Secret: secret}})
+		_, err := core.Authorize(t.Context(), &provenance.Forwarded{Command: &command.Put{Key: "a"}, Proof: &provenance.Proof{Secret: secret}})
 		if (err == nil) != (status == 200) {
 			t.Errorf("a forwarded write gets %v, want the status %d", err, status)
 		}

@@ -5,7 +5,9 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 // A token with {site} in its root prefix has other keys under the same names at each site. So that
@@ -61,7 +63,7 @@ func (x *Exchange) checkTokenSite(rt *route) error {
 // checkUnnamedSite is checkTokenSite for a token that is valid at several sites, and whose secret names none.
 func (x *Exchange) checkUnnamedSite(rt *route) error {
 	expected, hasRoot := headerValue(x.Request.Header, headerRootSite), x.Identity().PerSite
-	if here := x.s.status.Status().Site; !hasRoot && expected != here && command.NamePattern.MatchString(expected) {
+	if here := x.s.status.Status().Site; !hasRoot && expected != here && siterules.NamePattern.MatchString(expected) {
 		x.guard.Visit, x.guard.WrongSite = x.Identity().VisitFrom(expected, here), x.checkExpectedSite()
 		if x.listsOtherwise(rt, x.guard.Visit) {
 			return x.guard.WrongSite
@@ -148,7 +150,7 @@ func (x *Exchange) describeSite() {
 			}
 			return err
 		}
-		edges, err := command.ReadEdges(v)
+		edges, err := edgeinfo.ReadEdges(v)
 		for _, e := range edges {
 			add(e.Site, e.HTTP)
 		}

@@ -3,7 +3,7 @@ package http
 import (
 	"cmp"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // LoginSite applies the rules of checkTokenSite to a login. It works in two steps, because only the leader
@@ -17,7 +17,7 @@ type LoginSite struct {
 }
 
 // CheckLoginSite rejects a login that names another site. Otherwise it notes in l which tokens the client must not get.
-func (x *Exchange) CheckLoginSite(named string, l *command.Login) (*LoginSite, error) {
+func (x *Exchange) CheckLoginSite(named string, l *provenance.Login) (*LoginSite, error) {
 	if err := x.checkNamedSite(named); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // newUnenforced returns a server whose ACLs are off until enforce is called.
@@ -63,7 +64,7 @@ func TestTransfer_FailsIfACLsAreTurnedOnWhileItWaits(t *testing.T) {
 func TestUntilEnforced_RejectsCallsOnceACLsAreOn(t *testing.T) {
 	n := newFakeNode()
 	n.apply(&command.Put{Key: "a"})
-	n.waiters = map[string][]command.Waiter{"a": {{}}}
+	n.waiters = map[string][]nodestatus.Waiter{"a": {{}}}
 	n.restore = func(io.Reader) (uint64, error) { return 1, nil }
 	s, enforce := newUnenforced(t, n)
 	enforce()

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 const edgesPath = "/v1/edges"
@@ -33,7 +35,7 @@ func (x *Exchange) EdgeName() string {
 // ParseSelector returns the site selector in a parameter. A + that was not escaped in the query
 // arrives as a space. A name or a pattern is not validated, because an invalid one matches no site.
 func ParseSelector(text string) (string, error) {
-	if !command.SelectsByLabel(text) {
+	if !siterules.SelectsByLabel(text) {
 		return text, nil
 	}
 	text = strings.ReplaceAll(text, " ", "+")
@@ -45,7 +47,7 @@ func ParseSelector(text string) (string, error) {
 
 // SitesWithEdges returns the set of the sites that have an edge.
 func SitesWithEdges(v command.View) (map[string]bool, error) {
-	edges, err := command.ReadEdges(v)
+	edges, err := edgeinfo.ReadEdges(v)
 	sites := map[string]bool{}
 	for _, e := range edges {
 		sites[e.Site] = true

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 // fakeEdge presents a fakeNode as an edge that holds a subset of its keys. The fakeNode's mutex
@@ -22,7 +25,7 @@ type fakeEdge struct {
 // newEdgeServer returns the server of an edge that holds the prefixes of n.
 func newEdgeServer(t testing.TB, n *fakeNode, prefixes []string, change ...func(*Config)) (*fakeEdge, *Server) {
 	n.waits, n.status.State, n.status.Site = true, "Learner", "shop-1"
-	e := &fakeEdge{fakeNode: n, subset: command.NewSubset(prefixes...)}
+	e := &fakeEdge{fakeNode: n, subset: keyrecord.NewSubset(prefixes...)}
 	return e, newTestServer(t, e, append(change, func(c *Config) { c.Edge = e })...)
 }
 
@@ -30,7 +33,7 @@ func newEdgeServer(t testing.TB, n *fakeNode, prefixes []string, change ...func(
 func (e *fakeEdge) hold(prefixes ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.subset = command.NewSubset(prefixes...)
+	e.subset = keyrecord.NewSubset(prefixes...)
 	e.wake(func(command.Target) bool { return true })
 }
 
@@ -138,7 +141,7 @@ func (r *fakeRegistry) use(c *Config) { c.Edges = r }
 func (r *fakeRegistry) Edges(ctx context.Context, sites string) (command.Edges, error) {
 	r.mu.Lock()
 	r.calls++
-	edges := slices.DeleteFunc(slices.Clone(r.edges), func(e command.Edge) bool { return !command.MatchSite(sites, e.Site) })
+	edges := slices.DeleteFunc(slices.Clone(r.edges), func(e command.Edge) bool { return !siterules.MatchSite(sites, e.Site) })
 	before := r.before
 	r.mu.Unlock()
 	if before != nil {
@@ -149,7 +152,7 @@ func (r *fakeRegistry) Edges(ctx context.Context, sites string) (command.Edges, 
 	return command.Edges{Edges: edges}, nil
 }
 
-func (r *fakeRegistry) InspectEdge(_ context.Context, q command.EdgeInquiry) (result command.EdgeInspection, _ error) {
+func (r *fakeRegistry) InspectEdge(_ context.Context, q edgeinfo.EdgeInquiry) (result edgeinfo.EdgeInspection, _ error) {
 	name := q.Name
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -182,8 +185,8 @@ func (noEdges) RemoveEdge(_ context.Context, name string) error {
 	return command.ErrNoTarget.With("no edge is named %q", name)
 }
 
-func (noEdges) InspectEdge(_ context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
-	return command.EdgeInspection{}, command.ErrUnknownEdge.With("%q", q.Name)
+func (noEdges) InspectEdge(_ context.Context, q edgeinfo.EdgeInquiry) (edgeinfo.EdgeInspection, error) {
+	return edgeinfo.EdgeInspection{}, command.ErrUnknownEdge.With("%q", q.Name)
 }
 
 // EdgesOf returns the fake in Config.Edges.

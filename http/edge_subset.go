@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 )
 
@@ -52,7 +53,7 @@ func (x *Exchange) BeginListing(prefixes ...string) error {
 	if held {
 		l.began = l.covered()
 		x.SetHeader(headerHeld, "true")
-		if !slices.Equal(l.began, command.NewSubset(l.prefixes...)) {
+		if !slices.Equal(l.began, keyrecord.NewSubset(l.prefixes...)) {
 			digest := sha256.Sum256(fmt.Appendf(nil, "%q", []string(l.began)))
 			x.SetHeader(headerHeldSubset, fmt.Sprintf("%x", digest[:16]))
 		}
@@ -64,7 +65,7 @@ func (x *Exchange) BeginListing(prefixes ...string) error {
 // covered returns the part of the edge's subset that is under the listed prefixes.
 func (l *subsetListing) covered() command.Subset {
 	if edge := l.status.ReplicaStatus().Edge; edge != nil {
-		return edge.Subset.Intersect(command.NewSubset(l.prefixes...))
+		return edge.Subset.Intersect(keyrecord.NewSubset(l.prefixes...))
 	}
 	return nil
 }

@@ -18,6 +18,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // fakeNode is a single-member Node that stores keys in a map. Each function field that is set
@@ -60,15 +62,15 @@ type fakeNode struct {
 	renew        func(id string) (command.Session, error)
 
 	info     command.ReadInfo
-	status   command.NodeStatus
+	status   nodestatus.NodeStatus
 	sites    []command.Site
 	replica  command.ReplicaStatus
 	learners []command.Replica
-	waiters  map[string][]command.Waiter
+	waiters  map[string][]nodestatus.Waiter
 	// membersAt is the revision of the last change of a member.
 	membersAt uint64
 
-	health, localHealth command.Health
+	health, localHealth nodestatus.Health
 	operated            []string // log of operator requests
 	operatorErr         error    // returned for operator requests
 
@@ -92,7 +94,7 @@ func newFakeNode() *fakeNode {
 		info: command.ReadInfo{
 			Node: "n1", Site: "home", StalenessKnown: true, KnownLeader: true,
 		},
-		status: command.NodeStatus{
+		status: nodestatus.NodeStatus{
 			ID: "n1-00", Name: "n1", Site: "home", RaftAddr: "10.0.0.1:8300", HTTPAddr: "10.0.0.1:8500",
 			State: "Leader", Leader: "n1", LeaderRaftAddr: "10.0.0.1:8300",
 			VoterRaftAddrs: []string{"10.0.0.1:8300"}, Term: 3, AppliedIndex: 17, Ready: true, Started: time.Unix(1700000000, 0),
@@ -105,7 +107,7 @@ func newFakeNode() *fakeNode {
 func (n *fakeNode) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	n.mu.Lock()
 	n.proposed = append(n.proposed, c)
-	n.author = command.AuthorOf(ctx)
+	n.author = provenance.AuthorOf(ctx)
 	propose := n.propose
 	n.mu.Unlock()
 	if propose != nil {
@@ -332,7 +334,7 @@ func (n *fakeNode) Export(_ context.Context, prefix string, revision uint64, fn 
 	return err
 }
 
-func (n *fakeNode) Status() command.NodeStatus {
+func (n *fakeNode) Status() nodestatus.NodeStatus {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	st := n.status
@@ -685,10 +687,10 @@ func (n *fakeNode) RenewSession(_ context.Context, id string) (command.Session, 
 	return n.renew(id)
 }
 
-func (n *fakeNode) Health(context.Context) (command.Health, error) {
+func (n *fakeNode) Health(context.Context) (nodestatus.Health, error) {
 	return n.health, n.operate("health")
 }
-func (n *fakeNode) LocalHealth() (command.Health, error) { return n.localHealth, nil }
+func (n *fakeNode) LocalHealth() (nodestatus.Health, error) { return n.localHealth, nil }
 
 func (n *fakeNode) TransferLeader(_ context.Context, to string) error {
 	return n.operate("transfer " + to)

@@ -3,9 +3,9 @@ package http
 import (
 	"context"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // Store gives access to keys, sessions and settings.
@@ -18,7 +18,7 @@ func (s *Server) Go(task func(context.Context)) { s.tasks = append(s.tasks, task
 func (s *Server) Unguarded() Store { return s.unguarded }
 
 // Status returns the status of this node.
-func (s *Server) Status() command.NodeStatus { return s.status.Status() }
+func (s *Server) Status() nodestatus.NodeStatus { return s.status.Status() }
 
 // Context returns the context of the request.
 func (x *Exchange) Context() context.Context { return x.Request.Context() }

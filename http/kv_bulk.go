@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/effect"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 const (
@@ -653,12 +654,12 @@ func (s *Server) getBulk(x *Exchange) error {
 	if err != nil {
 		return err
 	}
-	var mirrored command.MirroredScopes
+	var mirrored mirrorscope.MirroredScopes
 	revision, info, err := ReadFrom(x, opts, func(v command.View) (uint64, error) {
 		x.clusterHeader(v.Cluster().ID)
-		mirrored, _ = command.ReadMirroredScopes(v) // A corrupt setting must not prevent the rescue of the keys.
+		mirrored, _ = mirrorscope.ReadMirroredScopes(v) // A corrupt setting must not prevent the rescue of the keys.
 		if past > 0 {
-			released, _ := command.ScopesReleasedSince(v, past)
+			released, _ := mirrorscope.ScopesReleasedSince(v, past)
 			mirrored = append(mirrored, released...)
 		}
 		return v.Revision(), nil
@@ -700,7 +701,7 @@ func (s *Server) getBulk(x *Exchange) error {
 type export struct {
 	x        *Exchange
 	lines    bool // NDJSON instead of one array
-	mirrored command.MirroredScopes
+	mirrored mirrorscope.MirroredScopes
 	count    int
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 // skipAfter is the number of keys in one folder that a listing with a separator scans before it
@@ -173,7 +174,7 @@ func (x *Exchange) countKeys(v command.View) error {
 	if r.index, err = v.PrefixRevision(r.key); err != nil || x.knows(r.index) {
 		return err
 	}
-	if mirrored, _ := command.ReadMirroredScopes(v); mirrored.Within(command.Scope{Prefix: x.Root() + r.key}).Unfinished {
+	if mirrored, _ := mirrorscope.ReadMirroredScopes(v); mirrored.Within(command.Scope{Prefix: x.Root() + r.key}).Unfinished {
 		x.SetHeader("X-Holdfast-Unfinished-Mirror", "true")
 	}
 	var keys, bytes uint64

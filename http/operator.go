@@ -4,7 +4,7 @@ import (
 	"cmp"
 	nethttp "net/http"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // protocolVersion is the Raft protocol version that is reported for every server.
@@ -12,7 +12,7 @@ const protocolVersion = "3"
 
 // health returns the leader's view of the members. With ?stale it returns this node's own view,
 // which needs no leader.
-func (x *Exchange) health() (command.Health, error) {
+func (x *Exchange) health() (nodestatus.Health, error) {
 	if x.Query.Has(ParamStale) {
 		return x.s.status.LocalHealth()
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // autopilot is the autopilot configuration in Consul's JSON form. DeadServerTime, VoterCleanupTime
@@ -30,7 +31,7 @@ type autopilot struct {
 
 // autopilotOf converts a stored configuration to its JSON form. revision is the revision at which
 // it was set, or 0 for the default.
-func autopilotOf(a *command.Autopilot, revision uint64) autopilot {
+func autopilotOf(a *nodestatus.Autopilot, revision uint64) autopilot {
 	return autopilot{
 		CleanupDeadServers: a.CleanupDeadServers, LastContactThreshold: duration(a.LastContactThreshold),
 		MaxTrailingLogs: a.MaxTrailingLogs, MinQuorum: a.MinQuorum, ServerStabilizationTime: duration(a.ServerStabilizationTime),
@@ -41,8 +42,8 @@ func autopilotOf(a *command.Autopilot, revision uint64) autopilot {
 }
 
 // setting converts the configuration to its stored form.
-func (a *autopilot) setting() command.Autopilot {
-	return command.Autopilot{
+func (a *autopilot) setting() nodestatus.Autopilot {
+	return nodestatus.Autopilot{
 		CleanupDeadServers: a.CleanupDeadServers, LastContactThreshold: time.Duration(a.LastContactThreshold),
 		MaxTrailingLogs: a.MaxTrailingLogs, MinQuorum: a.MinQuorum, ServerStabilizationTime: time.Duration(a.ServerStabilizationTime),
 		RedundancyZoneTag: a.RedundancyZoneTag, DisableUpgradeMigration: a.DisableUpgradeMigration, UpgradeVersionTag: a.UpgradeVersionTag,
@@ -90,7 +91,7 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 }
 
 func readAutopilot(v command.View) (*autopilot, error) {
-	pilot := command.DefaultAutopilot
+	pilot := nodestatus.DefaultAutopilot
 	value, revision, err := v.Setting(command.SettingAutopilot)
 	if err == nil && revision > 0 {
 		err = json.Unmarshal(value, &pilot)
@@ -113,7 +114,7 @@ func (s *Server) putAutopilot(x *Exchange) error {
 	}
 	// Omitted fields are reset to their defaults, as in Consul. Holdfast's extensions keep their
 	// values instead, because Consul's tools do not know them and always omit them.
-	a := autopilotOf(&command.DefaultAutopilot, 0)
+	a := autopilotOf(&nodestatus.DefaultAutopilot, 0)
 	a.DeadServerTime, a.VoterCleanupTime, a.LearnerCleanupTime = now.DeadServerTime, now.VoterCleanupTime, now.LearnerCleanupTime
 	if err := DecodeStrictly(body, &a); err != nil {
 		return BadRequest("Error parsing autopilot config: " + err.Error())
@@ -133,7 +134,7 @@ func (s *Server) putAutopilot(x *Exchange) error {
 }
 
 // lastContact returns the time since the leader heard from a member, in Consul's format.
-func lastContact(m *command.MemberHealth) string {
+func lastContact(m *nodestatus.MemberHealth) string {
 	if m.LastContact < 0 {
 		return "never"
 	}
@@ -152,7 +153,7 @@ type serverFacts struct {
 	UnhealthyBecause string `json:",omitempty"`
 }
 
-func factsOf(m *command.MemberHealth) serverFacts {
+func factsOf(m *nodestatus.MemberHealth) serverFacts {
 	return serverFacts{
 		ID: m.ID, Name: m.Name, Address: m.Address, Version: consulVersion,
 		LastContact: lastContact(m), LastTerm: m.LastTerm, LastIndex: m.LastIndex,
@@ -174,8 +175,8 @@ const (
 	statusFailed = "failed"
 )
 
-func aliveStatus(m *command.MemberHealth) string {
-	if m.LastContact >= 0 && m.LastContact <= command.SilentAfter+2*m.RoundTrip {
+func aliveStatus(m *nodestatus.MemberHealth) string {
+	if m.LastContact >= 0 && m.LastContact <= nodestatus.SilentAfter+2*m.RoundTrip {
 		return statusAlive
 	}
 	return statusFailed

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
-func testHealth() command.Health {
+func testHealth() nodestatus.Health {
 	since := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC)
-	return command.Health{
+	return nodestatus.Health{
 		Healthy: true, FailureTolerance: 1, Leader: "n1-00", Configuration: 7,
-		Members: []command.MemberHealth{
+		Members: []nodestatus.MemberHealth{
 			{ID: "e1-00", Name: "e1", Site: "east", Role: command.RoleLearner, Address: "10.0.1.1:8300", Version: "0.9", LastContact: 250 * time.Millisecond, LastTerm: 3, LastIndex: 16, Healthy: true, StableSince: since},
 			{ID: "n1-00", Name: "n1", Site: "home", Role: command.RoleVoter, Address: "10.0.0.1:8300", Version: "0.9", Voter: true, Leader: true, LastTerm: 3, LastIndex: 17, Healthy: true, StableSince: since},
 			{ID: "n2-00", Name: "n2", Site: "home", Role: command.RoleVoter, Address: "10.0.0.2:8300", Version: "0.9", Voter: true, LastContact: -1, StableSince: since, UnhealthyBecause: "it is silent"},
@@ -179,7 +180,7 @@ func TestAutopilotConfiguration_IsValidatedAndStored(t *testing.T) {
 	want(t, ask(t, s, "PUT", path+"?cas=5", `{"LastContactThreshold":"1s","MaxTrailingLogs":18446744073709551615,"ModifyIndex":5}`), 200, "true")
 	want(t, ask(t, s, "PUT", path+"?cas=4", `{}`), 200, "false")
 	put := n.proposed[0].(*command.SettingPut)
-	var pilot command.Autopilot
+	var pilot nodestatus.Autopilot
 	if err := json.Unmarshal(put.Value, &pilot); err != nil || put.Name != command.SettingAutopilot || !put.CAS ||
 		pilot.LastContactThreshold != time.Second || pilot.MaxTrailingLogs != 1<<64-1 {
 		t.Errorf("%+v %s %v", put, put.Value, err)
@@ -195,7 +196,7 @@ func TestAutopilotConfiguration_KeepsOmittedExtensions(t *testing.T) {
 		return command.Result{OK: true, Revision: 9}, nil
 	}
 	want(t, ask(t, s, "PUT", "/v1/operator/autopilot/configuration", `{"CleanupDeadServers":true}`), 200, "true")
-	var pilot command.Autopilot
+	var pilot nodestatus.Autopilot
 	if err := json.Unmarshal(n.proposed[0].(*command.SettingPut).Value, &pilot); err != nil || !pilot.CleanupDeadServers || pilot.MinQuorum != 0 ||
 		pilot.DeadServerTime != time.Minute || pilot.VoterCleanupTime != time.Hour || pilot.LearnerCleanupTime != 72*time.Hour {
 		t.Errorf("%+v, %v", pilot, err)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // requestStore adds to a Store all that depends on the request, except for permissions and root prefixes, which
@@ -66,7 +68,7 @@ func (r *requestStore) Propose(ctx context.Context, c command.Command) (command.
 		if err != nil {
 			return command.Result{}, err
 		}
-		ctx = command.WithAuthor(ctx, &a)
+		ctx = provenance.WithAuthor(ctx, &a)
 	}
 	if err := r.checkMode(); err != nil {
 		return command.Result{}, err
@@ -135,7 +137,7 @@ func (r *requestStore) RenewSession(ctx context.Context, id string) (command.Ses
 }
 
 // Waiters implements guard.Store.
-func (r *requestStore) Waiters(ctx context.Context) command.Waiters {
+func (r *requestStore) Waiters(ctx context.Context) nodestatus.Waiters {
 	all := r.next.Waiters(ctx)
 	if r.checkMode() != nil {
 		all.ByKey = nil
@@ -154,6 +156,6 @@ func (r *requestStore) Watch(t command.Target) (changed <-chan struct{}, stop fu
 }
 
 // NoteWaiter implements guard.Store.
-func (r *requestStore) NoteWaiter(key string, w command.Waiter) func(time.Duration) {
+func (r *requestStore) NoteWaiter(key string, w nodestatus.Waiter) func(time.Duration) {
 	return r.next.NoteWaiter(key, w)
 }

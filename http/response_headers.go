@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // headerSetter is implemented by response writers that can set a header without using a map.
@@ -85,7 +86,7 @@ func milliseconds(d time.Duration) uint64 { return uint64(max(d, 0) / time.Milli
 
 // statusHeaders sets the read headers for a response that is based on the node's status rather than
 // on a view.
-func (x *Exchange) statusHeaders(st *command.NodeStatus) {
+func (x *Exchange) statusHeaders(st *nodestatus.NodeStatus) {
 	x.SetHeader("X-Consul-Knownleader", strconv.FormatBool(st.Leader != "" || st.LeaderID != ""))
 	x.SetHeader("X-Consul-Lastcontact", strconv.FormatUint(milliseconds(st.LastContact), 10))
 	x.SetHeader("X-Holdfast-Node", st.Name)

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // This file describes the security feature to the tests of this package, which cannot import it.
@@ -48,7 +49,7 @@ type roleReply struct {
 type bindingReply struct{ ID, AuthMethod, Selector, BindType, BindName string }
 
 type securityService interface {
-	ServeLogin(context.Context, command.Login) (json.RawMessage, error)
+	ServeLogin(context.Context, provenance.Login) (json.RawMessage, error)
 	ReportUses(context.Context) error
 	SweepLogins(ctx context.Context, now time.Time) error
 	SweepSessions(ctx context.Context, since map[string]time.Time, now time.Time) map[string]time.Time
@@ -67,7 +68,7 @@ func (s *Server) security() securityService {
 
 func (l SecurityLink) Log() hclog.Logger { return l.Server.log }
 
-func (l SecurityLink) Login(ctx context.Context, login command.Login) (json.RawMessage, error) {
+func (l SecurityLink) Login(ctx context.Context, login provenance.Login) (json.RawMessage, error) {
 	return l.Server.security().ServeLogin(ctx, login)
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // Node is the cluster member that the API runs in. The server never uses it as a whole: each part of
@@ -20,7 +21,7 @@ type Node interface {
 type StatusSource interface {
 	// Status returns the status of this node. Like Sites and ReplicaStatus, it uses only local
 	// information, so it works while the node is cut off.
-	Status() command.NodeStatus
+	Status() nodestatus.NodeStatus
 	// Sites returns the sites and the revision at which the membership last changed.
 	Sites(ctx context.Context) ([]command.Site, uint64, error)
 	// ReplicaStatus returns the status of this node's replica.
@@ -29,11 +30,11 @@ type StatusSource interface {
 	// It increases before the write that changed the setting returns.
 	SettingsChanged() uint64
 	// LagHistory returns the lag of the replicas during the last hour, as far as this node can learn it.
-	LagHistory(ctx context.Context) command.LagHistory
+	LagHistory(ctx context.Context) nodestatus.LagHistory
 	// Health returns the leader's view of all members.
-	Health(ctx context.Context) (command.Health, error)
+	Health(ctx context.Context) (nodestatus.Health, error)
 	// LocalHealth returns this node's own view of all members.
-	LocalHealth() (command.Health, error)
+	LocalHealth() (nodestatus.Health, error)
 	// Replicas returns the leader's view of each learner.
 	Replicas(ctx context.Context) ([]command.Replica, error)
 }
@@ -56,7 +57,7 @@ type Operator interface {
 // EdgeSurvey reports on the cluster's edges, for the writes that await sites and the checks of effects.
 type EdgeSurvey interface {
 	// Edges returns the status of the edges of the sites that match a selector, as defined
-	// by command.SelectsSite. The pattern "*" selects all edges.
+	// by siterules.SelectsSite. The pattern "*" selects all edges.
 	Edges(ctx context.Context, sites string) (command.Edges, error)
 }
 

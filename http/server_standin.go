@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // StandIn responds to clients on behalf of a node that cannot start yet, and gives them the reason.
@@ -22,8 +23,8 @@ type StandIn struct {
 	Node, Site string
 
 	mu     sync.Mutex
-	disk   command.Disk // guarded by mu
-	why    string       // guarded by mu; "" until a reason is set
+	disk   nodestatus.Disk // guarded by mu
+	why    string          // guarded by mu; "" until a reason is set
 	server *nethttp.Server
 	conns  handoff // delivers connections to the stand-in, and later to the node
 	closed context.Context
@@ -46,7 +47,7 @@ func (s *StandIn) Close() error {
 
 // SetStatus sets the reason and the disk status that are reported to clients. The first call starts
 // serving.
-func (s *StandIn) SetStatus(disk command.Disk, why string) {
+func (s *StandIn) SetStatus(disk nodestatus.Disk, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.disk, s.why = disk, why

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // A node whose disk stalls during startup reports this in its responses, status and metrics. Once
@@ -37,7 +38,7 @@ func TestStandIn_ReportsWhyNodeCannotStart(t *testing.T) {
 		return r.StatusCode, string(b)
 	}
 	for range 2 {
-		in.SetStatus(command.Disk{State: command.DiskStalled, Stalled: 3 * time.Second}, "the disk hangs")
+		in.SetStatus(nodestatus.Disk{State: command.DiskStalled, Stalled: 3 * time.Second}, "the disk hangs")
 	}
 	if status, why := ask("/readyz"); status != nethttp.StatusServiceUnavailable || strings.TrimSpace(why) != "the disk hangs" {
 		t.Errorf("readyz: %d %q", status, why)

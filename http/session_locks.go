@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/kvjson"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 // heldLock is one lock of GET /v1/locks.
 type heldLock struct {
 	Key, Session string
-	Waiters      []command.Waiter
+	Waiters      []nodestatus.Waiter
 	// Retained is set if the key was deleted, or the session was revoked, while the session held the lock.
 	Retained bool `json:",omitempty"`
 }
@@ -74,8 +75,8 @@ func (s *Server) getLocks(x *Exchange) error {
 
 // contenders filters the waiters of a lock. It removes the holder, duplicate sessions, and sessions
 // that no longer exist or that v hides.
-func contenders(v command.View, holder string, all []command.Waiter) []command.Waiter {
-	shown, seen := []command.Waiter{}, map[string]bool{holder: true}
+func contenders(v command.View, holder string, all []nodestatus.Waiter) []nodestatus.Waiter {
+	shown, seen := []nodestatus.Waiter{}, map[string]bool{holder: true}
 	for _, w := range all {
 		if w.Session != "" {
 			if _, err := v.Session(w.Session); err != nil || seen[w.Session] {
@@ -92,5 +93,5 @@ func contenders(v command.View, holder string, all []command.Waiter) []command.W
 // the wait ends.
 func (x *Exchange) noteWaiter(key, session string) (done func(linger time.Duration)) {
 	address, _ := x.s.cfg.Access().clientAddress(x.Request)
-	return x.Store.NoteWaiter(key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: kvjson.AddressText(address)})
+	return x.Store.NoteWaiter(key, nodestatus.Waiter{Session: session[:min(len(session), maxSessionID)], Address: kvjson.AddressText(address)})
 }

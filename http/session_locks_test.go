@@ -10,29 +10,30 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
-func (n *fakeNode) LagHistory(context.Context) command.LagHistory { return command.LagHistory{} }
+func (n *fakeNode) LagHistory(context.Context) nodestatus.LagHistory { return nodestatus.LagHistory{} }
 
 // NoteWaiter records a waiter. A waiter with a nonzero linger time is never removed.
-func (n *fakeNode) NoteWaiter(key string, w command.Waiter) func(time.Duration) {
+func (n *fakeNode) NoteWaiter(key string, w nodestatus.Waiter) func(time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.waiters == nil {
-		n.waiters = map[string][]command.Waiter{}
+		n.waiters = map[string][]nodestatus.Waiter{}
 	}
 	n.waiters[key] = append(n.waiters[key], w)
 	return func(linger time.Duration) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.waiters[key] = slices.DeleteFunc(n.waiters[key], func(other command.Waiter) bool { return linger == 0 && other == w })
+		n.waiters[key] = slices.DeleteFunc(n.waiters[key], func(other nodestatus.Waiter) bool { return linger == 0 && other == w })
 	}
 }
 
-func (n *fakeNode) Waiters(context.Context) command.Waiters {
+func (n *fakeNode) Waiters(context.Context) nodestatus.Waiters {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return command.Waiters{ByKey: maps.Clone(n.waiters)}
+	return nodestatus.Waiters{ByKey: maps.Clone(n.waiters)}
 }
 
 func (v fakeView) Locks(prefix string, fn func(key, session string) bool) error {
@@ -78,7 +79,7 @@ func TestRootedToken_ConfinesLocksAndSearch(t *testing.T) {
 	for _, key := range []string{"other/b", "team/a"} {
 		put(s.n, key, "v")
 		hold(s.n, key, "s")
-		s.n.NoteWaiter(key, command.Waiter{Node: key[:4]})
+		s.n.NoteWaiter(key, nodestatus.Waiter{Node: key[:4]})
 	}
 	var token tokenReply
 	s.json(&token, s.root, "PUT", "/v1/acl/token", `{"Root": "team/", "Policies": [{"Name": "global-management"}]}`)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -56,7 +57,7 @@ func (x *Exchange) proposeShared(ctx context.Context, c command.Command, propose
 	for began := (time.Time{}); ; {
 		res, err := propose()
 		refusal := cmp.Or(err, res.Err)
-		if refusal == nil || !command.IsWriteDelayed(refusal) {
+		if refusal == nil || !accounting.IsWriteDelayed(refusal) {
 			return res, err
 		}
 		if x.account != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // heavyTeam is a token with a rate limit, at a server that has large values under a/.
@@ -121,7 +122,7 @@ func TestPriority_ChecksTheTokenAfterAPause(t *testing.T) {
 			}()
 			go func() {
 				put := &command.Put{Key: "k", Value: []byte(largeValue)}
-				_, err := h.Authorize(t.Context(), &command.Forwarded{Command: put, Proof: &command.Proof{Secret: h.SecretID}})
+				_, err := h.Authorize(t.Context(), &provenance.Forwarded{Command: put, Proof: &provenance.Proof{Secret: h.SecretID}})
 				denied <- errors.Is(err, command.ErrForbidden)
 			}()
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // metrics holds the Prometheus registry behind /metrics and the API's own counters.
@@ -123,7 +124,7 @@ func (s *Server) getMetrics(x *Exchange) error {
 
 // scrape holds the node's status, which is read once for each scrape.
 type scrape struct {
-	node     command.NodeStatus
+	node     nodestatus.NodeStatus
 	replica  command.ReplicaStatus
 	learners []command.Replica // set only on the leader
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -121,7 +122,7 @@ func (x *Exchange) confirmLock(l *consulLock) error {
 	ctx, cancel := context.WithTimeout(x.Context(), lockCheckEvery+2*st.RoundTrip)
 	defer cancel()
 	if secret := x.Secret(); secret != "" { // attachProof skips reads
-		ctx = command.WithProof(ctx, command.Proof{Secret: secret, Checked: x.guard != nil})
+		ctx = provenance.WithProof(ctx, provenance.Proof{Secret: secret, Checked: x.guard != nil})
 	}
 	switch res, err := x.Store.Propose(ctx, &command.Txn{Ops: l.checks}); {
 	case err != nil:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 func TestBlockingQuery_OfALockAsksTheLeaderWhileTheReplicaIsStale(t *testing.T) {
@@ -22,7 +23,7 @@ func monitorStaleLock(t *testing.T, flags uint64, query string) {
 		n.apply(&command.Put{Key: "lock"})
 		n.records["lock"] = command.Record{Key: "lock", Flags: flags, Session: "holder", ModifyRevision: 1}
 		n.propose = func(ctx context.Context, _ command.Command) (command.Result, error) {
-			if command.ProofOf(ctx).Secret != "secret" {
+			if provenance.ProofOf(ctx).Secret != "secret" {
 				t.Error("the leader does not get the token")
 			}
 			if leader == "is silent" {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 const (
@@ -47,7 +48,7 @@ func parseSiteSet(list string) (set siteSet, err error) {
 }
 
 func (set siteSet) has(site string, labels command.Labels) bool {
-	return slices.ContainsFunc(set, func(selector string) bool { return command.SelectsSite(selector, site, labels) })
+	return slices.ContainsFunc(set, func(selector string) bool { return siterules.SelectsSite(selector, site, labels) })
 }
 
 // awaitedSites describes the sites that must have applied a write before the node responds.
@@ -238,7 +239,7 @@ func (p siteProgress) unmatched(set siteSet) siteSet {
 			return true
 		}
 		for site := range p.bySite {
-			if command.SelectsSite(pattern, site, p.labels[site]) {
+			if siterules.SelectsSite(pattern, site, p.labels[site]) {
 				return true
 			}
 		}

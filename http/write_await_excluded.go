@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 )
 
 // An edge confirms every revision, including those whose keys are outside its subset. A client that has
@@ -49,7 +50,7 @@ func (x *Exchange) newExcludedSites(set siteSet) *excludedSites {
 			}
 		}
 		e.checked = maps.Clone(e.subsets)
-		e.held = command.NewSubset(slices.Concat(slices.Collect(maps.Values(e.subsets))...)...)
+		e.held = keyrecord.NewSubset(slices.Concat(slices.Collect(maps.Values(e.subsets))...)...)
 		if x.s.IsEdge() {
 			e.known = []string{ownSite, v.Cluster().HomeSite}
 		}

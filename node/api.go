@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
@@ -93,7 +94,7 @@ func (n *Node) Divergences() uint64 { return n.stack.Verifier.Divergences.Load()
 func (n *Node) MarkDiverged() { n.stack.Verifier.NoteDivergence(max(n.parts.State.Revision(), 1)) }
 
 // Disk returns the health and the free space of this node's disk. It does not wait for the disk.
-func (n *Node) Disk() command.Disk { return n.stack.Disk.Disk() }
+func (n *Node) Disk() nodestatus.Disk { return n.stack.Disk.Disk() }
 
 // Muted reports whether the transport must suppress this node's messages as a leader. That is the
 // case when its disk is down, so that Raft still considers itself the leader but can neither make

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
@@ -151,7 +152,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case peerproto.MethodPromotionStatus:
 		return json.Marshal(n.stack.Promotion.PromotionStatus(ctx))
 	case peerproto.MethodPromote:
-		return core.Serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.stack.Promotion.AcceptPromotion(p) })
+		return core.Serve(req, func(p epochs.Promotion) ([]byte, error) { return nil, n.stack.Promotion.AcceptPromotion(p) })
 	case peerproto.MethodClaim:
 		return core.Serve(req, func(c membership.Claim) ([]byte, error) { return nil, n.stack.Promotion.AnswerClaim(c) })
 	case peerproto.MethodOrigins:

@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
 // fullDisk needs 3 MiB more free space to stop counting as full.
-var fullDisk = command.Disk{State: command.DiskFull, Free: 15 << 20, Reserve: 16 << 20}
+var fullDisk = nodestatus.Disk{State: command.DiskFull, Free: 15 << 20, Reserve: 16 << 20}
 
-var roomyDisk = command.Disk{State: command.DiskOK, Free: 1 << 30, Reserve: 16 << 20}
+var roomyDisk = nodestatus.Disk{State: command.DiskOK, Free: 1 << 30, Reserve: 16 << 20}
 
 // withDeletedValues starts three voters, and writes and then deletes mib MiB of values.
 func withDeletedValues(t *testing.T, mib int) (*cluster, map[*member]*fakeDisk) {
@@ -32,7 +33,7 @@ func withDeletedValues(t *testing.T, mib int) (*cluster, map[*member]*fakeDisk) 
 
 // fillDisks marks all disks as full. It marks the leader's disk last, so that leadership does not
 // move.
-func (c *cluster) fillDisks(disks map[*member]*fakeDisk, full command.Disk) {
+func (c *cluster) fillDisks(disks map[*member]*fakeDisk, full nodestatus.Disk) {
 	leader := c.leader()
 	for _, m := range c.followersOf(leader) {
 		disks[m].is(full)
@@ -170,7 +171,7 @@ func TestPropose_RejectsADeleteThatNeedsMoreSpaceThanIsFree(t *testing.T) {
 			}
 			c.propose(many)
 		}
-		c.fillDisks(disks, command.Disk{State: command.DiskFull, Free: 2 << 20, Reserve: 8 << 20})
+		c.fillDisks(disks, nodestatus.Disk{State: command.DiskFull, Free: 2 << 20, Reserve: 8 << 20})
 		if _, err := leader.n.Load().Propose(t.Context(), &command.DeleteTree{}); !errors.Is(err, command.ErrDiskFull) {
 			t.Errorf("a delete that needs more than the space left: %v", err)
 		}
@@ -204,7 +205,7 @@ func TestCannotApply_IsTrueWhileTheDiskIsFull(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, disks := withDeletedValues(t, 0)
 		m := c.followersOf(c.leader())[0]
-		for _, d := range []command.Disk{roomyDisk, fullDisk, roomyDisk} {
+		for _, d := range []nodestatus.Disk{roomyDisk, fullDisk, roomyDisk} {
 			disks[m].is(d)
 			if got := m.n.Load().CannotApply(); got != (d.State == command.DiskFull) {
 				t.Errorf("got %v with the disk %+v", got, d)

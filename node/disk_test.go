@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -18,12 +19,12 @@ import (
 // fakeDisk is a node.Disk whose state the test controls.
 type fakeDisk struct {
 	mu   sync.Mutex
-	look command.Disk
+	look nodestatus.Disk
 	gate chan struct{} // if not nil, appends block until it is closed
 	held atomic.Int32  // number of blocked appends
 }
 
-func (d *fakeDisk) Look() command.Disk {
+func (d *fakeDisk) Look() nodestatus.Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.look
@@ -36,7 +37,7 @@ func (d *fakeDisk) Probe() error {
 	return nil
 }
 
-func (d *fakeDisk) is(look command.Disk) {
+func (d *fakeDisk) is(look nodestatus.Disk) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.look = look
@@ -44,7 +45,7 @@ func (d *fakeDisk) is(look command.Disk) {
 
 // hang marks the disk as stalled, and blocks appends until answer is called.
 func (d *fakeDisk) hang() {
-	d.is(command.Disk{State: command.DiskStalled, Call: "append", Stalled: time.Second})
+	d.is(nodestatus.Disk{State: command.DiskStalled, Call: "append", Stalled: time.Second})
 	d.work()
 }
 
@@ -59,7 +60,7 @@ func (d *fakeDisk) work() {
 func (d *fakeDisk) answer() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.look = command.Disk{State: command.DiskOK}
+	d.look = nodestatus.Disk{State: command.DiskOK}
 	if d.gate != nil {
 		close(d.gate)
 		d.gate = nil
@@ -99,7 +100,7 @@ func onFakeDisks(t *testing.T) (*cluster, map[*member]*fakeDisk) {
 }
 
 func (m *member) onFakeDisk() *fakeDisk {
-	d := &fakeDisk{look: command.Disk{State: command.DiskOK}}
+	d := &fakeDisk{look: nodestatus.Disk{State: command.DiskOK}}
 	m.watched = d
 	m.wrapLog = func(s raft.LogStore) raft.LogStore { return hangingLog{s, d} }
 	m.t.Cleanup(d.answer) // unblock the disk before the member stops
@@ -161,7 +162,7 @@ func TestStepDown_SkipsVoterWhoseDiskHangs(t *testing.T) {
 		leader := c.leader()
 		others := c.followersOf(leader)
 		c.reported(leader, command.DiskOK)
-		disks[others[0]].is(command.Disk{State: command.DiskStalled})
+		disks[others[0]].is(nodestatus.Disk{State: command.DiskStalled})
 		eventually(t, "it is not called healthy", func() bool {
 			h, err := leader.n.Load().Health(t.Context())
 			for _, m := range h.Members {
@@ -185,7 +186,7 @@ func TestDiskMonitor_KeepsLeaderIfNoDiskIsBetter(t *testing.T) {
 			simulated(t, func(t *testing.T) {
 				c, disks := onFakeDisks(t)
 				leader := c.leader()
-				bad := command.Disk{State: state, Latency: 300 * time.Millisecond}
+				bad := nodestatus.Disk{State: state, Latency: 300 * time.Millisecond}
 				for _, m := range c.followersOf(leader) {
 					disks[m].is(bad)
 				}
@@ -210,7 +211,7 @@ func TestDiskMonitor_TransfersLeadershipToBetterDisk(t *testing.T) {
 				c, disks := onFakeDisks(t)
 				leader := c.leader()
 				others := c.followersOf(leader)
-				bad := command.Disk{State: state, Latency: 300 * time.Millisecond}
+				bad := nodestatus.Disk{State: state, Latency: 300 * time.Millisecond}
 				c.reported(leader, command.DiskOK)
 				disks[others[0]].is(bad)
 				eventually(t, "the leader knows of it", func() bool {
@@ -247,7 +248,7 @@ func TestBetterDiskVoter_AcceptsLaggingVoterOnlyIfDiskIsFull(t *testing.T) {
 			lacking   uint64
 			handsOver bool
 		}{{command.DiskSlow, 0, true}, {command.DiskSlow, 1, false}, {command.DiskFull, 1, true}} {
-			if to := leader.n.Load().BetterDiskVoter(command.Disk{State: when.state, Latency: time.Second}, when.lacking); (to != "") != when.handsOver {
+			if to := leader.n.Load().BetterDiskVoter(nodestatus.Disk{State: when.state, Latency: time.Second}, when.lacking); (to != "") != when.handsOver {
 				t.Errorf("%+v: it hands over to %q", when, to)
 			}
 		}
@@ -261,12 +262,12 @@ func TestDiskMonitor_WritesSucceedWhileOtherVotersHaveSpace(t *testing.T) {
 		leader := c.leader()
 		c.reported(leader, command.DiskOK)
 		for range 3 {
-			disks[leader].is(command.Disk{State: command.DiskFull})
+			disks[leader].is(nodestatus.Disk{State: command.DiskFull})
 			leader.mustPut("k", "v")
 			if leader.n.Load().Raft().State() == raft.Leader {
 				t.Error("the full one still leads")
 			}
-			disks[leader].is(command.Disk{State: command.DiskOK})
+			disks[leader].is(nodestatus.Disk{State: command.DiskOK})
 			eventually(t, "it leads again", func() bool { return c.leader().n.Load().TransferLeader(t.Context(), leader.id.ID) == nil })
 		}
 	})
@@ -279,7 +280,7 @@ func TestTransferLeader_RejectsTargetWithFullDisk(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
 		others := c.followersOf(leader)
-		full := command.Disk{State: command.DiskFull}
+		full := nodestatus.Disk{State: command.DiskFull}
 		for _, m := range others {
 			disks[m].is(full)
 		}
@@ -298,7 +299,7 @@ func TestDiskMonitor_FullDisksRejectOnlyWritesThatAddData(t *testing.T) {
 		c, disks := onFakeDisks(t)
 		leader := c.leader()
 		leader.mustPut("k", "v")
-		full := command.Disk{State: command.DiskFull, Free: 1 << 20, Reserve: 16 << 20}
+		full := nodestatus.Disk{State: command.DiskFull, Free: 1 << 20, Reserve: 16 << 20}
 		for _, m := range c.followersOf(leader) {
 			disks[m].is(full)
 		}
@@ -315,7 +316,7 @@ func TestDiskMonitor_FullDisksRejectOnlyWritesThatAddData(t *testing.T) {
 				t.Errorf("a delete at %s: %+v %v", m.name, res, err)
 			}
 		}
-		disks[leader].is(command.Disk{State: command.DiskOK})
+		disks[leader].is(nodestatus.Disk{State: command.DiskOK})
 		leader.mustPut("more", "v")
 	})
 }
@@ -345,7 +346,7 @@ func TestCheck_DoesNotBlockOtherPeersWhileDiskHangs(t *testing.T) {
 		m := c.followers()[0]
 		m.stop()
 		disk := &fakeDisk{}
-		disk.is(command.Disk{State: command.DiskOK})
+		disk.is(nodestatus.Disk{State: command.DiskOK})
 		t.Cleanup(disk.answer) // otherwise the member could not stop
 		m.watched = disk
 		waits := make(chan struct{})
@@ -356,7 +357,7 @@ func TestCheck_DoesNotBlockOtherPeersWhileDiskHangs(t *testing.T) {
 			t.Fatal(err)
 		}
 		disk.hang()
-		disk.is(command.Disk{State: command.DiskOK}) // the hang has not been detected yet
+		disk.is(nodestatus.Disk{State: command.DiskOK}) // the hang has not been detected yet
 		check := func(id, run string) <-chan error {
 			done := make(chan error, 1)
 			go func() { done <- m.n.Load().Check(command.Hello{ID: id, Name: id, Starts: 1, Incarnation: run}) }()
@@ -380,7 +381,7 @@ func TestCheck_DoesNotBlockOtherPeersWhileDiskHangs(t *testing.T) {
 		if err := returns("who was met before", check("known", "1")); err != nil {
 			t.Error(err)
 		}
-		disk.is(command.Disk{State: command.DiskStalled})
+		disk.is(nodestatus.Disk{State: command.DiskStalled})
 		if err := returns("who comes while the disk is known to hang", check("newer", "1")); err == nil {
 			t.Error("a peer that could not be judged is let in")
 		}

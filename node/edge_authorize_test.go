@@ -10,11 +10,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node"
 )
 
 func asEdge(t *testing.T, name, site string) context.Context {
-	return command.WithEdge(t.Context(), command.EdgeOrigin{Node: name, Site: site})
+	return provenance.WithEdge(t.Context(), provenance.EdgeOrigin{Node: name, Site: site})
 }
 
 // atEveryFeeder runs a test for a member that is the leader, and for one that forwards to it. The
@@ -86,8 +87,8 @@ func TestPropose_LimitsAnEdgeToItsSite(t *testing.T) {
 		if err := c.leader().fleet.Load().RemoveEdge(t.Context(), "b"); err != nil {
 			t.Fatal(err)
 		}
-		for _, o := range []command.EdgeOrigin{{Node: "a", Site: "plant"}, {Node: "b", Site: "shop-1"}, {Node: "unknown", Site: "plant"}, {}} {
-			if _, err := feeder.Propose(command.WithEdge(t.Context(), o), &command.Put{Key: "shop-1/k"}); !errors.Is(err, command.ErrForbidden) {
+		for _, o := range []provenance.EdgeOrigin{{Node: "a", Site: "plant"}, {Node: "b", Site: "shop-1"}, {Node: "unknown", Site: "plant"}, {}} {
+			if _, err := feeder.Propose(provenance.WithEdge(t.Context(), o), &command.Put{Key: "shop-1/k"}); !errors.Is(err, command.ErrForbidden) {
 				t.Errorf("as %+v: %v", o, err)
 			}
 		}
@@ -111,15 +112,15 @@ func TestPropose_RejectsEdgeOfRestrictedMember(t *testing.T) {
 
 func TestPropose_AuthorizesAndRecordsTheEdge(t *testing.T) {
 	atEveryFeederWith(t, func() (func(*node.Config), feederTest) {
-		var seen atomic.Pointer[command.Forwarded]
+		var seen atomic.Pointer[provenance.Forwarded]
 		return func(cfg *node.Config) {
-				cfg.Authorize = func(_ context.Context, f *command.Forwarded) (*command.Author, error) {
+				cfg.Authorize = func(_ context.Context, f *provenance.Forwarded) (*command.Author, error) {
 					seen.Store(f)
 					return f.Author, nil
 				}
 			}, func(t *testing.T, c *cluster, feeder *node.Node) {
 				plain := asEdge(t, "free", "plant")
-				claimed := command.WithAuthor(command.WithProof(plain, command.Proof{Secret: "s"}), &command.Author{Node: "n1", Site: "home"})
+				claimed := provenance.WithAuthor(provenance.WithProof(plain, provenance.Proof{Secret: "s"}), &command.Author{Node: "n1", Site: "home"})
 				for i, ctx := range []context.Context{plain, claimed} {
 					res, err := feeder.Propose(ctx, &command.Put{Key: fmt.Sprint(i)})
 					if err != nil {

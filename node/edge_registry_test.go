@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -72,7 +73,7 @@ func TestRegisterEdge_WritesOnlyChanges(t *testing.T) {
 			t.Errorf("an unchanged record: %v, revision %d after %d", err, c.leader().state.Revision(), before)
 		}
 		r.Version, r.Barred = "newer", []string{"till-02"}
-		ctx := command.WithEdge(t.Context(), command.EdgeOrigin{Node: r.Name, Site: r.Site})
+		ctx := provenance.WithEdge(t.Context(), provenance.EdgeOrigin{Node: r.Name, Site: r.Site})
 		if err := c.leader().fleet.Load().RegisterEdge(ctx, r); err != nil {
 			t.Fatal(err)
 		}
@@ -177,15 +178,15 @@ func TestRegisterEdge_CommitsConcurrentRegistrationsTogether(t *testing.T) {
 func TestRemoveEdge_BarsTheIDAndFreesTheName(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
-			cfg.Authorize = func(_ context.Context, f *command.Forwarded) (*command.Author, error) {
-				if f.Action == command.ActionOperate && (f.Proof == nil || f.Proof.Secret != "operator") {
+			cfg.Authorize = func(_ context.Context, f *provenance.Forwarded) (*command.Author, error) {
+				if f.Action == provenance.ActionOperate && (f.Proof == nil || f.Proof.Secret != "operator") {
 					return nil, command.ErrForbidden
 				}
 				return f.Author, nil
 			}
 		})
 		c.addEdges("shop", "till")
-		at, operator := c.followers()[0], command.WithProof(t.Context(), command.Proof{Secret: "operator"})
+		at, operator := c.followers()[0], provenance.WithProof(t.Context(), provenance.Proof{Secret: "operator"})
 		if err := at.fleet.Load().RemoveEdge(t.Context(), "till"); !errors.Is(err, command.ErrForbidden) {
 			t.Errorf("without a token: %v", err)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 // fedEdges holds the reports of all members, and counts how often any member is asked for them.
@@ -30,13 +31,13 @@ type feedOf struct {
 
 func (feedOf) HasEdges() bool { return true }
 
-func (f feedOf) Reports(string) (reports []command.EdgeSighting) {
+func (f feedOf) Reports(string) (reports []edgeinfo.EdgeSighting) {
 	f.all.mu.Lock()
 	defer f.all.mu.Unlock()
 	f.all.asked++
 	for _, r := range f.all.byMember[f.member] {
 		r.Upstream = f.member
-		reports = append(reports, command.EdgeSighting{EdgeReport: r})
+		reports = append(reports, edgeinfo.EdgeSighting{EdgeReport: r})
 	}
 	return reports
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
@@ -51,7 +52,7 @@ const WriteWait = request.WriteWait
 // BetterDiskVoter returns the voter to which this leader would transfer leadership if its disk had
 // status d. It first records two reports from every other voter. The reports show a healthy disk,
 // and a log that is behind by the number of entries given as lacking.
-func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
+func (n *Node) BetterDiskVoter(d nodestatus.Disk, lacking uint64) string {
 	others, _ := n.stack.Cluster.Voters()
 	last := n.stack.Raft.LastIndex()
 	for _, id := range slices.Concat(others, others) {

@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
@@ -106,7 +107,7 @@ func FindClone(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 }
 
 // FindForks asks the member at addr for its current epoch, and for the point at which each epoch began.
-func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
+func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []epochs.Fork, epoch uint64, err error) {
 	return membership.FindForks(ctx, t, addr, clusterID)
 }
 
@@ -121,7 +122,7 @@ func DiffersAt(ctx context.Context, t Caller, addr string, revision uint64, own 
 }
 
 // LastCommon returns the last revision at which the local state equals the state of the member at addr.
-func LastCommon(ctx context.Context, t Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
+func LastCommon(ctx context.Context, t Caller, addr string, fork epochs.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
 	return membership.LastCommon(ctx, t, addr, fork, own, at)
 }
 

@@ -28,7 +28,7 @@ func (n *Node) FleetHost() *FleetHost { return &n.stack.FleetHost }
 func (n *Node) SetFleet(f Fleet) { n.env.Fleet = f }
 
 // Edges returns the status of the registered edges whose site matches a name or a pattern, as
-// defined by command.SelectsSite. It combines the reports of all members that can feed
+// defined by siterules.SelectsSite. It combines the reports of all members that can feed
 // edges, none of which is older than the call. It works without a leader, and contacts no other
 // node if no edge matches.
 func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {

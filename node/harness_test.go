@@ -27,7 +27,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/internal/app/devtools/cutnet"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
@@ -263,11 +266,11 @@ func (p peerSide) Check(peer command.Hello) error {
 	return nil
 }
 
-func (p peerSide) Forks() []command.Fork {
-	return command.AllForks(p.m.state.Forks(), p.m.disk.Identity().Forks)
+func (p peerSide) Forks() []epochs.Fork {
+	return epochs.AllForks(p.m.state.Forks(), p.m.disk.Identity().Forks)
 }
 
-func (p peerSide) Newer(forks []command.Fork) {
+func (p peerSide) Newer(forks []epochs.Fork) {
 	if n := p.m.n.Load(); n != nil {
 		n.Newer(forks)
 	}
@@ -537,7 +540,7 @@ func (c *cluster) others(m *member) []*member {
 func (c *cluster) awaitInSync() {
 	c.t.Helper()
 	eventually(c.t, "all members level", func() bool {
-		var first *command.NodeStatus
+		var first *nodestatus.NodeStatus
 		for _, m := range c.members {
 			if !m.running {
 				continue
@@ -787,7 +790,7 @@ func TestPropose_RecordsAuthorOnceAllMembersSupportIt(t *testing.T) {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
 				c := newCluster(t, func(cfg *node.Config) { cfg.Self.Level = level })
-				ctx := command.WithAuthor(t.Context(), &command.Author{Reason: "ticket 42"})
+				ctx := provenance.WithAuthor(t.Context(), &command.Author{Reason: "ticket 42"})
 				for _, m := range c.members {
 					if _, err := m.n.Load().Propose(ctx, &command.Put{Key: m.name}); err != nil {
 						t.Fatal(err)
@@ -816,7 +819,7 @@ func TestPropose_RecordsAuthorOnceAllMembersSupportIt(t *testing.T) {
 func TestPropose_LeaderAuthorizesForwardedWrites(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
-			cfg.Authorize = func(_ context.Context, f *command.Forwarded) (*command.Author, error) {
+			cfg.Authorize = func(_ context.Context, f *provenance.Forwarded) (*command.Author, error) {
 				if f.Author != nil && f.Author.Reason == "none" {
 					return nil, command.ErrForbidden.With("no reason")
 				}
@@ -824,7 +827,7 @@ func TestPropose_LeaderAuthorizesForwardedWrites(t *testing.T) {
 			}
 		})
 		for reason, want := range map[string]error{"ticket 42": nil, "none": command.ErrForbidden} {
-			ctx := command.WithAuthor(t.Context(), &command.Author{Reason: reason})
+			ctx := provenance.WithAuthor(t.Context(), &command.Author{Reason: reason})
 			res, err := c.followers()[0].n.Load().Propose(ctx, &command.Put{Key: reason})
 			if !errors.Is(err, want) {
 				t.Errorf("%s: %+v, %v", reason, res, err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -37,11 +38,11 @@ type (
 	newIdentity struct{ Identity }
 )
 
-func (idleFSM) Observe(func(index, term uint64, e *command.Entry, results []command.Result)) {}
-func (idleFSM) Awaited(func(command.ID) bool)                                                {}
-func (newState) Stamp() (command.Stamp, time.Time)                                           { return 0, time.Time{} }
-func (newState) Level() uint32                                                               { return command.Level }
-func (newIdentity) Diverged() uint64                                                         { return 0 }
+func (idleFSM) Observe(func(index, term uint64, e *logentry.Entry, results []command.Result)) {}
+func (idleFSM) Awaited(func(command.ID) bool)                                                 {}
+func (newState) Stamp() (command.Stamp, time.Time)                                            { return 0, time.Time{} }
+func (newState) Level() uint32                                                                { return command.Level }
+func (newIdentity) Diverged() uint64                                                          { return 0 }
 
 // assembledGraph inspects a node's components. It also returns their fields that hold functions, which it cannot follow.
 func assembledGraph() (g graph, functions []string) {

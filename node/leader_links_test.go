@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
@@ -107,7 +108,7 @@ func (c *cluster) keepsLeader(m *member) {
 }
 
 // waitForReason waits until the given field of m's status contains all the parts.
-func (m *member) waitForReason(field func(command.NodeStatus) string, parts ...string) {
+func (m *member) waitForReason(field func(nodestatus.NodeStatus) string, parts ...string) {
 	m.t.Helper()
 	var said string
 	defer func() {
@@ -121,8 +122,8 @@ func (m *member) waitForReason(field func(command.NodeStatus) string, parts ...s
 	})
 }
 
-func notReady(s command.NodeStatus) string { return s.NotReadyBecause }
-func degraded(s command.NodeStatus) string { return s.Degraded }
+func notReady(s nodestatus.NodeStatus) string { return s.NotReadyBecause }
+func degraded(s nodestatus.NodeStatus) string { return s.Degraded }
 
 var greyFaults = map[string]simnet.Grey{
 	"large packets lost": {MaxPacket: 1400},
@@ -312,7 +313,7 @@ func TestAvailability_VoterNamesItsFaultyLink(t *testing.T) {
 		follower.waitForReason(notReady, link)
 		eventually(t, "autopilot names the link", func() bool {
 			h, err := leader.n.Load().Health(t.Context())
-			return err == nil && !h.Healthy && slices.ContainsFunc(h.Members, func(m command.MemberHealth) bool {
+			return err == nil && !h.Healthy && slices.ContainsFunc(h.Members, func(m nodestatus.MemberHealth) bool {
 				return m.Name == follower.name && strings.Contains(m.UnhealthyBecause, link)
 			})
 		})

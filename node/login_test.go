@@ -9,13 +9,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node"
 )
 
 func TestLogin_LeaderVerifiesTheSite(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		addLogins := func(n *node.Node) {
-			security.ForwardLogins(n, func(_ context.Context, l command.Login) (json.RawMessage, error) { return json.Marshal(l.Site) })
+			security.ForwardLogins(n, func(_ context.Context, l provenance.Login) (json.RawMessage, error) { return json.Marshal(l.Site) })
 		}
 		c := newClusterOf(t, nil, func(m *member) { m.addFeatures = addLogins })
 		east, west := c.add("e1", "east", command.RoleLearner).n.Load(), c.add("w1", "west", command.RoleLearner).n.Load()
@@ -26,7 +27,7 @@ func TestLogin_LeaderVerifiesTheSite(t *testing.T) {
 		}{
 			{east, "", `"east"`}, {west, "", `"west"`}, {east, "shop", `"shop"`}, {east, "west", ""}, {west, "shop", ""},
 		} {
-			got, err := node.AskLeader[command.Login, json.RawMessage](t.Context(), test.at, peerproto.MethodLogin, command.Login{Site: test.claimed}, nil)
+			got, err := node.AskLeader[provenance.Login, json.RawMessage](t.Context(), test.at, peerproto.MethodLogin, provenance.Login{Site: test.claimed}, nil)
 			if string(got) != test.want || errors.Is(err, command.ErrForbidden) != (test.want == "") {
 				t.Errorf("a login at %s for the site %q gets %s, %v", test.at.Self().Name, test.claimed, got, err)
 			}

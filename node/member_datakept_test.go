@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -16,12 +17,12 @@ func TestDataKept_RequiresAMajorityWithWorkingDisks(t *testing.T) {
 		others := c.followersOf(leader)
 		for _, lost := range []*member{others[0], leader} {
 			for state, want := range map[command.DiskState]bool{command.DiskOK: true, command.DiskFull: true, command.DiskFailed: false, command.DiskStalled: false} {
-				disks[others[1]].is(command.Disk{State: state})
+				disks[others[1]].is(nodestatus.Disk{State: state})
 				if err := node.DataKept(t.Context(), lost.cfg, lost.tr); (err == nil) != want {
 					t.Errorf("%s may leave its data while the disk of another voter is %s: %v", lost.name, state, err)
 				}
 			}
-			disks[others[1]].is(command.Disk{State: command.DiskOK})
+			disks[others[1]].is(nodestatus.Disk{State: command.DiskOK})
 		}
 		others[0].stop()
 		if err := node.DataKept(t.Context(), leader.cfg, leader.tr); err == nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 func TestCommandLevel_AllowsDowngradeOnlyUntilNewCommandsAreWritten(t *testing.T) {
@@ -29,7 +30,7 @@ func TestCommandLevel_AllowsDowngradeOnlyUntilNewCommandsAreWritten(t *testing.T
 					restart(level)
 					eventually(t, "the cluster follows its member's level", func() bool { return c.leader().state.Level() == level })
 				}
-				if _, err := c.leader().n.Load().Propose(command.WithAuthor(c.timeoutContext(), write.author), write.Command); err != nil {
+				if _, err := c.leader().n.Load().Propose(provenance.WithAuthor(c.timeoutContext(), write.author), write.Command); err != nil {
 					t.Fatal(err)
 				}
 				restart(command.LevelTokens - 1)

@@ -11,13 +11,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // pilot stores the default autopilot setting, as modified by edit.
-func (c *cluster) pilot(edit func(*command.Autopilot)) {
+func (c *cluster) pilot(edit func(*nodestatus.Autopilot)) {
 	c.t.Helper()
-	pilot := command.DefaultAutopilot
+	pilot := nodestatus.DefaultAutopilot
 	edit(&pilot)
 	value, err := json.Marshal(pilot)
 	if err != nil {
@@ -27,15 +28,15 @@ func (c *cluster) pilot(edit func(*command.Autopilot)) {
 }
 
 // deadSoon makes autopilot consider a member dead after one second of silence.
-func deadSoon(a *command.Autopilot) { a.DeadServerTime = time.Second }
+func deadSoon(a *nodestatus.Autopilot) { a.DeadServerTime = time.Second }
 
 // healthOf returns the leader's health entry for m. The result is empty if m is not a member.
-func (c *cluster) healthOf(m *member) []command.MemberHealth {
+func (c *cluster) healthOf(m *member) []nodestatus.MemberHealth {
 	h, err := c.leader().n.Load().Health(c.timeoutContext())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return slices.DeleteFunc(h.Members, func(o command.MemberHealth) bool { return o.ID != m.id.ID })
+	return slices.DeleteFunc(h.Members, func(o nodestatus.MemberHealth) bool { return o.ID != m.id.ID })
 }
 
 // voters returns the names of the voters in m's configuration, sorted and separated by spaces.
@@ -138,12 +139,12 @@ func TestSpare_ReplacesVoterWithFailedDisk(t *testing.T) {
 		s1 := c.add("s1", "home", command.RoleSpare)
 		c.healthy(s1)
 		leader, broken, other := c.leader(), c.followers()[0], c.followers()[1]
-		disks[broken].is(command.Disk{State: command.DiskFailed})
+		disks[broken].is(nodestatus.Disk{State: command.DiskFailed})
 		c.waitForVoters(leader.name, other.name, "s1")
 		if err := leader.n.Load().GiveVote(c.timeoutContext(), broken.id.ID); err == nil || leader.voters() == "n1 n2 n3 s1" {
 			t.Errorf("it is given its vote back: %v", err)
 		}
-		disks[broken].is(command.Disk{State: command.DiskOK})
+		disks[broken].is(nodestatus.Disk{State: command.DiskOK})
 		c.waitForVoters("n1", "n2", "n3")
 	})
 }
@@ -254,12 +255,12 @@ func TestAutopilot_RemovesDeadMembersAndLetsThemRejoin(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "the leader knows that w1 is silent on purpose", func() bool {
-			return slices.ContainsFunc(c.healthOf(w1), func(m command.MemberHealth) bool { return m.UnhealthyBecause == "it is paused" })
+			return slices.ContainsFunc(c.healthOf(w1), func(m nodestatus.MemberHealth) bool { return m.UnhealthyBecause == "it is paused" })
 		})
-		clean := func(a *command.Autopilot) {
+		clean := func(a *nodestatus.Autopilot) {
 			a.CleanupDeadServers, a.DeadServerTime, a.VoterCleanupTime, a.LearnerCleanupTime = true, time.Second, time.Second, time.Second
 		}
-		c.pilot(func(a *command.Autopilot) { clean(a); a.MinQuorum = 4 })
+		c.pilot(func(a *nodestatus.Autopilot) { clean(a); a.MinQuorum = 4 })
 		n4.stop()
 		e1.cutFrom(c.others(e1)...)
 		isMember := func(m *member) bool { _, ok := c.leader().member(m); return ok }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/status"
 )
@@ -108,7 +109,7 @@ func (n *Node) leaderChanged() {
 }
 
 // applied is called for every entry that the state machine applies.
-func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
+func (n *Node) applied(index, term uint64, e *logentry.Entry, results []command.Result) {
 	n.stack.Writes.PendingWrites.Observe(index, term, e, results)
 	n.stack.Sessions.Timers.Observe(term, e, results)
 	n.stack.Sessions.ObserveHandovers(results)

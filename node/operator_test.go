@@ -15,14 +15,15 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 )
 
 // healthy waits until Health, called on m, reports all members as healthy, and returns that result.
-func (c *cluster) healthy(m *member) command.Health {
+func (c *cluster) healthy(m *member) nodestatus.Health {
 	c.t.Helper()
-	var h command.Health
+	var h nodestatus.Health
 	eventually(c.t, "all members are healthy", func() (ok bool) {
 		var err error
 		h, err = m.n.Load().Health(c.t.Context())
@@ -133,7 +134,7 @@ func TestHealth_HasLastContactDuringConcurrentProbes(t *testing.T) {
 		}
 		for range 1000 {
 			h, err := leader.n.Load().Health(t.Context())
-			if err != nil || slices.ContainsFunc(h.Members, func(m command.MemberHealth) bool { return m.LastContact < 0 }) {
+			if err != nil || slices.ContainsFunc(h.Members, func(m nodestatus.MemberHealth) bool { return m.LastContact < 0 }) {
 				t.Errorf("%+v, %v", h, err)
 				break
 			}
@@ -289,7 +290,7 @@ func TestAutopilot_PromotesAfterStabilizationTime(t *testing.T) {
 		c := newCluster(t, nil)
 		set := func(wait time.Duration) {
 			t.Helper()
-			pilot := command.DefaultAutopilot
+			pilot := nodestatus.DefaultAutopilot
 			pilot.ServerStabilizationTime = wait
 			value, err := json.Marshal(pilot)
 			if err != nil {

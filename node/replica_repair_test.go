@@ -18,6 +18,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -36,7 +38,7 @@ func (f *faultyFSM) ApplyBatch(logs []*raft.Log) []any {
 		if l.Type == raft.LogCommand && bytes.Contains(l.Data, f.said) {
 			wrong := *l
 			wrong.Data = bytes.ReplaceAll(l.Data, f.said, f.heard)
-			wrong.Extensions = command.Seal(wrong.Data)
+			wrong.Extensions = logentry.Seal(wrong.Data)
 			logs[i] = &wrong
 		}
 	}
@@ -123,7 +125,7 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 			}
 			eventually(t, "the leader reports it as unhealthy", func() bool {
 				h, err := c.leader().n.Load().Health(t.Context())
-				return err == nil && !h.Healthy && slices.ContainsFunc(h.Members, func(x command.MemberHealth) bool {
+				return err == nil && !h.Healthy && slices.ContainsFunc(h.Members, func(x nodestatus.MemberHealth) bool {
 					return x.ID == m.id.ID && !x.Healthy && strings.Contains(x.UnhealthyBecause, "diverged")
 				})
 			})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 func TestRestore_FailsIfItBeganBeforeACLsWereTurnedOn(t *testing.T) {
@@ -22,7 +23,7 @@ func TestRestore_FailsIfItBeganBeforeACLsWereTurnedOn(t *testing.T) {
 			t.Fatal(res, err)
 		}
 		for checked, want := range map[bool]error{false: command.ErrNotReady, true: nil} {
-			ctx := command.WithProof(t.Context(), command.Proof{Restore: true, Checked: checked})
+			ctx := provenance.WithProof(t.Context(), provenance.Proof{Restore: true, Checked: checked})
 			if _, err := n.Restore(ctx, bytes.NewReader(file)); !errors.Is(err, want) {
 				t.Errorf("checked %v: got %v, want %v", checked, err, want)
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
@@ -392,7 +393,7 @@ func TestRestore_DoesNotWaitForVoterWithFullDisk(t *testing.T) {
 				member := c.followersOf(from)[0]
 				full := disks[member]
 				full.work() // its log accepts no entries
-				full.is(command.Disk{State: command.DiskFull})
+				full.is(nodestatus.Disk{State: command.DiskFull})
 				if asked != "the leader" {
 					from = member
 				}

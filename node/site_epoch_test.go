@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -343,7 +344,7 @@ func TestFence_MemberSpreadsNewEpochBeforeItsStateTransfer(t *testing.T) {
 		fork := east.state.Forks()[0]
 		east.stop() // east is not restarted
 		west.startWithRestarts()
-		if id := west.disk.Identity(); id.Epoch != 2 || len(id.Forks) != 1 || !command.SameFork(id.Forks[0], fork) || len(west.state.Forks()) != 0 {
+		if id := west.disk.Identity(); id.Epoch != 2 || len(id.Forks) != 1 || !epochs.SameFork(id.Forks[0], fork) || len(west.state.Forks()) != 0 {
 			t.Fatalf("west's identity is %+v, its state has %v", id, west.state.Forks())
 		}
 		old.start()
@@ -368,7 +369,7 @@ func withStoppedSeed(t *testing.T) (late, first *member) {
 		late, first = west, east
 	}
 	index, term := late.state.Applied()
-	if err := late.disk.SetPromotion(&command.Promotion{Epoch: 2, Index: index, Term: term, Sealed: true, Committed: rev}); err != nil {
+	if err := late.disk.SetPromotion(&epochs.Promotion{Epoch: 2, Index: index, Term: term, Sealed: true, Committed: rev}); err != nil {
 		t.Fatal(err)
 	}
 	late.stop()
@@ -407,7 +408,7 @@ type failingIdentity struct {
 
 var errCrash = errors.New("the process ended here")
 
-func (f failingState) BeginEpoch(ctx context.Context, e command.EpochStart) error {
+func (f failingState) BeginEpoch(ctx context.Context, e epochs.EpochStart) error {
 	if f.step == "before the epoch begins" {
 		return errCrash
 	}
@@ -473,7 +474,7 @@ func TestPromoteSite_AbandonedWhenSourceIsGone(t *testing.T) {
 		c.loseHome()
 		west.stop()
 		index, term := east.state.Applied()
-		if err := east.disk.SetPromotion(&command.Promotion{Epoch: 2, Source: "w1", SourceAddr: west.addr, Index: index + 5, Term: term}); err != nil {
+		if err := east.disk.SetPromotion(&epochs.Promotion{Epoch: 2, Source: "w1", SourceAddr: west.addr, Index: index + 5, Term: term}); err != nil {
 			t.Fatal(err)
 		}
 		east.stop()

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
@@ -61,7 +62,7 @@ type measuredPace struct {
 	pace float64
 }
 
-func (m measuredPace) Link(id string) command.Link {
+func (m measuredPace) Link(id string) nodestatus.Link {
 	l := m.Transport.Link(id)
 	l.Bandwidth = m.pace
 	return l

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -56,7 +57,7 @@ type Node interface {
 	CatchUp() command.CatchUp
 	CaughtUp(command.CatchUp)
 	Failure() error
-	Status() command.NodeStatus
+	Status() nodestatus.NodeStatus
 	// Resume restarts replication to a paused node.
 	Resume(ctx context.Context) error
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -187,9 +188,9 @@ func (n *fakeNode) CaughtUp(c command.CatchUp) {
 	defer n.mu.Unlock()
 	n.caughtUp = c
 }
-func (n *fakeNode) RoundTrip() time.Duration   { return 0 }
-func (n *fakeNode) Failure() error             { return nil }
-func (n *fakeNode) Status() command.NodeStatus { return command.NodeStatus{State: "Learner"} }
+func (n *fakeNode) RoundTrip() time.Duration      { return 0 }
+func (n *fakeNode) Failure() error                { return nil }
+func (n *fakeNode) Status() nodestatus.NodeStatus { return nodestatus.NodeStatus{State: "Learner"} }
 
 // VerifyHistory blocks while unverifiable is set, as if the leader did not respond.
 func (n *fakeNode) VerifyHistory(ctx context.Context) error {

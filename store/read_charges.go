@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -14,18 +15,18 @@ import (
 // chargedSpaces lists the system records that count toward a resource.
 var chargedSpaces = [...]struct {
 	prefix   string
-	resource command.Resource
+	resource accounting.Resource
 }{
-	{SpaceOnce, command.ResourceResults},
-	{SpaceSessions, command.ResourceSessions},
-	{SpaceWaiters, command.ResourceSessions},
-	{SpaceSettings + command.SettingsOfSecrets, command.ResourceLogins},
+	{SpaceOnce, accounting.ResourceResults},
+	{SpaceSessions, accounting.ResourceSessions},
+	{SpaceWaiters, accounting.ResourceSessions},
+	{SpaceSettings + command.SettingsOfSecrets, accounting.ResourceLogins},
 }
 
 // chargePage is about how many bytes of history one call of Charges reads.
 const chargePage = 4 << 20
 
-func resourceOf(key string) (command.Resource, bool) {
+func resourceOf(key string) (accounting.Resource, bool) {
 	for _, s := range chargedSpaces {
 		if strings.HasPrefix(key, s.prefix) {
 			return s.resource, true
@@ -35,10 +36,10 @@ func resourceOf(key string) (command.Resource, bool) {
 }
 
 // chargeRecord calls fn with the size of a record of resource r, multiplied by sign.
-func chargeRecord(r command.Resource, rec *command.Record, author []byte, sign int64, fn func(command.Charge)) {
-	c := command.Charge{Resource: r, Author: author, Bytes: sign * int64(len(rec.Key)+len(rec.Value))}
-	if r == command.ResourceLogins {
-		if c.Token = command.TokenOf(rec.Key[len(SpaceSettings):], rec.Value); c.Token == nil {
+func chargeRecord(r accounting.Resource, rec *command.Record, author []byte, sign int64, fn func(accounting.Charge)) {
+	c := accounting.Charge{Resource: r, Author: author, Bytes: sign * int64(len(rec.Key)+len(rec.Value))}
+	if r == accounting.ResourceLogins {
+		if c.Token = accounting.TokenOf(rec.Key[len(SpaceSettings):], rec.Value); c.Token == nil {
 			return
 		}
 	}
@@ -46,7 +47,7 @@ func chargeRecord(r command.Resource, rec *command.Record, author []byte, sign i
 }
 
 // StoredCharges calls fn for each current record that counts toward a resource, and returns the revision of that state.
-func (s *State) StoredCharges(fn func(command.Charge)) (revision uint64, err error) {
+func (s *State) StoredCharges(fn func(accounting.Charge)) (revision uint64, err error) {
 	v, err := s.view()
 	if err != nil {
 		return 0, err
@@ -54,7 +55,7 @@ func (s *State) StoredCharges(fn func(command.Charge)) (revision uint64, err err
 	defer v.Close()
 	for _, space := range chargedSpaces {
 		if err := v.ScanChangesAt(space.prefix, "", v.Revision(), func(c command.Change) bool {
-			chargeRecord(space.resource, &c.Record, c.Author, 1, func(charge command.Charge) {
+			chargeRecord(space.resource, &c.Record, c.Author, 1, func(charge accounting.Charge) {
 				if space.prefix == SpaceSessions {
 					session, _ := schema.SessionOf(&c.Record) // an unreadable one is charged to its token alone
 					charge.Root = session.Root
@@ -72,7 +73,7 @@ func (s *State) StoredCharges(fn func(command.Charge)) (revision uint64, err err
 // Charges calls fn with the history that the next revisions after the given one take, and returns the last
 // that it has read. For the revisions after stored, which is a result of StoredCharges, it also passes the
 // changes of the other resources. If any of those are no longer in history, it returns command.ErrCompacted.
-func (s *State) Charges(after, stored uint64, fn func(command.Charge)) (reached uint64, err error) {
+func (s *State) Charges(after, stored uint64, fn func(accounting.Charge)) (reached uint64, err error) {
 	v, err := s.view()
 	if err != nil {
 		return after, err
@@ -91,7 +92,7 @@ func (s *State) Charges(after, stored uint64, fn func(command.Charge)) (reached 
 			return false, err
 		}
 		read, reached, stamp = read+len(enc), at.Rev, max(stamp, o.Stamp)
-		c := command.Charge{Resource: command.ResourceHistory, Author: o.Author, Bytes: int64(len(enc)), Revision: at.Rev, Stamp: stamp}
+		c := accounting.Charge{Resource: accounting.ResourceHistory, Author: o.Author, Bytes: int64(len(enc)), Revision: at.Rev, Stamp: stamp}
 		switch {
 		case o.Table != schema.TableKV:
 		case !schema.IsSystem(o.Key) && o.Deleted:
@@ -101,7 +102,7 @@ func (s *State) Charges(after, stored uint64, fn func(command.Charge)) (reached 
 		case at.Rev > stored:
 			err = v.chargeChange(&o, fn)
 		case strings.HasPrefix(o.Key, SpaceSettings) && !o.Deleted: // a token that is gone still tells the team of its writes
-			chargeRecord(command.ResourceLogins, &command.Record{Key: o.Key, Value: o.Value}, nil, 0, fn)
+			chargeRecord(accounting.ResourceLogins, &command.Record{Key: o.Key, Value: o.Value}, nil, 0, fn)
 		}
 		fn(c)
 		return true, err
@@ -110,7 +111,7 @@ func (s *State) Charges(after, stored uint64, fn func(command.Charge)) (reached 
 }
 
 // chargeChange calls fn for the system record that a change has written, and for the one that it has replaced.
-func (v *View) chargeChange(o *schema.Outline, fn func(command.Charge)) error {
+func (v *View) chargeChange(o *schema.Outline, fn func(accounting.Charge)) error {
 	r, charged := resourceOf(o.Key)
 	if charged && !o.Deleted {
 		chargeRecord(r, &command.Record{Key: o.Key, Value: o.Value}, o.Author, 1, fn)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/internal/feed"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/internal/statefile"
@@ -30,7 +31,7 @@ func (v *View) RevisionAt(t time.Time) (uint64, error) {
 }
 
 // Forks returns, in order, where each epoch after the first began.
-func (v *View) Forks() []command.Fork { return v.version.meta.Forks }
+func (v *View) Forks() []epochs.Fork { return v.version.meta.Forks }
 
 // Outages is like [State.Outages].
 func (v *View) Outages() command.Outages { return v.version.meta.Outages }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -177,7 +178,7 @@ func (p *edgePair) follow() {
 func (p *edgePair) synchronize() {
 	v := mustView(p.t, p.member)
 	defer v.Close()
-	held := command.NewSubset(strings.ToValidUTF8(p.prefix(), "b"), strings.ToValidUTF8(p.prefix(), "k")) // the catalog is JSON
+	held := keyrecord.NewSubset(strings.ToValidUTF8(p.prefix(), "b"), strings.ToValidUTF8(p.prefix(), "k")) // the catalog is JSON
 	noError(p.t, p.replica.Apply(subset.Update{Head: p.replica.State().Head, Catalog: catalogFor(v, held)}))
 	s, err := p.replica.BeginSync()
 	noError(p.t, err)
@@ -186,7 +187,7 @@ func (p *edgePair) synchronize() {
 		want, err := versionsIn(v, sel, 1000)
 		noError(p.t, err)
 		if got, err := versionsIn(s, sel, 3); outcomeOf(got, err) != outcomeOf(want, nil) {
-			noError(p.t, s.Clear(prefix, command.PrefixEnd(prefix), ^uint64(0)))
+			noError(p.t, s.Clear(prefix, keyrecord.PrefixEnd(prefix), ^uint64(0)))
 			noError(p.t, s.Add(want))
 		}
 	}

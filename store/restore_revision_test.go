@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/restore"
 )
@@ -62,7 +63,7 @@ func TestRecovery_PassesALostAdvance(t *testing.T) {
 			lost, now := advance(saved.Add(age))+1e6, saved.Add(age+30*time.Second)
 			b := s.Begin()
 			b.meta.Wall = saved.UnixNano()
-			promoted := b.Revision() + b.epochJump(command.EpochStart{Fork: command.Fork{Epoch: 2, At: now}, Voter: "e1"})
+			promoted := b.Revision() + b.epochJump(epochs.EpochStart{Fork: epochs.Fork{Epoch: 2, At: now}, Voter: "e1"})
 			b.Discard()
 			if again, rebuilt := advance(now), restore.RebuiltRevision(s.Revision(), saved, now); again <= lost || promoted <= again || rebuilt <= promoted {
 				t.Errorf("%v after %d: lost %d, advanced to %d, promoted at %d, rebuilt at %d", age, start, lost, again, promoted, rebuilt)

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -43,7 +44,7 @@ func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest
 	}
 	rev = cmp.Or(rev, m.Revision, 1)
 	base := command.Base{Follows: rev - 1}
-	if i := slices.IndexFunc(m.Forks, func(f command.Fork) bool { return f.Begins == rev }); i >= 0 {
+	if i := slices.IndexFunc(m.Forks, func(f epochs.Fork) bool { return f.Begins == rev }); i >= 0 {
 		base.Follows = m.Forks[i].Revision
 	} else if rev == m.Restored.Revision && m.Restored.Follows > 0 {
 		base.Follows = m.Restored.Follows

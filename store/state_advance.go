@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -53,7 +54,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	pause.Await(required)
 	pause.Until, pause.ExpireThrough, pause.Jumped = b.meta.Stamp+command.Stamp(pause.Length), from, b.meta.Stamp
 	_, now := b.Stamp()
-	b.meta.Forks = append(slices.Clone(b.meta.Forks), command.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, At: now.UTC(), Advanced: true})
+	b.meta.Forks = append(slices.Clone(b.meta.Forks), epochs.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, At: now.UTC(), Advanced: true})
 	b.meta.Revision = from + jump - 1 // Step increments it
 	b.SetCluster(b.Cluster())         // edges receive the forks with this record
 	// The lost history may have had the renewals that deleted these deadlines.

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -20,7 +21,7 @@ import (
 // own, because two that cannot reach each other may begin the same epoch, and clients identify a point
 // in history only by its revision. The jump also passes all ranges of the epochs that this state has missed,
 // and an AdvanceRevision that it may have missed.
-func (b *Batch) epochJump(e command.EpochStart) uint64 {
+func (b *Batch) epochJump(e epochs.EpochStart) uint64 {
 	var rank, lift uint64
 	for _, m := range b.Members() {
 		if m.Role == command.RoleLearner && m.ID < e.Voter {
@@ -42,7 +43,7 @@ func (b *Batch) epochJump(e command.EpochStart) uint64 {
 // the members and from Raft's configuration. The new configuration's index is two entries after the
 // last entry of the log. If the epoch has already begun, BeginEpoch only flushes. The caller must
 // not serve reads until BeginEpoch has succeeded.
-func (s *State) BeginEpoch(ctx context.Context, e command.EpochStart) error {
+func (s *State) BeginEpoch(ctx context.Context, e epochs.EpochStart) error {
 	if s.Head().Cluster.Epoch < e.Fork.Epoch {
 		if err := s.beginEpoch(e); err != nil {
 			return fmt.Errorf("begin epoch %d: %w", e.Fork.Epoch, err)
@@ -51,7 +52,7 @@ func (s *State) BeginEpoch(ctx context.Context, e command.EpochStart) error {
 	return s.Flush(ctx)
 }
 
-func (s *State) beginEpoch(e command.EpochStart) error {
+func (s *State) beginEpoch(e epochs.EpochStart) error {
 	b := s.Begin()
 	defer b.Discard()
 	voter, ok := b.Member(e.Voter)
@@ -99,6 +100,6 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 }
 
 // Forks returns, in order, where each epoch after the first began.
-func (s *State) Forks() []command.Fork {
-	return slices.DeleteFunc(slices.Clone(s.current.Load().meta.Forks), func(f command.Fork) bool { return f.Advanced })
+func (s *State) Forks() []epochs.Fork {
+	return slices.DeleteFunc(slices.Clone(s.current.Load().meta.Forks), func(f epochs.Fork) bool { return f.Advanced })
 }

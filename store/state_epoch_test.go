@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -43,10 +44,10 @@ func promotable(t *testing.T) (seed, other *State) {
 	return seed, other
 }
 
-func beginEpoch(t *testing.T, s *State) command.Fork {
+func beginEpoch(t *testing.T, s *State) epochs.Fork {
 	t.Helper()
 	applied, term := s.Applied()
-	e := command.EpochStart{Fork: command.Fork{Epoch: s.Head().Cluster.Epoch + 1, Site: "east", Index: applied, Term: term, At: time.Unix(99, 0)}, Term: term + 1, Voter: "e1"}
+	e := epochs.EpochStart{Fork: epochs.Fork{Epoch: s.Head().Cluster.Epoch + 1, Site: "east", Index: applied, Term: term, At: time.Unix(99, 0)}, Term: term + 1, Voter: "e1"}
 	if err := s.BeginEpoch(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +90,7 @@ func TestBeginEpoch_KeepsDataAndChangesHome(t *testing.T) {
 	s = reopen(t, s)
 	check(s)
 	// Repeat the call, as a node does if it crashed before recording the epoch in its identity.
-	if err := s.BeginEpoch(t.Context(), command.EpochStart{Fork: f, Term: 9, Voter: "e1"}); err != nil {
+	if err := s.BeginEpoch(t.Context(), epochs.EpochStart{Fork: f, Term: 9, Voter: "e1"}); err != nil {
 		t.Fatal(err)
 	}
 	check(s)
@@ -103,7 +104,7 @@ func TestBeginEpoch_CrashBeforeFlushLeavesOldEpoch(t *testing.T) {
 	mustFlush(t, s)
 	before := s.Head()
 	applied, term := s.Applied()
-	if err := s.beginEpoch(command.EpochStart{Fork: command.Fork{Epoch: 2, Site: "east", Index: applied, Term: term}, Term: term + 1, Voter: "e1"}); err != nil {
+	if err := s.beginEpoch(epochs.EpochStart{Fork: epochs.Fork{Epoch: 2, Site: "east", Index: applied, Term: term}, Term: term + 1, Voter: "e1"}); err != nil {
 		t.Fatal(err)
 	}
 	crashed := openTestState(t, StateConfig{Dir: copyOfFiles(t, s)})
@@ -121,7 +122,7 @@ func TestBeginEpoch_SkipsRevisionsOfLostEpoch(t *testing.T) {
 	beginEpoch(t, between)
 	lost := putKey(t, between, "a", "given by the home that was lost")
 	applied, term := after.Applied()
-	e := command.EpochStart{Fork: command.Fork{Epoch: 3, Site: "east", Index: applied, Term: term}, Term: term + 1, Voter: "e1"}
+	e := epochs.EpochStart{Fork: epochs.Fork{Epoch: 3, Site: "east", Index: applied, Term: term}, Term: term + 1, Voter: "e1"}
 	if err := after.BeginEpoch(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +136,7 @@ func TestBeginEpoch_FailedFlushLeavesMarkerWithinLog(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	applied, term := s.Applied()
-	e := command.EpochStart{Fork: command.Fork{Epoch: 2, Site: "east", Index: applied, Term: term}, Term: term + 1, Voter: "e1"}
+	e := epochs.EpochStart{Fork: epochs.Fork{Epoch: 2, Site: "east", Index: applied, Term: term}, Term: term + 1, Voter: "e1"}
 	s.flushing.Lock()
 	err := s.BeginEpoch(ctx, e)
 	s.flushing.Unlock()
@@ -163,7 +164,7 @@ func TestTransfer_CarriesNewEpoch(t *testing.T) {
 		t.Errorf("it took a %s copy", stats.Kind)
 	}
 	wantEqual(t, seed, other)
-	if forks := other.Forks(); len(forks) != 1 || !command.SameFork(forks[0], f) {
+	if forks := other.Forks(); len(forks) != 1 || !epochs.SameFork(forks[0], f) {
 		t.Errorf("it knows of the forks %+v", forks)
 	}
 	fresh := openTestState(t, StateConfig{})
@@ -224,8 +225,8 @@ func TestReach_StepsAcrossEpochs(t *testing.T) {
 	beginEpoch(t, s)
 	putKey(t, s, "a", "4")
 	applied, term := s.Applied()
-	last := command.Fork{Epoch: 4, Site: "east", Index: applied, Term: term} // epoch 3 was lost
-	if err := s.BeginEpoch(t.Context(), command.EpochStart{Fork: last, Term: term + 1, Voter: "e1"}); err != nil {
+	last := epochs.Fork{Epoch: 4, Site: "east", Index: applied, Term: term} // epoch 3 was lost
+	if err := s.BeginEpoch(t.Context(), epochs.EpochStart{Fork: last, Term: term + 1, Voter: "e1"}); err != nil {
 		t.Fatal(err)
 	}
 	putKey(t, s, "a", "5")

@@ -23,7 +23,7 @@ const flushFormatLimit = 5 * time.Second
 
 // flushFormat waits until the state file has the format that the published changes require, so that
 // no client is told of their success earlier. Until then an older build opens the file, and fails only
-// when it reaches the changes in the Raft log (see command.RequireLevel).
+// when it reaches the changes in the Raft log (see logentry.RequireLevel).
 func (s *State) flushFormat() {
 	if s.readOnly {
 		return

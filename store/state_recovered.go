@@ -16,7 +16,7 @@ import (
 
 // A write that changes nothing normally leaves no trace. After a site promotion or a rollback, such a write may
 // still contradict a lost one, which holdfast backup journal recover must then not bring back. The state therefore
-// records these writes for command.RecoveryPeriod: the first put of each key counts as a change, and a delete
+// records these writes for epochs.RecoveryPeriod: the first put of each key counts as a change, and a delete
 // that finds no key, or that covers a prefix, leaves a mark.
 
 // spaceDeletes holds the marks in a hash table, which bounds their number. If the slot of a mark is taken, a wider mark

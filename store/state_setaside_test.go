@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/setaside"
 )
@@ -164,7 +165,7 @@ func TestReportLoss_NeedsNoBackfill(t *testing.T) {
 	to := newLearner(t, alwaysOmitPast(from), StateConfig{})
 	for common, want := range map[uint64]int{common: 1, to.Revision(): 0} {
 		locks, allRecords := 0, false
-		err := command.ReportLoss(t.Context(), to.View, "l1", common, func(_ context.Context, w command.Witness) error {
+		err := lossreport.ReportLoss(t.Context(), to.View, "l1", common, func(_ context.Context, w command.Witness) error {
 			locks += len(w.Locks)
 			allRecords = allRecords || w.Records != nil && w.Trusted && !w.Records.Incomplete
 			return nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -75,7 +76,7 @@ type greeting struct {
 	command.Hello
 	// Forks lists the promotions of a site to home site that the sender knows of. Each one began a
 	// new epoch.
-	Forks []command.Fork `json:"forks,omitempty"`
+	Forks []epochs.Fork `json:"forks,omitempty"`
 	// Want is the server ID that the dialing side expects to reach. If it is empty, any node will
 	// do.
 	Want string `json:"want,omitempty"`
@@ -186,7 +187,7 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 	}
 	for _, a := range mine.Forks {
 		for _, b := range theirs.Forks {
-			if a.Epoch == b.Epoch && !command.SameFork(a, b) {
+			if a.Epoch == b.Epoch && !epochs.SameFork(a, b) {
 				err := fmt.Errorf("according to %s, %s is the home site of epoch %d, but according to %s it is %s: two sites were promoted independently; stop one of them and rejoin its nodes",
 					mine.Name, a.Site, a.Epoch, theirs.Name, b.Site)
 				t.noteRival(command.Rival{Node: theirs.Name, Revision: max(theirs.Revision, b.Begins), Home: b.Site, Promoted: b.At})
@@ -197,7 +198,7 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 			}
 		}
 	}
-	if _, newer := command.ForkAfter(theirs.Forks, mine.Epoch); newer && !theirs.MayOnlyLearn {
+	if _, newer := epochs.ForkAfter(theirs.Forks, mine.Epoch); newer && !theirs.MayOnlyLearn {
 		// Learning of a later epoch fences this node, so the report is not trusted if the peer has
 		// only a learner's certificate. Ignoring it is harmless, because the leader of the new home
 		// site dials every member anyway.
@@ -209,7 +210,7 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 // describeDivergence returns a phrase for a log message that says how many revisions a site has
 // written since it was promoted to home site. f records the promotion, and h is the greeting of the
 // node whose revision is used.
-func describeDivergence(h command.Hello, f command.Fork) string {
+func describeDivergence(h command.Hello, f epochs.Fork) string {
 	if h.Revision < f.Begins {
 		return fmt.Sprintf("was promoted at revision %d", f.Revision)
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
 // fakeCredential is the credential, or the rejection, that a node sees on all of its connections.
@@ -75,9 +77,9 @@ func TestHandshake_UnauthenticatedPeerCannotFenceNode(t *testing.T) {
 		b := newAddrBook()
 		var told, none atomic.Int32
 		cfg := c.install(testConfig(t, b, hello("n1")))
-		cfg.Node.(*testNode).newer = func([]command.Fork) { told.Add(1) }
+		cfg.Node.(*testNode).newer = func([]epochs.Fork) { told.Add(1) }
 		n1 := start(t, b, cfg, nil)
-		n2 := withForks(t, b, "n2", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})
+		n2 := withForks(t, b, "n2", 2, &none, epochs.Fork{Epoch: 2, Site: "east", Begins: 7})
 		if meet(t, n2, n1, purposeCall) == nil || meet(t, n1, n2, purposeCall) == nil {
 			t.Errorf("%s: they talk", name)
 		}
@@ -145,7 +147,7 @@ func TestServeRaft_RejectsImpersonationAndCorruptEntries(t *testing.T) {
 		taken          bool
 	}{{"n1", "a", true}, {"n3", "a", false}, {"n1", "b", false}} {
 		req := replication(c.leader, 3, 7, []byte("a"))
-		req.Entries[0].Extensions = command.Seal([]byte(c.sealed))
+		req.Entries[0].Extensions = logentry.Seal([]byte(c.sealed))
 		var resp raft.AppendEntriesResponse
 		if err := n1.AppendEntries("n2", "n2", req, &resp); resp.Success != c.taken {
 			t.Errorf("%+v: %+v, %v", c, resp, err)
@@ -157,9 +159,9 @@ func TestHandshake_LearnerCannotAnnounceANewHome(t *testing.T) {
 	b := newAddrBook()
 	var told, none atomic.Int32
 	cfg := fakeCredential{credential: command.Credential{Site: "home", Node: "n2"}}.install(testConfig(t, b, hello("n1")))
-	cfg.Node.(*testNode).newer = func([]command.Fork) { told.Add(1) }
+	cfg.Node.(*testNode).newer = func([]epochs.Fork) { told.Add(1) }
 	n1 := start(t, b, cfg, nil)
-	learner := withForks(t, b, "n2", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})
+	learner := withForks(t, b, "n2", 2, &none, epochs.Fork{Epoch: 2, Site: "east", Begins: 7})
 	if meet(t, learner, n1, purposeCall) == nil {
 		t.Error("a node of another epoch was accepted")
 	}

@@ -11,17 +11,18 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
 // withForks starts a node in the given epoch that knows of the given forks. The counter passed as
 // told is incremented whenever the node is notified that site east is the new home site.
-func withForks(t *testing.T, b *addrBook, name string, epoch uint64, told *atomic.Int32, forks ...command.Fork) *Transport {
+func withForks(t *testing.T, b *addrBook, name string, epoch uint64, told *atomic.Int32, forks ...epochs.Fork) *Transport {
 	t.Helper()
 	h := hello(name)
 	h.Epoch = epoch
 	cfg := testConfig(t, b, h)
-	cfg.Node.(*testNode).forks = func() []command.Fork { return forks }
-	cfg.Node.(*testNode).newer = func(f []command.Fork) {
+	cfg.Node.(*testNode).forks = func() []epochs.Fork { return forks }
+	cfg.Node.(*testNode).newer = func(f []epochs.Fork) {
 		if len(f) == 1 && f[0].Site == "east" {
 			told.Add(1)
 		}
@@ -32,7 +33,7 @@ func withForks(t *testing.T, b *addrBook, name string, epoch uint64, told *atomi
 // A node in an old epoch learns of the new one on first contact, whichever side dials. The peer may
 // itself still be in the old epoch.
 func TestHandshake_NotifiesNodeOfNewerEpoch(t *testing.T) {
-	fork := command.Fork{Epoch: 2, Site: "east", Begins: 7}
+	fork := epochs.Fork{Epoch: 2, Site: "east", Begins: 7}
 	for name, newer := range map[string]uint64{"the new home": 2, "one that has heard of it": 1} {
 		for _, oldDials := range []bool{true, false} {
 			b := newAddrBook()
@@ -62,8 +63,8 @@ func TestHandshake_NotifiesNodeOfNewerEpoch(t *testing.T) {
 func TestHandshake_RejectsOtherHomeOfSameEpoch(t *testing.T) {
 	b := newAddrBook()
 	var none atomic.Int32
-	n1 := withForks(t, b, "n1", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})
-	n2 := withForks(t, b, "n2", 2, &none, command.Fork{Epoch: 2, Site: "west", Begins: 7})
+	n1 := withForks(t, b, "n1", 2, &none, epochs.Fork{Epoch: 2, Site: "east", Begins: 7})
+	n2 := withForks(t, b, "n2", 2, &none, epochs.Fork{Epoch: 2, Site: "west", Begins: 7})
 	for range 2 {
 		if _, err := n1.dial(context.Background(), purposeCall, "", n2.Addr()); err == nil || !strings.Contains(err.Error(), "two sites were promoted") {
 			t.Errorf("they talk: %v", err)
@@ -79,7 +80,7 @@ func TestHandshake_LogsDivergenceOfTwoHomesOnce(t *testing.T) {
 		h.Epoch, h.Revision = 2, revision
 		cfg := testConfig(t, b, h)
 		cfg.Log = hclog.New(&hclog.LoggerOptions{Output: logged, Mutex: new(sync.Mutex)})
-		cfg.Node.(*testNode).forks = func() []command.Fork { return []command.Fork{{Epoch: 2, Site: site, Revision: at, Begins: 1000}} }
+		cfg.Node.(*testNode).forks = func() []epochs.Fork { return []epochs.Fork{{Epoch: 2, Site: site, Revision: at, Begins: 1000}} }
 		return start(t, b, cfg, nil), logged
 	}
 	n1, one := home("n1", "east", 7, 1016)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
@@ -105,8 +106,8 @@ type testNode struct {
 	nopNode
 	resolve       func(id string) (addr string, ok bool)
 	check         func(peer command.Hello) error
-	forks         func() []command.Fork
-	newer         func(forks []command.Fork)
+	forks         func() []epochs.Fork
+	newer         func(forks []epochs.Fork)
 	mayStand      func() bool
 	votes         func(id string) bool
 	paused        func() bool
@@ -128,8 +129,8 @@ func or[F any](f *F, standIn F) F {
 
 func (n *testNode) Resolve(id string) (string, bool) { return or(&n.resolve, n.nopNode.Resolve)(id) }
 func (n *testNode) Check(peer command.Hello) error   { return or(&n.check, n.nopNode.Check)(peer) }
-func (n *testNode) Forks() []command.Fork            { return or(&n.forks, n.nopNode.Forks)() }
-func (n *testNode) Newer(forks []command.Fork)       { or(&n.newer, n.nopNode.Newer)(forks) }
+func (n *testNode) Forks() []epochs.Fork             { return or(&n.forks, n.nopNode.Forks)() }
+func (n *testNode) Newer(forks []epochs.Fork)        { or(&n.newer, n.nopNode.Newer)(forks) }
 func (n *testNode) MayStand() bool                   { return or(&n.mayStand, n.nopNode.MayStand)() }
 func (n *testNode) Votes(id string) bool             { return or(&n.votes, n.nopNode.Votes)(id) }
 func (n *testNode) Paused() bool                     { return or(&n.paused, n.nopNode.Paused)() }
@@ -338,8 +339,8 @@ type nopNode struct{ Self command.Hello }
 func (s nopNode) Hello() command.Hello                      { return s.Self }
 func (nopNode) Resolve(string) (addr string, ok bool)       { return "", false }
 func (nopNode) Check(command.Hello) error                   { return nil }
-func (nopNode) Forks() []command.Fork                       { return nil }
-func (nopNode) Newer([]command.Fork)                        {}
+func (nopNode) Forks() []epochs.Fork                        { return nil }
+func (nopNode) Newer([]epochs.Fork)                         {}
 func (nopNode) Mistaken(command.Hello, string, bool)        {}
 func (nopNode) Refused(command.Hello, error)                {}
 func (nopNode) MayStand() bool                              { return false }

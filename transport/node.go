@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
 // Node is the transport's view of the local node. Its methods are called concurrently and must not
@@ -22,12 +23,12 @@ type Node interface {
 	Check(peer command.Hello) error
 	// Forks returns the promotions of a site to home site that this node knows of. Each one began a
 	// new epoch, which this node may not have entered yet. The list is sent in every handshake.
-	Forks() []command.Fork
+	Forks() []epochs.Fork
 	// Newer notifies the node that a peer in the same cluster knows of an epoch later than this
 	// node's. The argument is the peer's list of site promotions (see Forks). The call happens
 	// before any request uses the connection. Newer may be called at any time, concurrently, and
 	// repeatedly with the same list.
-	Newer(forks []command.Fork)
+	Newer(forks []epochs.Fork)
 	// Refused is called when a peer rejects a connection from this node.
 	Refused(by command.Hello, reason error)
 	// Mistaken is called when an authenticated node of another cluster connects to this node, in the belief

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -156,15 +157,15 @@ func (t *Transport) Peers() map[string]PeerInfo {
 }
 
 // Link returns the state of the link to the given node.
-func (t *Transport) Link(id string) command.Link {
+func (t *Transport) Link(id string) nodestatus.Link {
 	t.mu.Lock()
 	p, ok := t.peers[id]
 	t.mu.Unlock()
 	if !ok {
-		return command.Link{}
+		return nodestatus.Link{}
 	}
 	i := p.info()
-	l := command.Link{
+	l := nodestatus.Link{
 		Connected: i.Connected, Encrypted: i.Encrypted, LastContact: i.LastContact, RemoteAddr: i.RemoteAddr,
 		BytesSent: i.BytesSent, EntriesSent: i.EntriesSent, Paused: i.Paused,
 	}

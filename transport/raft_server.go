@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 )
 
 // raftReadBuffer is large enough to receive a typical burst of replication in one read.
@@ -101,7 +102,7 @@ func (t *Transport) serveRaft(c *conn) error {
 		switch req := rpc.Command.(type) {
 		case *raft.AppendEntriesRequest:
 			for _, e := range req.Entries {
-				if err := command.CheckSeal(e.Data, e.Extensions); err != nil {
+				if err := logentry.CheckSeal(e.Data, e.Extensions); err != nil {
 					t.log.Warn("rejected a corrupt log entry", "peer", c.remote.Name, "index", e.Index, "error", err)
 					return err
 				}

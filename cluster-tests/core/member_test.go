@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -110,7 +111,7 @@ func (p *peerSide) Resolve(id string) (string, bool) {
 	return "", false
 }
 
-func (p *peerSide) Forks() []command.Fork                 { return p.state.Forks() }
+func (p *peerSide) Forks() []epochs.Fork                  { return p.state.Forks() }
 func (p *peerSide) Votes(id string) bool                  { return p.IsVoter(id) }
 func (p *peerSide) InTerm(term uint64, fn func()) bool    { return p.logs.InTerm(term, fn) }
 func (p *peerSide) EntryTerm(index uint64) (uint64, bool) { return p.logs.EntryTerm(index) }

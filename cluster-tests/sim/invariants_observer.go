@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -66,7 +66,7 @@ func (o observer) timeline() (t timeline, checked bool) {
 // leavesEpoch reports whether the node takes part in a promotion, which applies entries that the
 // given epoch may never have committed.
 func (o observer) leavesEpoch(epoch uint64) bool {
-	return o.identity.Promotion() != nil || slices.ContainsFunc(o.identity.Forks(), func(f command.Fork) bool { return f.Epoch > epoch })
+	return o.identity.Promotion() != nil || slices.ContainsFunc(o.identity.Forks(), func(f epochs.Fork) bool { return f.Epoch > epoch })
 }
 
 type observedTransport struct {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -65,12 +65,12 @@ func TestInvariants_ReportOnlyViolations(t *testing.T) {
 
 type fakeIdentity struct {
 	node.Identity
-	promotion *command.Promotion
+	promotion *epochs.Promotion
 }
 
-func (fakeIdentity) Cluster() (string, uint64)       { return "a", 1 }
-func (fakeIdentity) Forks() []command.Fork           { return nil }
-func (i fakeIdentity) Promotion() *command.Promotion { return i.promotion }
+func (fakeIdentity) Cluster() (string, uint64)      { return "a", 1 }
+func (fakeIdentity) Forks() []epochs.Fork           { return nil }
+func (i fakeIdentity) Promotion() *epochs.Promotion { return i.promotion }
 
 type discardingFSM struct{ node.FSM }
 
@@ -80,7 +80,7 @@ func TestObserver_ExcusesOnlyPromotionsAndRollbacksOfAMajority(t *testing.T) {
 	c := &Cluster{members: (&plan{voters: 3}).members(), invariants: newInvariants()}
 	term := uint64(0)
 	// conflicts starts a member, which applies a new entry at an index that was used before.
-	conflicts := func(name string, p *command.Promotion, rolledBack ...string) bool {
+	conflicts := func(name string, p *epochs.Promotion, rolledBack ...string) bool {
 		for _, m := range c.named(rolledBack) {
 			m.justRolledBack = true
 		}
@@ -91,7 +91,7 @@ func TestObserver_ExcusesOnlyPromotionsAndRollbacksOfAMajority(t *testing.T) {
 		return c.invariants.takeViolations() != nil
 	}
 	switch {
-	case conflicts("n1", nil), conflicts("n2", &command.Promotion{}):
+	case conflicts("n1", nil), conflicts("n2", &epochs.Promotion{}):
 		t.Error("a promotion is not excused")
 	case !conflicts("n1", nil, "n1"), !conflicts("n2", nil, "n2"):
 		t.Error("the rollback of one voter at a time is excused")

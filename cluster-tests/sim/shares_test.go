@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
 )
 
@@ -36,28 +37,28 @@ func withTeams(t *testing.T, scene func(t *testing.T, s *side, a, b *client.Clie
 	})
 }
 
-func (s *side) usageOf(r command.Resource) command.ResourceUsage {
+func (s *side) usageOf(r accounting.Resource) command.ResourceUsage {
 	s.t.Helper()
 	u, _, err := s.kv.Usage(s.ctx)
 	s.must(err)
 	return u.Resources[slices.IndexFunc(u.Resources, func(o command.ResourceUsage) bool { return o.Name == r.String() })]
 }
 
-func (s *side) wantScarce(r command.Resource) {
+func (s *side) wantScarce(r accounting.Resource) {
 	s.t.Helper()
-	if u := s.usageOf(r); u.Ratio() < command.ScarceAt || u.Ratio() > 1 || u.Owners[0].Root != "a/" {
+	if u := s.usageOf(r); u.Ratio() < accounting.ScarceAt || u.Ratio() > 1 || u.Owners[0].Root != "a/" {
 		s.t.Errorf("got %+v", u)
 	}
 }
 
 func TestShares_KeepRoomForOtherTeamsAcrossLeaders(t *testing.T) {
 	large := strings.Repeat("x", 2000)
-	for r, use := range map[command.Resource]func(context.Context, *client.Client, int) error{
-		command.ResourceResults: func(ctx context.Context, c *client.Client, i int) error {
+	for r, use := range map[accounting.Resource]func(context.Context, *client.Client, int) error{
+		accounting.ResourceResults: func(ctx context.Context, c *client.Client, i int) error {
 			_, _, err := c.Increment(ctx, large, 1, client.IdempotencyKey(fmt.Sprint(i)))
 			return err
 		},
-		command.ResourceSessions: func(ctx context.Context, c *client.Client, i int) error {
+		accounting.ResourceSessions: func(ctx context.Context, c *client.Client, i int) error {
 			_, _, err := c.CreateSession(ctx, client.Session{Name: large, TTL: "30s"}, client.IdempotencyKey(fmt.Sprint(i)))
 			return err
 		},
@@ -68,20 +69,20 @@ func TestShares_KeepRoomForOtherTeamsAcrossLeaders(t *testing.T) {
 				for i := 0; i < 1000 && err == nil; i++ {
 					err = use(s.ctx, a, i)
 				}
-				wantError(t, err, command.ShareExceeded(r, 0, 0), command.OverShare)
+				wantError(t, err, accounting.ShareExceeded(r, 0, 0), command.OverShare)
 				s.wantScarce(r)
 				s.must(errors.Join(use(s.ctx, b, 0), use(s.ctx, s.kv, 0), use(s.ctx, a, 0))) // the last one is a retry
 				second, _, err := s.kv.PutToken(s.ctx, client.Token{Root: "a/"})
 				s.must(err)
-				wantError(t, use(s.ctx, s.as(second.SecretID), 0), command.ShareExceeded(r, 0, 0), command.OverShare)
+				wantError(t, use(s.ctx, s.as(second.SecretID), 0), accounting.ShareExceeded(r, 0, 0), command.OverShare)
 				before := s.usageOf(r)
 				s.killLeader()
-				wantError(t, use(s.ctx, a, -1), command.ShareExceeded(r, 0, 0), command.OverShare)
+				wantError(t, use(s.ctx, a, -1), accounting.ShareExceeded(r, 0, 0), command.OverShare)
 				if after := s.usageOf(r); after.Used != before.Used {
 					t.Errorf("one leader has counted %+v, and the next %+v", before, after)
 				}
 				time.Sleep(90 * time.Second)
-				if u := s.usageOf(r); u.Ratio() >= 0.5 || r == command.ResourceSessions && len(u.Owners) > 0 {
+				if u := s.usageOf(r); u.Ratio() >= 0.5 || r == accounting.ResourceSessions && len(u.Owners) > 0 {
 					t.Errorf("after the expiry: %+v", u)
 				}
 				s.must(use(s.ctx, a, -1))
@@ -98,7 +99,7 @@ func TestShares_KeepTheSessionsOfADeletedTokenWithItsTeam(t *testing.T) {
 		_, err = s.kv.DeleteToken(s.ctx, token.AccessorID)
 		s.must(err)
 		s.killLeader()
-		if u := s.usageOf(command.ResourceSessions); u.Owners[0].Root != "a/" {
+		if u := s.usageOf(accounting.ResourceSessions); u.Owners[0].Root != "a/" {
 			t.Errorf("got %+v", u)
 		}
 	})
@@ -116,7 +117,7 @@ func TestShares_SlowDownATeamThatDisplacesRecentHistory(t *testing.T) {
 		_, good, err := b.Put(s.ctx, "config", []byte("good"))
 		s.must(err)
 		flood()
-		s.wantScarce(command.ResourceHistory)
+		s.wantScarce(accounting.ResourceHistory)
 		_, _, err = a.Put(s.ctx, "heartbeat", nil, client.TTL(2*time.Second))
 		s.must(err)
 		began := time.Now()

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -177,7 +178,7 @@ func (d *Distribution) countToken(r *record, by int) {
 	}
 	// A token refers to its settings once for each of its selectors that matches a site.
 	for _, selector := range slices.Compact(slices.Sorted(slices.Values(t.sites))) {
-		if command.IsSiteName(selector) {
+		if siterules.IsSiteName(selector) {
 			setMember(d.byName, selector, r, by > 0)
 			if _, known := d.sites[selector]; known {
 				d.refer(selector, by, t.brings...)
@@ -186,7 +187,7 @@ func (d *Distribution) countToken(r *record, by int) {
 		}
 		setMember(d.byPattern, selector, r, by > 0)
 		for site, labels := range d.sites {
-			if command.SelectsSite(selector, site, labels) {
+			if siterules.SelectsSite(selector, site, labels) {
 				d.refer(site, by, t.brings...)
 			}
 		}
@@ -222,7 +223,7 @@ func (d *Distribution) PutSite(site string, labels command.Labels) {
 		}
 	}
 	for selector, tokens := range d.byPattern {
-		switch was, is := known && command.SelectsSite(selector, site, old), command.SelectsSite(selector, site, labels); {
+		switch was, is := known && siterules.SelectsSite(selector, site, old), siterules.SelectsSite(selector, site, labels); {
 		case is && !was:
 			d.referToAll(site, 1, tokens)
 		case was && !is:
@@ -235,7 +236,7 @@ func (d *Distribution) PutSite(site string, labels command.Labels) {
 func (d *Distribution) DeleteSite(site string) {
 	d.referToAll(site, -1, d.byName[site])
 	for selector, tokens := range d.byPattern {
-		if command.SelectsSite(selector, site, d.sites[site]) {
+		if siterules.SelectsSite(selector, site, d.sites[site]) {
 			d.referToAll(site, -1, tokens)
 		}
 	}

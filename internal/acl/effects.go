@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 // Effects adds the effects of c to p. They name tokens, so the caller must be allowed to read ACLs.
@@ -85,7 +86,7 @@ func (w *review) noteLostSites(p *command.Plan, hash string) error {
 	if updated := wasErr == nil && isErr == nil; !updated || slices.Equal(was.Sites, is.Sites) {
 		return nil
 	}
-	sites, err := command.RemoteSites(w.before)
+	sites, err := edgeinfo.RemoteSites(w.before)
 	labels, labelsErr := command.ReadSiteLabels(w.before)
 	for _, site := range append(sites.Names(), w.before.Cluster().HomeSite) {
 		if was.ValidAt(site, labels[site]) && !is.ValidAt(site, labels[site]) {

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -19,12 +20,12 @@ import (
 
 // UsesSite reports whether the name of any rule contains {site}.
 func UsesSite(rules []Rule) bool {
-	return slices.ContainsFunc(rules, func(r Rule) bool { return command.HasSitePlaceholder(r.Name) })
+	return slices.ContainsFunc(rules, func(r Rule) bool { return siterules.HasSitePlaceholder(r.Name) })
 }
 
 // MatchesSiteLiterally reports whether an earlier version has stored the policy with {site} in a rule.
 func (p *Policy) MatchesSiteLiterally() bool {
-	if p.PerSite || !command.HasSitePlaceholder(p.Rules) {
+	if p.PerSite || !siterules.HasSitePlaceholder(p.Rules) {
 		return false
 	}
 	rules, _ := parseStored(p.Rules) // an invalid policy has no rules
@@ -35,7 +36,7 @@ func (p *Policy) MatchesSiteLiterally() bool {
 func rulesAt(rules []Rule, site string) []Rule {
 	rules = slices.Clone(rules)
 	for i := range rules {
-		rules[i].Name = command.ExpandSite(rules[i].Name, site)
+		rules[i].Name = siterules.ExpandSite(rules[i].Name, site)
 	}
 	return rules
 }
@@ -47,9 +48,9 @@ var longestSite = strings.Repeat("x", 63)
 // It returns warnings about those that may be mistakes.
 func checkPlaceholders(text string, rules []Rule) (notes []string, err error) {
 	for _, r := range rules {
-		warning, err := command.CheckPlaceholders(r.Name)
+		warning, err := siterules.CheckPlaceholders(r.Name)
 		_, after, _ := strings.Cut(r.Name, command.SitePlaceholder)
-		open := r.Prefix && command.MatchesLongerSites(r.Name)
+		open := r.Prefix && siterules.MatchesLongerSites(r.Name)
 		switch {
 		case err != nil:
 			return nil, err
@@ -66,7 +67,7 @@ func checkPlaceholders(text string, rules []Rule) (notes []string, err error) {
 		return notes, nil
 	}
 	// A member expands the parsed rules, and an edge gets the expanded text. Both must agree.
-	switch expanded, err := parseStored(command.ExpandSite(text, longestSite)); {
+	switch expanded, err := parseStored(siterules.ExpandSite(text, longestSite)); {
 	case err != nil:
 		return nil, fmt.Errorf("with a long site name in place of %s, %w", command.SitePlaceholder, err)
 	case UsesSite(expanded):
@@ -92,7 +93,7 @@ func (i *Identity) DependsOnSite() bool { return i.sites != nil }
 func (i *Identity) ListsBySite(prefix, site string) bool {
 	return i.sites != nil && slices.ContainsFunc(i.sites.perSite, func(r Rule) bool {
 		// An edge has only the expanded rules, so any mention of the site counts as a placeholder.
-		name := command.ExpandSite(r.Name, site)
+		name := siterules.ExpandSite(r.Name, site)
 		stem, _, found := strings.Cut(name, site)
 		if r.Resource != Key || !found {
 			return false
@@ -143,7 +144,7 @@ func (i *Identity) At(site string) (*Identity, error) {
 	if s == nil {
 		return i, nil
 	}
-	if !command.NamePattern.MatchString(site) {
+	if !siterules.NamePattern.MatchString(site) {
 		return nil, command.ErrForbidden.With("the token uses %s, and %.80q is not a valid site name", command.SitePlaceholder, site)
 	}
 	rules, known := s.bySite.Load(site)
@@ -161,14 +162,14 @@ func (t *Token) at(site string) *Token {
 		return t
 	}
 	expanded := *t
-	expanded.Root = command.ExpandSite(t.Root, site)
+	expanded.Root = siterules.ExpandSite(t.Root, site)
 	return &expanded
 }
 
 // IsForOneSite reports whether an operator has bound the token to a single site. A login does not
 // count, because it binds its token to whichever site the client has reached.
 func (t *Token) IsForOneSite() bool {
-	return t.AuthMethod == "" && len(t.Sites) == 1 && command.IsSiteName(t.Sites[0])
+	return t.AuthMethod == "" && len(t.Sites) == 1 && siterules.IsSiteName(t.Sites[0])
 }
 
 // IsPerSite reports whether a setting holds a token, a policy or a binding rule that uses {site}.
@@ -208,7 +209,7 @@ func SettingAt(s command.Setting, site string) command.Setting {
 		}
 		s.Value = bytesutil.MustJSON(t.at(site))
 	case strings.HasPrefix(s.Name, spacePolicies) && json.Unmarshal(s.Value, &p) == nil:
-		p.Rules = command.ExpandSite(p.Rules, site)
+		p.Rules = siterules.ExpandSite(p.Rules, site)
 		s.Value = bytesutil.MustJSON(&p)
 	}
 	return s

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // The bounds of a node's report: the length of each list, and the bytes of a cause and of any other text.
@@ -114,7 +115,7 @@ func Accept(h *command.NodeHealth, from Subject, isMember bool, now time.Time) *
 		switch namesPeer, known := reportable[c.Code]; {
 		case known && !namesPeer:
 			h.Conditions[i] = kinds[c.Code].At(from, "%s", c.Cause)
-		case known && isMember && peer.Name != Cluster.Name && command.NamePattern.MatchString(peer.Name):
+		case known && isMember && peer.Name != Cluster.Name && siterules.NamePattern.MatchString(peer.Name):
 			h.Conditions[i] = kinds[c.Code].At(peer, "%s", c.Cause)
 		default:
 			h.Conditions[i] = NodeProblem.At(from, "%s: %s", c.Code, c.Cause)

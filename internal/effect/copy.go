@@ -9,11 +9,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 // Copy returns the effects of all remaining steps of a copy or a move between the renaming's prefixes.
 func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan, err error) {
-	mirrored, err := command.ReadMirroredScopes(v)
+	mirrored, err := mirrorscope.ReadMirroredScopes(v)
 	if err != nil {
 		return p, err
 	}

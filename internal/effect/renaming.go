@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 // Renaming compares the rules for the keys under one prefix with those for their copies under another.
@@ -45,7 +47,7 @@ func (r *Renaming) ReadRules(v command.View) error {
 	for _, q := range required {
 		prefixes = append(prefixes, q.Prefix)
 	}
-	r.journaled = command.NewSubset(prefixes...)
+	r.journaled = keyrecord.NewSubset(prefixes...)
 	r.addBoundaries(prefixes...)
 	return cmp.Or(err, r.readSites(v), r.readACLs(v))
 }
@@ -58,7 +60,7 @@ func (r *Renaming) readSites(v command.View) error {
 	}
 	edges := []command.EdgeRecord{{Site: r.EdgeSite}}
 	if r.EdgeSite == "" {
-		edges, err = command.ReadEdges(v)
+		edges, err = edgeinfo.ReadEdges(v)
 	}
 	labels, labelsErr := command.ReadSiteLabels(v)
 	for _, e := range edges {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 )
 
 func TestPool_StopsTheLargestOwnerFirstAndLeavesRoom(t *testing.T) {
@@ -18,7 +19,7 @@ func TestPool_StopsTheLargestOwnerFirstAndLeavesRoom(t *testing.T) {
 		}
 	}
 	p.Add(0, capacity/10)
-	if fill(1); float64(p.Total()) < command.ScarceAt*capacity || !p.Allows(0, capacity/20, capacity) {
+	if fill(1); float64(p.Total()) < accounting.ScarceAt*capacity || !p.Allows(0, capacity/20, capacity) {
 		t.Errorf("the largest owner has stopped at a total of %d", p.Total())
 	}
 	for owner := range 20 {

@@ -9,14 +9,15 @@ import (
 	"maps"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 )
 
 // Limit returns the most that one owner may hold of a resource, if total is in use including that.
 //
-// Up to command.ScarceAt there is no limit. From there it falls with the square of the free part. So a lone
+// Up to accounting.ScarceAt there is no limit. From there it falls with the square of the free part. So a lone
 // owner stops at 82%, the largest owner always stops first, and many large ones still leave room for small ones.
 func Limit(capacity, total int64) int64 {
-	free := min(max(float64(capacity-total), 0)/(float64(capacity)*(1-command.ScarceAt)), 1)
+	free := min(max(float64(capacity-total), 0)/(float64(capacity)*(1-accounting.ScarceAt)), 1)
 	return int64(float64(capacity) * free * free)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -23,7 +24,7 @@ const (
 	// surveyMemory is how long a survey of the edges is used where a new one is not allowed.
 	surveyMemory = 3 * time.Minute
 	// linkGrace is how long a link must be faulty before it is listed. By then, a dead peer counts as unreachable.
-	linkGrace = command.SilentAfter + 2*time.Second
+	linkGrace = nodestatus.SilentAfter + 2*time.Second
 )
 
 // Observed is the member or edge on which a Monitor runs.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
@@ -28,7 +29,7 @@ type rejection struct {
 
 // Note records a rejection. The name and the site are only the claims of the rejected node.
 func (r *Rejections) Note(name, site string, err error) {
-	if name == condition.Cluster.Name || !command.NamePattern.MatchString(name) || !command.NamePattern.MatchString(site) {
+	if name == condition.Cluster.Name || !siterules.NamePattern.MatchString(name) || !siterules.NamePattern.MatchString(site) {
 		return
 	}
 	c := condition.JoinRejected.At(condition.Node(name, site), "%.300s", err)

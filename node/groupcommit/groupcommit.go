@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
@@ -278,14 +279,14 @@ func (g *Group) commit(term uint64, writes []*proposal) ([]command.Result, error
 	for _, p := range writes {
 		size += len(p.Encoded)
 	}
-	entry := command.NewEntry(size)
+	entry := logentry.NewEntry(size)
 	for _, p := range writes {
-		entry = command.AppendEncoded(entry, p.Encoded)
-		command.RequireLevel(entry, p.Level)
+		entry = logentry.AppendEncoded(entry, p.Encoded)
+		logentry.RequireLevel(entry, p.Level)
 	}
 	stamp, wall := g.cfg.Stamp()
-	command.SetTime(entry, stamp, wall)
-	command.SetTerm(entry, term)
+	logentry.SetTime(entry, stamp, wall)
+	logentry.SetTerm(entry, term)
 	f := g.cfg.Apply(entry)
 	results, err := outcome(f, len(writes))
 	for i := range results {

@@ -13,13 +13,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 )
 
 // fakeApply simulates Raft for a Group. Each entry takes a fixed time, and each command's result
 // encodes the entry's number and the command's position in it.
 type fakeApply struct {
 	mu      sync.Mutex
-	entries []command.Entry
+	entries []logentry.Entry
 	takes   time.Duration
 	err     error
 	void    bool // every command fails with ErrNotLeader
@@ -44,7 +45,7 @@ func (f *fakeFuture) Index() uint64 { return 0 }
 func (a *fakeApply) apply(b []byte) raft.ApplyFuture { return a.answer(b, a.takes) }
 
 func (a *fakeApply) answer(b []byte, takes time.Duration) raft.ApplyFuture {
-	e, err := command.DecodeEntry(b)
+	e, err := logentry.DecodeEntry(b)
 	if err != nil {
 		panic(err)
 	}
@@ -359,7 +360,7 @@ func BenchmarkGroup(b *testing.B) {
 		MaxInFlight: 3,
 		Stamp:       func() (command.Stamp, time.Time) { return 0, time.Time{} },
 		Apply: func(e []byte) raft.ApplyFuture {
-			d, err := command.DecodeEntry(e)
+			d, err := logentry.DecodeEntry(e)
 			return &fakeFuture{response: results[:len(d.Commands)], err: err}
 		},
 	})

@@ -49,6 +49,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -498,35 +500,35 @@ func (d *Dir) SetACLNote(note command.ACLNote) error {
 }
 
 // Predecessor returns Identity.Predecessor.
-func (d *Dir) Predecessor() command.Predecessor { return d.Identity().Predecessor }
+func (d *Dir) Predecessor() nodestatus.Predecessor { return d.Identity().Predecessor }
 
 // SetPredecessor durably sets Identity.Predecessor.
-func (d *Dir) SetPredecessor(p command.Predecessor) error {
+func (d *Dir) SetPredecessor(p nodestatus.Predecessor) error {
 	return d.change("the earlier cluster", func(id *Identity) { id.Predecessor = p })
 }
 
 // SetOutdated durably records that the directory no longer belongs to a member of the cluster.
-func (d *Dir) SetOutdated(o command.Outdated) error {
+func (d *Dir) SetOutdated(o nodestatus.Outdated) error {
 	return d.change("the outdated state", func(id *Identity) { id.Outdated = &o })
 }
 
 // SetPromotion durably records an operator's request that this node become the first voter of a new
 // home site. A nil request clears it.
-func (d *Dir) SetPromotion(p *command.Promotion) error {
+func (d *Dir) SetPromotion(p *epochs.Promotion) error {
 	return d.change("promotion", func(id *Identity) { id.Promotion = p })
 }
 
 // Claim returns Identity.Claim.
-func (d *Dir) Claim() command.EpochClaim { return d.Identity().Claim }
+func (d *Dir) Claim() epochs.EpochClaim { return d.Identity().Claim }
 
 // SetClaim durably records the claim that this node has granted to a seed.
-func (d *Dir) SetClaim(c command.EpochClaim) error {
+func (d *Dir) SetClaim(c epochs.EpochClaim) error {
 	return d.change("claim", func(id *Identity) { id.Claim = c })
 }
 
 // SetForks durably records where the epochs after the node's own began, as far as the node has
 // learned of them.
-func (d *Dir) SetForks(forks []command.Fork) error {
+func (d *Dir) SetForks(forks []epochs.Fork) error {
 	return d.change("forks", func(id *Identity) { id.Forks = forks })
 }
 

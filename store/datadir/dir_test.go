@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -553,7 +554,7 @@ func TestEmpty_MustFinishBeforeDirectoryIsUsed(t *testing.T) {
 	}
 
 	// EmptyOutdated finishes the job only if the node itself started it.
-	for _, outdated := range []*command.Outdated{nil, {Why: "it went back"}} {
+	for _, outdated := range []*nodestatus.Outdated{nil, {Why: "it went back"}} {
 		path, d = newDir()
 		if err := d.change("the start of the reset", func(id *Identity) { id.Emptied, id.Outdated = true, outdated }); err != nil {
 			t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
@@ -54,20 +56,20 @@ type Identity struct {
 	HasMarker bool `json:"has_marker,omitempty"`
 	// Promotion is an operator's request that this node become the first voter of a new home site,
 	// or nil.
-	Promotion *command.Promotion `json:"promotion,omitempty"`
+	Promotion *epochs.Promotion `json:"promotion,omitempty"`
 	// Claim is the claim that the node has last granted to the seed of another promotion.
-	Claim command.EpochClaim `json:"claim,omitzero"`
+	Claim epochs.EpochClaim `json:"claim,omitzero"`
 	// Promoted is set if the node became a voter by such a promotion. It overrides the configured
 	// role until the node has once been started as a voter.
 	Promoted bool `json:"promoted,omitempty"`
 	// Forks lists where each later epoch began. It covers the epochs that were newer than the
 	// node's own when the node learned of them.
-	Forks []command.Fork `json:"forks,omitempty"`
+	Forks []epochs.Fork `json:"forks,omitempty"`
 	// Outdated is the reason why the directory no longer belongs to a member, or nil if it still
 	// does.
-	Outdated *command.Outdated `json:"outdated,omitempty"`
+	Outdated *nodestatus.Outdated `json:"outdated,omitempty"`
 	// Predecessor is recorded by a strict voter, and cleared when it starts without that setting.
-	Predecessor command.Predecessor `json:"predecessor,omitzero"`
+	Predecessor nodestatus.Predecessor `json:"predecessor,omitzero"`
 	// Emptied is set while Empty removes the directory's contents. By then, any changes that the
 	// cluster never saw have been saved to a file by store.State.SetAside.
 	Emptied bool `json:"emptied,omitempty"`
@@ -165,10 +167,10 @@ func (d *Dir) Cluster() (id string, epoch uint64) {
 }
 
 // Promotion returns Identity.Promotion.
-func (d *Dir) Promotion() *command.Promotion { return d.Identity().Promotion }
+func (d *Dir) Promotion() *epochs.Promotion { return d.Identity().Promotion }
 
 // Forks returns Identity.Forks.
-func (d *Dir) Forks() []command.Fork { return d.Identity().Forks }
+func (d *Dir) Forks() []epochs.Fork { return d.Identity().Forks }
 
 // Paused returns Identity.Paused.
 func (d *Dir) Paused() bool { return d.Identity().Paused }

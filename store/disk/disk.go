@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -117,12 +118,12 @@ func New(path string, log hclog.Logger, failed func()) *Disk {
 func (d *Disk) SetLimits(limits Limits) { d.limits.Store(&limits) }
 
 // Look returns the current status of the disk. It never blocks on the disk.
-func (d *Disk) Look() command.Disk {
+func (d *Disk) Look() nodestatus.Disk {
 	if d == nil {
-		return command.Disk{State: command.DiskOK}
+		return nodestatus.Disk{State: command.DiskOK}
 	}
 	limits := d.limits.Load()
-	v := command.Disk{State: command.DiskOK, Free: math.MaxInt64, Reserve: limits.Reserve, Latency: d.latency.mean()}
+	v := nodestatus.Disk{State: command.DiskOK, Free: math.MaxInt64, Reserve: limits.Reserve, Latency: d.latency.mean()}
 	if seen := d.seen.Load(); seen != nil {
 		v.Free = seen.free
 	}

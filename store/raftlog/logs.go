@@ -22,6 +22,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -257,7 +258,7 @@ func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 }
 
 func (s *logStore) read(index uint64, log *raft.Log) error {
-	if (s.recent.get(index, log) || s.readCache.get(index, log)) && command.CheckSeal(log.Data, log.Extensions) == nil {
+	if (s.recent.get(index, log) || s.readCache.get(index, log)) && logentry.CheckSeal(log.Data, log.Extensions) == nil {
 		return nil
 	}
 	done := s.disk.Begin("read the Raft log", disk.Background) // an entry may be large
@@ -267,7 +268,7 @@ func (s *logStore) read(index uint64, log *raft.Log) error {
 		err = command.ErrCorrupt.With("found entry %d instead", log.Index)
 	}
 	if err == nil {
-		err = command.CheckSeal(log.Data, log.Extensions)
+		err = logentry.CheckSeal(log.Data, log.Extensions)
 	}
 	if err == nil {
 		e := *log
@@ -292,7 +293,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		return err
 	}
 	for _, l := range logs {
-		if err := command.CheckSeal(l.Data, l.Extensions); err != nil {
+		if err := logentry.CheckSeal(l.Data, l.Extensions); err != nil {
 			return s.failure.Fail(fmt.Errorf("append entry %d: %w", l.Index, err))
 		}
 	}

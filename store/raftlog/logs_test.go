@@ -24,6 +24,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
@@ -1199,7 +1200,7 @@ func TestLogs_DetectsEntryCorruptedInMemory(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, _ func() *Logs) {
 		entry := func(index uint64) *raft.Log {
 			data := bytes.Repeat([]byte{byte(index)}, 100)
-			return &raft.Log{Index: index, Term: 1, Data: data, Extensions: command.Seal(data)}
+			return &raft.Log{Index: index, Term: 1, Data: data, Extensions: logentry.Seal(data)}
 		}
 		first := entry(1)
 		if err := l.Log.StoreLog(first); err != nil {

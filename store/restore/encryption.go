@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -25,7 +26,7 @@ func backupRecipients(setting []byte) []string {
 }
 
 func wasEncryptedRecord() command.Record {
-	return command.Record{Key: backupCoverageKey, Value: bytesutil.MustJSON(command.CoverageRecord{WasEncrypted: true}), CreateRevision: 1}
+	return command.Record{Key: backupCoverageKey, Value: bytesutil.MustJSON(backupcoverage.CoverageRecord{WasEncrypted: true}), CreateRevision: 1}
 }
 
 // addWasEncrypted adds wasEncryptedRecord, unless the cluster has had a backup of its own.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -54,11 +55,11 @@ func decodeSitePolicy(name, value string) (p command.SitePolicy, ok bool) {
 // mayOverride reports whether p could take precedence over the other policy for some site. If both
 // policies use wildcards or labels, it may return true even though no such site exists.
 func mayOverride(p, other command.SitePolicy) bool {
-	if command.IsSiteName(other.Site) || !command.IsSiteName(p.Site) && p.CompareSpecificity(&other) < 0 {
+	if siterules.IsSiteName(other.Site) || !siterules.IsSiteName(p.Site) && p.CompareSpecificity(&other) < 0 {
 		return false
 	}
-	patternA, labelsA := command.SplitSiteSelector(p.Site)
-	patternB, labelsB := command.SplitSiteSelector(other.Site)
+	patternA, labelsA := siterules.SplitSiteSelector(p.Site)
+	patternB, labelsB := siterules.SplitSiteSelector(other.Site)
 	for key, value := range labelsA {
 		if required, ok := labelsB[key]; ok && required != value {
 			return false
@@ -66,7 +67,7 @@ func mayOverride(p, other command.SitePolicy) bool {
 	}
 	a, b := strings.Split(patternA, "*"), strings.Split(patternB, "*")
 	if len(a) == 1 || len(b) == 1 {
-		return command.MatchSite(patternA, patternB) || command.MatchSite(patternB, patternA)
+		return siterules.MatchSite(patternA, patternB) || siterules.MatchSite(patternB, patternA)
 	}
 	endA, endB := a[len(a)-1], b[len(b)-1]
 	return (strings.HasPrefix(a[0], b[0]) || strings.HasPrefix(b[0], a[0])) &&
@@ -157,12 +158,12 @@ func checkAddedLabels(policies command.SitePolicies, name, value string) error {
 	if !ok {
 		return nil
 	}
-	labels, err := command.DecodeLabels(site, []byte(value))
+	labels, err := siterules.DecodeLabels(site, []byte(value))
 	if err != nil {
 		return command.ErrSnapshotFile.With("%v", err)
 	}
 	next := policies.Select(site, labels)
-	if gain := command.SiteGain(site, policies.Select(site, nil), next); gain != "" {
+	if gain := siterules.SiteGain(site, policies.Select(site, nil), next); gain != "" {
 		return command.ErrSnapshotFile.With("its labels %s would let site %s %s, under the cluster's policy %q: "+
 			"first run 'holdfast sites label' for %[2]q, or 'holdfast sites unset' for %[4]q", labels, site, gain, next.Site)
 	}
@@ -178,7 +179,7 @@ func checkAddedSubsets(present, added map[string]string, home string, members []
 	policies := SitePoliciesIn(merged)
 	for _, m := range members {
 		setting := command.SettingsOfSiteLabels + m.Site
-		labels, err := command.DecodeLabels(m.Site, []byte(merged[setting]))
+		labels, err := siterules.DecodeLabels(m.Site, []byte(merged[setting]))
 		if err != nil {
 			return err
 		}
@@ -186,7 +187,7 @@ func checkAddedSubsets(present, added map[string]string, home string, members []
 		if m.Site == home || p == nil || len(p.Prefixes) == 0 {
 			continue
 		}
-		if added[command.SettingsOfSitePolicies+p.Site] != "" || added[setting] != "" && command.SelectsByLabel(p.Site) {
+		if added[command.SettingsOfSitePolicies+p.Site] != "" || added[setting] != "" && siterules.SelectsByLabel(p.Site) {
 			return command.ErrSnapshotFile.With("the site policy %q (%s) would apply to site %s, whose member %s holds all keys: "+
 				"first remove the site's members, or run 'holdfast sites set' for %[3]q", p.Site, p.Describe(""), m.Site, m.Name)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -29,7 +30,7 @@ type Info struct {
 	ACLMode command.ACLMode `json:",omitempty"`
 	// Mirrored lists the scopes that mirrors copied into the cluster. Write puts it in the header,
 	// because its file may lack the setting.
-	Mirrored command.MirroredScopes `json:",omitempty"`
+	Mirrored mirrorscope.MirroredScopes `json:",omitempty"`
 	// Locks is stored in the header, but is left out of reports because it has the IDs of sessions.
 	Locks SourceLocks `json:"-"`
 	// EphemeralKeys is the number of Keys that end with their session. It is counted, and not stored.
@@ -99,7 +100,7 @@ func (i *Info) NotCovered(consequence string) error {
 }
 
 // NoteMirrored sets scopes if rec is the setting that lists the cluster's mirrors.
-func NoteMirrored(rec *command.Record, scopes *command.MirroredScopes) {
+func NoteMirrored(rec *command.Record, scopes *mirrorscope.MirroredScopes) {
 	if rec.Key == schema.SpaceSettings+command.SettingMirrors {
 		*scopes = nil
 		_ = json.Unmarshal(rec.Value, scopes) // the scopes stay unknown

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -29,7 +31,7 @@ const (
 type ClusterInfo struct {
 	Cluster command.Cluster
 	Members []command.Member
-	Forks   []command.Fork `json:",omitempty"`
+	Forks   []epochs.Fork `json:",omitempty"`
 	// Outages lets a relay recognize a sibling's lost history even while the site is cut off.
 	Outages command.Outages `json:",omitempty"`
 }
@@ -184,7 +186,7 @@ func (c *Catalog) Subset() (s command.Subset) {
 	if json.Unmarshal(e.Value, &s) != nil {
 		return nil // an invalid entry grants no keys
 	}
-	return command.NewSubset(s...)
+	return keyrecord.NewSubset(s...)
 }
 
 // Cluster returns the description of the cluster. It is zero for an empty catalog.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -115,7 +116,7 @@ func (s *State) scanEntries(prefix, after string, fn func(Entry) bool) error {
 		from, more = successorOf(catalogKey(e.Name)), fn(e)
 		return more
 	})
-	if more && s.decoded.lost.overlap(from, catalogKey(command.PrefixEnd(prefix))) {
+	if more && s.decoded.lost.overlap(from, catalogKey(keyrecord.PrefixEnd(prefix))) {
 		return errEntryLost
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/boltfile"
@@ -87,7 +88,7 @@ func repair(t *testing.T, r *Replica) {
 	s := beginSync(t, r)
 	must(t, s.Clear("", "", newest.Revision))
 	must(t, s.Add([]command.Change{set(1, 0, "repaired", "v")}))
-	must(t, s.Commit(headAt(1), command.AllKeys()))
+	must(t, s.Commit(headAt(1), keyrecord.AllKeys()))
 	must(t, r.Corruptions())
 	wantContents(t, r, "repaired=v")
 }
@@ -168,10 +169,10 @@ func TestBeginSync_ReplacesACorruptWorkingCopy(t *testing.T) {
 	must(t, r.Apply(next(r, "a", "value")))
 	s := beginSync(t, r)
 	corruptText(t, r.path(workName), "value")
-	wantError(t, s.Commit(headAt(1), command.AllKeys()), command.ErrCorrupt)
+	wantError(t, s.Commit(headAt(1), keyrecord.AllKeys()), command.ErrCorrupt)
 	must(t, s.Close())
 	must(t, r.Corruptions())
-	must(t, beginSync(t, r).Commit(headAt(1), command.AllKeys()))
+	must(t, beginSync(t, r).Commit(headAt(1), keyrecord.AllKeys()))
 	wantContents(t, r, "a=value")
 }
 

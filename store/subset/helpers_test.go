@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 )
 
 func must(t testing.TB, err error) {
@@ -50,7 +51,7 @@ func jsonEntry(name string, v any) Entry {
 }
 
 func subsetDiff(prefixes ...string) CatalogDiff {
-	return CatalogDiff{Put: []Entry{jsonEntry(EntrySubset, command.NewSubset(prefixes...))}}
+	return CatalogDiff{Put: []Entry{jsonEntry(EntrySubset, keyrecord.NewSubset(prefixes...))}}
 }
 
 func headAt(rev uint64) Head { return Head{Revision: rev, KVRevision: rev, CatalogRevision: rev} }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 )
 
 // remains lists the records of a commit that have survived corruption, and those that have not. A
@@ -91,7 +92,7 @@ func (v *View) checkAhead(prefix, after string, rev uint64, values bool) error {
 	for _, part := range parts {
 		from := max(part, after+"\x00")
 		var to []byte
-		if end := command.PrefixEnd(part); end != "" {
+		if end := keyrecord.PrefixEnd(part); end != "" {
 			to = version{key: end, at: newest}.encode()
 		}
 		for i, _ := slices.BinarySearch(r.lostKeys, from); i < len(r.lostKeys) && strings.HasPrefix(r.lostKeys[i], part); i++ {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
@@ -172,7 +173,7 @@ func TestReplica_ViewsSeeOneUpdate(t *testing.T) {
 		u.Head.Oldest, u.Catalog.Put = u.Head.Revision, []Entry{jsonEntry(EntryOfSetting+"n", rev)}
 		must(t, r.Apply(u))
 		if rev%50 == 0 {
-			must(t, beginSync(t, r).Commit(u.Head, command.AllKeys()))
+			must(t, beginSync(t, r).Commit(u.Head, keyrecord.AllKeys()))
 		}
 	}
 	readers.Wait()
@@ -277,7 +278,7 @@ func TestReplica_KeepsNoKeysInMemory(t *testing.T) {
 	r := openHolding(t, t.TempDir(), "")
 	s := beginSync(t, r)
 	must(t, s.Add(next(r, numbered("config/service/", 10_000, strings.Repeat("v", 100))...).Changes))
-	must(t, s.Commit(headAt(1), command.AllKeys()))
+	must(t, s.Commit(headAt(1), keyrecord.AllKeys()))
 	_ = contents(t, r)
 	runtime.GC() // empties bbolt's pool of pages
 	if grown := allocs.HeapBytes() - before; grown > 256<<10 || r.Stats().FileBytes > 4<<20 {

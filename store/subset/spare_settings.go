@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -37,12 +38,12 @@ var individual = []NameRange{
 	namesUnder(EntryOfSetting + command.SettingsOfLoginTokens),
 	namesUnder(EntryOfSetting + command.SettingsOfExpiries),
 	{EntryOfSetting + command.SettingsOfSecrets, EntryOfSetting + command.SettingAnonymousToken},
-	{EntryOfSetting + command.SettingAnonymousToken + "\x00", command.PrefixEnd(EntryOfSetting + command.SettingsOfSecrets)},
+	{EntryOfSetting + command.SettingAnonymousToken + "\x00", keyrecord.PrefixEnd(EntryOfSetting + command.SettingsOfSecrets)},
 	namesUnder(EntryOfSetting + command.SettingsOfUses),
 	namesUnder(EntryOfSession),
 }
 
-func namesUnder(prefix string) NameRange { return NameRange{prefix, command.PrefixEnd(prefix)} }
+func namesUnder(prefix string) NameRange { return NameRange{prefix, keyrecord.PrefixEnd(prefix)} }
 
 func isCommon(name string) bool {
 	return !slices.ContainsFunc(individual, func(r NameRange) bool { return r.has(name) })

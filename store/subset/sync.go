@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -144,7 +145,7 @@ func (s *Sync) commit(head Head, held command.Subset, newest bool, lacking unfil
 		}
 		defer rd.release()
 		head.Oldest = min(head.Oldest, head.Revision)
-		m := meta{head: head, held: command.NewSubset(held...), generation: current.Generation + 1}
+		m := meta{head: head, held: keyrecord.NewSubset(held...), generation: current.Generation + 1}
 		origins := []origin{{rd.tree, r.work.totals, m.held.Except(s.kept), lacking}}
 		if kept := m.held.Intersect(s.kept); len(kept) > 0 {
 			origins = append(origins, origin{current.reader.tree, current.meta.totals, kept.Except(nil), nil})
@@ -190,7 +191,7 @@ func (r *Replica) Adopt(head Head, held command.Subset) error {
 		}
 		return r.withReserve(func() error {
 			s := r.current.Load() // a failed attempt may have replaced it
-			next, err := r.adopt(s, s.successor(head), command.NewSubset(held...))
+			next, err := r.adopt(s, s.successor(head), keyrecord.NewSubset(held...))
 			if err == nil {
 				r.beginGeneration(next)
 			}

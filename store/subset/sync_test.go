@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 )
 
 func beginSync(t testing.TB, r *Replica) *Sync {
@@ -96,7 +97,7 @@ func TestSync_ClearsRangesAndReplacesVersions(t *testing.T) {
 	if got, want := copied(t, s), "a@3=3 a@1=1 c@2= c@1=1 d@1=1"; got != want || r.Stats().Keys != 2*batchRecords+4 {
 		t.Fatalf("the copy has %.100q, want %q; the replica has %+v", got, want, r.Stats())
 	}
-	must(t, s.Commit(Head{Revision: 3, Oldest: 3}, command.AllKeys()))
+	must(t, s.Commit(Head{Revision: 3, Oldest: 3}, keyrecord.AllKeys()))
 	wantContents(t, r, "a=3 d=1")
 	if got := r.Stats(); got.Keys != 2 || got.Versions != 2 {
 		t.Errorf("%+v", got)
@@ -237,17 +238,17 @@ func TestSync_RejectsTwoKeysAtOnePosition(t *testing.T) {
 	must(t, r.Apply(next(r, "a", "lost")))
 	s := beginSync(t, r)
 	must(t, s.Add([]command.Change{set(1, 0, "b", "v")}))
-	wantError(t, s.Commit(headAt(1), command.AllKeys()), command.ErrInvalidCommand)
+	wantError(t, s.Commit(headAt(1), keyrecord.AllKeys()), command.ErrInvalidCommand)
 	wantContents(t, r, "a=lost")
 	must(t, s.Clear("a", "b", newest.Revision))
-	must(t, s.Commit(headAt(1), command.AllKeys()))
+	must(t, s.Commit(headAt(1), keyrecord.AllKeys()))
 	wantContents(t, r, "b=v")
 }
 
 func TestReplica_GoesBackToAnEarlierRevision(t *testing.T) {
 	for name, goBack := range map[string]func(*Replica) error{
-		"Commit": func(r *Replica) error { return beginSync(t, r).Commit(headAt(1), command.AllKeys()) },
-		"Adopt":  func(r *Replica) error { return r.Adopt(headAt(1), command.AllKeys()) },
+		"Commit": func(r *Replica) error { return beginSync(t, r).Commit(headAt(1), keyrecord.AllKeys()) },
+		"Adopt":  func(r *Replica) error { return r.Adopt(headAt(1), keyrecord.AllKeys()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := openHolding(t, t.TempDir(), "")

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
 // Cluster returns the cluster's identity, or the zero value if the catalog is empty.
@@ -18,7 +19,7 @@ func (v *View) Members() ([]command.Member, error) {
 }
 
 // Forks returns, in order, where each epoch after the first began.
-func (v *View) Forks() []command.Fork { return v.s.decoded.cluster.Forks }
+func (v *View) Forks() []epochs.Fork { return v.s.decoded.cluster.Forks }
 
 // MembersRevision returns the last revision at which a member changed.
 func (v *View) MembersRevision() uint64 { return v.s.Head.MembersRevision }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
 // The test TestEdgeReplica_ReadsLikeAMember in package store compares all reads of served keys with
@@ -106,7 +108,7 @@ func TestView_ReachSkipsEmptyRevisionsButNotEpochs(t *testing.T) {
 	r := openHolding(t, t.TempDir(), "")
 	must(t, r.Apply(Update{
 		Head: headAt(last), Changes: []command.Change{set(1_000_000, 0, "a", "v"), set(begins+1000, 0, "a", "v")},
-		Catalog: CatalogDiff{Put: []Entry{jsonEntry(EntryCluster, ClusterInfo{Forks: []command.Fork{{Revision: fork, Begins: begins}}})}},
+		Catalog: CatalogDiff{Put: []Entry{jsonEntry(EntryCluster, ClusterInfo{Forks: []epochs.Fork{{Revision: fork, Begins: begins}}})}},
 	}))
 	v := view(t, r)
 	var steps []uint64
@@ -182,7 +184,7 @@ func TestExport_StaysAtItsRevision(t *testing.T) {
 		if rec.Key != "k00000" {
 			return nil
 		}
-		return r.Adopt(headAt(2), command.AllKeys())
+		return r.Adopt(headAt(2), keyrecord.AllKeys())
 	}), command.ErrCompacted)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // WithRoot returns the Store for a token that sees the keys under a prefix, its root, as the whole store.
@@ -81,14 +82,14 @@ func (n rooted) Export(ctx context.Context, prefix string, revision uint64, fn f
 }
 
 // NoteWaiter implements Store.
-func (n rooted) NoteWaiter(key string, w command.Waiter) func(time.Duration) {
+func (n rooted) NoteWaiter(key string, w nodestatus.Waiter) func(time.Duration) {
 	return n.store.NoteWaiter(n.root+key, w)
 }
 
 // Waiters implements Store.
-func (n rooted) Waiters(ctx context.Context) command.Waiters {
+func (n rooted) Waiters(ctx context.Context) nodestatus.Waiters {
 	all := n.store.Waiters(ctx)
-	byKey := map[string][]command.Waiter{}
+	byKey := map[string][]nodestatus.Waiter{}
 	for key, waiters := range all.ByKey {
 		if key, ok := strings.CutPrefix(key, n.root); ok {
 			byKey[key] = waiters

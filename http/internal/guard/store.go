@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // Store gives access to keys, sessions and settings. Neither Guard nor the result of WithRoot embeds
@@ -40,9 +41,9 @@ type Store interface {
 	RenewSession(ctx context.Context, id string) (command.Session, error)
 	// NoteWaiter records that a client waits for the lock on key. The caller calls the returned
 	// function when the wait ends, and passes the time for which the client should remain listed.
-	NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration))
+	NoteWaiter(key string, w nodestatus.Waiter) (done func(linger time.Duration))
 	// Waiters lists the clients that wait for locks, on all nodes that respond.
-	Waiters(ctx context.Context) command.Waiters
+	Waiters(ctx context.Context) nodestatus.Waiters
 }
 
 // Propose implements Store.
@@ -150,14 +151,14 @@ func (g *Guard) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 }
 
 // NoteWaiter implements Store. It needs no check, because it reveals nothing and changes no data.
-func (g *Guard) NoteWaiter(key string, w command.Waiter) func(time.Duration) {
+func (g *Guard) NoteWaiter(key string, w nodestatus.Waiter) func(time.Duration) {
 	return g.Unguarded.NoteWaiter(key, w)
 }
 
 // Waiters implements Store. It omits the keys that the token may not read.
-func (g *Guard) Waiters(ctx context.Context) command.Waiters {
+func (g *Guard) Waiters(ctx context.Context) nodestatus.Waiters {
 	all := g.Unguarded.Waiters(ctx)
 	all.ByKey = maps.Clone(all.ByKey)
-	maps.DeleteFunc(all.ByKey, func(key string, _ []command.Waiter) bool { return !g.MayRead(key) })
+	maps.DeleteFunc(all.ByKey, func(key string, _ []nodestatus.Waiter) bool { return !g.MayRead(key) })
 	return all
 }

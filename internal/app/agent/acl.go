@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // ACL configures the authorization of requests by their tokens.
@@ -51,7 +52,7 @@ func (r *nodeRun) security(a security.Config) security.Config {
 
 // authorize implements node.Config.Authorize. r.api is set by then, because the node serves peers
 // only after the API has been created.
-func (r *nodeRun) authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
+func (r *nodeRun) authorize(ctx context.Context, f *provenance.Forwarded) (*command.Author, error) {
 	return r.api.Authorize(ctx, f)
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
 )
@@ -28,7 +29,7 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 	return s.replica.Read(ctx, o, fn)
 }
 
-func (s apiNode) Status() command.NodeStatus {
+func (s apiNode) Status() nodestatus.NodeStatus {
 	return s.run.explainJoinOnly(s.certificates.explainStatus(s.Node.Status()))
 }
 

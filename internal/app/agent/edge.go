@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -282,7 +283,7 @@ type apiEdge struct {
 	run *edgeRun
 }
 
-func (a apiEdge) Status() command.NodeStatus {
+func (a apiEdge) Status() nodestatus.NodeStatus {
 	return a.run.certificates.explainStatus(a.Edge.Status())
 }
 

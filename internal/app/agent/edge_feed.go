@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
 	"github.com/holdfast-db/holdfast/internal/feature/security"
 	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -20,7 +21,7 @@ type feedingMember struct {
 	login   security.LoginFunc
 }
 
-func (m feedingMember) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
+func (m feedingMember) Login(ctx context.Context, l provenance.Login) (json.RawMessage, error) {
 	return m.login(ctx, l)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -62,7 +63,7 @@ func (r *nodeRun) startedWithoutData() bool {
 }
 
 // explainJoinOnly adds command.StartedWithoutData to the status of a voter that waits because of r.joinOnly.
-func (r *nodeRun) explainJoinOnly(s command.NodeStatus) command.NodeStatus {
+func (r *nodeRun) explainJoinOnly(s nodestatus.NodeStatus) nodestatus.NodeStatus {
 	if s.NotReadyBecause != "" && r.startedWithoutData() {
 		s.NotReadyBecause = command.StartedWithoutData + "; " + s.NotReadyBecause
 	}

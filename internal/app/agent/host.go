@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -47,7 +48,7 @@ type Host struct {
 	Tracer trace.Tracer
 	// Serving, if set, is called when a run of the node starts serving requests. The function that
 	// it returns is called when that run stops.
-	Serving func(status func() command.NodeStatus) (ended func())
+	Serving func(status func() nodestatus.NodeStatus) (ended func())
 	// Waiting, if set, is called with the reason when the node listens for clients but cannot
 	// finish its start yet, for example because no voter has issued its certificate.
 	Waiting func(reason string)

@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -19,7 +20,7 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 	stat := func(name, help string, counter bool, value func(store.StateStats) float64) http.Metric {
 		return http.Metric{Name: "holdfast_store_" + name, Help: help, Counter: counter, Value: func() float64 { return value(state.Stats()) }}
 	}
-	look := func(name, help string, value func(command.Disk) float64) http.Metric {
+	look := func(name, help string, value func(nodestatus.Disk) float64) http.Metric {
 		return http.Metric{Name: "holdfast_disk_" + name, Help: help, Value: func() float64 { return value(disk.Look()) }}
 	}
 	is := func(state command.DiskState) http.Metric {
@@ -45,10 +46,10 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 			return float64(s.Scrubbed.Unix())
 		}),
 		stat("flushes_total", "Flushes of the write buffer to the state file.", true, func(s store.StateStats) float64 { return float64(s.Flushes) }),
-		look("free_bytes", "Free space on the disk of the data directory.", func(d command.Disk) float64 { return float64(d.Free) }),
-		look("reserve_bytes", "Free space below which the disk counts as full (--disk-reserve).", func(d command.Disk) float64 { return float64(d.Reserve) }),
-		look("stalled_seconds", "How long the oldest pending disk operation has been running.", func(d command.Disk) float64 { return d.Stalled.Seconds() }),
-		look("append_seconds", "Moving average of the duration of an append to the Raft log, or 0 after 30 seconds without an append.", func(d command.Disk) float64 { return d.Latency.Seconds() }),
+		look("free_bytes", "Free space on the disk of the data directory.", func(d nodestatus.Disk) float64 { return float64(d.Free) }),
+		look("reserve_bytes", "Free space below which the disk counts as full (--disk-reserve).", func(d nodestatus.Disk) float64 { return float64(d.Reserve) }),
+		look("stalled_seconds", "How long the oldest pending disk operation has been running.", func(d nodestatus.Disk) float64 { return d.Stalled.Seconds() }),
+		look("append_seconds", "Moving average of the duration of an append to the Raft log, or 0 after 30 seconds without an append.", func(d nodestatus.Disk) float64 { return d.Latency.Seconds() }),
 		is(command.DiskSlow), is(command.DiskFull), is(command.DiskStalled), is(command.DiskFailed),
 		{Name: "holdfast_disk_recoveries_total", Help: "Times that this node restarted itself after a disk failure.", Counter: true, Value: func() float64 { return float64(r.starts.Load()) }},
 		{Name: "holdfast_raft_log_entry_bytes", Help: "Average size of recent Raft log entries.", Value: func() float64 {

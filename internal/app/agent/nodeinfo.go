@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -37,7 +38,7 @@ type nodeInfo struct {
 	met *metAddresses
 
 	learning sync.Mutex
-	learned  []command.Fork // guarded by learning: forks reported before the node existed
+	learned  []epochs.Fork // guarded by learning: forks reported before the node existed
 }
 
 type openDisk struct {
@@ -118,20 +119,20 @@ func (a *nodeInfo) Hello() command.Hello {
 }
 
 // Forks returns the starting points of all epochs that this node knows.
-func (a *nodeInfo) Forks() []command.Fork {
+func (a *nodeInfo) Forks() []epochs.Fork {
 	d := a.disk.Load()
 	if d == nil {
 		return a.identity.Forks
 	}
-	forks := command.AllForks(d.state.Forks(), d.dir.Identity().Forks)
+	forks := epochs.AllForks(d.state.Forks(), d.dir.Identity().Forks)
 	if n := a.node.Load(); n != nil {
-		return command.AllForks(forks, n.HeardForks())
+		return epochs.AllForks(forks, n.HeardForks())
 	}
 	return forks
 }
 
 // Newer passes a peer's report of later epochs to the node, or saves it until the node exists.
-func (a *nodeInfo) Newer(forks []command.Fork) {
+func (a *nodeInfo) Newer(forks []epochs.Fork) {
 	a.learning.Lock()
 	defer a.learning.Unlock()
 	for _, f := range forks {

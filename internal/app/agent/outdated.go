@@ -8,13 +8,15 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
-// A node whose data directory is outdated (see command.Outdated) joins the cluster again like a
+// A node whose data directory is outdated (see nodestatus.Outdated) joins the cluster again like a
 // node that has lost its disk. It gets a new identity, which has cast no votes and acknowledged no
 // entries, and receives a state transfer before it votes.
 
@@ -41,7 +43,7 @@ func (s *startup) resetOutdated(old datadir.Identity, cfg node.Config, t node.Tr
 			s.log.Error("the data directory is outdated; this node will rejoin automatically once a majority of the voters is running without it; "+
 				"if the disks of all voters were rolled back, see the disaster recovery guide", "because", why, "still", text)
 		}
-		s.clients.SetStatus(command.Disk{}, fmt.Sprintf("%v (waiting for a majority of the voters in order to rejoin; if the disks of all voters were rolled back, see the disaster recovery guide)", why))
+		s.clients.SetStatus(nodestatus.Disk{}, fmt.Sprintf("%v (waiting for a majority of the voters in order to rejoin; if the disks of all voters were rolled back, see the disaster recovery guide)", why))
 		retry.Sleep(s.ctx, resetPause)
 	}
 	return false
@@ -71,7 +73,7 @@ func (s *startup) saveUnreplicated(state *store.State, shared uint64, cfg node.C
 			continue
 		}
 		own := state.Revision()
-		common, err := node.LastCommon(s.ctx, t, addr, command.Fork{Revision: own}, own, state.LineageAsOf)
+		common, err := node.LastCommon(s.ctx, t, addr, epochs.Fork{Revision: own}, own, state.LineageAsOf)
 		if err == nil && common == 0 { // the shared history is compacted
 			var outages command.Outages
 			outages, err = node.FindOutages(s.ctx, t, addr)

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -33,7 +34,7 @@ func (r *nodeRun) memberFaults() []command.Condition {
 func (r *nodeRun) memberProblem() string { return condition.Sentence(r.memberFaults()) }
 
 // memberHealth returns a member's command.ReplicaStatus.Health.
-func (r *nodeRun) memberHealth(s *command.ReplicaStatus, n command.NodeStatus) *command.NodeHealth {
+func (r *nodeRun) memberHealth(s *command.ReplicaStatus, n nodestatus.NodeStatus) *command.NodeHealth {
 	self, list := r.ownSubject(), slices.Concat(r.memberFaults(), r.resources.result(), r.rejections.Conditions())
 	switch failure := r.node.Failure(); {
 	case failure != nil && r.info.replacing:

@@ -13,6 +13,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/node"
@@ -112,7 +114,7 @@ func (r *readOnlyRun) run() (err error) {
 	}
 	if r.state == nil {
 		r.log.Error("this learner has no data that it can serve", "because", r.readOnly)
-		r.clients.SetStatus(command.Disk{State: command.DiskFailed}, r.readOnly.Error())
+		r.clients.SetStatus(nodestatus.Disk{State: command.DiskFailed}, r.readOnly.Error())
 		r.transport.CheckCallers() // the leader's handshake may be the only source of its address
 		r.err = r.replace()
 		return r.err
@@ -211,7 +213,7 @@ func (r *readOnlyRun) identify() error {
 	}
 	r.info.identity, r.info.self = id, selfOf(r.cfg, id.ID)
 	r.recovery.id = id.ID
-	r.info.Newer(command.AllForks(id.Forks, r.recovery.forks)) // never return to a former home site
+	r.info.Newer(epochs.AllForks(id.Forks, r.recovery.forks)) // never return to a former home site
 	if r.state != nil {
 		r.info.disk.Store(&openDisk{dir: r.dir, state: r.state})
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/feature/security/tlsnet"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
@@ -41,7 +43,7 @@ const (
 // mainly the history of disk failures. Only the current run uses it, or runAgain between runs.
 type recovery struct {
 	// forks holds the promotions that the last run heard of, which a full disk may not have recorded.
-	forks []command.Fork
+	forks []epochs.Fork
 	// dataKept returns nil if a majority of the voters has the cluster's data without this node.
 	// Otherwise it returns the reason why that is not certain.
 	dataKept func(context.Context, Config) error
@@ -233,7 +235,7 @@ func (k *diskMonitor) restartIfHealthy(ctx context.Context) bool {
 
 // hung reports whether the disk has been stalled for long enough to switch to the standby
 // directory.
-func (k *diskMonitor) hung(d command.Disk, now time.Time) bool {
+func (k *diskMonitor) hung(d nodestatus.Disk, now time.Time) bool {
 	switch {
 	case !k.cfg.hasStandby() || d.State != command.DiskStalled:
 		k.stalledSince = time.Time{}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
@@ -241,7 +242,7 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 		}
 		r.otherHistory.Store(true)
 	}
-	fork, _ := command.ForkAfter(fresh.Forks(), own.Cluster.Epoch)
+	fork, _ := epochs.ForkAfter(fresh.Forks(), own.Cluster.Epoch)
 	return r.withSalvagedState(func(state *store.State) error {
 		return r.startup.saveUnreplicated(state, fork.Committed, r.asking(source), r.transport)
 	})

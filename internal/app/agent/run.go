@@ -24,6 +24,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -262,7 +264,7 @@ func (r *nodeRun) identify() error {
 	if err := r.recovery.checkIdentity(r.cfg, a.identity.ID); err != nil {
 		return err
 	}
-	_, superseded := command.ForkAfter(a.identity.Forks, a.identity.Epoch)
+	_, superseded := epochs.ForkAfter(a.identity.Forks, a.identity.Epoch)
 	r.promoted = a.identity.Promoted && !superseded || a.identity.Promotion != nil && a.identity.Promotion.Sealed
 	if r.promoted && r.cfg.Role != command.RoleVoter {
 		r.log.Warn("this node became a voter when its site was promoted; start it with --role voter --home from now on")
@@ -367,7 +369,7 @@ func (r *nodeRun) notePredecessor(err error) error {
 		return err
 	}
 	evidence := fmt.Sprintf("%s, which --join names, was running in cluster %s", refusal.Peer, command.ShortID(refusal.Remote.ClusterID))
-	return errors.Join(err, r.dir.SetPredecessor(command.Predecessor{Evidence: evidence, Replaced: true}))
+	return errors.Join(err, r.dir.SetPredecessor(nodestatus.Predecessor{Evidence: evidence, Replaced: true}))
 }
 
 // mayComeFromEmptiedMember reports whether err may be a rejection by a member that has lost its disk and formed a new

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -49,7 +50,7 @@ func LostChangeFiles(dir string) []string {
 // It first calls report with the locks among the changes, and with the ACL mode. With untilHeard, it fails if
 // that must be repeated.
 func (s *startup) setAside(ctx context.Context, state *store.State, common uint64, untilHeard bool, report func(context.Context, command.Witness) error) error {
-	if err := command.ReportLoss(ctx, state.View, s.cfg.Node, common, report); command.IsUnheard(err) && untilHeard {
+	if err := lossreport.ReportLoss(ctx, state.View, s.cfg.Node, common, report); command.IsUnheard(err) && untilHeard {
 		return err
 	} else if err != nil {
 		s.log.Warn(command.UnreportedLocks, "error", err)

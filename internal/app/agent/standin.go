@@ -1,8 +1,8 @@
 package agent
 
 import (
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // standIn responds to clients while the node starts, and tells the host why the start is delayed.
@@ -12,7 +12,7 @@ type standIn struct {
 }
 
 // SetStatus sets the reason why the node is not ready.
-func (s *standIn) SetStatus(disk command.Disk, reason string) {
+func (s *standIn) SetStatus(disk nodestatus.Disk, reason string) {
 	s.StandIn.SetStatus(disk, reason)
 	if s.waiting != nil {
 		s.waiting(reason)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -56,7 +57,7 @@ func (s *startup) step(what string, do func() error) error {
 	for {
 		took := time.Since(began)
 		if s.clients != nil {
-			s.clients.SetStatus(command.Disk{State: command.DiskStalled, Call: what, Stalled: took},
+			s.clients.SetStatus(nodestatus.Disk{State: command.DiskStalled, Call: what, Stalled: took},
 				fmt.Sprintf("the disk is stalled: an attempt to %s has been running for %v", what, took.Round(time.Second)))
 		}
 		select {
@@ -77,6 +78,6 @@ func (s *startup) backOff(r *recovery) bool {
 		return true
 	}
 	s.log.Error("the node cannot start; retrying", "in", r.backoff, "error", r.problem)
-	s.clients.SetStatus(command.Disk{State: command.DiskFailed}, fmt.Sprintf("%v (the node retries automatically)", r.problem))
+	s.clients.SetStatus(nodestatus.Disk{State: command.DiskFailed}, fmt.Sprintf("%v (the node retries automatically)", r.problem))
 	return retry.Sleep(s.ctx, r.backoff)
 }

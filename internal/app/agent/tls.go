@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/feature/security/tlsnet"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -148,7 +149,7 @@ func (r *nodeRun) obtainCertificate() error {
 			logged = text
 			r.log.Warn("cannot get a certificate yet; retrying", "because", err)
 			if r.clients != nil {
-				r.clients.SetStatus(command.Disk{}, "the node is waiting for its certificate: "+text)
+				r.clients.SetStatus(nodestatus.Disk{}, "the node is waiting for its certificate: "+text)
 			}
 		}
 		if !retry.Sleep(r.ctx, enrollPause) {
@@ -376,7 +377,7 @@ func (c *certificates) explain(degraded string) string {
 }
 
 // explainStatus applies explain to s.
-func (c *certificates) explainStatus(s command.NodeStatus) command.NodeStatus {
+func (c *certificates) explainStatus(s nodestatus.NodeStatus) nodestatus.NodeStatus {
 	explained := c.explain(s.Degraded)
 	if s.NotReadyBecause == s.Degraded {
 		s.NotReadyBecause = explained

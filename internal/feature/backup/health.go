@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -36,9 +37,9 @@ func (b *Overview) Conditions() []command.Condition {
 	b.addLosses(&l)
 	backup := condition.Named(command.BackupJournal)
 	if len(b.Unshared) > 0 {
-		l.Add(condition.BackupUnshared, backup, "%s", command.DescribeUnshared(b.Unshared))
+		l.Add(condition.BackupUnshared, backup, "%s", backupcoverage.DescribeUnshared(b.Unshared))
 	}
-	l.AddFor(b.UnrecordedMoves, condition.BackupMoveUnrecorded, backup, command.DescribeUnrecordedMove("%s"))
+	l.AddFor(b.UnrecordedMoves, condition.BackupMoveUnrecorded, backup, backupcoverage.DescribeUnrecordedMove("%s"))
 	c := b.Check
 	if c == nil {
 		if b.Settings != nil && b.expectedFor(command.BackupJournal) > firstCheckTime {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 )
 
 // An emptied location shows no trace of the files that it once had. To detect such a loss, the
@@ -32,7 +33,7 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 	if err != nil {
 		return err
 	}
-	record, revision, err := command.ReadCoverageRecord(v, setting)
+	record, revision, err := backupcoverage.ReadCoverageRecord(v, setting)
 	removed := command.KnowsJournals(v, []string{name}) != nil
 	v.Close()
 	if err != nil || removed || !record.Off && record.Location == ack.Location && now.SameShape(record.Coverage) {
@@ -66,7 +67,7 @@ func withSource(name string, c command.Coverage) (all command.Coverage) {
 // storedRecord is a coverage record, together with the name and revision of the setting that holds
 // it.
 type storedRecord struct {
-	command.CoverageRecord
+	backupcoverage.CoverageRecord
 	setting  string
 	revision uint64
 }
@@ -194,6 +195,6 @@ func (s *Service) backupRecord(ctx context.Context) (settings *command.BackupSet
 	}
 	defer v.Close()
 	r.setting = backupCoverage
-	r.CoverageRecord, r.revision, err = command.ReadCoverageRecord(v, r.setting)
+	r.CoverageRecord, r.revision, err = backupcoverage.ReadCoverageRecord(v, r.setting)
 	return settings, r, err
 }

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
 	backupCoverage = command.SettingsOfCoverage + command.BackupJournal
-	// keptMoves limits command.CoverageRecord.Moves.
+	// keptMoves limits backupcoverage.CoverageRecord.Moves.
 	keptMoves = 16
 	// A node first tries to record a move after moveDelay, in which an active writer stops, and then every moveRetry.
 	moveDelay, moveRetry = 1500 * time.Millisecond, 5 * time.Second
@@ -32,7 +33,7 @@ func (s *Service) PrepareMove(ctx context.Context, next string) error {
 			return nil // the backup has never worked there
 		}
 		r.Moves = dueMoves(r.Moves, settings)
-		r.Moves = append(r.Moves[max(len(r.Moves)+1-keptMoves, 0):], command.BackupMove{From: settings.To, To: next, Revision: s.state.Revision()})
+		r.Moves = append(r.Moves[max(len(r.Moves)+1-keptMoves, 0):], backupcoverage.BackupMove{From: settings.To, To: next, Revision: s.state.Revision()})
 		res, err := s.Propose(ctx, r.Put(r.setting, r.revision))
 		if err = cmp.Or(err, res.Err); err != nil || res.OK {
 			return err
@@ -41,17 +42,17 @@ func (s *Service) PrepareMove(ctx context.Context, next string) error {
 }
 
 // dueMoves returns the moves from other locations than that of settings, which may be nil.
-func dueMoves(moves []command.BackupMove, settings *command.BackupSettings) []command.BackupMove {
-	return slices.DeleteFunc(slices.Clone(moves), func(m command.BackupMove) bool { return settings != nil && m.From == settings.To })
+func dueMoves(moves []backupcoverage.BackupMove, settings *command.BackupSettings) []backupcoverage.BackupMove {
+	return slices.DeleteFunc(slices.Clone(moves), func(m backupcoverage.BackupMove) bool { return settings != nil && m.From == settings.To })
 }
 
 // unrecordedMoves returns the due moves in this node's replica, or none if it cannot read them.
-func (s *Service) unrecordedMoves() []command.BackupMove {
+func (s *Service) unrecordedMoves() []backupcoverage.BackupMove {
 	v, err := s.state.View()
 	if err != nil {
 		return nil
 	}
-	r, _, err := command.ReadCoverageRecord(v, backupCoverage)
+	r, _, err := backupcoverage.ReadCoverageRecord(v, backupCoverage)
 	v.Close()
 	if err != nil || len(r.Moves) == 0 {
 		return nil
@@ -102,7 +103,7 @@ func (s *Service) recordMoves(ctx context.Context) {
 	}
 }
 
-func (s *Service) recordMove(ctx context.Context, m command.BackupMove) error {
+func (s *Service) recordMove(ctx context.Context, m backupcoverage.BackupMove) error {
 	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
 	if err := s.awaitReadable(ctx, readRecent); err != nil || !slices.Contains(s.unrecordedMoves(), m) {
@@ -117,7 +118,7 @@ func (s *Service) recordMove(ctx context.Context, m command.BackupMove) error {
 	}
 	return s.changeRecords(ctx, func(r *storedRecord) bool {
 		had := len(r.Moves)
-		r.Moves = slices.DeleteFunc(r.Moves, func(o command.BackupMove) bool { return o == m })
+		r.Moves = slices.DeleteFunc(r.Moves, func(o backupcoverage.BackupMove) bool { return o == m })
 		return len(r.Moves) < had
 	}, func(*storedRecord) { s.log.Info("recorded that the backup has left a location", "location", m.From) })
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -136,11 +137,11 @@ func (r *restoration) has(key string) bool {
 
 // unmirroredKeys finds the deleted keys that the source's mirrors did not cover.
 func (r *restoration) unmirroredKeys() error {
-	if !slices.ContainsFunc(r.Mirrored, func(m command.MirroredScope) bool { return m.Overlaps(command.Scope{Prefix: r.prefix}) }) {
+	if !slices.ContainsFunc(r.Mirrored, func(m mirrorscope.MirroredScope) bool { return m.Overlaps(command.Scope{Prefix: r.prefix}) }) {
 		return nil
 	}
 	return r.view.ScanKeys(r.prefix, "", func(key string, _ uint64) bool {
-		if r.has(key) || slices.ContainsFunc(r.Mirrored, func(m command.MirroredScope) bool { return !m.Copy.Unfinished && m.Contains(key) }) {
+		if r.has(key) || slices.ContainsFunc(r.Mirrored, func(m mirrorscope.MirroredScope) bool { return !m.Copy.Unfinished && m.Contains(key) }) {
 			return true
 		}
 		r.add(command.EffectMassDelete, "the source was saved from a partial mirror, so keys that it may never have received are deleted")
@@ -169,15 +170,17 @@ func ModeEffects(saved, current command.ACLMode) []command.Effect {
 
 // mirrors compares the mirrors of both sides. The loss of a timeline may have undone a mirror's switchover.
 func (r *restoration) mirrors(lostTimeline bool) error {
-	current, err := command.ReadMirroredScopes(r.view)
+	current, err := mirrorscope.ReadMirroredScopes(r.view)
 	for _, m := range r.Mirrored {
-		kept := slices.ContainsFunc(current, func(o command.MirroredScope) bool { return o.Prefix == m.Prefix && slices.Equal(o.Except, m.Except) })
+		kept := slices.ContainsFunc(current, func(o mirrorscope.MirroredScope) bool {
+			return o.Prefix == m.Prefix && slices.Equal(o.Except, m.Except)
+		})
 		if !kept && m.Copy.Ephemeral && m.Overlaps(command.Scope{Prefix: r.prefix}) {
 			r.plan.Note(command.EffectLifetime, "mirrored keys that may end with a session or lease at their source become permanent", m.Prefix)
 		}
 	}
 	for _, m := range current {
-		if lostTimeline && !slices.ContainsFunc(r.Mirrored, func(o command.MirroredScope) bool { return o.Prefix == m.Prefix }) {
+		if lostTimeline && !slices.ContainsFunc(r.Mirrored, func(o mirrorscope.MirroredScope) bool { return o.Prefix == m.Prefix }) {
 			r.plan.Note(command.EffectOverwrite, "mirrors that the lost timeline lacks overwrite the restored keys, unless you run holdfast copy mirrors release first", m.Prefix)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/restore"
@@ -48,7 +49,7 @@ func (s SettingValues) SharesToken(other SettingValues) bool {
 func (s SettingValues) policyOf() func(selector string) *command.SitePolicy {
 	policies := restore.SitePoliciesIn(s)
 	return func(selector string) *command.SitePolicy {
-		site, labels := command.SplitSiteSelector(selector)
+		site, labels := siterules.SplitSiteSelector(selector)
 		_ = json.Unmarshal([]byte(s[command.SettingsOfSiteLabels+site]), &labels) // the site may have none
 		return policies.Select(site, labels)
 	}
@@ -59,8 +60,8 @@ func (s SettingValues) RestrictionsSince(earlier SettingValues) []string {
 	found := acl.Regained(earlier, s, time.Now())
 	was, is := earlier.policyOf(), s.policyOf()
 	compare := func(selector string) {
-		site, _ := command.SplitSiteSelector(selector)
-		if command.SiteGain(site, is(selector), was(selector)) != "" {
+		site, _ := siterules.SplitSiteSelector(selector)
+		if siterules.SiteGain(site, is(selector), was(selector)) != "" {
 			found = append(found, fmt.Sprintf("the site %q was restricted", selector))
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 // getRevision serves GET /v1/revision?at=TIME. It responds with the revision that was current at
@@ -424,8 +425,8 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}
 	if u.plan.Source != "archive" { // a snapshot file names its own mirrors
-		released, _, _ := http.ReadFrom(u.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.MirroredScopes, error) {
-			return command.ScopesReleasedSince(v, u.plan.To.Revision)
+		released, _, _ := http.ReadFrom(u.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (mirrorscope.MirroredScopes, error) {
+			return mirrorscope.ScopesReleasedSince(v, u.plan.To.Revision)
 		})
 		u.plan.MaybeEphemeral = released.Within(command.Scope{Prefix: u.x.Root() + u.req.Prefix}).Ephemeral
 		if u.req.Apply {

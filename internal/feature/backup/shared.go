@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -23,7 +24,7 @@ const (
 	sharingRetry  = 5 * time.Second
 )
 
-// checkSharing keeps the member with the given ID in command.CoverageRecord.Unshared while the backup's path leads to other
+// checkSharing keeps the member with the given ID in backupcoverage.CoverageRecord.Unshared while the backup's path leads to other
 // storage on its host. It returns when ctx is done.
 func (s *Service) checkSharing(ctx context.Context, self string) {
 	var checked uint64
@@ -50,7 +51,7 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 	}
 }
 
-// sharingReport is a member's last attempt to change its entry in command.CoverageRecord.Unshared.
+// sharingReport is a member's last attempt to change its entry in backupcoverage.CoverageRecord.Unshared.
 type sharingReport struct {
 	mu       sync.Mutex // held during an attempt
 	revision uint64     // of the record
@@ -60,7 +61,7 @@ type sharingReport struct {
 
 // setUnshared adds this member to the record's Unshared or removes it, unless the record has changed since revision.
 // The leader accepts exactly this change without a token.
-func (s *Service) setUnshared(ctx context.Context, record command.CoverageRecord, revision uint64, self string, differs bool) error {
+func (s *Service) setUnshared(ctx context.Context, record backupcoverage.CoverageRecord, revision uint64, self string, differs bool) error {
 	if differs == slices.Contains(record.Unshared, self) {
 		return nil
 	}
@@ -75,7 +76,7 @@ func (s *Service) setUnshared(ctx context.Context, record command.CoverageRecord
 		record.Unshared = append(record.Unshared, self)
 	}
 	if differs && !repeated {
-		s.log.Error(command.DescribeUnshared([]string{"this node"}), "location", record.Location, "remedy", command.UnsharedRemedy)
+		s.log.Error(backupcoverage.DescribeUnshared([]string{"this node"}), "location", record.Location, "remedy", command.UnsharedRemedy)
 	}
 	res, err := s.Propose(ctx, record.Put(backupCoverage, revision))
 	last.revision, last.sent, last.err = revision, time.Now(), cmp.Or(err, res.Err)
@@ -83,14 +84,14 @@ func (s *Service) setUnshared(ctx context.Context, record command.CoverageRecord
 }
 
 // recordOfDirectory returns the backup's coverage record, and a revision of 0 unless the backup is written to a directory.
-func (s *Service) recordOfDirectory() (r command.CoverageRecord, revision uint64) {
+func (s *Service) recordOfDirectory() (r backupcoverage.CoverageRecord, revision uint64) {
 	settings, _ := s.settings()
 	v, err := s.state.View()
 	if err != nil {
 		return r, 0
 	}
 	defer v.Close()
-	if r, revision, err = command.ReadCoverageRecord(v, backupCoverage); err != nil || settings == nil || !filepath.IsAbs(r.Location) {
+	if r, revision, err = backupcoverage.ReadCoverageRecord(v, backupCoverage); err != nil || settings == nil || !filepath.IsAbs(r.Location) {
 		return r, 0
 	}
 	return r, revision
@@ -115,7 +116,7 @@ func (s *Service) differsFromWriter(ctx context.Context, dir journal.Dir) (bool,
 
 // lacksParent reports whether this member is a voter or a spare that could not continue a working backup, because the parent
 // of its directory is missing. A learner is exempt, because a remote site often has no access to the volume.
-func (s *Service) lacksParent(ctx context.Context, record command.CoverageRecord, self string) bool {
+func (s *Service) lacksParent(ctx context.Context, record backupcoverage.CoverageRecord, self string) bool {
 	if !slices.ContainsFunc(s.state.Members(), func(m command.Member) bool { return m.ID == self && m.Role.MayVote() }) {
 		return false
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 )
 
 // failingNode counts proposals, and fails each with err.
@@ -36,7 +37,7 @@ func TestSetUnshared_LogsOnceAndRarelyRepeatsARejectedReport(t *testing.T) {
 			n := &failingNode{err: failure}
 			s := New(n, nil, time.Now, hclog.New(&hclog.LoggerOptions{Output: &log}))
 			for range seconds {
-				if err := s.setUnshared(t.Context(), command.CoverageRecord{}, 1, "l1", true); !errors.Is(err, failure) {
+				if err := s.setUnshared(t.Context(), backupcoverage.CoverageRecord{}, 1, "l1", true); !errors.Is(err, failure) {
 					t.Fatalf("got %v, want %v", err, failure)
 				}
 				<-time.After(time.Second)

@@ -9,13 +9,14 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 // defaultEdgeLogLines is the number of lines of an edge's log that a request without a limit gets.
 const defaultEdgeLogLines = 100
 
 // inspectEdge passes an inquiry to the edge that the path names.
-func (a api) inspectEdge(x *http.Exchange, q command.EdgeInquiry) (result command.EdgeInspection, err error) {
+func (a api) inspectEdge(x *http.Exchange, q edgeinfo.EdgeInquiry) (result edgeinfo.EdgeInspection, err error) {
 	q.Name = x.EdgeName()
 	err = x.WhileAuthorized(x.Context(), func(ctx context.Context) (err error) {
 		result, err = a.registry.InspectEdge(ctx, q)
@@ -27,7 +28,7 @@ func (a api) inspectEdge(x *http.Exchange, q command.EdgeInquiry) (result comman
 
 // getEdgeStatus serves GET /v1/edges/NAME/status.
 func (a api) getEdgeStatus(x *http.Exchange) error {
-	result, err := a.inspectEdge(x, command.EdgeInquiry{})
+	result, err := a.inspectEdge(x, edgeinfo.EdgeInquiry{})
 	if err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func (a api) getEdgeLog(x *http.Exchange) error {
 		}
 	}
 	n := int(min(cmp.Or(limit, defaultEdgeLogLines), command.MaxEdgeLogLines))
-	result, err := a.inspectEdge(x, command.EdgeInquiry{Lines: n})
+	result, err := a.inspectEdge(x, edgeinfo.EdgeInquiry{Lines: n})
 	if err != nil {
 		return err
 	}
@@ -72,7 +73,7 @@ func (a api) edgeSetAside(x *http.Exchange) error {
 	if parts := strings.Split(strings.TrimPrefix(x.Request.URL.Path, edgesPath+"/"), "/"); len(parts) > 2 {
 		req.File = parts[2]
 	}
-	result, err := a.inspectEdge(x, command.EdgeInquiry{SetAside: &req})
+	result, err := a.inspectEdge(x, edgeinfo.EdgeInquiry{SetAside: &req})
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/sites"
 )
 
@@ -16,7 +17,7 @@ type Registry interface {
 	// RemoveEdge permanently removes the edge with the given name.
 	RemoveEdge(ctx context.Context, name string) error
 	// InspectEdge passes an inquiry to the edge that it names, and returns the response.
-	InspectEdge(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error)
+	InspectEdge(ctx context.Context, q edgeinfo.EdgeInquiry) (edgeinfo.EdgeInspection, error)
 }
 
 type api struct {

@@ -7,11 +7,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/sites"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 )
 
 // getLostSecurity serves GET /v1/operator/lost-security.
 func getLostSecurity(v command.View) (command.LostSecurity, error) {
-	lost, err := command.ReadLostSecurity(v)
+	lost, err := lossreport.ReadLostSecurity(v)
 	lost.Records = append([]command.LostRecord{}, lost.Records...) // never null
 	lost.Removed, lost.RemovedAt = nil, nil
 	for i := range lost.Records {
@@ -33,7 +35,7 @@ func acknowledgeLostSecurity(x *http.Exchange) error {
 		if err = cmp.Or(err, x.CheckCAS(at)); err != nil || len(value) == 0 {
 			return nil, err
 		}
-		kept, err := command.ReadKeptPolicies(v)
+		kept, err := keptrules.ReadKeptPolicies(v)
 		released := kept.ChangesTo(kept.Released())
 		return &command.SettingsChange{Changes: append(released, command.SettingChange{Name: command.SettingLostSecurity, CAS: true, Index: at})}, err
 	})

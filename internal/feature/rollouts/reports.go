@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -71,7 +72,7 @@ func (sr *Reports) SendReports(ctx context.Context, m sitereport.Message) (siter
 
 // receive serves MethodSendReports.
 func (sr *Reports) receive(_ context.Context, from command.Hello, m sitereport.Message) (res sitereport.Response, err error) {
-	if m.Node, m.Site, err = sr.node.IdentifyReporter(from, command.EdgeOrigin{Node: m.Node, Site: m.Site}); err != nil {
+	if m.Node, m.Site, err = sr.node.IdentifyReporter(from, provenance.EdgeOrigin{Node: m.Node, Site: m.Site}); err != nil {
 		return res, err
 	}
 	if res, err = sr.table.Receive(m, sr.urgent(m.Site)); len(res.Refused) > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -22,7 +23,7 @@ type validation struct {
 func (va validation) checkWrite(ctx context.Context, w *node.Write) error {
 	ctx, cancel := w.UntilExpiry(ctx)
 	defer cancel()
-	ctx = command.WithAuthor(ctx, w.Author)
+	ctx = provenance.WithAuthor(ctx, w.Author)
 	amended := map[int]command.TxnOp{}
 	for i, op := range command.ValidatedOps(w.Command) {
 		if !va.schemas.Covers(op.Key) {

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // maxValidateBody limits the body of POST /v1/validate.
@@ -102,7 +103,7 @@ func validateValue(x *http.Exchange, schemas *valueschema.Set, key string, value
 	if who := x.Identity(); who != nil {
 		var author command.Author
 		who.Sign(&author)
-		ctx = command.WithAuthor(ctx, &author)
+		ctx = provenance.WithAuthor(ctx, &author)
 	}
 	err := schemas.Validate(ctx, x.Root()+key, value)
 	if v, ok := err.(*command.Violation); ok {

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -18,7 +19,7 @@ func (s *Service) checks(n *node.Node) []health.Check {
 	return []health.Check{
 		s.checkOfState("restrictions", func(v command.View, _ health.Facts) ([]command.Condition, error) {
 			status, err := acl.Status(v)
-			lost, lostErr := command.ReadLostSecurity(v)
+			lost, lostErr := lossreport.ReadLostSecurity(v)
 			if err = cmp.Or(err, lostErr); err == nil && status.NarrowedSites > 0 {
 				lost.KeyLimited, err = command.NarrowedSites(v)
 			}

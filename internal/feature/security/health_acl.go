@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/condition"
 )
@@ -51,10 +52,10 @@ func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) (
 	older := slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return !e.Older })
 	perSite, tokensErr := a.addTokens(&l, v, older, now)
 	for _, b := range rules {
-		if command.MentionsSite(b.Selector) {
+		if siterules.MentionsSite(b.Selector) {
 			selectors = append(selectors, b.ID)
 		}
-		if command.HasSitePlaceholder(b.BindName) {
+		if siterules.HasSitePlaceholder(b.BindName) {
 			perSite = append(perSite, nil)
 		}
 		if bindsNothing(v, b) {
@@ -108,7 +109,7 @@ func (a *ACLs) addTokens(l *condition.List, v command.View, older []command.Edge
 		switch {
 		case !t.Expires.IsZero() && now.After(t.Expires):
 			continue
-		case !t.PerSite && command.MentionsSite(t.Root):
+		case !t.PerSite && siterules.MentionsSite(t.Root):
 			literal = append(literal, t.Accessor)
 		case scoped[t.AuthMethod] && len(t.Sites) == 0:
 			unscoped = append(unscoped, t.Accessor)

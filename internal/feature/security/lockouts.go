@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/http"
 )
 
@@ -77,7 +78,7 @@ func checkSiteAndNode(site, node string) error {
 	switch {
 	case site+node == "":
 		return http.BadRequest("Site, Node or both must be set")
-	case site != "" && !command.NamePattern.MatchString(site):
+	case site != "" && !siterules.NamePattern.MatchString(site):
 		return http.BadRequest(fmt.Sprintf("Invalid Site: %.80q is not a site name", site))
 	case node != "" && !nodeNameOrID.MatchString(node):
 		return http.BadRequest(fmt.Sprintf("Invalid Node: %.80q is not the name or ID of a node", node))
@@ -113,7 +114,7 @@ func putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 		return nil, err
 	}
 	switch {
-	case !command.NamePattern.MatchString(t.ID) || !command.NamePattern.MatchString(t.Site) || t.Expires.IsZero() ||
+	case !siterules.NamePattern.MatchString(t.ID) || !siterules.NamePattern.MatchString(t.Site) || t.Expires.IsZero() ||
 		t.Role != command.RoleVoter && t.Role != command.RoleLearner && t.Role != command.RoleEdge:
 		return nil, http.BadRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
@@ -133,7 +134,7 @@ func putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 
 func deleteJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 	id := strings.TrimPrefix(x.Request.URL.Path, joinTokensPath+"/")
-	if !command.NamePattern.MatchString(id) {
+	if !siterules.NamePattern.MatchString(id) {
 		return nil, http.BadRequest("the path must end with the ID of a join token")
 	}
 	x.NoteChange("join token", id, nil)

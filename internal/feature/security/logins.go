@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -24,7 +26,7 @@ const (
 )
 
 // LoginFunc serves a login or a logout, and returns the JSON form of the token.
-type LoginFunc func(ctx context.Context, l command.Login) (json.RawMessage, error)
+type LoginFunc func(ctx context.Context, l provenance.Login) (json.RawMessage, error)
 
 // postLogin serves POST /v1/acl/login. It ignores the request's token, which may have expired.
 func (s *Service) postLogin(x *http.Exchange) error {
@@ -36,14 +38,14 @@ func (s *Service) postLogin(x *http.Exchange) error {
 		return err
 	}
 	method, named, _ := strings.Cut(r.AuthMethod, "@")
-	l := command.Login{AuthMethod: method, BearerToken: strings.TrimSpace(r.BearerToken), Meta: r.Meta}
+	l := provenance.Login{AuthMethod: method, BearerToken: strings.TrimSpace(r.BearerToken), Meta: r.Meta}
 	if why := invalidLogin(l); why != "" {
 		return http.BadRequest("Invalid login: " + why)
 	}
 	if err := http.CheckScope(r.Namespace, r.Partition); err != nil {
 		return err
 	}
-	if named != "" && !command.NamePattern.MatchString(named) {
+	if named != "" && !siterules.NamePattern.MatchString(named) {
 		return http.BadRequest("Invalid login: the text after the @ in AuthMethod is not the name of a site")
 	}
 	site, err := x.CheckLoginSite(named, &l)
@@ -53,7 +55,7 @@ func (s *Service) postLogin(x *http.Exchange) error {
 	reply, err := s.passLogin(x, l)
 	if err == nil && (reply.PerSite || len(reply.Sites) > 0) {
 		if err = site.Confirm(reply.PerSite); err != nil && reply.SecretID != "" { // An older node on the way has dropped the refusal.
-			_, _ = s.passLogin(x, command.Login{Logout: reply.SecretID}) // otherwise it expires unused
+			_, _ = s.passLogin(x, provenance.Login{Logout: reply.SecretID}) // otherwise it expires unused
 		}
 	}
 	if err != nil {
@@ -73,7 +75,7 @@ func (s *Service) postLogin(x *http.Exchange) error {
 
 // invalidLogin says what is wrong with the form of a login, or returns "". It quotes no field,
 // because a client may have put its JWT into the wrong one.
-func invalidLogin(l command.Login) string {
+func invalidLogin(l provenance.Login) string {
 	meta, _ := json.Marshal(l.Meta) // cannot fail
 	switch {
 	case !isMethodName(l.AuthMethod):
@@ -91,7 +93,7 @@ func (s *Service) postLogout(x *http.Exchange) error {
 	if x.Secret() == "" {
 		return command.ErrForbidden.With("%v: send the token that is to be deleted", acl.ErrNotFound).Because(command.ReasonLoginDenied)
 	}
-	if _, err := s.passLogin(x, command.Login{Logout: x.Secret()}); err != nil {
+	if _, err := s.passLogin(x, provenance.Login{Logout: x.Secret()}); err != nil {
 		return err
 	}
 	// The token must stop working at this node before the client is told that it has.
@@ -102,7 +104,7 @@ func (s *Service) postLogout(x *http.Exchange) error {
 }
 
 // passLogin sends l to the leader, and returns the token that was created or deleted.
-func (s *Service) passLogin(x *http.Exchange, l command.Login) (*tokenReply, error) {
+func (s *Service) passLogin(x *http.Exchange, l provenance.Login) (*tokenReply, error) {
 	b, err := s.cfg.Login(x.Context(), l)
 	if err != nil {
 		return nil, err
@@ -117,7 +119,7 @@ func (s *Service) passLogin(x *http.Exchange, l command.Login) (*tokenReply, err
 
 // ServeLogin is called on the leader for each login and logout, whichever node has received it. It
 // trusts nothing in l but the site, and returns the JSON form of the token that it has created or deleted.
-func (s *Service) ServeLogin(ctx context.Context, l command.Login) (json.RawMessage, error) {
+func (s *Service) ServeLogin(ctx context.Context, l provenance.Login) (json.RawMessage, error) {
 	if !s.api.ChecksTokens() {
 		return nil, command.ErrNotReady.With("the leader does not enforce ACLs")
 	}
@@ -134,7 +136,7 @@ func (s *Service) ServeLogin(ctx context.Context, l command.Login) (json.RawMess
 
 var errMethodChanged = command.ErrBusy.With("the auth method or its binding rules were changed during the login")
 
-func (s *Service) logIn(ctx context.Context, l command.Login) (*tokenReply, error) {
+func (s *Service) logIn(ctx context.Context, l provenance.Login) (*tokenReply, error) {
 	if why := invalidLogin(l); why != "" {
 		return nil, command.ErrForbidden.With("%s", why).Because(command.ReasonLoginDenied)
 	}
@@ -148,7 +150,7 @@ func (s *Service) logIn(ctx context.Context, l command.Login) (*tokenReply, erro
 	} else if err != nil {
 		return nil, err
 	}
-	if m.TokenScope == command.TokenScopeSite && !command.NamePattern.MatchString(l.Site) {
+	if m.TokenScope == command.TokenScopeSite && !siterules.NamePattern.MatchString(l.Site) {
 		// Among a token's sites, it could be taken for a pattern.
 		return nil, command.ErrForbidden.With("auth method %q binds tokens to the site of the login, and %.80q is not a site name", m.Name, l.Site)
 	}
@@ -202,7 +204,7 @@ func (s *Service) logIn(ctx context.Context, l command.Login) (*tokenReply, erro
 }
 
 // newLoginToken returns the token for a verified login, without any rights.
-func newLoginToken(m *acl.AuthMethod, claims *login.Claims, l command.Login, secret string) acl.Token {
+func newLoginToken(m *acl.AuthMethod, claims *login.Claims, l provenance.Login, secret string) acl.Token {
 	now := time.Now().UTC()
 	t := acl.Token{
 		Secret: acl.Hash(secret), Accessor: http.NewUUID(), Description: command.LoginDescription, Local: m.TokenLocality != "global",
@@ -291,7 +293,7 @@ func (s *Service) storeLogin(ctx context.Context, t *acl.Token, version uint64) 
 	return nil
 }
 
-func (s *Service) logOut(ctx context.Context, l command.Login) (*tokenReply, error) {
+func (s *Service) logOut(ctx context.Context, l provenance.Login) (*tokenReply, error) {
 	for range maxACLAttempts {
 		var t *acl.Token
 		err := s.api.ReadTokens(ctx, true, func(v command.View) (err error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
@@ -297,7 +298,7 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 		return err
 	}
 	b := &acl.BindingRule{ID: id, AuthMethod: r.AuthMethod, Description: r.Description, Selector: r.Selector, BindType: r.BindType, BindName: r.BindName}
-	b.PerSite = command.HasSitePlaceholder(b.BindName)
+	b.PerSite = siterules.HasSitePlaceholder(b.BindName)
 	b.ID = cmp.Or(b.ID, http.NewUUID())
 	x.NoteObject(b.ID, b.BindName)
 	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -52,7 +53,7 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 					p.Note(command.EffectLockOut, "older edges without --acl get no more updates, and keep serving their keys to anyone", e.Site+"/"+e.Name)
 				}
 			}
-			mirrored, err := command.ReadMirroredScopes(v)
+			mirrored, err := mirrorscope.ReadMirroredScopes(v)
 			if relaxes && len(mirrored) > 0 {
 				p.Add(command.Effect{Kind: command.EffectExpose, Summary: "the keys that mirrors copy to this cluster need no token here, even if they do at their source"})
 			}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
@@ -41,7 +42,7 @@ func (s *Service) identityAtAskedSite(x *http.Exchange, who *acl.Identity) (at *
 		return who, here, true, nil
 	case !x.Query.Has(http.ParamSite):
 		return who, "", true, nil
-	case !command.NamePattern.MatchString(site):
+	case !siterules.NamePattern.MatchString(site):
 		return nil, "", false, http.BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site))
 	case site != here: // an edge has its policies with its own site filled in
 		if err := s.api.NotOnEdge("checking a token at another site"); err != nil {

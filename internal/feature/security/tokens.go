@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/security/login"
@@ -134,7 +135,7 @@ func (r *tokenRequest) applySites(v command.View, t *acl.Token) error {
 		if err := command.ValidateSiteSelector(selector); err != nil {
 			return http.BadRequest("Invalid Sites: " + err.Error())
 		}
-		if !command.IsSiteName(selector) {
+		if !siterules.IsSiteName(selector) {
 			if err := http.CheckSupport(v, command.LevelFleets, "patterns and labels in the sites of a token"); err != nil {
 				return err
 			}
@@ -142,7 +143,7 @@ func (r *tokenRequest) applySites(v command.View, t *acl.Token) error {
 		}
 	}
 	t.Sites = r.Sites
-	t.BySelector = t.BySelector && slices.ContainsFunc(t.Sites, func(s string) bool { return !command.IsSiteName(s) })
+	t.BySelector = t.BySelector && slices.ContainsFunc(t.Sites, func(s string) bool { return !siterules.IsSiteName(s) })
 	return nil
 }
 
@@ -222,12 +223,12 @@ func (r *tokenRequest) applyRoot(v command.View, t *acl.Token) error {
 		return http.BadRequest(fmt.Sprintf("Invalid Root: %q must be a key prefix that ends with a slash, such as team-a/", r.Root))
 	}
 	// Keys may contain braces, so a word in them is certainly a mistake only in a token for many sites.
-	if warning, err := command.CheckPlaceholders(r.Root); err != nil {
+	if warning, err := siterules.CheckPlaceholders(r.Root); err != nil {
 		return http.BadRequest("Invalid Root: " + err.Error())
 	} else if warning != "" && t.BySelector {
 		return http.BadRequest("Invalid Root: the token is for many sites, and all of its sites would share their keys: " + warning)
 	}
-	t.Root, t.PerSite = r.Root, command.HasSitePlaceholder(r.Root)
+	t.Root, t.PerSite = r.Root, siterules.HasSitePlaceholder(r.Root)
 	return checkPerSiteSupport(v, t.PerSite)
 }
 
@@ -495,7 +496,7 @@ const maxNamedEdges = 20
 
 // rootWarnings returns the reasons why the root prefix of a token may not work as intended.
 func (s *Service) rootWarnings(ctx context.Context, t *acl.Token) []string {
-	if warning, _ := command.CheckPlaceholders(t.Root); warning != "" {
+	if warning, _ := siterules.CheckPlaceholders(t.Root); warning != "" {
 		return []string{warning}
 	}
 	if !t.PerSite || t.IsForOneSite() {

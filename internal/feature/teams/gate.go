@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/ledger"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
@@ -17,7 +18,7 @@ import (
 )
 
 const (
-	// loginBytes is the capacity of command.ResourceLogins, which is enough for half a million tokens.
+	// loginBytes is the capacity of accounting.ResourceLogins, which is enough for half a million tokens.
 	loginBytes = 256 << 20
 	// recordOverhead is about the size of a system record's name and fixed fields.
 	recordOverhead = 128
@@ -60,8 +61,8 @@ func newGate(n leader, cfg node.Config, own Config, priority *share.Priority) *g
 		State: g.state, History: cfg.History, Quotas: g.hourlyQuotas,
 		Now: func() command.Stamp { now, _ := n.Stamp(); return now },
 		Capacity: ledger.Amounts{
-			command.ResourceResults: g.onceBytes, command.ResourceSessions: cmp.Or(own.SessionBytes, DefaultSessionBytes),
-			command.ResourceLogins: loginBytes, command.ResourceWrites: groupcommit.MaxQueuedBytes,
+			accounting.ResourceResults: g.onceBytes, accounting.ResourceSessions: cmp.Or(own.SessionBytes, DefaultSessionBytes),
+			accounting.ResourceLogins: loginBytes, accounting.ResourceWrites: groupcommit.MaxQueuedBytes,
 		},
 	})
 	return g
@@ -95,7 +96,7 @@ func (g *gate) reserve(ctx context.Context, w *node.Write) (node.Hold, error) {
 	if claim.Owner == 0 && !quotas.Any() || g.state.Level() < command.LevelFleets {
 		return nil, nil
 	}
-	lasts := claim.Hourly.Total()+claim.Amounts[command.ResourceResults]+claim.Amounts[command.ResourceSessions] > 0
+	lasts := claim.Hourly.Total()+claim.Amounts[accounting.ResourceResults]+claim.Amounts[accounting.ResourceSessions] > 0
 	if lasts && g.ledger.Age() > 3*time.Second { // as at a new leader
 		g.refresh(ctx)
 	}
@@ -165,24 +166,24 @@ func (g *gate) refresh(ctx context.Context) {
 // estimate returns what w will use if it succeeds.
 func (g *gate) estimate(w *node.Write, quotas *ledger.Quotas) ledger.Claim {
 	claim, size := ledger.Claim{User: fair.UserOf(w.Author)}, int64(len(w.Encoded))
-	claim.Amounts[command.ResourceWrites] = max(size, groupcommit.MaxQueuedBytes/groupcommit.MaxQueuedWrites)
+	claim.Amounts[accounting.ResourceWrites] = max(size, groupcommit.MaxQueuedBytes/groupcommit.MaxQueuedWrites)
 	if w.Author != nil {
-		claim.Team, claim.Amounts[command.ResourceHistory] = w.Author.Team, size
+		claim.Team, claim.Amounts[accounting.ResourceHistory] = w.Author.Team, size
 	}
 	if w.Once != "" && claim.Owner != 0 {
-		claim.Amounts[command.ResourceResults] = recordOverhead + 2*int64(len(w.Once)) + g.resultSize(w.Command)
+		claim.Amounts[accounting.ResourceResults] = recordOverhead + 2*int64(len(w.Once)) + g.resultSize(w.Command)
 	}
 	switch c := w.Command.(type) {
 	case *command.SessionCreate:
-		claim.Amounts[command.ResourceSessions] = size
+		claim.Amounts[accounting.ResourceSessions] = size
 	case *command.Lock:
 		if c.Wait && !c.Resume {
-			claim.Amounts[command.ResourceSessions] = size
+			claim.Amounts[accounting.ResourceSessions] = size
 		}
 	case *command.SettingsChange:
 		for _, change := range c.Changes {
-			if t := command.TokenOf(change.Name, change.Value); t != nil && t.AuthMethod != "" && w.Author == nil {
-				claim.Owner, claim.Amounts[command.ResourceLogins] = t.Accessor.Owner(), recordOverhead+int64(len(change.Value))
+			if t := accounting.TokenOf(change.Name, change.Value); t != nil && t.AuthMethod != "" && w.Author == nil {
+				claim.Owner, claim.Amounts[accounting.ResourceLogins] = t.Accessor.Owner(), recordOverhead+int64(len(change.Value))
 				claim.Team = claim.Owner.Team(t.Root)
 			}
 		}
@@ -246,7 +247,7 @@ func (g *gate) awaitHistory(ctx context.Context, w *node.Write) bool {
 	if size > smallWrite {
 		pacer = g.large
 	}
-	part := float64(size) / (float64(g.cfg.History.Bytes) * (1 - command.ScarceAt))
+	part := float64(size) / (float64(g.cfg.History.Bytes) * (1 - accounting.ScarceAt))
 	gap := min(time.Duration(part*float64(min(g.cfg.History.Age, ledger.ProtectedHistory))), maxHistoryGap)
 	timeout := min(historyWait, g.cfg.Wait/2)
 	limit, urgent := share.Urgency(w.Command)

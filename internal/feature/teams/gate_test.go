@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -51,12 +52,12 @@ func withLeader(t *testing.T, test func(*testing.T, *testLeader)) {
 }
 
 func (l *testLeader) apply(t *testing.T, encoded []byte) {
-	entry := append(command.NewEntry(0), encoded...)
+	entry := append(logentry.NewEntry(0), encoded...)
 	stamp, wall := l.Stamp()
-	command.SetTime(entry, stamp, wall)
-	command.SetTerm(entry, 1)
+	logentry.SetTime(entry, stamp, wall)
+	logentry.SetTerm(entry, 1)
 	l.index++
-	results := l.machine.ApplyBatch([]*raft.Log{{Index: l.index, Term: 1, Data: entry, Extensions: command.Seal(entry)}})
+	results := l.machine.ApplyBatch([]*raft.Log{{Index: l.index, Term: 1, Data: entry, Extensions: logentry.Seal(entry)}})
 	if err := results[0].([]command.Result)[0].Err; err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -29,12 +31,12 @@ func QuotaConditions(all []command.Quota) []command.Condition {
 	var l condition.List
 	var literal []string
 	for _, q := range all {
-		if !q.PerSite && command.MentionsSite(q.Prefix) {
+		if !q.PerSite && siterules.MentionsSite(q.Prefix) {
 			literal = append(literal, q.Prefix)
 		}
 		if q.Used() >= fullAt {
 			l.Add(condition.QuotaFull, condition.OfPrefix(q.Prefix), "%s", describeUse(q))
-		} else if q.Used() >= command.ScarceAt {
+		} else if q.Used() >= accounting.ScarceAt {
 			l.Add(condition.QuotaNearlyFull, condition.OfPrefix(q.Prefix), "%s", describeUse(q))
 		}
 	}
@@ -57,13 +59,13 @@ func describeUse(q command.Quota) string {
 func UsageConditions(self condition.Subject, u command.Usage) []command.Condition {
 	var l condition.List
 	for _, r := range u.Resources {
-		if r.Ratio() < command.ScarceAt {
+		if r.Ratio() < accounting.ScarceAt {
 			continue
 		}
 		kind, subject := condition.ResourceNearlyFull, condition.Named(r.Name)
 		if prefix, ok := strings.CutPrefix(r.Name, command.HourlyQuota); ok {
 			kind, subject = condition.HourlyQuotaNearlyFull, condition.OfPrefix(prefix)
-		} else if r.Name == command.ResourceHistory.String() {
+		} else if r.Name == accounting.ResourceHistory.String() {
 			kind = condition.HistoryNearlyFull
 		} else if r.Node != "" {
 			subject = self

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -94,8 +95,8 @@ func (a api) changeQuota(x *http.Exchange, limits command.QuotaLimits, described
 	c := &command.QuotaSet{Prefix: prefix, Limits: limits}
 	// A quota that an earlier version has stored can be removed, whatever its prefix is.
 	if limits != (command.QuotaLimits{}) {
-		_, err := command.CheckPlaceholders(prefix)
-		if c.PerSite = command.HasSitePlaceholder(prefix); c.PerSite && err == nil {
+		_, err := siterules.CheckPlaceholders(prefix)
+		if c.PerSite = siterules.HasSitePlaceholder(prefix); c.PerSite && err == nil {
 			err = command.ValidatePerSiteQuota(prefix)
 		}
 		if err != nil {

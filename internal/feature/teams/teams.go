@@ -21,7 +21,7 @@ const DefaultSessionBytes = 32 << 20
 // Config holds a member's settings for the feature.
 type Config struct {
 	State State
-	// OnceBytes and SessionBytes are the capacities of command.ResourceResults and command.ResourceSessions
+	// OnceBytes and SessionBytes are the capacities of accounting.ResourceResults and accounting.ResourceSessions
 	// while this node leads.
 	OnceBytes, SessionBytes int64
 }

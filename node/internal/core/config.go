@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // Config holds a node's identity and settings.
@@ -104,7 +105,7 @@ type Config struct {
 	RepeatDeletions func(v command.View, hashes []string, common uint64) ([]command.SettingChange, error)
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified
 	// author, or command.ErrForbidden.
-	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
+	Authorize func(ctx context.Context, f *provenance.Forwarded) (*command.Author, error)
 	// CheckTokens serves Node.CheckTokens on the leader, from the view v.
 	CheckTokens func(v command.View, req []byte) ([]byte, error)
 	// Problem, if set, returns the text for command.Server.Problem.

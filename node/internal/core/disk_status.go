@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // DiskStatus reports the state of this node's disk, together with the findings that the disk monitor publishes in it.
@@ -23,8 +24,8 @@ type DiskStatus struct {
 }
 
 // Disk implements node.Node.Disk.
-func (ds *DiskStatus) Disk() command.Disk {
-	d := command.Disk{State: command.DiskOK}
+func (ds *DiskStatus) Disk() nodestatus.Disk {
+	d := nodestatus.Disk{State: command.DiskOK}
 	if ds.Device != nil {
 		d = ds.Device.Look()
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -81,5 +82,5 @@ var randomPattern = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
 // IsNodeID reports whether id consists of a valid name, a hyphen and a random part.
 func IsNodeID(id string) bool {
 	i := strings.LastIndexByte(id, '-')
-	return i > 0 && command.NamePattern.MatchString(id[:i]) && randomPattern.MatchString(id[i+1:])
+	return i > 0 && siterules.NamePattern.MatchString(id[:i]) && randomPattern.MatchString(id[i+1:])
 }

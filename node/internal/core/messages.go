@@ -1,6 +1,9 @@
 package core
 
-import "github.com/holdfast-db/holdfast/command"
+import (
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
+)
 
 // Pong is the response to a ping. It identifies the responding node and its leader.
 type Pong struct {
@@ -35,6 +38,6 @@ type Inquiry struct {
 type Origins struct {
 	ClusterID string          `json:"cluster_id"`
 	Epoch     uint64          `json:"epoch"`
-	Forks     []command.Fork  `json:"forks"`
+	Forks     []epochs.Fork   `json:"forks"`
 	Outages   command.Outages `json:"outages,omitempty"`
 }

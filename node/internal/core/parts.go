@@ -9,7 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
 // Parts holds the storage, state machine and transport that a node runs on. Package agent builds
@@ -34,7 +37,7 @@ type Parts struct {
 // Disk reports the health of the disk that holds the data directory.
 type Disk interface {
 	// Look returns the last known status of the disk. It never waits for the disk.
-	Look() command.Disk
+	Look() nodestatus.Disk
 	// Probe returns an error if the data is missing or the disk cannot be written to. It blocks on
 	// the disk.
 	Probe() error
@@ -50,7 +53,7 @@ type State interface {
 	// RecordFresh records that the state was known to be current at the given wall clock time.
 	RecordFresh(wall time.Time)
 	// BeginEpoch starts a new epoch in this state. The change is atomic, and durable on return.
-	BeginEpoch(ctx context.Context, e command.EpochStart) error
+	BeginEpoch(ctx context.Context, e epochs.EpochStart) error
 	// Scrub verifies the whole state, and adds its findings to those of Corruptions.
 	Scrub() error
 }
@@ -106,7 +109,7 @@ type StateReader interface {
 	// LevelUsed returns the command level that the state's contents require.
 	LevelUsed() (uint32, error)
 	// Forks returns, in order, where each epoch after the first one began.
-	Forks() []command.Fork
+	Forks() []epochs.Fork
 
 	// OldestRevision returns the compaction point.
 	OldestRevision() uint64
@@ -238,7 +241,7 @@ type FSM interface {
 	Term() uint64
 	// Observe registers fn to be called, in log order, for each applied entry that holds commands.
 	// e and results are nil for an entry that the state already contained.
-	Observe(fn func(index, term uint64, e *command.Entry, results []command.Result))
+	Observe(fn func(index, term uint64, e *logentry.Entry, results []command.Result))
 	// Awaited registers a function that reports whether a caller on this node is waiting for a
 	// write. The state machine collects the records that a transaction reads only for such writes.
 	Awaited(waits func(id command.ID) bool)
@@ -276,22 +279,22 @@ type Identity interface {
 	Paused() bool
 	SetPaused(paused bool) error
 	// SetOutdated records that the node may only rejoin the cluster as a new member.
-	SetOutdated(o command.Outdated) error
+	SetOutdated(o nodestatus.Outdated) error
 	// Predecessor returns the recorded evidence of an earlier cluster, or the zero value.
-	Predecessor() command.Predecessor
-	SetPredecessor(p command.Predecessor) error
+	Predecessor() nodestatus.Predecessor
+	SetPredecessor(p nodestatus.Predecessor) error
 	// Diverged returns a revision at which the state is known to differ from the leader's, or 0.
 	Diverged() uint64
 	SetDiverged(revision uint64) error
 	// Promotion returns the pending request to make this node the seed of a new home site, or nil.
-	Promotion() *command.Promotion
-	SetPromotion(p *command.Promotion) error
+	Promotion() *epochs.Promotion
+	SetPromotion(p *epochs.Promotion) error
 	// Claim returns the claim that this node has last granted to another seed, or the zero value.
-	Claim() command.EpochClaim
-	SetClaim(c command.EpochClaim) error
+	Claim() epochs.EpochClaim
+	SetClaim(c epochs.EpochClaim) error
 	// Forks returns the epochs that were later than this node's own when it learned of them.
-	Forks() []command.Fork
-	SetForks(forks []command.Fork) error
+	Forks() []epochs.Fork
+	SetForks(forks []epochs.Fork) error
 	// EnterEpoch records that the node has entered an epoch, and whether it is the seed of that
 	// epoch's home site. It clears any pending promotion.
 	EnterEpoch(epoch uint64, seed bool) error
@@ -348,7 +351,7 @@ type TransferFetcher interface {
 // LinkMonitor reports on the links to other nodes and on the replication over them.
 type LinkMonitor interface {
 	// Link returns the state of the link to a member.
-	Link(id string) command.Link
+	Link(id string) nodestatus.Link
 	// RoundTrip is the same as in Caller.
 	RoundTrip(id string) time.Duration
 	// Watch pings a member at the given interval until ctx is done. It calls the function tell,

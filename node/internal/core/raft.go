@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
@@ -51,7 +52,7 @@ func (rr *RaftRunner) ObserveLeader(fn func()) {
 
 // Apply submits an entry to Raft, together with its checksum.
 func (rr *RaftRunner) Apply(entry []byte) raft.ApplyFuture {
-	f := rr.ApplyLog(raft.Log{Data: entry, Extensions: command.Seal(entry)}, 0)
+	f := rr.ApplyLog(raft.Log{Data: entry, Extensions: logentry.Seal(entry)}, 0)
 	endWith(f, rr.ended)
 	return f
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -23,9 +24,9 @@ var forEdgeMethods = []uint8{peerproto.MethodPropose, peerproto.MethodProposeTra
 
 // callForEdge sends a request to the leader on behalf of an edge, with the client's credentials if
 // ctx has any.
-func (rt *Router) callForEdge(ctx context.Context, leader string, edge *command.EdgeOrigin, method uint8, req []byte) ([]byte, error) {
+func (rt *Router) callForEdge(ctx context.Context, leader string, edge *provenance.EdgeOrigin, method uint8, req []byte) ([]byte, error) {
 	wrapped := bytesutil.AppendText(bytesutil.AppendText(nil, edge.Node), edge.Site)
-	if proof := command.ProofOf(ctx); proof != nil {
+	if proof := provenance.ProofOf(ctx); proof != nil {
 		wrapped = appendProof(append(wrapped, peerproto.MethodOnBehalf), method, proof)
 	} else {
 		wrapped = append(wrapped, method)
@@ -37,7 +38,7 @@ func (rt *Router) callForEdge(ctx context.Context, leader string, edge *command.
 // UnwrapForEdge decodes a MethodForEdge request. The returned context names the edge, and has the
 // client's credentials if there are any.
 func UnwrapForEdge(ctx context.Context, wrapped []byte) (_ context.Context, method uint8, req []byte, err error) {
-	var edge command.EdgeOrigin
+	var edge provenance.EdgeOrigin
 	req = wrapped
 	for _, name := range []*string{&edge.Node, &edge.Site} {
 		size, n := binary.Uvarint(req)
@@ -54,7 +55,7 @@ func UnwrapForEdge(ctx context.Context, wrapped []byte) (_ context.Context, meth
 	if !slices.Contains(forEdgeMethods, method) {
 		return ctx, 0, nil, command.ErrNotOnEdge
 	}
-	return command.WithEdge(ctx, edge), method, req, nil
+	return provenance.WithEdge(ctx, edge), method, req, nil
 }
 
 // ExplainEdgeCall translates the error of a call to the leader that concerns an edge.

@@ -8,11 +8,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A node that forwards a client's request wraps it in MethodOnBehalf, together with the client's
-// credentials (a command.Proof):
+// credentials (a provenance.Proof):
 //
 //	method (1) | flags (1) | length of the secret (uvarint) | secret | request
 
@@ -29,10 +30,10 @@ var onBehalfMethods = []uint8{peerproto.MethodPropose, peerproto.MethodProposeTr
 // in onBehalfMethods, the request includes them. Likewise, it names the edge in ctx if the method is
 // in forEdgeMethods.
 func (rt *Router) CallMember(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
-	if edge := command.EdgeIn(ctx); edge != nil && slices.Contains(forEdgeMethods, method) {
+	if edge := provenance.EdgeIn(ctx); edge != nil && slices.Contains(forEdgeMethods, method) {
 		return rt.callForEdge(ctx, id, edge, method, req)
 	}
-	proof := command.ProofOf(ctx)
+	proof := provenance.ProofOf(ctx)
 	if proof == nil || !slices.Contains(onBehalfMethods, method) {
 		return rt.call(ctx, id, method, req)
 	}
@@ -49,7 +50,7 @@ func (rt *Router) CallMember(ctx context.Context, id string, method uint8, req [
 }
 
 // appendProof appends the part of a MethodOnBehalf request that precedes the wrapped request.
-func appendProof(b []byte, method uint8, proof *command.Proof) []byte {
+func appendProof(b []byte, method uint8, proof *provenance.Proof) []byte {
 	var flags byte
 	if proof.Restore {
 		flags |= proofRestore
@@ -70,6 +71,6 @@ func UnwrapCall(ctx context.Context, wrapped []byte) (_ context.Context, method 
 		return ctx, 0, nil, command.ErrInvalidCommand.With("malformed forwarded request of %d bytes", len(wrapped))
 	}
 	flags, rest := wrapped[1], wrapped[2+n:]
-	proof := command.Proof{Secret: string(rest[:size]), Restore: flags&proofRestore != 0, Checked: flags&proofChecked != 0, Operator: flags&proofOperator != 0}
-	return command.WithProof(ctx, proof), wrapped[0], rest[size:], nil
+	proof := provenance.Proof{Secret: string(rest[:size]), Restore: flags&proofRestore != 0, Checked: flags&proofChecked != 0, Operator: flags&proofOperator != 0}
+	return provenance.WithProof(ctx, proof), wrapped[0], rest[size:], nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -66,7 +67,7 @@ func TestRouter_AddsCredentialsIfALeaderThatSeemsOldDemandsThem(t *testing.T) {
 		old := coretest.Voter("n2")
 		old.Level = command.LevelSites - 1
 		n.SetMember(old)
-		ctx := command.WithProof(t.Context(), command.Proof{Secret: "secret"})
+		ctx := provenance.WithProof(t.Context(), provenance.Proof{Secret: "secret"})
 		n.Transport.Respond(peerproto.MethodRemove, nil)
 		coretest.Must(t, forward(ctx, l, peerproto.MethodRemove))
 
@@ -79,13 +80,13 @@ func TestRouter_AddsCredentialsIfALeaderThatSeemsOldDemandsThem(t *testing.T) {
 
 func TestRouter_ForwardsTheEdgeAndTheCredentialsIntact(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
-		edge, proof := command.EdgeOrigin{Node: "e1", Site: "shop"}, command.Proof{Secret: "secret", Restore: true, Operator: true}
+		edge, proof := provenance.EdgeOrigin{Node: "e1", Site: "shop"}, provenance.Proof{Secret: "secret", Restore: true, Operator: true}
 		n.Transport.Handle(peerproto.MethodForEdge, func(ctx context.Context, to string, req []byte) ([]byte, error) { return req, nil })
-		wrapped, err := l.Router.CallMember(command.WithEdge(command.WithProof(t.Context(), proof), edge), "n2", peerproto.MethodRenew, []byte("id"))
+		wrapped, err := l.Router.CallMember(provenance.WithEdge(provenance.WithProof(t.Context(), proof), edge), "n2", peerproto.MethodRenew, []byte("id"))
 		coretest.Must(t, err)
 		ctx, method, req, err := core.UnwrapForEdge(t.Context(), wrapped)
 		coretest.Must(t, err)
-		coretest.Equal(t, "request", []any{command.EdgeIn(ctx), command.ProofOf(ctx), method, string(req)}, []any{&edge, &proof, peerproto.MethodRenew, "id"})
+		coretest.Equal(t, "request", []any{provenance.EdgeIn(ctx), provenance.ProofOf(ctx), method, string(req)}, []any{&edge, &proof, peerproto.MethodRenew, "id"})
 		for size := range len(wrapped) - len(req) {
 			_, _, _, err := core.UnwrapForEdge(t.Context(), wrapped[:size])
 			coretest.Is(t, err, command.ErrInvalidCommand)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/logentry"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/store"
@@ -84,7 +86,7 @@ func open(t *testing.T) *Node {
 		Identity: &Identity{cluster: ClusterID, epoch: 1}, Disk: &Disk{}, t: t,
 		Callbacks: core.Callbacks{AdmitWrite: func(groupcommit.Write) error { return nil }, StateJumped: func(uint64) {}},
 	}
-	n.Disk.Status.Set(command.Disk{State: command.DiskOK, Free: 1 << 40, Reserve: 1 << 20})
+	n.Disk.Status.Set(nodestatus.Disk{State: command.DiskOK, Free: 1 << 40, Reserve: 1 << 20})
 	n.Raft = &Raft{node: n}
 	n.Parts = core.Parts{
 		State: state, FSM: fsm.New(state, func(err error) { t.Errorf("the state machine failed: %v", err) }),
@@ -186,10 +188,10 @@ func (n *Node) Follow(leader string) {
 // the state machine rejects c.
 func (n *Node) Apply(c command.Command) command.Result {
 	n.t.Helper()
-	entry := command.Append(command.NewEntry(0), c)
+	entry := command.Append(logentry.NewEntry(0), c)
 	stamp, wall := n.core.Cluster.Stamp()
-	command.SetTime(entry, stamp, wall)
-	command.SetTerm(entry, n.Raft.CurrentTerm())
+	logentry.SetTime(entry, stamp, wall)
+	logentry.SetTerm(entry, n.Raft.CurrentTerm())
 	result := n.Raft.Commit(entry).Response().([]command.Result)[0]
 	Must(n.t, result.Err)
 	return result

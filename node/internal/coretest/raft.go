@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 )
 
 // Raft replaces hashicorp/raft. It commits and applies each entry at once, and changes its state only
@@ -45,7 +45,7 @@ func (r *Raft) Set(state raft.RaftState, term uint64, leader string) {
 func (r *Raft) Commit(entry []byte) raft.ApplyFuture {
 	r.applying.Lock()
 	defer r.applying.Unlock()
-	return r.commit(raft.Log{Data: entry, Extensions: command.Seal(entry)})
+	return r.commit(raft.Log{Data: entry, Extensions: logentry.Seal(entry)})
 }
 
 func (r *Raft) commit(l raft.Log) future {

@@ -5,18 +5,19 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
 // Disk is a core.Disk whose status the test sets.
 type Disk struct {
-	Status   Value[command.Disk]
+	Status   Value[nodestatus.Disk]
 	ProbeErr Value[error]
 }
 
-func (d *Disk) Look() command.Disk { return d.Status.Get() }
-func (d *Disk) Probe() error       { return d.ProbeErr.Get() }
+func (d *Disk) Look() nodestatus.Disk { return d.Status.Get() }
+func (d *Disk) Probe() error          { return d.ProbeErr.Get() }
 
 // Logs is a Raft log in memory. It implements core.Logs.
 type Logs struct {
@@ -63,14 +64,14 @@ type Identity struct {
 	// Err, if set, makes every setter fail without effect.
 	Err Value[error]
 	// Outdated is the argument of SetOutdated, or nil.
-	Outdated Value[*command.Outdated]
+	Outdated Value[*nodestatus.Outdated]
 
 	paused      Value[bool]
-	predecessor Value[command.Predecessor]
+	predecessor Value[nodestatus.Predecessor]
 	diverged    Value[uint64]
-	promotion   Value[*command.Promotion]
-	claim       Value[command.EpochClaim]
-	forks       Value[[]command.Fork]
+	promotion   Value[*epochs.Promotion]
+	claim       Value[epochs.EpochClaim]
+	forks       Value[[]epochs.Fork]
 
 	mu      sync.Mutex // guards the fields below
 	cluster string
@@ -85,20 +86,20 @@ func save[T any](i *Identity, field *Value[T], v T) error {
 	return err
 }
 
-func (i *Identity) Paused() bool                     { return i.paused.Get() }
-func (i *Identity) Predecessor() command.Predecessor { return i.predecessor.Get() }
-func (i *Identity) Diverged() uint64                 { return i.diverged.Get() }
-func (i *Identity) Promotion() *command.Promotion    { return i.promotion.Get() }
-func (i *Identity) Claim() command.EpochClaim        { return i.claim.Get() }
-func (i *Identity) Forks() []command.Fork            { return i.forks.Get() }
+func (i *Identity) Paused() bool                        { return i.paused.Get() }
+func (i *Identity) Predecessor() nodestatus.Predecessor { return i.predecessor.Get() }
+func (i *Identity) Diverged() uint64                    { return i.diverged.Get() }
+func (i *Identity) Promotion() *epochs.Promotion        { return i.promotion.Get() }
+func (i *Identity) Claim() epochs.EpochClaim            { return i.claim.Get() }
+func (i *Identity) Forks() []epochs.Fork                { return i.forks.Get() }
 
-func (i *Identity) SetPaused(paused bool) error                { return save(i, &i.paused, paused) }
-func (i *Identity) SetOutdated(o command.Outdated) error       { return save(i, &i.Outdated, &o) }
-func (i *Identity) SetPredecessor(p command.Predecessor) error { return save(i, &i.predecessor, p) }
-func (i *Identity) SetDiverged(revision uint64) error          { return save(i, &i.diverged, revision) }
-func (i *Identity) SetPromotion(p *command.Promotion) error    { return save(i, &i.promotion, p) }
-func (i *Identity) SetClaim(c command.EpochClaim) error        { return save(i, &i.claim, c) }
-func (i *Identity) SetForks(forks []command.Fork) error        { return save(i, &i.forks, forks) }
+func (i *Identity) SetPaused(paused bool) error                   { return save(i, &i.paused, paused) }
+func (i *Identity) SetOutdated(o nodestatus.Outdated) error       { return save(i, &i.Outdated, &o) }
+func (i *Identity) SetPredecessor(p nodestatus.Predecessor) error { return save(i, &i.predecessor, p) }
+func (i *Identity) SetDiverged(revision uint64) error             { return save(i, &i.diverged, revision) }
+func (i *Identity) SetPromotion(p *epochs.Promotion) error        { return save(i, &i.promotion, p) }
+func (i *Identity) SetClaim(c epochs.EpochClaim) error            { return save(i, &i.claim, c) }
+func (i *Identity) SetForks(forks []epochs.Fork) error            { return save(i, &i.forks, forks) }
 
 func (i *Identity) Cluster() (id string, epoch uint64) {
 	i.mu.Lock()

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -28,7 +29,7 @@ type Handler = func(ctx context.Context, to string, req []byte) ([]byte, error)
 type Transport struct {
 	core.Transport // nil, for the methods that only hashicorp/raft calls
 
-	Links      Map[string, command.Link]
+	Links      Map[string, nodestatus.Link]
 	Progress   Map[string, peerproto.Replication] // a member without an entry has the whole log
 	RoundTrips Map[string, time.Duration]
 	Hellos     Map[string, command.Hello]            // by address
@@ -171,7 +172,7 @@ func (tr *Transport) InjectTerm(_ context.Context, voter string, _ uint64) error
 	return nil
 }
 
-func (tr *Transport) Link(id string) command.Link                 { return tr.Links.Get(id) }
+func (tr *Transport) Link(id string) nodestatus.Link              { return tr.Links.Get(id) }
 func (tr *Transport) Replication(id string) peerproto.Replication { return tr.Progress.Get(id) }
 func (tr *Transport) RoundTrip(id string) time.Duration           { return tr.RoundTrips.Get(id) }
 func (tr *Transport) LinkProbes() []peerproto.LinkProbe           { return slices.Clone(tr.Probes.Get()) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -19,7 +20,7 @@ func replicate(n *coretest.Node, d time.Duration, change func(*peerproto.Replica
 				change(&r)
 			}
 			n.Transport.Progress.Set(id, r)
-			n.Transport.Links.Set(id, command.Link{Connected: true, LastContact: time.Now()})
+			n.Transport.Links.Set(id, nodestatus.Link{Connected: true, LastContact: time.Now()})
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -20,7 +21,7 @@ func feed(n *coretest.Node, r command.EdgeReport) {
 		if to != "n2" {
 			return nil, coretest.ErrUnreachable
 		}
-		return json.Marshal(fleet.Reports{ByID: map[string]command.EdgeSighting{r.ID: {EdgeReport: r, Member: to}}})
+		return json.Marshal(fleet.Reports{ByID: map[string]edgeinfo.EdgeSighting{r.ID: {EdgeReport: r, Member: to}}})
 	})
 }
 
@@ -71,7 +72,7 @@ func TestEdgeSurvey_ReportsACloneOnceTheEdgeOutlivesItsRivalsRequest(t *testing.
 
 func TestInspectEdge_SaysWhyTheEdgeIsOutOfReach(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		inspect := func() error { return coretest.Err(l.Edges.InspectEdge(n.Ctx, command.EdgeInquiry{Name: "e1"})) }
+		inspect := func() error { return coretest.Err(l.Edges.InspectEdge(n.Ctx, edgeinfo.EdgeInquiry{Name: "e1"})) }
 		coretest.Is(t, inspect(), command.ErrUnknownEdge)
 		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
 		coretest.Says(t, inspect(), "unless to a member that did not respond")

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
@@ -100,7 +101,7 @@ func (ho *Handover) resolveTarget(ctx context.Context, to string) (id string, er
 		if err != nil {
 			return "", err
 		}
-		i := slices.IndexFunc(h.Members, func(m command.MemberHealth) bool { return m.ID == to || m.Name == to })
+		i := slices.IndexFunc(h.Members, func(m nodestatus.MemberHealth) bool { return m.ID == to || m.Name == to })
 		if i < 0 {
 			return "", command.ErrNoTarget.With("id %q was not found in the Raft configuration", to)
 		}

@@ -11,6 +11,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
@@ -33,26 +34,26 @@ type HealthMonitor struct {
 // HealthSource is the part of HealthMonitor that gives other components the leader's view of the
 // members.
 type HealthSource interface {
-	LeaderHealth() (command.Health, error)
+	LeaderHealth() (nodestatus.Health, error)
 }
 
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
 // leader was found.
-func (hm *HealthMonitor) Health(ctx context.Context) (command.Health, error) {
+func (hm *HealthMonitor) Health(ctx context.Context) (nodestatus.Health, error) {
 	return core.QueryLeader(ctx, hm.router, peerproto.MethodHealth, hm.LeaderHealth)
 }
 
 // LocalHealth is like [HealthMonitor.Health], but uses only this node's Raft configuration and omits the
 // fields that only the leader knows. It works without a leader.
-func (hm *HealthMonitor) LocalHealth() (command.Health, error) {
+func (hm *HealthMonitor) LocalHealth() (nodestatus.Health, error) {
 	_, members, err := hm.cluster.ClusterTable()
 	if err != nil {
-		return command.Health{}, err
+		return nodestatus.Health{}, err
 	}
-	h := command.Health{Leader: hm.cluster.LeaderID()}
+	h := nodestatus.Health{Leader: hm.cluster.LeaderID()}
 	_, h.Configuration = hm.state.Configuration() // Raft's configuration future does not report the index
 	for _, s := range hm.cluster.Servers() {
-		m := command.MemberHealth{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == h.Leader, LastContact: -1}
+		m := nodestatus.MemberHealth{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == h.Leader, LastContact: -1}
 		if i := slices.IndexFunc(members, func(x command.Member) bool { return x.ID == m.ID }); i >= 0 {
 			m.Name, m.Site, m.Address, m.Version, m.Role = members[i].Name, members[i].Site, members[i].RaftAddr, members[i].Version, members[i].Role
 		}
@@ -61,7 +62,7 @@ func (hm *HealthMonitor) LocalHealth() (command.Health, error) {
 		}
 		h.Members = append(h.Members, m)
 	}
-	slices.SortFunc(h.Members, func(a, b command.MemberHealth) int {
+	slices.SortFunc(h.Members, func(a, b nodestatus.MemberHealth) int {
 		return strings.Compare(a.Name+"\x00"+a.ID, b.Name+"\x00"+b.ID)
 	})
 	return h, nil
@@ -69,10 +70,10 @@ func (hm *HealthMonitor) LocalHealth() (command.Health, error) {
 
 // LeaderHealth returns the cluster's health according to autopilot, together with the members'
 // latest reports. It returns command.ErrNotLeader on any node but the leader.
-func (hm *HealthMonitor) LeaderHealth() (command.Health, error) {
+func (hm *HealthMonitor) LeaderHealth() (nodestatus.Health, error) {
 	p := hm.Assessor.Load()
 	if p == nil || !hm.cluster.IsLeader() {
-		return command.Health{}, command.ErrNotLeader
+		return nodestatus.Health{}, command.ErrNotLeader
 	}
 	h, err := hm.LocalHealth()
 	if err != nil {

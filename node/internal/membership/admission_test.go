@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -16,7 +17,7 @@ import (
 // localHealth stands in for autopilot's assessment.
 type localHealth struct{ l *Layer }
 
-func (h localHealth) LeaderHealth() (command.Health, error) { return h.l.Health.LocalHealth() }
+func (h localHealth) LeaderHealth() (nodestatus.Health, error) { return h.l.Health.LocalHealth() }
 
 // manage prepares the leader to change the members. All of them respond, except for those that are down.
 func manage(n *coretest.Node, l *Layer, down ...string) {

@@ -14,6 +14,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
@@ -125,7 +126,7 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	return known
 }
 
-func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Autopilot) *autopilot.Server {
+func (p *pilot) server(m command.Member, st promoter.Health, pilot *nodestatus.Autopilot) *autopilot.Server {
 	srv := &autopilot.Server{
 		ID: raft.ServerID(m.ID), Name: m.Name, Address: raft.ServerAddress(m.ID), Version: m.Version,
 		NodeStatus: autopilot.NodeAlive, NodeType: promoter.NodeLearner, IsLeader: m.ID == p.runner.ID, Ext: st,
@@ -149,7 +150,7 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 // memberHealth assesses a member from its last report. The report cannot include entries that the
 // leader has written since, so it is compared with the leader's position at the time of the report.
 // term is the term of the leader's last log entry.
-func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkmap.Map) promoter.Health {
+func (p *pilot) memberHealth(m command.Member, term uint64, pilot *nodestatus.Autopilot, links linkmap.Map) promoter.Health {
 	st := promoter.Health{Role: m.Role, CaughtUp: true}
 	if m.ID == p.runner.ID {
 		if err := p.runner.handover.Ineligible(); err != nil {
@@ -307,14 +308,14 @@ func (d done) Error() error { return d.err }
 func (done) Index() uint64  { return 0 }
 
 // autopilot returns the cluster's autopilot setting, or the default if none is stored.
-func (pr *PilotRunner) autopilot() (command.Autopilot, error) {
+func (pr *PilotRunner) autopilot() (nodestatus.Autopilot, error) {
 	view, err := pr.state.View()
 	if err != nil {
-		return command.Autopilot{}, err
+		return nodestatus.Autopilot{}, err
 	}
 	defer view.Close()
 	value, revision, err := view.Setting(command.SettingAutopilot)
-	pilot := command.DefaultAutopilot
+	pilot := nodestatus.DefaultAutopilot
 	if err == nil && revision > 0 {
 		err = json.Unmarshal(value, &pilot)
 	}

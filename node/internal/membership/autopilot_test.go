@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
@@ -52,7 +53,7 @@ func TestPilot_DoesNotCountTheSilenceOfAPausedLearner(t *testing.T) {
 			return health.Silent
 		}
 		coretest.Equal(t, "silence", silence(), time.Hour)
-		n.Transport.Links.Set("l1", command.Link{Paused: true})
+		n.Transport.Links.Set("l1", nodestatus.Link{Paused: true})
 		coretest.Equal(t, "silence while paused", silence(), 0)
 	})
 }

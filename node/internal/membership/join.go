@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -260,7 +261,7 @@ func (jn *Joiner) askKnownAddresses(ctx context.Context, final func(error) bool)
 // error returned is command.ErrRemoved.
 func (jn *Joiner) recheckMembership(ctx context.Context) error {
 	// After a start, a member hears from the leader almost at once, unless it is paused.
-	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.RemoteTimeout(command.SilentAfter, 2) {
+	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.RemoteTimeout(nodestatus.SilentAfter, 2) {
 		return nil
 	}
 	// Ignore other errors: an unrelated node may have taken over an address.

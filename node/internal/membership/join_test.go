@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -42,7 +43,7 @@ func TestJoiner_MemberPromisesNothingToAnotherCluster(t *testing.T) {
 
 func TestJoiner_RemembersAnEarlierClusterUntilStartedWithoutStrict(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		coretest.Must(t, n.Identity.SetPredecessor(command.Predecessor{Evidence: "l1 knows n1"}))
+		coretest.Must(t, n.Identity.SetPredecessor(nodestatus.Predecessor{Evidence: "l1 knows n1"}))
 		n.Cfg.Strict = true
 		coretest.Must(t, l.Joiner.RecallPredecessor())
 		coretest.Advance(predecessorWait)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -243,7 +244,7 @@ func (lo *Lockouts) spareReplacements(r command.LockoutRequest, l *command.Locko
 		return err
 	}
 	defer v.Close()
-	lost, err := command.ReadLostSecurity(v)
+	lost, err := lossreport.ReadLostSecurity(v)
 	removed := lost.Removed[command.LockoutSetting(l.Name())]
 	lockedOut := func(id string) bool {
 		return slices.ContainsFunc(earlier, func(e command.Lockout) bool { return e.Site == l.Site && slices.Contains(e.Removed, id) })

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // A voter that lacks its data directory, or has a restored one, starts a second cluster at the address of the
@@ -41,7 +42,7 @@ func (jn *Joiner) Mistaken(by command.Hello, want string, votes bool) {
 	jn.predecessor.Store(&evidence)
 	switch alone := len(jn.cluster.Servers()) == 1 && jn.cluster.Votes(); {
 	case votes && alone && jn.Cfg.BootstrapExpect == 1 && jn.justFormed():
-		jn.fence.MarkOutdated(command.Outdated{Ahead: true, Why: fmt.Sprintf(
+		jn.fence.MarkOutdated(nodestatus.Outdated{Ahead: true, Why: fmt.Sprintf(
 			"%s has formed an empty cluster, although it is a member of the running cluster %s; replace --bootstrap-expect with --join %s",
 			name, by.ClusterID, by.RaftAddr)})
 	case votes && alone && by.Leads && time.Since(jn.started) < mistakeWindow:
@@ -64,7 +65,7 @@ func (jn *Joiner) isUnproven() bool {
 }
 
 // recordPredecessor makes the evidence outlast a restart, which the other cluster's nodes may not notice in time.
-func (jn *Joiner) recordPredecessor(p command.Predecessor) {
+func (jn *Joiner) recordPredecessor(p nodestatus.Predecessor) {
 	if err := jn.identity.SetPredecessor(p); err != nil {
 		jn.Log.Error("cannot record the evidence of another cluster, so a restart forgets it", "error", err)
 	}
@@ -73,7 +74,7 @@ func (jn *Joiner) recordPredecessor(p command.Predecessor) {
 // haltForPredecessor stops this node, and with Config.Strict also its later runs.
 func (jn *Joiner) haltForPredecessor(evidence string) {
 	if jn.Cfg.Strict && !jn.identity.Predecessor().Replaced {
-		jn.recordPredecessor(command.Predecessor{Evidence: evidence, Replaced: true})
+		jn.recordPredecessor(nodestatus.Predecessor{Evidence: evidence, Replaced: true})
 	}
 	jn.fence.Halt("this node has started a new cluster, but "+evidence+"; any writes and locks since then exist only in the new one", predecessorRemedy)
 }
@@ -83,7 +84,7 @@ func (jn *Joiner) RecallPredecessor() error {
 	switch p := jn.identity.Predecessor(); {
 	case p.Evidence == "":
 	case !jn.Cfg.Strict:
-		return jn.identity.SetPredecessor(command.Predecessor{})
+		return jn.identity.SetPredecessor(nodestatus.Predecessor{})
 	case p.Replaced:
 		jn.haltForPredecessor(p.Evidence)
 	default:
@@ -99,7 +100,7 @@ func (jn *Joiner) checkNoPredecessor() error {
 	case evidence != nil:
 		if jn.identity.Predecessor().Evidence == "" {
 			jn.Log.Error("this node has no data, and forms no cluster", "because", *evidence, "remedy", predecessorRemedy)
-			jn.recordPredecessor(command.Predecessor{Evidence: *evidence})
+			jn.recordPredecessor(nodestatus.Predecessor{Evidence: *evidence})
 		}
 		return fmt.Errorf("%s has no data and forms no cluster, because %s; %s", jn.Cfg.Self.Name, *evidence, predecessorRemedy)
 	case time.Since(jn.started) < predecessorWait:

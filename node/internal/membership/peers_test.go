@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -51,7 +52,7 @@ func TestPeers_LearnerLeavesARolledBackVoterToTheVoters(t *testing.T) {
 func TestPeers_AcceptsOnlyKnownRunsWhileTheDiskIsStalled(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Must(t, l.Peers.Check(runOfN2("a", 1, 100)))
-		n.Disk.Status.Set(command.Disk{State: command.DiskStalled})
+		n.Disk.Status.Set(nodestatus.Disk{State: command.DiskStalled})
 		coretest.Must(t, l.Peers.Check(runOfN2("a", 1, 100)))
 		coretest.Says(t, l.Peers.Check(runOfN2("b", 2, 100)), "cannot verify")
 	})
@@ -74,7 +75,7 @@ func TestPeers_DoesNotCountTheAskingVoterAsHavingData(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Transport.Respond(peerproto.MethodPing, core.Pong{Disk: command.DiskOK})
 		coretest.Equal(t, "with n1 and n2", l.Peers.majorityHasData(n.Ctx, "n3"), true)
-		n.Disk.Status.Set(command.Disk{State: command.DiskFailed})
+		n.Disk.Status.Set(nodestatus.Disk{State: command.DiskFailed})
 		coretest.Equal(t, "with only n2", l.Peers.majorityHasData(n.Ctx, "n3"), false)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -58,7 +59,7 @@ func (ro *Roster) remove(ctx context.Context, r removal) error {
 	if err := ro.removeFormerMembers(ctx); err != nil {
 		return err
 	}
-	i := slices.IndexFunc(h.Members, func(m command.MemberHealth) bool {
+	i := slices.IndexFunc(h.Members, func(m nodestatus.MemberHealth) bool {
 		return r.ID != "" && m.ID == r.ID || r.Address != "" && m.Address == r.Address
 	})
 	if i < 0 && r.Again {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -24,15 +25,15 @@ const claimTTL = 2 * time.Minute
 
 // Claim is the request with which a seed claims an epoch, or releases its claim.
 type Claim struct {
-	command.EpochClaim
+	epochs.EpochClaim
 	Release bool `json:"release,omitempty"`
 }
 
 // claimed is the claim that this node granted last.
 type claimed struct {
 	mu    sync.Mutex
-	by    command.EpochClaim // guarded by mu
-	until time.Duration      // monotonic time of expiry; guarded by mu
+	by    epochs.EpochClaim // guarded by mu
+	until time.Duration     // monotonic time of expiry; guarded by mu
 }
 
 // AnswerClaim grants or releases a seed's claim. It returns command.ErrPlanChanged if another seed
@@ -63,8 +64,8 @@ func (pm *Promotion) AnswerClaim(c Claim) error {
 
 // claimEpoch claims the epoch of p for this node. It ignores members that do not respond, or whose
 // version does not support claims.
-func (pm *Promotion) claimEpoch(p command.Promotion) error {
-	c := Claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.ID, Site: pm.Cfg.Self.Site}}
+func (pm *Promotion) claimEpoch(p epochs.Promotion) error {
+	c := Claim{EpochClaim: epochs.EpochClaim{Epoch: p.Epoch, Seed: pm.ID, Site: pm.Cfg.Self.Site}}
 	err := pm.AnswerClaim(c)
 	if err == nil {
 		err = pm.sendClaim(c)
@@ -76,8 +77,8 @@ func (pm *Promotion) claimEpoch(p command.Promotion) error {
 }
 
 // releaseEpoch releases the claims that claimEpoch was granted.
-func (pm *Promotion) releaseEpoch(p command.Promotion) {
-	c := Claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.ID}, Release: true}
+func (pm *Promotion) releaseEpoch(p epochs.Promotion) {
+	c := Claim{EpochClaim: epochs.EpochClaim{Epoch: p.Epoch, Seed: pm.ID}, Release: true}
 	_ = pm.AnswerClaim(c) // a release cannot fail
 	_ = pm.sendClaim(c)   // a claim that is not released expires
 }

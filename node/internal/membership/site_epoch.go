@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -51,19 +52,19 @@ func (pm *Promotion) EnterEpoch(ctx context.Context) error {
 
 // sealPromotion durably marks a promotion as ready to be completed, even after a crash. The local
 // log must end at the index and term in p.
-func (pm *Promotion) sealPromotion(p command.Promotion) error {
+func (pm *Promotion) sealPromotion(p epochs.Promotion) error {
 	end, err := pm.localLog.LogEnd()
 	if err != nil {
 		return err
 	}
-	p.Sealed, p.Committed, p.Applied = true, pm.state.Revision(), command.LogPosition{Index: end.Index, Term: end.Term}
+	p.Sealed, p.Committed, p.Applied = true, pm.state.Revision(), epochs.LogPosition{Index: end.Index, Term: end.Term}
 	return pm.identity.SetPromotion(&p)
 }
 
 // becomeHome begins the new epoch with this node as its seed. It can be repeated after a crash at
 // any point. If the seed was down for a while, and finds that another site has been promoted in the
 // meantime, it abandons its own promotion.
-func (pm *Promotion) becomeHome(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) becomeHome(ctx context.Context, p epochs.Promotion) error {
 	if cluster, members, err := pm.cluster.ClusterTable(); err != nil {
 		return err
 	} else if cluster.Epoch < p.Epoch {
@@ -130,7 +131,7 @@ var stableTerm = []byte("CurrentTerm")
 
 // beginEpoch applies the whole log, and begins the epoch after its last entry. It also applies
 // entries that are not known to be committed, because they may have been acknowledged to clients.
-func (pm *Promotion) beginEpoch(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) beginEpoch(ctx context.Context, p epochs.Promotion) error {
 	index, term, err := pm.localLog.LastHeld()
 	if err != nil {
 		return err
@@ -144,8 +145,8 @@ func (pm *Promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 	}
 	ctx, cancel := context.WithTimeout(ctx, storage.FlushLimit)
 	defer cancel()
-	return pm.state.BeginEpoch(ctx, command.EpochStart{
-		Fork: command.Fork{
+	return pm.state.BeginEpoch(ctx, epochs.EpochStart{
+		Fork: epochs.Fork{
 			Epoch: p.Epoch, Site: pm.Cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.Cfg.Clock.Wall().UTC(),
 			EarlierTerms: pm.localLog.EarlierTerms(p.Applied, storage.Entry{Index: index, Term: term}),
 		},
@@ -156,7 +157,7 @@ func (pm *Promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 // catchUpWith fetches data from the promotion's source until this node's log ends at the same entry
 // as the source's. The old leader would have sent the same data, so this node remains a valid
 // member of the old epoch if the promotion is abandoned.
-func (pm *Promotion) catchUpWith(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) catchUpWith(ctx context.Context, p epochs.Promotion) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	index, term, err := pm.localLog.LastHeld()
@@ -185,7 +186,7 @@ func (pm *Promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 
 // takeTail replaces this node's log with the source's entries that follow the local state. If the
 // source's log does not reach back that far, takeTail first fetches a state transfer.
-func (pm *Promotion) takeTail(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) takeTail(ctx context.Context, p epochs.Promotion) error {
 	holds, err := pm.localLog.LastHeldIndex()
 	if err != nil {
 		return err
@@ -232,7 +233,7 @@ func (pm *Promotion) takeTail(ctx context.Context, p command.Promotion) error {
 }
 
 // sourceTail fetches one page of the source's log, starting at the given index.
-func (pm *Promotion) sourceTail(ctx context.Context, p command.Promotion, from uint64) (storage.TailPage, error) {
+func (pm *Promotion) sourceTail(ctx context.Context, p epochs.Promotion, from uint64) (storage.TailPage, error) {
 	return core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, peerproto.MethodTail, storage.CommittedTail{From: from})
 }
 
@@ -240,7 +241,7 @@ var errSourceConflicts = errors.New("its log lacks entries that this node knows 
 
 // checkSource returns errSourceConflicts unless the source's log continues this node's state. The log may
 // end with entries of a leader that committed nothing. Entries that it has trimmed were committed.
-func (pm *Promotion) checkSource(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) checkSource(ctx context.Context, p epochs.Promotion) error {
 	end, err := pm.localLog.LogEnd()
 	if err != nil {
 		return err

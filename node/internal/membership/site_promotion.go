@@ -14,7 +14,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -33,9 +36,9 @@ import (
 // promotion, and restarts. Before its Raft instance runs, it applies the source's log and begins
 // the epoch as the only voter (site_epoch.go). Logs are compared by their last term, and then by
 // their last index. The higher log contains every committed entry of the lower one, unless a later
-// leader has replaced its end; see command.Fork.Has.
+// leader has replaced its end; see epochs.Fork.Has.
 //
-// The point at which the epoch began (command.Fork) is part of the state and of every handshake. A
+// The point at which the epoch began (epochs.Fork) is part of the state and of every handshake. A
 // member in an earlier epoch therefore learns at first contact whether it has entries beyond that
 // point, and either follows the new home site or is fenced (storage/fence.go).
 
@@ -54,7 +57,7 @@ const restartGrace = 100 * time.Millisecond
 type Promotion struct {
 	*core.Env
 	state interface {
-		BeginEpoch(ctx context.Context, e command.EpochStart) error
+		BeginEpoch(ctx context.Context, e epochs.EpochStart) error
 		Scrub() error
 		core.StateReader
 	}
@@ -133,7 +136,7 @@ func checkPausesLocks(seed string, members []command.Member) error {
 }
 
 // sendPromotion asks the seed, which may be this node, to carry out the promotion.
-func (pm *Promotion) sendPromotion(ctx context.Context, plan command.PromotionPlan, request command.Promotion) error {
+func (pm *Promotion) sendPromotion(ctx context.Context, plan command.PromotionPlan, request epochs.Promotion) error {
 	seed := plan.Members[slices.IndexFunc(plan.Members, func(s command.Standing) bool { return s.Name == plan.Seed })]
 	if seed.ID == pm.ID {
 		return pm.AcceptPromotion(request)
@@ -144,8 +147,8 @@ func (pm *Promotion) sendPromotion(ctx context.Context, plan command.PromotionPl
 
 // planPromotion collects the promotion status of all members, and checks that site can be promoted.
 // It returns the plan to show to the operator, and the request to send to the seed.
-func (pm *Promotion) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, command.Promotion, error) {
-	var request command.Promotion
+func (pm *Promotion) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, epochs.Promotion, error) {
+	var request epochs.Promotion
 	if err := pm.Facts.FencedOff(); err != nil {
 		return command.PromotionPlan{}, request, err
 	}
@@ -187,7 +190,7 @@ func (pm *Promotion) errNoMembers(site string, members []command.Member) error {
 		return err
 	}
 	defer view.Close()
-	edges, err := command.ReadEdges(view)
+	edges, err := edgeinfo.ReadEdges(view)
 	if err != nil {
 		return err
 	}
@@ -314,10 +317,10 @@ func (pm *Promotion) restrictedEdges(site string) (names []string) {
 	defer v.Close()
 	policies, err := command.ReadSitePolicies(v)
 	labels, labelsErr := command.ReadLabels(v, site)
-	if err == nil && labelsErr == nil && policies.Select(site, labels).Subset(site).Includes(command.AllKeys()) {
+	if err == nil && labelsErr == nil && policies.Select(site, labels).Subset(site).Includes(keyrecord.AllKeys()) {
 		return nil
 	}
-	edges, _ := command.ReadEdges(v)
+	edges, _ := edgeinfo.ReadEdges(v)
 	for _, e := range edges {
 		if e.Site == site {
 			names = append(names, e.Name)
@@ -355,7 +358,7 @@ func checkHomeLost(p *command.PromotionPlan, force bool) error {
 // seed. The source is the learner with the most complete log. The seed is the learner with the most
 // complete log at the promoted site. If no log is more complete than the seed's, the seed is its
 // own source.
-func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error) {
+func chooseSeed(p *command.PromotionPlan) (request epochs.Promotion, err error) {
 	further := func(a, b *command.Standing) bool {
 		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex)) > 0
 	}
@@ -397,7 +400,7 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 	}
 	p.Seed, p.Source, p.Revision, p.Certified = seed.Name, source.Name, source.Revision, source.Certified
 	p.Confirm = p.ConfirmText()
-	request = command.Promotion{Epoch: p.Epoch, Index: source.LastIndex, Term: source.LastTerm}
+	request = epochs.Promotion{Epoch: p.Epoch, Index: source.LastIndex, Term: source.LastTerm}
 	if source != seed {
 		request.Source, request.SourceAddr = source.Name, source.Address
 	}
@@ -406,7 +409,7 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 
 // AcceptPromotion makes this node the seed of a new home site. When it returns nil, the promotion
 // is durable. The node then restarts at once, and carries out the promotion during startup.
-func (pm *Promotion) AcceptPromotion(p command.Promotion) error {
+func (pm *Promotion) AcceptPromotion(p epochs.Promotion) error {
 	if pm.Cfg.MayVote != nil {
 		if err := pm.Cfg.MayVote(); err != nil {
 			return err
@@ -433,7 +436,7 @@ func (pm *Promotion) AcceptPromotion(p command.Promotion) error {
 
 // beginPromotion stores the promotion, stops this node's participation in the current epoch, and
 // schedules a restart.
-func (pm *Promotion) beginPromotion(p command.Promotion) error {
+func (pm *Promotion) beginPromotion(p epochs.Promotion) error {
 	why := command.ErrStopping.With("%s is becoming the home site", pm.Cfg.Self.Site)
 	err := pm.fence.FenceAfter(why, func() error { return pm.storePromotion(p) })
 	if err == nil {
@@ -443,7 +446,7 @@ func (pm *Promotion) beginPromotion(p command.Promotion) error {
 }
 
 // storePromotion makes the promotion durable if its plan is still valid.
-func (pm *Promotion) storePromotion(p command.Promotion) error {
+func (pm *Promotion) storePromotion(p epochs.Promotion) error {
 	_, epoch := pm.identity.Cluster()
 	index, term, err := pm.localLog.LastHeld()
 	switch {

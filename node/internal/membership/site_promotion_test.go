@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -55,7 +56,7 @@ func TestAcceptPromotion_ReleasesItsClaimIfTheLogHasGrown(t *testing.T) {
 		n.Follow("")
 		index, term := n.Store.Applied()
 		n.Put("k", "v")
-		coretest.Is(t, l.Promotion.AcceptPromotion(command.Promotion{Epoch: 2, Index: index, Term: term}), command.ErrPlanChanged)
+		coretest.Is(t, l.Promotion.AcceptPromotion(epochs.Promotion{Epoch: 2, Index: index, Term: term}), command.ErrPlanChanged)
 		coretest.Must(t, n.Facts.FencedOff())
 		coretest.Must(t, l.Promotion.AnswerClaim(claimBy("other")))
 	}, coretest.AsLearner)

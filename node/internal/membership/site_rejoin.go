@@ -9,19 +9,20 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Origins serves MethodOrigins. It returns the epochs and outages that this node knows of.
 func (pm *Promotion) Origins() core.Origins {
 	id, epoch := pm.identity.Cluster()
-	return core.Origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(pm.state.Forks(), pm.identity.Forks()), Outages: pm.state.Outages()}
+	return core.Origins{ClusterID: id, Epoch: epoch, Forks: epochs.AllForks(pm.state.Forks(), pm.identity.Forks()), Outages: pm.state.Outages()}
 }
 
 // FindForks asks the member at addr for its current epoch, and for the point at which each epoch
 // began. The transport must identify itself as a node that is not in any cluster yet. FindForks
 // returns command.ErrWrongCluster if the member is not in the cluster clusterID.
-func FindForks(ctx context.Context, t core.Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
+func FindForks(ctx context.Context, t core.Caller, addr, clusterID string) (forks []epochs.Fork, epoch uint64, err error) {
 	o, err := originsAt(ctx, t, addr)
 	if err != nil {
 		return nil, 0, err
@@ -64,7 +65,7 @@ func DiffersAt(ctx context.Context, t core.Caller, addr string, revision uint64,
 //
 // The result is too low if the lineages around it are compacted or corrupt. Revisions up to
 // fork.Committed always count as equal.
-func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
+func LastCommon(ctx context.Context, t core.Caller, addr string, fork epochs.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
 	low, high := min(fork.Committed, own), min(fork.Revision, own)
 	common := low
 	for low < high {

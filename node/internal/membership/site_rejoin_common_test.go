@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -29,7 +30,7 @@ func TestLastCommon_SearchesPastUnavailableLineages(t *testing.T) {
 	for _, c := range []struct{ oldest, corrupt, want uint64 }{
 		{want: 90}, {oldest: 80, want: 90}, {oldest: 95}, {corrupt: 50, want: 90}, {corrupt: 91, want: 90}, {corrupt: 90, want: 89},
 	} {
-		got, err := LastCommon(t.Context(), forkedMember{oldest: c.oldest}, "", command.Fork{Revision: 100}, 100, func(revision uint64) (l command.Lineage, err error) {
+		got, err := LastCommon(t.Context(), forkedMember{oldest: c.oldest}, "", epochs.Fork{Revision: 100}, 100, func(revision uint64) (l command.Lineage, err error) {
 			if revision == c.corrupt {
 				err = command.ErrCorrupt
 			}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -144,7 +145,7 @@ func (tr *Tracker) LastIndex() uint64 {
 
 // Observe must be called for every applied entry that holds commands. e is nil if the state already
 // contained the entry. See fsm.FSM.Observe.
-func (tr *Tracker) Observe(index, term uint64, e *command.Entry, results []command.Result) {
+func (tr *Tracker) Observe(index, term uint64, e *logentry.Entry, results []command.Result) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	switch {

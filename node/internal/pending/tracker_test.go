@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 )
 
 func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
@@ -21,7 +22,7 @@ func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
 			if meant != entryTerm {
 				results[0] = command.Result{Err: command.ErrNotLeader}
 			}
-			tr.Observe(index, entryTerm, &command.Entry{Term: meant, IDs: []command.ID{id}}, results)
+			tr.Observe(index, entryTerm, &logentry.Entry{Term: meant, IDs: []command.ID{id}}, results)
 		}
 	}
 	skipped := func(index, entryTerm uint64) event {
@@ -77,7 +78,7 @@ func TestTracker_DeterminesOutcomeFromAppliedEntries(t *testing.T) {
 
 func TestSend_RejectsAPastTerm(t *testing.T) {
 	tr := NewTracker()
-	tr.Observe(7, 3, &command.Entry{}, nil)
+	tr.Observe(7, 3, &logentry.Entry{}, nil)
 	if tr.Send(tr.Begin(), 2, 7, nil) {
 		t.Error("handed over: an entry of the next term would not tell that it is lost")
 	}
@@ -90,11 +91,11 @@ func TestObserve_CancelsCallToAReplacedLeader(t *testing.T) {
 	tr := NewTracker()
 	w, gone := tr.Begin(), false
 	tr.Send(w, 1, 0, func() { gone = true })
-	tr.Observe(1, 1, &command.Entry{Term: 1, IDs: []command.ID{w.ID}}, []command.Result{{OK: true}})
+	tr.Observe(1, 1, &logentry.Entry{Term: 1, IDs: []command.ID{w.ID}}, []command.Result{{OK: true}})
 	if gone {
 		t.Error("given up although the leader may answer")
 	}
-	tr.Observe(2, 2, &command.Entry{Term: 2}, nil)
+	tr.Observe(2, 2, &logentry.Entry{Term: 2}, nil)
 	if !gone {
 		t.Error("it waits for the leader of a past term")
 	}

@@ -11,6 +11,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // Promoter implements autopilot.Promoter. Its decisions depend only on its arguments and the
@@ -51,7 +52,7 @@ type Health struct {
 
 // IsDead reports whether the member has been silent for longer than pilot.DeadServerTime, or its
 // disk has failed. A process appends no more entries after a disk failure.
-func (st *Health) IsDead(pilot *command.Autopilot) bool {
+func (st *Health) IsDead(pilot *nodestatus.Autopilot) bool {
 	return st.Silent > pilot.DeadServerTime || st.Disk == command.DiskFailed
 }
 
@@ -82,7 +83,7 @@ type voterPlan struct {
 func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
 	ids := slices.Collect(maps.Keys(s.Servers))
 	autopilot.SortServers(ids, s)
-	pilot, _ := c.Ext.(command.Autopilot)
+	pilot, _ := c.Ext.(nodestatus.Autopilot)
 	e := voterPlan{leader: s.Leader, voters: len(s.Voters)}
 	asked := 0
 	var deadSpares []raft.ServerID
@@ -164,7 +165,7 @@ func (e *voterPlan) demote(id raft.ServerID) autopilot.RaftChanges {
 // which Removable is true. It leaves out servers that are in the Raft configuration but not in the
 // members table, because package node removes those itself.
 func (Promoter) FilterFailedServerRemovals(c *autopilot.Config, s *autopilot.State, failed *autopilot.FailedServers) *autopilot.FailedServers {
-	pilot, _ := c.Ext.(command.Autopilot)
+	pilot, _ := c.Ext.(nodestatus.Autopilot)
 	return &autopilot.FailedServers{
 		FailedNonVoters: slices.DeleteFunc(slices.Clone(failed.FailedNonVoters), func(srv *autopilot.Server) bool {
 			return !Removable(&pilot, srv, len(s.Voters))
@@ -178,7 +179,7 @@ func (Promoter) FilterFailedServerRemovals(c *autopilot.Config, s *autopilot.Sta
 // Removable reports whether a member has been dead for long enough to be removed. A voter or spare
 // may be removed only if enough voters remain. The left argument is the number of voters that would
 // remain.
-func Removable(pilot *command.Autopilot, srv *autopilot.Server, left int) bool {
+func Removable(pilot *nodestatus.Autopilot, srv *autopilot.Server, left int) bool {
 	st, known := HealthOf(srv)
 	if !known {
 		return false

@@ -10,6 +10,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // membersOf builds an autopilot state. Each argument is a member's name, followed by any of these
@@ -66,7 +67,7 @@ func membersOf(words ...string) *autopilot.State {
 }
 
 func setting() *autopilot.Config {
-	return &autopilot.Config{ServerStabilizationTime: time.Minute, Ext: command.DefaultAutopilot}
+	return &autopilot.Config{ServerStabilizationTime: time.Minute, Ext: nodestatus.DefaultAutopilot}
 }
 
 func TestPromoter_ChoosesPromotionsAndDemotions(t *testing.T) {
@@ -211,7 +212,7 @@ func TestRemovable_RequiresCleanupTimeAndEnoughVoters(t *testing.T) {
 		st, _ := HealthOf(&srv)
 		st.Silent = tt.silent
 		srv.Ext = st
-		pilot := command.DefaultAutopilot
+		pilot := nodestatus.DefaultAutopilot
 		pilot.MinQuorum = tt.quorum
 		if got := Removable(&pilot, &srv, tt.left); got != tt.want {
 			t.Errorf("%s: %v", name, got)

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -22,7 +23,7 @@ func (s markedState) Marker() (uint64, bool) { return s.marker, false }
 
 // storePut stores an entry that sets the key k, without applying it.
 func storePut(t *testing.T, n *coretest.Node, index uint64, value string) {
-	coretest.Must(t, n.Logs.StoreLog(&raft.Log{Index: index, Term: 1, Data: command.Append(command.NewEntry(0), &command.Put{Key: "k", Value: []byte(value)})}))
+	coretest.Must(t, n.Logs.StoreLog(&raft.Log{Index: index, Term: 1, Data: command.Append(logentry.NewEntry(0), &command.Put{Key: "k", Value: []byte(value)})}))
 }
 
 func TestRecovery_NeedsAndReplaysTheLogExactlyUpToTheMarker(t *testing.T) {

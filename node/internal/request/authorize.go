@@ -6,10 +6,15 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -23,7 +28,7 @@ type SiteRules struct {
 	Home          string // the home site, which changes only with the term
 	Policies      command.SitePolicies
 	Labels        command.SiteLabels
-	kept          command.AllKeptPolicies
+	kept          keptrules.AllKeptPolicies
 	// proofsRequired is true if command.SettingProofsRequired is set, so that forwarded requests
 	// must carry the client's credentials.
 	proofsRequired bool
@@ -62,7 +67,7 @@ func (az *Authorizer) CurrentSiteRules() (*SiteRules, error) {
 	if rules.Labels, err = command.ReadSiteLabels(v); err != nil {
 		return nil, err
 	}
-	if rules.kept, err = command.ReadKeptPolicies(v); err != nil {
+	if rules.kept, err = keptrules.ReadKeptPolicies(v); err != nil {
 		return nil, err
 	}
 	_, since, err := v.Setting(command.SettingProofsRequired)
@@ -95,7 +100,7 @@ func (r *SiteRules) Restriction(site string) *command.SitePolicy {
 	return nil
 }
 
-// forWrites returns the policy p of a site's edges, or else of its members. If command.KeptPolicies allow
+// forWrites returns the policy p of a site's edges, or else of its members. If keptrules.KeptPolicies allow
 // fewer writes, it returns a policy without a name that has the limits of both.
 func (r *SiteRules) forWrites(p *command.SitePolicy, site string, edges bool) *command.SitePolicy {
 	if site == r.Home || len(r.kept) == 0 {
@@ -108,10 +113,10 @@ func (r *SiteRules) forWrites(p *command.SitePolicy, site string, edges bool) *c
 	return &command.SitePolicy{ReadOnly: len(keys) == 0, WritePrefixes: keys.Intersect(p.Writable(site))}
 }
 
-// KeptSubset returns the keys that command.KeptPolicies allow a new site.
+// KeptSubset returns the keys that keptrules.KeptPolicies allow a new site.
 func (r *SiteRules) KeptSubset(site string) command.Subset {
 	if site == r.Home {
-		return command.AllKeys()
+		return keyrecord.AllKeys()
 	}
 	return r.kept.Subset(r.Policies, site, r.Labels[site])
 }
@@ -173,7 +178,7 @@ func (az *Authorizer) nameAndSite(peer command.Hello) (name, site string) {
 
 // authorize returns command.ErrForbidden unless the leader allows a request that a peer has forwarded. Otherwise it returns
 // the request's verified author, which may be nil. If ctx names an edge, the request is authorized for that edge.
-func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
+func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f provenance.Forwarded) (*command.Author, error) {
 	rules, err := az.LeaderRules()
 	if err != nil {
 		return nil, err
@@ -181,17 +186,17 @@ func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f comma
 	if command.TraitsOf(f.Command).Right == command.RightLeader {
 		return nil, command.ErrForbidden.With("only the leader can issue this command")
 	}
-	if edge := command.EdgeIn(ctx); edge != nil {
+	if edge := provenance.EdgeIn(ctx); edge != nil {
 		return az.authorizeEdge(ctx, rules, from, *edge, f)
 	}
 	f.Node, f.Site = az.nameAndSite(from)
-	f.Proof, f.Voter, f.Lenient = command.ProofOf(ctx), az.votesAtHome(from, rules.Home), !rules.proofsRequired
-	if f.Action == command.ActionWrite && f.Proof == nil &&
+	f.Proof, f.Voter, f.Lenient = provenance.ProofOf(ctx), az.votesAtHome(from, rules.Home), !rules.proofsRequired
+	if f.Action == provenance.ActionWrite && f.Proof == nil &&
 		(az.isHousekeeping(from.ID, f.Command) || az.reportsOwnStorage(from.ID, f.Command) || az.withdrawsOwnWaiter(f.Site, f.Command)) {
 		return nil, nil
 	}
 	// Labels select policies and tokens, so a site that could label itself could choose its own rights.
-	if f.Site != rules.Home && !f.Voter && command.ChangesLabels(f.Command) {
+	if f.Site != rules.Home && !f.Voter && changesLabels(f.Command) {
 		return nil, command.ErrForbidden.With("labels can be changed only at the home site %s, and %s is at site %s", rules.Home, f.Node, f.Site)
 	}
 	author, err := az.applyPolicyAndACL(ctx, rules.forWrites(rules.Restriction(f.Site), f.Site, false), &f)
@@ -203,7 +208,7 @@ func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f comma
 
 // applyPolicyAndACL checks a request against a site policy, which may be nil, and against the
 // client's token. It returns the verified author, which may be nil.
-func (az *Authorizer) applyPolicyAndACL(ctx context.Context, p *command.SitePolicy, f *command.Forwarded) (*command.Author, error) {
+func (az *Authorizer) applyPolicyAndACL(ctx context.Context, p *command.SitePolicy, f *provenance.Forwarded) (*command.Author, error) {
 	if p != nil {
 		if err := az.applySitePolicy(p, f); err != nil {
 			return nil, err
@@ -232,7 +237,7 @@ func (az *Authorizer) isHousekeeping(member string, c command.Command) bool {
 	return true
 }
 
-// reportsOwnStorage reports whether c only adds the member to the backup's command.CoverageRecord.Unshared, or
+// reportsOwnStorage reports whether c only adds the member to the backup's backupcoverage.CoverageRecord.Unshared, or
 // removes it. The write must be conditional on the record that it is compared with, so that it cannot undo a later change.
 func (az *Authorizer) reportsOwnStorage(member string, c command.Command) bool {
 	put, ok := c.(*command.SettingPut)
@@ -247,7 +252,7 @@ func (az *Authorizer) reportsOwnStorage(member string, c command.Command) bool {
 		return false
 	}
 	defer v.Close()
-	record, revision, err := command.ReadCoverageRecord(v, put.Name)
+	record, revision, err := backupcoverage.ReadCoverageRecord(v, put.Name)
 	if err != nil || revision == 0 || put.Index != revision {
 		return false
 	}
@@ -269,12 +274,12 @@ func (az *Authorizer) withdrawsOwnWaiter(site string, c command.Command) bool {
 // AuthorizeCall authorizes the methods that change something but are not writes, such as renewing a
 // session or removing a member. It returns nil for all other methods.
 func (az *Authorizer) AuthorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
-	var f command.Forwarded
+	var f provenance.Forwarded
 	switch method {
 	case peerproto.MethodRenew:
-		f.Action, f.Command = command.ActionRenew, &command.SessionDestroy{ID: string(req)}
+		f.Action, f.Command = provenance.ActionRenew, &command.SessionDestroy{ID: string(req)}
 	case peerproto.MethodHandover, peerproto.MethodRemove, peerproto.MethodRemoveEdge, peerproto.MethodReadmission, peerproto.MethodAdmission:
-		f.Action = command.ActionOperate
+		f.Action = provenance.ActionOperate
 	case peerproto.MethodAckJournal:
 		var ack struct{ Name string }
 		if json.Unmarshal(req, &ack) == nil && ack.Name == command.BackupJournal {
@@ -284,7 +289,7 @@ func (az *Authorizer) AuthorizeCall(ctx context.Context, from command.Hello, met
 			}
 			return nil
 		}
-		f.Action = command.ActionJournal
+		f.Action = provenance.ActionJournal
 	default:
 		return nil
 	}
@@ -299,11 +304,16 @@ func (az *Authorizer) AuthorizeRollout(ctx context.Context, from command.Hello, 
 		return by, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot change rollouts", from.Name)
 	}
 	for _, c := range []command.Command{&command.SettingPut{Name: command.SettingsOfRollouts}, access} {
-		verified, err := az.authorize(ctx, from, command.Forwarded{Command: c, Author: &by})
+		verified, err := az.authorize(ctx, from, provenance.Forwarded{Command: c, Author: &by})
 		if err != nil {
 			return by, err
 		}
 		by = *cmp.Or(verified, &command.Author{})
 	}
 	return by, nil
+}
+
+// changesLabels reports whether a command changes the labels of any site.
+func changesLabels(c command.Command) bool {
+	return slices.ContainsFunc(command.TraitsOf(c).Settings, func(s command.SettingChange) bool { return strings.HasPrefix(s.Name, command.SettingsOfSiteLabels) })
 }

@@ -9,12 +9,13 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // authorizeEdge is like authorize, for a request that the member named by feeder makes on behalf of
 // an edge. It never trusts the request as it would a voter's, even if the feeder is the leader.
-func (az *Authorizer) authorizeEdge(ctx context.Context, rules *SiteRules, feeder command.Hello, edge command.EdgeOrigin, f command.Forwarded) (*command.Author, error) {
+func (az *Authorizer) authorizeEdge(ctx context.Context, rules *SiteRules, feeder command.Hello, edge provenance.EdgeOrigin, f provenance.Forwarded) (*command.Author, error) {
 	if err := az.CheckFeeder(rules, feeder, edge.Site); err != nil {
 		return nil, err
 	}
@@ -22,7 +23,7 @@ func (az *Authorizer) authorizeEdge(ctx context.Context, rules *SiteRules, feede
 	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil || recordsOnlyUses(f.Command) || az.withdrawsOwnWaiter(edge.Site, f.Command) {
 		return nil, err
 	}
-	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = edge.Node, edge.Site, command.ProofOf(ctx), false, false
+	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = edge.Node, edge.Site, provenance.ProofOf(ctx), false, false
 	author, err := az.applyPolicyAndACL(ctx, rules.forWrites(policy, edge.Site, true), &f)
 	if err != nil {
 		return nil, err
@@ -33,17 +34,17 @@ func (az *Authorizer) authorizeEdge(ctx context.Context, rules *SiteRules, feede
 // CheckFeeder returns command.ErrForbidden if a member may not act for the edges of a site.
 func (az *Authorizer) CheckFeeder(rules *SiteRules, member command.Hello, edgeSite string) error {
 	name, site := az.nameAndSite(member)
-	return command.CheckFeeder(command.Member{Name: name, Site: site}, az.votesAtHome(member, rules.Home), rules.Restriction(site), edgeSite, az.state.Members())
+	return provenance.CheckFeeder(command.Member{Name: name, Site: site}, az.votesAtHome(member, rules.Home), rules.Restriction(site), edgeSite, az.state.Members())
 }
 
 // IdentifyReporter returns the node and the site for which the reports from a member count. They are the
 // member's own if edge is zero. It fails on any node but the leader.
-func (az *Authorizer) IdentifyReporter(member command.Hello, edge command.EdgeOrigin) (node, site string, _ error) {
+func (az *Authorizer) IdentifyReporter(member command.Hello, edge provenance.EdgeOrigin) (node, site string, _ error) {
 	rules, err := az.LeaderRules()
 	if err != nil {
 		return "", "", err
 	}
-	if edge == (command.EdgeOrigin{}) {
+	if edge == (provenance.EdgeOrigin{}) {
 		node, site = az.nameAndSite(member)
 		return node, site, nil
 	}
@@ -60,7 +61,7 @@ func (az *Authorizer) IdentifyReporter(member command.Hello, edge command.EdgeOr
 }
 
 // checkEdgeRequest applies the rules that hold for every edge, with or without a site policy.
-func (az *Authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.Subset, c command.Command) error {
+func (az *Authorizer) checkEdgeRequest(edge provenance.EdgeOrigin, subset command.Subset, c command.Command) error {
 	v, err := az.guard.View()
 	if err != nil {
 		return err

@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 func TestAuthorizer_LimitsAnEdgeEvenIfTheLeaderFeedsIt(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		connect(n, l)
-		ctx := command.WithEdge(t.Context(), command.EdgeOrigin{Node: "e1", Site: "east"})
+		ctx := provenance.WithEdge(t.Context(), provenance.EdgeOrigin{Node: "e1", Site: "east"})
 		restrictEast(n, command.SitePolicy{Prefixes: []string{"east/"}, WritePrefixes: []string{"east/"}})
 		coretest.Says(t, propose(ctx, l, &command.Put{Key: "east/k"}), "not a registered edge")
 		set(n, command.SettingsOfEdges+"e1", command.EdgeRecord{ID: "e1-id", Name: "e1", Site: "east"})

@@ -8,6 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -24,7 +26,7 @@ func TestAuthorizer_DecidesOnlyOnAnEstablishedLeader(t *testing.T) {
 
 // authorizeFrom returns the leader's decision on a write that a member forwards.
 func authorizeFrom(ctx context.Context, l *Layer, member string, c command.Command) error {
-	return coretest.Err(l.Authorizer.authorize(ctx, command.Hello{ID: member, Site: "home"}, command.Forwarded{Command: c}))
+	return coretest.Err(l.Authorizer.authorize(ctx, command.Hello{ID: member, Site: "home"}, provenance.Forwarded{Command: c}))
 }
 
 // restrictEast adds the learner l1 at the site east, and sets that site's policy.
@@ -79,7 +81,9 @@ func TestAuthorizer_LetsNoRemoteSiteChangeLabels(t *testing.T) {
 
 func TestAuthorizer_TakesAJobsOutcomeWithoutATokenOnlyFromItsRunner(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Cfg.Authorize = func(context.Context, *command.Forwarded) (*command.Author, error) { return nil, command.ErrForbidden }
+		n.Cfg.Authorize = func(context.Context, *provenance.Forwarded) (*command.Author, error) {
+			return nil, command.ErrForbidden
+		}
 		coretest.Must(t, coretest.Err(l.Tasks.GrantLease("n2", TaskClaim{Task: "job/a/1", Holds: true})))
 		outcome := &command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingsOfOutcomes + "a"}}}
 		coretest.Must(t, authorizeFrom(t.Context(), l, "n2", outcome))
@@ -92,10 +96,12 @@ func TestAuthorizer_TakesAJobsOutcomeWithoutATokenOnlyFromItsRunner(t *testing.T
 func TestAuthorizer_LetsAMemberReportOnlyItsOwnBackupStorage(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		const setting = command.SettingsOfCoverage + command.BackupJournal
-		n.Cfg.Authorize = func(context.Context, *command.Forwarded) (*command.Author, error) { return nil, command.ErrForbidden }
+		n.Cfg.Authorize = func(context.Context, *provenance.Forwarded) (*command.Author, error) {
+			return nil, command.ErrForbidden
+		}
 		restrictEast(n, command.SitePolicy{ReadOnly: true})
 		report := func(unshared ...string) *command.SettingPut {
-			r := command.CoverageRecord{Location: "/backup", Losses: []command.Loss{{}}, Unshared: unshared}
+			r := backupcoverage.CoverageRecord{Location: "/backup", Losses: []command.Loss{{}}, Unshared: unshared}
 			return r.Put(setting, n.Store.Revision())
 		}
 		send := func(member string, c command.Command) error {
@@ -105,7 +111,7 @@ func TestAuthorizer_LetsAMemberReportOnlyItsOwnBackupStorage(t *testing.T) {
 		}
 		n.Apply(&command.SettingPut{Name: setting, Value: report("n2").Value})
 		own := report("n2", "l1")
-		withoutLosses := command.CoverageRecord{Location: "/backup", Unshared: []string{"n2", "l1"}}
+		withoutLosses := backupcoverage.CoverageRecord{Location: "/backup", Unshared: []string{"n2", "l1"}}
 		for name, c := range map[string]*command.SettingPut{
 			"adds another member":    report("n2", "n3", "l1"),
 			"removes another member": report("l1"),

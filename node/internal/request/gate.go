@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -19,9 +20,9 @@ type WriteGate struct {
 	cluster *core.ClusterView
 	guard   *storage.StateGuard
 	disk    interface {
-		Disk() command.Disk
+		Disk() nodestatus.Disk
 		CheckWrite(w groupcommit.Write) error
-		QuorumFree(d command.Disk) uint64
+		QuorumFree(d nodestatus.Disk) uint64
 		UsableFree() uint64
 	}
 	journals  *storage.JournalTracker

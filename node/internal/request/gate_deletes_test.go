@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -25,7 +26,7 @@ func TestDeleteBudget_BoundsRememberedResults(t *testing.T) {
 
 func TestWriteGate_AdmitsDeletesInRoundsOnAFullDisk(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Disk.Status.Set(command.Disk{State: command.DiskFull, Reserve: deleteRoundShare})
+		n.Disk.Status.Set(nodestatus.Disk{State: command.DiskFull, Reserve: deleteRoundShare})
 		coretest.Must(t, propose(t.Context(), l, &command.Delete{Key: "a"}))
 		done := coretest.Go(func() error { return propose(t.Context(), l, &command.Delete{Key: "b"}) })
 		coretest.Advance(time.Second)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -37,11 +38,11 @@ func (wg *WriteGate) recordReleased(id string) error {
 	}
 	setting, _, _ := view.Setting(command.SettingMirrors) // the state machine reports these errors
 	mirrors, _ := command.DecodeMirrors(setting)
-	released, at, _ := command.ReadReleasedMirrors(view) // an invalid list must not prevent a release
+	released, at, _ := mirrorscope.ReadReleasedMirrors(view) // an invalid list must not prevent a release
 	var cursor struct{ At, Reached struct{ Revision uint64 } }
 	stored, _ := view.MirrorCursor(id)
 	_ = json.Unmarshal(stored, &cursor) // without it, no write counts as delivered
-	next := command.ReleasedMirror{Until: view.Revision(), At: wg.Cfg.Clock.Wall().UTC(), Delivered: max(cursor.At.Revision, cursor.Reached.Revision)}
+	next := mirrorscope.ReleasedMirror{Until: view.Revision(), At: wg.Cfg.Clock.Wall().UTC(), Delivered: max(cursor.At.Revision, cursor.Reached.Revision)}
 	view.Close()
 	i := slices.IndexFunc(mirrors, func(m command.Mirror) bool { return m.ID == id })
 	if i < 0 {

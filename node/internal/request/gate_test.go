@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -111,10 +112,10 @@ func TestWriteGate_RejectsACommandThatAMemberCannotDecode(t *testing.T) {
 // roomyDisk is a healthy disk without a reserve, which admits every write.
 type roomyDisk struct{}
 
-func (roomyDisk) Disk() command.Disk { return command.Disk{State: command.DiskOK} }
+func (roomyDisk) Disk() nodestatus.Disk { return nodestatus.Disk{State: command.DiskOK} }
 
 func (roomyDisk) CheckWrite(groupcommit.Write) error { return nil }
 
-func (roomyDisk) QuorumFree(d command.Disk) uint64 { return d.Free }
+func (roomyDisk) QuorumFree(d nodestatus.Disk) uint64 { return d.Free }
 
 func (roomyDisk) UsableFree() uint64 { return 0 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -52,7 +53,7 @@ func once(key string, c command.Command) *command.Once {
 
 // asToken returns the context of a request with one of several tokens.
 func asToken(ctx context.Context, token byte) context.Context {
-	return command.WithAuthor(ctx, &command.Author{Accessor: command.UUID{15: token}})
+	return provenance.WithAuthor(ctx, &command.Author{Accessor: command.UUID{15: token}})
 }
 
 // numbers encodes the numbers of a message between nodes.

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
@@ -69,7 +70,7 @@ type CommandProposer interface {
 // or the connection failed while the write was in flight, and this node did not learn the outcome
 // in time.
 //
-// If ctx names an edge (see command.WithEdge), the leader authorizes the write for that edge, even
+// If ctx names an edge (see provenance.WithEdge), the leader authorizes the write for that edge, even
 // if this node is the leader. It rejects the write with command.ErrForbidden, command.ErrNotOnEdge
 // or command.ErrOutsideSubset, after which nothing was written.
 func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Result, error) {
@@ -91,7 +92,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		res     command.Result
 	)
 	describe(&w, c)
-	w.Author = command.AuthorIn(ctx)
+	w.Author = provenance.AuthorIn(ctx)
 	author := pr.ownAuthor(ctx, c)
 	defer func() {
 		if tracked != nil {
@@ -127,7 +128,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		return err
 	})
 	pr.availability.RecordWrite(len(w.Encoded), lost, err)
-	if command.EdgeIn(ctx) != nil {
+	if provenance.EdgeIn(ctx) != nil {
 		res = resultForEdge(c, res)
 	}
 	if pr.markIfRequired(c, &res); err == nil && res.OK && res.NeedsJournal {
@@ -165,14 +166,14 @@ func (pr *Proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
 	if err != nil {
 		rules = &SiteRules{}
 	}
-	return rules.origin(command.AuthorIn(ctx), c, pr.Cfg.Self.Name, pr.Cfg.Self.Site).Encode()
+	return rules.origin(provenance.AuthorIn(ctx), c, pr.Cfg.Self.Name, pr.Cfg.Self.Site).Encode()
 }
 
 // sendToLeader sends a write to the leader, which may be this node, and waits for the response.
 func (pr *Proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
 	applied, _ := pr.state.Applied()
 	if leader == pr.ID {
-		if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
+		if provenance.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
 			if _, err := pr.authorizeProposal(ctx, pr.Self(), &w); err != nil {
 				return command.Result{}, err
 			}
@@ -219,7 +220,7 @@ func (pr *Proposer) AnswerPropose(ctx context.Context, from command.Hello, req [
 	}
 	w := groupcommit.Write{Term: binary.BigEndian.Uint64(req), Encoded: req[8:]}
 	p, err := pr.authorizeProposal(ctx, from, &w)
-	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && pr.authorizer.requiresProofs() {
+	if errors.Is(err, command.ErrForbidden) && provenance.ProofOf(ctx) == nil && pr.authorizer.requiresProofs() {
 		return nil, err // see CallMember
 	} else if errors.Is(err, command.ErrForbidden) {
 		// Earlier releases treat a rejection as final only if it is encoded as a result.
@@ -253,7 +254,7 @@ func (pr *Proposer) authorizeProposal(ctx context.Context, from command.Hello, w
 	if err := command.Validate(p.Command); err != nil {
 		return p, err
 	}
-	author, err := pr.authorizer.authorize(ctx, from, command.Forwarded{Command: p.Command, Author: command.DecodeAuthor(p.Author)})
+	author, err := pr.authorizer.authorize(ctx, from, provenance.Forwarded{Command: p.Command, Author: command.DecodeAuthor(p.Author)})
 	if err != nil {
 		return p, err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -19,7 +20,7 @@ func TestProposer_LearnsTheOutcomeFromTheLogIfTheResponseIsLost(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		connect(n, l)
 		n.Transport.Handle(peerproto.MethodPropose, func(ctx context.Context, to string, req []byte) ([]byte, error) {
-			n.Raft.Commit(command.AppendEncoded(command.NewEntry(0), req[8:]))
+			n.Raft.Commit(logentry.AppendEncoded(logentry.NewEntry(0), req[8:]))
 			return nil, command.ErrOutcomeUnknown
 		})
 		coretest.Must(t, propose(t.Context(), l, &command.Put{Key: "k"}))

@@ -7,15 +7,16 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // applySitePolicy returns command.ErrForbidden if a site's policy forbids a request.
-func (az *Authorizer) applySitePolicy(p *command.SitePolicy, f *command.Forwarded) error {
+func (az *Authorizer) applySitePolicy(p *command.SitePolicy, f *provenance.Forwarded) error {
 	var what string
 	switch {
-	case f.Action == command.ActionJournal, f.Action == command.ActionRenew && !p.ReadOnly:
+	case f.Action == provenance.ActionJournal, f.Action == provenance.ActionRenew && !p.ReadOnly:
 		return nil // neither changes data
-	case f.Action == command.ActionOperate:
+	case f.Action == provenance.ActionOperate:
 		what = "change the cluster's members"
 	case az.givesUpOwnLock(f.Site, f.Command):
 		return nil // otherwise a lock from before the policy would block the other sites

@@ -9,9 +9,12 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 )
 
-// maxKeptPolicies limits the encoded size of one witness's command.KeptPolicies.
+// maxKeptPolicies limits the encoded size of one witness's keptrules.KeptPolicies.
 const maxKeptPolicies = 256 << 10
 
 // LimitTrust returns w without the claims that the peer's certificate does not support.
@@ -43,13 +46,13 @@ func raiseMode(v command.View, w command.Witness, since uint64) ([]command.Setti
 // keepPolicies returns the change that keeps the versions that w has of the lost site policies, except for
 // those that an operator has changed since.
 func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) ([]command.SettingChange, error) {
-	k, earlier, err := command.KeptPoliciesOf(v, w)
+	k, earlier, err := keptrules.KeptPoliciesOf(v, w)
 	members, membersErr := v.Members()
 	k.Site, k.OfEdge = w.Site, w.Site != ""
 	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.Name == w.Name }); i >= 0 && !w.Trusted && !k.OfEdge {
 		k.Site = members[i].Site
 	}
-	if err = cmp.Or(err, membersErr); err != nil || !w.Trusted && !command.IsSiteName(k.Site) {
+	if err = cmp.Or(err, membersErr); err != nil || !w.Trusted && !siterules.IsSiteName(k.Site) {
 		return nil, err
 	}
 	labels, err := command.ReadLabels(v, k.Site)
@@ -57,7 +60,7 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 	for _, r := range lost {
 		var p command.SitePolicy
 		if json.Unmarshal(w.Records.Values[r.Setting], &p) != nil || r.Setting != command.SettingsOfSitePolicies+p.Site ||
-			p.Validate() != nil || k.OfEdge && !command.SelectsSite(p.Site, k.Site, labels) {
+			p.Validate() != nil || k.OfEdge && !siterules.SelectsSite(p.Site, k.Site, labels) {
 			continue
 		}
 		_, at, readErr := v.Setting(r.Setting)
@@ -69,7 +72,7 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 		return nil, err
 	}
 	current, policiesErr := command.ReadSitePolicies(v)
-	sites, sitesErr := command.RemoteSites(v)
+	sites, sitesErr := edgeinfo.RemoteSites(v)
 	err = cmp.Or(policiesErr, sitesErr)
 	k = k.Inherited(current, sites, func(name string) bool {
 		name = command.SettingsOfSitePolicies + name

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // fencedMemory is how long after a promotion the fenced nodes stay listed, because some never rejoin.
@@ -14,7 +15,7 @@ const fencedMemory = 7 * 24 * time.Hour
 func (rb *Detector) noteFenced(w command.Witness) error {
 	_, err := rb.gate.UpdateLockPause(func(v command.View, p *command.LockPause) bool {
 		isMember := slices.ContainsFunc(rb.state.Members(), func(m command.Member) bool { return m.Name == w.Name })
-		if isMember || !isFenced(v, w) || !command.NamePattern.MatchString(w.Name) || slices.Contains(p.Fenced, w.Name) {
+		if isMember || !isFenced(v, w) || !siterules.NamePattern.MatchString(w.Name) || slices.Contains(p.Fenced, w.Name) {
 			return false
 		}
 		p.Fenced = append(p.Fenced[max(len(p.Fenced)+1-maxFenced, 0):], w.Name)

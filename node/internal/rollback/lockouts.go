@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 )
 
@@ -30,7 +31,7 @@ func noteRemoved(list *command.LostSecurity, w command.Witness, lost []command.L
 	if list.RemovedAt == nil {
 		list.RemovedAt = map[string]time.Time{}
 	}
-	room := command.RecordsPerReport
+	room := lossreport.RecordsPerReport
 	for _, ids := range list.Removed {
 		room -= len(ids)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
@@ -126,7 +127,7 @@ func (rb *Detector) noteUnreached(revision uint64) error {
 // whether w has lost writes. A journal also reports after a restore or a compaction, which lose no locks.
 func (rb *Detector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
 	history, ok := view.(interface {
-		Forks() []command.Fork
+		Forks() []epochs.Fork
 		Outages() command.Outages
 	})
 	if !ok {

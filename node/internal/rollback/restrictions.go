@@ -8,6 +8,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -51,13 +54,13 @@ func isFormerVoter(v command.View, w command.Witness) bool {
 
 // lostMode returns the change that keeps the ACL mode of w, unless an operator has set one at or after since.
 func lostMode(v command.View, w command.Witness, since uint64) ([]command.SettingChange, error) {
-	name := command.KeptModeOfEdges(w.Site)
+	name := keptrules.KeptModeOfEdges(w.Site)
 	if w.Site == "" {
 		members, err := v.Members()
 		if !isFormerVoter(v, w) && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == w.Name && !m.Role.MayVote() }) {
 			return nil, err
 		}
-		name = command.KeptModeOfLearner(w.Name)
+		name = keptrules.KeptModeOfLearner(w.Name)
 	}
 	current, _, err := command.ReadACLSetting(v)
 	kept, keptErr := command.ReadKeptMode(v, name, current)
@@ -69,19 +72,19 @@ func lostMode(v command.View, w command.Witness, since uint64) ([]command.Settin
 
 // lostSubset returns the change that keeps the subset of the edge w, with the prefixes granted at or after since.
 func lostSubset(v command.View, w command.Witness, since uint64) ([]command.SettingChange, error) {
-	if !command.IsSiteName(w.Site) || w.Site == v.Cluster().HomeSite || len(w.Restrictions.Keys) > command.MaxSubsetPrefixes {
+	if !siterules.IsSiteName(w.Site) || w.Site == v.Cluster().HomeSite || len(w.Restrictions.Keys) > siterules.MaxSubsetPrefixes {
 		return nil, nil
 	}
 	policies, err := command.ReadSitePolicies(v)
 	labels, labelsErr := command.ReadLabels(v, w.Site)
 	policy := policies.Select(w.Site, labels)
 	keys, keysErr := command.WithKeptSubset(v, w.Site, policy.Subset(w.Site))
-	granted, grantedErr := command.GrantedSince(v, w.Site, policy, since)
+	granted, grantedErr := keptrules.GrantedSince(v, w.Site, policy, since)
 	w.Restrictions.Keys = append(granted, w.Restrictions.Keys...)
 	if err = cmp.Or(err, labelsErr, keysErr, grantedErr); err != nil || !w.Restrictions.Withholds(keys) {
 		return nil, err
 	}
-	keys = keys.Intersect(command.NewSubset(w.Restrictions.Keys...))
+	keys = keys.Intersect(keyrecord.NewSubset(w.Restrictions.Keys...))
 	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + w.Site, Value: bytesutil.MustJSON(keys)}}, nil
 }
 

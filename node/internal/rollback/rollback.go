@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -192,7 +193,7 @@ func (rb *Detector) RecordUnrecovered(w command.Witness, has command.Coverage) e
 			return err
 		}
 		lost := rb.lostIntervals(view, w, has)
-		record, revision, err := command.ReadCoverageRecord(view, setting)
+		record, revision, err := backupcoverage.ReadCoverageRecord(view, setting)
 		view.Close()
 		var added bool
 		for _, span := range lost {

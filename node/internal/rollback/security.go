@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -21,7 +22,7 @@ func (rb *Detector) examineRecords(ctx context.Context, w command.Witness) error
 	if err != nil {
 		return err
 	}
-	list, listErr := command.ReadLostSecurity(v)
+	list, listErr := lossreport.ReadLostSecurity(v)
 	lost, err := w.Records.LostIn(v, w.Revision)
 	v.Close()
 	if err = cmp.Or(err, listErr); err == nil {
@@ -37,7 +38,7 @@ func (rb *Detector) examineRecords(ctx context.Context, w command.Witness) error
 func (rb *Detector) listLostRecords(w command.Witness, list command.LostSecurity, lost []command.LostRecord) error {
 	noted := noteRemoved(&list, w, lost)
 	if lost = slices.Clone(lost); w.Records.Incomplete {
-		lost = append(lost, command.UnknownRecords(w.Name))
+		lost = append(lost, lossreport.UnknownRecords(w.Name))
 	}
 	lost = slices.DeleteFunc(lost, func(r command.LostRecord) bool { return slices.Contains(list.Records, r) })
 	if len(lost) == 0 && !noted {
@@ -48,8 +49,8 @@ func (rb *Detector) listLostRecords(w command.Witness, list command.LostSecurity
 		names = append(names, r.Description)
 	}
 	rb.Log.Error("security changes may be among the lost writes", "records", names, "witness", w.Name, "trusted", w.Trusted, "remedy", command.LostSecurityRemedy)
-	if list.Records = append(list.Records, lost...); len(list.Records) > command.RecordsPerReport {
-		list.Records, list.Truncated = list.Records[:command.RecordsPerReport], true
+	if list.Records = append(list.Records, lost...); len(list.Records) > lossreport.RecordsPerReport {
+		list.Records, list.Truncated = list.Records[:lossreport.RecordsPerReport], true
 	}
 	return rb.gate.SubmitOwn(&command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingLostSecurity, Value: bytesutil.MustJSON(list)}}})
 }

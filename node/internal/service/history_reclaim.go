@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -139,7 +140,7 @@ func (cp *Compactor) recordHistoryLoss(first command.PointInTime, start uint64) 
 	if err != nil {
 		return err
 	}
-	record, revision, err := command.ReadCoverageRecord(v, command.SettingHistoryCoverage)
+	record, revision, err := backupcoverage.ReadCoverageRecord(v, command.SettingHistoryCoverage)
 	v.Close()
 	if err != nil {
 		return err

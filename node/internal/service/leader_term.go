@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -103,11 +104,11 @@ func (ld *LeaderLoop) beginLeading(term uint64) bool {
 	ld.transport.SetLeading(true)
 	ld.reports.Clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.TrustOwnState()
-	entry := command.Append(command.NewEntry(0), &command.Term{})
+	entry := command.Append(logentry.NewEntry(0), &command.Term{})
 	unrecorded := ld.keeper.unrecordedTime()
 	stamp, wall := ld.cluster.Stamp()
-	command.SetTime(entry, stamp+command.Stamp(unrecorded), wall)
-	command.SetTerm(entry, term)
+	logentry.SetTime(entry, stamp+command.Stamp(unrecorded), wall)
+	logentry.SetTerm(entry, term)
 	f := ld.raft.Apply(entry)
 	ld.group.Lead(term)
 	ld.cluster.Notify()

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
@@ -116,7 +117,7 @@ func (rs *Restorer) Restore(ctx context.Context, snapshotFile io.Reader) (revisi
 // checkAuthorized rejects a restore that began while ACLs were off if they are on now. The digest of the
 // restrictions, which must be taken first, reveals a later change.
 func (rs *Restorer) checkAuthorized(ctx context.Context) error {
-	if p := command.ProofOf(ctx); p == nil || p.Checked {
+	if p := provenance.ProofOf(ctx); p == nil || p.Checked {
 		return nil
 	}
 	v, err := rs.state.View()

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -62,7 +63,7 @@ func (rs *Restorer) end(e *endedLocks) {
 }
 
 // Observe is called for every applied entry that holds commands. See FSM.Observe.
-func (rs *Restorer) Observe(index uint64, e *command.Entry, results []command.Result) {
+func (rs *Restorer) Observe(index uint64, e *logentry.Entry, results []command.Result) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for _, o := range rs.open {
@@ -81,7 +82,7 @@ func (rs *Restorer) Jumped(index uint64) {
 	}
 }
 
-func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.Result) {
+func (o *endedLocks) observe(index uint64, e *logentry.Entry, results []command.Result) {
 	if e == nil { // the state already contained this entry
 		return
 	}

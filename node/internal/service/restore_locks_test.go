@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -12,7 +13,7 @@ func duringRestore(commands ...command.Command) (*Restorer, *endedLocks) {
 	rs := &Restorer{}
 	o := rs.begin()
 	for i, c := range commands {
-		rs.Observe(uint64(i+1), &command.Entry{Commands: []command.Command{c}}, []command.Result{{OK: true}})
+		rs.Observe(uint64(i+1), &logentry.Entry{Commands: []command.Command{c}}, []command.Result{{OK: true}})
 	}
 	return rs, o
 }

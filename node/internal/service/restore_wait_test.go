@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -43,7 +44,7 @@ func TestRestore_NeedsSpaceOnAMajorityOfTheVoters(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.SetMember(coretest.Learner("l1", "east"))
 		n.Follow("n2")
-		n.Disk.Status.Set(command.Disk{State: command.DiskFull})
+		n.Disk.Status.Set(nodestatus.Disk{State: command.DiskFull})
 		n.Transport.Respond(peerproto.MethodBuild, []byte{1})
 		coretest.Must(t, l.Restorer.buildEverywhere(n.Ctx, &buildRequest{}))
 		n.Transport.Handle(peerproto.MethodBuild, func(_ context.Context, to string, _ []byte) ([]byte, error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
@@ -80,7 +81,7 @@ func (ss *Sessions) RenewSession(ctx context.Context, id string) (command.Sessio
 	var session command.Session
 	err := ss.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
 		if leader == ss.ID {
-			if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
+			if provenance.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
 				if err := ss.authorizer.AuthorizeCall(ctx, ss.Self(), peerproto.MethodRenew, []byte(id)); err != nil {
 					return err
 				}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -27,7 +27,7 @@ type WaiterList struct {
 
 type lockWaiter struct {
 	key string
-	command.Waiter
+	nodestatus.Waiter
 }
 
 // waiting is the state of one client that waits for a lock. The client is listed while it has open
@@ -39,7 +39,7 @@ type waiting struct {
 
 // Note records that a client waits for the lock on key. The caller calls done when the wait ends, and
 // passes the time for which the client should remain listed.
-func (ws *WaiterList) Note(key string, client command.Waiter, now func() time.Duration) (done func(linger time.Duration)) {
+func (ws *WaiterList) Note(key string, client nodestatus.Waiter, now func() time.Duration) (done func(linger time.Duration)) {
 	w := lockWaiter{key, client}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -74,11 +74,11 @@ func (ws *WaiterList) sweep(now time.Duration) {
 }
 
 // List returns the clients that are waiting at the time now.
-func (ws *WaiterList) List(now time.Duration) command.Waiters {
+func (ws *WaiterList) List(now time.Duration) nodestatus.Waiters {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.sweep(now)
-	found := command.Waiters{ByKey: map[string][]command.Waiter{}, Partial: len(ws.all) == maxWaiters}
+	found := nodestatus.Waiters{ByKey: map[string][]nodestatus.Waiter{}, Partial: len(ws.all) == maxWaiters}
 	for w := range ws.all {
 		found.ByKey[w.key] = append(found.ByKey[w.key], w.Waiter)
 	}
@@ -88,7 +88,7 @@ func (ws *WaiterList) List(now time.Duration) command.Waiters {
 // NoteWaiter registers a client that is waiting for the lock on key. The caller calls the returned
 // function when the client stops waiting. [Sessions.Waiters] lists the client until then, and afterward
 // for the duration that is passed to the function.
-func (ss *Sessions) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
+func (ss *Sessions) NoteWaiter(key string, w nodestatus.Waiter) (done func(linger time.Duration)) {
 	w.Node = ss.Cfg.Self.Name
 	return ss.LockWaiters.Note(key, w, ss.Cfg.Clock.Monotonic)
 }
@@ -96,13 +96,13 @@ func (ss *Sessions) NoteWaiter(key string, w command.Waiter) (done func(linger t
 // Waiters returns the clients that are waiting for locks at any node. The leader collects them,
 // because remote sites may be unable to reach each other. If no leader responds, the result has
 // only this node's waiters and is marked as partial.
-func (ss *Sessions) Waiters(ctx context.Context) command.Waiters {
-	var all command.Waiters
+func (ss *Sessions) Waiters(ctx context.Context) nodestatus.Waiters {
+	var all nodestatus.Waiters
 	if !ss.router.AskLeaderBriefly(ctx, peerproto.MethodAllWaiters, &all) {
 		all = ss.GatherWaiters(ctx)
 	}
 	for _, of := range all.ByKey {
-		slices.SortFunc(of, func(a, b command.Waiter) int {
+		slices.SortFunc(of, func(a, b nodestatus.Waiter) int {
 			return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Session, b.Session))
 		})
 	}
@@ -111,7 +111,7 @@ func (ss *Sessions) Waiters(ctx context.Context) command.Waiters {
 
 // GatherWaiters returns this node's waiters. On the leader, it adds the waiters of all members that
 // are not paused.
-func (ss *Sessions) GatherWaiters(ctx context.Context) command.Waiters {
+func (ss *Sessions) GatherWaiters(ctx context.Context) nodestatus.Waiters {
 	all := ss.LockWaiters.List(ss.Cfg.Clock.Monotonic())
 	if ss.cluster.LeaderID() != ss.ID {
 		all.Partial = true
@@ -120,13 +120,13 @@ func (ss *Sessions) GatherWaiters(ctx context.Context) command.Waiters {
 	ctx, cancel := context.WithTimeout(ctx, core.SurveyTimeout+ss.transport.RoundTrip(""))
 	defer cancel()
 	servers := ss.cluster.Servers()
-	answers := make([]command.Waiters, len(servers))
+	answers := make([]nodestatus.Waiters, len(servers))
 	var asking sync.WaitGroup
 	for i, s := range servers {
 		if id := string(s.ID); id != ss.ID && !ss.transport.Link(id).Paused {
 			asking.Go(func() {
 				var err error
-				if answers[i], err = core.AskMember[command.Waiters](ctx, ss.transport, id, peerproto.MethodWaiters, nil); err != nil {
+				if answers[i], err = core.AskMember[nodestatus.Waiters](ctx, ss.transport, id, peerproto.MethodWaiters, nil); err != nil {
 					answers[i].Partial = true
 				}
 			})

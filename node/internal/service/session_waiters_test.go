@@ -5,15 +5,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 func TestWaiters_AreBoundedAndExpire(t *testing.T) {
 	var ws WaiterList
 	now := func() time.Duration { return 0 }
-	done := ws.Note("blocked", command.Waiter{}, now)
+	done := ws.Note("blocked", nodestatus.Waiter{}, now)
 	for i := range 2 * maxWaiters {
-		ws.Note(strconv.Itoa(i), command.Waiter{}, now)(time.Minute)
+		ws.Note(strconv.Itoa(i), nodestatus.Waiter{}, now)(time.Minute)
 	}
 	if got := ws.List(time.Second); len(got.ByKey) != maxWaiters || !got.Partial {
 		t.Errorf("%d are kept, partial: %v", len(got.ByKey), got.Partial)

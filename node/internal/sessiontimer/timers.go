@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 )
 
 // A session with a TTL expires when it has not been renewed for twice its TTL. Only the leader
@@ -164,7 +165,7 @@ func (s *Timers) move(t *timer, due time.Duration) {
 
 // Observe must be called for every applied entry that holds commands, with the entry's Raft term. e
 // is nil if the state already contained the entry.
-func (s *Timers) Observe(term uint64, e *command.Entry, results []command.Result) {
+func (s *Timers) Observe(term uint64, e *logentry.Entry, results []command.Result) {
 	if e == nil {
 		s.replaced() // a state transfer may have brought unknown sessions
 		return

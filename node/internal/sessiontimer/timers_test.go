@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 )
 
 // fixture runs Timers over sessions that are kept in a map.
@@ -70,7 +71,7 @@ func runFixture(t *testing.T, fn func(s *fixture)) {
 
 // apply reports an applied entry with one command to the timers.
 func (s *fixture) apply(term uint64, c command.Command) {
-	s.Observe(term, &command.Entry{Term: term, Commands: []command.Command{c}}, []command.Result{{OK: true}})
+	s.Observe(term, &logentry.Entry{Term: term, Commands: []command.Command{c}}, []command.Result{{OK: true}})
 }
 
 func (s *fixture) create(id, ttl string) {

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/rollback"
@@ -98,7 +99,7 @@ func (ev *EventLog) observe() observation {
 			o.leader = namedLeader{m.Name, term}
 		} else if leader == ev.ID {
 			link := ev.transport.Link(m.ID)
-			o.members = append(o.members, memberLink{m, link.LastContact, command.SilentAfter + 2*ev.transport.RoundTrip(m.ID), link.Paused})
+			o.members = append(o.members, memberLink{m, link.LastContact, nodestatus.SilentAfter + 2*ev.transport.RoundTrip(m.ID), link.Paused})
 		}
 	}
 	return o
@@ -113,7 +114,7 @@ func (ev *EventLog) record(o observation) {
 		ev.lostSites = map[string]time.Time{}
 	}
 	// If this process was suspended, the silence of the members says nothing about them.
-	suspended := o.at.Sub(ev.last) > command.SilentAfter/2+ev.Cfg.Heartbeat/4
+	suspended := o.at.Sub(ev.last) > nodestatus.SilentAfter/2+ev.Cfg.Heartbeat/4
 	ev.last = o.at
 	ev.recordLeader(o.leader)
 	ev.recordProblem(o)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -29,7 +30,7 @@ func newEventScript(t *testing.T, members ...string) *eventScript {
 	for _, m := range members {
 		site, name, _ := strings.Cut(m, "/")
 		s.now.members = append(s.now.members, memberLink{
-			Member: command.Member{ID: name + "-id", Name: name, Site: site, Role: command.RoleLearner}, timeout: command.SilentAfter,
+			Member: command.Member{ID: name + "-id", Name: name, Site: site, Role: command.RoleLearner}, timeout: nodestatus.SilentAfter,
 		})
 	}
 	return s
@@ -122,7 +123,7 @@ func TestEventLog_LogsLostMember(t *testing.T) {
 	s := newEventScript(t, "home/s1", "east/e1", "east/e2")
 	s.expect(time.Minute)
 	s.silent = map[string]bool{"s1": true, "e2": true}
-	s.expect(command.SilentAfter)
+	s.expect(nodestatus.SilentAfter)
 	s.expect(time.Minute,
 		"[WARN] lost contact with a member: name=e2 site=east role=learner",
 		"[WARN] lost contact with a member: name=s1 site=home role=learner")
@@ -138,7 +139,7 @@ func TestEventLog_LogsLostSiteAsOneEvent(t *testing.T) {
 	s.silent["e2"] = true
 	s.expect(time.Minute, `[WARN] lost contact with a site: site=east members="e1,e2"`)
 	s.silent["e1"] = false
-	s.expect(command.SilentAfter, "[INFO] regained contact with a site: site=east after=1m0s")
+	s.expect(nodestatus.SilentAfter, "[INFO] regained contact with a site: site=east after=1m0s")
 	s.expect(time.Minute, "[WARN] lost contact with a member: name=e2 site=east role=learner")
 }
 
@@ -146,11 +147,11 @@ func TestEventLog_GivesMembersTimeToRespond(t *testing.T) {
 	s := newEventScript(t, "east/e1")
 	s.ev.began = s.now.at.Add(-time.Hour)
 	s.silent["e1"] = true // it has just joined, or this node has just been elected
-	s.expect(command.SilentAfter)
+	s.expect(nodestatus.SilentAfter)
 	s.silent["e1"] = false
 	s.expect(time.Second)
 	s.silent["e1"], s.now.at = true, s.now.at.Add(time.Minute) // this process was suspended
-	s.expect(command.SilentAfter)
+	s.expect(nodestatus.SilentAfter)
 }
 
 func TestEventLog_LogsPausedLearner(t *testing.T) {

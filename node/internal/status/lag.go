@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -34,10 +35,10 @@ func (l *lagLog) add(s lagSample) {
 }
 
 // History returns the samples as one series per member, with -1 for each missing sample.
-func (l *lagLog) History() command.LagHistory {
+func (l *lagLog) History() nodestatus.LagHistory {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := command.LagHistory{Times: make([]int64, len(l.samples)), Staleness: map[string][]int64{}}
+	h := nodestatus.LagHistory{Times: make([]int64, len(l.samples)), Staleness: map[string][]int64{}}
 	for i, s := range l.samples {
 		h.Times[i] = s.at.Unix()
 		for name, age := range s.staleness {
@@ -73,8 +74,8 @@ func (re *Reporter) RecordLag(ctx context.Context, own func() int64) {
 
 // LagHistory returns the leader's lag samples of the last hour, or this node's own if no leader
 // responds.
-func (re *Reporter) LagHistory(ctx context.Context) command.LagHistory {
-	var h command.LagHistory
+func (re *Reporter) LagHistory(ctx context.Context) nodestatus.LagHistory {
+	var h nodestatus.LagHistory
 	if re.router.AskLeaderBriefly(ctx, peerproto.MethodLag, &h) {
 		return h
 	}

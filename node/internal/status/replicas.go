@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -87,7 +88,7 @@ func (re *Reporter) describe(r *command.Replica, first, seen uint64) {
 // The estimate uses the link's throughput in bytes, because a member applies entries in bursts, and
 // entries vary widely in size. If too little has been sent to measure the throughput, it uses
 // perSecond, the member's rate in entries.
-func (re *Reporter) catchUpSeconds(link command.Link, perSecond float64, applied, target uint64) float64 {
+func (re *Reporter) catchUpSeconds(link nodestatus.Link, perSecond float64, applied, target uint64) float64 {
 	switch {
 	case applied >= target:
 		return 0

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
@@ -47,7 +48,7 @@ type Reporter struct {
 }
 
 // knownFree returns the number of free bytes on a disk, or 0 if it has not been measured yet.
-func knownFree(d command.Disk) uint64 {
+func knownFree(d nodestatus.Disk) uint64 {
 	if d.Free >= math.MaxInt64 {
 		return 0
 	}
@@ -55,8 +56,8 @@ func knownFree(d command.Disk) uint64 {
 }
 
 // Status returns this node's current view of itself and of the cluster.
-func (re *Reporter) Status() command.NodeStatus {
-	s := command.NodeStatus{
+func (re *Reporter) Status() nodestatus.NodeStatus {
+	s := nodestatus.NodeStatus{
 		ID: re.ID, Name: re.Cfg.Self.Name, Site: re.Cfg.Self.Site, HTTPAddr: re.Cfg.Self.HTTPAddr, RaftAddr: re.Cfg.Self.RaftAddr,
 		State: re.cluster.State().String(), LeaderID: re.cluster.LeaderID(), Term: re.cluster.CurrentTerm(),
 		LastIndex: re.cluster.LastIndex(), CommitIndex: re.cluster.CommitIndex(), Started: re.cluster.StartTime(), Version: re.Cfg.Self.Version, Disk: re.disk.Disk(),
@@ -153,7 +154,7 @@ func ownProblem(env *core.Env, state core.StateReader) (problem string) {
 // servesDespiteDisk reports whether this node, whose status is s, is a learner that stays ready although
 // its disk has failed. That is the case if no other member of its site gets newer data, because there is none
 // or the site is cut off, and while it fetches a new copy, as for any state transfer.
-func (re *Reporter) servesDespiteDisk(s command.NodeStatus) bool {
+func (re *Reporter) servesDespiteDisk(s nodestatus.NodeStatus) bool {
 	// A probe also fails if the leader responds that the cluster has lost this node's history.
 	failure := re.availability.Results(time.Now()).Failure
 	cutOff := (s.LeaderID == "" || failure != nil) && !errors.Is(failure, command.ErrAhead)
@@ -245,7 +246,7 @@ func (re *Reporter) ownTLS() command.TLSUse {
 // memberView is the leader's view of another member, based on the member's last report and on the
 // state of the link to it.
 type memberView struct {
-	link     command.Link
+	link     nodestatus.Link
 	report   core.Reported
 	heard    bool          // whether the member has reported to this leader
 	since    time.Duration // age of the report
@@ -267,7 +268,7 @@ func (re *Reporter) viewOf(id string, held uint64) memberView {
 		v.report, v.heard, v.detached = r.(core.Reported), true, true
 	}
 	v.since = now - v.report.At
-	silentAfter := command.SilentAfter + 2*re.transport.RoundTrip(id)
+	silentAfter := nodestatus.SilentAfter + 2*re.transport.RoundTrip(id)
 	v.silent = !v.heard || v.since > silentAfter
 	led := re.cluster.Tenure()
 	v.fresh = led == nil || now-led.Since <= silentAfter

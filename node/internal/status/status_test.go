@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -38,7 +39,7 @@ func TestStatus_LearnerNeedsACompleteReplicaButNoLeader(t *testing.T) {
 func TestStatus_LearnerWithAFailedDiskIsReadyUnlessItsSiteHasNewerData(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Store.RecordFresh(time.Now())
-		n.Disk.Status.Set(command.Disk{State: command.DiskFailed})
+		n.Disk.Status.Set(nodestatus.Disk{State: command.DiskFailed})
 		n.Fail(errors.New("no disk"), false)
 		coretest.Equal(t, "ready while alone", l.Reporter.Status().Ready, true)
 		n.SetMember(coretest.Learner("l2", "east"))
@@ -51,7 +52,7 @@ func TestStatus_LearnerWithAFailedDiskIsReadyUnlessItsSiteHasNewerData(t *testin
 func TestSites_NewLeaderWaitsBeforeItCallsAMemberUnreachable(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Equal(t, "at first", stateOf(t, l, "n2"), "unknown")
-		coretest.Advance(command.SilentAfter + time.Second)
+		coretest.Advance(nodestatus.SilentAfter + time.Second)
 		coretest.Equal(t, "later", stateOf(t, l, "n2"), "unreachable")
 		n.Report("n2")
 		coretest.Equal(t, "after a report", stateOf(t, l, "n2"), "voter")
@@ -78,7 +79,7 @@ func TestReplicas_CountsWritesSinceTheLastReportOnlyForASilentLearner(t *testing
 			return all[0].Lag.Entries
 		}
 		coretest.Equal(t, "lag", lag(), 0)
-		coretest.Advance(command.SilentAfter + time.Second)
+		coretest.Advance(nodestatus.SilentAfter + time.Second)
 		coretest.Equal(t, "lag while silent", lag(), 1)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
@@ -97,7 +98,7 @@ func (tc *TokenChecker) possibleLeaders() (ids []string) {
 	}
 	heard := map[string]time.Time{}
 	for _, m := range tc.state.Members() {
-		if at := tc.transport.Link(m.ID).LastContact; m.Role.MayVote() && time.Since(at) < core.AnySiteTimeout(tc.transport, command.SilentAfter) {
+		if at := tc.transport.Link(m.ID).LastContact; m.Role.MayVote() && time.Since(at) < core.AnySiteTimeout(tc.transport, nodestatus.SilentAfter) {
 			ids, heard[m.ID] = append(ids, m.ID), at
 		}
 	}

@@ -6,14 +6,15 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 func TestCheckTokens_PausedLearnerAsksTheLastHeardVoterFirst(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Transport.Links.Set("n2", command.Link{LastContact: time.Now().Add(-time.Second)})
-		n.Transport.Links.Set("n3", command.Link{LastContact: time.Now()})
+		n.Transport.Links.Set("n2", nodestatus.Link{LastContact: time.Now().Add(-time.Second)})
+		n.Transport.Links.Set("n3", nodestatus.Link{LastContact: time.Now()})
 		n.Transport.Respond(peerproto.MethodCheckTokens, command.ErrNotLeader)
 		coretest.Is(t, coretest.Err(l.Tokens.CheckTokens(n.Ctx, nil, false)), command.ErrNoLeader)
 		coretest.Equal(t, "asked", n.Transport.Sent(peerproto.MethodCheckTokens), []string{"n3", "n2"})

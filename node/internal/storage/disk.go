@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
@@ -62,7 +63,7 @@ type DiskMonitor struct {
 	fence     *Fence
 	handover  *handover.Handover
 
-	now atomic.Pointer[command.Disk]
+	now atomic.Pointer[nodestatus.Disk]
 	// mute is set while this node must not send Raft messages as the leader; see Node.Muted.
 	mute atomic.Bool
 	// lastQuorumFull is the latest result of QuorumIsFull. It is false while this node does not
@@ -116,7 +117,7 @@ type diskHistory struct {
 
 // checkDisk reacts to the current state d of the disk. It updates this node's eligibility to lead,
 // and gives up leadership if necessary.
-func (dm *DiskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) {
+func (dm *DiskMonitor) checkDisk(w *diskHistory, d nodestatus.Disk, now time.Time) {
 	if dm.cluster.IsLeader() {
 		dm.led.Store(&leading{dm.cluster.CurrentTerm(), now})
 		dm.lastQuorumFull.Store(dm.QuorumIsFull())
@@ -173,7 +174,7 @@ func (dm *DiskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 
 // diskHangs handles the start of a hang. It sets the probation period, and rejects the writes that
 // are waiting to be proposed.
-func (dm *DiskMonitor) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
+func (dm *DiskMonitor) diskHangs(w *diskHistory, d nodestatus.Disk, now time.Time) {
 	w.setProbation(now)
 	dm.Log.Error("the disk is stalled", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
 	dm.group.RejectPending()
@@ -294,7 +295,7 @@ func (dm *DiskMonitor) findLeader() {
 // BetterDiskVoter returns a voter that should lead instead of this node, whose disk is d, or "" if
 // there is none. The voter must have recently reported that it is caught up, and must have a
 // clearly better disk.
-func (dm *DiskMonitor) BetterDiskVoter(d command.Disk) string {
+func (dm *DiskMonitor) BetterDiskVoter(d nodestatus.Disk) string {
 	for _, id := range dm.handover.Candidates() {
 		r, ok := dm.reports.Get(id)
 		// Writes are blocked while the target catches up, which is acceptable only if this disk is
@@ -324,7 +325,7 @@ func (dm *DiskMonitor) BetterDiskVoter(d command.Disk) string {
 // anyBetterDisk reports whether another voter may have more disk space than this leader, whose disk
 // status is d. If so, a write should wait for a leadership transfer instead of failing. Shortly
 // after an election, a voter that has not reported yet is assumed to have space.
-func (dm *DiskMonitor) anyBetterDisk(d command.Disk) bool {
+func (dm *DiskMonitor) anyBetterDisk(d nodestatus.Disk) bool {
 	if dm.BetterDiskVoter(d) != "" {
 		return true
 	}
@@ -341,7 +342,7 @@ func (dm *DiskMonitor) anyBetterDisk(d command.Disk) bool {
 
 // yieldForDisk starts a leadership transfer to a voter with a better disk, unless one is already
 // running.
-func (dm *DiskMonitor) yieldForDisk(to string, d command.Disk) {
+func (dm *DiskMonitor) yieldForDisk(to string, d nodestatus.Disk) {
 	if !dm.yielding.CompareAndSwap(false, true) {
 		return
 	}

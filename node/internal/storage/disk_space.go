@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -29,7 +30,7 @@ func (dm *DiskMonitor) QuorumIsFull() bool {
 
 // QuorumFree returns the number of bytes that are free both on this leader's disk d and on a
 // majority of the voters.
-func (dm *DiskMonitor) QuorumFree(d command.Disk) uint64 {
+func (dm *DiskMonitor) QuorumFree(d nodestatus.Disk) uint64 {
 	others, self := dm.cluster.Voters()
 	needed := (len(others)+self)/2 + 1 - self
 	if needed <= 0 || needed > len(others) {
@@ -48,7 +49,7 @@ func (dm *DiskMonitor) QuorumFree(d command.Disk) uint64 {
 }
 
 // IsLow reports whether a disk has less than twice its reserve free.
-func IsLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free < 2*d.Reserve }
+func IsLow(d nodestatus.Disk) bool { return d.State == command.DiskFull || d.Free < 2*d.Reserve }
 
 // IsOutOfSpace reports whether a member has so little space that it appends nothing to its log.
 func IsOutOfSpace(r core.Report, reserve uint64) bool {

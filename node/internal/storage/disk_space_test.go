@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -23,7 +24,7 @@ func TestQuorumFree_IgnoresTheFullestMinority(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Report("n2", func(r *core.Report) { r.FreeMiB = 10 })
 		n.Report("n3", func(r *core.Report) { r.FreeMiB = 50 })
-		coretest.Equal(t, "free", l.Disk.QuorumFree(command.Disk{Free: 90 << 20}), 50<<20)
-		coretest.Equal(t, "free if the leader has least", l.Disk.QuorumFree(command.Disk{Free: 1 << 20}), 1<<20)
+		coretest.Equal(t, "free", l.Disk.QuorumFree(nodestatus.Disk{Free: 90 << 20}), 50<<20)
+		coretest.Equal(t, "free if the leader has least", l.Disk.QuorumFree(nodestatus.Disk{Free: 1 << 20}), 1<<20)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -16,7 +17,7 @@ import (
 
 // setDisk changes the state of the disk, and gives a running monitor the time to notice.
 func setDisk(n *coretest.Node, state command.DiskState) {
-	n.Disk.Status.Set(command.Disk{State: state})
+	n.Disk.Status.Set(nodestatus.Disk{State: state})
 	coretest.Advance(2 * diskPeriod)
 }
 
@@ -79,7 +80,7 @@ func TestDiskMonitor_LeavesASlowDiskOnlyForOneThatIsTwiceAsFast(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Report("n2", func(r *core.Report) { r.DiskLatencyMS = 100 })
 		for latency, want := range map[time.Duration]string{200 * time.Millisecond: "", 201 * time.Millisecond: "n2"} {
-			coretest.Equal(t, "better voter", l.Disk.BetterDiskVoter(command.Disk{State: command.DiskSlow, Latency: latency}), want)
+			coretest.Equal(t, "better voter", l.Disk.BetterDiskVoter(nodestatus.Disk{State: command.DiskSlow, Latency: latency}), want)
 		}
 	})
 }

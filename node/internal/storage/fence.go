@@ -12,7 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -33,29 +35,29 @@ type Fence struct {
 	left chan struct{} // capacity 1; tells Run that the node is fenced
 
 	// heard holds the promotions that peers have reported to a learner, whose disk may not record them.
-	heard atomic.Pointer[[]command.Fork]
+	heard atomic.Pointer[[]epochs.Fork]
 	// reportTurn selects the address that ReportDetached tries next.
 	reportTurn atomic.Uint64
 }
 
 // HeardForks returns the promotions that peers have reported to this learner since it started.
-func (fc *Fence) HeardForks() []command.Fork { return core.LoadOrZero(&fc.heard) }
+func (fc *Fence) HeardForks() []epochs.Fork { return core.LoadOrZero(&fc.heard) }
 
 // knownForks returns the promotions that this node has recorded or heard of.
-func (fc *Fence) knownForks() []command.Fork {
-	return command.AllForks(fc.identity.Forks(), fc.HeardForks())
+func (fc *Fence) knownForks() []epochs.Fork {
+	return epochs.AllForks(fc.identity.Forks(), fc.HeardForks())
 }
 
 // cannotFollow returns the reason why this node, which has writes that the promotion has lost, leaves its
 // epoch. A learner is marked as outdated, so that its owner replaces the replica as after a rollback. A
 // voter or spare of the old home site is fenced, even if it has been restarted as a learner.
-func (fc *Fence) cannotFollow(fork command.Fork) error {
+func (fc *Fence) cannotFollow(fork epochs.Fork) error {
 	if m, listed := fc.cluster.Member(fc.ID); fc.Cfg.Self.Role == command.RoleLearner && (!listed || !m.Role.MayVote()) {
 		why := fmt.Sprintf("%s was promoted to home site (epoch %d) without the latest writes of this learner", fork.Site, fork.Epoch)
 		if fc.ReadOnly != nil {
 			return command.ErrNoLeader.With("%s, which must first fetch a new copy of the data", why)
 		}
-		return fc.recordOutdated(command.Outdated{Ahead: true, Why: why})
+		return fc.recordOutdated(nodestatus.Outdated{Ahead: true, Why: why})
 	}
 	_, epoch := fc.identity.Cluster()
 	return command.ErrFenced.With("%s has been the home site since %s (epoch %d); %s is still in epoch %d and has writes that the new home site never received",
@@ -64,8 +66,8 @@ func (fc *Fence) cannotFollow(fork command.Fork) error {
 
 // mayFollow reports whether each promotion after epoch has kept all acknowledged writes of this node, whose
 // log ends with last. It also compares revisions, because the terms of rival home sites are unrelated.
-func (fc *Fence) mayFollow(forks []command.Fork, epoch uint64, last Entry) bool {
-	return !slices.ContainsFunc(forks, func(f command.Fork) bool {
+func (fc *Fence) mayFollow(forks []epochs.Fork, epoch uint64, last Entry) bool {
+	return !slices.ContainsFunc(forks, func(f epochs.Fork) bool {
 		return f.Epoch > epoch && (!f.Has(last.Index, last.Term) || fc.state.Revision() > f.Revision)
 	})
 }
@@ -84,28 +86,28 @@ func (fc *Fence) lastEntry() (Entry, error) {
 // site is promoted to be the home site. If any of the epochs is later than this node's own, Newer
 // stores that fact durably before it returns, and this node no longer votes, leads or accepts
 // writes.
-func (fc *Fence) Newer(forks []command.Fork) {
+func (fc *Fence) Newer(forks []epochs.Fork) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	_, epoch := fc.identity.Cluster()
-	fork, later := command.ForkAfter(forks, epoch)
+	fork, later := epochs.ForkAfter(forks, epoch)
 	if !later {
 		return
 	}
 	if fc.Cfg.Self.Role == command.RoleLearner {
-		heard := command.AllForks(fc.HeardForks(), forks)
+		heard := epochs.AllForks(fc.HeardForks(), forks)
 		fc.heard.Store(&heard)
 	}
 	if why := fc.Facts.FencedOff(); why != nil {
 		known := fc.identity.Forks()
-		if all := command.AllForks(known, forks); len(all) > len(known) && errors.Is(why, command.ErrFenced) {
+		if all := epochs.AllForks(known, forks); len(all) > len(known) && errors.Is(why, command.ErrFenced) {
 			_ = fc.identity.SetForks(all) // reportLoss needs the newest epoch, and its next handshake retries this
 		}
 		return
 	}
 	// Reject writes before waiting for the disk.
 	fc.Facts.Fenced.Store(new(error(command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site))))
-	if err := fc.identity.SetForks(command.AllForks(forks, fc.identity.Forks())); err != nil {
+	if err := fc.identity.SetForks(epochs.AllForks(forks, fc.identity.Forks())); err != nil {
 		fc.Log.Error("cannot record that another site was promoted", "error", err)
 	}
 	if last, err := fc.lastEntry(); err != nil || !fc.mayFollow(forks, epoch, last) {
@@ -123,7 +125,7 @@ func (fc *Fence) Newer(forks []command.Fork) {
 func (fc *Fence) FollowEpoch(ctx context.Context) error {
 	_, epoch := fc.identity.Cluster()
 	forks := fc.identity.Forks()
-	fork, later := command.ForkAfter(forks, epoch)
+	fork, later := epochs.ForkAfter(forks, epoch)
 	if !later {
 		return nil
 	}
@@ -172,7 +174,7 @@ func (fc *Fence) FenceAfter(why error, decide func() error) error {
 // lost, and returns the resulting error. A read-only node carries on, because it accepts no entries
 // and a restart would not help it.
 func (fc *Fence) MarkAhead(why string) error {
-	o := command.Outdated{Ahead: true, Why: why}
+	o := nodestatus.Outdated{Ahead: true, Why: why}
 	if fc.ReadOnly == nil {
 		fc.MarkOutdated(o)
 	}
@@ -181,7 +183,7 @@ func (fc *Fence) MarkAhead(why string) error {
 
 // MarkOutdated durably records that this node's data directory is outdated, and stops its
 // participation under its current ID. The node then restarts and joins the cluster as a new member.
-func (fc *Fence) MarkOutdated(o command.Outdated) {
+func (fc *Fence) MarkOutdated(o nodestatus.Outdated) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if fc.Facts.Fenced.Load() != nil {
@@ -204,7 +206,7 @@ func (fc *Fence) Halt(why, remedy string) {
 }
 
 // recordOutdated stores o for the next start if the disk allows it, and returns o.Err().
-func (fc *Fence) recordOutdated(o command.Outdated) error {
+func (fc *Fence) recordOutdated(o nodestatus.Outdated) error {
 	if err := fc.identity.SetOutdated(o); err != nil {
 		fc.Log.Error("cannot record that the data directory is outdated", "error", err)
 	}
@@ -213,11 +215,11 @@ func (fc *Fence) recordOutdated(o command.Outdated) error {
 
 // OutdatedBy converts a command.ErrWentBack from a peer into the record that marks this node's data
 // directory as outdated.
-func OutdatedBy(err error) command.Outdated {
+func OutdatedBy(err error) nodestatus.Outdated {
 	if e, ok := errors.AsType[*command.Error](err); ok && e.Detail != "" {
-		return command.Outdated{Why: e.Detail}
+		return nodestatus.Outdated{Why: e.Detail}
 	}
-	return command.Outdated{Why: err.Error()}
+	return nodestatus.Outdated{Why: err.Error()}
 }
 
 // Run waits until this node stops participating in its epoch, and then shuts down Raft. It restarts

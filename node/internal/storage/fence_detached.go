@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -58,7 +59,7 @@ func (fc *Fence) NewHomeAddresses() []string {
 	if err != nil {
 		return nil
 	}
-	newest := command.Fork{Epoch: cluster.Epoch}
+	newest := epochs.Fork{Epoch: cluster.Epoch}
 	for _, f := range fc.knownForks() {
 		if f.Epoch > newest.Epoch {
 			newest = f

@@ -7,15 +7,17 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 // promoteWest returns a promotion of the site west that has exactly the node's current entries.
-func promoteWest(n *coretest.Node) []command.Fork {
+func promoteWest(n *coretest.Node) []epochs.Fork {
 	index, term := n.Store.Applied()
-	return []command.Fork{{Epoch: 2, Site: "west", Index: index, Term: term, Revision: n.Store.Revision(), Committed: n.Store.Revision()}}
+	return []epochs.Fork{{Epoch: 2, Site: "west", Index: index, Term: term, Revision: n.Store.Revision(), Committed: n.Store.Revision()}}
 }
 
 func TestFence_RestartsIntoAnEpochThatHasAllItsWrites(t *testing.T) {
@@ -91,7 +93,7 @@ func TestFence_ReportsUnappliedLocksUntilTheNewLeaderHasHeard(t *testing.T) {
 func TestFence_LeavesTheDiskOfAHaltedNodeUnchanged(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		l.Fence.Halt("it was started by mistake", "stop it")
-		l.Fence.MarkOutdated(command.Outdated{Why: "a later finding"})
+		l.Fence.MarkOutdated(nodestatus.Outdated{Why: "a later finding"})
 		l.Fence.Run()
 		coretest.Says(t, l.Guard.StateError(), "it was started by mistake; stop it")
 		coretest.Equal(t, "record", n.Identity.Outdated.Get(), nil)

@@ -9,7 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -24,7 +27,7 @@ func (fc *Fence) reportLoss() {
 	backoff := retry.Backoff{Min: announceRetryDelay, Max: maxReportDelay}
 	for logged := false; ; logged = true {
 		_, epoch := fc.identity.Cluster()
-		common, newest := fc.state.Revision(), command.Fork{}
+		common, newest := fc.state.Revision(), epochs.Fork{}
 		for _, f := range fc.knownForks() {
 			if f.Epoch > epoch {
 				common = min(common, f.Committed)
@@ -67,7 +70,7 @@ func (fc *Fence) reportAddresses(home string) []string {
 
 // reportTo makes one attempt at addr. It only logs the errors of the local state, which a retry would not fix.
 func (fc *Fence) reportTo(addr string, common uint64) (failed error) {
-	err := command.ReportLoss(fc.Ctx, fc.state.View, fc.Cfg.Self.Name, common, func(ctx context.Context, w command.Witness) error {
+	err := lossreport.ReportLoss(fc.Ctx, fc.state.View, fc.Cfg.Self.Name, common, func(ctx context.Context, w command.Witness) error {
 		if w.Restrictions.Mode == "" && w.Records == nil {
 			w.Locks = append(w.Locks, fc.unappliedLocks()...)
 		}
@@ -92,7 +95,7 @@ func (fc *Fence) unappliedLocks() (locks []command.WitnessedLock) {
 	applied, _ := fc.state.Applied()
 	var l raft.Log
 	for index := applied + 1; fc.LogStore.GetLog(index, &l) == nil; index++ {
-		e, err := command.DecodeEntry(l.Data)
+		e, err := logentry.DecodeEntry(l.Data)
 		if err != nil || l.Type != raft.LogCommand {
 			continue
 		}

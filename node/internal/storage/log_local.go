@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -100,8 +100,8 @@ func (ll *LocalLog) LastHeld() (index, term uint64, err error) {
 // an omitted term is fenced.
 const maxEarlierTerms = 32
 
-// EarlierTerms returns command.Fork.EarlierTerms for a log that is known to be committed up to from.
-func (ll *LocalLog) EarlierTerms(from command.LogPosition, last Entry) (ends []command.LogPosition) {
+// EarlierTerms returns epochs.Fork.EarlierTerms for a log that is known to be committed up to from.
+func (ll *LocalLog) EarlierTerms(from epochs.LogPosition, last Entry) (ends []epochs.LogPosition) {
 	if from.Term == 0 || from.Term == last.Term { // an older version does not record from
 		return nil
 	}
@@ -112,7 +112,7 @@ func (ll *LocalLog) EarlierTerms(from command.LogPosition, last Entry) (ends []c
 		case term == ends[len(ends)-1].Term:
 			ends[len(ends)-1].Index = index
 		default:
-			ends = append(ends, command.LogPosition{Index: index, Term: term})
+			ends = append(ends, epochs.LogPosition{Index: index, Term: term})
 		}
 	}
 	return slices.Delete(ends, 1, 1+max(len(ends)-maxEarlierTerms, 0))

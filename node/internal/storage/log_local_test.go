@@ -7,6 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/logentry"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -17,7 +19,7 @@ func lastInLog(n *coretest.Node) uint64 {
 
 // appendUnapplied adds an entry to the log without applying it, and returns its index.
 func appendUnapplied(t *testing.T, n *coretest.Node, term uint64, c command.Command) uint64 {
-	coretest.Must(t, n.Logs.StoreLog(&raft.Log{Index: lastInLog(n) + 1, Term: term, Data: command.Append(command.NewEntry(0), c)}))
+	coretest.Must(t, n.Logs.StoreLog(&raft.Log{Index: lastInLog(n) + 1, Term: term, Data: command.Append(logentry.NewEntry(0), c)}))
 	return lastInLog(n)
 }
 
@@ -44,11 +46,11 @@ func TestLocalLog_ReplaysCommandsThatPrecedeAFinalNoOp(t *testing.T) {
 
 func TestLocalLog_ListsTheFirstAndTheLatestOfTooManyTerms(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		from := command.LogPosition{Index: lastInLog(n), Term: 1}
-		var ends []command.LogPosition
+		from := epochs.LogPosition{Index: lastInLog(n), Term: 1}
+		var ends []epochs.LogPosition
 		for term := uint64(1); term < 50; term++ {
 			appendUnapplied(t, n, term, &command.Term{})
-			ends = append(ends, command.LogPosition{Index: appendUnapplied(t, n, term, &command.Put{Key: "k"}), Term: term})
+			ends = append(ends, epochs.LogPosition{Index: appendUnapplied(t, n, term, &command.Put{Key: "k"}), Term: term})
 		}
 		last := Entry{appendUnapplied(t, n, 50, &command.Term{}), 50}
 		coretest.Equal(t, "terms", l.LocalLog.EarlierTerms(from, last), slices.Concat(ends[:1], ends[len(ends)-maxEarlierTerms+1:]))

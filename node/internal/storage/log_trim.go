@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -70,7 +71,7 @@ func (lk *LogKeeper) logByteLimit(last uint64) uint64 {
 }
 
 // trimLog deletes the oldest entries if the log exceeds its limit.
-func (lk *LogKeeper) trimLog(t *logTrimmer, d command.Disk) error {
+func (lk *LogKeeper) trimLog(t *logTrimmer, d nodestatus.Disk) error {
 	lk.trimMu.Lock()
 	defer lk.trimMu.Unlock()
 	first, last, err := lk.logs.Bounds()

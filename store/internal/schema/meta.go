@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
 // Meta holds the replicated state other than keys, members and history. When changes are written in
@@ -69,7 +70,7 @@ type Meta struct {
 	ClusterRev uint64          `json:"cluster_rev"`
 	ClusterK   uint32          `json:"cluster_k"`
 	// Forks records, in order, where each epoch after the first began, and where revisions were advanced.
-	Forks []command.Fork `json:"forks,omitempty"`
+	Forks []epochs.Fork `json:"forks,omitempty"`
 	// Outages may differ between members, and no hash covers it.
 	Outages command.Outages `json:"outages,omitempty"`
 }

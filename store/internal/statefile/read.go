@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -384,7 +385,7 @@ func (t *Tx) Summarize(table []byte, prefix string) (sum pages.Summary, err erro
 	if prefix != "" {
 		from = schema.BytesOf(prefix)
 	}
-	if end := command.PrefixEnd(prefix); end != "" {
+	if end := keyrecord.PrefixEnd(prefix); end != "" {
 		to = schema.BytesOf(end)
 	}
 	deleted := string(table) == string(schema.BucketTombs)

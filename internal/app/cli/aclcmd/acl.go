@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
@@ -359,7 +360,7 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 	if err := checkPlaceholderSupport(cmd.Context(), c, slices.Concat(flags.grants.read, flags.grants.write, []string{flags.root})...); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(flags.sites, func(s string) bool { return !command.IsSiteName(s) }) {
+	if slices.ContainsFunc(flags.sites, func(s string) bool { return !siterules.IsSiteName(s) }) {
 		if err := checkFleetSupport(cmd.Context(), c, "a pattern or a label in --site"); err != nil {
 			return err
 		}

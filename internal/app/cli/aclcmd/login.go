@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/follow"
@@ -159,7 +160,7 @@ func loginToFile(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, how c
 
 // siteOfSecret returns the site in a secret of the form SECRET@SITE, or "".
 func siteOfSecret(secret string) string {
-	if _, site, _ := strings.Cut(strings.TrimSpace(secret), "@"); command.NamePattern.MatchString(site) {
+	if _, site, _ := strings.Cut(strings.TrimSpace(secret), "@"); siterules.NamePattern.MatchString(site) {
 		return site
 	}
 	return ""

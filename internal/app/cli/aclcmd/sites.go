@@ -9,13 +9,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // checkPlaceholderSupport is like checkFleetSupport for {site}, if any of the texts mentions it.
 func checkPlaceholderSupport(ctx context.Context, c *client.Client, texts ...string) error {
-	if !slices.ContainsFunc(texts, command.MentionsSite) {
+	if !slices.ContainsFunc(texts, siterules.MentionsSite) {
 		return nil
 	}
 	return checkFleetSupport(ctx, c, command.SitePlaceholder)
@@ -53,15 +54,15 @@ func warnOfUnmatchedSites(cmd *cobra.Command, c *client.Client, selectors []stri
 	sites, err := cliutil.LabeledSites(cmd.Context(), c)
 	if err != nil {
 		// An older cluster has no labels to list, and accepts only names.
-		if slices.ContainsFunc(selectors, func(s string) bool { return !command.IsSiteName(s) }) {
+		if slices.ContainsFunc(selectors, func(s string) bool { return !siterules.IsSiteName(s) }) {
 			fmt.Fprintf(w, "warning: cannot check that --site matches any site: %s\n", cliutil.Plain(err.Error()))
 		}
 		return
 	}
 	for _, selector := range selectors {
 		switch {
-		case slices.ContainsFunc(sites, func(s command.Site) bool { return command.SelectsSite(selector, s.Name, s.Labels) }):
-		case command.IsSiteName(selector):
+		case slices.ContainsFunc(sites, func(s command.Site) bool { return siterules.SelectsSite(selector, s.Name, s.Labels) }):
+		case siterules.IsSiteName(selector):
 			fmt.Fprintf(w, "warning: no site is named %s; %s\n", selector, outcome)
 		default:
 			fmt.Fprintf(w, "warning: no site matches %q yet; holdfast nodes --all lists the sites and their labels\n", selector)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/internal/app/devtools/devcluster"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -48,7 +49,7 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		defer stop()
 	}
-	notify := func(func() command.NodeStatus) func() { return func() {} }
+	notify := func(func() nodestatus.NodeStatus) func() { return func() {} }
 	if os.Getenv("NOTIFY_SOCKET") != "" {
 		systemd := &notifier{ctx: ctx}
 		notify, host.Waiting = systemd.serving, systemd.waiting
@@ -56,7 +57,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	// The node owns its data directory once it serves. A later run must not undo the record of a reload.
 	record := sync.OnceFunc(func() { cfg.recordSafeguards(host.Loggers.Node) })
-	host.Serving = func(status func() command.NodeStatus) func() {
+	host.Serving = func(status func() nodestatus.NodeStatus) func() {
 		record()
 		return notify(status)
 	}

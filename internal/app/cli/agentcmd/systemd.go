@@ -10,8 +10,8 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -28,9 +28,9 @@ const statusPeriod = 5 * time.Second
 // can report its status, healthy or not. A restart would bring back neither a quorum nor a disk,
 // and would interrupt stale reads.
 type notifier struct {
-	ctx    context.Context                           // cancelled when the process should stop
-	status atomic.Pointer[func() command.NodeStatus] // nil while the node starts or restarts
-	delay  atomic.Pointer[string]                    // why the start is delayed; nil if it is not
+	ctx    context.Context                              // cancelled when the process should stop
+	status atomic.Pointer[func() nodestatus.NodeStatus] // nil while the node starts or restarts
+	delay  atomic.Pointer[string]                       // why the start is delayed; nil if it is not
 }
 
 // notify sends lines to systemd. It ignores errors, because systemd handles a silent service
@@ -38,7 +38,7 @@ type notifier struct {
 func notify(lines ...string) { _, _ = daemon.SdNotify(false, strings.Join(lines, "\n")) }
 
 // serving implements agent.Host.Serving.
-func (n *notifier) serving(status func() command.NodeStatus) (ended func()) {
+func (n *notifier) serving(status func() nodestatus.NodeStatus) (ended func()) {
 	n.status.Store(&status)
 	n.delay.Store(nil)
 	notify(daemon.SdNotifyReady, n.statusLine())

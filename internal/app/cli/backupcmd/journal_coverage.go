@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -23,8 +24,8 @@ type journalCoverage struct {
 	// Partial is set if the listing may lack keys under Prefix.
 	Partial bool `json:",omitempty"`
 	// ACLMode and Mirrored are as in snapfile.Info, at the end of the listing. The mode off is omitted.
-	ACLMode  command.ACLMode        `json:",omitempty"`
-	Mirrored command.MirroredScopes `json:",omitempty"`
+	ACLMode  command.ACLMode            `json:",omitempty"`
+	Mirrored mirrorscope.MirroredScopes `json:",omitempty"`
 }
 
 // readSource completes c for a listing from the base at p until the given time, which may be zero. That takes a pass of
@@ -54,13 +55,13 @@ type joinedCoverage struct {
 	shared, claimed string // the common prefix of all lines, and the shortest Prefix in any line
 	started, marked bool
 	mode            command.ACLMode
-	mirrored        command.MirroredScopes
+	mirrored        mirrorscope.MirroredScopes
 }
 
 func (c *joinedCoverage) add(line journalChange) {
 	c.marked, c.mode = c.marked || line.Partial, c.mode.AtLeast(line.ACLMode)
 	for _, scope := range line.Mirrored {
-		if !slices.ContainsFunc(c.mirrored, func(s command.MirroredScope) bool {
+		if !slices.ContainsFunc(c.mirrored, func(s mirrorscope.MirroredScope) bool {
 			return s.Copy == scope.Copy && s.Prefix == scope.Prefix && slices.Equal(s.Except, scope.Except)
 		}) {
 			c.mirrored = append(c.mirrored, scope)

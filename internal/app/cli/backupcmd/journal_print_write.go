@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -272,7 +273,7 @@ func readChanges(in io.Reader, covered *joinedCoverage) iter.Seq2[command.Change
 			if !yield(command.Change{
 				At: command.Position{Revision: line.Index}, Deleted: op != client.OpPut, Wall: at,
 				Record: command.Record{Key: line.KV.Key, Value: line.KV.Value, Flags: line.KV.Flags, TTL: time.Duration(ttl), Session: session},
-				Author: command.AuthorOf(command.WithAuthor(context.Background(), line.Author)),
+				Author: provenance.AuthorOf(provenance.WithAuthor(context.Background(), line.Author)),
 			}, err) {
 				return
 			}

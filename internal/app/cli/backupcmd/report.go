@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -38,7 +39,7 @@ func backupProblem(b *command.Backup) error {
 	case j.State != "level":
 		return problem.New(retries, "the backup is behind by %s revisions", journalLag(j))
 	case len(b.Unshared) > 0:
-		return problem.New(command.UnsharedRemedy, "%s", command.DescribeUnshared(b.Unshared))
+		return problem.New(command.UnsharedRemedy, "%s", backupcoverage.DescribeUnshared(b.Unshared))
 	}
 	return nil
 }
@@ -64,7 +65,7 @@ func explainBackupChange(cmd *cobra.Command, before, after *command.Backup) {
 
 func warnOfUnrecordedMoves(cmd *cobra.Command, b *command.Backup) {
 	for _, location := range b.UnrecordedMoves {
-		cliutil.Warner(cmd)(command.DescribeUnrecordedMove(location) + "; " + command.UnrecordedMoveRemedy)
+		cliutil.Warner(cmd)(backupcoverage.DescribeUnrecordedMove(location) + "; " + command.UnrecordedMoveRemedy)
 	}
 }
 

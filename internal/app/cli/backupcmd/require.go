@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -60,7 +61,7 @@ status" lists the prefixes.`,
 		cliutil.SetIfGiven(cmd, "journaled", &r.Journaled, *journaled)
 		cliutil.SetIfGiven(cmd, "wait", &r.Wait, wait.String())
 		if len(b.Unshared) > 0 {
-			cliutil.Warner(cmd)(command.DescribeUnshared(b.Unshared) + "; " + command.UnsharedRemedy)
+			cliutil.Warner(cmd)(backupcoverage.DescribeUnshared(b.Unshared) + "; " + command.UnsharedRemedy)
 		}
 		if err := checkWriterVersions(cmd, c, r); err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -90,7 +91,7 @@ func (f *Conn) Open() (*client.Client, error) {
 	if err := command.CheckReason(f.Reason); err != nil {
 		return nil, problem.New("use one short line, such as a ticket number", "invalid --reason: %w", err)
 	}
-	if f.RootSite != "" && !command.NamePattern.MatchString(f.RootSite) {
+	if f.RootSite != "" && !siterules.NamePattern.MatchString(f.RootSite) {
 		return nil, problem.New("check --root-site and HOLDFAST_ROOT_SITE", "%.80q is not the name of a site", f.RootSite)
 	}
 	var login *client.Login

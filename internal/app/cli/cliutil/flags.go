@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -267,5 +268,5 @@ func HasEmptySegment(name string) bool {
 
 // IsClientFlags reports whether flags are set, and are not just the type of a document's value.
 func IsClientFlags(flags uint64) bool {
-	return flags != 0 && (flags < command.DocumentFlags || flags >= command.DocumentFlags+2*command.DocumentPlainName)
+	return flags != 0 && (flags < keyrecord.DocumentFlags || flags >= keyrecord.DocumentFlags+2*keyrecord.DocumentPlainName)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 )
 
@@ -92,7 +93,7 @@ func (e examination) writeBundle(w io.Writer) error {
 	}
 	for i, n := range e.cluster.Nodes {
 		if n.Metrics != "" {
-			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, command.NamePattern.FindString(n.Name)), namingSeries.ReplaceAllString(n.Metrics, "")})
+			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, siterules.NamePattern.FindString(n.Name)), namingSeries.ReplaceAllString(n.Metrics, "")})
 		}
 	}
 	snapshotFile := zip.NewWriter(w)

@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -28,11 +30,11 @@ func (f *addFlags) wantedPolicy() (*command.SitePolicy, error) {
 		if strings.Contains(prefix, "//") {
 			return nil, problem.New("check for a variable that is not set", "the prefix %q has an empty part", prefix)
 		}
-		if _, err := command.CheckPlaceholders(prefix); err != nil {
+		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
 			return nil, err
 		}
 	}
-	return &command.SitePolicy{Site: f.site, Prefixes: command.NewSubset(all...), WritePrefixes: f.writePrefixes, ReadOnly: len(f.writePrefixes) == 0}, nil
+	return &command.SitePolicy{Site: f.site, Prefixes: keyrecord.NewSubset(all...), WritePrefixes: f.writePrefixes, ReadOnly: len(f.writePrefixes) == 0}, nil
 }
 
 // prepareSite returns the policy under which a new node of the site will run, which may be nil for a learner. It
@@ -100,7 +102,7 @@ func (c *cluster) createPolicy(ctx context.Context, p *command.SitePolicy) (*com
 // warnOfEmptyPrefixes points out prefixes that may be mistyped. They are not an error, because keys often follow later.
 func (c *cluster) warnOfEmptyPrefixes(cmd *cobra.Command, site string, prefixes []string) {
 	for _, prefix := range prefixes {
-		prefix = command.ExpandSite(prefix, site)
+		prefix = siterules.ExpandSite(prefix, site)
 		if n, _, err := c.Count(cmd.Context(), prefix); err == nil && n == 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: no key begins with %q yet; if that is a mistake, correct it with holdfast sites set %s\n", prefix, site)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
@@ -292,7 +293,7 @@ that the key had.`,
 			if err != nil {
 				return err
 			}
-			if command.HasSitePlaceholder(args[0]) {
+			if siterules.HasSitePlaceholder(args[0]) {
 				cliutil.Warner(cmd)("{site} is stored literally in the name of a key; to reach a site, write its name instead")
 			}
 			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -45,9 +45,9 @@ func CheckTLSFlags(mode string, t *agent.TLS) error {
 	return nil
 }
 
-// CheckName returns an error unless the value of the given flag matches command.NamePattern.
+// CheckName returns an error unless the value of the given flag matches siterules.NamePattern.
 func CheckName(flag, value string) error {
-	if command.NamePattern.MatchString(value) {
+	if siterules.NamePattern.MatchString(value) {
 		return nil
 	}
 	return problem.New("use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit", "--%s %q is not a valid name", flag, value)

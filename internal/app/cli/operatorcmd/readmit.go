@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -88,7 +89,7 @@ func selectReadmissible(ctx context.Context, c *client.Client, list string, reco
 	for selector := range strings.SplitSeq(list, ",") {
 		found := len(names)
 		for _, site := range sites {
-			if command.SelectsSite(selector, site.Name, site.Labels) {
+			if siterules.SelectsSite(selector, site.Name, site.Labels) {
 				names = append(names, site.Name)
 			}
 		}

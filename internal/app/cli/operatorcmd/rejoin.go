@@ -19,6 +19,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -169,7 +171,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
 	err = agent.WithReplayedState(dir, id, func(state *store.State) error {
-		fork, parted := command.Parting(command.AllForks(state.Forks(), id.Forks), theirs, id.Epoch)
+		fork, parted := epochs.Parting(epochs.AllForks(state.Forks(), id.Forks), theirs, id.Epoch)
 		if !parted {
 			if id.Epoch != epoch {
 				return never()
@@ -190,7 +192,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		if r.Common == r.Revision {
 			return nil
 		}
-		if err := command.ReportLoss(ctx, state.View, id.Name, r.Common, node.WitnessAt(tr, join)); command.IsUnheard(err) {
+		if err := lossreport.ReportLoss(ctx, state.View, id.Name, r.Common, node.WitnessAt(tr, join)); command.IsUnheard(err) {
 			return problem.New("run the command again when the new home site has a leader", "the data directory was not emptied: %w", err)
 		} else if err != nil {
 			r.unreported = err
@@ -224,7 +226,7 @@ func openNonMemberTransport(ctx context.Context, path, join string, id datadir.I
 
 // unreplicatedFile returns the path of the file for the unreplicated changes. The file must survive
 // when the data directory is emptied.
-func unreplicatedFile(dir, out string, fork command.Fork) (string, error) {
+func unreplicatedFile(dir, out string, fork epochs.Fork) (string, error) {
 	if out == "" {
 		return filepath.Join(dir, fmt.Sprintf("%sbefore-epoch-%d-%s.jsonl", datadir.AsidePrefix, fork.Epoch, time.Now().UTC().Format("20060102T150405Z"))), nil
 	}
@@ -247,8 +249,8 @@ func unreplicatedFile(dir, out string, fork command.Fork) (string, error) {
 // findOwnRejoin returns the report for a learner that has already set aside the changes that the last of the
 // promotions lost, and copies its file to out if that is set. Scripts for earlier releases run rejoin on such a
 // learner. The report is empty if dir has no such file.
-func findOwnRejoin(dir, out string, forks []command.Fork) (rejoinReport, error) {
-	fork := slices.MaxFunc(forks, func(a, b command.Fork) int { return cmp.Compare(a.Epoch, b.Epoch) })
+func findOwnRejoin(dir, out string, forks []epochs.Fork) (rejoinReport, error) {
+	fork := slices.MaxFunc(forks, func(a, b epochs.Fork) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	for _, name := range slices.Backward(agent.LostChangeFiles(dir)) {
 		r := rejoinReport{Home: fork.Site, Epoch: fork.Epoch, File: filepath.Join(dir, name), byItself: true}
 		data, err := os.ReadFile(r.File)

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -82,7 +82,7 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := d.SetPromotion(&command.Promotion{Epoch: 2, Sealed: true}); err != nil {
+		if err := d.SetPromotion(&epochs.Promotion{Epoch: 2, Sealed: true}); err != nil {
 			t.Fatal(err)
 		}
 		if err := d.Close(); err != nil {
@@ -145,7 +145,7 @@ func TestRejoin_SucceedsForALearnerThatHasRejoinedByItself(t *testing.T) {
 	must(err)
 	d, err := datadir.Open(l.Config.DataDir, id, nil)
 	must(err)
-	must(d.SetPromotion(&command.Promotion{Epoch: 2, Sealed: true}))
+	must(d.SetPromotion(&epochs.Promotion{Epoch: 2, Sealed: true}))
 	must(d.Close())
 	l.Start()
 	l.Request("PUT", "/v1/kv/a", "2")

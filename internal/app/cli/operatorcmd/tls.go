@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
@@ -183,7 +184,7 @@ with --register.`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case !command.NamePattern.MatchString(site):
+			case !siterules.NamePattern.MatchString(site):
 				return problem.New("specify the site of the new node", "--site %q is not a valid site name", site)
 			case ttl < time.Minute || ttl > 30*24*time.Hour:
 				return problem.New("use a duration from 1m to 720h", "--ttl %v is out of range", ttl)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -99,10 +100,10 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if err != nil {
 			return fmt.Errorf("the quota is set, but its usage is unknown: %w", err)
 		}
-		if q = quotaIn(all, prefix); command.HasSitePlaceholder(prefix) && !q.PerSite && q.QuotaLimits != (command.QuotaLimits{}) {
+		if q = quotaIn(all, prefix); siterules.HasSitePlaceholder(prefix) && !q.PerSite && q.QuotaLimits != (command.QuotaLimits{}) {
 			return problem.New("upgrade all members, and set the quota again", "this node runs an earlier version, which matches {site} literally, so the quota limits no site")
 		}
-		if warning, _ := command.CheckPlaceholders(prefix); warning != "" {
+		if warning, _ := siterules.CheckPlaceholders(prefix); warning != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
 		}
 		all = slices.DeleteFunc(all, func(a command.Quota) bool { return !q.PerSite || a.From != prefix })
@@ -149,7 +150,7 @@ allowance of each site that has keys.`,
 			return conn.Line(cmd, all, "no quotas, or none that this token may see")
 		}
 		for _, q := range all {
-			if command.HasSitePlaceholder(q.Prefix) && !q.PerSite {
+			if siterules.HasSitePlaceholder(q.Prefix) && !q.PerSite {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: an earlier version stored the quota %q, so {site} is matched literally; set it again to limit each site\n", q.Prefix)
 			}
 		}

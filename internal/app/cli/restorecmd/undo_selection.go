@@ -154,7 +154,7 @@ func (f *undoFlags) writeSelectable(cmd *cobra.Command, c *client.Client, r *jou
 	}
 	return cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
-		write := snapfile.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
+		write := snapfile.Under(&prefix, func(c *command.Change) error { return lines.Encode(undoChangeOf(c)) })
 		var saved command.ACLMode
 		base, err := r.ReplayMarked(ctx, start, end, nil, func(c *command.Change) error {
 			snapfile.NoteACLMode(&c.Record, &saved)
@@ -246,5 +246,13 @@ func printPointInTime(cmd *cobra.Command, found command.Found, source string) {
 	fmt.Fprintf(cmd.ErrOrStderr(), "using revision %d of %s, from %s\n", found.Revision, display.ZonedTime(found.Time), source)
 	if len(found.Also) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; use --rev to choose one\n", found.Also)
+	}
+}
+
+// undoChangeOf converts a change to the form in which it is uploaded.
+func undoChangeOf(c *command.Change) command.UndoChange {
+	return command.UndoChange{
+		Key: []byte(c.Record.Key), Index: c.At.Revision, Deleted: c.Deleted, Value: c.Record.Value, Flags: c.Record.Flags,
+		TTL: c.Record.TTL, Time: c.Wall, Author: command.DecodeAuthor(c.Author), Ephemeral: c.Record.Session == command.EphemeralSession,
 	}
 }

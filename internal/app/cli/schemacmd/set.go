@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -124,7 +125,7 @@ func readJSONSchema(cmd *cobra.Command, path string) ([]byte, error) {
 // warnAboutScope warns if s may cover other keys than intended, or shares them with a schema of the same prefix.
 func warnAboutScope(cmd *cobra.Command, s command.Schema, all []command.Schema) {
 	warn := cliutil.Warner(cmd)
-	if warning, _ := command.CheckPlaceholders(s.Prefix); warning != "" {
+	if warning, _ := siterules.CheckPlaceholders(s.Prefix); warning != "" {
 		warn(warning)
 	}
 	if s.Prefix != "" && !strings.HasSuffix(s.Prefix, "/") {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -105,12 +106,12 @@ func edgesAt(ctx context.Context, c *client.Client, sites string) (command.Edges
 		return list, err
 	}
 	for _, pattern := range patterns {
-		if !slices.ContainsFunc(list.Edges, func(e command.Edge) bool { return command.SelectsSite(pattern, e.Site, e.Labels) }) {
+		if !slices.ContainsFunc(list.Edges, func(e command.Edge) bool { return siterules.SelectsSite(pattern, e.Site, e.Labels) }) {
 			return list, problem.New("holdfast nodes --all lists the sites that have edges", "no edge is at a site that matches %q", pattern)
 		}
 	}
 	list.Edges = slices.DeleteFunc(list.Edges, func(e command.Edge) bool {
-		return !slices.ContainsFunc(patterns, func(pattern string) bool { return command.SelectsSite(pattern, e.Site, e.Labels) })
+		return !slices.ContainsFunc(patterns, func(pattern string) bool { return siterules.SelectsSite(pattern, e.Site, e.Labels) })
 	})
 	return list, nil
 }

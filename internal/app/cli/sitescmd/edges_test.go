@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 )
@@ -36,7 +37,7 @@ func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePoli
 				break
 			}
 			site := r.URL.Query().Get("site")
-			body = command.Edges{Edges: slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return site != "" && !command.MatchSite(site, e.Site) })}
+			body = command.Edges{Edges: slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return site != "" && !siterules.MatchSite(site, e.Site) })}
 		case "/v1/edges/till/status":
 			body = command.EdgeStatus{Edge: edges[0], EdgeSelfReport: command.EdgeSelfReport{NotReadyBecause: forgedText, Uptime: 61.5}}
 		case "/v1/edges/till/log":

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
@@ -38,7 +39,7 @@ changed only through a member at the home site.`,
 		Example: `  holdfast sites label shop-17 region=north ring=canary
   holdfast sites label 'shop-2*,shop-30' region=south
   holdfast sites label ring=canary --remove ring`,
-		Args: cliutil.Args(1, 1+command.MaxLabels),
+		Args: cliutil.Args(1, 1+siterules.MaxLabels),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if change.Set, err = parseLabels(args[1:]); err == nil {
 				_, err = change.Apply(nil)
@@ -98,13 +99,13 @@ func selectSites(cmd *cobra.Command, sites []command.Site, list string) (names [
 		}
 		found := len(names)
 		for _, site := range sites {
-			if command.SelectsSite(selector, site.Name, site.Labels) {
+			if siterules.SelectsSite(selector, site.Name, site.Labels) {
 				names = append(names, site.Name)
 			}
 		}
 		switch {
 		case len(names) > found:
-		case command.IsSiteName(selector):
+		case siterules.IsSiteName(selector):
 			names = append(names, selector)
 			fmt.Fprintf(cmd.ErrOrStderr(), "note: no site is named %s; the labels will apply when such a site joins\n", selector)
 		default:
@@ -147,19 +148,19 @@ func warnOfOutrankedPolicies(cmd *cobra.Command, policies command.SitePolicies, 
 		old[site.Name] = site.Labels
 	}
 	for _, p := range policies {
-		_, required := command.SplitSiteSelector(p.Site)
+		_, required := siterules.SplitSiteSelector(p.Site)
 		var sites []string
 		for _, site := range selected {
 			labels, err := change.Apply(old[site])
-			if err != nil || !command.SelectsSite(p.Site, site, labels) { // The node reports invalid labels.
+			if err != nil || !siterules.SelectsSite(p.Site, site, labels) { // The node reports invalid labels.
 				continue
 			}
 			winner := policies.Select(site, labels)
-			_, used := command.SplitSiteSelector(winner.Site)
+			_, used := siterules.SplitSiteSelector(winner.Site)
 			for key := range change.Set {
 				if required[key] != "" && used[key] == "" && winner.Describe(site) != p.Describe(site) {
 					sites = append(sites, fmt.Sprintf("%s (policy %s)", site, winner.Site))
-					isNew = isNew || !command.SelectsSite(p.Site, site, old[site])
+					isNew = isNew || !siterules.SelectsSite(p.Site, site, old[site])
 					break
 				}
 			}

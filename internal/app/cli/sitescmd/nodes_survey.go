@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 )
@@ -51,7 +52,7 @@ type listedNode struct {
 }
 
 func (n listedNode) isAt(selector string) bool {
-	return command.SelectsSite(selector, n.Site, n.Labels)
+	return siterules.SelectsSite(selector, n.Site, n.Labels)
 }
 
 // survey collects what the responding node knows about the nodes. Only the request for the members must succeed.

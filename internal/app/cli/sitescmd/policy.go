@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
@@ -60,7 +61,7 @@ than before, and "withdraw" if edges would stop serving keys.`,
   holdfast sites set 'shop-*+ring=canary' --prefix config/ --prefix canary/`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if policy.HistoryAge != "" && policy.HistoryLimit() < command.MinHistoryAge {
+			if policy.HistoryAge != "" && policy.HistoryLimit() < siterules.MinHistoryAge {
 				return problem.New("use minutes or hours, such as 10m or 24h, or remove the limit with --history-age= --allow expose", "--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
 			}
 			given := cmd.Flags().Changed
@@ -115,10 +116,10 @@ func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolic
 		if slices.Contains(kept, prefix) {
 			continue
 		}
-		if _, err := command.CheckPlaceholders(prefix); err != nil {
+		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
 			return err
 		}
-		if command.MatchesLongerSites(prefix) && !allowWider {
+		if siterules.MatchesLongerSites(prefix) && !allowWider {
 			return problem.New(fmt.Sprintf("write %q, or give --allow expose if that is intended", prefix+"/"), overlappingPrefix, prefix)
 		}
 		if !allowWider {
@@ -130,15 +131,15 @@ func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolic
 	return nil
 }
 
-// overlappingPrefix is the format of the message about a prefix for which command.MatchesLongerSites is true.
+// overlappingPrefix is the format of the message about a prefix for which siterules.MatchesLongerSites is true.
 const overlappingPrefix = "the prefix %q also gives a site the keys of the sites whose names begin with its own"
 
 // warnOfPrefixes warns of the prefixes that are valid but probably mistaken.
 func warnOfPrefixes(cmd *cobra.Command, prefixes []string) {
 	for _, prefix := range prefixes {
-		if _, err := command.CheckPlaceholders(prefix); err != nil {
+		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", err)
-		} else if command.MatchesLongerSites(prefix) {
+		} else if siterules.MatchesLongerSites(prefix) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
 		}
 	}
@@ -229,7 +230,7 @@ func applySitePolicy(cmd *cobra.Command, c *client.Client, name string, change *
 
 // noteUnknownSite says so if a policy names a site that has not joined.
 func noteUnknownSite(cmd *cobra.Command, c *client.Client, name string) {
-	if !command.IsSiteName(name) {
+	if !siterules.IsSiteName(name) {
 		return
 	}
 	if sites, _, err := allSites(cmd, c); err == nil && !slices.ContainsFunc(sites, func(s listedSite) bool { return s.Name == name }) {
@@ -239,7 +240,7 @@ func noteUnknownSite(cmd *cobra.Command, c *client.Client, name string) {
 
 // policyOf returns the policy that applies to a typical site among those that a selector matches, or nil.
 func policyOf(all command.SitePolicies, selector string) *command.SitePolicy {
-	return all.Select(command.SplitSiteSelector(selector))
+	return all.Select(siterules.SplitSiteSelector(selector))
 }
 
 // limitsKeys reports whether a policy, which may be nil, gives edges only some keys, or none.
@@ -254,7 +255,7 @@ func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before co
 	}
 	next := cmp.Or(p, policyOf(before.With(name, nil), name))
 	effects := command.Plan{Unchecked: "the node is too old to preview a site policy"}
-	if gain := command.SiteGain(name, bases[0], next); gain != "" {
+	if gain := siterules.SiteGain(name, bases[0], next); gain != "" {
 		effects.Add(command.Effect{Kind: command.EffectExpose, Summary: name + " would " + gain})
 	}
 	if !change.NamesKeys() && slices.ContainsFunc(bases, func(was *command.SitePolicy) bool { return !was.Subset(name).Includes(next.Subset(name)) }) {

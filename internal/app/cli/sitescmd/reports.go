@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -54,18 +55,18 @@ takes a few seconds if the site is online.`,
 // a mistyped site would otherwise seem to have no failure.
 func reportsAt(ctx context.Context, c *client.Client, all []command.SiteReport, selectors []string) (_ []command.SiteReport, err error) {
 	var labels command.SiteLabels
-	if slices.ContainsFunc(selectors, command.SelectsByLabel) {
+	if slices.ContainsFunc(selectors, siterules.SelectsByLabel) {
 		if labels, _, err = c.SiteLabels(ctx); err != nil {
 			return nil, err
 		}
 	}
 	for _, s := range selectors {
-		if !slices.ContainsFunc(all, func(r command.SiteReport) bool { return command.SelectsSite(s, r.Site, labels[r.Site]) }) {
+		if !slices.ContainsFunc(all, func(r command.SiteReport) bool { return siterules.SelectsSite(s, r.Site, labels[r.Site]) }) {
 			return nil, problem.New("omit --site to see which sites report", "no report is from a site that matches %q", s)
 		}
 	}
 	return slices.DeleteFunc(all, func(r command.SiteReport) bool {
-		return !slices.ContainsFunc(selectors, func(s string) bool { return command.SelectsSite(s, r.Site, labels[r.Site]) })
+		return !slices.ContainsFunc(selectors, func(s string) bool { return siterules.SelectsSite(s, r.Site, labels[r.Site]) })
 	}), nil
 }
 

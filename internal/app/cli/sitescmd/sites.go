@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -86,7 +87,7 @@ func markReachability(sites []listedSite, faulty []command.FaultyLink) {
 			s := &site.Servers[i]
 			switch since, err := time.ParseDuration(s.LastContact); {
 			case s.State != "unknown":
-			case err == nil && since < command.SilentAfter:
+			case err == nil && since < nodestatus.SilentAfter:
 				s.State = "reachable"
 			case slices.ContainsFunc(faulty, func(l command.FaultyLink) bool { return l.To == s.Name }):
 				s.State = "unreachable"

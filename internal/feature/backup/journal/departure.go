@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -57,7 +58,7 @@ func (m *Manifest) addDeparture(d Departure) {
 
 // RecordDeparture records a move at the location that the backup has left, unless another writer has taken that
 // over. reached is as in Departure. A location without a manifest is an error, because its volume may be unmounted.
-func RecordDeparture(ctx context.Context, move command.BackupMove, reached command.PointInTime) error {
+func RecordDeparture(ctx context.Context, move backupcoverage.BackupMove, reached command.PointInTime) error {
 	s, err := Locate(move.From)
 	if err != nil {
 		return err

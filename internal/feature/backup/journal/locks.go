@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backupcoverage"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -22,7 +24,7 @@ type Locks struct {
 	sessions    map[string]command.Session
 	held        map[string]command.WitnessedLock // by key
 	lists       map[string]command.Record        // the holders of semaphores, by key
-	deleted     command.DeletedLocks
+	deleted     lossreport.DeletedLocks
 	retained    map[string]command.WitnessedLock // from the base, by key
 	pause       command.LockPause
 	pausedAt    uint64 // the revision of pause
@@ -61,7 +63,7 @@ func (t *Locks) Observe(c *command.Change) {
 		t.required = nil
 		_ = json.Unmarshal(rec.Value, &t.required) // a delete has no value
 	case strings.HasPrefix(rec.Key, store.SpaceSettings+command.SettingsOfCoverage):
-		var record command.CoverageRecord
+		var record backupcoverage.CoverageRecord
 		_ = json.Unmarshal(rec.Value, &record) // a delete has no value
 		t.unrecovered[strings.Clone(rec.Key)] = record.Unrecovered
 	case rec.Key == "", rec.Key[0] == 0:

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -238,7 +239,7 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 				return fn(c)
 			})
 			var mode command.ACLMode
-			var mirrored command.MirroredScopes
+			var mirrored mirrorscope.MirroredScopes
 			locks := NewLocks()
 			info, err = r.ReplayLocks(ctx, p, p.Revision, locks, func(c *command.Change) error {
 				snapfile.NoteACLMode(&c.Record, &mode)

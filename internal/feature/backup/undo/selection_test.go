@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -32,7 +33,7 @@ func writeAs(t *testing.T, c Cluster, token string, ops ...string) uint64 {
 			txn.Ops = append(txn.Ops, command.TxnOp{Verb: command.VerbDelete, Key: key[1:]})
 		}
 	}
-	res, err := c.Propose(command.WithAuthor(t.Context(), &command.Author{Accessor: command.UUID{token[0]}, Token: token}), &txn)
+	res, err := c.Propose(provenance.WithAuthor(t.Context(), &command.Author{Accessor: command.UUID{token[0]}, Token: token}), &txn)
 	if err != nil || !res.OK {
 		t.Fatal(res, err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 func contents(t *testing.T, c Cluster, revision uint64) string {
@@ -42,7 +43,7 @@ func TestRun_KeepsWritesByOtherAuthors(t *testing.T) {
 					verb := map[byte]command.Verb{'+': command.VerbSet, '-': command.VerbDelete, '!': command.VerbLock}[key[0]]
 					txn.Ops = append(txn.Ops, command.TxnOp{Verb: verb, Key: key[1:], Value: []byte(value), Session: "s"})
 				}
-				res, _ := c.Propose(command.WithAuthor(t.Context(), &command.Author{Accessor: who}), &txn)
+				res, _ := c.Propose(provenance.WithAuthor(t.Context(), &command.Author{Accessor: who}), &txn)
 				return res.Revision
 			}
 			c.Do(&command.SessionCreate{Session: command.Session{ID: "s"}})

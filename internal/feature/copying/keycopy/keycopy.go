@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/keyplan"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 var (
@@ -105,7 +106,7 @@ func (r *Request) readSources(v command.View) (sources []command.Record, more bo
 // addOperations adds the operations for the sources to s. All checks come first, because a key may be
 // both a source and a target.
 func (r *Request) addOperations(v command.View, sources []command.Record, s *Step) error {
-	mirrored, err := command.ReadMirroredScopes(v)
+	mirrored, err := mirrorscope.ReadMirroredScopes(v)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -41,7 +42,7 @@ func newCluster(t *testing.T, contents string) *cluster {
 
 func (c *cluster) apply(cmd command.Command) bool {
 	c.index++
-	return c.fsm.Apply(&raft.Log{Index: c.index, Term: 1, Data: command.Append(command.NewEntry(0), cmd)}).([]command.Result)[0].OK
+	return c.fsm.Apply(&raft.Log{Index: c.index, Term: 1, Data: command.Append(logentry.NewEntry(0), cmd)}).([]command.Result)[0].OK
 }
 
 func (c *cluster) read(fn func(command.View) error) error {

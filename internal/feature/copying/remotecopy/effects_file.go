@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 // File holds the statements of a source file about its keys. A field is zero if the file does not state it.
@@ -21,7 +22,7 @@ type File struct {
 	// Prefixes lists the prefixes that were exported.
 	Prefixes []string
 	// Mirrored lists the scopes that the cluster held as mirrors.
-	Mirrored command.MirroredScopes
+	Mirrored mirrorscope.MirroredScopes
 }
 
 // ofFile finds the effects of a file that do not depend on the target's keys.
@@ -62,6 +63,6 @@ func (e *targetEffects) ofReplacementFromFile(k command.KeyResult) {
 
 // mirrorsLack reports whether the keys under prefix come from mirrors, of which none is known to have copied key.
 func (f *File) mirrorsLack(prefix, key string) bool {
-	return slices.ContainsFunc(f.Mirrored, func(s command.MirroredScope) bool { return s.Overlaps(command.Scope{Prefix: prefix}) }) &&
-		!slices.ContainsFunc(f.Mirrored, func(s command.MirroredScope) bool { return !s.Copy.Unfinished && s.Contains(key) })
+	return slices.ContainsFunc(f.Mirrored, func(s mirrorscope.MirroredScope) bool { return s.Overlaps(command.Scope{Prefix: prefix}) }) &&
+		!slices.ContainsFunc(f.Mirrored, func(s mirrorscope.MirroredScope) bool { return !s.Copy.Unfinished && s.Contains(key) })
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -50,8 +51,8 @@ func must(t *testing.T, err error) {
 func (n *testNode) Propose(_ context.Context, c command.Command) (command.Result, error) {
 	index := <-n.index + 1
 	defer func() { n.index <- index }()
-	entry := command.Append(command.NewEntry(0), c)
-	command.SetTime(entry, command.Stamp(index), time.Now())
+	entry := command.Append(logentry.NewEntry(0), c)
+	logentry.SetTime(entry, command.Stamp(index), time.Now())
 	return n.fsm.Apply(&raft.Log{Index: index, Term: 1, Data: entry}).([]command.Result)[0], nil
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // PreviewOfMirror is the Reason of a job that previews a mirror, to which schemas do not apply. Earlier
@@ -34,7 +35,7 @@ func (c *call) validate(ctx context.Context, items []Item) (invalid []Rejection,
 	if err != nil || schemas == nil {
 		return nil, err
 	}
-	ctx = command.WithAuthor(ctx, &c.Author)
+	ctx = provenance.WithAuthor(ctx, &c.Author)
 	for i, it := range items {
 		if it.Deleted || !it.loaded() || c.scope.Excepts(it.Key) {
 			continue

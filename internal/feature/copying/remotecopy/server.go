@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 // MaxExcept is the maximum number of prefixes that a scope may exclude.
@@ -179,8 +180,8 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		mirrors, err := Mirrors(v)
 		mirrors = slices.DeleteFunc(mirrors, func(m Owned) bool { return !m.Overlaps(c.scope) })
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
-		released, _, _ := command.ReadReleasedMirrors(v) // only a warning depends on them
-		info.Released = slices.DeleteFunc(released, func(m command.ReleasedMirror) bool { return !m.Overlaps(c.scope) })
+		released, _, _ := mirrorscope.ReadReleasedMirrors(v) // only a warning depends on them
+		info.Released = slices.DeleteFunc(released, func(m mirrorscope.ReleasedMirror) bool { return !m.Overlaps(c.scope) })
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
 		if member, ok := v.(memberView); ok {
 			_, began := member.LastRecovery()

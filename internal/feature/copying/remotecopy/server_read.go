@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -98,7 +99,7 @@ func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err
 	}
 	defer c.Slots.Release(user, 1)
 	err = c.viewAt(ctx, readStale, at, func(v command.View) (err error) {
-		mirrored, err := command.ReadMirroredScopes(v)
+		mirrored, err := mirrorscope.ReadMirroredScopes(v)
 		if err == nil {
 			page, err = q.evaluate(&viewTable{view: v, scope: c.scope, revision: cmp.Or(at.Revision, v.Revision()), mirrored: mirrored})
 		}
@@ -111,7 +112,7 @@ func (c *call) changes(ctx context.Context, q *ChangeQuery) (found Changes, err 
 	changed, stop := c.Node.Watch(command.Target{Kind: command.TargetPrefix, Key: c.scope.Prefix})
 	defer stop()
 	gather := func(v command.View) (err error) {
-		mirrored, err := command.ReadMirroredScopes(v)
+		mirrored, err := mirrorscope.ReadMirroredScopes(v)
 		if err == nil {
 			found, err = (&viewTable{view: v, scope: c.scope, mirrored: mirrored}).changes(q)
 		}
@@ -136,7 +137,7 @@ type viewTable struct {
 	view     command.View
 	scope    command.Scope
 	revision uint64
-	mirrored command.MirroredScopes
+	mirrored mirrorscope.MirroredScopes
 
 	// These fields cache the last author that was decoded: its encoded form, and the result.
 	author  []byte

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // maxMirror is the maximum size of a mirror's JSON description, in bytes.
@@ -24,7 +25,7 @@ func (c *call) propose(ctx context.Context, cmd command.Command) (command.Result
 	if c.who != nil {
 		c.who.Sign(&author)
 	}
-	res, err := c.Node.Propose(command.WithAuthor(ctx, &author), cmd)
+	res, err := c.Node.Propose(provenance.WithAuthor(ctx, &author), cmd)
 	return res, cmp.Or(err, res.Err)
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 // Store gives access to the keys of one scope in a Holdfast cluster, another system or a file. Its
@@ -147,7 +148,7 @@ type Info struct {
 	// Mirrors lists the mirrors that own keys in the scope.
 	Mirrors []Owned `json:",omitempty"`
 	// Released lists the earlier mirrors of keys in the scope, oldest first.
-	Released []command.ReleasedMirror `json:",omitempty"`
+	Released []mirrorscope.ReleasedMirror `json:",omitempty"`
 	// LockPause is as in command.SourceGuarantees.
 	LockPause time.Duration `json:",omitempty"`
 	// Journaled lists the prefixes, relative to the scope, under which writes wait for journals.

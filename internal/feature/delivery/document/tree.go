@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -20,7 +21,7 @@ const (
 	kindPlain
 	kindBinary
 	kindMap
-	kindList kind = command.DocumentList
+	kindList kind = keyrecord.DocumentList
 )
 
 func (k kind) isContainer() bool { return k == kindMap || k == kindList }
@@ -28,19 +29,19 @@ func (k kind) isContainer() bool { return k == kindMap || k == kindList }
 func encodeFlags(k kind, plainName bool) uint64 {
 	switch {
 	case plainName:
-		return command.DocumentFlags + command.DocumentPlainName + uint64(k)
+		return keyrecord.DocumentFlags + keyrecord.DocumentPlainName + uint64(k)
 	case k == kindString:
 		return 0
 	}
-	return command.DocumentFlags + uint64(k)
+	return keyrecord.DocumentFlags + uint64(k)
 }
 
 func decodeFlags(flags uint64) (k kind, plainName bool) {
-	n := flags - command.DocumentFlags // smaller flags wrap around, and are out of range too
-	if k = kind(n % command.DocumentPlainName); n >= 2*command.DocumentPlainName || k > kindList {
+	n := flags - keyrecord.DocumentFlags // smaller flags wrap around, and are out of range too
+	if k = kind(n % keyrecord.DocumentPlainName); n >= 2*keyrecord.DocumentPlainName || k > kindList {
 		return kindString, false
 	}
-	return k, n >= command.DocumentPlainName
+	return k, n >= keyrecord.DocumentPlainName
 }
 
 // node is a value in a document of any format.

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/kvexport"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -47,7 +48,7 @@ type Info struct {
 	IsExport bool
 	// LeftBehind has notes about other contents of the file, which are not transferred.
 	LeftBehind []string
-	Mirrored   command.MirroredScopes
+	Mirrored   mirrorscope.MirroredScopes
 }
 
 // ReadKeys detects the format of f and calls add for each key in it.

@@ -90,7 +90,7 @@ type Edge struct {
 	server *upstream.Server
 	finder finder
 	outbox *sitereport.Outbox
-	// process is as in command.EdgeHost.
+	// process is as in edgeinfo.EdgeHost.
 	process string
 
 	// upstream is the link that the edge follows, or nil. rerouted signals a change of it or of its

@@ -10,6 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
@@ -157,7 +159,7 @@ func (e *Edge) Propose(ctx context.Context, c command.Command) (res command.Resu
 	if err := command.Validate(c); err != nil {
 		return res, err
 	}
-	req := command.AppendProposal(protocol.AppendForwarded(ctx, nil, e.cfg.Self.Name), &command.Proposal{Author: command.AuthorOf(ctx), Command: c})
+	req := command.AppendProposal(protocol.AppendForwarded(ctx, nil, e.cfg.Self.Name), &command.Proposal{Author: provenance.AuthorOf(ctx), Command: c})
 	repeatable, unknown := command.TraitsOf(c).OnceKey != "", error(nil)
 	err = e.withUpstream(ctx, func(u *uplink) (bool, error) {
 		b, err := u.link.Call(ctx, protocol.MethodPropose, req, 0)
@@ -212,7 +214,7 @@ func (e *Edge) CheckSession(ctx context.Context, id string) error {
 
 // Login passes a login or a logout to the leader. If a response is lost, the request is repeated,
 // which at worst leaves a token whose secret no client has.
-func (e *Edge) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
+func (e *Edge) Login(ctx context.Context, l provenance.Login) (json.RawMessage, error) {
 	return e.ask(ctx, protocol.Query{Kind: protocol.QueryLogin, Arg: string(bytesutil.MustJSON(l))})
 }
 
@@ -230,13 +232,13 @@ func (e *Edge) Export(ctx context.Context, prefix string, revision uint64, fn fu
 }
 
 // NoteWaiter records that a client of this edge waits for the lock on key.
-func (e *Edge) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
+func (e *Edge) NoteWaiter(key string, w nodestatus.Waiter) (done func(linger time.Duration)) {
 	w.Node = e.cfg.Self.Name
 	return e.waiters.Note(key, w, e.Clock().Monotonic)
 }
 
 // Waiters lists the clients of this edge that wait for locks. It knows nothing of other nodes' clients.
-func (e *Edge) Waiters(context.Context) command.Waiters {
+func (e *Edge) Waiters(context.Context) nodestatus.Waiters {
 	all := e.waiters.List(e.Clock().Monotonic())
 	all.Partial = true
 	return all
@@ -253,8 +255,8 @@ func (e *Edge) Replicas(ctx context.Context) ([]command.Replica, error) {
 }
 
 // Health returns the leader's view of the members.
-func (e *Edge) Health(ctx context.Context) (command.Health, error) {
-	return protocol.FromJSON[command.Health](e.ask(ctx, protocol.Query{Kind: protocol.QueryHealth}))
+func (e *Edge) Health(ctx context.Context) (nodestatus.Health, error) {
+	return protocol.FromJSON[nodestatus.Health](e.ask(ctx, protocol.Query{Kind: protocol.QueryHealth}))
 }
 
 // notOnEdge returns the error for a request that only a member can serve.
@@ -273,8 +275,8 @@ func (e *Edge) Restore(context.Context, io.Reader) (uint64, error) {
 }
 
 // LocalHealth fails on an edge.
-func (e *Edge) LocalHealth() (command.Health, error) {
-	return command.Health{}, notOnEdge("describe Raft's configuration")
+func (e *Edge) LocalHealth() (nodestatus.Health, error) {
+	return nodestatus.Health{}, notOnEdge("describe Raft's configuration")
 }
 
 // TransferLeader fails on an edge.

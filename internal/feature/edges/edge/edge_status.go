@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
 )
@@ -153,13 +154,13 @@ func (e *Edge) diskState() command.DiskState {
 }
 
 // Status returns the edge's view of itself and of the cluster. The Raft indexes in it are revisions.
-func (e *Edge) Status() command.NodeStatus {
+func (e *Edge) Status() nodestatus.NodeStatus {
 	self, info, head, r := &e.cfg.Self, e.cluster(), e.cfg.Replica.State().Head, e.route()
-	s := command.NodeStatus{
+	s := nodestatus.NodeStatus{
 		ID: self.ID, Name: self.Name, Site: self.Site, HTTPAddr: self.HTTP, RaftAddr: self.Address, Version: self.Version,
 		Cluster: info.Cluster, State: "Learner", Term: r.Term, Started: e.status.started,
 		LastIndex: head.Revision, CommitIndex: head.Revision, AppliedIndex: head.Revision, Revision: head.Revision, Lineage: head.Lineage,
-		RoundTrip: e.RoundTrip(), Degraded: e.degraded(), Disk: command.Disk{State: e.diskState()},
+		RoundTrip: e.RoundTrip(), Degraded: e.degraded(), Disk: nodestatus.Disk{State: e.diskState()},
 	}
 	s.LastContact, _ = e.LastContact()
 	for _, m := range info.Members {
@@ -240,8 +241,8 @@ func (e *Edge) HomeTime(ctx context.Context) (time.Time, error) {
 }
 
 // LagHistory returns the lag of the members during the last hour. It is empty while the edge is cut off.
-func (e *Edge) LagHistory(ctx context.Context) command.LagHistory {
-	history, _ := askBriefly[command.LagHistory](ctx, e, protocol.QueryLag)
+func (e *Edge) LagHistory(ctx context.Context) nodestatus.LagHistory {
+	history, _ := askBriefly[nodestatus.LagHistory](ctx, e, protocol.QueryLag)
 	return history
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -27,7 +28,7 @@ func (f *follower) reportLocks(ctx context.Context, p protocol.Plan, head subset
 		}
 		return witnessView{v, common}, err
 	}
-	err := command.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
+	err := lossreport.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
 		// Deferred changes may have deleted the key of a lock that is still held.
 		w.Wall, w.Unreadable = head.Wall, w.Unreadable || f.cfg.Replica.Corruptions() != nil || f.cfg.Replica.Deferred().Until > common
 		if !w.ConcernsLocks() { // the upstream has reported the revision
@@ -136,7 +137,7 @@ func replacedRecords(old, next *subset.Catalog) (reports []command.WitnessedReco
 			reports = append(reports, command.WitnessedRecords{Incomplete: true})
 		}
 	}
-	for chunk := range slices.Chunk(names, command.RecordsPerReport) {
+	for chunk := range slices.Chunk(names, lossreport.RecordsPerReport) {
 		r := command.WitnessedRecords{Versions: map[string]command.RecordVersion{}}
 		for _, entry := range chunk {
 			if name, ok := strings.CutPrefix(entry, subset.EntryOfSetting); ok && command.IsSecurityRecord(name) {
@@ -158,9 +159,9 @@ type witnessView struct {
 	common uint64
 }
 
-// RetainedLocks calls fn for the command.DeletedLocks under prefix.
+// RetainedLocks calls fn for the lossreport.DeletedLocks under prefix.
 func (v witnessView) RetainedLocks(prefix string, fn func(key, session string) bool) error {
-	var deleted command.DeletedLocks
+	var deleted lossreport.DeletedLocks
 	after := command.EndOf(max(v.common, v.OldestRevision(), v.Restored()))
 	err := v.ChangesAfter(prefix, after, v.Revision(), func(c command.Change) bool {
 		if c.Record.Session != "" {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -37,7 +38,7 @@ func (e *Edge) answerInquiries(ctx context.Context, u *uplink) {
 }
 
 // inspect answers an inquiry for this edge, or passes it on to the edge that it names.
-func (e *Edge) inspect(ctx context.Context, q command.EdgeInquiry) (result command.EdgeInspection, err error) {
+func (e *Edge) inspect(ctx context.Context, q edgeinfo.EdgeInquiry) (result edgeinfo.EdgeInspection, err error) {
 	if q.ID != e.cfg.Self.ID {
 		return e.server.Inspect(ctx, q)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -152,7 +153,7 @@ func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
 					lost, _, err := leader.kv().LostSecurity(w.ctx)
 					want := []command.LostRecord{{Description: "ACL token " + tokens[0].AccessorID}, {Description: "site policy shop"}}
 					if c.corrupt == "a till" {
-						want = slices.Insert(want, 0, command.LostRecord{Description: command.UnknownRecords("an edge at site shop").Description})
+						want = slices.Insert(want, 0, command.LostRecord{Description: lossreport.UnknownRecords("an edge at site shop").Description})
 					}
 					if !slices.Equal(lost.Records, want) {
 						w.Errorf("lost security changes: got %v, %v, want %v", lost.Records, err, want)

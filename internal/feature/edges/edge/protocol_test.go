@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -78,9 +79,9 @@ func TestSegments_SeparateHeldKeysFromNewOnes(t *testing.T) {
 	}{
 		{command.Subset{"a/", "b/"}, command.Subset{"a/"}, []string{"a/..a0", "b/..b0"}},
 		{command.Subset{"a/b/"}, command.Subset{"a/"}, []string{"a/b/..a/b0"}},
-		{command.AllKeys(), command.Subset{"a", "b", "d"}, []string{"..a", "a..b", "b..c", "c..d", "d..e", "e.."}},
+		{keyrecord.AllKeys(), command.Subset{"a", "b", "d"}, []string{"..a", "a..b", "b..c", "c..d", "d..e", "e.."}},
 		{command.Subset{"a"}, command.Subset{"a\xff"}, []string{"a..a\xff", "a\xff..b"}},
-		{command.AllKeys(), command.Subset{"\xff"}, []string{"..\xff", "\xff.."}},
+		{keyrecord.AllKeys(), command.Subset{"\xff"}, []string{"..\xff", "\xff.."}},
 	} {
 		var got []string
 		for _, s := range segments(c.wanted, c.held) {

@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 const (
@@ -24,7 +25,7 @@ func (es *Survey) noteRival(old node.StoredEdge, r command.EdgeRecord) {
 		return
 	}
 	old.Clone = command.EdgeClone{
-		Problem: "two hosts use this edge's name, " + command.DescribeHosts(old.Address, r.Address) + "; " + r.ID + " is rejected",
+		Problem: "two hosts use this edge's name, " + edgeinfo.DescribeHosts(old.Address, r.Address) + "; " + r.ID + " is rejected",
 		Seen:    now.UTC(), Proven: old.Clone.Proven && old.Clone.IsRecent(now),
 	}
 	es.storeClones(old.ReplaceWith(old.EdgeRecord))

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -12,12 +13,12 @@ import (
 // Feed is the part of a member that feeds edges.
 type Feed interface {
 	// Reports returns what the member knows about the edges that it feeds or has fed. It returns only the
-	// edges whose site matches a name or a pattern, as defined by command.MatchSite.
-	Reports(sites string) []command.EdgeSighting
+	// edges whose site matches a name or a pattern, as defined by siterules.MatchSite.
+	Reports(sites string) []edgeinfo.EdgeSighting
 	// HasEdges reports whether an edge is connected, or has followed the member since it started.
 	HasEdges() bool
 	// Inspect passes an inquiry on to an edge that the member feeds.
-	Inspect(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error)
+	Inspect(ctx context.Context, q edgeinfo.EdgeInquiry) (edgeinfo.EdgeInspection, error)
 }
 
 // New returns a Registry that serves no calls of other nodes.

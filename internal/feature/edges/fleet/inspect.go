@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
@@ -18,7 +19,7 @@ const inspectTimeout = 25 * time.Second
 
 // memberInquiry is the request of MethodInspectEdge.
 type memberInquiry struct {
-	command.EdgeInquiry
+	edgeinfo.EdgeInquiry
 	// Member is the ID of the member that feeds the edge.
 	Member string
 }
@@ -26,7 +27,7 @@ type memberInquiry struct {
 // InspectEdge passes an inquiry to the edge that it names, and returns the response. The
 // inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
 // command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
-func (er *Registry) InspectEdge(ctx context.Context, inquiry command.EdgeInquiry) (result command.EdgeInspection, _ error) {
+func (er *Registry) InspectEdge(ctx context.Context, inquiry edgeinfo.EdgeInquiry) (result edgeinfo.EdgeInspection, _ error) {
 	name := inquiry.Name
 	stored, err := er.stored(name)
 	if err != nil {
@@ -73,20 +74,20 @@ func errNotConnected(name string, report command.EdgeReport, silent []string) er
 }
 
 // answerInspect serves MethodInspectEdge.
-func (er *Registry) answerInspect(ctx context.Context, _ command.Hello, q memberInquiry) (command.EdgeInspection, error) {
+func (er *Registry) answerInspect(ctx context.Context, _ command.Hello, q memberInquiry) (edgeinfo.EdgeInspection, error) {
 	return er.inquireAt(ctx, q.Member, q)
 }
 
 // inquireAt passes an inquiry to the member with the given ID, which may be this node.
-func (er *Registry) inquireAt(ctx context.Context, id string, q memberInquiry) (command.EdgeInspection, error) {
+func (er *Registry) inquireAt(ctx context.Context, id string, q memberInquiry) (edgeinfo.EdgeInspection, error) {
 	if id == er.host.ID && er.Feed == nil {
-		return command.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.host.Cfg.Self.Name)
+		return edgeinfo.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.host.Cfg.Self.Name)
 	} else if id == er.host.ID {
 		return er.Feed.Inspect(ctx, q.EdgeInquiry)
 	}
 	ctx, cancel := context.WithTimeout(ctx, er.host.AnySiteTimeout(inspectTimeout))
 	defer cancel()
-	result, err := node.CallJSON[command.EdgeInspection](id, q, func(req []byte) ([]byte, error) {
+	result, err := node.CallJSON[edgeinfo.EdgeInspection](id, q, func(req []byte) ([]byte, error) {
 		return er.host.Transport.Call(ctx, id, peerproto.MethodInspectEdge, req)
 	})
 	if _, coded := errors.AsType[*command.Error](err); err != nil && (!coded || errors.Is(err, command.ErrOutcomeUnknown)) {

@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -64,9 +66,9 @@ var labelPattern = regexp.MustCompile(`^[ -~]{0,300}$`)
 func validateEdge(r command.EdgeRecord) error {
 	random, named := strings.CutPrefix(r.ID, r.Name+"-")
 	switch {
-	case !command.NamePattern.MatchString(r.Name):
+	case !siterules.NamePattern.MatchString(r.Name):
 		return command.ErrInvalidCommand.With("%.80q is not a valid name for an edge", r.Name)
-	case !command.NamePattern.MatchString(r.Site):
+	case !siterules.NamePattern.MatchString(r.Site):
 		return command.ErrInvalidCommand.With("%.80q is not a valid name for a site", r.Site)
 	case !named || strings.Contains(random, "-") || !node.IsNodeID(r.ID):
 		return command.ErrInvalidCommand.With("the ID %.80q does not consist of the name %s, a hyphen and a random part", r.ID, r.Name)
@@ -217,7 +219,7 @@ func (er *Registry) admitWithoutKeys(m command.Member, p *command.SitePolicy, ha
 			return err
 		}
 		defer v.Close()
-		edges, err := command.ReadEdges(v)
+		edges, err := edgeinfo.ReadEdges(v)
 		if err != nil || !slices.ContainsFunc(edges, func(e command.EdgeRecord) bool { return e.Site == m.Site }) {
 			return err
 		}

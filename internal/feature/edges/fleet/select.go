@@ -5,12 +5,13 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // Selected returns the status and the labels of the edges whose site matches a selector. The members
 // are asked only by the selector's pattern, so that they need not agree on the labels.
 func (es *Survey) Selected(ctx context.Context, selector string) (command.Edges, error) {
-	pattern, _ := command.SplitSiteSelector(selector)
+	pattern, _ := siterules.SplitSiteSelector(selector)
 	all, err := es.Edges(ctx, pattern)
 	if err != nil || len(all.Edges) == 0 {
 		return all, err
@@ -22,6 +23,6 @@ func (es *Survey) Selected(ctx context.Context, selector string) (command.Edges,
 	for i := range all.Edges {
 		all.Edges[i].Labels = rules.Labels[all.Edges[i].Site]
 	}
-	all.Edges = slices.DeleteFunc(all.Edges, func(e command.Edge) bool { return !command.SelectsSite(selector, e.Site, e.Labels) })
+	all.Edges = slices.DeleteFunc(all.Edges, func(e command.Edge) bool { return !siterules.SelectsSite(selector, e.Site, e.Labels) })
 	return all, nil
 }

@@ -10,7 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
@@ -45,7 +47,7 @@ type registeredEdges struct {
 // MethodAllEdgeReports.
 type Reports struct {
 	// ByID holds the best report of each edge.
-	ByID map[string]command.EdgeSighting `json:"by_id,omitempty"`
+	ByID map[string]edgeinfo.EdgeSighting `json:"by_id,omitempty"`
 	// Silent holds the sorted names of the members that did not respond.
 	Silent []string `json:"silent,omitempty"`
 }
@@ -96,7 +98,7 @@ func (es *Survey) Registered(sites string) (matching []node.StoredEdge, err erro
 		return nil, err
 	}
 	for _, r := range cached.records {
-		if command.MatchSite(sites, r.Site) {
+		if siterules.MatchSite(sites, r.Site) {
 			matching = append(matching, r)
 		}
 	}
@@ -248,9 +250,9 @@ func (rs *Reports) merge(other Reports) {
 	}
 }
 
-func (rs *Reports) add(r command.EdgeSighting) {
+func (rs *Reports) add(r edgeinfo.EdgeSighting) {
 	if rs.ByID == nil {
-		rs.ByID = map[string]command.EdgeSighting{}
+		rs.ByID = map[string]edgeinfo.EdgeSighting{}
 	}
 	if known, ok := rs.ByID[r.ID]; ok {
 		known.Merge(r)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -268,12 +269,12 @@ const (
 
 // AppendForwarded appends the beginning of a forwarded request. self is the name of this edge.
 func AppendForwarded(ctx context.Context, b []byte, self string) []byte {
-	var proof command.Proof
-	given := command.ProofOf(ctx)
+	var proof provenance.Proof
+	given := provenance.ProofOf(ctx)
 	if given != nil {
 		proof = *given
 	}
-	if origin := command.EdgeIn(ctx); origin != nil {
+	if origin := provenance.EdgeIn(ctx); origin != nil {
 		self = origin.Node
 	}
 	return bytesutil.AppendText(bytesutil.AppendText(append(b, Flags(given != nil, proof.Checked)), self), proof.Secret)
@@ -285,7 +286,7 @@ func DecodeForwarded(ctx context.Context, b []byte, site string) (_ context.Cont
 	f := &bytesutil.Fields{Left: b}
 	has, node, secret := f.Byte(), decodeString(f), decodeString(f)
 	if has&forwardedProof != 0 {
-		ctx = command.WithProof(ctx, command.Proof{Secret: secret, Checked: has&forwardedChecked != 0})
+		ctx = provenance.WithProof(ctx, provenance.Proof{Secret: secret, Checked: has&forwardedChecked != 0})
 	}
-	return command.WithEdge(ctx, command.EdgeOrigin{Node: node, Site: site}), f.Left, f.Err()
+	return provenance.WithEdge(ctx, provenance.EdgeOrigin{Node: node, Site: site}), f.Left, f.Err()
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -59,5 +60,5 @@ func (p Plan) Loses(at uint64, c *subset.Catalog) bool {
 
 // Skips reports whether the catalog records a jump over the revision at, even one that the keys have not made yet.
 func Skips(c *subset.Catalog, at uint64) bool {
-	return slices.ContainsFunc(c.Cluster().Forks, func(f command.Fork) bool { return f.Revision < at && at < f.Begins })
+	return slices.ContainsFunc(c.Cluster().Forks, func(f epochs.Fork) bool { return f.Revision < at && at < f.Begins })
 }

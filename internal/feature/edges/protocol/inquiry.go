@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
 // An upstream cannot call an edge, so each edge keeps one MethodAwaitInquiry pending. The response
@@ -24,12 +25,12 @@ const (
 // Inquiry is the response to MethodAwaitInquiry.
 type Inquiry struct {
 	Serial uint64
-	command.EdgeInquiry
+	edgeinfo.EdgeInquiry
 }
 
 // Answer is the request of MethodAnswer.
 type Answer struct {
 	Serial uint64
-	Result command.EdgeInspection
+	Result edgeinfo.EdgeInspection
 	Error  []byte `json:",omitempty"` // see command.EncodeError
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -69,7 +70,7 @@ type Greeting struct {
 	Datacenter string
 	// Level is the sender's command level. Edges below command.LevelExpiry do not send it.
 	Level uint32 `json:",omitempty"`
-	// Process is as in command.EdgeHost.
+	// Process is as in edgeinfo.EdgeHost.
 	Process string `json:",omitempty"`
 }
 
@@ -166,8 +167,8 @@ type FedEdge struct {
 	// Cloned is set if the relay has seen two hosts with the edge's ID. The edge then counts as behind.
 	Cloned bool `json:",omitempty"`
 	// Host describes the edge's process, and Link is a random number that identifies its current link.
-	Host command.EdgeHost `json:",omitzero"`
-	Link uint32           `json:",omitempty"`
+	Host edgeinfo.EdgeHost `json:",omitzero"`
+	Link uint32            `json:",omitempty"`
 	// TLS is set if that link uses TLS.
 	TLS bool `json:",omitempty"`
 	// AliveWithin, if it is not 0, is how long before this report the edge was certainly following on that link.
@@ -194,11 +195,11 @@ type Query struct {
 const (
 	QuerySites      = "sites"      // nothing -> []command.Site
 	QueryReplicas   = "replicas"   // nothing -> []command.Replica
-	QueryHealth     = "health"     // nothing -> command.Health
-	QueryLag        = "lag"        // nothing -> command.LagHistory
+	QueryHealth     = "health"     // nothing -> nodestatus.Health
+	QueryLag        = "lag"        // nothing -> nodestatus.LagHistory
 	QueryTime       = "time"       // nothing -> the time on the leader's clock
 	QueryEdges      = "edges"      // site pattern -> command.Edges
-	QueryLogin      = "login"      // command.Login as JSON -> the leader's response
+	QueryLogin      = "login"      // provenance.Login as JSON -> the leader's response
 	QueryWitness    = "witness"    // command.Witness as JSON -> null
 	QueryConditions = "conditions" // nothing -> command.Conditions
 	QueryValidate   = "validate"   // Validation as JSON -> whether a schema may apply

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -21,7 +22,7 @@ const (
 	// only a number of bytes limits that wait. It takes about 5 s at 50 kB/s.
 	MaxServingPage = 256 << 10
 	// MaxRanges is the number of ranges in one request.
-	MaxRanges = command.MaxSubsetPrefixes
+	MaxRanges = siterules.MaxSubsetPrefixes
 	// scanStep is the number of bytes that a scan reads before it closes its view and opens another.
 	scanStep = 1 << 20
 )

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // The summaries in this file name no site, so that all sites with the same change share one effect.
@@ -18,7 +19,7 @@ func prefixesBeyond(site string, p *command.SitePolicy, subset, limit command.Su
 	if p != nil {
 		for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
 			if prefix != "" {
-				spelled[command.ExpandSite(prefix, site)] = prefix
+				spelled[siterules.ExpandSite(prefix, site)] = prefix
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/health"
 )
@@ -35,6 +36,6 @@ func Conditions(policies command.SitePolicies, f health.Facts) []command.Conditi
 }
 
 func misusesPlaceholder(prefix string) bool {
-	_, err := command.CheckPlaceholders(prefix)
-	return err != nil || command.MatchesLongerSites(prefix)
+	_, err := siterules.CheckPlaceholders(prefix)
+	return err != nil || siterules.MatchesLongerSites(prefix)
 }

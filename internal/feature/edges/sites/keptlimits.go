@@ -5,23 +5,25 @@ import (
 	"fmt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 )
 
 // writeRules holds the settings that decide which keys remote sites may change.
 type writeRules struct {
 	policies command.SitePolicies
 	sites    command.SiteLabels
-	kept     command.AllKeptPolicies
+	kept     keptrules.AllKeptPolicies
 }
 
 // readWriteRules returns the rules in v, or empty ones if no recovery has left kept policies.
 func readWriteRules(v command.View) (writeRules, error) {
-	kept, err := command.ReadKeptPolicies(v)
+	kept, err := keptrules.ReadKeptPolicies(v)
 	if err != nil || len(kept) == 0 {
 		return writeRules{}, err
 	}
 	policies, err := command.ReadSitePolicies(v)
-	sites, sitesErr := command.RemoteSites(v)
+	sites, sitesErr := edgeinfo.RemoteSites(v)
 	return writeRules{policies, sites, kept}, cmp.Or(err, sitesErr)
 }
 

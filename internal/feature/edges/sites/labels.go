@@ -9,7 +9,9 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -27,7 +29,7 @@ func getSiteLabels(x *http.Exchange) error {
 // putSiteLabels serves PUT /v1/site-labels/NAME, which sets and removes labels of one site.
 func putSiteLabels(x *http.Exchange) error {
 	site := x.PathArg()
-	if !command.NamePattern.MatchString(site) {
+	if !siterules.NamePattern.MatchString(site) {
 		return http.BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site)).Advise("send one request for each site, or use holdfast sites label")
 	}
 	var change command.LabelChange
@@ -67,7 +69,7 @@ type labelPlan struct {
 	command.LabeledSite
 	revision uint64
 	guard    command.SettingChange
-	// choice holds a command.KeyChoice if the site gets other keys.
+	// choice holds a keptrules.KeyChoice if the site gets other keys.
 	choice []command.SettingChange
 	// refusal is the released error for the first effect that the fields of the change do not accept.
 	refusal error
@@ -83,7 +85,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if err != nil {
 		return plan, err
 	}
-	old, err := command.DecodeLabels(site, value)
+	old, err := siterules.DecodeLabels(site, value)
 	if err != nil {
 		return plan, err
 	}
@@ -114,7 +116,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 		return plan, nil
 	}
 	if !slices.Equal(was.Subset(site), plan.Policy.Subset(site)) {
-		plan.choice = []command.SettingChange{command.KeyChoice(v, site)}
+		plan.choice = []command.SettingChange{keptrules.KeyChoice(v, site)}
 	}
 	members, err := v.Members()
 	for _, m := range members {

@@ -9,6 +9,10 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
+	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -74,12 +78,12 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 			put.Value, described = bytesutil.MustJSON(plan.Policy), plan.Policy.Describe("")
 		}
 		x.NoteObject(name, described)
-		released, err := command.ReleaseKeptSubsets(v, change)
+		released, err := keptrules.ReleaseKeptSubsets(v, change)
 		rules, endedErr := readWriteRules(v)
 		ended := rules.kept.ChangesTo(rules.after(name, change, plan.Policy).kept)
 		granted, grantedErr := recordGrants(v, name, plan.Policy)
 		if change.ChoosesKeys() {
-			granted = append(granted, command.KeyChoice(v, name))
+			granted = append(granted, keptrules.KeyChoice(v, name))
 		}
 		return &command.SettingsChange{Changes: append(slices.Concat(released, ended, granted), put, guard)}, cmp.Or(err, endedErr, grantedErr)
 	})
@@ -93,14 +97,14 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 	return x.ReplyValue(true)
 }
 
-// recordGrants calls command.RecordGrants for p, which replaces the named policy.
+// recordGrants calls keptrules.RecordGrants for p, which replaces the named policy.
 func recordGrants(v command.View, name string, p *command.SitePolicy) ([]command.SettingChange, error) {
 	before, err := command.ReadSitePolicies(v)
-	sites, sitesErr := command.RemoteSites(v)
+	sites, sitesErr := edgeinfo.RemoteSites(v)
 	if err = cmp.Or(err, sitesErr); err != nil {
 		return nil, err
 	}
-	return command.RecordGrants(v, p, before.Bases(name, sites))
+	return keptrules.RecordGrants(v, p, before.Bases(name, sites))
 }
 
 // planSitePolicy checks a change of the named policy, or its removal if change is nil, and returns its effect.
@@ -110,7 +114,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	if err != nil {
 		return plan, err
 	}
-	sites, err := command.RemoteSites(v)
+	sites, err := edgeinfo.RemoteSites(v)
 	if err != nil {
 		return plan, err
 	}
@@ -122,7 +126,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		bases = before.Bases(name, sites)
 		plan.Policy = change.Apply(bases[0])
 		err = cmp.Or(checkSitePolicy(v, plan.Policy), checkNewPlaceholders(plan.Policy, bases[0]))
-	case before.Named(name) == nil && !command.IsSiteName(name):
+	case before.Named(name) == nil && !siterules.IsSiteName(name):
 		err = errNoSuchPolicy(nil)
 	case before.Named(name) == nil:
 		err = errNoSuchPolicy(before.Select(name, sites[name]))
@@ -144,7 +148,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		}
 	}
 	if plan.CopiedFrom != "" { // Repeating a lost change would not reach the copy.
-		lost, err := command.ReadLostSecurity(v)
+		lost, err := lossreport.ReadLostSecurity(v)
 		if err != nil {
 			return plan, err
 		}
@@ -154,7 +158,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	}
 	// Scripts of earlier releases widen sites on purpose, so that needs no permission by default.
 	strict := before.Named("*").DeniesByDefault()
-	byLabel := func(p *command.SitePolicy) bool { return p != nil && command.SelectsByLabel(p.Site) }
+	byLabel := func(p *command.SitePolicy) bool { return p != nil && siterules.SelectsByLabel(p.Site) }
 	meter.isFirstPolicy = len(before) == 0
 	if change.ReleasesKeptSubsets() {
 		meter.releases = name
@@ -172,7 +176,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		}
 	}
 	// A site comes under the policy of a label only by a change of its labels, which has its own check.
-	if len(plan.Wider) == 0 && sites[name] == nil && (!change.NamesKeys() || !command.SelectsByLabel(name)) {
+	if len(plan.Wider) == 0 && sites[name] == nil && (!change.NamesKeys() || !siterules.SelectsByLabel(name)) {
 		if plan.Wider, err = meter.measureFuture(name, before, after); err != nil {
 			return plan, err
 		}
@@ -218,7 +222,7 @@ func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 		name  string
 	}{
 		{true, command.LevelSites, "site policies"},
-		{command.SelectsByLabel(p.Site), command.LevelFleets, "site labels"},
+		{siterules.SelectsByLabel(p.Site), command.LevelFleets, "site labels"},
 		{p.HistoryAge != "", command.LevelFleets, "limiting the history of edges"},
 		{p.NoKeys, command.LevelFleets, "edges that hold no keys"},
 		{len(p.Prefixes) > 0, command.LevelEdges, "the prefixes of edge sites"},
@@ -241,7 +245,7 @@ func checkNewPlaceholders(p, base *command.SitePolicy) error {
 		kept = slices.Concat(base.Prefixes, base.WritePrefixes)
 	}
 	for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
-		if _, err := command.CheckPlaceholders(prefix); err != nil && !slices.Contains(kept, prefix) {
+		if _, err := siterules.CheckPlaceholders(prefix); err != nil && !slices.Contains(kept, prefix) {
 			return http.BadRequest("Invalid site policy: " + err.Error())
 		}
 	}

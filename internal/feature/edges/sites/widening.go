@@ -10,6 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -77,7 +80,7 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 	if err != nil {
 		return nil, err
 	}
-	gain, from := command.SiteGain(site, was, is), describePolicy(was, site)
+	gain, from := siterules.SiteGain(site, was, is), describePolicy(was, site)
 	if !old.Includes(next.Intersect(was.Subset(site))) {
 		gain, from = "hold more keys", "the narrower prefixes that its edges have kept since a promotion or a rollback"
 		m.undoesNarrowing = true
@@ -137,7 +140,7 @@ func spansSites(p *command.SitePolicy, site string, others command.SitePolicies)
 	held := p.Subset(site)
 	writable := held
 	if len(p.WritePrefixes) > 0 {
-		writable = command.NewSubset(slices.Clone(p.WritePrefixes)...)
+		writable = keyrecord.NewSubset(slices.Clone(p.WritePrefixes)...)
 	}
 	return slices.ContainsFunc(others, func(o command.SitePolicy) bool {
 		return spans(held, o.Prefixes) || !p.ReadOnly && spans(writable, slices.Concat(o.Prefixes, o.WritePrefixes))
@@ -146,7 +149,7 @@ func spansSites(p *command.SitePolicy, site string, others command.SitePolicies)
 
 // measureLost returns a site to which the named new policy allows keys that a lost policy had withheld.
 func (m *gainMeter) measureLost(name string, sites command.SiteLabels, before, after command.SitePolicies) ([]command.WiderSite, error) {
-	kept, err := command.ReadKeptPolicies(m.view)
+	kept, err := keptrules.ReadKeptPolicies(m.view)
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +185,7 @@ func newOverlaps(p *command.SitePolicy, bases []*command.SitePolicy, all command
 		return slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Prefixes, p.WritePrefixes))))
 	}
 	for _, prefix := range prefixes(p) {
-		if !command.MatchesLongerSites(prefix) || slices.Contains(prefixes(bases[0]), prefix) {
+		if !siterules.MatchesLongerSites(prefix) || slices.Contains(prefixes(bases[0]), prefix) {
 			continue
 		}
 		site, owner, found := findOverlap(p.Site, prefix, all, sites)
@@ -203,7 +206,7 @@ func findOverlap(policy, prefix string, all command.SitePolicies, sites command.
 			continue
 		}
 		for _, owner := range names {
-			if owner != site && strings.HasPrefix(owner, site) && strings.HasPrefix(command.ExpandSite(prefix, owner), command.ExpandSite(prefix, site)) {
+			if owner != site && strings.HasPrefix(owner, site) && strings.HasPrefix(siterules.ExpandSite(prefix, owner), siterules.ExpandSite(prefix, site)) {
 				return site, owner, true
 			}
 		}

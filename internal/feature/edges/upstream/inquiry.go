@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 )
 
@@ -21,7 +22,7 @@ type inquiries struct {
 
 // Inspect passes an inquiry to an edge that this Server feeds, directly or through relays. Of a cloned
 // edge, it asks the host that has connected last.
-func (s *Server) Inspect(ctx context.Context, q command.EdgeInquiry) (none command.EdgeInspection, _ error) {
+func (s *Server) Inspect(ctx context.Context, q edgeinfo.EdgeInquiry) (none edgeinfo.EdgeInspection, _ error) {
 	var t tracked
 	s.mu.Lock()
 	if links := s.edges[q.ID]; links != nil {
@@ -41,7 +42,7 @@ func (s *Server) Inspect(ctx context.Context, q command.EdgeInquiry) (none comma
 }
 
 // inquire passes an inquiry to the session's edge, and waits for the answer.
-func (ss *session) inquire(ctx context.Context, q command.EdgeInquiry) (none command.EdgeInspection, _ error) {
+func (ss *session) inquire(ctx context.Context, q edgeinfo.EdgeInquiry) (none edgeinfo.EdgeInspection, _ error) {
 	in, answered := &ss.inquiries, make(chan protocol.Answer, 1)
 	in.mu.Lock()
 	in.serial++

@@ -16,6 +16,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/provenance"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -32,14 +35,14 @@ type Member interface {
 	RoundTrip() time.Duration
 	ReportWitness(ctx context.Context, w command.Witness) error
 
-	Status() command.NodeStatus
+	Status() nodestatus.NodeStatus
 	Sites(ctx context.Context) ([]command.Site, uint64, error)
 	Replicas(ctx context.Context) ([]command.Replica, error)
-	Health(ctx context.Context) (command.Health, error)
-	LagHistory(ctx context.Context) command.LagHistory
+	Health(ctx context.Context) (nodestatus.Health, error)
+	LagHistory(ctx context.Context) nodestatus.LagHistory
 	HomeTime(ctx context.Context) (time.Time, error)
 	Edges(ctx context.Context, sites string) (command.Edges, error)
-	Login(ctx context.Context, l command.Login) (json.RawMessage, error)
+	Login(ctx context.Context, l provenance.Login) (json.RawMessage, error)
 	SendReports(ctx context.Context, m sitereport.Message) (sitereport.Response, error)
 	ListReports(ctx context.Context, prefix string) ([]command.SiteReport, error)
 }
@@ -54,7 +57,7 @@ type MemberView interface {
 	View
 	Head() subset.Head
 	LacksHistory() bool
-	Forks() []command.Fork
+	Forks() []epochs.Fork
 	Outages() command.Outages
 	RevisionAt(t time.Time) (uint64, error)
 	ScanTouched(after uint64, fn func(subset.Touched) bool) error
@@ -143,7 +146,7 @@ func (m *memberSource) refresh(use func(*index, MemberView) error) (_ MemberView
 
 func (m *memberSource) Open(name string) (o *Offer, err error) {
 	_, _, err = m.refresh(func(x *index, v MemberView) error {
-		if err := command.CheckFeeder(m.self, m.self.Role.MayVote(), x.policyOf(m.self.Site), name, x.members); err != nil {
+		if err := provenance.CheckFeeder(m.self, m.self.Role.MayVote(), x.policyOf(m.self.Site), name, x.members); err != nil {
 			return err
 		}
 		s := x.sites[name]
@@ -243,7 +246,7 @@ func (m *memberSource) Query(ctx context.Context, site string, q protocol.Query)
 		all, err := m.member.Edges(ctx, q.Arg)
 		return protocol.ToJSON(condition.EdgesWithoutHealth(all), err)
 	case protocol.QueryLogin:
-		l, err := protocol.FromJSON[command.Login]([]byte(q.Arg), nil)
+		l, err := protocol.FromJSON[provenance.Login]([]byte(q.Arg), nil)
 		if err != nil {
 			return nil, err
 		}

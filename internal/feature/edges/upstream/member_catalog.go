@@ -7,7 +7,10 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
+	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -228,7 +231,7 @@ func (c *catalogs) updateLabels(site string, s *command.Setting) (err error) {
 	if c.labels == nil {
 		c.labels = command.SiteLabels{}
 	}
-	c.labels[site], err = command.DecodeLabels(site, s.Value)
+	c.labels[site], err = siterules.DecodeLabels(site, s.Value)
 	return err
 }
 
@@ -306,13 +309,13 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 	if s.subset, err = command.WithKeptSubset(v, name, policy.Subset(name)); err != nil {
 		return false, err
 	}
-	if err := c.copySetting(v, name, command.KeptModeOfEdges(name)); err != nil {
+	if err := c.copySetting(v, name, keptrules.KeptModeOfEdges(name)); err != nil {
 		return false, err
 	}
 	if err := c.placeMirrors(v, name, s.subset); err != nil {
 		return false, err
 	}
-	chosen, err := command.KeysChosenAt(v, name, c.labels[name], policy)
+	chosen, err := keptrules.KeysChosenAt(v, name, c.labels[name], policy)
 	if err != nil {
 		return false, err
 	}
@@ -323,12 +326,12 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 
 // placeMirrors gives a site the mirrors that its readers must know of, cut down to the keys that it holds.
 func (c *catalogs) placeMirrors(v MemberView, site string, held command.Subset) error {
-	all, err := command.ReadMirroredScopes(v)
-	var own command.MirroredScopes
+	all, err := mirrorscope.ReadMirroredScopes(v)
+	var own mirrorscope.MirroredScopes
 	for _, m := range all {
 		for _, prefix := range held {
 			if both, ok := m.Intersect(command.Scope{Prefix: prefix}); ok && m.Copy != (command.MirrorCopy{}) {
-				own = append(own, command.MirroredScope{Scope: both, Copy: m.Copy})
+				own = append(own, mirrorscope.MirroredScope{Scope: both, Copy: m.Copy})
 			}
 		}
 	}

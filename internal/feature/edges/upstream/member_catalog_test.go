@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -35,7 +37,7 @@ func newFakeState() *fakeState {
 func (f *fakeState) Cluster() command.Cluster           { return command.Cluster{HomeSite: f.home} }
 func (f *fakeState) Members() ([]command.Member, error) { return nil, nil }
 func (f *fakeState) Outages() command.Outages           { return nil }
-func (f *fakeState) Forks() []command.Fork              { return nil }
+func (f *fakeState) Forks() []epochs.Fork               { return nil }
 
 func (f *fakeState) Setting(name string) ([]byte, uint64, error) {
 	f.reads++
@@ -334,7 +336,7 @@ func TestCatalogs_GiveASiteOnlyTheMirrorsOfItsKeys(t *testing.T) {
 		{ID: "a", Scope: command.Scope{Prefix: "a/", Except: []string{"secret/"}}, Copy: copying},
 		{ID: "b", Scope: command.Scope{Prefix: "b/"}, Copy: copying},
 	}, true)
-	if err := c.placeMirrors(f, "shop", command.NewSubset("a/shop/")); err != nil {
+	if err := c.placeMirrors(f, "shop", keyrecord.NewSubset("a/shop/")); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.pending["shop"][subset.EntryOfSetting+command.SettingMirrors].Value; string(got) != `[{"Prefix":"a/shop/","Copy":{"Unfinished":true}}]` {

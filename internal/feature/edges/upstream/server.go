@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node"
@@ -59,7 +60,7 @@ type session struct {
 	admitting chan struct{}
 	// host is from the edge's greeting, and reported is its last report, beginning with the edge
 	// itself. Server.mu guards them.
-	host      command.EdgeHost
+	host      edgeinfo.EdgeHost
 	reported  []reportedEdge
 	inquiries inquiries
 	unsent    unsentParts
@@ -194,7 +195,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 		ss.level.Store(g.Level)
 		ss.source.NoteLevel(r.ID, g.Level)
 		ss.Server.mu.Lock()
-		ss.host = command.EdgeHost{Address: r.Address, Process: g.Process}
+		ss.host = edgeinfo.EdgeHost{Address: r.Address, Process: g.Process}
 		ss.Server.mu.Unlock()
 	}
 	w.ProofAge = -1

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -21,7 +22,7 @@ var errUnconfirmed = errors.New("the upstream's state must be confirmed by the l
 
 // begin serves protocol.MethodBegin. It decides whether the edge can continue from its position.
 func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
-	if len(req) > maxReport+command.MaxSubsetPrefixes*2*command.MaxKey {
+	if len(req) > maxReport+siterules.MaxSubsetPrefixes*2*command.MaxKey {
 		return nil, fmt.Errorf("a position of %d bytes is too long", len(req))
 	}
 	p, err := protocol.FromJSON[protocol.Position](req, nil)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -47,7 +48,7 @@ func (ss *session) propose(ctx context.Context, req []byte) ([]byte, error) {
 	if err != nil {
 		return nil, command.ErrInvalidCommand.With("%v", err)
 	}
-	res, err := ss.backend.Propose(command.WithAuthor(ctx, command.DecodeAuthor(p.Author)), p.Command)
+	res, err := ss.backend.Propose(provenance.WithAuthor(ctx, command.DecodeAuthor(p.Author)), p.Command)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -50,11 +52,11 @@ func (ss *session) isPaused() bool {
 }
 
 // Reports returns the last known status of each edge whose site matches a pattern.
-func (s *Server) Reports(sites string) (all []command.EdgeSighting) {
+func (s *Server) Reports(sites string) (all []edgeinfo.EdgeSighting) {
 	var matching [][]tracked
 	s.mu.Lock()
 	for _, links := range s.edges {
-		if command.MatchSite(sites, links[0].site) {
+		if siterules.MatchSite(sites, links[0].site) {
 			matching = append(matching, copyOf(links))
 		}
 	}
@@ -73,7 +75,7 @@ func (s *Server) HasEdges() bool {
 }
 
 // sighting returns the status of the edge that has the given links.
-func (s *Server) sighting(links []tracked) command.EdgeSighting {
+func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 	t, now := currentOf(links), time.Now()
 	r := command.EdgeReport{ID: t.id, State: command.EdgeCatchingUp, Upstream: t.upstream, LastContact: protocol.Seconds(t.silence()), Staleness: -1, Problem: t.problem, Health: t.health, TLS: t.tls}
 	r.Older = t.host.Process == "" // older edges neither send it nor pass it on
@@ -90,12 +92,12 @@ func (s *Server) sighting(links []tracked) command.EdgeSighting {
 	case level || r.Staleness >= 0 && r.Staleness < protocol.SilentAfter.Seconds():
 		r.State = command.EdgeLevel
 	}
-	sighting := command.EdgeSighting{EdgeReport: r}
+	sighting := edgeinfo.EdgeSighting{EdgeReport: r}
 	for _, l := range links {
 		if l.isForgotten() {
 			continue
 		}
-		c := command.EdgeConnection{EdgeHost: l.host, Began: protocol.Seconds(now.Sub(l.began)), Alive: -1, Open: l.isOpen()}
+		c := edgeinfo.EdgeConnection{EdgeHost: l.host, Began: protocol.Seconds(now.Sub(l.began)), Alive: -1, Open: l.isOpen()}
 		if !l.alive.IsZero() {
 			c.Alive = protocol.Seconds(now.Sub(l.alive))
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -25,10 +26,10 @@ const (
 // Server.mu guards the fields.
 type tracked struct {
 	name, id, site string
-	host           command.EdgeHost
+	host           edgeinfo.EdgeHost
 	link           uint32 // see protocol.FedEdge.Link
 	tls            bool
-	// began and alive are as in command.EdgeConnection. alive is zero if it is unknown.
+	// began and alive are as in edgeinfo.EdgeConnection. alive is zero if it is unknown.
 	began, alive time.Time
 
 	upstream, problem string
@@ -142,7 +143,7 @@ func cut(text string) string { return text[:min(len(text), maxText)] }
 
 // addLinkLocked begins to track a new link of an edge, and forgets the links that no longer matter.
 func (s *Server) addLinkLocked(e protocol.FedEdge, site string) *tracked {
-	host := command.EdgeHost{Address: cut(e.Host.Address), Process: cut(e.Host.Process)}
+	host := edgeinfo.EdgeHost{Address: cut(e.Host.Address), Process: cut(e.Host.Process)}
 	t := &tracked{name: cut(e.Name), id: e.ID, site: site, host: host, link: e.Link, tls: e.TLS, began: time.Now()}
 	links := s.edges[e.ID]
 	if len(links) == 0 { // the edge may be the successor of others with its name

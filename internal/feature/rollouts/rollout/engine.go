@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -295,7 +296,7 @@ func (e *Engine) commit(ctx context.Context, st *step) error {
 			return err
 		}
 	}
-	switch res, err := e.cluster.Propose(command.WithAuthor(ctx, &author), &st.RolloutStep); {
+	switch res, err := e.cluster.Propose(provenance.WithAuthor(ctx, &author), &st.RolloutStep); {
 	case err != nil || res.Err != nil || res.OK:
 		return cmp.Or(err, res.Err)
 	case res.Txn != nil:

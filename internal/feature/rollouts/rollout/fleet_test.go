@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -68,8 +69,8 @@ func (f *fleet) locked(fn func()) {
 func (f *fleet) Propose(_ context.Context, c command.Command) (res command.Result, _ error) {
 	f.locked(func() {
 		f.index++
-		entry := command.Append(command.NewEntry(0), c)
-		command.SetTime(entry, 0, time.Now())
+		entry := command.Append(logentry.NewEntry(0), c)
+		logentry.SetTime(entry, 0, time.Now())
 		res = f.machine.Apply(&raft.Log{Index: f.index, Term: 1, Data: entry}).([]command.Result)[0]
 	})
 	return res, command.Validate(c)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 const (
@@ -21,7 +23,7 @@ const (
 
 // checkSpec returns an error if spec is wrong whatever the state of the cluster is.
 func checkSpec(spec *command.RolloutSpec) error {
-	if _, err := command.CheckPlaceholders(spec.To); err != nil {
+	if _, err := siterules.CheckPlaceholders(spec.To); err != nil {
 		return err
 	}
 	for _, prefix := range []string{spec.From, spec.To} {
@@ -30,11 +32,11 @@ func checkSpec(spec *command.RolloutSpec) error {
 		}
 	}
 	switch bake, err := time.ParseDuration(spec.Bake); {
-	case spec.ID != "" && (!command.NamePattern.MatchString(spec.ID) || len(spec.ID) > maxID || spec.ID == "plan"):
+	case spec.ID != "" && (!siterules.NamePattern.MatchString(spec.ID) || len(spec.ID) > maxID || spec.ID == "plan"):
 		return fmt.Errorf("the ID %.80q must have up to %d letters, digits, dots, dashes and underscores, and must not be \"plan\"", spec.ID, maxID)
-	case !command.HasSitePlaceholder(spec.To):
+	case !siterules.HasSitePlaceholder(spec.To):
 		return fmt.Errorf("the target %q lacks %s, so all sites would get the version at once", spec.To, command.SitePlaceholder)
-	case command.MentionsSite(spec.From):
+	case siterules.MentionsSite(spec.From):
 		return fmt.Errorf("the source %q cannot depend on the site", spec.From)
 	case err != nil || bake < 0:
 		return fmt.Errorf("it needs a bake time such as 10m, but has %.80q", spec.Bake)
@@ -56,7 +58,7 @@ func checkSpec(spec *command.RolloutSpec) error {
 // checkSelection returns an error if a selector or a wave of r makes no sense for the selected sites.
 func (s *state) checkSelection(r *record, sites []string) error {
 	matches := func(selector string) bool {
-		return slices.ContainsFunc(sites, func(site string) bool { return command.SelectsSite(selector, site, s.labels[site]) })
+		return slices.ContainsFunc(sites, func(site string) bool { return siterules.SelectsSite(selector, site, s.labels[site]) })
 	}
 	for _, selector := range r.Sites {
 		if !matches(selector) {
@@ -89,7 +91,7 @@ func (s *state) targets(r *record) (command.Subset, error) {
 			prefixes = append(prefixes, r.prefix(site))
 		}
 	}
-	return command.NewSubset(prefixes...), err
+	return keyrecord.NewSubset(prefixes...), err
 }
 
 // checkConflicts returns an error if the new rollout r has the ID of another, or shares keys with an unfinished one.
@@ -98,7 +100,7 @@ func (s *state) checkConflicts(r *record) error {
 	if err != nil {
 		return err
 	}
-	own = command.NewSubset(append(own, r.From)...)
+	own = keyrecord.NewSubset(append(own, r.From)...)
 	for _, o := range s.rollouts {
 		if o.ID == r.ID {
 			return command.ErrRolloutConflict.With("rollout %s exists already", o.ID)

@@ -8,7 +8,10 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
+	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -67,10 +70,10 @@ type siteRecord struct {
 	Emptied bool `json:",omitempty"`
 }
 
-func (r *record) prefix(site string) string { return command.ExpandSite(r.To, site) }
+func (r *record) prefix(site string) string { return siterules.ExpandSite(r.To, site) }
 
 func (r *record) selects(site string, labels command.Labels) bool {
-	return slices.ContainsFunc(r.Sites, func(selector string) bool { return command.SelectsSite(selector, site, labels) })
+	return slices.ContainsFunc(r.Sites, func(selector string) bool { return siterules.SelectsSite(selector, site, labels) })
 }
 
 // advancing reports whether the rollout may still complete.
@@ -101,7 +104,7 @@ type state struct {
 	// readFleet sets these fields.
 	labels   command.SiteLabels
 	policies command.SitePolicies
-	mirrors  command.MirroredScopes
+	mirrors  mirrorscope.MirroredScopes
 }
 
 func readState(v command.View, lastJump uint64) (*state, error) {
@@ -115,7 +118,7 @@ func readState(v command.View, lastJump uint64) (*state, error) {
 }
 
 func (s *state) readFleet() (err error) {
-	if s.labels, err = command.RemoteSites(s.view); err != nil {
+	if s.labels, err = edgeinfo.RemoteSites(s.view); err != nil {
 		return err
 	}
 	if c := s.view.Cluster(); c.Epoch > 1 { // a promoted site still runs its programs
@@ -126,7 +129,7 @@ func (s *state) readFleet() (err error) {
 	if s.policies, err = command.ReadSitePolicies(s.view); err != nil {
 		return err
 	}
-	s.mirrors, err = command.ReadMirroredScopes(s.view)
+	s.mirrors, err = mirrorscope.ReadMirroredScopes(s.view)
 	return err
 }
 

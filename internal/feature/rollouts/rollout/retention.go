@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 const (
@@ -17,8 +18,8 @@ const (
 func (s *state) successors(r *record) (n int) {
 	for _, o := range s.after(r) {
 		lacks := func(selector string) bool {
-			pattern, _ := command.SplitSiteSelector(selector)
-			return !slices.ContainsFunc(o.Sites, func(other string) bool { return other == selector || command.MatchSite(other, pattern) })
+			pattern, _ := siterules.SplitSiteSelector(selector)
+			return !slices.ContainsFunc(o.Sites, func(other string) bool { return other == selector || siterules.MatchSite(other, pattern) })
 		}
 		if o.State == command.RolloutComplete && o.To == r.To && !slices.ContainsFunc(r.Sites, lacks) {
 			n++

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // wave says which sites have the version when it ends. Exactly one field is set.
@@ -85,7 +86,7 @@ func (s *state) forecast(r *record, rank func(site string) int) (map[int][]strin
 		w := waves[n-1]
 		var rest []string
 		for _, site := range left {
-			if reached < w.reach(all) || w.selector != "" && command.SelectsSite(w.selector, site, s.labels[site]) {
+			if reached < w.reach(all) || w.selector != "" && siterules.SelectsSite(w.selector, site, s.labels[site]) {
 				byWave[n] = append(byWave[n], site)
 				reached++
 			} else {

@@ -13,6 +13,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // maxPattern is the maximum length of a regular expression in bytes.
@@ -66,7 +67,7 @@ func checkScope(s command.Schema) error {
 	case err != nil || strings.ContainsAny(s.Match, "/{},|"):
 		return fmt.Errorf("%q must be one glob for the last segment of a key, such as *.json", s.Match)
 	}
-	if _, err := command.CheckPlaceholders(s.Prefix); err != nil || !command.HasSitePlaceholder(s.Prefix) {
+	if _, err := siterules.CheckPlaceholders(s.Prefix); err != nil || !siterules.HasSitePlaceholder(s.Prefix) {
 		return err
 	}
 	return command.ValidatePerSiteQuota(s.Prefix)

@@ -17,7 +17,9 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // A Cache validates this many values at a time, in all and for one schema. The second limit leaves room for
@@ -122,7 +124,7 @@ func newEntry(s command.Setting) *entry {
 // covers reports whether the schema applies to key, and returns the rest of the key after its prefix.
 func (e *entry) covers(key string) (rest string, ok bool) {
 	prefix := e.Prefix
-	if command.HasSitePlaceholder(prefix) {
+	if siterules.HasSitePlaceholder(prefix) {
 		if prefix, _, ok = command.AllowanceOf(prefix, key); !ok {
 			return "", false
 		}
@@ -220,7 +222,7 @@ func (s *Set) each(ctx context.Context, key string, check func(*rules) *command.
 
 // inTurn calls fn once the author in ctx has a turn both at the schema and in the cache.
 func (s *Set) inTurn(ctx context.Context, e *entry, fn func()) error {
-	user := fair.UserOf(command.AuthorIn(ctx))
+	user := fair.UserOf(provenance.AuthorIn(ctx))
 	if ctx.Err() != nil || e.turns.Acquire(ctx, user, 1) != nil {
 		return errNoTurn
 	}

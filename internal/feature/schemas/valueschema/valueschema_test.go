@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 func compiled(format, schema string) (*Set, error) {
@@ -154,6 +155,6 @@ func TestValidate_DoesNotWaitForABusyNeighbor(t *testing.T) {
 		set.turns.TryAcquire(fair.User{}, 1)
 	}
 	expect(t, "another schema", set.Validate(t.Context(), other.Prefix, []byte("1")), "")
-	token := command.WithAuthor(t.Context(), &command.Author{Accessor: command.UUID{0: 1, 15: 1}})
+	token := provenance.WithAuthor(t.Context(), &command.Author{Accessor: command.UUID{0: 1, 15: 1}})
 	expect(t, "another token", set.Validate(token, busy.Prefix, []byte("1")), "")
 }

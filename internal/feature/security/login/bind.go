@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
@@ -60,15 +61,15 @@ func (c *Config) CheckRule(b *acl.BindingRule) error {
 // CheckPlaceholders returns an error if a rule has {site} where it would not stand for one site. Unlike
 // CheckRule it is only for rules that are being saved, because earlier versions accepted any selector.
 func CheckPlaceholders(b *acl.BindingRule) error {
-	if command.MentionsSite(b.Selector) {
+	if siterules.MentionsSite(b.Selector) {
 		return errors.New("invalid Selector: {site} would be matched literally, because a selector sees only the claims of the JWT; use {site} in the root prefix or in the rules of a policy")
 	}
 	name := variable.ReplaceAllString(b.BindName, "\x00")
-	if _, err := command.CheckPlaceholders(strings.ReplaceAll(name, "\x00", "...")); err != nil {
+	if _, err := siterules.CheckPlaceholders(strings.ReplaceAll(name, "\x00", "...")); err != nil {
 		return fmt.Errorf("invalid BindName: %w", err)
 	}
 	for part := range strings.SplitSeq(name, "/") {
-		if b.BindType == bindRoot && command.HasSitePlaceholder(part) && strings.Contains(part, "\x00") {
+		if b.BindType == bindRoot && siterules.HasSitePlaceholder(part) && strings.Contains(part, "\x00") {
 			return errors.New("invalid BindName: a slash must separate {site} from a claim, or the claim could yield the root of another site")
 		}
 	}
@@ -95,7 +96,7 @@ func parseBindName(b *acl.BindingRule, values map[string]string) (template, erro
 }
 
 func isRoot(prefix string) bool {
-	path, ok := strings.CutSuffix(command.ExpandSite(prefix, "x"), "/")
+	path, ok := strings.CutSuffix(siterules.ExpandSite(prefix, "x"), "/")
 	return ok && len(prefix) <= command.MaxKey && !slices.ContainsFunc(strings.Split(path, "/"), func(s string) bool { return !safeValue.MatchString(s) })
 }
 

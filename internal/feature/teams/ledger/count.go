@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
 )
@@ -22,7 +23,7 @@ const ProtectedHistory = 5 * time.Minute
 type count struct {
 	// stored is the revision at which held was last counted from scratch, or 0 if that must be done.
 	stored, reached uint64
-	held            [command.ResourceWrites]fair.Pool[command.Owner]
+	held            [accounting.ResourceWrites]fair.Pool[command.Owner]
 	// history covers Retention.Age, and protected at most ProtectedHistory. undoable is its part that changes keys.
 	history, protected, undoable window[command.Owner]
 	hourly                       window[string]
@@ -41,7 +42,7 @@ func newCount(keep command.Retention) count {
 
 // catchUp reads the revisions that the state has now.
 func (n *count) catchUp(ctx context.Context, state State, quotas *Quotas) (err error) {
-	add := func(c command.Charge) { n.add(&c, quotas) }
+	add := func(c accounting.Charge) { n.add(&c, quotas) }
 	if n.reached == 0 {
 		n.reached, _ = state.HistoryStart(command.Retention{Age: max(n.history.length, time.Hour), Bytes: math.MaxUint64}) // otherwise read all of it
 	}
@@ -63,12 +64,12 @@ func (n *count) catchUp(ctx context.Context, state State, quotas *Quotas) (err e
 	return nil
 }
 
-func (n *count) add(c *command.Charge, quotas *Quotas) {
+func (n *count) add(c *accounting.Charge, quotas *Quotas) {
 	if c.Token != nil {
 		n.addToken(c.Token, c.Bytes)
 		return
 	}
-	owner := command.OwnerOf(c.Author)
+	owner := accounting.OwnerOf(c.Author)
 	if _, known := n.names[owner]; !known && owner != 0 {
 		a := command.DecodeAuthor(c.Author)
 		n.names[owner] = command.OwnerInfo{AccessorID: a.Accessor, Description: strings.Clone(a.Token)}
@@ -78,7 +79,7 @@ func (n *count) add(c *command.Charge, quotas *Quotas) {
 		info.Root = c.Root
 		n.names[owner], n.changed = info, append(n.changed, owner)
 	}
-	if c.Resource != command.ResourceHistory {
+	if c.Resource != accounting.ResourceHistory {
 		n.held[c.Resource].Add(owner, c.Bytes)
 		return
 	}
@@ -92,10 +93,10 @@ func (n *count) add(c *command.Charge, quotas *Quotas) {
 	}
 }
 
-func (n *count) addToken(t *command.StoredToken, size int64) {
+func (n *count) addToken(t *accounting.StoredToken, size int64) {
 	owner := t.Accessor.Owner()
 	if n.tokens.Add(owner, size); t.AuthMethod != "" {
-		n.held[command.ResourceLogins].Add(owner, size)
+		n.held[accounting.ResourceLogins].Add(owner, size)
 	}
 	if size > 0 || n.tokens.Of(owner) == 0 {
 		if n.names[owner].Root != t.Root {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -22,12 +23,12 @@ type State interface {
 	Revision() uint64
 	OldestRevision() uint64
 	HistoryStart(keep command.Retention) (uint64, error)
-	StoredCharges(fn func(command.Charge)) (revision uint64, err error)
-	Charges(after, stored uint64, fn func(command.Charge)) (reached uint64, err error)
+	StoredCharges(fn func(accounting.Charge)) (revision uint64, err error)
+	Charges(after, stored uint64, fn func(accounting.Charge)) (reached uint64, err error)
 }
 
 // Amounts holds a number of bytes for each resource.
-type Amounts [command.NumResources]int64
+type Amounts [accounting.NumResources]int64
 
 // Config configures a Ledger.
 type Config struct {
@@ -60,7 +61,7 @@ const (
 
 // balance holds amounts by resource, and by the prefix of an hourly quota. Its history is the protected part.
 type balance struct {
-	owners, teams [command.NumResources]fair.Pool[command.Owner]
+	owners, teams [accounting.NumResources]fair.Pool[command.Owner]
 	hourly        fair.Pool[string]
 }
 
@@ -73,7 +74,7 @@ func (b *balance) add(c *Claim, sign int64) {
 }
 
 func (b *balance) merge(o *balance, sign int64) {
-	for r := range command.NumResources {
+	for r := range accounting.NumResources {
 		b.owners[r].Merge(&o.owners[r], sign)
 		b.teams[r].Merge(&o.teams[r], sign)
 	}
@@ -100,7 +101,7 @@ type Ledger struct {
 // New returns a Ledger, which reads nothing until it is used.
 func New(cfg Config) *Ledger {
 	l := &Ledger{cfg: cfg, wanted: make(chan struct{}, 1), reading: make(chan struct{}, 1), count: newCount(cfg.History), teams: map[command.Owner]command.Owner{}}
-	l.cfg.Capacity[command.ResourceHistory] = l.count.history.size
+	l.cfg.Capacity[accounting.ResourceHistory] = l.count.history.size
 	return l
 }
 
@@ -142,7 +143,7 @@ func (l *Ledger) read(ctx context.Context, fn func()) error {
 	for r := range l.count.held {
 		counted.owners[r].Merge(&l.count.held[r], 1)
 	}
-	counted.owners[command.ResourceHistory].Merge(&l.count.protected.Pool, 1)
+	counted.owners[accounting.ResourceHistory].Merge(&l.count.protected.Pool, 1)
 	for r := range counted.teams {
 		counted.teams[r] = l.count.byTeam(&counted.owners[r])
 	}
@@ -180,11 +181,11 @@ func (l *Ledger) Reserve(c *Claim, quotas *Quotas) (displaces bool, refusal *com
 		}
 	}
 	c.Team = cmp.Or(c.Team, l.teams[c.Owner], c.Owner)
-	for r := range command.NumResources {
-		if used, exceeds := l.exceeds(c, r); exceeds && r == command.ResourceHistory {
+	for r := range accounting.NumResources {
+		if used, exceeds := l.exceeds(c, r); exceeds && r == accounting.ResourceHistory {
 			displaces = l.displaces(c.Team, used+c.Amounts[r])
 		} else if exceeds {
-			return false, command.ShareExceeded(r, used, l.cfg.Capacity[r])
+			return false, accounting.ShareExceeded(r, used, l.cfg.Capacity[r])
 		}
 	}
 	l.claimed.add(c, 1)
@@ -193,21 +194,21 @@ func (l *Ledger) Reserve(c *Claim, quotas *Quotas) (displaces bool, refusal *com
 
 // exceeds reports whether c takes its team above its share of r, and if so how much the team uses. A small owner
 // does not suffer for the rest of its team, as long as half of the scarce part is free. The caller must hold mu.
-func (l *Ledger) exceeds(c *Claim, r command.Resource) (used int64, exceeds bool) {
+func (l *Ledger) exceeds(c *Claim, r accounting.Resource) (used int64, exceeds bool) {
 	n, capacity := c.Amounts[r], l.cfg.Capacity[r]
 	total := l.counted.teams[r].Total() + l.claimed.teams[r].Total() + n
 	if n == 0 || c.Exempt() || total <= capacity/2 {
 		return 0, false
 	}
 	used, small := l.counted.teams[r].Of(c.Team)+l.claimed.teams[r].Of(c.Team), capacity/smallShare
-	spared := l.counted.owners[r].Of(c.Owner)+l.claimed.owners[r].Of(c.Owner)+n <= small && float64(total) < float64(capacity)*(1+command.ScarceAt)/2
+	spared := l.counted.owners[r].Of(c.Owner)+l.claimed.owners[r].Of(c.Owner)+n <= small && float64(total) < float64(capacity)*(1+accounting.ScarceAt)/2
 	return used, used+n > max(fair.Limit(capacity, total), small) && !spared
 }
 
 // displaces reports whether a team with the given amount of recent history is among the largest, and a much
 // smaller one has changed keys recently. The caller must hold mu.
 func (l *Ledger) displaces(team command.Owner, used int64) (displaces bool) {
-	for other, theirs := range l.counted.teams[command.ResourceHistory].All() {
+	for other, theirs := range l.counted.teams[accounting.ResourceHistory].All() {
 		if theirs > 4*used {
 			return false
 		}
@@ -220,10 +221,10 @@ func (l *Ledger) displaces(team command.Owner, used int64) (displaces bool) {
 func (l *Ledger) Settle(c *Claim) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	queued := c.Amounts[command.ResourceWrites]
-	c.Amounts[command.ResourceWrites] = 0
-	l.claimed.owners[command.ResourceWrites].Add(c.Owner, -queued)
-	l.claimed.teams[command.ResourceWrites].Add(c.Team, -queued)
+	queued := c.Amounts[accounting.ResourceWrites]
+	c.Amounts[accounting.ResourceWrites] = 0
+	l.claimed.owners[accounting.ResourceWrites].Add(c.Owner, -queued)
+	l.claimed.teams[accounting.ResourceWrites].Add(c.Team, -queued)
 	l.settled.add(c, 1)
 	if l.unread += queued; uint64(l.unread) > l.cfg.History.Bytes/windowParts || time.Since(l.refreshed) > refreshEvery {
 		wake.TrySend(l.wanted, struct{}{})
@@ -231,7 +232,7 @@ func (l *Ledger) Settle(c *Claim) {
 }
 
 // IsHalfFull reports whether at least half of r was in use at the last refresh.
-func (l *Ledger) IsHalfFull(r command.Resource) bool {
+func (l *Ledger) IsHalfFull(r accounting.Resource) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.counted.owners[r].Total() >= l.cfg.Capacity[r]/2
@@ -242,16 +243,16 @@ const maxHourlyListed = 100
 
 // Report returns the current use of all resources, and of the fullest hourly quotas.
 func (l *Ledger) Report(ctx context.Context) (all []command.ResourceUsage, err error) {
-	add := func(r command.Resource, p *fair.Pool[command.Owner]) {
+	add := func(r accounting.Resource, p *fair.Pool[command.Owner]) {
 		all = append(all, l.count.report(command.ResourceUsage{Name: r.String(), Unit: "bytes", Capacity: l.cfg.Capacity[r]}, p))
 	}
 	err = l.read(ctx, func() {
-		add(command.ResourceHistory, &l.count.history.Pool)
-		for r := range command.ResourceWrites {
+		add(accounting.ResourceHistory, &l.count.history.Pool)
+		for r := range accounting.ResourceWrites {
 			add(r, &l.count.held[r])
 		}
 		l.mu.Lock()
-		add(command.ResourceWrites, &l.claimed.owners[command.ResourceWrites])
+		add(accounting.ResourceWrites, &l.claimed.owners[accounting.ResourceWrites])
 		l.mu.Unlock()
 		var hourly []command.ResourceUsage
 		for prefix, used := range l.count.hourly.All() {

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // fakeState has one charge in each revision.
 type fakeState struct {
-	charges []command.Charge
+	charges []accounting.Charge
 	oldest  uint64
 }
 
@@ -19,21 +20,21 @@ func (s *fakeState) Revision() uint64                               { return uin
 func (s *fakeState) OldestRevision() uint64                         { return s.oldest }
 func (s *fakeState) HistoryStart(command.Retention) (uint64, error) { return s.oldest, nil }
 
-func (s *fakeState) StoredCharges(fn func(command.Charge)) (uint64, error) {
+func (s *fakeState) StoredCharges(fn func(accounting.Charge)) (uint64, error) {
 	for _, c := range s.charges {
-		if c.Resource != command.ResourceHistory {
+		if c.Resource != accounting.ResourceHistory {
 			fn(c)
 		}
 	}
 	return s.Revision(), nil
 }
 
-func (s *fakeState) Charges(after, stored uint64, fn func(command.Charge)) (uint64, error) {
+func (s *fakeState) Charges(after, stored uint64, fn func(accounting.Charge)) (uint64, error) {
 	if s.oldest > max(after, stored) {
 		return after, command.ErrCompacted
 	}
 	for i, c := range s.charges {
-		if c.Revision = uint64(i + 1); c.Revision > max(after, s.oldest) && (c.Resource == command.ResourceHistory || c.Revision > stored) {
+		if c.Revision = uint64(i + 1); c.Revision > max(after, s.oldest) && (c.Resource == accounting.ResourceHistory || c.Revision > stored) {
 			fn(c)
 		}
 	}
@@ -70,11 +71,11 @@ func (l *testLedger) want(t *testing.T, c *Claim, admitted bool) {
 func TestLedger_CountsAWriteOnceFromItsAdmission(t *testing.T) {
 	l := newTestLedger()
 	claim := func(n int64) *Claim { return &Claim{User: fair.User{Owner: 1}, Amounts: Amounts{n}} }
-	l.charges = make([]command.Charge, 1)
+	l.charges = make([]accounting.Charge, 1)
 	first := claim(500)
 	l.want(t, first, true)
 	l.want(t, claim(500), false)
-	l.charges = append(l.charges, command.Charge{Author: (&command.Author{Accessor: command.UUID{15: 1}}).Encode(), Bytes: 500})
+	l.charges = append(l.charges, accounting.Charge{Author: (&command.Author{Accessor: command.UUID{15: 1}}).Encode(), Bytes: 500})
 	l.oldest = l.Revision() // the ledger must count again
 	l.Settle(first)
 	l.want(t, claim(500), false)
@@ -95,7 +96,7 @@ func TestLedger_IsStaleUntilARefreshHasFinished(t *testing.T) {
 
 func TestLedger_FreesAnHourlyQuotaByTimeAndNotByCompaction(t *testing.T) {
 	l := newTestLedger()
-	l.charges = []command.Charge{{Resource: command.ResourceHistory, Key: "a/k", Written: 60}}
+	l.charges = []accounting.Charge{{Resource: accounting.ResourceHistory, Key: "a/k", Written: 60}}
 	var c Claim
 	l.quotas.Add(&c.Hourly, "a/k", 60)
 	l.want(t, &c, false)
@@ -108,9 +109,9 @@ func TestLedger_FreesAnHourlyQuotaByTimeAndNotByCompaction(t *testing.T) {
 // BenchmarkAccounting measures the ledger's work for one write, apart from reading its change.
 func BenchmarkAccounting(b *testing.B) {
 	l := newTestLedger()
-	change := command.Charge{Resource: command.ResourceHistory, Author: (&command.Author{Accessor: command.UUID{15: 1}}).Encode(), Key: "k", Bytes: 300}
+	change := accounting.Charge{Resource: accounting.ResourceHistory, Author: (&command.Author{Accessor: command.UUID{15: 1}}).Encode(), Key: "k", Bytes: 300}
 	for b.Loop() {
-		c := Claim{User: fair.User{Owner: 1}, Amounts: Amounts{command.ResourceWrites: 4096}}
+		c := Claim{User: fair.User{Owner: 1}, Amounts: Amounts{accounting.ResourceWrites: 4096}}
 		if _, refusal := l.Reserve(&c, &l.quotas); refusal != nil {
 			b.Fatal(refusal)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
@@ -25,7 +26,7 @@ type part[K comparable] struct {
 	revision    uint64 // the last one
 }
 
-func (w *window[K]) add(k K, n int64, c *command.Charge) {
+func (w *window[K]) add(k K, n int64, c *accounting.Charge) {
 	var p *part[K]
 	if len(w.parts) > 0 {
 		p = w.parts[len(w.parts)-1]

@@ -11,6 +11,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/logentry"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -45,8 +47,8 @@ func (c *Cluster) Now() time.Time { return time.Now().Add(time.Duration(c.skew.L
 
 // Propose applies a command.
 func (c *Cluster) Propose(ctx context.Context, w command.Command) (command.Result, error) {
-	entry := command.AppendProposal(command.NewEntry(0), &command.Proposal{Author: command.AuthorOf(ctx), Command: w})
-	command.SetTime(entry, command.Stamp(time.Since(c.began)), c.Now())
+	entry := command.AppendProposal(logentry.NewEntry(0), &command.Proposal{Author: provenance.AuthorOf(ctx), Command: w})
+	logentry.SetTime(entry, command.Stamp(time.Since(c.began)), c.Now())
 	c.index++
 	return c.fsm.Apply(&raft.Log{Index: c.index, Term: 1, Type: raft.LogCommand, Data: entry}).([]command.Result)[0], nil
 }
