@@ -1,7 +1,6 @@
 // Package command defines the types that all layers of Holdfast share, including the Go client.
 //
-//   - Write commands ([Command]), their encoding in a Raft log entry ([Entry]), and their results
-//     ([Result]).
+//   - Write commands ([Command]), their encoding ([Proposal]), and their results ([Result]).
 //   - The data that reads return ([Record], [Change], [Session]), and the consistency options of a
 //     read ([ReadOptions]).
 //   - Errors that keep their identity across the network ([Error]), such as [ErrNoLeader] and
@@ -18,6 +17,10 @@
 // stores for its own use, separately from user keys. A journal is a copy of history in files
 // outside the cluster.
 //
-// The package imports only one small utility package of this module, so every other package may
-// import it.
+// A reader of the core can skip three groups of files: api_*.go has the JSON types, feature_*.go the
+// commands of features, and recovery_*.go the records of lost history. The file setting_table.go declares
+// the cluster settings.
+//
+// Within this module, the package imports only its subpackages and a small utility package, so every
+// other package may import it.
 package command

@@ -15,7 +15,7 @@ code: node/internal/membership/site_promotion.go planPromotion chooseSeed Accept
 code: node/internal/membership/site_claim.go claimEpoch AnswerClaim releaseEpoch
 code: node/internal/membership/site_epoch.go EnterEpoch catchUpWith checkSource becomeHome isSuperseded beginEpoch
 code: node/internal/storage/fence.go Newer FollowEpoch mayFollow cannotFollow
-code: command/promotion.go Has ForkAfter
+code: internal/recovery/epochs/fork.go Has ForkAfter
 code: transport/handshake.go checkPeer checkForks
 
 variant: NO_FENCE breaks follower_loses_no_write
