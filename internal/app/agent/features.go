@@ -14,64 +14,48 @@ import (
 
 // addFeatures adds the features to a member, after its core is built and before it starts.
 func (r *nodeRun) addFeatures() {
-	// Teams.
 	r.meter = teams.Add(r.node, r.api, r.monitor, teams.Config{State: r.state, OnceBytes: r.cfg.OnceBytes, SessionBytes: r.cfg.SessionBytes})
 
-	// Security.
 	login := security.Add(r.node, r.api, r.monitor, r.security(security.Config{
 		Node: r.front, Edges: r.monitor.Edges, View: r.state.View, Level: r.state.Level,
 		Jobs: r.api.Jobs,
 	}))
 
-	// Edges.
 	feeder := &feedingMember{apiNode: r.front, monitor: r.monitor, login: login}
 	edgeServer, survey := edges.Add(r.node, r.api, r.monitor, feeder, r.log.Named("edges"))
 	r.edges = edgeServer
 
-	// Schemas.
 	compiled := schemas.Add(r.node, r.api)
 
-	// Backup.
 	r.tasks = append(r.tasks, backup.Add(r.node, r.front, r.state, r.api, r.monitor, r.log.Named("backup"))...)
 
-	// Copying.
 	r.tasks = append(r.tasks, copying.Add(r.node, r.front, r.api, r.monitor, copying.Config{
 		Self: r.info.self, Dir: r.cfg.DataDir, Dial: r.host.Dial, WANRate: r.cfg.WANRate, Schemas: compiled, Log: r.log,
 	}))
 
-	// Rollouts.
 	feeder.Reports = rollouts.Add(r.node, r.api, r.monitor, survey.Edges, r.log)
 
-	// Recovery.
 	recoveryfeature.AddRoutes(r.api, r.node)
 }
 
 // addFeatures adds the features to an edge. It also needs the routes that it does not serve, to say so.
 func (r *edgeRun) addFeatures() {
-	// Teams.
 	teams.AddLocal(r.api, nil)
 
-	// Security.
 	security.AddToAPI(r.api, r.security(security.Config{
 		Node: apiEdge{r.edge, r}, Edges: r.edge.Edges, Login: r.edge.Login,
 		View: func() (command.View, error) { return r.replica.View() },
 	}))
 
-	// Edges.
 	edges.AddRoutes(r.api, r.edge, nil)
 
-	// Schemas.
 	schemas.AddRoutes(r.api, r.edge)
 
-	// Backup.
 	backup.AddRoutes(r.api, nil)
 
-	// Copying.
 	copying.AddRoutes(r.api, nil, copying.Config{})
 
-	// Rollouts.
 	rollouts.AddRoutes(r.api, nil, r.edge)
 
-	// Recovery.
 	recoveryfeature.AddRoutes(r.api, nil)
 }

@@ -60,7 +60,7 @@ func TestReference_Metrics(t *testing.T) {
 	all = append(all, http.Describe(copying.Metrics)...)
 	all = append(all, http.Describe(rollouts.Metrics)...)
 	all = append(http.Describe(edges.Metrics), all...) // before those that an edge exports
-	seen := map[string]bool{} // members and edges export some of the same metrics
+	seen := map[string]bool{}                          // members and edges export some of the same metrics
 	all = slices.DeleteFunc(all, func(m http.MetricInfo) bool {
 		repeated := seen[m.Name]
 		seen[m.Name] = true
