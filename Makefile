@@ -36,7 +36,7 @@ include cluster-tests/tests.mk
 
 .PHONY: docs
 docs: monitoring ## regenerate the reference pages, and check all links
-	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./command ./http ./internal/app/agent ./internal/app/cli/...
+	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./http ./internal/app/agent ./internal/app/cli/...
 	go test -count 1 ./docs
 
 lint: export GOGC := 400
