@@ -13,7 +13,8 @@ import (
 // A node enforces the stricter of its own flags and the cluster's command.ACLSetting.
 
 const (
-	aclModePath     = "/v1/acl/mode"
+	// ACLModePath is the route that checks the token of a PUT even while ACLs are off.
+	ACLModePath     = "/v1/acl/mode"
 	codeACLDisabled = "acl_disabled"
 )
 
@@ -165,7 +166,7 @@ func (s *Server) unknownModeError() error {
 func (x *Exchange) guardRequest(rt *route) error {
 	mode := x.s.ACLMode()
 	// Setting the mode needs a management token even while ACLs are off, so that it cannot lock out the operator.
-	setsMode := changePath(rt.path) == aclModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
+	setsMode := changePath(rt.path) == ACLModePath && rt.method == nethttp.MethodPut && x.s.tokens != nil
 	if mode == command.ACLOff && !setsMode {
 		x.ownStore.checks, x.ownStore.withReason = untilEnforced, headerValue(x.Request.Header, HeaderReason) != ""
 		return nil

@@ -74,7 +74,7 @@ func TestACL_RejectsTokensBeforeBootstrap(t *testing.T) {
 func TestACLRoutes_ReportThatACLsAreDisabled(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	for _, rt := range routes() {
-		if !strings.Contains(rt.path, "/acl/") || changePath(rt.path) == aclModePath {
+		if !strings.Contains(rt.path, "/acl/") || changePath(rt.path) == ACLModePath {
 			continue
 		}
 		want(t, ask(t, s, rt.method, strings.ReplaceAll(rt.path, "*id", "x"), nil), 401, "ACL support disabled")

@@ -25,7 +25,7 @@ func init() {
 		// Security.
 		link := http.SecurityLink{Server: s}
 		link.Attach(security.AddToAPI(s, security.Config{
-			Node: n, Edges: link.Edges, Jobs: s.Jobs, Login: link.Login, Lockouts: http.WillingLockouts{}, Log: link.Log(),
+			Node: n, Edges: link.Edges, Login: link.Login, Lockouts: http.WillingLockouts{}, Log: link.Log(),
 		}))
 
 		// Edges.

@@ -44,9 +44,9 @@ func (x *Exchange) NeedTree(access acl.Access, resource acl.Resource, prefix str
 func (x *Exchange) SelfAuthorized() (Store, func(context.Context) (*acl.Identity, error)) {
 	g := x.guard
 	if g == nil {
-		return &requestStore{x: x, next: x.s.unguarded, checks: untilEnforced}, nil
+		return &requestStore{x: x, next: x.s.unguarded, checks: untilEnforced, dryRun: x.ownStore.dryRun}, nil
 	}
-	return &requestStore{x: x, next: x.s.unguarded, checks: byHandler}, func(context.Context) (*acl.Identity, error) {
+	return &requestStore{x: x, next: x.s.unguarded, checks: byHandler, dryRun: x.ownStore.dryRun}, func(context.Context) (*acl.Identity, error) {
 		err := x.token.Identify()
 		return g.Identity(), err
 	}

@@ -12,7 +12,7 @@ import (
 
 // This file has the ways in which a feature extends a node. Go, Handle and Steps must be called before Start.
 
-// Go adds a background task, whose context ends when the node stops.
+// Go adds a background task, whose context ends when the node stops. It also runs on a read-only node.
 func (n *Node) Go(task func(context.Context)) { n.tasks = append(n.tasks, task) }
 
 // Steps returns the places of the features in the leader's admission of writes, for a feature to fill its own.

@@ -2,7 +2,7 @@
 // a restart does not bring a token back.
 //
 // It has one rule: a node that had no room to record a revocation rejects all tokens after a restart, until
-// it has a link.
+// it has a link. A learner counts every change of a token or a policy as a possible revocation.
 package revocation
 
 import (

@@ -18,7 +18,7 @@
 //	tls.go        the node's certificate, and the cluster's TLS setting
 //	admission.go  lockouts and join tokens
 //	acl.go        ACL settings and the audit log
-//	jobs.go       sends and mirrors
+//	features.go   the list of features
 //	metrics.go    the components' metrics
 //	logfilter.go  suppression of repeated warnings
 //	recentlog.go  the last lines of an edge's log

@@ -18,7 +18,6 @@ func (r *nodeRun) addFeatures() {
 
 	login := security.Add(r.node, r.api, r.monitor, r.security(security.Config{
 		Node: r.front, Edges: r.monitor.Edges, View: r.state.View, Level: r.state.Level,
-		Jobs: r.api.Jobs,
 	}))
 
 	feeder := &feedingMember{apiNode: r.front, monitor: r.monitor, login: login}

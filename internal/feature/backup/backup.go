@@ -19,8 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// Add adds the feature to the member n, whose reads go through front. The caller runs the resulting tasks, and
-// cancels them before it stops n, so that they can release their lease.
+// Add adds the feature to the member n, whose reads go through front. The caller runs the resulting tasks.
 func Add(n *node.Node, front Node, state *store.State, s *http.Server, monitor *health.Monitor, log hclog.Logger) []func(context.Context) {
 	service, self := New(front, state, n.Clock().Wall, log), n.AsCaller().ID
 	n.OnJournalAck(service.Acknowledged)

@@ -30,8 +30,7 @@ type Config struct {
 	Log     hclog.Logger
 }
 
-// Add adds the feature to the member n, whose reads go through front. The caller runs the resulting task, and
-// cancels it before it stops n, so that jobs can release their leases.
+// Add adds the feature to the member n, whose reads go through front. The caller runs the resulting task.
 func Add(n *node.Node, front jobs.Node, s *http.Server, monitor *health.Monitor, cfg Config) func(context.Context) {
 	m := jobs.New(jobs.Config{
 		Node: front, Self: cfg.Self, Dir: cfg.Dir, MayRun: n.MayRunJobs, Dial: cfg.Dial, WANRate: cfg.WANRate, Log: cfg.Log.Named("jobs"),

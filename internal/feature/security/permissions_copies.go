@@ -55,10 +55,10 @@ func (s *Service) findExposures(x *http.Exchange, asked []authorization) error {
 // those keys but cannot compare them with the jobs itself.
 func (s *Service) hiddenMirrors(x *http.Exchange, prefix string) ([]command.Job, error) {
 	who := x.Identity()
-	if s.cfg.Jobs == nil || !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.MayReadTree("") && who.May(acl.Read, acl.Operator, "") {
+	if !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.MayReadTree("") && who.May(acl.Read, acl.Operator, "") {
 		return nil, nil
 	}
-	jobs, err := s.cfg.Jobs(x.Context()) // this needs only the leader, as the copy does
+	jobs, err := s.api.Jobs(x.Context()) // this needs only the leader, as the copy does
 	return slices.DeleteFunc(jobs, func(j command.Job) bool {
 		return !j.MirrorsFromHere() || len(j.Except) == 0 || !(command.Scope{Prefix: j.From.Prefix}).Overlaps(command.Scope{Prefix: prefix})
 	}), err

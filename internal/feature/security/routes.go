@@ -38,8 +38,8 @@ func (s *Service) addRoutes() {
 	s.api.Handle("PUT", "/v1/acl/binding-rule/*id", s.putBindingRule, http.RuleACLWrite, http.Options{Effects: http.CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "created or updated a binding rule"})
 	s.api.Handle("DELETE", "/v1/acl/binding-rule/*id", s.deleteBindingRule, http.RuleACLWrite, http.Options{Effects: http.CheckedOnRequest, Params: paramsOfGrants, NeedsACLs: true, Action: "deleted a binding rule"})
 	s.api.Handle("GET", "/v1/acl/binding-rules", s.getBindingRules, http.RuleACLRead, http.Options{Params: http.ParamsOfReads | http.ParamSet(http.ParamAuthMethod), NeedsACLs: true})
-	s.api.Handle("GET", "/v1/acl/mode", http.SettingsHandler(func(v command.View) (command.ACLStatus, error) { return acl.Status(v) }), http.RuleToken, http.Options{Params: http.ParamsOfConsistency, Edge: true})
-	s.api.Handle("PUT", "/v1/acl/mode", s.putACLMode, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Action: "changed the cluster's ACL mode"})
+	s.api.Handle("GET", http.ACLModePath, http.SettingsHandler(func(v command.View) (command.ACLStatus, error) { return acl.Status(v) }), http.RuleToken, http.Options{Params: http.ParamsOfConsistency, Edge: true})
+	s.api.Handle("PUT", http.ACLModePath, s.putACLMode, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Action: "changed the cluster's ACL mode"})
 
 	// Connections between nodes.
 	s.api.Handle("GET", "/v1/operator/tls", http.SettingsHandler(readTLS), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, Tolerated: http.ParamSet(http.ParamIndex)}) // an earlier release accepted it

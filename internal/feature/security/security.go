@@ -26,8 +26,6 @@ type Config struct {
 	Login LoginFunc
 	// Lockouts is nil on an edge. Add sets it.
 	Lockouts Lockouts
-	// Jobs, if set, lists the jobs that copy keys between clusters.
-	Jobs func(context.Context) ([]command.Job, error)
 	// DataDir, if set, is where AllowBootstrap leaves its request. Role is the role in the node's flags.
 	DataDir string
 	Role    command.Role
