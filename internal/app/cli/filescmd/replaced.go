@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func isLink(path string) bool {
@@ -95,6 +96,7 @@ func (f *follower) reviewFirstWrite(v version) error {
 		}
 	}
 	plan := f.replacementEffects(v)
+	shown := fmt.Sprint(plan.Effects)
 	onlyPrunes := len(plan.Effects) == 0
 	var action string
 	if f.target.pruning != nil {
@@ -107,6 +109,10 @@ func (f *follower) reviewFirstWrite(v version) error {
 		plan.Enforced = empty.Enforced
 	}
 	_, err := review.Confirm(f.cmd, plan, action)
+	asked := !f.watch && cliutil.Interactive(f.cmd) && (action != "" || len(plan.Effects) > 0)
+	if err == nil && asked && fmt.Sprint(f.replacementEffects(v).Effects) != shown {
+		return problem.New("run the command again", "nothing was changed, because files were edited while the prompt waited")
+	}
 	if err != nil && onlyPrunes {
 		return pruneError{err}
 	}
