@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy/jobs"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -188,4 +189,20 @@ func runComparison(c *client.Client, r *jobReport) error {
 		err = nil
 	}
 	return cmp.Or(err, c.EndJob(context.WithoutCancel(ctx), job.ID, false))
+}
+
+// openTargets returns the effects of sending this cluster's protected keys to stores that take them without
+// credentials. It stands in for a node that could not check, because such a leak cannot be undone.
+func openTargets(ctx context.Context, c *client.Client, spec *command.JobSpec) (effects []command.Effect) {
+	if !spec.From.Local() || spec.Kind == command.JobCompare {
+		return nil
+	}
+	_, _, err := c.Token(ctx, "self", client.Stale())
+	protected := origin.SourceMode(ctx, c, err == nil, command.ACLOff) == command.ACLDeny
+	for _, to := range spec.To {
+		if protected && !to.Local() && to.Credentials == (command.Credentials{}) {
+			effects = append(effects, remotecopy.ExposedAt(to))
+		}
+	}
+	return effects
 }

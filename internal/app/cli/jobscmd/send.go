@@ -96,6 +96,9 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	if plan.Unchecked != "" && !plan.Kinds().Has(command.EffectExpose) {
+		plan.Add(openTargets(cmd.Context(), c, &f.spec)...)
+	}
 	ctx, err := f.confirm(cmd, &f.spec, plan, func(r *jobReport) error { return runComparison(c, r) })
 	if ctx == nil {
 		return err

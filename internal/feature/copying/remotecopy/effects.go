@@ -79,14 +79,19 @@ func (e *targetEffects) ofStores() {
 		e.ofFile()
 	}
 	if modes := ACLModes(from, e.to); relaxesACLs(spec.From, e.target, modes[0], modes[1]) {
-		summary := fmt.Sprintf("the source has stricter ACLs than %v, where the copied keys need no token", e.target)
-		e.plan.Add(command.Effect{Kind: command.EffectExpose, Summary: summary, Required: true})
+		e.plan.Add(ExposedAt(e.target))
 	}
 	if spec.Mode == command.ModeMove && !e.renamesLocalKeys() {
 		for _, prefix := range Unjournaled(from, e.to) {
 			e.plan.Note(command.EffectWeakenBackup, "writes wait for a backup or journal at the source, but would not at the target", spec.From.Prefix+prefix)
 		}
 	}
+}
+
+// ExposedAt returns the effect of copying keys to a target with weaker ACLs.
+func ExposedAt(target command.Endpoint) command.Effect {
+	summary := fmt.Sprintf("the source has stricter ACLs than %v, where the copied keys need no token", target)
+	return command.Effect{Kind: command.EffectExpose, Summary: summary, Required: true}
 }
 
 // relaxesACLs reports whether a target has a weaker ACL mode than its source. Consul, etcd and older clusters
