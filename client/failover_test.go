@@ -41,9 +41,9 @@ func TestFailover_ClassifiesEveryErrorCode(t *testing.T) {
 			classified[code] = true
 		}
 	}
-	declaration := regexp.MustCompile(`(?:sentinel\(|\bcode[A-Z]\w* += |\bcode: )"([a-z_]+)"`)
+	declaration := regexp.MustCompile(`(?:sentinel\(|\b[cC]ode[A-Z]\w* += |\bCode: )"([a-z_]+)"`)
 	declared := map[string]bool{}
-	for _, pattern := range []string{"../command/*.go", "../http/*.go"} {
+	for _, pattern := range []string{"../command/*.go", "../http/*.go", "../internal/feature/*/*.go"} {
 		files, _ := filepath.Glob(pattern)
 		for _, file := range files {
 			source, err := os.ReadFile(file)

@@ -178,7 +178,7 @@ func TestReference_Errors(t *testing.T) {
 	slices.SortFunc(rows, func(a, b errorDoc) int { return strings.Compare(a.code, b.code) })
 
 	sources, _ := filepath.Glob("*.go")
-	declared := regexp.MustCompile(`(?m)^\s*(?:const )?code[A-Z]\w*\s+= "([a-z_]+)"`)
+	declared := regexp.MustCompile(`(?m)^\s*(?:const )?[cC]ode[A-Z]\w*\s+= "([a-z_]+)"`)
 	for _, name := range sources {
 		source, err := os.ReadFile(name)
 		if err != nil {

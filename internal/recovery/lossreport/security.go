@@ -50,7 +50,7 @@ func readWitnessedRecords(v command.SettingsReader, common uint64) (all []comman
 // UnknownRecords stands for the records that the named witness cannot read. Its setting is the list itself,
 // so that it stays until the list is acknowledged.
 func UnknownRecords(witness string) command.LostRecord {
-	return command.LostRecord{command.SettingLostSecurity, fmt.Sprintf("unknown records (this list is incomplete, because %.128s was corrupt)", witness)}
+	return command.LostRecord{Setting: command.SettingLostSecurity, Description: fmt.Sprintf("unknown records (this list is incomplete, because %.128s was corrupt)", witness)}
 }
 
 // ReadLostSecurity returns the list, without the ACL records that have been deleted since, and the
