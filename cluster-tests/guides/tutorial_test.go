@@ -94,8 +94,9 @@ var (
 	fencedBlock     = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 	tutorialAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 	// optionalLine matches the lines that depend on timing: bash's report that a background process was
-	// killed, the warning at a site that has been cut off for a while, and the progress of a rollout.
-	optionalLine = regexp.MustCompile(`(?m)^(.*: line \d+: +\d+ Killed|warning: the keys may be out of date|[\d:]{8}  wave \d+ is ).*\n`)
+	// killed, the warning at a site that has been cut off for a while, the progress of a rollout, and the warning
+	// of a bootstrap in the second after a restart, before most voters have recorded their ACL flags.
+	optionalLine = regexp.MustCompile(`(?m)^(.*: line \d+: +\d+ Killed|warning: the keys may be out of date|warning: the cluster's ACL mode is allow|[\d:]{8}  wave \d+ is ).*\n`)
 )
 
 // readTutorial returns the steps of the tutorial. It fails the test if the page has a code block
