@@ -175,10 +175,7 @@ func (a *api) putBackup(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
-	var accepted command.EffectKinds
-	if settings.Override {
-		accepted = accepted.With(command.EffectWeakenBackup)
-	}
+	accepted := http.KindsIf(settings.Override, command.EffectWeakenBackup)
 	overridden, err := a.checkBackupSettings(x, &settings)
 	if err != nil {
 		return http.BadRequest("invalid backup settings: " + err.Error()).Advise("see holdfast backup set --help for the settings")

@@ -21,10 +21,7 @@ func (r *jobRequest) reviewCreate(spec command.JobSpec) error {
 }
 
 func (r *jobRequest) reviewSwitch(force bool) error {
-	var accepted command.EffectKinds
-	if force {
-		accepted = accepted.With(command.EffectBreakLock, command.EffectLifetime)
-	}
+	accepted := http.KindsIf(force, command.EffectBreakLock, command.EffectLifetime)
 	return r.x.ReviewCostly(func(p *command.Plan) error {
 		err := r.jobs.SwitchEffects(r.ctx, p, r.id)
 		if r.checkReadable(func(*command.Job) bool { return true }) != nil { // The job's token has found the effects.
