@@ -17,7 +17,7 @@ import (
 func runOnTerminal(t *testing.T, line, typed string) string {
 	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	defer user.Close()
 	n, err := unix.IoctlGetUint32(int(user.Fd()), unix.TIOCGPTN)
