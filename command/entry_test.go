@@ -96,7 +96,7 @@ func TestAuthor_RoundTrips(t *testing.T) {
 		t.Errorf("%s comes back as %s", accessor, id)
 	}
 	if command.ParseUUID("no uuid") != (command.UUID{}) || (command.UUID{}).String() != "" {
-		t.Error("what is no UUID is taken for one")
+		t.Error("an invalid UUID must parse as the zero UUID, which prints as an empty string")
 	}
 	long := command.Author{Token: strings.Repeat("é", 100)}
 	if got := command.DecodeAuthor(provenance.AuthorOf(provenance.WithAuthor(t.Context(), &long))); got.Token != long.Token[:command.MaxTokenName] {

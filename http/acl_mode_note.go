@@ -53,7 +53,7 @@ func (s *Server) RefreshACLMode(ctx context.Context) {
 	}
 }
 
-// LeaderChecksTokens reports what RefreshACLMode has learned from the leader.
+// LeaderChecksTokens reports whether the leader enforces ACLs, if RefreshACLMode has found that out.
 func (s *Server) LeaderChecksTokens() (checks, known bool) {
 	answer := s.enforcement.ofLeader.Load()
 	return answer == leaderChecksTokens, answer != 0 || s.isLeaderIgnoringTokens()

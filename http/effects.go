@@ -15,6 +15,7 @@ const (
 	neverChecked checking = iota
 	// CheckedOnRequest is for Consul's routes, whose clients cannot accept effects.
 	CheckedOnRequest
+	// AlwaysChecked is for Holdfast's own routes.
 	AlwaysChecked
 	// onlyChecked is for the dry run of a route.
 	onlyChecked
@@ -45,7 +46,7 @@ func (x *Exchange) AsksForEffects() bool {
 	return asked || x.effects == onlyChecked
 }
 
-// ReviewIn is review for a handler that has a consistent view open. If view is nil, it opens one when necessary.
+// ReviewIn is like Review, for a handler that has a consistent view open. If view is nil, it opens one when necessary.
 func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, accepted ...command.EffectKind) error {
 	allowed, asked, err := x.allowedEffects()
 	if err != nil || x.effects == CheckedOnRequest && !asked {

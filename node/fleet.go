@@ -11,9 +11,9 @@ import (
 // This file connects a node to the feature that registers edges.
 
 type (
-	// Fleet is what a node needs of that feature.
+	// Fleet is the interface through which a node calls the feature.
 	Fleet = core.Fleet
-	// FleetHost is what that feature needs of a node.
+	// FleetHost holds the node's components that the feature uses.
 	FleetHost = request.FleetHost
 	// StoredEdge is the record of an edge, with the revision of its setting.
 	StoredEdge = core.StoredEdge

@@ -56,7 +56,7 @@ type Charge struct {
 	Bytes    int64  // negative if the resource was freed
 	// Token replaces Author for ResourceLogins. Other tokens are passed too, because their roots define the teams.
 	Token *StoredToken
-	// Root is that of a session, which may outlive the token that tells its team.
+	// Root is a session's root prefix. It identifies the team even after the session's token is gone.
 	Root string
 	// The remaining fields are set for ResourceHistory. Key is empty unless a user's key has changed, and
 	// Written is then the size of that key and its value, or 0 for a delete.

@@ -15,7 +15,7 @@ import (
 )
 
 // Run makes a change that consists of one request. It calls change for a dry run, confirms the plan, and
-// calls it again unless the command has --dry-run. The action is that of Confirm.
+// calls it again unless the command has --dry-run. See Confirm for the argument action.
 func Run(cmd *cobra.Command, action string, change func(context.Context) error) error {
 	plan, err := client.DryRun(cmd.Context(), change)
 	if err != nil {

@@ -183,7 +183,7 @@ type Finding struct {
 	Differs bool
 	// Current has a bit for each listed entry that the upstream has, too.
 	Current uint64
-	// Rest, unless it is empty, is the name from which on the list was not compared, because the page
+	// Rest, unless it is empty, is the first name that was not compared, because the page
 	// was full.
 	Rest string
 }
