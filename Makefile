@@ -45,7 +45,7 @@ lint: ## run gofmt, go vet and staticcheck
 	if [ -n "$$unformatted" ]; then echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; fi
 	go vet ./...
 	go vet -C cluster-tests/page .
-	go vet -C cluster-tests/peers/etcdclient .
+	go vet -C cluster-tests/peers/clients ./...
 	go run $(STATICCHECK) ./...
 
 bench: ## measure the throughput and latency of three voters
@@ -89,8 +89,8 @@ bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy 
 bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens
 	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./internal/feature/edges/edge
 
-bench-security: ## measure the cost of TLS and ACLs
-	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests/benchmarks -measure
+bench-security: ## compare a cluster from holdfast init with one without TLS and ACLs; DOCS=docs updates the manual
+	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure $(MEASURED) $(SECURITY_FLAGS)
 
 bench-idle: ## measure the WAN traffic and the disk writes of idle nodes (needs root)
 	go test -run '^TestMeasureIdle(Disk)?$$' -count 1 -timeout 15m -v ./cluster-tests/benchmarks -measure
@@ -106,7 +106,7 @@ DOCS         ?=
 PEERS_FLAGS  ?=
 GROWTH_FLAGS ?=
 MEASURED      = -measure-out $(CURDIR)/bin $(if $(DOCS),-measure-docs $(abspath $(DOCS)))
-bench-peers: peers ## compare throughput, latency and CPU time with etcd and Consul; DOCS=docs updates the manual
+bench-peers: peers ## compare throughput, latency and CPU time with etcd, NATS and Consul; DOCS=docs updates the manual
 	go test -run '^TestMeasurePeers$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure $(MEASURED) $(PEERS_FLAGS)
 
 .PHONY: bench-options
@@ -119,8 +119,8 @@ bench-profile: ## profile those loads (needs perf and root); DOCS=docs updates t
 bench-growth: ## measure how cost grows with keys, values, connections, learners and watchers; DOCS=docs updates the manual
 	go test -run '^TestMeasureGrowth$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure $(MEASURED) $(GROWTH_FLAGS)
 
-peers: ## build etcd into bin/peers; Consul is taken from the PATH
-	@for peer in etcd etcdclient; do \
+peers: ## build etcd, NATS and their clients into bin/peers; Consul is taken from the PATH
+	@for peer in etcd etcdclient nats-server natsclient; do \
 		$(MAKE) --no-print-directory bin/peers/$$peer || echo "$$peer is left out: it cannot be built here"; \
 	done
 
@@ -128,8 +128,11 @@ peers: ## build etcd into bin/peers; Consul is taken from the PATH
 bin/peers/etcd: cluster-tests/peers/etcd.mod cluster-tests/peers/etcd.sum
 	$(LESS_GC) go build -modfile $< -o $@ go.etcd.io/etcd/server/v3
 
-bin/peers/etcdclient: $(wildcard cluster-tests/peers/etcdclient/* internal/app/devtools/bench/*.go)
-	cd cluster-tests/peers/etcdclient && go build -o $(CURDIR)/$@ .
+bin/peers/nats-server: cluster-tests/peers/nats-server.mod cluster-tests/peers/nats-server.sum
+	$(LESS_GC) go build -modfile $< -o $@ github.com/nats-io/nats-server/v2
+
+bin/peers/etcdclient bin/peers/natsclient: $(wildcard $(addprefix cluster-tests/peers/,clients/go.* clients/*/*.go appload/*.go) internal/app/devtools/bench/*.go)
+	go build -C cluster-tests/peers/clients -o $(CURDIR)/$@ ./$(@F)
 
 image-context: ## prepare bin/image for `docker build --target prebuilt`
 	rm -rf bin/image && mkdir -p bin/image/data

@@ -14,7 +14,7 @@ import (
 // comparison holds the results of several systems side by side.
 type comparison struct {
 	Method   string
-	Systems  []compared     // Holdfast first
+	Systems  []compared     // the first is compared with the others
 	Absent   []string       // systems that are not installed
 	Failures []string       // failed requests
 	Rows     []*measurement // loads and other measurements
@@ -49,17 +49,17 @@ func (c *comparison) add(row, system, metric string, figure float64) {
 	c.Rows = append(c.Rows, r)
 }
 
-// toBest returns Holdfast's value divided by the best value of the other systems, or false if there
+// toBest returns the first system's value divided by the best value of the other systems, or false if there
 // is no such ratio.
 func (c *comparison) toBest(r *measurement, m metric) (float64, bool) {
 	best, found := 0.0, false
 	for _, s := range c.Systems {
 		f, ok := r.figure(s.Name, m)
-		if s.Name != harness.OwnName && ok && (!found || m.higher == (f > best)) {
+		if s != c.Systems[0] && ok && (!found || m.higher == (f > best)) {
 			best, found = f, true
 		}
 	}
-	ours, ok := r.figure(harness.OwnName, m)
+	ours, ok := r.figure(c.Systems[0].Name, m)
 	if !found || !ok || best == 0 {
 		return 0, false
 	}
@@ -79,6 +79,11 @@ func (c *comparison) with(m metric) (rows []*measurement) {
 	return rows
 }
 
+// loadMetrics returns the metrics for which a load has values.
+func (c *comparison) loadMetrics() []metric {
+	return slices.DeleteFunc(slices.Clone(metrics), func(m metric) bool { return m.name == interruption || len(c.with(m)) == 0 })
+}
+
 // markdown formats the tables and the links to the charts.
 func (c *comparison) markdown() string {
 	var b strings.Builder
@@ -94,13 +99,8 @@ func (c *comparison) markdown() string {
 	for _, s := range c.Systems {
 		names = append(names, s.Name)
 	}
-	fmt.Fprintf(&b, "Each cell lists %s. The number in brackets is %s's result divided by the best other result.\n", strings.Join(names, " · "), harness.OwnName)
-	var loads []metric
-	for _, m := range metrics {
-		if m.name != interruption && len(c.with(m)) > 0 {
-			loads = append(loads, m)
-		}
-	}
+	fmt.Fprintf(&b, "Each cell lists the systems that ran the load, in the order %s. The number in brackets is %s's result divided by the best other result.\n", strings.Join(names, " · "), harness.OwnName)
+	loads := c.loadMetrics()
 	c.table(&b, loads)
 	for _, m := range loads {
 		if m.picture {
@@ -236,7 +236,7 @@ func TestComparison_ShowsMediansAndRatiosToBestPeer(t *testing.T) {
 	text := c.markdown()
 	for _, want := range []string{
 		"Holdfast, fast v1, a<b. how.\nNot measured: gone: why.\n",
-		"Each cell lists Holdfast · fast · a<b. The number in brackets is Holdfast's result divided by the best other result.\n",
+		"Each cell lists the systems that ran the load, in the order Holdfast · fast · a<b. The number in brackets is Holdfast's result divided by the best other result.\n",
 		"| | Operations per second | 99th percentile of latency, ms |\n|---|--:|--:|\n",
 		"| writes | 2,000 · 4,000 · 1,000 (0.50) | 3.00 · 12.0 · 6.00 (0.50) |\n", // best means highest throughput or lowest latency
 		"| reads at a learner | 12,345,678 |  |\n",                                // no other system to compare with

@@ -2,13 +2,11 @@ package benchmarks
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -18,16 +16,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
 )
 
-var (
-	peersRounds  = flag.Int("peers-rounds", 3, "TestMeasurePeers: how often each system has its turn")
-	peersTime    = flag.Duration("peers-time", 5*time.Second, "TestMeasurePeers: how long each load is measured; less than 5s may miss the cost of flushes")
-	peersSystems = flag.String("peers-systems", "", "TestMeasurePeers: measure only these, such as `Holdfast,etcd`")
-	peersLoads   = flag.String("peers-loads", "", "TestMeasurePeers: measure only loads whose names match this `regexp`")
-)
+var peersPlan = planFlags("peers", 5*time.Second, publishedLoads)
 
-// peersWarmUp is how long a new cluster receives writes before any measurement. New processes fault
-// their memory in page by page, which adds about 50% to the cost of a single write.
-const peersWarmUp = 8 * time.Second
+// publishedLoads selects the rows of the manual. Measuring all loads takes about four times as long.
+var publishedLoads = strings.Join([]string{
+	"^app: ",
+	"^client: writes, the leader, (1|64)$",
+	"^client: (linearizable|stale) reads, .*, 64$",
+	"^client: turns at one lock, a learner",
+	"^client: transactions",
+	leaderKilled,
+	followerKilled,
+}, "|")
 
 // place is the kind of node that a load is sent to.
 type place string
@@ -36,6 +36,7 @@ const (
 	leaderPlace   place = "the leader"
 	followerPlace place = "a follower"
 	learnerPlace  place = "a learner" // a follower in other products
+	edgePlace     place = "an edge"
 )
 
 // way is the kind of client that sends a load.
@@ -129,39 +130,43 @@ const (
 // learner, the learner's CPU time is counted.
 func TestMeasurePeers(t *testing.T) {
 	requireMeasureFlag(t, "make bench-peers")
-	chosen, err := regexp.Compile(*peersLoads)
-	if err != nil {
-		t.Fatal(err)
-	}
 	all, absent := harness.Products(harness.ThreeSites[:len(harness.Voters)+1])
 	withoutLearner, _ := harness.Products(harness.ThreeSites[:len(harness.Voters)])
-	if *peersSystems != "" {
-		wanted := strings.Split(*peersSystems, ",")
-		unwanted := func(p harness.Product) bool { return !slices.Contains(wanted, p.Name) }
-		all, withoutLearner = slices.DeleteFunc(all, unwanted), slices.DeleteFunc(withoutLearner, unwanted)
-		if len(all) < len(wanted) {
-			t.Fatalf("-peers-systems %s: not all of them are there; absent: %q", *peersSystems, absent)
+	unwanted := func(p harness.Product) bool { return !peersPlan.wants(p.Name) }
+	all, withoutLearner = slices.DeleteFunc(all, unwanted), slices.DeleteFunc(withoutLearner, unwanted)
+	var systems []compared
+	for _, p := range all {
+		if p.Name == "etcd" {
+			systems = append(systems, compared{etcdClient, p.Version})
+		}
+		systems = append(systems, compared{p.Name, p.Version})
+	}
+	var nats string
+	if path, version, err := harness.FindPeer("nats-server"); err != nil {
+		absent = append(absent, fmt.Sprintf("%s: %v", natsName, err))
+	} else if peersPlan.wants(natsName) {
+		nats, systems = path, append(systems, compared{natsName, version})
+	}
+	if peersPlan.systems != "" {
+		for name := range strings.SplitSeq(peersPlan.systems, ",") {
+			if !slices.ContainsFunc(systems, func(s compared) bool { return s.Name == name }) {
+				t.Fatalf("-peers-systems: %s is unknown or absent; absent: %q", name, absent)
+			}
 		}
 		absent = nil
 	}
 	for _, a := range absent {
 		t.Log("left out: ", a)
 	}
-	result := &comparison{Absent: absent, Method: fmt.Sprintf("Measured on %d CPUs, shared with the load generator, with %s. The load average before the run was %s. Results are medians (rounds: %d, each %v per load), with %d-byte values and %d keys",
-		runtime.NumCPU(), runtime.Version(), loadAverage(), *peersRounds, *peersTime, harness.MeasureValue, harness.MeasureKeys)}
-	for _, p := range all {
-		if p.Name == "etcd" {
-			result.Systems = append(result.Systems, compared{Name: etcdClient})
-		}
-		result.Systems = append(result.Systems, compared{p.Name, p.Version})
-	}
-	for round := range *peersRounds {
+	result := &comparison{Absent: absent, Method: peersPlan.method()}
+	for round := range peersPlan.rounds {
+		appRound(t, round, withoutLearner, nats, result)
 		take := func(name string, p harness.Product, loads []peersLoad, ways ...way) {
 			start := p.Start
 			if slices.Contains(ways, byTLS) {
 				start = p.StartTLS
 			}
-			turn := &peersTurn{name: p.Name, seed: uint64(round+1) << 16, chosen: chosen, result: result, kills: slices.Contains(ways, byHTTP)}
+			turn := &peersTurn{name: p.Name, seed: uint64(round+1) << 16, chosen: peersPlan.loads, result: result, kills: slices.Contains(ways, byHTTP)}
 			if start != nil && turn.hasWork(loads, ways) {
 				t.Run(fmt.Sprintf("round %d/%s/%s", round+1, p.Name, name), func(t *testing.T) {
 					turn.t, turn.system = t, start(t)
@@ -187,6 +192,9 @@ func TestMeasurePeers(t *testing.T) {
 	if len(result.Rows) == 0 {
 		t.Fatal("nothing was measured")
 	}
+	result.Systems = slices.DeleteFunc(systems, func(s compared) bool {
+		return !slices.ContainsFunc(result.Rows, func(r *measurement) bool { return r.Of[s.Name] != nil })
+	})
 	result.publication().publish(t)
 }
 
@@ -201,10 +209,10 @@ type peersTurn struct {
 	kills  bool // the turn also measures recovery after kill -9
 }
 
-// warmUp writes all keys, and then keeps writing for peersWarmUp.
+// warmUp writes all keys, and then keeps writing for a while.
 func (p *peersTurn) warmUp() {
 	fill := p.config(bench.Put, p.system.Leader(), 64)
-	fill.Fill, fill.WarmUp, fill.Count = true, peersWarmUp, 1
+	fill.Fill, fill.WarmUp, fill.Count = true, peersPlan.warmUp, 1
 	p.bench(fill)
 }
 
@@ -268,7 +276,7 @@ func (p *peersTurn) config(op bench.Op, node, connections int) bench.Config {
 	return bench.Config{
 		Target: p.system.Target(), Addresses: all[node : node+1], CPUOf: all, Connections: connections, Mix: bench.Mix{op: 1},
 		Keys: harness.MeasureKeys, Prefix: "bench/", Distribution: bench.Uniform, ValueSize: harness.MeasureValue, TxnOps: 10, Seed: p.seed,
-		WarmUp: harness.MeasureWarmUp, Duration: *peersTime, Timeout: 10 * time.Second,
+		WarmUp: harness.MeasureWarmUp, Duration: peersPlan.time, Timeout: 10 * time.Second,
 	}
 }
 
@@ -321,6 +329,7 @@ func benchCommand(s *harness.OwnSystem, cfg bench.Config, op bench.Op, address s
 func (p *peersTurn) load(l peersLoad, w way) {
 	node := p.nodeAt(l.at)
 	cfg := p.prepare(l, node)
+	defer peersPlan.profile(p.t, p.name+" "+l.row(w), p.system.PIDs(), p.system.Leader())()
 	if w == byHTTP {
 		p.note(l.row(w), p.name, p.bench(cfg))
 		return

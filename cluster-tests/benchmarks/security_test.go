@@ -1,89 +1,194 @@
 package benchmarks
 
 import (
-	"crypto/tls"
+	"context"
+	"encoding/json"
+	"flag"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	consul "github.com/hashicorp/consul/api"
+
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
-	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
+	"github.com/holdfast-db/holdfast/cluster-tests/peers/appload"
+	"github.com/holdfast-db/holdfast/command"
 )
 
-// TestMeasureSecurity measures the cost of TLS and ACL tokens. Run it with make bench-security.
+var (
+	securityPlan       = planFlags("security", 3*time.Second, "")
+	securityOwnClients = flag.Bool("security-own-clients", false, "give each goroutine its own client")
+
+	securityNodes = append(slices.Clone(harness.Voters), harness.Spec{Name: "till", Site: "shop", Role: command.RoleEdge})
+	// Puts come last, so that no other load pays for their flushes.
+	securityLoads = []appLoad{
+		{"gets, a follower", appload.Get, followerPlace, 0},
+		{"gets, an edge", appload.Get, edgePlace, 0},
+		{"changes to 200 blocking queries, a follower", appload.Notify, followerPlace, 200},
+		{"changes to 200 blocking queries, an edge", appload.Notify, edgePlace, 200},
+		{"puts, a follower", appload.Put, followerPlace, 0},
+		{"puts, an edge", appload.Put, edgePlace, 0},
+	}
+)
+
+// TestMeasureSecurity compares a cluster from holdfast init with one that has neither TLS nor ACLs,
+// through Consul's Go client. Run it with make bench-security.
 //
-// The differences are smaller than the drift in the machine's performance. The clusters therefore
-// run side by side and take short turns in random order, and each turn is compared with the plain
-// cluster's turn in the same round.
+// The clusters run side by side and take turns at each load, so that changes in the machine's
+// performance affect both alike.
 func TestMeasureSecurity(t *testing.T) {
 	requireMeasureFlag(t, "make bench-security")
-	const rounds, turn = 31, 400 * time.Millisecond
-	atLeader := func(s harness.System) bench.Config {
-		return (&peersTurn{system: s}).config(bench.Put, s.Leader(), 64)
+	result := &comparison{Method: securityPlan.method()}
+	var clusters []appCluster
+	if securityPlan.wants("secure") {
+		clusters = append(clusters, startSecure(t))
 	}
-	plain := atLeader(&harness.OwnSystem{Cluster: harness.StartCluster(t, harness.Voters)})
-	withTLS := harness.NewOwnWithTLS(t, harness.Voters).(*harness.OwnSystem)
-	encrypted := atLeader(withTLS)
-	encrypted.Addresses, encrypted.TLS = []string{withTLS.HTTPS[withTLS.Leader()]}, &tls.Config{InsecureSkipVerify: true}
-	withRules := func(rules int) bench.Config {
-		// The default policy is allow, so that the test can find the leader without a token. The
-		// requests of the load carry a token and match one of its rules, so the cost of the rules
-		// is still measured.
-		cfg := atLeader(&harness.OwnSystem{Cluster: harness.StartCluster(t, harness.Voters, func(c *harness.Cluster) { c.Extra = []string{"--acl", "--acl-default", "allow"} })})
-		cfg.Token = tokenWithRules(t, cfg.Addresses[0], rules)
-		return cfg
+	if securityPlan.wants("plain") {
+		clusters = append(clusters, startPlain(t))
 	}
-	loads := []bench.Config{plain, encrypted, withRules(1), withRules(1000)}
-	run := (&peersTurn{t: t}).bench
-	for _, cfg := range loads {
-		cfg.Fill, cfg.WarmUp, cfg.Count = true, peersWarmUp/2, 1
-		run(cfg)
+	for _, c := range clusters {
+		c.warmUp(t, securityPlan)
+		result.Systems = append(result.Systems, compared{Name: c.series})
 	}
-	fmt.Print("\n| | TLS | a token | with 1,000 rules |\n|---|--:|--:|--:|\n")
-	for _, op := range []bench.Op{bench.Put, bench.Get} {
-		ratios := make([][]float64, len(loads))
-		for round := range uint64(rounds) {
-			perSecond := make([]float64, len(loads))
-			for _, i := range rand.Perm(len(loads)) {
-				cfg := loads[i]
-				cfg.Mix, cfg.Seed, cfg.WarmUp, cfg.Duration = bench.Mix{op: 1}, round+1, turn/2, turn
-				o := run(cfg).Operations[0]
-				if failed := harness.Failures(op.String(), o); failed != nil {
-					t.Fatal(failed)
-				}
-				perSecond[i] = o.PerSecond
-			}
-			for i := range loads {
-				ratios[i] = append(ratios[i], perSecond[i]/perSecond[0])
+	for _, l := range securityLoads {
+		if !securityPlan.loads.MatchString(l.name) {
+			continue
+		}
+		for range securityPlan.rounds {
+			for _, c := range clusters {
+				c.measure(t, securityPlan, l, result)
 			}
 		}
-		fmt.Printf("| %s |", op)
-		for _, of := range ratios[1:] {
-			slices.Sort(of)
-			fmt.Printf(" %.2f (%.2f to %.2f) |", median(of), of[rounds/4], of[rounds*3/4])
-		}
-		fmt.Println()
 	}
-}
-
-// tokenWithRules bootstraps ACLs and returns a token that may write the benchmark keys. The token's
-// policy has the given number of rules.
-func tokenWithRules(t *testing.T, address string, rules int) string {
-	var token struct{ SecretID string }
-	put := func(path, body string) {
-		harness.DoJSON(t, harness.Request(t, http.MethodPut, "http://"+address+"/v1/acl/"+path+"?token="+token.SecretID, body), &token)
+	if len(result.Rows) == 0 {
+		t.Fatal("nothing was measured")
 	}
 	var text strings.Builder
-	for i := range rules - 1 {
-		fmt.Fprintf(&text, "key_prefix \"bench/%d\" { policy = \"write\" }\n", i)
+	text.WriteString(result.Method + ".\n")
+	result.table(&text, result.loadMetrics())
+	publication{name: "security", text: text.String(), figures: result}.publish(t)
+}
+
+// startSecure sets up three voters, an edge and an application's token as the guides do.
+func startSecure(t *testing.T) appCluster {
+	c := harness.NewCluster(t, securityNodes)
+	dir, edge := filepath.Join(c.Dir, "cluster"), c.Node("till")
+	host := func(n *harness.Node) string { return n.Name + "=" + n.HTTP + n.Raft[strings.LastIndex(n.Raft, ":"):] }
+	start := func(n *harness.Node) {
+		n.Args = []string{"agent", "--config", filepath.Join(dir, n.Name, "holdfast.yaml")}
+		c.Start(n)
 	}
-	text.WriteString(`key_prefix "bench/" { policy = "write" }`)
-	put("bootstrap", "")
-	put("policy", fmt.Sprintf(`{"Name": "load", "Rules": %q}`, text.String()))
-	put("token", `{"Description": "load", "Policies": [{"Name": "load"}]}`)
-	return token.SecretID
+	admin := func(args ...string) *exec.Cmd {
+		return exec.Command("sh", append([]string{"-c", `. "$0" && exec "$@"`, filepath.Join(dir, "admin.env"), c.Bin}, args...)...)
+	}
+	output := func(cmd *exec.Cmd) []byte {
+		cmd.Stderr = os.Stderr
+		out, err := cmd.Output()
+		c.Must(err)
+		return out
+	}
+	output(exec.Command(c.Bin, "init", "--out", dir, "--voter", host(c.Nodes[0]), "--voter", host(c.Nodes[1]), "--voter", host(c.Nodes[2])))
+	for _, n := range c.Voters() {
+		start(n)
+	}
+	c.Wait(time.Minute, "the cluster accepts its admin token", func() bool { return admin("kv", "put", "started", "yes").Run() == nil })
+	output(admin("init", "add", "--out", dir, "--edge", host(edge), "--site", edge.Site, "--write-prefix", appload.Root))
+	var token struct{ SecretID string }
+	c.Must(json.Unmarshal(output(admin("acl", "token", "create", "--json", "--site", edge.Site, "--write-prefix", appload.Root)), &token))
+	start(edge)
+	return throughConsul(c, "secure", consul.Config{Scheme: "https", Token: token.SecretID, TLSConfig: consul.TLSConfig{CAFile: filepath.Join(dir, "ca.pem")}})
+}
+
+// startPlain starts the same nodes with the same site policy, but without TLS and ACLs.
+func startPlain(t *testing.T) appCluster {
+	c := harness.NewCluster(t, securityNodes)
+	for _, n := range c.Nodes {
+		i := slices.Index(n.Args, "--fault-switch") // the secure cluster has none
+		n.Args = slices.Delete(n.Args, i, i+2)
+	}
+	for _, n := range c.Voters() {
+		c.Start(n)
+	}
+	edge := c.Node("till")
+	c.ExpectSoon(c.WaitLeader(c.Voters()...), true, "", "sites", "set", edge.Site, "--prefix", appload.Root, "--write-prefix", appload.Root)
+	c.Start(edge)
+	return throughConsul(c, "plain", consul.Config{})
+}
+
+// throughConsul returns c as an appCluster whose loads use Consul's client with the given settings.
+func throughConsul(c *harness.Cluster, series string, settings consul.Config) appCluster {
+	c.SkipFinalCheck = true // it has no token, and an edge skips the revisions that do not concern it
+	dial := func(address string) (appload.Store, error) {
+		cfg := settings
+		cfg.Address = address
+		api, err := consul.NewClient(&cfg)
+		return consulStore{api, cfg.Transport}, err
+	}
+	// A consistent read succeeds once its node has caught up.
+	leader := func() (leader int) {
+		for _, n := range c.Nodes {
+			s, err := dial(n.HTTP)
+			c.Must(err)
+			defer s.Close()
+			api := s.(consulStore).api
+			if !harness.Eventually(30*time.Second, func() bool {
+				_, _, err = api.KV().Get(appload.Root+"ready", &consul.QueryOptions{RequireConsistent: true})
+				return err == nil
+			}) {
+				c.Must(err)
+			}
+			if !n.IsEdge() {
+				address, err := api.Status().Leader()
+				c.Must(err)
+				leader = slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return n.Raft == address })
+			}
+		}
+		return leader
+	}
+	s := &harness.OwnSystem{Cluster: c}
+	return appCluster{series, s.Addresses(), s.PIDs(), leader, func(cfg appload.Config) (appload.Result, error) {
+		cfg.OwnClients = *securityOwnClients || cfg.Fill
+		return appload.Run(c.T.Context(), cfg, dial)
+	}}
+}
+
+// consulStore adapts Consul's Go client to package appload.
+type consulStore struct {
+	api       *consul.Client
+	transport *http.Transport
+}
+
+func (s consulStore) Close() { s.transport.CloseIdleConnections() }
+
+func (s consulStore) Put(ctx context.Context, key string, value []byte) error {
+	_, err := s.api.KV().Put(&consul.KVPair{Key: key, Value: value}, new(consul.WriteOptions).WithContext(ctx))
+	return err
+}
+
+func (s consulStore) Get(ctx context.Context, key string) error {
+	pair, _, err := s.api.KV().Get(key, new(consul.QueryOptions).WithContext(ctx))
+	if err == nil && pair == nil {
+		err = fmt.Errorf("key %s is missing", key)
+	}
+	return err
+}
+
+func (s consulStore) Watch(ctx context.Context, prefix string, fn func(value []byte)) error {
+	query := new(consul.QueryOptions).WithContext(ctx)
+	for {
+		pairs, meta, err := s.api.KV().List(prefix, query)
+		if err != nil {
+			return err
+		}
+		for _, pair := range pairs {
+			fn(pair.Value)
+		}
+		query.WaitIndex = meta.LastIndex
+	}
 }

@@ -24,6 +24,8 @@ type System interface {
 	Target() bench.Target
 	// Addresses returns the client addresses of the nodes, voters first.
 	Addresses() []string
+	// PIDs returns the process IDs of the nodes, in the same order.
+	PIDs() []int
 	// Leader waits until all nodes are healthy and in sync, and returns the index of the leader.
 	Leader() int
 	// Put returns the request that writes a key at a node.
@@ -57,17 +59,10 @@ func Products(specs []Spec) (found []Product, absent []string) {
 		{"etcd", "etcd", newEtcd},
 		{"Consul", "consul", newConsul},
 	} {
-		path, err := exec.LookPath(filepath.Join(root, "bin", "peers", p.binary))
+		path, version, err := FindPeer(p.binary)
 		if err != nil {
-			path, err = exec.LookPath(p.binary)
-		}
-		if err != nil {
-			absent = append(absent, fmt.Sprintf("%s: %s is neither in bin/peers nor in the PATH", p.name, p.binary))
+			absent = append(absent, fmt.Sprintf("%s: %v", p.name, err))
 			continue
-		}
-		version := ""
-		if info, err := buildinfo.ReadFile(path); err == nil && strings.HasPrefix(info.Main.Version, "v") {
-			version = info.Main.Version
 		}
 		one := Product{Name: p.name, Version: version, Start: func(t *testing.T) System { return p.start(t, path) }}
 		if p.name == "etcd" {
@@ -76,6 +71,20 @@ func Products(specs []Spec) (found []Product, absent []string) {
 		found = append(found, one)
 	}
 	return found, absent
+}
+
+// FindPeer returns the path of a binary in bin/peers or in the PATH, and its version if that is known.
+func FindPeer(binary string) (path, version string, err error) {
+	if path, err = exec.LookPath(filepath.Join(root, "bin", "peers", binary)); err != nil {
+		path, err = exec.LookPath(binary)
+	}
+	if err != nil {
+		return "", "", fmt.Errorf("%s is neither in bin/peers nor in the PATH", binary)
+	}
+	if info, err := buildinfo.ReadFile(path); err == nil && strings.HasPrefix(info.Main.Version, "v") {
+		version = info.Main.Version
+	}
+	return path, version, nil
 }
 
 // OwnSystem implements System for Holdfast.
@@ -100,6 +109,13 @@ func (s *OwnSystem) Addresses() []string {
 	var all []string
 	for _, n := range s.Nodes {
 		all = append(all, n.HTTP)
+	}
+	return all
+}
+
+func (s *OwnSystem) PIDs() (all []int) {
+	for _, n := range s.Nodes {
+		all = append(all, n.Proc.Pid)
 	}
 	return all
 }
@@ -204,6 +220,13 @@ func (p *peers) close() {
 }
 
 func (p *peers) Addresses() []string { return p.clients[:] }
+
+func (p *peers) PIDs() (all []int) {
+	for _, cmd := range p.procs {
+		all = append(all, cmd.Process.Pid)
+	}
+	return all
+}
 
 func (p *peers) Disrupt(voter, _ int, how string) {
 	if how == "killed" {

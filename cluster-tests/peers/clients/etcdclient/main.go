@@ -1,9 +1,9 @@
 // Etcdclient benchmarks etcd through etcd's Go client, as `holdfast bench --client` does for
 // Holdfast. `make peers` builds it for `make bench-peers`. It reads a bench.Config as JSON from
 // standard input, and writes the bench.Result to standard output. If gRPC has its own port, pass
-// its URL as an argument.
+// its URL as an argument. With the argument "app", it runs a load of package appload instead.
 //
-// The command is a separate module, so that nothing else depends on etcd's client.
+// The command is in a separate module, so that nothing else depends on etcd's client.
 package main
 
 import (
@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"github.com/holdfast-db/holdfast/cluster-tests/peers/appload"
 	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
 )
 
@@ -30,6 +31,9 @@ func main() {
 }
 
 func run() error {
+	if len(os.Args) > 1 && os.Args[1] == "app" {
+		return appload.Serve(dialApp)
+	}
 	var cfg bench.Config
 	if err := json.NewDecoder(os.Stdin).Decode(&cfg); err != nil {
 		return fmt.Errorf("read the load: %w", err)

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfast-db/holdfast/cluster-tests/peers/appload"
+)
+
+// appStore adapts etcd's client to package appload.
+type appStore struct{ *etcd }
+
+func dialApp(address string) (appload.Store, error) {
+	e, err := connect(clientv3.Config{Endpoints: []string{address}, DialTimeout: 5 * time.Second})
+	return appStore{e}, err
+}
+
+func (s appStore) List(ctx context.Context, prefix string) (int, error) {
+	return s.etcd.List(ctx, prefix, true)
+}
+
+func (s appStore) Watch(ctx context.Context, prefix string, fn func(value []byte)) error {
+	current, err := s.c.Get(ctx, prefix, clientv3.WithPrefix())
+	if err != nil {
+		return err
+	}
+	for _, kv := range current.Kvs {
+		fn(kv.Value)
+	}
+	return s.etcd.Watch(ctx, prefix, uint64(current.Header.Revision)+1, func(value []byte) bool { fn(value); return true })
+}
