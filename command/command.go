@@ -263,9 +263,6 @@ type Result struct {
 	// Txn is the outcome of a transaction. It is nil for other commands, except that a RemoteCopy
 	// uses it to list failed writes.
 	Txn *TxnResult
-	// Handover is set if an Unlock has released a lock that has waiters. It is not encoded, so only
-	// the node that applies the command sees it.
-	Handover *Handover
 	// Entry and Term are the index and term of the log entry that contained the command. They are
 	// set on the node that received the command from the client. They are 0 if they are unknown or
 	// Err is set.

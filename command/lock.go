@@ -58,10 +58,6 @@ const (
 	WithdrawWaiter
 )
 
-// Handover names the nodes of the session that has released a lock, and of the lock's next holder.
-// To is empty if the lock is still free.
-type Handover struct{ From, To string }
-
 // AdvanceLocks moves the queues of locks whose deadline has passed. The leader proposes it, because
 // the passage of time alone changes no node's state.
 type AdvanceLocks struct{}

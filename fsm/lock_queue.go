@@ -177,14 +177,7 @@ func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
 	if err != nil || !q.exists() {
 		return command.Result{OK: true}, err
 	}
-	if err := q.handOver(); err != nil || !q.exists() {
-		return command.Result{OK: true}, err
-	}
-	if holder, _, err = b.Holder(c.Key); err != nil {
-		return command.Result{}, err
-	}
-	next, _, err := b.Session(holder)
-	return command.Result{OK: true, Handover: &command.Handover{From: s.Node, To: next.Node}}, err
+	return command.Result{OK: true}, q.handOver()
 }
 
 // withdraw applies a command.Withdraw.

@@ -607,20 +607,23 @@ func TestConsistentRead_FailsIfLeaderReachesOnlyALearner(t *testing.T) {
 	})
 }
 
-// Without the injected commit message, a follower would learn of a commit only with the next entry
-// or the next commit interval.
-func TestConsistentRead_DoesNotWaitForNextEntryOnFollower(t *testing.T) {
+// Raft alone would tell the members of a commit only with the next entry or after the commit interval.
+func TestCommit_ReachesEveryMemberWithoutAnotherEntry(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.CommitInterval = time.Hour })
 		learner := c.add("e1", "east", command.RoleLearner)
 		leader := c.leader()
 		for i := range 20 {
-			want := fmt.Sprint(i)
+			want, began := fmt.Sprint(i), time.Now()
 			leader.mustPut("a", want)
 			for _, m := range append(c.followers(), learner) {
-				if v, err := m.read("a", command.ReadOptions{Mode: command.ReadConsistent}); err != nil || v != want {
-					t.Fatalf("read at %s: %q, %v; want %q", m.name, v, err, want)
-				}
+				eventually(t, m.name+" has the write", func() bool {
+					v, _ := m.read("a", command.ReadOptions{Mode: command.ReadStale})
+					return v == want
+				})
+			}
+			if took := time.Since(began); took > 100*time.Millisecond {
+				t.Fatalf("write %d reached the members after %v of virtual time", i, took)
 			}
 		}
 	})

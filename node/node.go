@@ -95,15 +95,11 @@ func (n *Node) Stop() error {
 	return err
 }
 
-// leaderChanged runs when Raft reports a change of leader. It cancels calls to the previous leader,
-// and resolves the writes that were sent to it.
+// leaderChanged runs when Raft reports a change of leader. It cancels calls to the previous leader.
 func (n *Node) leaderChanged() {
 	n.stack.Cluster.RememberLeader()
 	if leader := n.stack.Cluster.LeaderID(); leader != "" {
 		n.stack.Router.FollowLeader(leader)
-		if leader != n.env.ID && n.stack.Writes.HasPendingWrites() {
-			n.env.Spawn(n.stack.Reads.CatchUpWithLeader)
-		}
 	}
 	n.stack.Cluster.Notify()
 }
@@ -112,7 +108,6 @@ func (n *Node) leaderChanged() {
 func (n *Node) applied(index, term uint64, e *logentry.Entry, results []command.Result) {
 	n.stack.Writes.PendingWrites.Observe(index, term, e, results)
 	n.stack.Sessions.Timers.Observe(term, e, results)
-	n.stack.Sessions.ObserveHandovers(results)
 	n.stack.Timekeeper.Observe(index)
 	n.stack.Restorer.Observe(index, e, results)
 }

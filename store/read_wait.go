@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
 // waitlist lets goroutines wait until a counter reaches their target. Advancing the counter wakes
@@ -57,16 +58,14 @@ func (w *waitlist) wait(ctx context.Context, value uint64, current func() uint64
 		w.leave(t)
 		return nil
 	}
-	select {
-	case <-t.done:
-		if t.reached {
-			return nil
-		}
-		return command.ErrStopping
-	case <-ctx.Done():
+	if !deadline.Wait(ctx, t.done) {
 		w.leave(t)
 		return ctx.Err()
 	}
+	if !t.reached {
+		return command.ErrStopping
+	}
+	return nil
 }
 
 func (w *waitlist) leave(t *target) {

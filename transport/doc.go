@@ -88,7 +88,8 @@
 //	writeLoop      one per call connection on each side; writes and pings
 //	worker         one per call being handled; up to 64 idle ones are kept
 //	read           one per replication pipeline; reads the responses
-//	deliver        at most one, while InjectCommit has an index to deliver
+//	announce       one per replication pipeline; sends commit notices
+//	(unnamed)      at most one, while InjectHeartbeat waits for Raft
 //	keepConnected  one per watch; dials and reads
 //	ping           one per outgoing watch connection
 //	prober         one per monitored link and kind of connection

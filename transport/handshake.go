@@ -82,7 +82,9 @@ type greeting struct {
 	Want string `json:"want,omitempty"`
 	// Resumes is set by the accepting side of a Raft connection if it can continue an interrupted request.
 	Resumes bool `json:"resumes,omitempty"`
-	// Compression is set if the sender accepts raftCompressed messages.
+	// Commits is set by the accepting side of a Raft connection if it accepts raftCommit messages.
+	Commits bool `json:"commits,omitempty"`
+	// Packs is set if the sender accepts raftCompressed messages.
 	Packs bool `json:"packs,omitempty"`
 	// Records is set if the sender can use checksummed records after the handshake. Records are
 	// used if both sides set it.
@@ -272,6 +274,7 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 		c.purpose |= purposeProbe
 	}
 	mine.Resumes = c.purpose == purposeRaft
+	mine.Commits = c.purpose == purposeRaft
 	// Register the peer before responding. Once the peer has read the response, it may rely on this
 	// node knowing it.
 	t.register(c, theirs.Hello)
@@ -362,7 +365,8 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 	if err != nil {
 		return command.Hello{}, err
 	}
-	c.remote, c.canCompress, c.canResume, c.acceptsProbes = theirs.Hello, theirs.Packs, theirs.Resumes, theirs.Probe
+	c.remote, c.canCompress, c.canResume = theirs.Hello, theirs.Packs, theirs.Resumes
+	c.acceptsProbes, c.acceptsCommits = theirs.Probe, theirs.Commits
 	name := want
 	if name == "" {
 		name = addr

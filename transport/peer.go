@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -70,6 +71,8 @@ type peer struct {
 	interrupted    atomic.Bool               // the last request that could be continued got no response
 	hurry          chan struct{}             // buffers one call to Hurry
 	reconnected    wake.Signal               // notified when the peer connects to this node
+	// accepted follows the last request that the peer accepted outside a pipeline; see emptyAfter.
+	accepted atomic.Pointer[raft.AppendEntriesRequest]
 
 	mu     sync.Mutex // guards the fields below; lock order: Transport.mu first
 	hello  command.Hello

@@ -156,6 +156,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 			if err == nil && !beat && !resp.Success {
 				t.skipAhead(string(id), args, resp)
 			}
+			if err == nil && !beat && resp.Success {
+				p.accepted.Store(new(emptyAfter(args)))
+			}
 			if err == nil {
 				p.progress.recordResponse(args, resp)
 				err = t.awaitDurable(args, resp, t.ctx.Done())

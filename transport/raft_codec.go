@@ -36,6 +36,7 @@ const (
 	// raftAskReceived and raftContinue continue an interrupted request; see raft_resume.go.
 	raftAskReceived raftKind = 10
 	raftContinue    raftKind = 11
+	raftCommit      raftKind = 12 // a raftEmptyAppend that gets no response; see raft_commit.go
 )
 
 const (

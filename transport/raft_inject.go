@@ -2,73 +2,9 @@ package transport
 
 import (
 	"context"
-	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
-
-// injector passes commit indexes that this node has learned outside of replication to the local
-// Raft instance.
-type injector struct {
-	mu      sync.Mutex
-	pending *raft.AppendEntriesRequest // the highest commit index not yet delivered
-	running bool
-}
-
-// InjectCommit tells the local Raft that the leader of term has committed the entry at index, whose
-// term is indexTerm. It does so with an empty AppendEntries request that the leader could have
-// sent, which Raft ignores if it does not match the local log.
-//
-// InjectCommit does not block. While a delivery is waiting for Raft, only the highest index of the
-// newest term is kept for the next delivery.
-func (t *Transport) InjectCommit(leaderID string, term, index, indexTerm uint64) {
-	req := &raft.AppendEntriesRequest{
-		RPCHeader:         headerOf(leaderID),
-		Term:              term,
-		PrevLogEntry:      index,
-		PrevLogTerm:       indexTerm,
-		LeaderCommitIndex: index,
-	}
-	in := &t.inject
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if p := in.pending; p != nil && (p.Term > term || p.Term == term && p.LeaderCommitIndex >= index) {
-		return
-	}
-	in.pending = req
-	if !in.running {
-		in.running = t.spawn(t.deliver)
-	}
-}
-
-// deliver passes the injector's pending requests to Raft, and returns when there are none left.
-func (t *Transport) deliver() {
-	in := &t.inject
-	for {
-		in.mu.Lock()
-		req := in.pending
-		in.pending = nil
-		in.running = req != nil
-		in.mu.Unlock()
-		if req == nil {
-			return
-		}
-		response := make(chan raft.RPCResponse, 1)
-		select {
-		case t.consume <- raft.RPC{Command: req, RespChan: response}:
-		case <-t.ctx.Done():
-			return
-		}
-		// Wait with a timeout, because a Raft instance that is shutting down never responds. Later
-		// requests must still reach the instance that replaces it.
-		select {
-		case <-response:
-		case <-time.After(t.cfg.Timeout):
-		case <-t.ctx.Done():
-		}
-	}
-}
 
 // InjectTimeoutNow makes the local Raft start an election immediately, as if the leader were
 // transferring leadership to this node. It returns when Raft has handled the request or ctx is

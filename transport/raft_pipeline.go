@@ -32,10 +32,9 @@ type pipeline struct {
 	taken     chan struct{}      // signals that the reader has taken from queue
 	responses chan raft.AppendFuture
 
-	// commit and lastSent are the commit index and the time of the last request sent. Only the
-	// caller of AppendEntries accesses them.
-	commit   uint64
-	lastSent time.Time
+	mu       wake.Mutex                // held while writing to rc; guards sent and lastSent
+	sent     raft.AppendEntriesRequest // what the peer has been told; see emptyAfter
+	lastSent time.Time                 // when the last request was sent, not counting commit notices
 	// outstanding counts the requests with entries whose responses have not been passed to Raft
 	// yet.
 	outstanding atomic.Int32
@@ -43,7 +42,7 @@ type pipeline struct {
 
 // resendInterval is the minimum interval between pipelined requests that carry no new entries and
 // no new commit index. Raft issues such a request at every commit interval, 30 times a second,
-// which used to account for most of an idle cluster's CPU time. Heartbeats already show that the
+// which would account for most of an idle cluster's CPU time. Heartbeats already show that the
 // leader is alive, so these requests only verify that the connection works.
 //
 // No request is suppressed while a peer at the same site has entries outstanding. During a
@@ -109,7 +108,10 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 		taken:     make(chan struct{}, 1),
 		responses: make(chan raft.AppendFuture, maxInFlight),
 	}
-	if !t.spawn(p.read) {
+	if last := peer.accepted.Load(); last != nil {
+		p.sent = *last
+	}
+	if !t.spawn(p.read) || !t.spawn(p.announce) {
 		rc.Close()
 		return nil, raft.ErrTransportShutdown
 	}
@@ -123,7 +125,9 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 // A redundant request is dropped, and its future never completes.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	f := &appendFuture{start: time.Now(), args: args, resp: resp, done: make(chan struct{})}
+	p.mu.Lock()
 	if p.redundant(args) {
+		p.mu.Unlock()
 		select {
 		case <-p.rc.done:
 			return nil, raft.ErrPipelineShutdown
@@ -131,22 +135,14 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 			return f, nil
 		}
 	}
-	p.commit, p.lastSent = args.LeaderCommitIndex, f.start
-	kind := p.t.prepareAppend(p.rc.peer, args)
-	b, size, err := p.rc.encode(kind, args)
-	if err == nil && p.t.cfg.Node.Muted() {
-		err = errMuted
-	}
+	size, err := p.writeLocked(p.t.prepareAppend(p.rc.peer, args), args)
 	if err == nil {
-		f.size = int64(size)
-		p.rc.peer.progress.busy.Add(1)
-		err = p.rc.write(b, kind, p.rc.stallLimit(f.size))
-		p.rc.peer.progress.busy.Add(-1)
+		f.size, p.sent, p.lastSent = size, emptyAfter(args), f.start
+		err = p.announceLocked() // the entries may have been committed since Raft built the request
 	}
+	p.mu.Unlock()
 	if err != nil {
-		p.rc.peer.progress.failed(err)
-		p.rc.peer.slowStart()
-		p.rc.abort()
+		p.fail(err)
 		return nil, fmt.Errorf("replication to %s: %w", p.rc.remote.ID, err)
 	}
 	select {
@@ -162,10 +158,31 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	}
 }
 
+// writeLocked sends a message and returns its size. The caller holds p.mu.
+func (p *pipeline) writeLocked(kind raftKind, args *raft.AppendEntriesRequest) (int64, error) {
+	b, size, err := p.rc.encode(kind, args)
+	if err != nil {
+		return 0, err
+	}
+	if p.t.cfg.Node.Muted() {
+		return 0, errMuted
+	}
+	p.rc.peer.progress.busy.Add(1)
+	defer p.rc.peer.progress.busy.Add(-1)
+	return int64(size), p.rc.write(b, kind, p.rc.stallLimit(int64(size)))
+}
+
+// fail records why the pipeline broke, and closes it.
+func (p *pipeline) fail(err error) {
+	p.rc.peer.progress.failed(err)
+	p.rc.peer.slowStart()
+	p.rc.abort()
+}
+
 // redundant reports whether a request carries nothing new, and is not yet needed to test the
 // connection. See resendInterval and quietCheckInterval.
 func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
-	if len(args.Entries) > 0 || args.LeaderCommitIndex != p.commit || p.rc.shaper == nil && p.outstanding.Load() != 0 {
+	if len(args.Entries) > 0 || args.LeaderCommitIndex > p.sent.LeaderCommitIndex || p.rc.shaper == nil && p.outstanding.Load() != 0 {
 		return false
 	}
 	return time.Since(p.lastSent) < resendInterval || p.rc.peer.quiet.skips(p.lastSent)
@@ -214,9 +231,7 @@ func (p *pipeline) read() {
 			f.respond(err)
 			if err != nil {
 				p.t.log.Debug("replication pipeline broke", "peer", p.rc.remote.ID, "error", err)
-				p.rc.peer.progress.failed(err)
-				p.rc.peer.slowStart()
-				p.rc.abort()
+				p.fail(err)
 				return
 			}
 			select {

@@ -56,7 +56,7 @@ func (t *Transport) serveRaft(c *conn) error {
 			continue
 		}
 		var body []byte
-		if kind == raftEmptyAppend && n <= keepScratch {
+		if (kind == raftEmptyAppend || kind == raftCommit) && n <= keepScratch {
 			// The buffer can be reused, because Raft retains nothing from a request without
 			// entries.
 			if uint32(cap(in)) < n {
@@ -80,7 +80,7 @@ func (t *Transport) serveRaft(c *conn) error {
 		rpc := raft.RPC{RespChan: response}
 		var data *io.LimitedReader
 		switch kind {
-		case raftAppend, raftEmptyAppend:
+		case raftAppend, raftEmptyAppend, raftCommit:
 			rpc.Command = new(raft.AppendEntriesRequest)
 		case raftVote:
 			rpc.Command = new(raft.RequestVoteRequest)
@@ -120,6 +120,9 @@ func (t *Transport) serveRaft(c *conn) error {
 		resp, err := t.dispatch(c, rpc, response)
 		if err != nil {
 			return err
+		}
+		if kind == raftCommit {
+			continue
 		}
 		if said, ok := resp.Response.(*raft.AppendEntriesResponse); ok && resp.Error == nil {
 			if err := t.awaitDurable(rpc.Command.(*raft.AppendEntriesRequest), said, c.done); err != nil {

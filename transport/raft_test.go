@@ -564,42 +564,6 @@ func TestAppendEntries_IsHeldForUnresponsivePeer(t *testing.T) {
 	})
 }
 
-// Raft receives only the highest pending commit index, in a message that the leader could have
-// sent.
-func TestInjectCommit_CoalescesPendingIndexes(t *testing.T) {
-	b := newAddrBook()
-	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
-	n1.InjectCommit("n2", 3, 10, 2)
-	first := soon(t, "first", n1.Consumer())
-	for i := uint64(11); i <= 100; i++ {
-		n1.InjectCommit("n2", 3, i, 3)
-	}
-	n1.InjectCommit("n2", 3, 50, 3)   // lower index
-	n1.InjectCommit("n3", 2, 1000, 2) // older term
-	want := &raft.AppendEntriesRequest{RPCHeader: header("n2"), Term: 3, PrevLogEntry: 10, PrevLogTerm: 2, LeaderCommitIndex: 10}
-	if !reflect.DeepEqual(first.Command, want) {
-		t.Errorf("got %+v", first.Command)
-	}
-	select {
-	case rpc := <-n1.Consumer():
-		t.Fatalf("a second one before the first was answered: %+v", rpc.Command)
-	default:
-	}
-	first.Respond(&raft.AppendEntriesResponse{}, nil)
-	second := soon(t, "second", n1.Consumer())
-	if req := second.Command.(*raft.AppendEntriesRequest); req.LeaderCommitIndex != 100 || req.PrevLogEntry != 100 || req.PrevLogTerm != 3 || req.Term != 3 {
-		t.Errorf("got %+v", req)
-	}
-	second.Respond(&raft.AppendEntriesResponse{}, nil)
-	eventually(t, "the goroutine of the injector ends", func() bool {
-		n1.inject.mu.Lock()
-		defer n1.inject.mu.Unlock()
-		return !n1.inject.running
-	})
-	n1.InjectCommit("n2", 3, 101, 3)
-	soon(t, "third", n1.Consumer()) // never responded to, which must not block Close
-}
-
 // The snapshot request is sent only after BeforeInstall succeeds. Losing leadership cancels
 // BeforeInstall.
 func TestInstallSnapshot_WaitsForBeforeInstall(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // Handler responds to requests from other nodes. Its methods are called concurrently, and must
@@ -80,7 +81,9 @@ type Transport struct {
 	untilDurable atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
 	entries      atomic.Pointer[raft.LogStore] // see ReadEntriesFrom
 	arriving     atomic.Pointer[arrival]       // the latest large request from another site, until it is complete
-	inject       injector
+	injecting    atomic.Bool                   // a heartbeat from InjectHeartbeat is waiting for Raft
+	committed    atomic.Pointer[logPosition]   // see AnnounceCommit
+	commits      wake.Signal                   // notified when committed changes
 	lead         leadership
 
 	monitor monitor

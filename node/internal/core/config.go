@@ -44,8 +44,8 @@ type Config struct {
 	// A shorter value makes failover faster, but is more likely to mistake a busy host for a dead
 	// one.
 	Heartbeat time.Duration
-	// CommitInterval is how often an idle leader sends its commit index to the followers. Reads do
-	// not wait for it; see request.Reader.Await.
+	// CommitInterval is Raft's CommitTimeout. Only members that get no commit notices wait for it; see
+	// RaftControl.AnnounceCommit.
 	CommitInterval time.Duration
 	// Wait is the maximum time that a request waits for a leader, and that a write waits for its
 	// outcome. At a remote site it is extended by a few round trips.

@@ -178,13 +178,13 @@ func (tr *Transport) RoundTrip(id string) time.Duration           { return tr.Ro
 func (tr *Transport) LinkProbes() []peerproto.LinkProbe           { return slices.Clone(tr.Probes.Get()) }
 func (tr *Transport) ForeignNodes() []command.ForeignNode         { return tr.Foreign.Get() }
 
-func (tr *Transport) Hurry(id string)                        { tr.did("Hurry", id) }
-func (tr *Transport) Learn(id, _ string)                     { tr.did("Learn", id) }
-func (tr *Transport) Disconnect(id string)                   { tr.did("Disconnect", id) }
-func (tr *Transport) InjectCommit(id string, _, _, _ uint64) { tr.did("InjectCommit", id) }
-func (tr *Transport) InjectHeartbeat(id string, _ uint64)    { tr.did("InjectHeartbeat", id) }
-func (tr *Transport) CloseStreams()                          { tr.did("CloseStreams", "") }
-func (tr *Transport) CloseStreamsTo(id string)               { tr.did("CloseStreamsTo", id) }
+func (tr *Transport) Hurry(id string)                     { tr.did("Hurry", id) }
+func (tr *Transport) Learn(id, _ string)                  { tr.did("Learn", id) }
+func (tr *Transport) Disconnect(id string)                { tr.did("Disconnect", id) }
+func (tr *Transport) AnnounceCommit(_, _ uint64)          {}
+func (tr *Transport) InjectHeartbeat(id string, _ uint64) { tr.did("InjectHeartbeat", id) }
+func (tr *Transport) CloseStreams()                       { tr.did("CloseStreams", "") }
+func (tr *Transport) CloseStreamsTo(id string)            { tr.did("CloseStreamsTo", id) }
 
 func (*Transport) KeepQuiet(string, time.Duration) bool        { return false }
 func (*Transport) Prune(func(string) bool)                     {}

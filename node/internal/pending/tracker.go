@@ -122,13 +122,6 @@ func (tr *Tracker) DecidedBy(w *Write, index uint64) {
 	w.by = index
 }
 
-// AnyWaiting reports whether any write is in flight.
-func (tr *Tracker) AnyWaiting() bool {
-	tr.mu.Lock()
-	defer tr.mu.Unlock()
-	return len(tr.writes) > 0
-}
-
 // Has reports whether id belongs to a write that this Tracker has in flight.
 func (tr *Tracker) Has(id command.ID) bool {
 	tr.mu.Lock()

@@ -137,9 +137,6 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	return res, notWritten(err)
 }
 
-// HasPendingWrites reports whether a write of this node is waiting for its outcome.
-func (pr *Proposer) HasPendingWrites() bool { return pr.PendingWrites.AnyWaiting() }
-
 // markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
 // turn in the queue of a lock.
 func (pr *Proposer) markIfRequired(c command.Command, res *command.Result) {

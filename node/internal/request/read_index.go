@@ -42,14 +42,11 @@ type Reader struct {
 	state     core.StateReader
 	fsm       core.FSM
 	identity  core.Identity
-	transport interface {
-		core.Caller
-		core.RaftControl
-	}
-	cluster  *core.ClusterView
-	verifier *replica.Verifier
-	fence    *storage.Fence
-	router   *core.Router
+	transport core.Caller
+	cluster   *core.ClusterView
+	verifier  *replica.Verifier
+	fence     *storage.Fence
+	router    *core.Router
 
 	IndexRequests atomic.Uint64 // see node.Counts
 	RoundCount    atomic.Uint64 // likewise
@@ -57,7 +54,6 @@ type Reader struct {
 	lastProof     atomic.Pointer[LeadershipProof] // nil while not leading
 	readAsks      flight.Group[ReadIndex]
 	leaseAsks     flight.Group[ReadIndex]
-	indexWait     atomic.Pointer[indexWait] // the latest wait in awaitIndex, or nil once it has ended
 }
 
 // IndexReader is the part of Reader that other components use to catch up with the leader.
@@ -244,6 +240,18 @@ func (rd *Reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 		return core.RetryIfLost(err)
 	})
 	return p, err
+}
+
+// Await blocks until this node has applied p.Index.
+//
+// After this node or any voter has started, a non-voter also compares its state with the leader's,
+// because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
+// states differ.
+func (rd *Reader) Await(ctx context.Context, p ReadIndex) error {
+	if err := rd.state.WaitApplied(ctx, p.Index); err != nil {
+		return err
+	}
+	return rd.verifier.CheckWithLeader(ctx, p.Leader)
 }
 
 // LocalIndex implements ReadIndex on the leader.

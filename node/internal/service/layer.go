@@ -24,7 +24,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Layer.Assemble(e, p, up)
 	l.Sessions = Sessions{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &l.Cluster, guard: &l.Guard,
-		reads: &l.Reads, gate: &l.Gate, authorizer: &l.Authorizer, router: &l.Router, handovers: make(chan string, 1),
+		reads: &l.Reads, gate: &l.Gate, authorizer: &l.Authorizer, router: &l.Router,
 	}
 	l.Sessions.Timers = l.Sessions.newSessionTimers()
 	l.Timekeeper = Timekeeper{

@@ -31,7 +31,6 @@ type Sessions struct {
 
 	Timers      *sessiontimer.Timers // run only while this node leads
 	LockWaiters WaiterList           // this node's own clients
-	handovers   chan string          // the node of a lock's next holder, or ""; see announceHandover
 }
 
 // newSessionTimers returns session timers that are connected to this node's state.

@@ -38,14 +38,3 @@ func TestRenewSession_DecidesNothingWithoutAQuorum(t *testing.T) {
 		coretest.Is(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, "unknown")), command.ErrNoLeader)
 	})
 }
-
-func TestSessions_AnnouncesAHandoverOnlyToANodeThatCannotKnowOfIt(t *testing.T) {
-	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Spawn(l.Sessions.RunQueues)
-		for _, h := range []command.Handover{{From: "n2", To: "n1"}, {From: "n2", To: "n2"}, {From: "n2", To: "n3"}} {
-			l.Sessions.ObserveHandovers([]command.Result{{Handover: &h}})
-			coretest.Advance(0)
-		}
-		coretest.Equal(t, "hurried", n.Transport.Did("Hurry"), []string{"n3"})
-	})
-}

@@ -22,10 +22,11 @@ import (
 // replaced, and rejects reads while the state is known to be wrong.
 type StateGuard struct {
 	*core.Env
-	state   core.StateReader
-	raftLog *asynclog.Log
-	cluster *core.ClusterView
-	up      core.Callbacks
+	state     core.StateReader
+	transport core.RaftControl
+	raftLog   *asynclog.Log
+	cluster   *core.ClusterView
+	up        core.Callbacks
 
 	// stateMu is locked exclusively while the state is replaced under a running Raft instance. It
 	// is read-locked to apply entries, to open a view, and to complete a Raft snapshot.
@@ -50,11 +51,13 @@ func (m stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l
 // ApplyBatch applies entries once they are on this node's disk. Raft delivers each entry only once,
 // so if an entry needs a corrupt record, ApplyBatch retries until the record has been repaired.
 func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
-	if !m.guard.raftLog.WaitDurable(l[len(l)-1].Index, nil) {
+	last := l[len(l)-1]
+	if !m.guard.raftLog.WaitDurable(last.Index, nil) {
 		return slices.Repeat([]any{error(command.ErrStopping)}, len(l))
 	}
+	m.guard.transport.AnnounceCommit(last.Index, last.Term) // the members apply in parallel
 	if tracer := m.guard.Cfg.Tracer; tracer != nil {
-		defer m.guard.up.TraceApplied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
+		defer m.guard.up.TraceApplied(tracer, l[0].Index, last.Index, time.Now())
 	}
 	defer m.guard.Facts.RepairAwaited.Store(false)
 	backoff := retry.Backoff{Min: applyRetryDelay, Max: applyMaxRetryDelay}

@@ -34,7 +34,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.Guard = StateGuard{
 		Env: e, state: p.State, raftLog: l.Raft.RaftLog, cluster: &l.Cluster,
-		up: up,
+		transport: p.Transport, up: up,
 	}
 	l.Disk = DiskMonitor{
 		state: p.State, transport: p.Transport, failed: p.Failed, group: l.Group,
