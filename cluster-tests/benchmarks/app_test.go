@@ -9,10 +9,11 @@ import (
 
 // appLoad is a load of package appload.
 type appLoad struct {
-	name     string
-	op       appload.Op
-	at       place // with watchers, the node that they watch; the writes then go to the leader
-	watchers int
+	name       string
+	op         appload.Op
+	at         place // with watchers, the node that they watch; the writes then go to the leader
+	watchers   int
+	ownClients bool // each goroutine has its own client
 }
 
 // appCluster is a running cluster that receives appLoads.
@@ -37,7 +38,7 @@ func (c appCluster) warmUp(t *testing.T, p *plan) {
 func (c appCluster) measure(t *testing.T, p *plan, l appLoad, result *comparison) {
 	leader := c.leader()
 	at := c.addresses[map[place]int{leaderPlace: leader, followerPlace: (leader + 1) % 3, edgePlace: 3}[l.at]]
-	cfg := appload.Config{Op: l.op, Address: at, Goroutines: appGoroutines, WarmUp: harness.MeasureWarmUp, Duration: p.time, PIDs: c.pids}
+	cfg := appload.Config{Op: l.op, Address: at, Goroutines: appGoroutines, OwnClients: l.ownClients, WarmUp: harness.MeasureWarmUp, Duration: p.time, PIDs: c.pids}
 	if l.watchers > 0 {
 		cfg.Address, cfg.Goroutines, cfg.WatchAddress, cfg.Watchers = c.addresses[leader], 1, at, l.watchers
 	}

@@ -20,11 +20,11 @@ const natsName = "NATS"
 // The appLoads of TestMeasurePeers, by the system that Holdfast is compared with.
 var (
 	etcdLoads = []appLoad{
-		{"app: a write until its watcher has it, a follower, 1", appload.Notify, followerPlace, 1},
-		{"app: lists of 10 keys, the leader, 64", appload.List, leaderPlace, 0},
-		{"app: writes, a follower, 64", appload.Put, followerPlace, 0},
+		{name: "app: a write until its watcher has it, a follower, 1", op: appload.Notify, at: followerPlace, watchers: 1},
+		{name: "app: lists of 10 keys, the leader, 64", op: appload.List, at: leaderPlace},
+		{name: "app: writes, a follower, 64", op: appload.Put, at: followerPlace},
 	}
-	natsLoads = []appLoad{{"app: writes (against NATS), the leader, 64", appload.Put, leaderPlace, 0}}
+	natsLoads = []appLoad{{name: "app: writes (against NATS), the leader, 64", op: appload.Put, at: leaderPlace}}
 )
 
 // appRound gives each system one turn at its appLoads. nats is the path of the NATS server, or empty.

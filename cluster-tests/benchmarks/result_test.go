@@ -226,7 +226,7 @@ func TestResultPages_HaveOnePlaceForEachBenchmark(t *testing.T) {
 		}
 		all.Write(b)
 	}
-	for _, p := range []publication{(&comparison{}).publication(), (&growth{}).publication(), optionCosts{}.publication(), {name: "profile"}} {
+	for _, p := range []publication{(&comparison{}).publication(), {name: "security"}, {name: "profile"}} {
 		if n := strings.Count(all.String(), p.beginMark()); n != 1 {
 			t.Errorf("%q have %d places for the result of make bench-%s, want 1", resultPages, n, p.name)
 		}

@@ -3,7 +3,6 @@ package benchmarks
 import (
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -22,18 +21,21 @@ import (
 )
 
 var (
-	securityPlan       = planFlags("security", 3*time.Second, "")
-	securityOwnClients = flag.Bool("security-own-clients", false, "give each goroutine its own client")
+	securityPlan = planFlags("security", 2*time.Second, "")
 
 	securityNodes = append(slices.Clone(harness.Voters), harness.Spec{Name: "till", Site: "shop", Role: command.RoleEdge})
 	// Puts come last, so that no other load pays for their flushes.
 	securityLoads = []appLoad{
-		{"gets, a follower", appload.Get, followerPlace, 0},
-		{"gets, an edge", appload.Get, edgePlace, 0},
-		{"changes to 200 blocking queries, a follower", appload.Notify, followerPlace, 200},
-		{"changes to 200 blocking queries, an edge", appload.Notify, edgePlace, 200},
-		{"puts, a follower", appload.Put, followerPlace, 0},
-		{"puts, an edge", appload.Put, edgePlace, 0},
+		{name: "gets, a follower, 64 clients", op: appload.Get, at: followerPlace, ownClients: true},
+		{name: "gets, a follower, one client", op: appload.Get, at: followerPlace},
+		{name: "gets, an edge, 64 clients", op: appload.Get, at: edgePlace, ownClients: true},
+		{name: "gets, an edge, one client", op: appload.Get, at: edgePlace},
+		{name: "changes to 200 blocking queries, a follower", op: appload.Notify, at: followerPlace, watchers: 200},
+		{name: "changes to 200 blocking queries, an edge", op: appload.Notify, at: edgePlace, watchers: 200},
+		{name: "puts, a follower, 64 clients", op: appload.Put, at: followerPlace, ownClients: true},
+		{name: "puts, a follower, one client", op: appload.Put, at: followerPlace},
+		{name: "puts, an edge, 64 clients", op: appload.Put, at: edgePlace, ownClients: true},
+		{name: "puts, an edge, one client", op: appload.Put, at: edgePlace},
 	}
 )
 
@@ -97,10 +99,11 @@ func startSecure(t *testing.T) appCluster {
 	for _, n := range c.Voters() {
 		start(n)
 	}
-	c.Wait(time.Minute, "the cluster accepts its admin token", func() bool { return admin("kv", "put", "started", "yes").Run() == nil })
-	output(admin("init", "add", "--out", dir, "--edge", host(edge), "--site", edge.Site, "--write-prefix", appload.Root))
+	c.Wait(time.Minute, "the cluster has formed, and holdfast init add succeeds", func() bool {
+		return admin("init", "add", "--out", dir, "--edge", host(edge), "--site", edge.Site, "--write-prefix", appload.Root).Run() == nil
+	})
 	var token struct{ SecretID string }
-	c.Must(json.Unmarshal(output(admin("acl", "token", "create", "--json", "--site", edge.Site, "--write-prefix", appload.Root)), &token))
+	c.Must(json.Unmarshal(output(admin("acl", "token", "create", "--json", "--write-prefix", appload.Root)), &token))
 	start(edge)
 	return throughConsul(c, "secure", consul.Config{Scheme: "https", Token: token.SecretID, TLSConfig: consul.TLSConfig{CAFile: filepath.Join(dir, "ca.pem")}})
 }
@@ -153,7 +156,7 @@ func throughConsul(c *harness.Cluster, series string, settings consul.Config) ap
 	}
 	s := &harness.OwnSystem{Cluster: c}
 	return appCluster{series, s.Addresses(), s.PIDs(), leader, func(cfg appload.Config) (appload.Result, error) {
-		cfg.OwnClients = *securityOwnClients || cfg.Fill
+		cfg.OwnClients = cfg.OwnClients || cfg.Fill
 		return appload.Run(c.T.Context(), cfg, dial)
 	}}
 }
