@@ -18,20 +18,10 @@ func (c *conn) acked() (bytes uint64, ok bool) {
 	return written - min(uint64(left), written), ok
 }
 
-// ackedAtStart returns the value of acked against which a read or a write first checks its progress. Within
-// a site it saves two system calls per message, by taking all earlier bytes as acknowledged.
-func (c *conn) ackedAtStart() uint64 {
-	if c.shaper == nil {
-		return c.written.Load()
-	}
-	bytes, _ := c.acked()
-	return bytes
-}
-
 // writeWithProgress writes all of b, however long that takes. It fails if the write makes no
 // progress for longer than the timeout passed as idle.
 func writeWithProgress(c *conn, b []byte, idle time.Duration) (done int, err error) {
-	acked := c.ackedAtStart()
+	acked, known := c.acked()
 	for {
 		if err := c.SetWriteDeadline(time.Now().Add(idle)); err != nil {
 			return done, err
@@ -41,7 +31,7 @@ func writeWithProgress(c *conn, b []byte, idle time.Duration) (done int, err err
 		if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return done, err
 		}
-		now, known := c.acked()
+		now, _ := c.acked()
 		if n == 0 && (!known || now <= acked) {
 			return done, err
 		}
@@ -64,7 +54,7 @@ const checksPerTimeout = 6
 
 // Read implements io.Reader.
 func (r *responseReader) Read(b []byte) (int, error) {
-	acked := r.c.ackedAtStart()
+	acked, known := r.c.acked()
 	for moved := time.Now(); ; {
 		if err := r.c.SetReadDeadline(time.Now().Add(r.c.t.cfg.Timeout / checksPerTimeout)); err != nil {
 			return 0, err
@@ -73,16 +63,15 @@ func (r *responseReader) Read(b []byte) (int, error) {
 		if n > 0 || err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		now, known := r.c.acked()
+		now, _ := r.c.acked()
 		limit := r.c.responseTimeout(r.size)
 		if known && now < r.c.written.Load() {
 			limit = r.c.stallLimit(r.size)
 		}
 		if known && now > acked {
-			moved = time.Now()
+			acked, moved = now, time.Now()
 		} else if time.Since(moved) >= limit {
 			return 0, err
 		}
-		acked = now
 	}
 }
