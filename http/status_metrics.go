@@ -3,7 +3,9 @@ package http
 import (
 	"cmp"
 	"context"
+	nethttp "net/http"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -90,26 +92,17 @@ func newMetrics(cfg *Config) *metrics {
 	return m
 }
 
-// firstStatus is the lowest HTTP status code, and statuses is the number of possible codes.
-const (
-	firstStatus = 100
-	statuses    = 500
-)
-
 // route returns a function that records the status and duration of a route's responses. The
-// function caches the histogram for each status code.
+// function caches the histogram for status 200.
 func (m *metrics) route(method, path string) func(status int, took time.Duration) {
 	method = cmp.Or(method, "any")
-	var known [statuses]atomic.Pointer[prometheus.Observer]
+	ok := sync.OnceValue(func() prometheus.Observer { return m.requests.WithLabelValues(path, method, "200") })
 	return func(status int, took time.Duration) {
-		slot := &known[min(max(status-firstStatus, 0), statuses-1)]
-		o := slot.Load()
-		if o == nil {
-			made := m.requests.WithLabelValues(path, method, strconv.Itoa(status))
-			o = &made
-			slot.Store(o)
+		if status == nethttp.StatusOK {
+			ok().Observe(took.Seconds())
+		} else {
+			m.requests.WithLabelValues(path, method, strconv.Itoa(status)).Observe(took.Seconds())
 		}
-		(*o).Observe(took.Seconds())
 	}
 }
 
