@@ -44,6 +44,8 @@ func (e *fakeEdge) CheckSession(_ context.Context, id string) error {
 	return nil
 }
 
+func (e *fakeEdge) Served() command.Subset { return e.ReplicaStatus().Edge.Subset }
+
 func (e *fakeEdge) ReplicaStatus() command.ReplicaStatus {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -26,7 +26,7 @@ var errSubsetChanged = command.ErrOutsideSubset.With("its subset changed during 
 // of those reads touch no key, so the subset is checked in every read. That happens below the guard, which
 // skips the scan of a prefix that the token may not read.
 type subsetListing struct {
-	status StatusSource
+	edge EdgeNode
 	// prefixes are the prefixes that the request lists, preceded by the token's root.
 	prefixes []string
 	// held is set if the request accepts a listing of only the held keys. began is then the part of
@@ -46,7 +46,7 @@ func (x *Exchange) BeginListing(prefixes ...string) error {
 	if x.guard != nil {
 		below = &x.guard.Unguarded
 	}
-	l := &subsetListing{status: x.s.status, held: held}
+	l := &subsetListing{edge: x.s.cfg.Edge, held: held}
 	for _, prefix := range prefixes {
 		l.prefixes = append(l.prefixes, x.Root()+prefix)
 	}
@@ -64,10 +64,7 @@ func (x *Exchange) BeginListing(prefixes ...string) error {
 
 // covered returns the part of the edge's subset that is under the listed prefixes.
 func (l *subsetListing) covered() command.Subset {
-	if edge := l.status.ReplicaStatus().Edge; edge != nil {
-		return edge.Subset.Intersect(keyrecord.NewSubset(l.prefixes...))
-	}
-	return nil
+	return l.edge.Served().Intersect(keyrecord.NewSubset(l.prefixes...))
 }
 
 // read is like store.Read, but fails if the edge does not hold the listed keys.

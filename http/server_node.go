@@ -63,6 +63,8 @@ type EdgeSurvey interface {
 
 // EdgeNode is the part of a node that only an edge has.
 type EdgeNode interface {
+	// Served returns the prefixes that the edge serves.
+	Served() command.Subset
 	// CheckSession is called for a session that the edge does not hold. It returns nil if the
 	// session does not exist in the cluster, and otherwise the error to respond with.
 	CheckSession(ctx context.Context, id string) error

@@ -289,7 +289,7 @@ func (a apiEdge) Status() nodestatus.NodeStatus {
 
 func (a apiEdge) ReplicaStatus() command.ReplicaStatus {
 	status := a.Edge.ReplicaStatus()
-	status.Health.Conditions = slices.Concat(status.Health.Conditions, a.run.dirFaults.result(), a.run.settingFaults(), a.run.resources.result())
+	status.Health.Conditions = slices.Concat(status.Health.Conditions, a.run.hostFaults(), a.run.resources.result())
 	status.ClockProblem, status.Problem = a.run.clock().Problem(), a.run.portProblem()
 	if c := a.run.certificates; c != nil {
 		status.TLS, status.Degraded = new(c.state()), c.explain(status.Degraded)

@@ -75,7 +75,7 @@ func (c *certificates) durable(s *command.TLSState) *command.TLSState {
 
 // hostFaults implements edge.Config.Faults.
 func (r *edgeRun) hostFaults() []command.Condition {
-	return append(r.edgeDirFaults(), r.settingFaults()...)
+	return slices.Concat(r.dirFaults.result(), r.settingFaults())
 }
 
 // edgeDirFaults returns the conditions of an edge's data directory.

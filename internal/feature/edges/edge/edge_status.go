@@ -176,6 +176,9 @@ func (e *Edge) Status() nodestatus.NodeStatus {
 	return s
 }
 
+// Served returns the prefixes that the edge serves.
+func (e *Edge) Served() command.Subset { return e.cfg.Replica.State().Served() }
+
 // ReplicaStatus returns the status of the edge's replica.
 func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 	state, r := e.cfg.Replica.State(), e.route()
