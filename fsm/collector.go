@@ -62,11 +62,8 @@ func (a *collector) add(op int, rec command.Record) (more bool) {
 		}
 		a.stored = append(a.stored, rec)
 	}
-	return a.wantsMore()
+	return a.wanted && !a.full || a.stores
 }
-
-// wantsMore reports whether add has a use for another record.
-func (a *collector) wantsMore() bool { return a.wanted && !a.full || a.stores }
 
 // result returns the result of a transaction that has succeeded.
 func (a *collector) result() command.Result {

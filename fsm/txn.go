@@ -16,9 +16,6 @@ import (
 // txn applies a transaction. It passes the records that the operations return to the collector.
 func txn(b *store.Batch, c *command.Txn, a *collector) (res command.Result, err error) {
 	a.begin(len(c.Ops))
-	if sets := independentSets(c.Ops); sets != nil {
-		return setAll(b, c, sets, a)
-	}
 	d := newDraft(b, len(c.Ops))
 	a.counts = a.stores && slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool { return op.Verb == command.VerbIncr })
 	res.Txn, err = c.Run(func(i int, op *command.TxnOp) ([]command.Record, string, error) {
