@@ -108,7 +108,9 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 	case KindCompact:
 		c = &Compact{Revision: body.Uvarint()}
 	case KindSessionCreate:
-		c = &SessionCreate{Session: body.session()}
+		v := &SessionCreate{}
+		body.json(&v.Session)
+		c = v
 	case KindSessionDestroy:
 		c = &SessionDestroy{ID: body.rest()}
 	case KindSessionRevoke:
@@ -384,14 +386,6 @@ func (r *reader) rest() string {
 	v := string(r.Left)
 	r.Left = nil
 	return v
-}
-
-func (r *reader) session() Session {
-	s, err := DecodeSession(r.Left)
-	if r.Left = nil; err != nil {
-		r.Fail("JSON (" + err.Error() + ")")
-	}
-	return s
 }
 
 func (r *reader) json(v any) {

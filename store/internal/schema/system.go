@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"encoding/json"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -19,7 +20,7 @@ func IsSystem(key string) bool { return strings.HasPrefix(key, SystemSpace) }
 
 // SessionOf decodes a record in SpaceSessions.
 func SessionOf(rec *command.Record) (s command.Session, err error) {
-	if s, err = command.DecodeSession(rec.Value); err != nil {
+	if err = json.Unmarshal(rec.Value, &s); err != nil {
 		return s, command.ErrCorrupt.With("session %q: %v", rec.Key[len(SpaceSessions):], err)
 	}
 	s.CreateRevision = rec.CreateRevision
