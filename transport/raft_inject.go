@@ -6,6 +6,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// InjectCommit passes the local Raft the commit notice that the leader of term would send for its entry
+// at index. It does not block, and does nothing while an earlier notice is waiting for Raft.
+func (t *Transport) InjectCommit(leaderID string, term, index uint64) {
+	if t.injecting.Swap(true) {
+		return
+	}
+	t.spawn(func() {
+		defer t.injecting.Store(false)
+		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.Timeout) // a Raft instance that is shutting down never responds
+		defer cancel()
+		req := &raft.AppendEntriesRequest{RPCHeader: headerOf(leaderID), Term: term}
+		if index > 0 {
+			req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex = index, term, index
+		}
+		_ = t.injectRequest(ctx, req) // the leader's next request has the same effect
+	})
+}
+
 // InjectTimeoutNow makes the local Raft start an election immediately, as if the leader were
 // transferring leadership to this node. It returns when Raft has handled the request or ctx is
 // done. It returns an error if Node.MayStand returns false.

@@ -1,11 +1,8 @@
 package transport
 
 import (
-	"context"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // A learner calls the leader twice a second for a freshness proof, which shows each of them that
@@ -85,15 +82,7 @@ func (t *Transport) InjectHeartbeat(leaderID string, term uint64) {
 	q.mu.Lock()
 	q.until = time.Now().Add(t.cfg.PingInterval) // on this side, only the next ping depends on it
 	q.mu.Unlock()
-	if t.injecting.Swap(true) {
-		return
-	}
-	t.spawn(func() {
-		defer t.injecting.Store(false)
-		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.Timeout) // a Raft instance that is shutting down never responds
-		defer cancel()
-		_ = t.injectRequest(ctx, &raft.AppendEntriesRequest{RPCHeader: headerOf(leaderID), Term: term}) // the next probe repeats it
-	})
+	t.InjectCommit(leaderID, term, 0) // a heartbeat is an empty request without indexes
 }
 
 // delayHeartbeat blocks until a heartbeat to p is due. It returns early if this node stops leading,

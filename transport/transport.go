@@ -81,7 +81,7 @@ type Transport struct {
 	untilDurable atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
 	entries      atomic.Pointer[raft.LogStore] // see ReadEntriesFrom
 	arriving     atomic.Pointer[arrival]       // the latest large request from another site, until it is complete
-	injecting    atomic.Bool                   // a heartbeat from InjectHeartbeat is waiting for Raft
+	injecting    atomic.Bool                   // a request from InjectCommit is waiting for Raft
 	committed    atomic.Pointer[logPosition]   // see AnnounceCommit
 	commits      wake.Signal                   // notified when committed changes
 	lead         leadership

@@ -378,6 +378,8 @@ type RaftControl interface {
 	InjectTerm(ctx context.Context, voter string, term uint64) error
 	// AnnounceCommit tells the other members that an entry is committed, if this node leads.
 	AnnounceCommit(index, term uint64)
+	// InjectCommit tells the local Raft instance that the leader has committed an index.
+	InjectCommit(leaderID string, term, index uint64)
 	// KeepQuiet withholds this leader's heartbeats to a learner at another site for the duration d,
 	// and reports whether it does. The learner must then call InjectHeartbeat.
 	KeepQuiet(id string, d time.Duration) bool

@@ -182,6 +182,7 @@ func (tr *Transport) Hurry(id string)                     { tr.did("Hurry", id) 
 func (tr *Transport) Learn(id, _ string)                  { tr.did("Learn", id) }
 func (tr *Transport) Disconnect(id string)                { tr.did("Disconnect", id) }
 func (tr *Transport) AnnounceCommit(_, _ uint64)          {}
+func (tr *Transport) InjectCommit(id string, _, _ uint64) { tr.did("InjectCommit", id) }
 func (tr *Transport) InjectHeartbeat(id string, _ uint64) { tr.did("InjectHeartbeat", id) }
 func (tr *Transport) CloseStreams()                       { tr.did("CloseStreams", "") }
 func (tr *Transport) CloseStreamsTo(id string)            { tr.did("CloseStreamsTo", id) }

@@ -42,11 +42,14 @@ type Reader struct {
 	state     core.StateReader
 	fsm       core.FSM
 	identity  core.Identity
-	transport core.Caller
-	cluster   *core.ClusterView
-	verifier  *replica.Verifier
-	fence     *storage.Fence
-	router    *core.Router
+	transport interface {
+		core.Caller
+		core.RaftControl
+	}
+	cluster  *core.ClusterView
+	verifier *replica.Verifier
+	fence    *storage.Fence
+	router   *core.Router
 
 	IndexRequests atomic.Uint64 // see node.Counts
 	RoundCount    atomic.Uint64 // likewise
