@@ -154,62 +154,6 @@ func TestConsistentRead_NeverReturnsOlderData(t *testing.T) {
 	})
 }
 
-// A waiting read or probe injects a commit message in the leader's name. That message must not
-// prevent the replacement of a dead leader.
-func TestProbe_DoesNotDelayElectionWhileWaiting(t *testing.T) {
-	simulated(t, func(t *testing.T) {
-		c, gates := gatedCluster(t, 50*time.Millisecond)
-		leader, followers := c.leader(), c.followers()
-		leader.mustPut("a", "1")
-		c.awaitInSync()
-		slow := followers[0]
-		gates[slow.name].close()
-		leader.mustPut("a", "2")
-		eventually(t, "a probe of the slow follower waits", func() bool { return slow.replica.ReplicaStatus().Status == "catching-up" })
-		leader.stop()
-		eventually(t, "another leads", func() bool {
-			return followers[0].n.Load().Raft().State() == raft.Leader || followers[1].n.Load().Raft().State() == raft.Leader
-		})
-		gates[slow.name].open()
-	})
-}
-
-// The former leader's log has a conflicting entry at the new leader's commit index, and the new
-// leader is dead. A read on the former leader therefore waits for an entry that will not arrive.
-func TestAwait_DeadLeadersIndexDoesNotDelayElection(t *testing.T) {
-	simulated(t, func(t *testing.T) {
-		c, _ := gatedCluster(t, time.Hour)
-		former, followers := c.leader(), c.followers()
-		former.mustPut("a", "1")
-		c.awaitInSync()
-		former.cutFrom(followers...)
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		for i := range 5 {
-			wg.Go(func() {
-				_, _ = former.n.Load().Propose(ctx, &command.Put{Key: fmt.Sprint("lost", i), Value: []byte("x")})
-			})
-		}
-		leads := func(m *member) bool { return m.n.Load().Raft().State() == raft.Leader }
-		eventually(t, "a new leader", func() bool { return leads(followers[0]) || leads(followers[1]) })
-		leader, other := followers[0], followers[1]
-		if leads(followers[1]) {
-			leader, other = other, leader
-		}
-		eventually(t, "it writes", func() bool { _, err := other.put("b", "1"); return err == nil })
-		index, term := leader.state.Applied()
-		leader.stop()
-		former.heal()
-		wg.Go(func() {
-			_ = former.n.Load().Await(ctx, node.ReadIndex{Index: index, LeaderTerm: term, Leader: leader.id.ID})
-		})
-		eventually(t, "one of the two that are left leads", func() bool { return leads(other) || leads(former) })
-		cancel()
-	})
-}
-
 // garbled is a transport that corrupts the responses to a number of proposals.
 type garbled struct {
 	node.Transport

@@ -36,7 +36,7 @@ func (p *pipeline) announce() {
 		err := p.announceLocked()
 		p.mu.Unlock()
 		if err != nil {
-			p.fail(err)
+			p.rc.abort() // Raft's next request reports the failure
 			return
 		}
 		select {

@@ -251,6 +251,10 @@ func (rd *Reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 // because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
 // states differ.
 func (rd *Reader) Await(ctx context.Context, p ReadIndex) error {
+	if c := rd.cluster; rd.state.Level() < command.LevelLockRules && c.CommitIndex() < p.Index && p.Index <= c.LastIndex() &&
+		p.Leader != "" && p.Leader != rd.ID && c.LeaderID() == p.Leader && c.CurrentTerm() == p.LeaderTerm {
+		rd.transport.InjectCommit(p.Leader, p.LeaderTerm, p.Index) // a leader of an earlier release sends no commit notices
+	}
 	if err := rd.state.WaitApplied(ctx, p.Index); err != nil {
 		return err
 	}
