@@ -35,6 +35,10 @@ type Target struct {
 	Dir, Node, Site string
 	// Datacenter defaults to the source's datacenter.
 	Datacenter string
+	// Succeed makes the directory begin a new epoch of the source's cluster, instead of a new cluster.
+	Succeed bool
+	// AfterEpoch is the latest epoch that a surviving node is known to have reached, or 0. A successor begins a later one.
+	AfterEpoch uint64
 	// PauseLocks keeps all locks paused until an operator ends the pause.
 	PauseLocks bool
 	// Check, if set, is called once the source has been read. Its error cancels the restore.
