@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -535,7 +536,7 @@ func (s *State) HasLost(file *snapfile.Info) bool {
 	if file.Cluster != v.Cluster().ID {
 		return false
 	}
-	if file.Reached() > v.Revision() || v.Given(file.Revision) != nil || v.Given(file.Reached()) != nil {
+	if h := recovery.HistoryOf(v); h.Compare(recovery.Position{Revision: file.Revision}).IsMissing() || h.Compare(recovery.Position{Revision: file.Reached()}).IsMissing() {
 		return true
 	}
 	own, err := v.pointOf(file.Revision)

@@ -35,11 +35,12 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 		return false, err
 	}
 	earlier := command.DecodeLockPause(rec.Value, b.Cluster().ID)
+	// This is rule 1 of recovery.PauseFor. It is repeated here because all versions must apply the command alike.
 	pause := earlier.Next(b.meta.Stamp)
 	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
 	if err := b.Scan(SpaceSessions, "", func(rec command.Record) bool {
 		s, invalid := schema.SessionOf(&rec)
-		if pause.Cover(s); invalid != nil {
+		if pause.Length = max(pause.Length, s.GiveUpTime()); invalid != nil {
 			pause.Length = max(pause.Length, command.MaxLockPause)
 		}
 		return true

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/restore"
@@ -85,9 +86,7 @@ func (b *Batch) pauseLocks(indefinite bool) error {
 	required, _, _ := command.ReadJournalRequirements(v) // an invalid setting must not prevent a promotion
 	p.Await(required)
 	v.Close()
-	if p.Length = max(p.Length, command.MinLockPause); indefinite {
-		p.Length = command.IndefinitePause
-	}
+	recovery.PauseFor(recovery.Evidence{Strict: indefinite}).AddTo(&p)
 	if err != nil {
 		return err
 	}

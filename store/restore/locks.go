@@ -1,11 +1,11 @@
 package restore
 
 import (
-	"cmp"
 	"errors"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -20,11 +20,11 @@ type PastLocks struct {
 
 // Observe must be called for each record, in order.
 func (p *PastLocks) Observe(rec *command.Record) {
-	var s command.Session
+	var e recovery.Evidence
 	switch id, isSession := strings.CutPrefix(rec.Key, schema.SpaceSessions); {
 	case isSession:
-		s, _ = schema.SessionOf(rec) // snapfile.CheckRecord has rejected an invalid session
-		if s.Lifetime() == 0 {
+		s, _ := schema.SessionOf(rec) // snapfile.CheckRecord has rejected an invalid session
+		if e.Longest = s.GiveUpTime(); s.Lifetime() == 0 {
 			if p.endless == nil {
 				p.endless = map[string]bool{}
 			}
@@ -33,18 +33,20 @@ func (p *PastLocks) Observe(rec *command.Record) {
 	case rec.Key == schema.LockPauseKey:
 		p.Pause.Inherit(command.DecodeLockPause(rec.Value, ""))
 	case p.endless[rec.Session]:
-		p.Pause.Withhold(cmp.Or(rec.Semaphore(), rec.Key))
+		e.Holders = []command.WitnessedLock{{Key: []byte(rec.Key), Session: command.Session{ID: rec.Session}}}
 	case rec.LockIndex == 0:
 		return
 	}
-	p.Pause.Cover(s)
+	recovery.PauseFor(e).AddTo(&p.Pause)
 }
 
 // inherit adds the holders that the records do not show.
 func (p *PastLocks) inherit(source snapfile.SourceLocks) {
 	p.Pause.Inherit(source.Pause)
 	p.Pause.Length = max(p.Pause.Length, source.Pause.Length)
-	snapfile.CoverHolders(&p.Pause, source.Holders)
+	if len(source.Holders) > 0 {
+		recovery.PauseFor(recovery.Evidence{Holders: source.Holders}).AddTo(&p.Pause)
+	}
 }
 
 // Semaphores returns the unlocked lists of holders of the semaphores that have a contender among the locked keys.
@@ -74,10 +76,12 @@ func LockPause(v TimedView) (command.LockPause, error) {
 		return p, err
 	}
 	now, _ := v.Stamp()
-	if p = p.Next(now); command.HasUsedSessions(v) || len(p.Keys) > 0 {
-		p.Length = max(p.Length, command.MinLockPause)
+	var e recovery.Evidence
+	used := command.HasUsedSessions(v) || len(p.Keys) > 0
+	err = v.Sessions(func(s command.Session) bool { used, e.Longest = true, max(e.Longest, s.GiveUpTime()); return true })
+	if p = p.Next(now); used {
+		recovery.PauseFor(e).AddTo(&p)
 	}
-	err = v.Sessions(func(s command.Session) bool { p.Cover(s); return true })
 	return p, err
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -137,10 +138,7 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 	}
 	d.locks.inherit(info.Locks)
 	pause := d.locks.Pause
-	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
-	if d.to.PauseLocks {
-		pause.Length = command.IndefinitePause
-	}
+	recovery.PauseFor(recovery.Evidence{Strict: d.to.PauseLocks}).AddTo(&pause) // even without sessions, because the first ones may have been lost
 	if err != nil {
 		return err
 	}

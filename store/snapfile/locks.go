@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 )
 
 // maxNamedHolders limits the size of a snapshot file's header.
@@ -38,7 +39,8 @@ func (s *SourceLocks) Add(holders ...command.WitnessedLock) {
 	holders = slices.DeleteFunc(slices.Clone(holders), func(l command.WitnessedLock) bool { return listed[[2]string{string(l.Key), l.Session.ID}] })
 	n := min(len(holders), max(maxNamedHolders-len(s.Holders), 0))
 	s.Holders = append(s.Holders, holders[:n]...)
-	if CoverHolders(&s.Pause, holders[n:]); n < len(holders) {
+	if n < len(holders) {
+		recovery.PauseFor(recovery.Evidence{Holders: holders[n:]}).AddTo(&s.Pause)
 		s.Pause.Extension = s.Pause.Length
 	}
 }
@@ -48,7 +50,7 @@ func (s *SourceLocks) Add(holders ...command.WitnessedLock) {
 func (s *SourceLocks) AddPause(p command.LockPause, now command.Stamp) {
 	left := p.Left(now)                 // Inherit keeps an indefinite pause
 	if left > 0 && len(p.Awaited) > 0 { // those journals will never report to the new cluster
-		left = max(left, command.UnknownLocksPause)
+		left = recovery.PauseFor(recovery.Evidence{Longest: left, Incomplete: true}).Length
 	}
 	s.Pause.Inherit(p)
 	s.Pause.Length, s.Pause.Extension = max(s.Pause.Length, left), max(s.Pause.Extension, left)
@@ -79,17 +81,7 @@ func (s *SourceLocks) Under(prefix string) SourceLocks {
 		}
 	}
 	if inDoubt {
-		under.AddPause(command.LockPause{Length: command.UnknownLocksPause}, 0)
+		under.AddPause(command.LockPause{Length: recovery.PauseFor(recovery.Evidence{Incomplete: true}).Length}, 0)
 	}
 	return under
-}
-
-// CoverHolders extends p until the holders' sessions have expired, and withholds the locks of sessions
-// that never expire.
-func CoverHolders(p *command.LockPause, holders []command.WitnessedLock) {
-	for _, l := range holders {
-		if p.Cover(l.Session); l.Session.Lifetime() == 0 {
-			p.Withhold(l.Name())
-		}
-	}
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -25,29 +25,27 @@ func (h *sourceHolders) cover(v command.View, p *command.LockPause, now command.
 		return false
 	}
 	p.Cause, p.Provisional = h.cause, false
-	end := func(length time.Duration) command.Stamp {
-		return now + command.Stamp(min(max(length, command.MinLockPause), command.MaxLockPause))
-	}
-	if needed = h.InDoubt(); needed && h.lost {
-		p.Extension = max(p.Extension, min(h.Pause.Extension, command.MaxLockPause))
-	} else if needed {
-		p.Keys = append(p.Keys, command.PausedKeys{Key: []byte(h.prefix), IsPrefix: true, Until: end(max(h.Pause.Extension, h.Pause.Length))})
-	}
-	for _, l := range h.Holders {
+	holders := slices.DeleteFunc(slices.Clone(h.Holders), func(l command.WitnessedLock) bool {
 		// An unreadable record counts as missing. The cluster may have lost the admission of a contender that it knows.
-		if current, _ := v.Get(string(l.Key)); current.Session != "" && current.Session == l.Session.ID && !l.Admitted {
-			continue
+		current, _ := v.Get(string(l.Key))
+		return current.Session != "" && current.Session == l.Session.ID && !l.Admitted
+	})
+	if needed = h.InDoubt() || len(holders) > 0; h.lost {
+		need := recovery.PauseFor(recovery.Evidence{Additional: true, Longest: h.Pause.Extension, Holders: holders})
+		p.Extension = max(p.Extension, need.Length)
+		recovery.Pause{Withheld: need.Withheld}.AddTo(p)
+		return needed
+	}
+	if h.InDoubt() {
+		need := recovery.PauseFor(recovery.Evidence{Longest: max(h.Pause.Extension, h.Pause.Length)})
+		p.Keys = append(p.Keys, command.PausedKeys{Key: []byte(h.prefix), IsPrefix: true, Until: need.End(now)})
+	}
+	for _, l := range holders {
+		e := recovery.Evidence{Holders: []command.WitnessedLock{l}}
+		if l.Unknown && l.Session.ID != "" { // the file of a prefix has no sessions
+			e = recovery.Evidence{Longest: h.Pause.Longest}
 		}
-		switch needed = true; {
-		case l.Unknown && l.Session.ID != "" && !h.lost: // a lock without a holder is one that the source has withheld
-			p.PauseKey(l.Name(), "", end(h.Pause.Longest))
-		case l.Session.Lifetime() == 0:
-			p.Withhold(l.Name())
-		case h.lost:
-			p.Extension = max(p.Extension, min(l.Session.GiveUpTime(), command.MaxLockPause))
-		default:
-			p.PauseKey(l.Name(), "", end(l.Session.GiveUpTime()))
-		}
+		p.PauseKey(l.Name(), "", recovery.PauseFor(e).End(now))
 	}
 	return needed
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -142,18 +144,18 @@ func (vf *Verifier) compare(r core.Report) core.Comparison {
 	if err != nil {
 		return core.Unknown
 	}
-	index, revision, skipped := view.Applied(), view.Revision(), view.Given(r.Revision) != nil
-	view.Close()
-	if skipped || r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
+	defer view.Close()
+	if index, revision := view.Applied(), view.Revision(); r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
 		return core.Differs // the same entries must produce the same revisions
 	}
-	switch own, err := vf.state.LineageAt(r.Revision); {
-	case err != nil:
-		return core.Unknown
-	case own == r.Lineage:
+	switch recovery.HistoryOf(view).Compare(recovery.Position{Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}).Standing {
+	case recovery.Shared:
 		return core.Equal
+	case recovery.Lost:
+		return core.Differs
+	default:
+		return core.Unknown
 	}
-	return core.Differs
 }
 
 // compareWithVoters returns three counts of voters. The first counts the voters whose state is

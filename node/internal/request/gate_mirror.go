@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/mirrorscope"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -70,10 +71,8 @@ func (wg *WriteGate) pauseReleasedLocks(set *command.MirrorSet) error {
 		return err
 	}
 	now := clock.Now()
-	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: now + command.Stamp(length)}
-	if set.PauseLocks {
-		keys.Until = command.Never
-	}
+	until := recovery.PauseFor(recovery.Evidence{Longest: length, Strict: set.PauseLocks}).End(now)
+	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: until}
 	var full error
 	_, err = wg.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
 		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool {
@@ -102,5 +101,5 @@ func (wg *WriteGate) lockPauseOfSource(mirror string) (time.Duration, error) {
 	if len(cursor) > 0 && json.Unmarshal(cursor, &source) != nil {
 		return command.MaxLockPause, err
 	}
-	return min(source.LockPause, command.MaxLockPause), err
+	return source.LockPause, err
 }

@@ -2,13 +2,12 @@ package rollback
 
 import (
 	"bytes"
-	"encoding/hex"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
@@ -40,7 +39,7 @@ func (rb *Detector) CoverLocks(w command.Witness) error {
 		if slices.Contains(p.Heard, id) {
 			return false
 		}
-		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump(), resumed: w.LostAfter(rb.state.Outages())}
+		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump(), resumed: rb.state.Outages().LostAfter(w.Revision, recovery.PositionOf(w).Wall)}
 		if common, lost := rb.divergence(view, w); lost {
 			c.addWitness(w, common)
 		}
@@ -88,7 +87,7 @@ func (rb *Detector) CoverSilentJournals(clock *core.ClusterTime) {
 			}
 		}
 		if p.Awaited = nil; len(silent)+len(emptied) > 0 {
-			(&lockCover{pause: p, now: clock.Now()}).extend(command.UnknownLocksPause)
+			recovery.PauseFor(recovery.Evidence{Incomplete: true}).Lengthen(p, clock.Now())
 		}
 		return true
 	})
@@ -117,7 +116,7 @@ func (rb *Detector) noteUnreached(revision uint64) error {
 			return false
 		}
 		p.Unreached = revision
-		(&lockCover{pause: p, now: clock.Now()}).extend(command.UnknownLocksPause)
+		recovery.PauseFor(recovery.Evidence{Incomplete: true}).Lengthen(p, clock.Now())
 		return true
 	})
 	return err
@@ -126,24 +125,9 @@ func (rb *Detector) noteUnreached(revision uint64) error {
 // divergence returns a revision up to which w shares the cluster's history, which is 0 if none is known, and
 // whether w has lost writes. A journal also reports after a restore or a compaction, which lose no locks.
 func (rb *Detector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
-	history, ok := view.(interface {
-		Forks() []epochs.Fork
-		Outages() command.Outages
-	})
-	if !ok {
-		return 0, true
-	}
-	if lost = w.Time.IsZero(); !lost { // a replica reports only if it has lost writes
-		common = history.Outages().LostAfter(w.Revision, w.Time.UnixNano())
-		own, err := rb.state.LineageAt(w.Revision)
-		lost = err == nil && w.Lineage != hex.EncodeToString(own[:]) || err != nil && (common > 0 || w.Revision > view.Revision())
-	}
-	for _, f := range history.Forks() {
-		if f.Revision < w.Revision && w.Revision < f.Begins {
-			return max(common, f.Committed), true
-		}
-	}
-	return common, lost
+	w.Wall = 0 // a replica has already chosen the locks to report
+	c := recovery.HistoryOf(view).Compare(recovery.PositionOf(w))
+	return c.Common, c.IsMissing() || w.Time.IsZero() // a replica reports only if it has lost writes
 }
 
 // lockCover adds the report of one witness to a pause.
@@ -163,18 +147,22 @@ func (c *lockCover) addWitness(w command.Witness, common uint64) {
 	p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= c.now })
 	if w.Unreadable {
 		c.changed, c.unknown, p.Unknown = !p.Unknown, true, true
-		c.extend(command.UnknownLocksPause)
 	}
+	e := recovery.Evidence{Additional: true, Incomplete: w.Unreadable}
 	if w.Longest > p.Longest { // a TTL is recorded before its lock, which the journal may lack
-		c.extend(w.Longest)
+		e.Longest = w.Longest
 	}
+	c.changed = recovery.PauseFor(e).Lengthen(p, c.now) || c.changed
 	// Only a revision that the cluster may have assigned since its last recovery is no evidence of a loss.
 	current := c.jump <= w.Revision && w.Revision <= c.view.Revision() && !isFenced(c.view, w)
 	for _, l := range w.Locks {
-		if w.Site == "" && !current && l.Revision > common && !c.isKnown(l) {
+		if l.Revision <= common || c.isKnown(l) {
+			continue
+		}
+		if w.Site == "" && !current {
 			c.learnSession(l.Session)
 		}
-		if l.Revision > common && !c.isKnown(l) && (current || !c.addLock(l) || c.wasRegranted(l)) {
+		if current || !c.addLock(l) || c.wasRegranted(l) {
 			c.uncovered = append(c.uncovered, l.Name())
 		}
 	}
@@ -186,7 +174,7 @@ func (c *lockCover) learnSession(s command.Session) {
 	if s.Lifetime() == 0 || s.ID == "" || len(s.ID) > command.MaxKey {
 		return
 	}
-	need := min(s.GiveUpTime(), command.MaxLockPause)
+	need := recovery.PauseFor(recovery.Evidence{Additional: true, Longest: s.GiveUpTime()}).Length
 	for i := range p.Keys {
 		if k := &p.Keys[i]; k.Holder == s.ID && k.Until >= command.Never {
 			k.Until, c.changed = c.now+command.Stamp(need), true
@@ -197,13 +185,6 @@ func (c *lockCover) learnSession(s command.Session) {
 			p.LostSessions = map[string]time.Duration{}
 		}
 		p.LostSessions[s.ID], c.changed = need, true
-	}
-}
-
-// extend lengthens the pause of all locks, unless it has ended.
-func (c *lockCover) extend(length time.Duration) {
-	if p, length := c.pause, min(length, command.MaxLockPause); p.Until > c.now && length > p.Length {
-		p.Length, p.Until, c.changed = length, p.Until+command.Stamp(length-p.Length), true
 	}
 }
 
@@ -239,21 +220,17 @@ func (c *lockCover) addLock(l command.WitnessedLock) bool {
 	rival, err := c.view.Session(current.Session)
 	held, late := err == nil, p.Until <= c.now
 	regranted := held && rival.CreateRevision >= c.jump
-	need := min(l.Session.GiveUpTime(), command.MaxLockPause)
-	until := c.now + command.Stamp(need)
-	switch {
-	case held && !regranted && rival.Lifetime() == 0: // the displaced holder is back, and will never expire
-		until, holder = command.Never, ""
-	case l.Unknown || l.Session.Lifetime() == 0:
-		until = command.Never
-	case !late:
-		c.extend(need)
-		return true
-	case p.Until > 0: // the holder has been unable to renew since the pause began
-		until = p.Until + command.Stamp(need-p.Length)
+	if held && !regranted && rival.Lifetime() == 0 { // the displaced holder is back, and will never expire
+		l.Unknown, holder = true, ""
 	}
+	need, start := recovery.PauseFor(recovery.Evidence{Additional: true, Holders: []command.WitnessedLock{l}}), c.now
+	if p.Until > 0 { // the holder has been unable to renew since the pause began
+		start = p.Until - command.Stamp(p.Length)
+	}
+	c.changed = need.Lengthen(p, c.now) || c.changed
+	until := need.End(start)
 	switch {
-	case until <= c.now:
+	case until < command.Never && (!late || until <= c.now):
 		return true
 	case max(len(name), len(holder)) > command.MaxKey, late && (regranted || l.ReadOnly):
 		return false

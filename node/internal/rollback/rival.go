@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -39,13 +40,14 @@ func (rb *Detector) coverForeignNodes() {
 		return
 	}
 	_, err := rb.gate.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
-		c := lockCover{pause: p, now: clock.Now()}
-		c.extend(command.UnknownLocksPause)
-		if p.Until-c.now < command.Stamp(time.Minute) && slices.ContainsFunc(foreign, func(n command.ForeignNode) bool { return n.Votes }) {
-			c.extend(p.Length + command.UnknownLocksPause)
+		e, now := recovery.Evidence{Incomplete: true}, clock.Now()
+		endsSoon := p.Length >= command.UnknownLocksPause && p.Until-now < command.Stamp(time.Minute)
+		if endsSoon && slices.ContainsFunc(foreign, func(n command.ForeignNode) bool { return n.Votes }) {
+			e.OldVoter = p.Length
 		}
-		extended = extended || c.changed
-		return c.changed
+		changed := recovery.PauseFor(e).Lengthen(p, now)
+		extended = extended || changed
+		return changed
 	})
 	if extended && err == nil { // after an error, the caller tries again
 		rb.Log.Warn("extended the pause of locks, because a node of another cluster is still running", "node", foreign[0].Name, "remedy", command.LockPauseRemedy)

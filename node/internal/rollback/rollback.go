@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backupcoverage"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
@@ -141,17 +142,11 @@ func (rb *Detector) examine(ctx context.Context, w command.Witness) error {
 // A former home site ignores later epochs, because its tokens must stay below theirs.
 func (rb *Detector) lacks(w command.Witness) bool {
 	cluster, _, err := rb.cluster.ClusterTable()
-	switch {
-	case err != nil, w.Epoch > cluster.Epoch, rb.state.Level() < command.LevelFleets, w.Revision < rb.state.LastJump():
+	if err != nil || w.Epoch > cluster.Epoch || rb.state.Level() < command.LevelFleets || w.Revision < rb.state.LastJump() {
 		return false
-	case w.Revision > rb.state.Revision():
-		return true
 	}
-	own, err := rb.state.LineageAt(w.Revision)
-	if err != nil {
-		return w.WrittenDuring(rb.state.Outages())
-	}
-	return w.Lineage != "" && w.Lineage != hex.EncodeToString(own[:])
+	history := recovery.History{Revision: rb.state.Revision(), Outages: rb.state.Outages(), LineageAt: rb.state.LineageAt}
+	return history.Compare(recovery.PositionOf(w)).IsMissing()
 }
 
 // jumpPast commits the jump. The caller must hold witnesses.Turn.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -16,7 +17,7 @@ import (
 func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source snapfile.SourceLocks) {
 	for _, span := range r.listed.Spans {
 		if span.Last.Revision > p.Revision {
-			source.Reached, source.Pause.Length = max(source.Reached, span.Last.Revision), command.MinLockPause
+			source.Reached = max(source.Reached, span.Last.Revision)
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(locks.unrecovered)) {
@@ -39,24 +40,27 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 	} else {
 		source.AddPause(locks.pause, read.Stamp)
 	}
+	var e recovery.Evidence
 	rest := r.filesAfter(read)
 	for _, f := range rest {
 		source.Reached = max(source.Reached, f.To.Revision)
 	}
-	if len(rest) > 0 || r.manifest == nil {
+	if e.Incomplete = len(rest) > 0 || r.manifest == nil; e.Incomplete {
 		locks, read.Stamp = later.locksBeyond(ctx, read, locks, rest)
 		source.Add(locks.Current()...)
 		source.AddPause(locks.pause, read.Stamp)
-		source.AddPause(command.LockPause{Unknown: true, Length: command.UnknownLocksPause}, 0)
+		source.AddPause(command.LockPause{Unknown: true, Length: recovery.PauseFor(e).Length}, 0)
 		for _, s := range locks.sessions { // any of them may hold a lock that is in a gap
-			source.Pause.Cover(s)
+			e.Longest = max(e.Longest, s.GiveUpTime())
 		}
 	}
 	for _, r := range locks.required {
 		source.Required = append(source.Required, r.Prefix)
 	}
-	if source.Elsewhere = r.MetElsewhere(locks.required); len(source.Elsewhere) > 0 || r.DepartureFrom(r.newest()) != nil {
-		source.Pause.Length = max(source.Pause.Length, command.UnknownLocksPause)
+	source.Elsewhere = r.MetElsewhere(locks.required)
+	e.Incomplete = e.Incomplete || len(source.Elsewhere) > 0 || r.DepartureFrom(r.newest()) != nil
+	if e.Incomplete || source.Reached > 0 {
+		recovery.PauseFor(e).AddTo(&source.Pause)
 	}
 	return source
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 )
 
 // A mirror copies neither locks nor required journals. When its target becomes writable, the target
@@ -18,7 +19,7 @@ import (
 func (i *Info) readGuarantees(v command.View) error {
 	pause, _, pauseErr := command.ReadLockPause(v)
 	if i.LockPause = pause.Longest; command.HasUsedSessions(v) {
-		i.LockPause = max(i.LockPause, command.MinLockPause)
+		i.LockPause = recovery.PauseFor(recovery.Evidence{Longest: pause.Longest}).Length
 	}
 	required, _, err := command.ReadJournalRequirements(v)
 	for _, r := range required {
@@ -100,7 +101,7 @@ func (m *Mirror) sourceGuarantees() command.SourceGuarantees {
 // Such a source may have granted a lock since it was last read. The cursor remembers the longest pause so far.
 func (m *Mirror) assumeLockPause() {
 	if !m.fromInfo.TTLs {
-		m.fromInfo.LockPause = max(m.fromInfo.LockPause, m.cursor.LockPause, command.MinLockPause)
+		m.fromInfo.LockPause = recovery.PauseFor(recovery.Evidence{Longest: max(m.fromInfo.LockPause, m.cursor.LockPause)}).Length
 	}
 }
 
@@ -168,7 +169,7 @@ func (m *Mirror) handOverGuarantees(ctx context.Context) (err error) {
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {
 		return err
 	}
-	if m.fromInfo.LockPause = max(m.fromInfo.LockPause, known, command.MinLockPause); !m.locked {
+	if m.fromInfo.LockPause = recovery.PauseFor(recovery.Evidence{Longest: max(m.fromInfo.LockPause, known)}).Length; !m.locked {
 		m.fromInfo.LockPause = 0
 	}
 	if err = m.checkJournaled(); err == nil && len(m.toInfo.Journaled) > 0 {

@@ -2,13 +2,13 @@ package edge
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -59,12 +59,9 @@ func (f *follower) reportMissedLocks(ctx context.Context, p protocol.Plan, head 
 // whole replica. It returns an error if the report must be repeated.
 func (f *follower) reportLostReplica(ctx context.Context, next *subset.Catalog) error {
 	head := f.cfg.Replica.HeadAtOpen()
-	if head == f.witnessed || !protocol.Skips(next, head.Revision) && next.Cluster().Outages.LostAfter(head.Revision, head.Wall) == 0 {
+	w := command.Witness{Epoch: head.Epoch, Revision: head.Revision, Lineage: recovery.Hex(head.Lineage), Wall: head.Wall, Unreadable: true}
+	if head == f.witnessed || protocol.HistoryIn(next).Compare(recovery.PositionOf(w)).Standing != recovery.Lost {
 		return nil
-	}
-	w := command.Witness{Epoch: head.Epoch, Revision: head.Revision, Wall: head.Wall, Unreadable: true}
-	if head.Lineage != (command.Lineage{}) {
-		w.Lineage = hex.EncodeToString(head.Lineage[:])
 	}
 	err := w.Send(ctx, f.sendWitness)
 	if err == nil {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -60,5 +60,11 @@ func (p Plan) Loses(at uint64, c *subset.Catalog) bool {
 
 // Skips reports whether the catalog records a jump over the revision at, even one that the keys have not made yet.
 func Skips(c *subset.Catalog, at uint64) bool {
-	return slices.ContainsFunc(c.Cluster().Forks, func(f epochs.Fork) bool { return f.Revision < at && at < f.Begins })
+	return HistoryIn(c).Compare(recovery.Position{Revision: at}).Standing == recovery.Lost
+}
+
+// HistoryIn returns the forks and outages in a catalog, which suffice to show that a position is recovery.Lost.
+func HistoryIn(c *subset.Catalog) recovery.History {
+	cluster := c.Cluster()
+	return recovery.History{Forks: cluster.Forks, Outages: cluster.Outages}
 }

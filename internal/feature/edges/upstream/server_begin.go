@@ -2,7 +2,6 @@ package upstream
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -77,12 +77,10 @@ func (ss *session) awaitCatalogChange(ctx context.Context, p *protocol.Position)
 
 // reportWitness tells the leader of an edge's position, which a rollback may have lost.
 func (ss *session) reportWitness(ctx context.Context, h subset.Head, locksUnknown bool) error {
-	w := command.Witness{Epoch: h.Epoch, Revision: h.Revision, Unreadable: locksUnknown}
+	w := command.Witness{Epoch: h.Epoch, Revision: h.Revision, Lineage: recovery.Hex(h.Lineage), Unreadable: locksUnknown}
 	// A catalog that is very far ahead may be from a later epoch than h.Epoch.
 	if h.CatalogRevision > h.Revision && h.CatalogRevision-h.Revision < 1<<31 {
-		w.Revision = h.CatalogRevision
-	} else if h.Lineage != (command.Lineage{}) {
-		w.Lineage = hex.EncodeToString(h.Lineage[:])
+		w.Revision, w.Lineage = h.CatalogRevision, ""
 	}
 	_, err := ss.source.Query(ctx, ss.peer.Site, protocol.Query{Kind: protocol.QueryWitness, Arg: string(bytesutil.MustJSON(w))})
 	if errors.Is(err, command.ErrNotOnEdge) { // this relay's upstream runs an older version
@@ -173,9 +171,9 @@ func isAheadOf(p *protocol.Position, o *Offer) bool {
 // must do so because of the prefixes that it holds.
 func planFor(p *protocol.Position, o *Offer, confirmed, canFollow bool) (protocol.Plan, error) {
 	at := p.Head.Revision
-	lineage, err := o.View.LineageAt(at)
-	comparable := err == nil && lineage != command.Lineage{} && p.Head.Lineage != command.Lineage{}
-	lost := isAheadOf(p, o) || o.View.Given(at) != nil || protocol.Skips(o.Catalog, at) || comparable && lineage != p.Head.Lineage
+	history := recovery.History{Revision: o.Head.Revision, Forks: o.Catalog.Cluster().Forks, LineageAt: o.View.LineageAt}
+	standing := history.Compare(recovery.Position{Revision: at, Lineage: recovery.Hex(p.Head.Lineage)}).Standing
+	comparable, lost := standing == recovery.Shared, standing == recovery.Lost || isAheadOf(p, o) || o.View.Given(at) != nil
 	// Without lineages, only the time shows that the edge has seen a newer history than this node,
 	// such as the one after a rollback of the home site.
 	doubtful := !comparable && p.Head.Wall > o.Head.Wall
