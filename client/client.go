@@ -539,8 +539,8 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		req.Header.Set("X-Consul-Token", token)
 	}
 	req.Header.Set(headerRootSite, c.expectedRootSite(&s))
-	if c.reason != "" && !r.reads {
-		req.Header.Set("X-Holdfast-Reason", c.reason)
+	if reason := c.reasonIn(ctx); reason != "" && !r.reads {
+		req.Header.Set("X-Holdfast-Reason", reason)
 	}
 	res, err = c.http.Do(req)
 	if err != nil {

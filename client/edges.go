@@ -54,17 +54,19 @@ func (c *Client) EdgeLog(ctx context.Context, name string, lines int) (command.E
 	return inspectEdge[command.EdgeLog](ctx, c, name, "log", func(r *request) { r.query.SetNonZero("limit", uint64(lines)) })
 }
 
-// EdgeSetAside lists, reads or deletes the files in which an edge has saved changes that the cluster
-// lost. It returns [ErrKeyNotFound] if the requested file does not exist, and the errors of [Client.EdgeStatus].
+// EdgeSetAside lists, reads, settles or deletes the files in which an edge or a member has saved changes that the cluster
+// lost. Only an edge's files can be deleted. It returns [ErrKeyNotFound] if the requested file does not exist, and the errors of [Client.EdgeStatus].
 //
 // The names of the files come from a remote host, so check them before you use them in a path.
 func (c *Client) EdgeSetAside(ctx context.Context, name string, req command.SetAsideRequest) (command.SetAsideFiles, Meta, error) {
-	if strings.Contains(req.File, "/") || req.File == "" && req.Delete {
+	if strings.Contains(req.File, "/") || req.File == "" && (req.Delete || req.Settle) {
 		return command.SetAsideFiles{}, Meta{}, command.ErrKeyNotFound.With("%q is not the name of a file", req.File)
 	}
 	return inspectEdge[command.SetAsideFiles](ctx, c, name, "set-aside", func(r *request) {
 		if req.Delete {
 			r.method, r.path, r.write = http.MethodPut, r.path+"/"+req.File+"/delete", true
+		} else if req.Settle {
+			r.method, r.path, r.write = http.MethodPut, r.path+"/"+req.File+"/settle", true
 		} else if req.File != "" {
 			r.path += "/" + req.File
 			r.query.SetNonZero("from", req.Offset)

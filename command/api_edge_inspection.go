@@ -31,12 +31,13 @@ type EdgeLog struct {
 	Lines []string
 }
 
-// SetAsideRequest lists an edge's set-aside files. If File is set, it first reads that file from Offset,
-// or deletes it.
+// SetAsideRequest lists a node's set-aside files. If File is set, it first reads that file from Offset,
+// deletes it, or marks it as settled.
 type SetAsideRequest struct {
 	File   string
 	Offset uint64
 	Delete bool
+	Settle bool `json:",omitempty"`
 }
 
 // SetAsideFiles is the response to a SetAsideRequest.
@@ -44,10 +45,14 @@ type SetAsideFiles struct {
 	Files []SetAsideFile
 	// Data is the next part of the requested file. It is empty at the end of the file.
 	Data []byte `json:",omitempty"`
+	// Recovered is the first revision after the cluster's last recovery, according to the member that has passed the request on.
+	Recovered uint64 `json:",omitempty"`
 }
 
 // SetAsideFile describes a file with changes that the cluster may have lost.
 type SetAsideFile struct {
 	Name string
 	Size uint64
+	// Settled is set once the changes are in the cluster or have been dismissed. The node then no longer warns of the file.
+	Settled bool `json:",omitempty"`
 }
