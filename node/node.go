@@ -57,6 +57,7 @@ func (n *Node) Start() {
 		n.stack.Verifier.ConnectToVoters,
 		n.stack.Verifier.OfferLineages,
 		n.stack.Peers.PruneLoop,
+		n.stack.Peers.GreetLostVoters,
 		n.stack.Disk.Run,
 		n.stack.Disk.AwaitDiskFailure,
 		n.stack.Watchdog.Run,

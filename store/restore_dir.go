@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/restore"
@@ -32,11 +33,14 @@ import (
 // continue at least schema.EpochGap above the source's, because the old cluster may have assigned revisions that the
 // source lacks, and clients may hold them as fencing tokens.
 //
+// With Target.Succeed, the node begins a new epoch of the source's cluster instead. It then also keeps all other
+// settings, the learners, the removals of members, the earlier forks and the cluster time.
+//
 // It returns command.ErrSnapshotFile if the source has a record that no state could hold, and passes on
 // the errors of the source.
 func RestoreDir(ctx context.Context, to restore.Target, from restore.Source) (restore.RestoredDir, error) {
 	d := restore.NewRebuild(ctx, to, from)
-	err := datadir.Create(to.Dir, d.Identity, func() error {
+	err := datadir.Create(to.Dir, &d.Identity, func() error {
 		s, err := OpenState(StateConfig{Dir: to.Dir})
 		if err != nil {
 			return err
@@ -69,18 +73,44 @@ func (s *State) restoreEmpty(d *restore.Rebuild) error {
 	}); err != nil {
 		return err
 	}
-	file.snapshotRevision = restore.RebuiltRevision(d.Result.Reached(), d.Result.Wall, time.Now())
 
 	b := s.Begin()
 	defer b.Discard()
-	b.Configuration(1, 1, raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(d.Voter.ID), Address: raft.ServerAddress(d.Voter.ID)}}})
-	b.Entry(2, 1, 0, time.Now())
-	b.SetCluster(d.Result.NewCluster)
-	b.SetMember(d.Voter) // the node adds its addresses and its version when it starts
-	b.Step()
+	if f := d.Result.Fork; f != nil {
+		file.snapshotRevision = f.Begins - 1
+		b.succeed(d, *f)
+	} else {
+		file.snapshotRevision = restore.RebuiltRevision(d.Result.Reached(), d.Result.Wall, time.Now())
+		b.Configuration(1, 1, raft.Configuration{Servers: []raft.Server{raftServer(raft.Voter, d.Voter.ID)}})
+		b.Entry(2, 1, 0, time.Now())
+		b.SetCluster(d.Result.NewCluster)
+		b.SetMember(d.Voter) // the node adds its addresses and its version when it starts
+		b.Step()
+	}
 	if err := file.complete(b); err != nil {
 		return err
 	}
 	d.Result.Index = file.meta.Revision
 	return s.swapRestored(file.path, file.meta)
+}
+
+// succeed turns an empty state into that of the lost cluster, without its records, and begins the epoch of f in it.
+func (b *Batch) succeed(d *restore.Rebuild, f epochs.Fork) {
+	m, lost := &b.meta, &d.Origin
+	m.Cluster, m.Revision, m.Wall, m.Forks, m.Outages = d.Result.NewCluster, f.Revision, d.Result.Wall.UnixNano(), lost.Forks, lost.Outages
+	// The end of the lost log is unknown, so continue with an index and a term that it cannot have reached.
+	b.Entry(f.Begins, f.Epoch<<32, lost.Stamp, f.At)
+	b.enterEpoch(f, d.Voter)
+	for _, id := range lost.Removed {
+		b.Put(command.Record{Key: SpaceRemoved + id, CreateRevision: b.NextRevision()})
+	}
+	var conf raft.Configuration
+	for _, member := range lost.Members {
+		if member.Name != d.Voter.Name {
+			b.SetMember(member)
+			conf.Servers = append(conf.Servers, raftServer(raft.Nonvoter, member.ID))
+		}
+	}
+	b.replaceVoters(conf, d.Voter.ID)
+	m.Revision = f.Revision // the restore writes revision f.Begins again, with the results of this batch
 }

@@ -23,7 +23,10 @@ import (
 func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
 		return s.withSnapshotWriter(ctx, want, func(a *snapshotWriter, m schema.Meta, base command.Base) error {
-			m.Revision, m.Wall, m.Stamp = base.Revision, base.Time.UnixNano(), base.Stamp
+			m.Revision, m.Wall, m.Stamp, m.Cluster.Epoch = base.Revision, base.Time.UnixNano(), base.Stamp, base.Epoch
+			if err := m.Lineage.UnmarshalText([]byte(base.Lineage)); err != nil {
+				return err
+			}
 			return a.write(&m, func(uint64) io.Writer { return hold.writer(begin(base)) })
 		})
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -47,6 +48,7 @@ type snapshotWriter struct {
 	// below again, but has dropped everything that the earlier ones superseded.
 	compacted uint64
 	retained  retainedLocks
+	origin    snapfile.Origin // has the members as of the last walk
 
 	// withTimes adds the records' write times to the header.
 	withTimes bool
@@ -86,6 +88,11 @@ func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Wr
 		return err
 	}
 	t.Info.Locks.Add(a.retained.holders()...)
+	t.Origin = snapfile.Origin{
+		Epoch: m.Cluster.Epoch, Lineage: m.Lineage, Stamp: m.Stamp, Members: a.origin.Members, Removed: a.origin.Removed,
+		Forks:   slices.DeleteFunc(slices.Clone(m.Forks), func(f epochs.Fork) bool { return f.Begins > m.Revision }),
+		Outages: slices.DeleteFunc(slices.Clone(m.Outages), func(o command.Outage) bool { return o.Revision >= m.Revision }),
+	}
 	return snapfile.Encode(t, raft.SnapshotMeta{
 		Version: 1, ID: fmt.Sprintf("%d-%d-%d", m.RaftTerm, m.RaftIndex, wall.UnixMilli()), Index: m.RaftIndex, Term: m.RaftTerm,
 		Configuration: m.Configuration(), ConfigurationIndex: m.ConfIndex,
@@ -108,6 +115,7 @@ func (a *snapshotWriter) firstWritten(c *schema.Change) int64 {
 // walk calls fn for each change, up to the revision, of a key that belongs in a snapshot file. The
 // change is valid only during the call.
 func (a *snapshotWriter) walk(fn func(c *schema.Change) error) error {
+	a.origin = snapfile.Origin{}
 	a.source.out = historyFunc(func(page []byte) error {
 		if err := a.ctx.Err(); err != nil {
 			return err
@@ -120,8 +128,8 @@ func (a *snapshotWriter) walk(fn func(c *schema.Change) error) error {
 			if at.K == 0 {
 				a.wall, a.wallOf = c.Header().Wall, at.Rev
 			}
-			if c.Table != schema.TableKV {
-				return nil
+			if err := a.origin.Observe(&c); err != nil || c.Table != schema.TableKV {
+				return err
 			}
 			if !snapfile.Includes(c.Rec.Key) {
 				a.retained.observe(&c)

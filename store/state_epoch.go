@@ -69,6 +69,19 @@ func (s *State) beginEpoch(e epochs.EpochStart) error {
 	// Compact away the history that this node has not backfilled, because there may be no peer left
 	// that has it.
 	b.Compact(b.floor)
+	b.enterEpoch(f, voter)
+	if err := b.pauseLocks(e.PauseLocks); err != nil { // the old home site may have granted locks that this state lacks
+		return err
+	}
+	b.replaceVoters(b.meta.Configuration(), e.Voter)
+	// These two entries are in no log. If the commit marker covered them, a crash before the flush
+	// would look like a loss of acknowledged entries.
+	b.unmarked = true
+	return b.Publish()
+}
+
+// enterEpoch opens the first revision of an epoch, for a promotion or a successor.
+func (b *Batch) enterEpoch(f epochs.Fork, voter command.Member) {
 	b.meta.Forks = append(slices.Clone(b.meta.Forks), f)
 	b.meta.Revision = f.Begins - 1 // Step increments it to f.Begins
 	cluster := b.Cluster()
@@ -76,15 +89,15 @@ func (s *State) beginEpoch(e epochs.EpochStart) error {
 	b.SetCluster(cluster)
 	voter.Role = command.RoleVoter
 	b.SetMember(voter)
-	if err := b.pauseLocks(e.PauseLocks); err != nil { // the old home site may have granted locks that this state lacks
-		return err
-	}
-	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(e.Voter), Address: raft.ServerAddress(e.Voter)}}}
-	old := b.meta.Configuration()
+}
+
+// replaceVoters completes that revision. Of the configuration old, only the learners remain beside the seed.
+func (b *Batch) replaceVoters(old raft.Configuration, seed string) {
+	conf := raft.Configuration{Servers: []raft.Server{raftServer(raft.Voter, seed)}}
 	for _, m := range b.Members() {
 		i := slices.IndexFunc(old.Servers, func(v raft.Server) bool { return string(v.ID) == m.ID })
 		switch {
-		case m.ID == e.Voter:
+		case m.ID == seed:
 		case m.Role != command.RoleLearner || i >= 0 && old.Servers[i].Suffrage == raft.Voter:
 			b.RemoveMember(m.ID)
 		case i >= 0:
@@ -92,11 +105,11 @@ func (s *State) beginEpoch(e epochs.EpochStart) error {
 		}
 	}
 	b.Step()
-	b.Configuration(f.Index+2, e.Term, conf)
-	// These two entries are in no log. If the commit marker covered them, a crash before the flush
-	// would look like a loss of acknowledged entries.
-	b.unmarked = true
-	return b.Publish()
+	b.Configuration(b.meta.Applied+1, b.meta.AppliedTerm, conf)
+}
+
+func raftServer(suffrage raft.ServerSuffrage, id string) raft.Server {
+	return raft.Server{Suffrage: suffrage, ID: raft.ServerID(id), Address: raft.ServerAddress(id)}
 }
 
 // Forks returns, in order, where each epoch after the first began.

@@ -26,7 +26,7 @@ const (
 	// SpaceStage holds the pieces of snapshot files that are about to be restored.
 	SpaceStage = schema.SystemSpace + "r/"
 	// SpaceRemoved has an empty record for each member that was permanently removed.
-	SpaceRemoved = schema.SystemSpace + "b/"
+	SpaceRemoved = schema.SpaceRemoved
 	// SpaceSettings holds the cluster's settings under their names.
 	SpaceSettings = schema.SpaceSettings
 

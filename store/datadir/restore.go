@@ -9,13 +9,13 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 )
 
-// Create makes a data directory for the node id, and calls fill to write its state. The directory
+// Create makes a data directory for the node id, and calls fill to write its state and complete id. The directory
 // must be missing, be empty, or hold the leftovers of an interrupted Create. It is complete and
 // durable when Create returns nil. On error, Create removes the files again.
 //
 // RestoringFile exists from before the first write until after the last. After a crash at any
 // point, a node therefore neither uses the partial state nor takes the directory for an empty one.
-func Create(path string, id Identity, fill func() error) (err error) {
+func Create(path string, id *Identity, fill func() error) (err error) {
 	if err := mayCreate(path); err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func Create(path string, id Identity, fill func() error) (err error) {
 		return err
 	}
 	id.HasState, id.HasMarker = true, true
-	if err := writeIdentity(path, id, func(string) error { return nil }); err != nil {
+	if err := writeIdentity(path, *id, func(string) error { return nil }); err != nil {
 		return err
 	}
 	if err := os.Remove(flag); err != nil {

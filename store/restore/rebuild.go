@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/recovery"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -23,7 +24,7 @@ const defaultDatacenter = "dc1"
 // Source is the state that store.RestoreDir restores.
 type Source struct {
 	// Replay calls fn for the records of a snapshot file, and then for any changes that follow it.
-	// The Revision, Wall and Locks of its result must describe the state after the last change. A
+	// The Revision, Wall, Locks and Origin of its result must describe the state after the last change. A
 	// change, including its key, need only be valid during the call.
 	Replay func(fn func(*command.Change) error) (snapfile.Info, error)
 	// Replaced calls fn with the Prev field of each of those changes. It is called first, so that the
@@ -55,6 +56,8 @@ type RestoredDir struct {
 	// NewCluster is the cluster that the directory belongs to, and Index is its first revision.
 	NewCluster command.Cluster
 	Index      uint64
+	// Fork is where a successor leaves the lost history. It is nil unless Target.Succeed is set.
+	Fork *epochs.Fork `json:",omitempty"`
 	// HasTokens is set if ACL tokens were restored.
 	HasTokens bool
 	// RequiresTLS is set if the new cluster requires TLS between nodes, as the old one did.
@@ -76,6 +79,7 @@ type Rebuild struct {
 	Identity datadir.Identity
 	Voter    command.Member
 	Result   RestoredDir
+	Origin   snapfile.Origin // empty unless the cluster is a successor
 
 	ctx  context.Context
 	to   Target
@@ -133,6 +137,9 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	r.NewCluster.Datacenter = cmp.Or(d.to.Datacenter, r.Datacenter, defaultDatacenter)
 	r.Locks = info.Locks
+	if err == nil && d.to.Succeed {
+		err = d.succeed(&info, time.Now())
+	}
 	if r.Mirrored == nil {
 		r.Mirrored = info.Mirrored
 	}
@@ -143,13 +150,14 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 		return err
 	}
 	r.LocksWithheld = len(pause.Keys) > 0
-	r.LockPause, pause.Cluster, pause.Until = pause.Length, r.NewCluster.ID, command.Stamp(pause.Length) // the cluster time starts at 0
+	r.LockPause, pause.Cluster, pause.Until = pause.Length, r.NewCluster.ID, d.Origin.Stamp+command.Stamp(pause.Length)
+	pause.Jumped = d.Origin.Stamp
 	if r.HasTokens && !d.hasMode {
 		if err := d.appendRecord(command.Record{Key: aclModeKey, Value: unrecordedACLMode(), CreateRevision: 1}); err != nil {
 			return err
 		}
 	}
-	if len(r.Recipients) > 0 {
+	if len(r.Recipients) > 0 && !d.to.Succeed {
 		if err := d.appendRecord(wasEncryptedRecord()); err != nil {
 			return err
 		}
@@ -184,10 +192,11 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 		}
 	}
 	if name, ok := strings.CutPrefix(rec.Key, schema.SpaceSettings); ok {
-		if !command.RulesOfSetting(name).SurvivesRebuild(rec.Value) || hasMembersName([]command.Member{d.Voter}, name, string(rec.Value)) {
+		survives := command.RulesOfSetting(name).SurvivesRebuild(rec.Value)
+		if inherited := d.to.Succeed && rec.Key != schema.LockPauseKey; !survives && !inherited || hasMembersName([]command.Member{d.Voter}, name, string(rec.Value)) {
 			return nil
 		}
-		r.RequiresTLS = r.RequiresTLS || rec.Key == tlsSettingKey
+		r.RequiresTLS = r.RequiresTLS || survives && rec.Key == tlsSettingKey
 		r.HasTokens = r.HasTokens || strings.HasPrefix(rec.Key, spaceTokens) && !strings.HasPrefix(rec.Key, spaceUses)
 	} else if !Restorable(rec.Key) {
 		return nil

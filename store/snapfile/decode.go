@@ -218,7 +218,7 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 		return command.ErrSnapshotFile.With("header: %v", err)
 	}
 	a.info = head.Info
-	a.info.Locks = head.SourceLocks
+	a.info.Locks, a.info.Origin = head.SourceLocks, head.SourceOrigin
 	if a.to.times != nil {
 		a.to.times(head.WriteTimes)
 	}

@@ -22,9 +22,10 @@ import (
 
 // Totals holds the counts and sizes that a snapshot file declares ahead of its records.
 type Totals struct {
-	Info  Info
-	Size  int // total size of the record items in bytes
-	times writeTimesEncoder
+	Info   Info
+	Origin Origin
+	Size   int // total size of the record items in bytes
+	times  writeTimesEncoder
 }
 
 // AddTime records the Unix time at which the next record was first written, or 0 if it is unknown. It
@@ -57,7 +58,7 @@ func Encode(t Totals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(sch
 // writeFiles writes the uncompressed tar stream of a snapshot file.
 func writeFiles(t Totals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
 	info := t.Info
-	header := appendItem(nil, itemHeader, bytesutil.MustJSON(&stateHeader{info, t.times.flush(), info.Locks}))
+	header := appendItem(nil, itemHeader, bytesutil.MustJSON(&stateHeader{info, t.times.flush(), info.Locks, t.Origin}))
 	end := appendItem(nil, itemEnd, binary.AppendUvarint(nil, info.Records()))
 	size := len(stateMagic) + len(header) + t.Size + len(end)
 	meta.Size = int64(size)

@@ -72,6 +72,8 @@ type stateHeader struct {
 	WriteTimes []byte `json:",omitempty"`
 	// SourceLocks holds Info.Locks.
 	SourceLocks SourceLocks `json:",omitzero"`
+	// SourceOrigin holds Info.Origin.
+	SourceOrigin Origin `json:",omitzero"`
 }
 
 // Includes reports whether the record with the given key belongs in a snapshot file. User keys,

@@ -33,6 +33,8 @@ type Info struct {
 	Mirrored mirrorscope.MirroredScopes `json:",omitempty"`
 	// Locks is stored in the header, but is left out of reports because it has the IDs of sessions.
 	Locks SourceLocks `json:"-"`
+	// Origin is read from the header. It is written from Totals.Origin, so that no derived file inherits it.
+	Origin Origin `json:"-"`
 	// EphemeralKeys is the number of Keys that end with their session. It is counted, and not stored.
 	EphemeralKeys uint64 `json:"-"`
 }

@@ -31,6 +31,11 @@ type Fork struct {
 	Committed uint64 `json:"committed"`
 	// At is the time of the promotion, by the wall clock of the new home site.
 	At time.Time `json:"at"`
+	// Succeeds is set if the home site was rebuilt from a backup, and is the epoch of that backup. A backup has no
+	// position in the log, so Index and Term are 0, and Has is false for every log. Voters holds the addresses of the
+	// lost voters, as far as the backup knows them.
+	Succeeds uint64   `json:"succeeds,omitempty"`
+	Voters   []string `json:"voters,omitempty"`
 	// Advanced marks the jump of a command.AdvanceRevision, which starts no epoch. Only Epoch, Revision,
 	// Begins and At are then set.
 	Advanced bool `json:"advanced,omitempty"`
@@ -66,13 +71,16 @@ func SameFork(a, b Fork) bool {
 
 // ForkAfter returns the fork at which a node that is still in the given epoch diverged from the rest
 // of the cluster, and reports whether there is one. Of the forks after that epoch, it is the one that
-// comes first in the log. That is not always the fork of the next epoch: a site can be promoted before
+// comes first in history. That is not always the fork of the next epoch: a site can be promoted before
 // it has received the data of the previous home site.
 func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 	for _, f := range forks {
-		if f.Epoch > epoch && (!ok || cmp.Or(cmp.Compare(f.Term, first.Term), cmp.Compare(f.Index, first.Index), cmp.Compare(f.Epoch, first.Epoch)) < 0) {
+		if f.Epoch > epoch && (!ok || cmp.Or(cmp.Compare(f.Revision, first.Revision), cmp.Compare(f.Term, first.Term), cmp.Compare(f.Index, first.Index), cmp.Compare(f.Epoch, first.Epoch)) < 0) {
 			first, ok = f, true
 		}
+	}
+	if first.Succeeds > epoch { // the node has missed an earlier fork, which the backup did not record
+		first.Committed = 0
 	}
 	return first, ok
 }

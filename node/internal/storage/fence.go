@@ -48,19 +48,22 @@ func (fc *Fence) knownForks() []epochs.Fork {
 	return epochs.AllForks(fc.identity.Forks(), fc.HeardForks())
 }
 
-// cannotFollow returns the reason why this node, which has writes that the promotion has lost, leaves its
+// cannotFollow returns the reason why this node, whose log the new home site cannot continue, leaves its
 // epoch. A learner is marked as outdated, so that its owner replaces the replica as after a rollback. A
 // voter or spare of the old home site is fenced, even if it has been restarted as a learner.
 func (fc *Fence) cannotFollow(fork epochs.Fork) error {
 	if m, listed := fc.cluster.Member(fc.ID); fc.Cfg.Self.Role == command.RoleLearner && (!listed || !m.Role.MayVote()) {
 		why := fmt.Sprintf("%s was promoted to home site (epoch %d) without the latest writes of this learner", fork.Site, fork.Epoch)
+		if fork.Succeeds > 0 {
+			why = fmt.Sprintf("%s was rebuilt from a backup (epoch %d), and cannot continue the log of this learner", fork.Site, fork.Epoch)
+		}
 		if fc.ReadOnly != nil {
 			return command.ErrNoLeader.With("%s, which must first fetch a new copy of the data", why)
 		}
 		return fc.recordOutdated(nodestatus.Outdated{Ahead: true, Why: why})
 	}
 	_, epoch := fc.identity.Cluster()
-	return command.ErrFenced.With("%s has been the home site since %s (epoch %d); %s is still in epoch %d and has writes that the new home site never received",
+	return command.ErrFenced.With("%s has been the home site since %s (epoch %d); %s is still in epoch %d and may have writes that the new home site never received",
 		fork.Site, fork.At.Format(time.RFC3339), fork.Epoch, fc.Cfg.Self.Name, epoch)
 }
 

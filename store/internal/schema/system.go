@@ -13,6 +13,7 @@ const (
 	SpaceSessions = SystemSpace + "s/"
 	SpaceHolds    = SystemSpace + "h/"
 	SpaceSettings = SystemSpace + "c/"
+	SpaceRemoved  = SystemSpace + "b/"
 )
 
 // IsSystem reports whether key names a system record.

@@ -68,6 +68,30 @@ func (c *Reader) restore(abridged []byte) (page []byte, err error) {
 		defer done()
 		own = get
 	}
+	sum := [sha256.Size]byte(abridged)
+	page, err = c.fillIn(entries, sum, own)
+	if err != nil && own != nil { // the sender may have been rebuilt from a backup of the receiver's history
+		if page, err := c.fillIn(entries, sum, func(at schema.Position) []byte { return asRestored(at, own(at)) }); err == nil {
+			return page, nil
+		}
+	}
+	return page, err
+}
+
+// asRestored returns a record as a restore would write it, without its lock and its history, or nil if it is invalid.
+func asRestored(at schema.Position, enc []byte) []byte {
+	var c schema.Change
+	if c.DecodeUnverified(at, enc) != nil {
+		return nil
+	}
+	c.Prev, c.Rec.Session = schema.Position{}, ""
+	c.Encode(nil, schema.Header{}, nil)
+	c.Seal(command.Lineage{})
+	return c.Enc
+}
+
+// fillIn completes the entries to a page with the given checksum. own may be nil.
+func (c *Reader) fillIn(entries []byte, sum [sha256.Size]byte, own func(schema.Position) []byte) (page []byte, _ error) {
 	var at schema.Position
 	mismatch := &PageMismatch{}
 	for f := (bytesutil.Fields{Left: entries}); len(f.Left) > 0 && !f.Failed() && len(page) <= schema.MaxFrameSize; {
@@ -82,7 +106,7 @@ func (c *Reader) restore(abridged []byte) (page []byte, err error) {
 		}
 		page = schema.AppendChange(page, at, enc)
 	}
-	if sha256.Sum256(page) != [sha256.Size]byte(abridged) {
+	if sha256.Sum256(page) != sum {
 		return nil, mismatch
 	}
 	return page, nil

@@ -19,6 +19,12 @@ import (
 // The lineage at p is a hash of all changes, and proves them just as well. Only the checksums can
 // tell which file is corrupt, though, so if the segments seem wrong, RestoreDir starts over with them.
 func (r *Reader) RestoreDir(ctx context.Context, p Point, to restore.Target) (restored restore.RestoredDir, err error) {
+	if to.Succeed && p.Span.Composed() {
+		return restored, command.ErrJournal.With("it was not written by a cluster, so it has none to succeed")
+	}
+	for _, f := range r.listed.files {
+		to.AfterEpoch = max(to.AfterEpoch, f.Timeline.Epoch)
+	}
 	var s *dirSource
 	attempt := func() (err error) {
 		s = &dirSource{Reader: r, ctx: ctx, p: p}
@@ -85,7 +91,12 @@ func (s *dirSource) replay(fn func(*command.Change) error) (snapfile.Info, error
 		failed = fn(c)
 		return failed
 	}
-	info, reached, err := s.Reader.replay(s.ctx, s.p, s.p.Revision, take, visitor{base: locks.observeBase, unverified: func(c *command.Change) error {
+	var origin snapfile.Origin
+	base := func(info snapfile.Info) {
+		locks.observeBase(info)
+		origin = info.Origin
+	}
+	info, reached, err := s.Reader.replay(s.ctx, s.p, s.p.Revision, take, visitor{base: base, origin: &origin, unverified: func(c *command.Change) error {
 		s.balance -= hashPredecessor(c)
 		return take(c)
 	}})
@@ -97,6 +108,8 @@ func (s *dirSource) replay(fn func(*command.Change) error) (snapfile.Info, error
 		err = errMisread
 	default:
 		info.Locks = s.sourceLocks(s.ctx, s.p, locks)
+		info.Origin = origin
+		err = info.Origin.MoveTo(s.p.Moment)
 	}
 	s.unreadable = err != nil && !errors.Is(err, failed)
 	info.Revision, info.Wall = s.p.Revision, s.p.Time

@@ -175,6 +175,8 @@ type visitor struct {
 	// unverified is a faster alternative to change, which runs while another goroutine verifies the
 	// block. See store.ReadPageUnverified.
 	unverified func(*command.Change) error
+	// origin, if set along with unverified, follows the changes of the members.
+	origin *snapfile.Origin
 }
 
 // read passes a page to the callbacks, and returns the same as store.ReadPage.
@@ -185,6 +187,9 @@ func (v visitor) read(page []byte, at command.PointInTime, through uint64) (reac
 	var verifying sync.WaitGroup
 	verifying.Go(func() { reached, err = store.ReadPage(page, at, through, nil, nil) })
 	failed := store.ReadPageUnverified(page, at.Revision, through, v.unverified)
+	if failed == nil && v.origin != nil {
+		failed = v.origin.ObservePage(page, at.Revision, through)
+	}
 	verifying.Wait()
 	return reached, cmp.Or(err, failed) // corruption may be the reason why the callback has failed
 }
