@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -32,20 +33,30 @@ eventually() { local end=$((SECONDS + 40)); until "$@"; do ((SECONDS < end)) || 
 fails() { local out; ! out=$("${@:2}" 2>&1) && [[ $out == *"$1"* ]]; }
 # healthy runs doctor, but tolerates findings about the machine that runs the tests.
 healthy() { holdfast doctor > doctor.txt || { cat doctor.txt; test -s doctor.txt && ! grep -iE '^ *[0-9]+\. (warning|critical)' doctor.txt | grep -vE 'disk|clock|open_files|address_space'; }; }
+voters() { test "$(holdfast operator list-peers | grep -cw true)" = $1; }
 set -x
 `
+
+// guideHost matches the hosts of the voters (n1 is 10.0.0.1), the site east (e1 is 10.1.0.1) and the shops (s1 is 10.2.0.1).
+var guideHost = regexp.MustCompile(`\b10\.[012]\.0\.\d+`)
 
 // runInitScript runs a script after replacing the guide's hosts with free ports. $n1 and so on are their client addresses.
 func runInitScript(t *testing.T, script string) {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip(err)
 	}
-	for name, host := range map[string]string{"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "e1": "10.1.0.1", "s1": "10.2.0.1"} {
-		client, peerPort := harness.FreePort(t), strings.TrimPrefix(harness.FreePort(t), "127.0.0.1")
-		script = fmt.Sprintf("%s=https://%s\n%s", name, client, strings.ReplaceAll(script, host, client+peerPort))
-	}
+	names := map[string]string{"0": "n", "1": "e", "2": "s"}
+	free, variables := map[string]string{}, ""
+	script = guideHost.ReplaceAllStringFunc(script, func(host string) string {
+		if free[host] == "" {
+			client, parts := harness.FreePort(t), strings.Split(host, ".")
+			free[host] = client + strings.TrimPrefix(harness.FreePort(t), "127.0.0.1")
+			variables += fmt.Sprintf("%s%s=https://%s\n", names[parts[1]], parts[3], client)
+		}
+		return free[host]
+	})
 	dir := t.TempDir()
-	if err := runTutorialScript(t, dir, initPrelude+strings.ReplaceAll(script, "/mnt/backups", `"$top"`)); err != nil {
+	if err := runTutorialScript(t, dir, variables+initPrelude+strings.ReplaceAll(script, "/mnt/backups", `"$top"`)); err != nil {
 		logs, _ := filepath.Glob(filepath.Join(dir, "??.log"))
 		for _, log := range logs {
 			t.Logf("end of %s:\n%s", filepath.Base(log), harness.LastLines(log, 8))
@@ -104,6 +115,47 @@ for n in n1 n2 n3; do cp rotated "$top/hosts/$n/tls-secret"; done
 eventually fails 'current secret' add --renew s2
 cp rotated cluster/tls-secret
 eventually add --renew s2
+`)
+}
+
+func TestInitAdd_GrowsAndReplacesVoters(t *testing.T) {
+	long.Skip(t)
+	t.Parallel()
+	runInitScript(t, `
+add() { holdfast init add --out cluster "$@" && . cluster/admin.env; }
+lose() { crash $1; rm -r "$top/hosts/$1"; }
+holdfast init --out cluster --voter n1=10.0.0.1 --data-dir state
+start n1
+. cluster/admin.env
+eventually holdfast kv put a b
+add --learner e1=10.1.0.1 --site east
+add --voter n2=10.0.0.2
+add --voter n3=10.0.0.3
+test $HOLDFAST_HTTP_ADDR = $n1,$n2,$n3,$e1
+start e1 n2 n3
+eventually voters 3
+eventually holdfast kv get --http-addr $e1 a
+ls "$top"/hosts/{e1,n2}/state
+fails 'home site' add --voter e1=10.1.0.1
+
+# The same name at a new address.
+lose n1
+echo 'log-level: debug' >> cluster/n1/holdfast.yaml
+eventually add --voter n1=10.0.0.4
+grep log-level cluster/n1/holdfast.yaml
+[[ $HOLDFAST_HTTP_ADDR == *,$n4,$e1 && $HOLDFAST_HTTP_ADDR != *$n1* ]]
+start n1
+eventually holdfast kv get --http-addr $n4 a
+eventually voters 3
+
+# A new name at the same address.
+lose n2
+eventually fails remove-peer add --voter n5=10.0.0.2
+eventually holdfast operator remove-peer --id n2 --yes
+add --voter n5=10.0.0.2
+start n5
+eventually voters 3
+eventually healthy
 `)
 }
 

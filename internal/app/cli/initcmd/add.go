@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -27,29 +26,32 @@ const (
 )
 
 type addFlags struct {
-	conn                    cliutil.Conn
-	out, site, dataDir      string
-	learner, edge, renew    string
-	prefixes, writePrefixes []string
-	ttl                     time.Duration
+	conn                        cliutil.Conn
+	out, site, dataDir          string
+	voter, learner, edge, renew string
+	prefixes, writePrefixes     []string
+	ttl                         time.Duration
 }
 
 // addReport is the JSON output of init add.
 type addReport struct {
 	Directory string
-	JoinToken command.JoinTokenRecord
-	Policy    *command.SitePolicy `json:",omitempty"`
+	JoinToken command.JoinTokenRecord `json:",omitzero"`
+	Policy    *command.SitePolicy     `json:",omitempty"`
 }
 
 func newAdd() *cobra.Command {
 	var f addFlags
 	cmd := &cobra.Command{
 		Use:   "add --out DIR [flags]",
-		Short: "Write the configuration of a new learner or edge",
-		Long: `Write DIR/NAME, the directory for a new learner or edge of a running cluster. It
-has a single-use join token, but neither the cluster secret nor an ACL token.
-The command connects with DIR/admin.env, unless you set another address. It adds
-a learner's address to that file, for use when no voter can serve a request.
+		Short: "Write the configuration of a new voter, learner or edge",
+		Long: `Write DIR/NAME, the directory for a new node of a running cluster. A voter gets
+the cluster secret, and a learner or an edge only a single-use join token.
+The command connects with DIR/admin.env, unless you set another address. It
+updates the addresses in that file: first the voters, and then the learners.
+
+A voter joins the current home site. With the name of a member at that site, it
+replaces that member, and your other settings in its holdfast.yaml are kept.
 
 An edge holds only the keys that its site's policy names. For a site without a
 policy, --prefix and --write-prefix create one. The command never changes an
@@ -57,7 +59,8 @@ existing policy.
 
 If the join token has expired, or the node has lost its disk, --renew puts a new
 token in the node's directory, and revokes the old one if it is unused.`,
-		Example: `  holdfast init add --out cluster --learner e1=10.1.0.1 --site east
+		Example: `  holdfast init add --out cluster --voter n3=10.0.0.4
+  holdfast init add --out cluster --learner e1=10.1.0.1 --site east
   holdfast init add --out cluster --edge s1=10.2.0.1 --site shop-1 \
       --prefix config/ --write-prefix 'shops/{site}/'
   holdfast init add --out cluster --renew s1`,
@@ -66,10 +69,12 @@ token in the node's directory, and revokes the old one if it is unused.`,
 			switch {
 			case f.out == "":
 				return problem.New("name the directory that holdfast init has written", "--out is missing")
-			case len(cliutil.GivenFlags(cmd, "learner", "edge", "renew")) != 1:
-				return problem.New("give one of --learner, --edge and --renew", "the command needs exactly one node")
+			case len(cliutil.GivenFlags(cmd, "voter", "learner", "edge", "renew")) != 1:
+				return problem.New("give one of --voter, --learner, --edge and --renew", "the command needs exactly one node")
 			case f.ttl < time.Minute || f.ttl > maxTokenTTL:
 				return problem.New("use a duration from 1m to 720h", "--ttl %v is out of range", f.ttl)
+			case cmd.Flags().Changed("voter"):
+				return f.addVoter(cmd)
 			case f.renew != "":
 				return f.renewToken(cmd)
 			}
@@ -78,19 +83,20 @@ token in the node's directory, and revokes the old one if it is unused.`,
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&f.out, "out", "", "`directory` that holdfast init has written (required)")
+	fs.StringVar(&f.voter, "voter", "", "name and address of a further or replacement voter, as `NAME=HOST` or NAME=HOST:CLIENT_PORT:PEER_PORT")
 	fs.StringVar(&f.learner, "learner", "", "name and address of a new learner, as `NAME=HOST` or NAME=HOST:CLIENT_PORT:PEER_PORT")
 	fs.StringVar(&f.edge, "edge", "", "name of a new edge and its address at its site, as `NAME=HOST` or NAME=HOST:CLIENT_PORT:PEER_PORT")
 	fs.StringVar(&f.renew, "renew", "", "`name` of a learner or an edge whose directory gets a new join token")
 	fs.StringVar(&f.site, "site", "", "`name` of the new node's site")
 	fs.StringArrayVar(&f.prefixes, "prefix", nil, "key `prefix` that the edge's site holds and may only read; {site} stands for its name (repeatable)")
 	fs.StringArrayVar(&f.writePrefixes, "write-prefix", nil, "key `prefix` that the edge's site holds and may change (repeatable)")
-	fs.StringVar(&f.dataDir, "data-dir", "", dataDirHelp)
+	fs.StringVar(&f.dataDir, "data-dir", "", dataDirHelp+" (default: that of the first voters)")
 	fs.DurationVar(&f.ttl, "ttl", defaultTokenTTL, "time within which the node must first start, up to 720h")
 	f.conn.Add(cmd)
 	return cmd
 }
 
-// addNode writes the directory of a new node. It does that last, so the command can be repeated after any failure.
+// addNode writes the directory of a learner or an edge. It does that last, so the command can be repeated after any failure.
 func (f *addFlags) addNode(cmd *cobra.Command) error {
 	if f.site == "" {
 		return problem.New("name the site of the new node", "--site is missing")
@@ -124,18 +130,18 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 		return err
 	}
 	voters := c.voters()
-	text, err := config{node: n, Site: f.site, Home: c.site(f.site).Home, Role: role, DataDir: n.dataDir(f.dataDir, voters), Join: voters, JoinToken: secret}.render()
+	next := config{
+		node: n, Site: f.site, Home: c.site(f.site).Home, Role: role, Join: voters, JoinToken: secret,
+		DataDir: n.dataDir(cmp.Or(f.dataDir, c.firstVoter().dataDirFlag()), voters),
+	}
+	text, err := next.render()
 	if err != nil {
 		return err
 	}
 	if err := createDir(dir, []file{{configFile, text}, {caFile, c.ca()}}); err != nil {
 		return err
 	}
-	if role == command.RoleLearner {
-		if err := addAdminAddress(f.out, "https://"+n.Client()); err != nil {
-			cliutil.Warner(cmd)(fmt.Sprintf("cannot add the learner's address to %s: %v", adminFile, err))
-		}
-	}
+	reload := f.listInAdminFile(cmd, c, next)
 	return cliutil.Report(cmd, f.conn.JSON, addReport{dir, token.Record(), policy}, func(w io.Writer) error {
 		fmt.Fprintf(w, "Wrote the configuration of the %s %s to %s.\n", role, n.Name, dir)
 		if policy != nil {
@@ -143,9 +149,20 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 		}
 		printHostNeeds(w, n, role)
 		printStart(w, f.out, isLoopback(voters[0].Host), n)
-		_, err := fmt.Fprintf(w, "\nKeep the directory private. Its join token admits one node until\n%s. For a new token, run:\n  %s\n", expiry(token), f.renewCommand(n.Name))
+		_, err := fmt.Fprintf(w, "\nKeep the directory private. Its join token admits one node until\n%s. For a new token, run:\n  %s\n%s", expiry(token), f.renewCommand(n.Name), reload)
 		return err
 	})
+}
+
+// listInAdminFile updates adminFile, and returns any advice to print. A failure is only a warning, because the node's files are complete.
+func (f *addFlags) listInAdminFile(cmd *cobra.Command, c *cluster, added config) (advice string) {
+	switch changed, err := c.updateAdminFile(f.out, added); {
+	case err != nil:
+		cliutil.Warner(cmd)(fmt.Sprintf("cannot update the addresses in %s: %v", adminFile, err))
+	case changed:
+		return "\nOnce the node runs, load the cluster's new addresses:\n  . " + shellPath(f.out, adminFile) + "\n"
+	}
+	return ""
 }
 
 func (f *addFlags) renewCommand(name string) string {
@@ -190,11 +207,9 @@ func (f *addFlags) renewToken(cmd *cobra.Command) error {
 	if err := c.revokeIfUnused(cmd.Context(), old.ID); err != nil {
 		return err
 	}
-	for _, next := range []file{{caFile, c.ca()}, {configFile, withVoters(strings.ReplaceAll(string(text), oldSecret, secret), c.voters())}} {
-		path := filepath.Join(dir, next.path)
-		if err := atomicfile.Write(path, path+".tmp", []byte(next.text), 0o600); err != nil {
-			return problem.File(path, err)
-		}
+	renewed := withVoters(strings.ReplaceAll(string(text), oldSecret, secret), c.voters())
+	if err := replaceFiles(dir, file{caFile, c.ca()}, file{configFile, renewed}); err != nil {
+		return err
 	}
 	return f.conn.Line(cmd, addReport{dir, token.Record(), policy},
 		"%s has a new join token. Copy its files to the host again, and start\nthe node before %s.", dir, expiry(token))

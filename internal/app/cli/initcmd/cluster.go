@@ -19,11 +19,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // cluster is a connection to the running cluster of a directory, with the nodes that it had when it was opened.
 type cluster struct {
 	*client.Client
+	secret      string   // the text of secretFile
+	configs     []config // the nodes in the directory
 	authorities pki.Authorities
 	sites       []command.Site
 	edges       []command.Edge
@@ -31,8 +34,8 @@ type cluster struct {
 
 // openCluster connects to the cluster of dir. The connection flags and their variables override adminFile.
 func openCluster(cmd *cobra.Command, conn *cliutil.Conn, dir string) (*cluster, error) {
-	var c cluster
 	secret, err := os.ReadFile(filepath.Join(dir, secretFile))
+	c := cluster{secret: string(secret), configs: readConfigs(dir)}
 	if err == nil {
 		c.authorities, err = pki.ParseSecrets(secret)
 	}
@@ -45,7 +48,9 @@ func openCluster(cmd *cobra.Command, conn *cliutil.Conn, dir string) (*cluster, 
 			return nil, problem.New("check --out, or set HOLDFAST_HTTP_ADDR and HOLDFAST_TOKEN", "cannot find the cluster: %w", err)
 		}
 		// The file's token is sent only to the file's addresses.
-		conn.Addresses, conn.Token = strings.Split(adminSetting(admin, "http-addr"), ","), cmp.Or(conn.Token, adminSetting(admin, "token"))
+		addresses, _ := adminSetting(admin, "http-addr")
+		token, _ := adminSetting(admin, "token")
+		conn.Addresses, conn.Token = strings.Split(addresses, ","), cmp.Or(conn.Token, token)
 	}
 	if conn.Given().WantsTLS() {
 		conn.TLS.CAFile = cmp.Or(conn.TLS.CAFile, filepath.Join(dir, caFile))
@@ -92,16 +97,57 @@ func (c *cluster) checkSecret(ctx context.Context, dir string) error {
 	return nil
 }
 
+// formingTimeout limits the wait for the voters of a new cluster to register as members.
+const formingTimeout = 15 * time.Second
+
+// readNodes reads the members and the edges. A new cluster serves requests before all of its voters have registered.
 func (c *cluster) readNodes(ctx context.Context) error {
+	for deadline := time.Now().Add(formingTimeout); ; retry.Sleep(ctx, 100*time.Millisecond) {
+		servers, _, err := c.RaftConfiguration(ctx, client.Consistent())
+		if err == nil {
+			c.sites, _, err = c.Sites(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		voters := slices.DeleteFunc(servers, func(s client.RaftServer) bool { return !s.Voter })
+		if len(c.voters()) >= max(len(voters), 1) || time.Now().After(deadline) {
+			break
+		}
+	}
+	if len(c.voters()) == 0 {
+		return problem.New("check it with holdfast doctor", "the cluster has not finished forming")
+	}
 	edges, _, err := c.Edges(ctx, client.EdgeFilter{})
-	if err != nil {
-		return err
-	}
 	c.edges = edges.Edges
-	if c.sites, _, err = c.Sites(ctx); err == nil && len(c.voters()) == 0 {
-		return problem.New("try again once the cluster has formed", "the node knows no voters")
-	}
 	return err
+}
+
+// member returns the named member and its site, which is "" if there is none.
+func (c *cluster) member(name string) (command.Server, string) {
+	for _, site := range c.sites {
+		if i := slices.IndexFunc(site.Servers, func(s command.Server) bool { return s.Name == name }); i >= 0 {
+			return site.Servers[i], site.Name
+		}
+	}
+	return command.Server{}, ""
+}
+
+// home returns the name of the home site.
+func (c *cluster) home() string {
+	_, site := c.member(c.voters()[0].Name)
+	return site
+}
+
+// firstVoter returns the configuration from which new nodes take the choices of holdfast init. That is one
+// which init wrote, or else any voter's, or else the zero value.
+func (c *cluster) firstVoter() (first config) {
+	for _, n := range c.configs {
+		if n.Role.MayVote() && (first.Name == "" || n.Voters > first.Voters) {
+			first = n
+		}
+	}
+	return first
 }
 
 // site returns the named site, or the zero value if it has no members.
@@ -116,7 +162,7 @@ func (c *cluster) site(name string) command.Site {
 func (c *cluster) voters() (voters []node) {
 	for _, site := range c.sites {
 		for _, s := range site.Servers {
-			if host, port, err := net.SplitHostPort(s.Address); err == nil && s.Role.MayVote() {
+			if host, port, err := net.SplitHostPort(s.Address); err == nil && site.Home && s.Role.MayVote() {
 				voters = append(voters, node{Name: s.Name, Host: host, PeerPort: port})
 			}
 		}
@@ -125,7 +171,7 @@ func (c *cluster) voters() (voters []node) {
 }
 
 // checkNew returns an error if n conflicts with a node of the cluster. An edge may have the address of
-// a node at another site, because it is on its own network.
+// a node at another site, because it is on its own network. A voter may replace the member of its name.
 func (c *cluster) checkNew(n node, role command.Role) (err error) {
 	for _, e := range c.edges {
 		err = cmp.Or(err, n.checkName(e.Name))
@@ -134,6 +180,12 @@ func (c *cluster) checkNew(n node, role command.Role) (err error) {
 	sharesNetwork := role != command.RoleEdge || isLoopback(first.Host)
 	for _, site := range c.sites {
 		for _, s := range site.Servers {
+			if role == command.RoleVoter && s.Name == n.Name {
+				continue
+			}
+			if sharesNetwork && s.Address == n.Peer() {
+				err = cmp.Or(err, problem.New("use another address, or if that node is lost, first run holdfast operator remove-peer --id "+s.Name, "%s is the address of %s", s.Address, s.Name))
+			}
 			if err = cmp.Or(err, n.checkName(s.Name)); sharesNetwork {
 				err = cmp.Or(err, n.checkAddresses(s.Name, s.Address, strings.TrimPrefix(s.HTTP, "https://")), n.checkReaches(first.Name, first.Host))
 			}

@@ -3,12 +3,9 @@ package initcmd
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
@@ -71,41 +68,13 @@ func createDir(dir string, files []file) error {
 	return atomicfile.Sync(parent)
 }
 
-// adminEnv returns the text of adminFile. dir must be absolute, because sh does not tell a sourced file its path.
-func adminEnv(dir, token string, voters []node) string {
-	var addresses []string
-	for _, v := range voters {
-		addresses = append(addresses, "https://"+v.Client())
-	}
-	return fmt.Sprintf(`# Load this file into your shell with the . command. Its token has all rights.
-export HOLDFAST_HTTP_ADDR='%s'
-export HOLDFAST_TOKEN=%s
-export HOLDFAST_STRICT=1
-# Change this path if you move the directory.
-export HOLDFAST_CA_FILE=%s
-`, strings.Join(addresses, ","), token, cliutil.ShellQuote(filepath.Join(dir, caFile)))
-}
-
-// addAdminAddress appends an address to those in dir's adminFile, unless the operator keeps that file elsewhere.
-func addAdminAddress(dir, address string) error {
-	path, err := filepath.EvalSymlinks(filepath.Join(dir, adminFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	text, readErr := os.ReadFile(path)
-	listed := adminSetting(text, "http-addr")
-	if listed == "" || slices.Contains(strings.Split(listed, ","), address) {
-		return cmp.Or(err, readErr)
-	}
-	return atomicfile.Write(path, path+".tmp", []byte(strings.ReplaceAll(string(text), listed, listed+","+address)), 0o600)
-}
-
-// adminSetting returns the value that the text of adminFile exports for a flag, or "".
-func adminSetting(text []byte, flag string) (value string) {
-	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(line, "export "+cliutil.EnvName(flag)+"="); ok {
-			value = strings.Trim(strings.TrimSpace(rest), `'"`)
+// replaceFiles writes private files into an existing directory, each of them atomically.
+func replaceFiles(dir string, files ...file) error {
+	for _, f := range files {
+		path := filepath.Join(dir, f.path)
+		if err := atomicfile.Write(path, path+".tmp", []byte(f.text), 0o600); err != nil {
+			return problem.File(path, err)
 		}
 	}
-	return value
+	return nil
 }

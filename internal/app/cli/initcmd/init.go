@@ -1,5 +1,5 @@
 // Package initcmd implements "holdfast init", which writes the configuration and the secrets of a secure
-// cluster, and "holdfast init add", which does so for a further learner or edge.
+// cluster, and "holdfast init add", which does so for a further node.
 package initcmd
 
 import (
@@ -54,7 +54,7 @@ The command contacts no host, and never replaces a file.`,
 	fs.StringVar(&f.out, "out", "", "`directory` to create (required)")
 	fs.StringArrayVar(&f.voters, "voter", nil, "name and address of a voter, as `NAME=HOST`; give it 1, 3 or 5 times")
 	fs.StringVar(&f.site, "site", "home", "`name` of the home site")
-	fs.StringVar(&f.dataDir, "data-dir", "", dataDirHelp)
+	fs.StringVar(&f.dataDir, "data-dir", "", dataDirHelp+" (default: "+defaultDataDir+", or data if the voters have loopback addresses)")
 	fs.StringVar(&f.backup, "backup", "", "`location` of the continuous backup: s3://bucket/prefix, or a directory that all members share")
 	fs.StringArrayVar(&f.recipients, "backup-recipient", nil, "age public `key` for which the backup is encrypted (repeatable)")
 	return cliutil.Group(cmd, newAdd())

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 )
 
@@ -137,12 +138,50 @@ func TestWithVoters_AddsOnlyMissingAddresses(t *testing.T) {
 	}
 }
 
-func TestAdminEnv_ListsALearnerOnceAfterTheVoters(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "cluster")
-	const learner = "https://10.1.0.1:8501"
-	err := errors.Join(addAdminAddress(dir, learner), runInit(dir, "--voter n1=10.0.0.1"), addAdminAddress(dir, learner), addAdminAddress(dir, learner))
-	text, _ := os.ReadFile(filepath.Join(dir, adminFile))
-	if got := adminSetting(text, "http-addr"); err != nil || got != "https://10.0.0.1:8501,"+learner {
-		t.Errorf("got %q, %v", got, err)
+func TestAdminEnv_FollowsTheMembersAndKeepsEdits(t *testing.T) {
+	at := func(name, host, site string, role command.Role) config {
+		return config{node: node{name, host, defaultClientPort, defaultPeerPort}, Site: site, Role: role}
+	}
+	site := func(name string, role command.Role, members ...string) command.Site {
+		s := command.Site{Name: name, Home: role.MayVote()}
+		for _, m := range members {
+			s.Servers = append(s.Servers, command.Server{Name: m, Address: m + ":8300", HTTP: "https://elsewhere", Role: role})
+		}
+		return s
+	}
+	text := func(hosts string) string {
+		return "# mine\nexport HOLDFAST_HTTP_ADDR=\"https://" + strings.ReplaceAll(hosts, " ", ":8501,https://") + ":8501\" # too\nexport A=b\n"
+	}
+	const voter = command.RoleVoter
+	home, east := site("home", voter, "a", "b", "c"), site("east", command.RoleLearner, "e")
+	for name, c := range map[string]struct {
+		sites         []command.Site
+		added         config
+		before, after string
+	}{
+		"learner":       {[]command.Site{home, east}, at("w", "w", "west", command.RoleLearner), "c b a", "c b a e w"},
+		"edge":          {[]command.Site{home}, at("s", "s", "shop", command.RoleEdge), "a b c", "a b c"},
+		"new address":   {[]command.Site{home, east}, at("a", "x", "home", voter), "proxy a b c e mine", "proxy b c x e mine"},
+		"new name":      {[]command.Site{site("home", voter, "b", "c"), east}, at("x", "a", "home", voter), "a b c e", "b c a e"},
+		"promoted site": {[]command.Site{site("east", voter, "e")}, at("x", "x", "east", voter), "a b c e", "e x"},
+	} {
+		dir := mustInit(t, "--voter a=a --voter b=b --voter c=c")
+		cl := cluster{sites: c.sites, configs: append(readConfigs(dir), at("e", "e", "east", command.RoleLearner))}
+		writeErr := replaceFiles(dir, file{adminFile, text(c.before)})
+		_, err := cl.updateAdminFile(dir, c.added)
+		if got := read(t, dir, adminFile); errors.Join(writeErr, err) != nil || got != text(c.after) {
+			t.Errorf("%s: got %s, %v, %v", name, got, writeErr, err)
+		}
+	}
+}
+
+func TestFirstVoter_RemembersTheDataDirectory(t *testing.T) {
+	for _, voter := range []string{"a=10.0.0.1", "007=::1", "a=db1"} {
+		for _, want := range []string{"/srv/kv", "state"} {
+			c := cluster{configs: readConfigs(mustInit(t, "--voter "+voter+" --data-dir "+want))}
+			if got := c.firstVoter().dataDirFlag(); got != want {
+				t.Errorf("%s: got %q, want %q", voter, got, want)
+			}
+		}
 	}
 }

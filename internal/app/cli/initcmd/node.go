@@ -19,7 +19,7 @@ const (
 	defaultClientPort = "8501"
 	defaultPeerPort   = "8300"
 	defaultDataDir    = "/var/lib/holdfast"
-	dataDirHelp       = "data `directory` on the host; a relative one is inside the node's directory (default: " + defaultDataDir + ", or data if the voters have loopback addresses)"
+	dataDirHelp       = "data `directory` on the host; a relative one is inside the node's directory"
 )
 
 // node is a node as the command line describes it.
@@ -116,6 +116,8 @@ func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(ho
 
 // Client returns the address of the client port.
 func (n node) Client() string { return net.JoinHostPort(n.Host, n.ClientPort) }
+
+func (n node) url() string { return "https://" + n.Client() }
 
 // Peer returns the address of the peer port.
 func (n node) Peer() string { return net.JoinHostPort(n.Host, n.PeerPort) }

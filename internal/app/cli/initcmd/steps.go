@@ -71,10 +71,10 @@ full access, and no backup contains them.
 `, shellPath(dir, adminFile))
 }
 
-// printHostNeeds explains what the host of a new learner or edge needs.
+// printHostNeeds explains what the host of a new node needs.
 func printHostNeeds(w io.Writer, n node, role command.Role) {
-	if role == command.RoleLearner {
-		fmt.Fprintln(w, "If the cluster has a backup, give the learner the same access to it as the voters.")
+	if role != command.RoleEdge {
+		fmt.Fprintln(w, "If the cluster has a backup, give the node the same access to it as the voters.")
 	}
 	if !n.ListensEverywhere() && !isLoopback(n.Host) {
 		fmt.Fprintf(w, "The host must keep the address %s. If DHCP can change it, use a host name.\n", n.Host)
