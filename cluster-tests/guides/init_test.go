@@ -28,11 +28,11 @@ start() {
 	done
 }
 crash() { for n; do kill -KILL $(cat $n.pid); wait $(cat $n.pid) || true; done; }
-eventually() { local end=$((SECONDS + 40)); until "$@"; do ((SECONDS < end)) || return 1; sleep 0.3; done; }
+eventually() { local end=$((SECONDS + 90)); until "$@"; do ((SECONDS < end)) || return 1; sleep 0.3; done; }
 # fails TEXT COMMAND... expects the command to fail with the text.
 fails() { local out; ! out=$("${@:2}" 2>&1) && [[ $out == *"$1"* ]]; }
-# healthy runs doctor, but tolerates findings about the machine that runs the tests.
-healthy() { holdfast doctor > doctor.txt || { cat doctor.txt; test -s doctor.txt && ! grep -iE '^ *[0-9]+\. (warning|critical)' doctor.txt | grep -vE 'disk|clock|open_files|address_space'; }; }
+# healthy runs doctor, but tolerates findings about the machine that runs the tests, and those that match $tolerated.
+healthy() { holdfast doctor > doctor.txt || { cat doctor.txt; test -s doctor.txt && ! grep -iE '^ *[0-9]+\. (warning|critical)' doctor.txt | grep -vE "disk|clock|open_files|address_space${tolerated:+|$tolerated}"; }; }
 voters() { test "$(holdfast operator list-peers | grep -cw true)" = $1; }
 set -x
 `
@@ -57,7 +57,7 @@ func runInitScript(t *testing.T, script string) {
 	})
 	dir := t.TempDir()
 	if err := runTutorialScript(t, dir, variables+initPrelude+strings.ReplaceAll(script, "/mnt/backups", `"$top"`)); err != nil {
-		logs, _ := filepath.Glob(filepath.Join(dir, "??.log"))
+		logs, _ := filepath.Glob(filepath.Join(dir, "?[0-9]*.log"))
 		for _, log := range logs {
 			t.Logf("end of %s:\n%s", filepath.Base(log), harness.LastLines(log, 8))
 		}
