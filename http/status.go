@@ -83,6 +83,7 @@ func (s *Server) getSelf(x *Exchange) error {
 		},
 		"holdfast": {
 			"revision": n(st.Revision),
+			"epoch":    strconv.FormatUint(st.Cluster.Epoch, 10),
 			"lineage":  x.visibleLineage(fmt.Sprintf("%x", st.Lineage[:])),
 			"leader":   st.Leader,
 			"ready":    strconv.FormatBool(st.Ready),

@@ -46,8 +46,6 @@ func AwaitJournal(c *Cluster, n *Node, name string) {
 	})
 }
 
-// The recovery tests follow docs/guides/disaster-recovery.md step by step.
-
 // Expect runs a CLI command against a node and returns its standard output. The command must
 // succeed if ok is true and fail otherwise, and its output must contain the string want. If not,
 // expect fails the test.

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 )
 
-func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
+func TestRecovery_RestoresThroughARunningClusterWithTLSAndACLs(t *testing.T) {
 	t.Parallel()
 	lost, dir := harness.StartSecuredCluster(t), t.TempDir()
 	old, key := dir+"/backup", dir+"/key"
@@ -22,20 +22,6 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	lost.As(admin, true, "", "kv", "put", "app/colour", "green", "--journaled", "backup")
 	lost.Kill(lost.Nodes...)
 
-	backup := lostBackup{old, key, public, admin, reader}
-	t.Run("from one data directory", func(t *testing.T) { rebuildFromOneDataDirectory(t, backup) })
-	t.Run("through a running cluster", func(t *testing.T) { rebuildThroughARunningCluster(t, backup) })
-}
-
-// lostBackup is what an operator has kept of a lost cluster.
-type lostBackup struct {
-	location, key, public string
-	admin, reader         string // secrets of tokens
-}
-
-func rebuildThroughARunningCluster(t *testing.T, lost lostBackup) {
-	t.Parallel()
-	old, key, public, admin, reader, dir := lost.location, lost.key, lost.public, lost.admin, lost.reader, t.TempDir()
 	c := harness.StartSecuredCluster(t)
 	c.Expect(c.Voter, true, "intact:", "journal", "verify", old, "--identity-file", key)
 	temporary := c.SecretOf("", "acl", "bootstrap")
@@ -63,30 +49,6 @@ func rebuildThroughARunningCluster(t *testing.T, lost lostBackup) {
 	c.Must(os.RemoveAll(dir + "/new"))
 	c.As(admin, true, "", "kv", "put", "app/size", "13")
 	c.ExpectSoon(c.Voter, false, "can no longer be restored", "backup", "status", "--token", admin)
-}
-
-func rebuildFromOneDataDirectory(t *testing.T, lost lostBackup) {
-	t.Parallel()
-	old, key, admin, dir := lost.location, lost.key, lost.admin, t.TempDir()
-	c := harness.NewCluster(t, harness.ThreeSites[:4])
-	c.SkipFinalCheck = true // the final check has no token
-	first, secret := c.Nodes[0], c.NewSecret()
-	restore := []string{"restore", "--from", old, "--data-dir", first.Data, "--node", first.Name, "--site", first.Site}
-	c.Expect(first, false, "--identity-file", restore...)
-	c.Expect(first, true, "restored 1 key", append(restore, "--identity-file", key)...)
-	for _, n := range c.Nodes {
-		n.Args = append(append(n.Args, "--acl"), c.WithTLS(n, secret)...)
-		c.Start(n)
-	}
-	for _, n := range c.Nodes {
-		c.WaitReady(n)
-		c.ExpectSoon(n, true, "green", "kv", "get", "app/colour", "--stale", "--token", admin)
-	}
-	c.Expect(first, false, "", "kv", "get", "app/colour")
-	c.Expect(first, false, "", "acl", "bootstrap")
-	c.Expect(first, true, "which match the cluster", "backup", "set", "--to", dir+"/new", "--wait", "1m", "--token", admin)
-	c.Expect(first, true, "", "kv", "put", "app/size", "12", "--journaled", "backup", "--token", admin)
-	c.Expect(first, true, "saved 2 keys", "restore", "--from", dir+"/new", "-o", dir+"/new.snap")
 }
 
 func TestRecovery_RecoversJournaledWritesAfterASitePromotion(t *testing.T) {

@@ -19,6 +19,7 @@ const maxClockOffset = 5 * time.Second
 func (c Cluster) diagnoseConnections(r *report, listed []command.Condition) {
 	noQuorum := slices.ContainsFunc(listed, condition.NoQuorum.Is)
 	votersDown := noQuorum || c.diagnoseSilentVoters(r)
+	recovered := len(c.Sites) > 0 && slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.epoch > 1 })
 	var first Node
 	for _, n := range c.Nodes {
 		name := cmp.Or(n.Name, n.Address)
@@ -27,6 +28,8 @@ func (c Cluster) diagnoseConnections(r *report, listed []command.Condition) {
 		})
 		switch {
 		case n.silent && (votersDown && c.mayVote(n) || c.isListedAsDown(listed, name)):
+		case n.silent && n.Name == "" && recovered: // admin.env still lists the lost voters
+			r.add(unusedAddress, name, "%s", n.Unexamined)
 		case errors.Is(n.err, command.ErrForbidden):
 			r.add(denied, name, "%s", n.Unexamined)
 		case n.Unexamined != "" && n.NotReady == "":

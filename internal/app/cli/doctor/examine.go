@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -60,6 +61,7 @@ type Node struct {
 	list   command.Conditions
 	sites  []command.Site
 	site   string // the name of its own site
+	epoch  int    // above 1 after a recovery; 0 if the node does not tell
 }
 
 func (n Node) isEdge() bool { return n.Replica.Mode == string(command.RoleEdge) }
@@ -209,6 +211,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 		return errors.New(self.Config.NodeName + " responds at this node's address")
 	}
 	n.Name, n.ClusterID, n.site = self.Config.NodeName, self.Meta["holdfast-cluster"], self.Meta["holdfast-site"]
+	n.epoch, _ = strconv.Atoi(self.Stats["holdfast"]["epoch"])
 	if n.sites, _, err = c.Sites(next()); err != nil {
 		return err
 	}

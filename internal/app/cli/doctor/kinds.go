@@ -41,6 +41,8 @@ var (
 		"check --http-addr, and the node's --join and --bootstrap-expect")
 	clockDiffers = kind("host_clock_differs", warning, "clocks", "the node's clock differs from this host's",
 		"run NTP on both hosts, because the expiry of certificates and tokens depends on the clock")
+	unusedAddress = kind("address_unused", note, "ports", "no member of the recovered cluster has this address",
+		"remove it from --http-addr; holdfast init add --voter updates admin.env")
 	partlyChecked = kind("partly_checked", note, "members", "some checks were skipped",
 		"run doctor again when a leader responds and all nodes are upgraded")
 )
