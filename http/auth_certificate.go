@@ -34,6 +34,9 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	}
 }
 
+// IsEncrypted reports whether the request has arrived over TLS.
+func (x *Exchange) IsEncrypted() bool { return x.Context().Value(tlsConnKey{}) != nil }
+
 // certifiedNames returns the common name, DNS names, email addresses and URIs in the client's
 // certificate. It returns nil unless the certificate was signed by a CA that this node trusts.
 func certifiedNames(ctx context.Context) []string {

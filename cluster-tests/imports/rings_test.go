@@ -53,8 +53,8 @@ func brokenRule(from, to string) string {
 		return "the parts of the core meet through interfaces"
 	case under(from, "command", "internal/util") && !under(to, "command", "internal/util"):
 		return "the vocabulary and the helpers depend on nothing else"
-	case isGroup(from) && isGroup(to) && !(path.Base(from) == "restorecmd" && path.Base(to) == "backupcmd"):
-		return "no group of commands imports another, except that restores build on backups"
+	case isGroup(from) && isGroup(to) && path.Base(from) != "recovercmd" && !(path.Base(from) == "restorecmd" && path.Base(to) == "backupcmd"):
+		return "no group of commands imports another, except that restores build on backups, and a recovery on both and the agent"
 	}
 	return ""
 }

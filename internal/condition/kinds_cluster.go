@@ -11,7 +11,7 @@ var (
 	NoQuorum = declare(Kind{
 		Code: "no_quorum", Severity: command.SeverityCritical, Area: "quorum", Alert: "HoldfastNoLeader", For: 30 * time.Second,
 		Summary: "the voters have no leader, so writes fail",
-		Remedy:  "start a majority of the voters, or repair the network between them; if the home site is lost for good, see holdfast operator promote-site --help",
+		Remedy:  "start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover",
 	})
 	VoterUnreachable = declare(Kind{
 		Code: "voter_unreachable", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastVoterMissing", For: 2 * time.Minute,

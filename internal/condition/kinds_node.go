@@ -167,7 +167,7 @@ var (
 	StartedWithoutData = ofNode(Kind{
 		Code: "started_without_data", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastNodeNotReady", For: 5 * time.Minute,
 		Summary: "the voter has started without its data, and waits for the cluster that has already formed",
-		Remedy:  `mount its data volume and restart it, or start the voters that have data; if the data is lost, see "Disaster recovery" in the manual`,
+		Remedy:  `mount its data volume and restart it, or start the voters that have data; if the data is lost, stop it and run holdfast recover`,
 	})
 	NodeProblem = ofNode(Kind{
 		Code: "node_problem", Severity: command.SeverityWarning, Area: "copies", Alert: "HoldfastEdgeProblem", For: 10 * time.Minute, Private: true,

@@ -34,6 +34,9 @@ func (r *nodeRun) addFeatures() {
 
 	feeder.Reports = rollouts.Add(r.node, r.api, r.monitor, survey.Edges, r.log)
 
+	recoveryfeature.AddSurvey(r.node, r.api, &recoveryfeature.Member{
+		ID: r.info.self.ID, View: r.state.View, Standings: r.node.Standings, Authorities: r.ownAuthorities, AdoptSecret: r.adoptSecret,
+	})
 	recoveryfeature.AddRoutes(r.api, r.node)
 }
 
@@ -56,5 +59,6 @@ func (r *edgeRun) addFeatures() {
 
 	rollouts.AddRoutes(r.api, nil, r.edge)
 
+	recoveryfeature.AddSurveyRoutes(r.api, nil)
 	recoveryfeature.AddRoutes(r.api, nil)
 }

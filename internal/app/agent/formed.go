@@ -48,7 +48,7 @@ func (r *nodeRun) formOnlyOnce() error {
 	if evidence == "" {
 		return nil
 	}
-	remedy := "mount the volume with the data, or follow the disaster recovery guide if the cluster is lost; for a new cluster, " + forNewCluster
+	remedy := "mount the volume with the data, or run holdfast recover if the cluster is lost; for a new cluster, " + forNewCluster
 	cause := fmt.Sprintf("data directory %s has no data, but %s shows that a cluster has already formed", r.cfg.DataDir, evidence)
 	if len(r.cfg.Join) == 0 {
 		return problem.New(remedy+"; to join a running cluster, replace bootstrap-expect with join", "%s", cause)

@@ -91,6 +91,7 @@ func (r *nodeRun) certificatesDir() string {
 
 // obtainCertificate loads or requests the node's certificate, and starts its renewal.
 func (r *nodeRun) obtainCertificate() error {
+	r.useGivenSecret()
 	cfg := r.cfg.TLS
 	if !cfg.on() {
 		return nil

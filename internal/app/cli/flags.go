@@ -191,6 +191,7 @@ var flagsThatNeedValues = flagsByCommand{
 	"operator lockout add":     {"node", "site"},
 	"operator readmit":         {"node"},
 	"operator transfer-leader": {"id"},
+	"recover":                  {"config", "from", "identity-file", "tls-secret-file"},
 	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file", "key"},
 	"rollout start":            {"from", "to", "sites", "waves", "bake", "id"},
 	"undo":                     {"from", "to", "since", "until", "author", "identity-file"},

@@ -26,7 +26,7 @@ var commandGroups = []struct {
 	{"Read and write data", []string{"kv", "txn", "rollout", "exec", "lock", "session", "login", "logout"}},
 	{"Monitor and troubleshoot", []string{"status", "nodes", "top", "doctor", "support-bundle", "check", "bench"}},
 	{"Manage the cluster", []string{"operator", "sites", "acl", "quota", "schema", "replica", "rejoin"}},
-	{"Back up and restore", []string{"backup", "snapshot", "restore", "undo"}},
+	{"Back up and restore", []string{"backup", "snapshot", "restore", "undo", "recover"}},
 	{"Migrate, copy and mirror", []string{"migrate", "copy"}},
 	{"Other commands", []string{"version", "completion", "man", "help"}},
 }

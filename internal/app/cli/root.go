@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/lockcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/operatorcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/quotacmd"
+	"github.com/holdfast-db/holdfast/internal/app/cli/recovercmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/restorecmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/rolloutcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/schemacmd"
@@ -65,8 +66,9 @@ HOLDFAST_TOKEN.`,
 		kvcmd.NewCommand(filescmd.NewSyncCommand(), filescmd.NewPullCommand(), filescmd.NewLoadCommand(), filescmd.NewRenderCommand()),
 		kvcmd.NewTxnCommand(),
 		lockcmd.NewCommand(), lockcmd.NewSessionCommand(),
-		operatorcmd.NewCommand(), operatorcmd.NewRejoinCommand(),
+		operatorcmd.NewCommand(recovercmd.NewPromoteSiteCommand()), operatorcmd.NewRejoinCommand(),
 		quotacmd.NewCommand(),
+		recovercmd.NewCommand(),
 		schemacmd.NewCommand(),
 		restorecmd.NewCommand(), restorecmd.NewSnapshotCommand(), restorecmd.NewUndoCommand(),
 		rolloutcmd.NewCommand(),

@@ -47,7 +47,7 @@ func checkTokenFiles(cmd *cobra.Command) (err error) {
 var valuePrinters = flagsByCommand{
 	"kv get": nil, "kv history": nil, "kv watch": nil, "kv incr": nil, "txn": nil,
 	"kv list": {"long", "json"}, "kv tree": {"values"}, "kv load": {"diff"}, "kv sync": {"diff"},
-	"undo": nil, "restore": nil, "snapshot restore": nil, "backup journal recover": nil,
+	"undo": nil, "restore": nil, "recover": nil, "snapshot restore": nil, "backup journal recover": nil,
 }
 
 // protectPrintedValues calls cliutil.ProtectValues if cmd can print values.

@@ -209,6 +209,17 @@ func siteNames(members []command.Member) (names []string) {
 	return slices.Compact(names)
 }
 
+// Standings queries the given members. It also returns the latest epoch that this node has heard of, including from them.
+func (pm *Promotion) Standings(ctx context.Context, members []command.Member) ([]command.Standing, uint64) {
+	all := pm.promotionStatuses(ctx, members)
+	origins := pm.Origins()
+	latest := origins.Epoch
+	for _, fork := range origins.Forks {
+		latest = max(latest, fork.Epoch)
+	}
+	return all, latest
+}
+
 // promotionStatuses queries all members concurrently, and returns their statuses sorted by name.
 func (pm *Promotion) promotionStatuses(ctx context.Context, members []command.Member) []command.Standing {
 	ctx, cancel := context.WithTimeout(ctx, promotionStatusTimeout+8*pm.transport.RoundTrip(""))
@@ -385,7 +396,7 @@ func chooseSeed(p *command.PromotionPlan) (request epochs.Promotion, err error) 
 		}
 	}
 	if len(mayOnlyLearn) > 0 {
-		unfit = append(unfit, strings.Join(mayOnlyLearn, ", ")+": only a learner's certificate, so restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
+		unfit = append(unfit, strings.Join(mayOnlyLearn, ", ")+": only a learner's certificate, so use holdfast recover, or restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
 	}
 	if i := slices.IndexFunc(unfit, func(why string) bool { return strings.HasSuffix(why, unfitCorrupt) }); i >= 0 {
 		unfit[i] += "; " + corruptSeedRemedy

@@ -306,3 +306,15 @@ func IfUnchanged(ctx context.Context, index uint64, write func(context.Context) 
 	}
 	return err
 }
+
+// ExposesToken reports whether a request to address would cross the network in plain text, although the user has named only this host.
+func ExposesToken(address string, given route.Given) bool {
+	return !route.Encrypted(address) && isRemote(address) && !slices.ContainsFunc(given.Addresses, isRemote)
+}
+
+// isRemote reports whether address is neither a Unix socket nor a loopback address.
+func isRemote(address string) bool {
+	u, _ := route.Given{}.URL(address) // an invalid address counts as remote
+	socket, _ := route.Socket(u.Host)
+	return socket == "" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()
+}

@@ -45,7 +45,7 @@ func IsSetting(cmd *cobra.Command, f *pflag.Flag) bool {
 // unset.
 func ApplySettings(cmd *cobra.Command) (err error) {
 	var path string
-	if f := cmd.Flags().Lookup("config"); f != nil {
+	if f := cmd.Flags().Lookup("config"); f != nil && cmd.Name() != "recover" { // its file has the agent's settings
 		path = cmp.Or(f.Value.String(), os.Getenv(EnvName("config")))
 	}
 	var file map[string]any

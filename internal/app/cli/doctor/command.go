@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -157,19 +156,12 @@ func memberAddress(advertised string, given route.Given, hasToken bool) (string,
 	switch address, allowed := given.Advertised(advertised); {
 	case !allowed:
 		return "", &plainPortError{"add the node's HTTPS address to --http-addr, or restart the node with --https and --advertise-http https://HOST:PORT"}
-	case hasToken && !route.Encrypted(address) && isRemote(address) && !slices.ContainsFunc(given.Addresses, isRemote):
+	case hasToken && cliutil.ExposesToken(address, given):
 		return "", &plainPortError{"add the node's HTTPS address to --http-addr, or add its plain address with http:// to send the token anyway"}
 	case given.WantsTLS():
 		return address, nil
 	}
 	return advertised, nil
-}
-
-// isRemote reports whether address is neither a Unix socket nor a loopback address.
-func isRemote(address string) bool {
-	u, _ := route.Given{}.URL(address) // an invalid address counts as remote
-	socket, _ := route.Socket(u.Host)
-	return socket == "" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()
 }
 
 func hostSettings(cfg agentcmd.Config) *Settings {

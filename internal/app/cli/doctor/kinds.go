@@ -32,7 +32,7 @@ var (
 // The problems of the connections to the nodes. The remedies of the first two depend on the error.
 var (
 	noVoter = kind("no_voter_responds", critical, "members", "no voter responds to this host",
-		`if the voters are lost for good, see "Disaster recovery" in the manual`)
+		"if the voters are lost for good, run holdfast recover")
 	notChecked = kind("node_not_checked", warning, "ports", "cannot check the node", "start the node, or correct its address in --http-addr")
 	denied     = kind("check_denied", warning, "access", "doctor is not allowed to inspect this node",
 		"set --token or HOLDFAST_TOKEN to a token that has agent read and operator read permission")

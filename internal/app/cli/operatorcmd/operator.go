@@ -20,14 +20,14 @@ import (
 )
 
 // NewCommand returns the command "holdfast operator".
-func NewCommand() *cobra.Command {
+func NewCommand(promoteSite *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "operator",
 		Short: "Manage members, leadership and cluster security",
 		Long: `Manage the cluster's members, leadership, autopilot, TLS and join tokens, and
 promote a site after a disaster.`,
 	}
-	return cliutil.Group(cmd, newTransferLeader(), newPromoteSite(), newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newSafeguards(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
+	return cliutil.Group(cmd, newTransferLeader(), promoteSite, newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newSafeguards(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
 
 func newTransferLeader() *cobra.Command {

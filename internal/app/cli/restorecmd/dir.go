@@ -78,18 +78,10 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	if err := cmp.Or(f.checkTarget(), f.when.parse(cmd)); err != nil {
 		return err
 	}
-	f.target.PauseLocks = cliutil.Strict()
-	restored, err := f.writeDir(cmd)
-	for _, m := range restored.Mirrored {
-		if err == nil && m.Copy.Ephemeral {
-			cliutil.Warner(cmd)(fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent", m.Prefix))
-		}
-	}
+	restored, err := f.createDir(cmd, func(command.Plan) error { return f.confirmEffects(cmd) })
 	switch {
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return problem.New("free some space, or choose a --data-dir on a larger disk", "nothing was restored: %w", err)
 	case err != nil:
-		return backupcmd.WithKeyRemedy(err)
+		return err
 	case f.conn.JSON:
 		if !command.IsIndefinite(restored.LockPause) {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", review.UnknownHolders)
@@ -102,14 +94,45 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	return cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error { return f.printNextSteps(w, restored) })
 }
 
+// WriteDir writes a data directory from a backup or journal, at its newest revision if revision is 0. Before
+// it writes anything, it calls begin with the effects that are known by then.
+func WriteDir(cmd *cobra.Command, from backupcmd.JournalFlags, revision uint64, to restore.Target, begin func(command.Plan) error) (restore.RestoredDir, error) {
+	f := undoFlags{files: from, target: to, when: pointInTimeFlags{revision: revision}}
+	return f.createDir(cmd, begin)
+}
+
+// createDir calls writeDir, and explains its result.
+func (f *undoFlags) createDir(cmd *cobra.Command, begin func(command.Plan) error) (restore.RestoredDir, error) {
+	f.target.PauseLocks = cliutil.Strict()
+	restored, err := f.writeDir(cmd, begin)
+	for _, m := range restored.Mirrored {
+		if err == nil && m.Copy.Ephemeral {
+			cliutil.Warner(cmd)(fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent", m.Prefix))
+		}
+	}
+	switch {
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return restored, problem.New("free some space, or choose a --data-dir on a larger disk", "nothing was restored: %w", err)
+	case err != nil:
+		return restored, backupcmd.WithKeyRemedy(err)
+	}
+	return restored, nil
+}
+
+// confirmEffects confirms the effects that have been found since the last call.
+func (f *undoFlags) confirmEffects(cmd *cobra.Command) error {
+	_, err := f.confirm(cmd, command.Plan{}, "")
+	f.effects = command.Plan{}
+	return err
+}
+
 // writeDir writes the data directory from the journal or snapshot file, and shows the progress.
-func (f *undoFlags) writeDir(cmd *cobra.Command) (restored restore.RestoredDir, err error) {
+func (f *undoFlags) writeDir(cmd *cobra.Command, begin func(command.Plan) error) (restored restore.RestoredDir, err error) {
 	progress, to := cliutil.NewProgress(cmd.ErrOrStderr()), f.target
 	to.Progress = func(keys, bytes uint64) { progress.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
 	confirm := func(err error) error {
 		if progress.Clear(); err == nil {
-			_, err = f.confirm(cmd, command.Plan{}, "")
-			f.effects = command.Plan{}
+			err = f.confirmEffects(cmd)
 		}
 		return err
 	}
@@ -125,9 +148,10 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored restore.RestoredDir, 
 				}
 				f.findMissingTokens(&base)
 			}
-			if err := confirm(nil); err != nil { // Most effects are known before the long write.
+			if err := begin(f.effects); err != nil { // Most effects are known before the long write.
 				return err
 			}
+			f.effects = command.Plan{}
 			defer progress.Clear()
 			to.Check = func(info snapfile.Info) error { return confirm(f.findOtherJournals(cmd, info)) }
 			restored, err = r.RestoreDir(cmd.Context(), p, to)
@@ -179,7 +203,11 @@ func (f *undoFlags) printNextSteps(w io.Writer, r restore.RestoredDir) error {
 	}
 	_, err := fmt.Fprintf(w, `restored %s from index %d to %s; the new cluster %s is at index %d
 
-Add the old cluster's address, TLS and ACL flags to the commands below.
+This is a separate cluster, which no old learner or edge follows. To keep them,
+use holdfast recover --config FILE instead.
+
+Start each voter with holdfast agent --config FILE if it has such a file. If not,
+add the old cluster's address, TLS and ACL flags to the commands below.
 
 1. Make sure that no node of the old cluster runs, and start the first voter:
      holdfast agent --node %s --site %s --home --data-dir %s %s

@@ -46,10 +46,11 @@ With --prefix, only the keys under it are restored, by ordinary transactions,
 and locked keys are kept. --key does the same for exactly one key. To keep what
 others have written since, use holdfast undo.
 
-With --data-dir, the command rebuilds a lost cluster without contacting any
+With --data-dir, the command makes a separate cluster without contacting any
 node. It writes the data directory of the first voter of a new cluster, and
 prints the commands that start it. Run it on one host only: the other nodes join
-with empty data directories.`,
+with empty data directories. To replace a lost home site so that its learners
+and edges follow, use holdfast recover.`,
 		Example: `  holdfast restore --from s3://backups/prod --at '2026-03-01 14:05' --dry-run
   holdfast restore --from /srv/journal --prefix app/ --rev 1200
   holdfast restore --from /srv/journal --data-dir /var/lib/holdfast --node n1 --site home`,

@@ -1,8 +1,6 @@
-package operatorcmd
+package recovercmd
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -14,12 +12,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
-	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-func newPromoteSite() *cobra.Command {
+// NewPromoteSiteCommand returns the command "holdfast operator promote-site".
+func NewPromoteSiteCommand() *cobra.Command {
 	var (
 		confirm string
 		force   bool
@@ -30,7 +27,7 @@ func newPromoteSite() *cobra.Command {
 		Short: "Promote a remote site after the home site is lost",
 		Long: `Make SITE the new home site after the home site is permanently lost. The new
 home site starts a new epoch with the data of the most up-to-date learner at any
-site.
+site. "holdfast recover" does the same, and also chooses and prepares the learner.
 
 The command first shows a plan: which nodes are reachable, whose data is used,
 and which writes may be lost. Nothing changes until you enter the plan's
@@ -63,40 +60,11 @@ writes to a file and prepares the old nodes to join again.`,
 				return err
 			}
 		}
-		plan, paused, err := confirmPromotion(cmd, c, args[0], confirm, force)
-		if err != nil {
+		if plan, err = carryOut(cmd, c, args[0], confirm, force, wait); err != nil {
 			return err
-		}
-		note := "locks are paused for at least 30 seconds; after the pause, " + review.UnknownHolders
-		if paused || plan.LockPause == command.PauseIndefinite {
-			note = review.LocksStayPaused
-		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
-		if wait > 0 {
-			if err := awaitHome(cmd.Context(), c, plan.Site, wait); err != nil {
-				return err
-			}
 		}
 		return conn.Line(cmd, plan, "%s", promoted(&plan, wait > 0))
 	})
-}
-
-// confirmPromotion starts a promotion, and reports whether locks stay paused after it. They always do in strict mode.
-func confirmPromotion(cmd *cobra.Command, c *client.Client, site, confirm string, force bool) (plan command.PromotionPlan, paused bool, err error) {
-	text, paused := strings.CutSuffix(confirm, command.ConfirmPauseLocks)
-	if paused = paused || cliutil.Strict(); paused {
-		confirm = text + command.ConfirmPauseLocks
-	}
-	plan, _, err = c.PromoteSite(cmd.Context(), site, confirm, force)
-	tooOld := errors.Is(err, command.ErrCommandLevel)
-	if paused && errors.Is(err, command.ErrPlanChanged) { // an older node takes the suffix for another plan
-		current, _, unknown := c.PromoteSite(cmd.Context(), site, "", force)
-		tooOld = unknown == nil && current.Confirm == text
-	}
-	if paused && tooOld {
-		err = problem.New(review.RecoverWithoutPause+" and --confirm "+text, "the site was not promoted, because its nodes need protocol version 8 to pause locks")
-	}
-	return plan, paused, err
 }
 
 func promoted(p *command.PromotionPlan, done bool) string {
@@ -183,68 +151,4 @@ func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, erro
 		return "", problem.New("enter the confirmation text shown in the plan", "not confirmed; nothing was changed")
 	}
 	return line, err
-}
-
-// awaitHome waits until site is the home site and has a leader.
-func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	for {
-		sites, _, err := c.Sites(ctx)
-		for _, s := range sites {
-			if err == nil && s.Name == site && s.Home && s.Leader {
-				return nil
-			}
-		}
-		if !retry.Sleep(ctx, 200*time.Millisecond) {
-			return problem.New("the promotion continues, so check holdfast nodes and the seed's log", "site %s has not become the home site after %v", site, wait)
-		}
-	}
-}
-
-func newLostSecurity() *cobra.Command {
-	var acknowledge bool
-	cmd := &cobra.Command{
-		Use:   "lost-security",
-		Short: "List the security changes that a recovery has lost",
-		Long: `List the ACL records, lockouts, join tokens, site policies and labels of which
-a learner or an edge had another version before a promotion or a rollback. A
-listed token may have been deleted, and is valid again. Repeat the changes,
-and then acknowledge the list. Until then, holdfast doctor fails.
-
-The leader repeats token deletions and lockouts only if a node that could be a
-voter reports them, because a stolen edge or learner could forge its report.
-A site that was read-only stays so until you set that again or acknowledge.`,
-		Example: `  holdfast operator lost-security
-  holdfast operator lost-security --acknowledge`,
-		Args: cliutil.Args(0, 0),
-	}
-	cmd.Flags().BoolVar(&acknowledge, "acknowledge", false, "accept the listed records as they are now, and empty the list")
-	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		lost, _, err := c.LostSecurity(cmd.Context())
-		if err == nil && acknowledge {
-			_, err = c.AcknowledgeLostSecurity(cmd.Context(), lost.Index)
-		}
-		if err != nil {
-			return err
-		}
-		if len(lost.Records) == 0 && !lost.Truncated {
-			return conn.Line(cmd, lost, "no lost security changes are listed")
-		}
-		limits := "--acknowledge lifts the kept write limits of: "
-		text := "a promotion or a rollback may have lost changes of:"
-		if acknowledge {
-			text, limits = "acknowledged the lost changes of:", "lifted the kept write limits of: "
-		}
-		for _, r := range lost.Records {
-			text += "\n  " + r.Description
-		}
-		if lost.Truncated {
-			text += "\n  further records, which the leader has logged"
-		}
-		if len(lost.WriteLimited) > 0 {
-			text += "\n" + limits + strings.Join(lost.WriteLimited, ", ")
-		}
-		return conn.Line(cmd, lost, "%s", text)
-	})
 }

@@ -1,0 +1,198 @@
+package recovercmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/app/agent"
+	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/transport"
+)
+
+const (
+	// settleTimeout is how long members may take to notice that their leader is lost.
+	settleTimeout = 20 * time.Second
+	pollInterval  = 200 * time.Millisecond
+	// openTimeout limits the wait for a location that the operator has not named, which may be lost with the home site.
+	openTimeout = 30 * time.Second
+)
+
+// openSurveyor connects r.surveyor to the addresses and locations in the flags and the configuration.
+func (r *run) openSurveyor() (func(), error) {
+	_, addresses, err := r.conn.Secure()
+	if err != nil {
+		return nil, err
+	}
+	s := &r.surveyor
+	s.AskClientPort, s.Advertised, s.Inspect, s.Chosen = r.askClientPort, r.advertised, r.inspect, r.from
+	if r.config == nil || r.cmd.Flags().Changed("http-addr") {
+		s.Addresses = addresses
+	}
+	if r.config == nil {
+		return func() {}, nil
+	}
+	cfg := r.config
+	if initial := cfg.ACL.Initial; initial != nil && initial.Backup != nil {
+		s.Locations = []string{initial.Backup.To}
+	}
+	scratch, err := os.MkdirTemp("", "holdfast-recover-") // the data directory must stay as it is
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(r.cmd.Context())
+	release := func() { cancel(); _ = os.RemoveAll(scratch) }
+	t, err := agent.OpenNonMember(ctx, agent.Config{Node: cfg.Node, Site: cfg.Site, DataDir: scratch, Role: cfg.Role, Raft: "127.0.0.1:0", TLS: cfg.TLS},
+		datadir.NewIdentity(cfg.Node, cfg.Site))
+	if err != nil {
+		release()
+		return nil, err
+	}
+	s.Voters = append([]string{cfg.AdvertiseRaft}, cfg.Join...)
+	s.AskPeerPort = func(ctx context.Context, address string) recovery.Report { return askPeerPort(ctx, t, address) }
+	return func() { _ = t.Close(); release() }, nil
+}
+
+// askNodes surveys the nodes, until their reports agree on which voters run.
+func (r *run) askNodes() error {
+	ctx := r.cmd.Context()
+	for began := time.Now(); ; {
+		r.survey.Reports = r.surveyor.AskNodes(ctx)
+		if err := cmp.Or(context.Cause(ctx), r.assess()); err != nil {
+			return err
+		}
+		unseen := r.result.UnseenVoters()
+		if r.result.Quorum || len(unseen) == 0 {
+			return nil
+		}
+		if time.Since(began) > settleTimeout || !retry.Sleep(ctx, pollInterval) {
+			return problem.New("stop those voters, or repair the network", "%w, because some members still reach %s", recovery.ErrUnknownQuorum, strings.Join(unseen, ", "))
+		}
+	}
+}
+
+func (r *run) assess() (err error) {
+	if r.result.Situation, err = recovery.Assess(r.survey); err != nil {
+		return problem.New("check the addresses, the token and the cluster secret, or stop that node", "%w", err)
+	}
+	return nil
+}
+
+func (r *run) advertised(address string) (string, bool) {
+	given := r.conn.Given()
+	address, ok := given.Advertised(address)
+	return address, ok && len(r.surveyor.Addresses) > 0 && !(r.conn.Authenticates() && cliutil.ExposesToken(address, given))
+}
+
+// open returns a client for the given addresses.
+func (r *run) open(addresses ...string) (*client.Client, error) {
+	conn := r.conn
+	conn.Addresses = addresses
+	return conn.Open()
+}
+
+// addressOf returns the client port at which a member has responded, or "".
+func (r *run) addressOf(id string) string { return r.reportOf(id).Address }
+
+func (r *run) reportOf(id string) (found recovery.Report) {
+	for _, report := range r.survey.Reports {
+		if report.Node == id && !report.PeerPort && !route.Encrypted(found.Address) {
+			found = report
+		}
+	}
+	return found
+}
+
+func (r *run) askClientPort(ctx context.Context, address string) (report recovery.Report) {
+	c, err := r.open(address)
+	if err != nil {
+		return recovery.Report{Err: err}
+	}
+	defer c.Close()
+	report.Survivors, _, report.Err = c.Survivors(ctx)
+	if e, responded := errors.AsType[*client.Error](report.Err); responded {
+		if e.Status == 404 {
+			report.Err = errors.New("it runs an older release, which needs holdfast operator promote-site")
+		}
+		leader, _, _ := c.Leader(ctx)
+		report.Running = leader != ""
+	}
+	return report
+}
+
+func askPeerPort(ctx context.Context, t *transport.Transport, address string) (report recovery.Report) {
+	peer, err := t.Identify(ctx, address)
+	if err != nil || peer.ClusterID == "" {
+		return recovery.Report{Err: err, Running: err != nil && !isSilence(err)}
+	}
+	answer, err := t.CallAddr(ctx, address, peerproto.MethodSurvivors, []byte("{}"))
+	if err == nil {
+		err = json.Unmarshal(answer, &report.Survivors)
+	}
+	report.Err, report.Running = err, err != nil
+	return report
+}
+
+// isSilence reports whether a connection has failed without a response, and not in a check of certificates.
+func isSilence(err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Op != "remote error"
+	}
+	_, ok := errors.AsType[net.Error](err)
+	return ok || errors.Is(err, io.EOF)
+}
+
+// inspect finds the end of a backup or journal. A dry run also reads its data, which checks the files and the key.
+func (r *run) inspect(ctx context.Context, location string) (a recovery.Archive) {
+	files, named := r.files, slices.Contains(r.from, location)
+	if files.Location = location; files.IsSnapshotFile() {
+		return recovery.Archive{Problem: "it is a file; holdfast restore --data-dir makes a separate cluster from a snapshot file"}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	limit := time.AfterFunc(openTimeout, cancel)
+	if named {
+		limit.Stop()
+	}
+	reader, err := files.Open(ctx)
+	if limit.Stop(); err != nil {
+		return recovery.Archive{Problem: err.Error()}
+	}
+	defer reader.Close()
+	p, err := reader.Newest()
+	if named && r.revision > 0 {
+		p, err = reader.AtRevision(ctx, r.revision)
+	}
+	if err == nil && r.dryRun {
+		err = reader.Tolerate(func() error {
+			_, err := reader.Replay(ctx, p, p.Revision, nil, func(*command.Change) error { return nil })
+			return err
+		})
+	}
+	if err != nil {
+		a.Problem = backupcmd.WithKeyRemedy(err).Error()
+	}
+	if a.Last = p.Moment; p.Span != nil {
+		a.Last.Cluster, a.Last.Epoch = p.Span.Last.Cluster, p.Span.Timeline.Epoch
+	}
+	if d := reader.DepartureFrom(p.Span); d != nil {
+		a.MovedTo = d.To
+	}
+	return a
+}

@@ -1,0 +1,104 @@
+package recovery
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node"
+)
+
+// Member is the part of a member that a survey and a promotion need.
+type Member struct {
+	ID   string
+	View func() (command.View, error)
+	// Standings queries the given members, and also returns the latest epoch that this one has heard of.
+	Standings func(context.Context, []command.Member) ([]command.Standing, uint64)
+	// Authorities returns the value of client.Survivors.Authorities.
+	Authorities func() []string
+	// AdoptSecret verifies and stores the cluster secret, and restarts the node with it.
+	AdoptSecret func(secret []byte) error
+}
+
+// AddSurvey makes a member report the survivors on both of its ports. A new host has no token, so it uses the peer port.
+func AddSurvey(n *node.Node, s *http.Server, m *Member) {
+	n.Handle(peerproto.MethodSurvivors, node.JSON(func(ctx context.Context, _ command.Hello, _ struct{}) (client.Survivors, error) {
+		return m.survivors(ctx)
+	}))
+	AddSurveyRoutes(s, m)
+}
+
+// AddSurveyRoutes adds only the routes. m is nil at an edge, which does not serve them.
+func AddSurveyRoutes(s *http.Server, m *Member) {
+	s.Handle("GET", "/v1/operator/recovery", m.getSurvivors, http.RuleOperatorWrite, http.Options{})
+	s.Handle("PUT", "/v1/operator/recovery/secret", m.putSecret, http.RuleACLWrite, http.Options{Action: "an operator gave this node the cluster secret"})
+}
+
+func (m *Member) getSurvivors(x *http.Exchange) error {
+	return x.ReplyOrFail(m.survivors(x.Context()))
+}
+
+func (m *Member) survivors(ctx context.Context) (client.Survivors, error) {
+	v, err := m.View()
+	if err != nil {
+		return client.Survivors{}, err
+	}
+	cluster := v.Cluster()
+	s := client.Survivors{
+		Node: m.ID, Cluster: command.ShortID(cluster.ID), HomeSite: cluster.HomeSite, Epoch: cluster.Epoch,
+		Locations: locations(v), Authorities: m.Authorities(), ClientAddresses: map[string]string{},
+	}
+	members, err := v.Members()
+	v.Close()
+	for _, member := range members {
+		s.ClientAddresses[member.ID] = member.HTTPAddr
+	}
+	s.Members, s.LatestEpoch = m.Standings(ctx, members)
+	return s, err
+}
+
+// locations returns the locations of the backup and the journals. An unreadable record must not prevent a recovery.
+func locations(v command.View) (all []string) {
+	var backup command.BackupSettings
+	if value, _, err := v.Setting(command.SettingBackup); err == nil && json.Unmarshal(value, &backup) == nil {
+		all = append(all, backup.To)
+	}
+	_ = v.Settings(command.SettingsOfCoverage, "", func(s command.Setting) bool {
+		var record struct{ Location string }
+		if json.Unmarshal(s.Value, &record) == nil && record.Location != "" && !slices.Contains(all, record.Location) {
+			all = append(all, record.Location)
+		}
+		return true
+	})
+	return all
+}
+
+// putSecret serves PUT /v1/operator/recovery/secret. No error or log line may quote the body.
+func (m *Member) putSecret(x *http.Exchange) error {
+	if err := x.Need(acl.Write, acl.Operator, ""); err != nil {
+		return err
+	}
+	if !x.IsEncrypted() {
+		return http.BadRequest("The cluster secret is accepted only over HTTPS")
+	}
+	secret, err := x.ReadBody(maxSecretFile, "The cluster secret is too large", "send the contents of the secret file")
+	if err != nil {
+		return err
+	}
+	s, err := m.survivors(x.Context())
+	if err != nil {
+		return err
+	}
+	if hasQuorum(s.Members) {
+		return command.ErrHomeReachable.With("a majority of its voters is reachable, so this node needs no secret")
+	}
+	return x.ReplyOrFail(true, m.AdoptSecret(secret))
+}
+
+// maxSecretFile bounds the work of deriving a CA from each line.
+const maxSecretFile = 4 << 10
