@@ -6,5 +6,8 @@
 #define reachable(condition, what) \
 	if :: (condition) -> c_code { static int seen; if (!seen) puts("reached: " what); seen = 1; } :: else fi
 
+/* reachableIn marks a situation that the search with the named bounds must reach. */
+#define reachableIn(bounds, condition, what) reachable(bounds && (condition), what)
+
 #define min(a, b) ((a) < (b) -> (a) : (b))
 #define max(a, b) ((a) > (b) -> (a) : (b))

@@ -30,7 +30,7 @@ var (
 	codeLine    = regexp.MustCompile(`(?m)^code: (\S+) (.+)$`)
 	variantLine = regexp.MustCompile(`(?m)^variant: (\w+) breaks (\w+)$`)
 	boundsLine  = regexp.MustCompile(`(?m)^bounds: (\w+)$`)
-	situation   = regexp.MustCompile(`reachable\(.*?"(.*?)"\)`)
+	situation   = regexp.MustCompile(`reachable(?:In\((\w+)|\().*?"(.*?)"\)`)
 
 	// These match the output of pan, the verifier that Spin generates. It exits with 0 whatever it finds.
 	violated = regexp.MustCompile(`assertion violated (\w+)`)
@@ -98,8 +98,8 @@ func search(t *testing.T, model, variant string, gccFlags ...string) (report str
 }
 
 // checkReport returns an error unless a search was exhaustive, found no violation, and reached every
-// marked situation.
-func checkReport(model, report string) error {
+// situation that is marked for its bounds, which are empty for the main search.
+func checkReport(model, bounds, report string) error {
 	switch {
 	case violated.MatchString(report):
 		return errors.New(violated.FindString(report))
@@ -107,8 +107,8 @@ func checkReport(model, report string) error {
 		return errors.New("the search was not exhaustive")
 	}
 	for _, s := range situation.FindAllStringSubmatch(model, -1) {
-		if !strings.Contains(report, "reached: "+s[1]+"\n") {
-			return errors.New("not reachable: " + s[1])
+		if s[1] == bounds && !strings.Contains(report, "reached: "+s[2]+"\n") {
+			return errors.New("not reachable: " + s[2])
 		}
 	}
 	return nil
@@ -134,7 +134,7 @@ func TestModels_HoldInEveryState(t *testing.T) {
 	needSpin(t)
 	forEachModel(t, func(t *testing.T, model string) {
 		report, trail := search(t, model, "", "-O1")
-		if err := checkReport(model, report); err != nil {
+		if err := checkReport(model, "", report); err != nil {
 			t.Errorf("%v\n%s", err, report)
 		}
 		if violated.MatchString(report) {
@@ -143,7 +143,7 @@ func TestModels_HoldInEveryState(t *testing.T) {
 		t.Log(stored.FindString(report))
 		for _, bounds := range boundsLine.FindAllStringSubmatch(model, -1) {
 			report, _ := search(t, model, bounds[1], "-O1")
-			if err := checkReport("", report); err != nil { // the marked situations need the main bounds
+			if err := checkReport(model, bounds[1], report); err != nil {
 				t.Errorf("%s: %v\n%s", bounds[1], err, report)
 			}
 		}
@@ -172,7 +172,7 @@ func TestCheckReport_RejectsIncompleteSearches(t *testing.T) {
 		"unreachable": {`d_step { n++; reachable(n == 2, "two"); n++ }`, "-O0", "not reachable: two"},
 	} {
 		report, _ := search(t, "#include \"check.h\"\nint n;\ninit { "+c.body+" }\n", "", c.gccFlag)
-		if err := checkReport(c.body, report); err == nil || !strings.Contains(err.Error(), c.want) {
+		if err := checkReport(c.body, "", report); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q\n%s", name, err, c.want, report)
 		}
 	}
