@@ -196,6 +196,7 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/edges/:name/set-aside":            "",
 	"GET /v1/edges/:name/set-aside/:id":        "~from",
 	"PUT /v1/edges/:name/set-aside/:id/delete": "",
+	"PUT /v1/edges/:name/set-aside/:id/settle": "",
 
 	"GET /v1/multiplex":    "",
 	"GET /v1/openapi.json": "not checked",

@@ -68,6 +68,6 @@ var (
 	WritesUnrecovered = declare(Kind{
 		Code: "writes_unrecovered", Severity: command.SeverityWarning, Area: "backups", Private: true,
 		Summary: "the backup or journal has writes that the cluster lost in a rollback or a site promotion",
-		Remedy:  "recover them, and repeat the changes of settings, such as revocations, that the command names; to dismiss the rest, run holdfast backup acknowledge NAME",
+		Remedy:  "run holdfast recover, and repeat the changes of settings, such as revocations, that it names; to give up the rest, run holdfast recover --dismiss",
 	})
 )

@@ -140,7 +140,7 @@ var (
 	ChangesSetAside = ofNode(Kind{
 		Code: "changes_set_aside", Severity: command.SeverityWarning, Area: "copies",
 		Summary: "the node has set aside changes that the cluster may have lost",
-		Remedy:  "run holdfast backup journal recover on each set-aside-*.jsonl in the node's data directory, then move the set-aside files away; holdfast nodes collect fetches those of edges",
+		Remedy:  "run holdfast recover to review and apply them, or holdfast recover --dismiss to give them up",
 	})
 	RevocationsUnsaved = ofNode(Kind{
 		Code: "revocations_unsaved", Severity: command.SeverityWarning, Area: "access",

@@ -21,7 +21,7 @@ func (r *nodeRun) addFeatures() {
 	}))
 
 	feeder := &feedingMember{apiNode: r.front, monitor: r.monitor, login: login}
-	edgeServer, survey := edges.Add(r.node, r.api, r.monitor, feeder, r.log.Named("edges"))
+	edgeServer, survey := edges.Add(r.node, r.api, r.monitor, feeder, r.serveSetAside, r.log.Named("edges"))
 	r.edges = edgeServer
 
 	compiled := schemas.Add(r.node, r.api)

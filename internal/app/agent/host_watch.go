@@ -95,7 +95,10 @@ func (r *nodeRun) memberDirFaults() []command.Condition {
 			return err
 		})
 	}
-	return slices.Concat(raise(condition.ChangesSetAside, self, setAsideProblem(dir)), raise(condition.DiskLow, self, r.roomProblem(dir)), ofBackup)
+	aside := r.setAsideProblem(func(key string, fn func(command.Change) bool) error {
+		return r.info.read(func(v command.View) error { return v.KeyHistory(key, fn) })
+	})
+	return slices.Concat(raise(condition.ChangesSetAside, self, aside), raise(condition.DiskLow, self, r.roomProblem(dir)), ofBackup)
 }
 
 // roomProblem returns command.NoRoomForCopy if a learner's new copy of the data did not fit next to its

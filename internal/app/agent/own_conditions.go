@@ -82,13 +82,23 @@ func (r *edgeRun) hostFaults() []command.Condition {
 func (r *edgeRun) edgeDirFaults() []command.Condition {
 	self := r.ownSubject()
 	list := raise(condition.IdentityMissing, self, r.identityProblem())
-	if aside := setAsideProblem(r.cfg.DataDir); aside != "" {
-		return append(list, condition.ChangesSetAside.At(self, "%s, even under prefixes withdrawn since; run holdfast nodes collect", aside))
+	if aside := r.setAsideProblem(r.keyHistory); aside != "" {
+		return append(list, condition.ChangesSetAside.At(self, "%s, even under prefixes withdrawn since; run holdfast recover", aside))
 	}
 	if r.replica.LacksRoomForSync() {
 		list = append(list, condition.DiskLow.At(self, command.NoRoomForCopy))
 	}
 	return list
+}
+
+// keyHistory implements setaside.History.
+func (r *edgeRun) keyHistory(key string, fn func(command.Change) bool) error {
+	v, err := r.replica.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return v.KeyHistory(key, fn)
 }
 
 // identityProblem says how the edge's identity file is missing, or returns "".

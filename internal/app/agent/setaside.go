@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/setaside"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -136,10 +137,14 @@ func (r *nodeRun) setLossAside(head subset.Head, l *subset.Loss) error {
 	return err
 }
 
-// setAsideProblem names a node's earliest set-aside file, or returns "" if there is none. The file may be the
-// only copy of acknowledged writes, so it outlasts the withdrawal of a prefix, and an operator must remove it.
-func setAsideProblem(dir string) string {
-	switch names := asideNames(dir); len(names) {
+// setAsideProblem names a node's earliest set-aside file that is not settled, or returns "" if there is none. It
+// first settles the files whose changes have all reached the replica.
+func (r *nodeRun) setAsideProblem(history setaside.History) string {
+	names := slices.DeleteFunc(asideNames(r.cfg.DataDir), func(name string) bool {
+		path := filepath.Join(r.cfg.DataDir, name)
+		return setaside.IsSettled(path) || strings.HasSuffix(name, changesSuffix) && r.asides.SettleIfRepeated(path, history)
+	})
+	switch len(names) {
 	case 0:
 		return ""
 	case 1:
@@ -153,7 +158,7 @@ func setAsideProblem(dir string) string {
 // inquiry times out.
 const asidePart = 32 << 10
 
-// serveSetAside implements edge.Config.SetAsideFiles.
+// serveSetAside serves an operator's request for the node's set-aside files.
 func (r *nodeRun) serveSetAside(req command.SetAsideRequest) (result command.SetAsideFiles, err error) {
 	dir := r.cfg.DataDir
 	switch path := filepath.Join(dir, req.File); {
@@ -162,7 +167,9 @@ func (r *nodeRun) serveSetAside(req command.SetAsideRequest) (result command.Set
 		err = command.ErrKeyNotFound.With("%s has no set-aside file %.100q", r.cfg.Node, req.File)
 	case req.Delete:
 		r.log.Warn("deleting a set-aside file at an operator's request", "file", path)
-		err = errors.Join(os.Remove(path), atomicfile.Sync(dir))
+		err = errors.Join(setaside.Remove(path), atomicfile.Sync(dir))
+	case req.Settle:
+		err = setaside.Settle(path)
 	default:
 		result.Data, err = readPart(path, req.Offset)
 	}
@@ -171,7 +178,7 @@ func (r *nodeRun) serveSetAside(req command.SetAsideRequest) (result command.Set
 		if err != nil {
 			return result, err
 		}
-		result.Files = append(result.Files, command.SetAsideFile{Name: name, Size: uint64(info.Size())})
+		result.Files = append(result.Files, command.SetAsideFile{Name: name, Size: uint64(info.Size()), Settled: setaside.IsSettled(filepath.Join(dir, name))})
 	}
 	return result, err
 }

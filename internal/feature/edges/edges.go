@@ -23,10 +23,10 @@ import (
 )
 
 // Add adds the feature to a member. The caller passes the links of edges to the returned server.
-func Add(n *node.Node, s *http.Server, monitor *health.Monitor, member upstream.Member, log hclog.Logger) (*upstream.MemberServer, *fleet.Survey) {
+func Add(n *node.Node, s *http.Server, monitor *health.Monitor, member upstream.Member, files fleet.SetAsideFiles, log hclog.Logger) (*upstream.MemberServer, *fleet.Survey) {
 	registry := fleet.Add(n)
 	server := upstream.NewMemberServer(member, registry, log)
-	registry.Feed = server
+	registry.Feed, registry.Files = server, files
 	n.Go(server.Run)
 	AddRoutes(s, monitor, registry) // the monitor reuses the API's surveys, so that a scrape needs only one
 	monitor.Checks = append(monitor.Checks, health.Check{Name: "site policies", Run: func(_ context.Context, f health.Facts) ([]command.Condition, error) {

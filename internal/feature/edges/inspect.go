@@ -69,9 +69,10 @@ func (a api) edgeSetAside(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
-	req := command.SetAsideRequest{Offset: offset, Delete: x.Request.Method == nethttp.MethodPut}
+	req := command.SetAsideRequest{Offset: offset}
 	if parts := strings.Split(strings.TrimPrefix(x.Request.URL.Path, edgesPath+"/"), "/"); len(parts) > 2 {
-		req.File = parts[2]
+		action := strings.Join(parts[3:], "/")
+		req.File, req.Delete, req.Settle = parts[2], action == "delete", action == "settle"
 	}
 	result, err := a.inspectEdge(x, edgeinfo.EdgeInquiry{SetAside: &req})
 	if err != nil {

@@ -1,15 +1,11 @@
 package backupcmd
 
 import (
-	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -37,17 +33,4 @@ func Doubt(cmd *cobra.Command, mistake error) error {
 		return nil
 	}
 	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
-}
-
-// DescribeForeign names both clusters if source is the ID of another cluster than that of c, and otherwise
-// returns "". The token needs access only to prefix.
-func DescribeForeign(ctx context.Context, c *client.Client, source, prefix string) (string, error) {
-	if source == "" {
-		return "", nil
-	}
-	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
-	if own := command.ShortID(meta.ClusterID()); own != "" && own != command.ShortID(source) {
-		return fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", command.ShortID(source), meta.Address, own), nil
-	}
-	return "", err
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
@@ -63,7 +64,7 @@ before the following changes, and the command then fails.`,
 			if len(r.Spans) == 0 || errors.Is(incomplete, command.ErrNoPointInTime) {
 				return incomplete
 			}
-			WarnIfEndUnknown(cmd, r)
+			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
 			cliutil.ProtectOutput(cmd)
 			warn := sync.OnceFunc(func() {
 				cliutil.Warner(cmd)("the listing omits the source's ACL mode and mirrors, so a restore from it cannot check them; set " + cliutil.StrictVariable + "=1 to include them")
@@ -168,21 +169,13 @@ func printChange(w io.Writer, ch client.Change, marks journalMarks, asJSON bool)
 	}
 	line := fmt.Sprintf("%-8d %-19s %-6s %s", ch.Index, cmp.Or(display.HistoryRow(ch)[1], "(base)"), ch.Op, ch.Record.Key)
 	if ch.Op == client.OpPut {
-		line += " = " + display.Excerpt(ch.Record.Value) + ttlSuffix(ch.Record.TTL)
+		line += " = " + display.Excerpt(ch.Record.Value) + display.TTLSuffix(ch.Record.TTL)
 	}
 	if ch.Author != nil {
 		line += "  by " + display.AuthorLine(ch.Author)
 	}
 	_, err := fmt.Fprintln(w, cliutil.Printable(line))
 	return err
-}
-
-// ttlSuffix returns the text that follows the value of a key with the given TTL, which may be 0.
-func ttlSuffix(ttl time.Duration) string {
-	if ttl == 0 {
-		return ""
-	}
-	return "  TTL " + command.FormatTTL(ttl)
 }
 
 // WithKeyRemedy adds a remedy to an error about a missing or wrong decryption key.

@@ -2,6 +2,7 @@ package backupcmd
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -55,7 +57,7 @@ func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
 			before[key] = s.State(key)
 		}
 		r := clitest.Run(t, "", "journal", "recover", abandoned, "--timeline", "1", "--yes", "--json", fmt.Sprint("--force=", force))
-		var keys []LostKey
+		var keys []lost.Key
 		if err := json.Unmarshal([]byte(r.Out), &keys); err != nil || (r.Status == 0) != force {
 			t.Fatalf("%s: status %d, %v, %s", stage, r.Status, err, r.Err)
 		}
@@ -117,13 +119,15 @@ func TestJournalRecover_ObjectsAtANodeThatCannotReportDeletesAndRenewals(t *test
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
-		k := &LostKey{Key: "k", Action: "put", fork: 5}
-		if err := k.Compare(t.Context(), c, false); err != nil {
+		file, p := filepath.Join(t.TempDir(), "aside"), lost.New(c, lost.Options{})
+		clitest.EditFile(t, file, `{"revision":6,"op":"put","key":"k"}`)
+		if err := errors.Join(p.AddFile(t.Context(), file), p.Compare(t.Context())); err != nil {
 			t.Fatal(err)
 		}
+		p.Keys = nil // only the effects remain to be confirmed
 		cmd := newJournalRecover()
 		cmd.SetContext(t.Context())
-		if err := new(recovery).confirm(cmd, c, []*LostKey{k}, ""); (err == nil) != reports {
+		if err := new(recovery).confirm(cmd, c, p); (err == nil) != reports {
 			t.Errorf("the node reports such writes: %t; the guard returns %v", reports, err)
 		}
 	}

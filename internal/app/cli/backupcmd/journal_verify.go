@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -50,9 +51,9 @@ be read.`,
 				return problem.New("run holdfast backup journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
 			}
 			if (strict || cliutil.Strict()) && v.EndUnknown {
-				return problem.New(endUnknownRemedy, "%w", command.ErrJournal.With(EndUnknown))
+				return problem.New(lost.EndUnknownRemedy, "%w", command.ErrJournal.With(lost.EndUnknown))
 			}
-			WarnIfEndUnknown(cmd, r)
+			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
 			return err
 		},
 	}
@@ -60,24 +61,6 @@ be read.`,
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&strict, "strict", false, "fail if the location has no manifest.json")
 	return cmd
-}
-
-// EndUnknown is the warning about a journal without a manifest.
-const (
-	EndUnknown       = "the location has no manifest.json, so its newest files may be missing too"
-	endUnknownRemedy = "if it is a copy, copy the rest of it; only early releases wrote no manifest"
-)
-
-// WarnIfEndUnknown tells the user if nothing proves that the journal's last file is its newest, or if the
-// cluster has continued without it.
-func WarnIfEndUnknown(cmd *cobra.Command, r *journal.Reader) {
-	if r.EndUnknown() {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; %s\n", EndUnknown, endUnknownRemedy)
-	}
-	end, _ := r.Newest() // the caller reports missing files
-	if d := r.DepartureFrom(end.Span); d != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", d)
-	}
 }
 
 func verifyJournal(ctx context.Context, files *JournalFlags) (r *journal.Reader, v journal.VerifyResult, err error) {

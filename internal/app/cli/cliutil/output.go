@@ -9,11 +9,11 @@ import (
 	"os"
 	"strings"
 	"text/tabwriter"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/holdfast-db/holdfast/internal/util/phrase"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
@@ -50,27 +50,6 @@ func Table(w io.Writer, rows [][]string) error {
 	return t.Flush()
 }
 
-// Printable replaces control characters with escapes such as \n and \u001b, so that s stays on one
-// line and cannot control the terminal. Invalid UTF-8 becomes U+FFFD.
-func Printable(s string) string {
-	var b strings.Builder
-	for _, r := range s {
-		switch {
-		case r == '\n':
-			b.WriteString(`\n`)
-		case r == '\r':
-			b.WriteString(`\r`)
-		case r == '\t':
-			b.WriteString(`\t`)
-		case termsafe.IsControl(r):
-			fmt.Fprintf(&b, `\u%04x`, r)
-		default:
-			b.WriteRune(r)
-		}
-	}
-	return b.String()
-}
-
 // DataOutput returns standard output for keys, values and files, which must reach a pipe or a file
 // byte for byte. On a terminal they are escaped like all other output.
 func DataOutput(cmd *cobra.Command) io.Writer {
@@ -99,14 +78,6 @@ func Buffered(w io.Writer, write func(io.Writer) error) error {
 	return cmp.Or(write(b), b.Flush())
 }
 
-// Some joins up to limit names with commas, and counts the rest, as in "a, b and 7 more".
-func Some(names []string, limit int) string {
-	if len(names) <= limit {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
-}
-
 // PrintWarnings prints the warnings of a node about a record that it has stored.
 func PrintWarnings(cmd *cobra.Command, warnings []string) {
 	for _, w := range warnings {
@@ -117,35 +88,21 @@ func PrintWarnings(cmd *cobra.Command, warnings []string) {
 // NodesShown is the number of nodes that a warning about the ACL mode names.
 const NodesShown = 20
 
-// SpecialToShells reports whether a shell may interpret r. Words with such characters are not
-// offered, because other users choose the key names and completion scripts expand the words that
-// they get.
-func SpecialToShells(r rune) bool {
-	return !unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit) && !strings.ContainsRune("/._-:@+=,%", r)
-}
-
 // SitesShown is the number of edge sites above which tables summarize them.
 const SitesShown = 20
 
 // NamesShown is the number of names in a note. The JSON output has them all.
 const NamesShown = 5
 
-// QuotePrefix quotes a prefix for a printed command. It uses double quotes unless a shell would change their contents.
-func QuotePrefix(prefix string) string {
-	if quoted := fmt.Sprintf("%q", prefix); !strings.ContainsAny(quoted, "$`!\\") {
-		return quoted
-	}
-	return ShellQuote(prefix)
-}
-
-// ShellQuote returns word in a form that a POSIX shell reads as one word.
-func ShellQuote(word string) string {
-	if !strings.ContainsFunc(word, SpecialToShells) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
 // StepsShown is the maximum number of changes, and of conflicts, that are listed before the
 // confirmation prompt.
 const StepsShown = 100
+
+// These functions are shared with the libraries that write messages.
+var (
+	Some            = phrase.Some
+	Printable       = phrase.Printable
+	QuotePrefix     = phrase.QuotePrefix
+	ShellQuote      = phrase.ShellQuote
+	SpecialToShells = phrase.SpecialToShells
+)

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -75,4 +76,12 @@ func PastTime(cmd *cobra.Command, flag string) (time.Time, error) {
 		err = PrintParsedTime(cmd, text, t)
 	}
 	return t, err
+}
+
+// TTLSuffix returns the text that follows the value of a key with the given TTL, which may be 0.
+func TTLSuffix(ttl time.Duration) string {
+	if ttl == 0 {
+		return ""
+	}
+	return "  TTL " + command.FormatTTL(ttl)
 }

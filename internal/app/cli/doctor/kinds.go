@@ -49,7 +49,7 @@ var (
 
 // The hints about a setup that may be intended.
 var (
-	fewVoters = kind("hint_few_voters", note, "quorum", "the cluster cannot survive the loss of a voter", "run three or five voters")
+	fewVoters = kind("hint_few_voters", note, "quorum", "the cluster cannot survive the loss of a voter", "run three or five voters; holdfast init add --voter prepares one")
 	noTLS     = kind("hint_no_tls", note, "certificates", "traffic between nodes is not encrypted", "start the nodes with --tls auto")
 	noBackup  = kind("hint_no_backup", note, "backups", "no backup or journal is configured",
 		"run holdfast backup set --to LOCATION, unless you save snapshot files regularly")

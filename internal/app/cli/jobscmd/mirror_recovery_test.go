@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -17,7 +17,7 @@ func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
 	c := clitest.StartLocalMirror(t)
 	ctx, stall := context.WithCancel(t.Context())
 	acknowledge := func() {
-		now, _ := backupcmd.BaseHeader(ctx, c, command.BaseRequest{})
+		now, _ := lost.BaseHeader(ctx, c, command.BaseRequest{})
 		_, _ = c.AckJournal(ctx, "j", command.JournalAck{Location: "/journal", Level: command.Level, Durable: now.Moment})
 	}
 	acknowledge()

@@ -13,10 +13,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -147,6 +147,6 @@ func (f *undoFlags) findLaterRestrictions(cmd *cobra.Command) error {
 
 // isOwn reports whether the data is known to be from the cluster of c.
 func isOwn(cmd *cobra.Command, c *client.Client, info snapfile.Info) bool {
-	foreign, err := backupcmd.DescribeForeign(cmd.Context(), c, info.Cluster, info.Prefix)
+	foreign, err := lost.DescribeForeign(cmd.Context(), c, info.Cluster, info.Prefix)
 	return foreign == "" && err == nil
 }

@@ -10,8 +10,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
+	"github.com/holdfast-db/holdfast/internal/app/cli/lostwrites"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -32,19 +33,19 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if err := k.Compare(ctx, c, true); err != nil {
 		return err
 	}
-	if err := backupcmd.ValidateLost(ctx, c, k); err != nil {
+	if err := lost.Validate(ctx, c, k); err != nil {
 		return err
 	}
 	if k.Revision == 0 && k.Current == 0 {
 		return problem.New("check its spelling, or use --prefix", "there is no key %q, neither now nor at revision %d", key, f.source.Revision)
 	}
-	keys := []*backupcmd.LostKey{k}
+	keys := []*lost.Key{k}
 	if !f.conn.JSON {
-		if err := backupcmd.PrintLost(cmd, keys); err != nil {
+		if err := lostwrites.Print(cmd, keys); err != nil {
 			return err
 		}
 	}
-	writes, _ := backupcmd.CountLost(keys)
+	writes, _ := lost.Count(keys)
 	// The node examines all keys that begin with the name, but the others stay.
 	effects := f.undoEffects(ctx, c, key, client.UndoOptions{Archive: f.source.file, Force: true})
 	effects.Effects = slices.DeleteFunc(effects.Effects, func(e command.Effect) bool {
@@ -79,7 +80,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 		return err
 	}
 	if k.Invalid {
-		return problem.New(backupcmd.InvalidRemedy, "kept %q: %s", key, k.Conflict)
+		return problem.New(lost.InvalidRemedy, "kept %q: %s", key, k.Conflict)
 	}
 	if k.Conflict != "" {
 		return problem.New("run the command again once no session holds the key", "kept %q: %s", key, k.Conflict)
@@ -88,8 +89,8 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 }
 
 // keyInFile returns the state of key in a, which is the file of a prefix. Its Revision is 0 if a lacks the key.
-func keyInFile(a snapshotFile, key string) (*backupcmd.LostKey, error) {
-	k := &backupcmd.LostKey{Key: key, Action: "delete"}
+func keyInFile(a snapshotFile, key string) (*lost.Key, error) {
+	k := &lost.Key{Key: key, Action: "delete"}
 	_, err := snapfile.Read(bufio.NewReader(io.NewSectionReader(a.file, 0, a.file.Size())), func(r command.Record) error {
 		if r.Key == key {
 			k.Action, k.Revision, k.Ephemeral = "put", r.ModifyRevision, r.Session == command.EphemeralSession

@@ -8,10 +8,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -46,7 +46,7 @@ func pauseForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 			return problem.New("try again, or "+review.RecoverWithoutPause, "cannot pause locks, so no key was restored: %w", err)
 		}
 	}
-	if err := (&backupcmd.LostLocks{Endless: held}).ExtendPause(cmd, c); err != nil {
+	if err := (&lost.Locks{Endless: held}).ExtendPause(cmd.Context(), c, cmd.ErrOrStderr(), cliutil.Strict()); err != nil {
 		return err
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "note: %s; these %s\n", cliutil.Printable(hazard), review.LocksStayPaused)
@@ -60,7 +60,7 @@ func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix
 	if err != nil {
 		return err
 	}
-	locks := backupcmd.LostLocks{Cause: a.PauseCause(prefix), Pause: a.Locks.Pause.Extension}
+	locks := lost.Locks{Cause: a.PauseCause(prefix), Pause: a.Locks.Pause.Extension}
 	listed := map[string]bool{}
 	add := func(h command.WitnessedLock) {
 		if locks.Names = append(locks.Names, strconv.Quote(h.Name())); h.Session.Lifetime() == 0 {
@@ -81,8 +81,8 @@ func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix
 			add(command.WitnessedLock{Key: []byte(key)})
 		}
 	}
-	if locks.Describe(cmd); dryRun {
+	if locks.Describe(cmd.ErrOrStderr()); dryRun {
 		return nil
 	}
-	return locks.ExtendPause(cmd, c)
+	return locks.ExtendPause(cmd.Context(), c, cmd.ErrOrStderr(), cliutil.Strict())
 }

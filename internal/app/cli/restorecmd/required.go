@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -55,7 +55,7 @@ func (f *undoFlags) findRequiredJournals(cmd *cobra.Command, info snapfile.Info,
 	var hazard string
 	switch f.unjournaled = len(elsewhere) > 0; {
 	case f.unjournaled:
-		hazard = backupcmd.DescribeElsewhere(elsewhere, info.Revision)
+		hazard = lost.DescribeElsewhere(elsewhere, info.Revision)
 	case len(journals.all) > 0 && info.Covers("") && f.output == "":
 		hazard = fmt.Sprintf("the file ends at revision %d, and later writes may be in %s", info.Revision, strings.Join(journals.all, " or "))
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -164,11 +165,11 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	}
 	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if now, err := backupcmd.BaseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
+	if now, err := lost.BaseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", review.UnknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if f.unjournaled { // those journals may know of later locks
-			if err := (&backupcmd.LostLocks{Cause: info.PauseCause(""), Pause: command.UnknownLocksPause}).ExtendPause(cmd, c); err != nil {
+			if err := (&lost.Locks{Cause: info.PauseCause(""), Pause: command.UnknownLocksPause}).ExtendPause(cmd.Context(), c, cmd.ErrOrStderr(), cliutil.Strict()); err != nil {
 				return client.Meta{}, err
 			}
 		}
@@ -200,7 +201,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	if kept.lost {
 		note("the source is a lost timeline, so locks may be paused for its holders; holdfast doctor shows for how long")
 		for _, l := range backup.Unrecovered {
-			note(backupcmd.AcknowledgeAdvice(l))
+			note(lost.AcknowledgeAdvice(l))
 		}
 	}
 	return meta, kept.report(cmd, meta.Index, f.restoreCommand(cmd, info.Revision))

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -117,7 +118,7 @@ func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
 // findOtherJournals records an effect if the newest point is restored, and writes could be acknowledged without this journal.
 func (f *undoFlags) findOtherJournals(cmd *cobra.Command, info snapfile.Info) error {
 	if len(info.Locks.Elsewhere) > 0 && !f.when.given() {
-		f.leavesWrites(cmd, backupcmd.DescribeElsewhere(info.Locks.Elsewhere, info.Revision),
+		f.leavesWrites(cmd, lost.DescribeElsewhere(info.Locks.Elsewhere, info.Revision),
 			fmt.Sprintf("compare their last revisions with holdfast backup journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
 	}
 	return f.findUnrecovered(cmd, info)
@@ -145,11 +146,11 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	if !f.when.given() {
 		accept := fmt.Sprint(", or accept the loss with --rev ", p.Revision)
 		if d := r.DepartureFrom(p.Span); r.EndUnknown() {
-			f.omitsWrites(backupcmd.EndUnknown, "use a complete copy"+accept)
+			f.omitsWrites(lost.EndUnknown, "use a complete copy"+accept)
 		} else if d != nil && f.output == "" {
 			f.omitsWrites(d.String(), "restore from a later source"+accept)
 		} else {
-			backupcmd.WarnIfEndUnknown(cmd, r)
+			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
 		}
 		f.findLostContinuation(r.Coverage(), p)
 		if last := r.LastKnownAfter(p); last > p.Revision {
@@ -323,7 +324,7 @@ func withScratchFile(write func(io.Writer) error, use func(*io.SectionReader) er
 func (f *undoFlags) findLostContinuation(c command.Coverage, p journal.Point) {
 	selected := slices.IndexFunc(c, func(i command.Interval) bool { return i.Last == p.Moment })
 	last := selected
-	for backupcmd.Continues(c, last+1) {
+	for lost.Continues(c, last+1) {
 		last++
 	}
 	if last == selected || last+1 == len(c) || c[last+1].Follows > p.Revision {

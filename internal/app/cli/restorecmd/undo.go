@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/restore"
@@ -251,9 +252,9 @@ func howToResolve(o client.UndoOptions, sum command.UndoSummary) string {
 	case 0:
 		return howToOverwrite(o)
 	case sum.Conflicts:
-		return backupcmd.InvalidRemedy
+		return lost.InvalidRemedy
 	}
-	return backupcmd.InvalidRemedy + "; as for the others, " + howToOverwrite(o)
+	return lost.InvalidRemedy + "; as for the others, " + howToOverwrite(o)
 }
 
 // howToOverwrite returns advice on the conflicts that an undo has kept. Not even --force overwrites

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/display"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -106,7 +107,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 	return withScratchFile(func(w io.Writer) error {
 		if cmp.Or(o.Change, o.LastRevision) == 0 && last == start.Span.Last.Revision {
 			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), last, display.ZonedTime(start.Span.Last.Time))
-			backupcmd.WarnIfEndUnknown(cmd, r)
+			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
 		}
 		return f.writeSelectable(cmd, c, r, prefix, start, last, w)
 	}, func(file *io.SectionReader) error {
@@ -119,7 +120,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 // of changes shows no locks, so the node cannot protect their holders by itself.
 func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, span *journal.Span, use func() error) error {
 	ctx, end := cmd.Context(), journal.Point{Found: command.Found{Moment: span.Last}, Span: span}
-	if own, _ := backupcmd.BaseHeader(ctx, c, command.BaseRequest{Revision: end.Revision}); own.Lineage == end.Lineage {
+	if own, _ := lost.BaseHeader(ctx, c, command.BaseRequest{Revision: end.Revision}); own.Lineage == end.Lineage {
 		return use()
 	}
 	var (
@@ -147,7 +148,7 @@ func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal
 func (f *undoFlags) writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, start journal.Point, end uint64, to io.Writer) error {
 	ctx := cmd.Context()
 	// The selected changes never happened in another cluster, even one that has no keys.
-	if foreign, err := backupcmd.DescribeForeign(ctx, c, start.Span.Last.Cluster, prefix); err != nil {
+	if foreign, err := lost.DescribeForeign(ctx, c, start.Span.Last.Cluster, prefix); err != nil {
 		f.effects.Unchecked = err.Error()
 	} else if foreign != "" {
 		f.addEffect(command.EffectMismatch, foreign)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -26,7 +27,7 @@ func newEdgesCollect() *cobra.Command {
 		Short: "Fetch the changes that an edge has set aside",
 		Long: `Copy an edge's set-aside files into a local directory, over the link that the
 edge has opened. They have the changes that the cluster lost in a rollback or a
-site promotion. Apply each .jsonl file with "holdfast backup journal recover".
+site promotion. "holdfast recover" applies them without this command.
 
 With ACLs, the token needs acl write permission, as for a snapshot.`,
 		Example: `  holdfast nodes collect shop-17-a /srv/lost --delete`,
@@ -83,17 +84,8 @@ func fetchSetAside(ctx context.Context, c *client.Client, edge string, file comm
 		return err
 	}
 	defer func() { _, _ = out.Close(), os.Remove(out.Name()) }() // does nothing after the commit
-	for req := (command.SetAsideRequest{File: file.Name}); req.Offset != file.Size; {
-		part, _, err := c.EdgeSetAside(ctx, edge, req)
-		if err != nil {
-			return err
-		}
-		if req.Offset += uint64(len(part.Data)); len(part.Data) == 0 || req.Offset > file.Size {
-			return fmt.Errorf("the edge has sent %d bytes instead of %d", req.Offset, file.Size)
-		}
-		if _, err := out.Write(part.Data); err != nil {
-			return err
-		}
+	if err := lost.Fetch(ctx, c, edge, file, out); err != nil {
+		return err
 	}
 	if existing, err := cliutil.SumOfFile(path); !errors.Is(err, fs.ErrNotExist) {
 		fetched, fetchedErr := cliutil.SumOfFile(out.Name())

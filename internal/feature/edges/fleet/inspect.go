@@ -24,6 +24,12 @@ type memberInquiry struct {
 	Member string
 }
 
+// isForMember reports whether q asks for the member's own set-aside files.
+func (q memberInquiry) isForMember() bool { return q.SetAside != nil && q.ID == q.Member }
+
+// SetAsideFiles serves a request for a node's own set-aside files.
+type SetAsideFiles func(command.SetAsideRequest) (command.SetAsideFiles, error)
+
 // InspectEdge passes an inquiry to the edge that it names, and returns the response. The
 // inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
 // command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
@@ -32,10 +38,16 @@ func (er *Registry) InspectEdge(ctx context.Context, inquiry edgeinfo.EdgeInquir
 	stored, err := er.stored(name)
 	if err != nil {
 		return result, err
-	} else if stored.ID == "" {
-		return result, command.ErrUnknownEdge.With("%.80q", name)
 	}
 	members := er.host.State.Members()
+	if stored.ID == "" {
+		i := slices.IndexFunc(members, func(m command.Member) bool { return m.Name == name && m.Level >= command.LevelLockRules })
+		if i < 0 || inquiry.SetAside == nil || inquiry.SetAside.Delete {
+			return result, command.ErrUnknownEdge.With("%.80q", name)
+		}
+		inquiry.ID = members[i].ID
+		return er.send(ctx, memberInquiry{inquiry, inquiry.ID})
+	}
 	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets }); i >= 0 {
 		return result, command.ErrCommandLevel.With("%s runs version %s, which cannot pass requests on to edges", members[i].Name, members[i].Version)
 	}
@@ -51,15 +63,31 @@ func (er *Registry) InspectEdge(ctx context.Context, inquiry edgeinfo.EdgeInquir
 		return result, command.ErrEdgeUnreachable.With("several hosts use the name %s, so its files cannot be told apart", name)
 	}
 	inquiry.ID = stored.ID
-	q := memberInquiry{inquiry, reports.ByID[stored.ID].Member}
-	// Remote sites may be unable to reach each other, so the leader passes the inquiry on.
+	result, err = er.send(ctx, memberInquiry{inquiry, reports.ByID[stored.ID].Member})
+	result.Status.Edge = edgeOf(stored.EdgeRecord, report)
+	return result, err
+}
+
+// send passes an inquiry on through the leader, because remote sites may be unable to reach each other.
+func (er *Registry) send(ctx context.Context, q memberInquiry) (edgeinfo.EdgeInspection, error) {
 	next := q.Member
 	if leader := er.host.Cluster.LeaderID(); next != er.host.ID && leader != er.host.ID && leader != "" {
 		next = leader
 	}
-	result, err = er.inquireAt(ctx, next, q)
-	result.Status.Edge = edgeOf(stored.EdgeRecord, report)
-	return result, err
+	result, err := er.inquireAt(ctx, next, q)
+	if err != nil || q.SetAside == nil {
+		return result, err
+	}
+	view, err := er.host.State.View()
+	if err != nil {
+		return result, err
+	}
+	defer view.Close()
+	result.SetAside.Recovered = 0
+	if v, ok := view.(interface{ LastRecovery() (uint64, time.Time) }); ok {
+		result.SetAside.Recovered, _ = v.LastRecovery()
+	}
+	return result, nil
 }
 
 // errNotConnected returns the error for an edge that no member has a connection from.
@@ -74,13 +102,19 @@ func errNotConnected(name string, report command.EdgeReport, silent []string) er
 }
 
 // answerInspect serves MethodInspectEdge.
-func (er *Registry) answerInspect(ctx context.Context, _ command.Hello, q memberInquiry) (edgeinfo.EdgeInspection, error) {
+func (er *Registry) answerInspect(ctx context.Context, from command.Hello, q memberInquiry) (edgeinfo.EdgeInspection, error) {
+	if q.isForMember() && (q.SetAside.Delete || q.SetAside.Settle && from.MayOnlyLearn) {
+		return edgeinfo.EdgeInspection{}, command.ErrForbidden.With("%s may only read the files of %s; send the request to a voter", from.Name, q.Name)
+	}
 	return er.inquireAt(ctx, q.Member, q)
 }
 
 // inquireAt passes an inquiry to the member with the given ID, which may be this node.
 func (er *Registry) inquireAt(ctx context.Context, id string, q memberInquiry) (edgeinfo.EdgeInspection, error) {
-	if id == er.host.ID && er.Feed == nil {
+	if id == er.host.ID && q.isForMember() && er.Files != nil {
+		files, err := er.Files(*q.SetAside)
+		return edgeinfo.EdgeInspection{SetAside: files}, err
+	} else if id == er.host.ID && er.Feed == nil {
 		return edgeinfo.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.host.Cfg.Self.Name)
 	} else if id == er.host.ID {
 		return er.Feed.Inspect(ctx, q.EdgeInquiry)

@@ -22,6 +22,8 @@ import (
 type Registry struct {
 	Survey
 	names nameLocks
+	// Files serves the set-aside files of this member.
+	Files SetAsideFiles
 }
 
 // RegisterEdge records an edge that has connected to this node, and does nothing if the record is

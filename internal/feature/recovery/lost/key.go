@@ -1,14 +1,14 @@
-package backupcmd
+package lost
 
 import (
 	"context"
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/keyplan"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -16,9 +16,9 @@ import (
 // conflictSemaphore is the conflict of a semaphore's list of holders that the cluster has refused.
 const conflictSemaphore = "changed since, or locks are paused"
 
-// LostKey is a key that was changed in a timeline after the cluster's history diverged from that
+// Key is a key that was changed in a timeline after the cluster's history diverged from that
 // timeline.
-type LostKey struct {
+type Key struct {
 	Key string
 	// Action is "put" or "delete", or "none" if the key already has the recovered state.
 	Action   string
@@ -34,6 +34,21 @@ type LostKey struct {
 	// Expired is set if the last change was the key's expiry.
 	Expired bool `json:",omitempty"`
 
+	// Sources names the witnesses that have this change, in a plan of Gather. Replaces names the backup or
+	// journal whose earlier change of the key is left out in favor of a site's.
+	Sources  []string `json:",omitempty"`
+	Replaces string   `json:",omitempty"`
+
+	// at is the time of the last change, or zero if unknown.
+	at time.Time
+	// sourceEnd is the last revision of the witness.
+	sourceEnd uint64
+	// disputed is the conflict, if any, that arises from the other witnesses.
+	disputed string
+	// written is set once Plan.Apply has recovered the key.
+	written bool
+	// untouched is set if the key has its recovered state although nothing has written it since the fork.
+	untouched bool
 	// Last is the record after the last change. After an expiry, it has the TTL of the previous lost change, if any.
 	Last command.Record `json:"-"`
 	// fork is the revision at which the timelines diverged.
@@ -42,10 +57,10 @@ type LostKey struct {
 	// its revision now. Each is 0 if the key did not exist at that time.
 	shared  uint64
 	Current uint64 `json:"-"`
-	// settled is true once shared is known.
-	settled bool
-	// recovered is set if the key has changed after an earlier run had recovered it.
-	recovered bool
+	// proven is set for the change of a journal, which also shows shared.
+	proven bool
+	// Recovered is set if an earlier run has recovered this change or a later one, and the key differs now.
+	Recovered bool `json:"-"`
 	// unverified is set if the node could not report the renewals and deletes that history does not show.
 	unverified bool
 	// maybeEphemeral is setaside.Change.MaybeEphemeral, unless --allow lifetime is set.
@@ -56,7 +71,7 @@ type LostKey struct {
 const conflictMaybeEphemeral = "was locked, and may have been meant to end with its session"
 
 // addTo stores k in lost, in place of the key's earlier change.
-func (k *LostKey) addTo(lost map[string]*LostKey) {
+func (k *Key) addTo(lost map[string]*Key) {
 	if earlier := lost[k.Key]; earlier != nil && k.Expired {
 		k.Last.TTL = earlier.Last.TTL
 	}
@@ -64,7 +79,7 @@ func (k *LostKey) addTo(lost map[string]*LostKey) {
 }
 
 // Compare decides what to do with a key, from its current state.
-func (k *LostKey) Compare(ctx context.Context, c *client.Client, force bool) error {
+func (k *Key) Compare(ctx context.Context, c *client.Client, force bool) error {
 	if !k.Expired {
 		k.TTL = command.FormatTTL(k.Last.TTL)
 	}
@@ -85,10 +100,10 @@ func (k *LostKey) Compare(ctx context.Context, c *client.Client, force bool) err
 	case now.Session != "":
 		return k.compareLocked(ctx, c, now.Session, equal)
 	case k.Action == "delete" && !exists, equal && (!k.maybeEphemeral || !k.isShared(k.Current)):
-		k.Action = "none"
+		k.Action, k.untouched = "none", !exists || now.TTL == 0 && k.isShared(k.Current)
 		return nil
 	case exists:
-		if inUse, err := IsSemaphoreInUse(ctx, c, k.Key); inUse || err != nil {
+		if inUse, err := isSemaphoreInUse(ctx, c, k.Key); inUse || err != nil {
 			k.Conflict = command.ConflictLocked
 			return err
 		}
@@ -107,9 +122,9 @@ func (k *LostKey) Compare(ctx context.Context, c *client.Client, force bool) err
 // InvalidRemedy is the advice for keys that were not brought back because they violate a schema.
 const InvalidRemedy = "write corrected values to the invalid keys, or repeat the command after holdfast schema unset"
 
-// ValidateLost marks each key as a conflict if a schema would reject the write that Compare has planned.
-func ValidateLost(ctx context.Context, c *client.Client, keys ...*LostKey) error {
-	puts := slices.DeleteFunc(slices.Clone(keys), func(k *LostKey) bool { return k.Conflict != "" || k.Action != "put" })
+// Validate marks each key as a conflict if a schema would reject the write that Compare has planned.
+func Validate(ctx context.Context, c *client.Client, keys ...*Key) error {
+	puts := slices.DeleteFunc(slices.Clone(keys), func(k *Key) bool { return k.Conflict != "" || k.Action != "put" })
 	if len(puts) == 0 {
 		return nil
 	}
@@ -129,14 +144,14 @@ func ValidateLost(ctx context.Context, c *client.Client, keys ...*LostKey) error
 		return puts[0].noteViolation(err)
 	}
 	// The node reports only the first violation, so each half is searched separately.
-	if err := ValidateLost(ctx, c, puts[:len(puts)/2]...); err != nil {
+	if err := Validate(ctx, c, puts[:len(puts)/2]...); err != nil {
 		return err
 	}
-	return ValidateLost(ctx, c, puts[len(puts)/2:]...)
+	return Validate(ctx, c, puts[len(puts)/2:]...)
 }
 
 // noteViolation turns a schema violation into the key's conflict, and returns other errors.
-func (k *LostKey) noteViolation(err error) error {
+func (k *Key) noteViolation(err error) error {
 	if errors.Is(err, command.ErrSchemaViolation) {
 		k.Conflict, k.Invalid, err = err.Error(), true, nil
 	}
@@ -144,15 +159,15 @@ func (k *LostKey) noteViolation(err error) error {
 }
 
 // isShared reports whether the key's change at a revision was its last before the timelines diverged.
-func (k *LostKey) isShared(revision uint64) bool {
-	return revision == k.shared || !k.settled && revision <= k.fork // a set-aside file does not have the shared state
+func (k *Key) isShared(revision uint64) bool {
+	return revision == k.shared || !k.proven && revision <= k.fork // a set-aside file does not have the shared state
 }
 
 // compareLocked is compare for a key that a session holds. Such a key is never written, so it is a
 // conflict unless the end of that session leaves it in the recovered state. An equal value is not enough.
-func (k *LostKey) compareLocked(ctx context.Context, c *client.Client, holder string, equal bool) error {
+func (k *Key) compareLocked(ctx context.Context, c *client.Client, holder string, equal bool) error {
 	s, _, err := c.Session(ctx, holder, client.Consistent())
-	if err != nil && !cliutil.IsUnreadable(err) && !errors.Is(err, command.ErrSessionNotFound) {
+	if err != nil && !isRefused(err) && !errors.Is(err, command.ErrSessionNotFound) {
 		return err
 	}
 	releaseLost := k.isShared(k.Current) && k.Last.Session != holder
@@ -164,8 +179,8 @@ func (k *LostKey) compareLocked(ctx context.Context, c *client.Client, holder st
 	return nil
 }
 
-// IsSemaphoreInUse reports whether key lists the holders of a semaphore that has a contender.
-func IsSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, error) {
+// isSemaphoreInUse reports whether key lists the holders of a semaphore that has a contender.
+func isSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, error) {
 	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
 	if !ok {
 		return false, nil
@@ -176,7 +191,7 @@ func IsSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, 
 
 // checkHistory marks a key as a conflict, unless history shows that no client has written or deleted it
 // since the timelines diverged. The expiry of the key and the end of its lock do not count.
-func (k *LostKey) checkHistory(ctx context.Context, c *client.Client) error {
+func (k *Key) checkHistory(ctx context.Context, c *client.Client) error {
 	// A key can lose its lock and then expire. The third change is its state before both.
 	// An earlier recovery may be further back.
 	changes, meta, err := c.History(ctx, k.Key, client.Span{Limit: 16}, client.Consistent())
@@ -185,7 +200,7 @@ func (k *LostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	}
 	k.unverified = !meta.ReportsTouched
 	if meta.Touched > k.fork && !slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Index >= meta.Touched && !ch.Expired() }) {
-		k.recovered, k.Conflict = slices.ContainsFunc(changes, k.isRecoveredBy), "renewed or written again since"
+		k.Recovered, k.Conflict = slices.ContainsFunc(changes, k.isRecoveredBy), "renewed or written again since"
 		if k.Current == 0 && (len(changes) == 0 || changes[0].Index < meta.Touched) {
 			k.Conflict = "probably deleted since"
 		}
@@ -206,7 +221,7 @@ func (k *LostKey) checkHistory(ctx context.Context, c *client.Client) error {
 			return nil
 		}
 	}
-	k.recovered = slices.ContainsFunc(changes, k.isRecoveredBy)
+	k.Recovered = slices.ContainsFunc(changes, k.isRecoveredBy)
 	switch {
 	case k.Current != k.shared:
 		k.Conflict = "changed since"
@@ -250,7 +265,7 @@ func endsSession(ctx context.Context, c *client.Client, revision uint64, id stri
 }
 
 // Write recovers a key, on the condition that it has not changed since compare.
-func (k *LostKey) Write(ctx context.Context, c *client.Client) (err error) {
+func (k *Key) Write(ctx context.Context, c *client.Client) (err error) {
 	done := true
 	switch {
 	case k.Conflict != "":
@@ -265,4 +280,16 @@ func (k *LostKey) Write(ctx context.Context, c *client.Client) (err error) {
 		k.Conflict = "changed since"
 	}
 	return k.noteViolation(err)
+}
+
+// Count counts the keys that need a write, and those with a conflict.
+func Count(keys []*Key) (writes, conflicts int) {
+	for _, k := range keys {
+		if k.Conflict != "" {
+			conflicts++
+		} else if k.Action != "none" {
+			writes++
+		}
+	}
+	return writes, conflicts
 }

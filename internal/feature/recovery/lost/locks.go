@@ -1,27 +1,26 @@
-package backupcmd
+package lost
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/util/phrase"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // forkClockMargin allows for the difference between this host's clock and the cluster's.
 const forkClockMargin = 5 * time.Minute
 
-// LostLocks describes the holders that the cluster does not know of, and the pause that they need.
-type LostLocks struct {
+// Locks describes the holders that the cluster does not know of, and the pause that they need.
+type Locks struct {
 	Names   []string // quoted
 	Cause   string   // as in command.LockPause
 	Pause   time.Duration
@@ -29,7 +28,7 @@ type LostLocks struct {
 }
 
 // add adds the holders at the end of a timeline that the cluster left at k, when t.Longest had the value kept.
-func (l *LostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
+func (l *Locks) add(t *journal.Locks, k fork, kept time.Duration) {
 	var pause time.Duration
 	if t.Longest > kept { // a TTL is recorded before its lock, which the journal may lack
 		pause = t.Longest
@@ -51,14 +50,13 @@ func (l *LostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
 	l.Pause = min(max(l.Pause, pause), command.MaxLockPause)
 }
 
-func (l *LostLocks) needPause() bool { return l.Pause > 0 || len(l.Endless) > 0 }
+func (l *Locks) needPause() bool { return l.Pause > 0 || len(l.Endless) > 0 }
 
 // Describe names the locks, and announces the pause.
-func (l *LostLocks) Describe(cmd *cobra.Command) {
-	w := cmd.ErrOrStderr()
+func (l *Locks) Describe(w io.Writer) {
 	if len(l.Names) > 0 {
 		fmt.Fprintf(w, "warning: these locks were acquired in the lost writes, and their holders may still be running: %s; stop those holders, because the cluster may already have granted the locks again\n",
-			cliutil.Some(slices.Compact(l.Names), cliutil.StepsShown))
+			phrase.Some(slices.Compact(l.Names), keysShown))
 	}
 	if l.Pause > 0 {
 		fmt.Fprintf(w, "note: unless it is repeated, the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n", l.Pause, command.LockPauseRemedy)
@@ -68,20 +66,21 @@ func (l *LostLocks) Describe(cmd *cobra.Command) {
 	}
 }
 
-// ExtendPause makes the cluster's pause cover the holders. A cluster or a token that cannot pause locks can still recover keys.
-func (l *LostLocks) ExtendPause(cmd *cobra.Command, c *client.Client) error {
+// ExtendPause makes the cluster's pause cover the holders. A cluster or a token that cannot pause locks can still recover keys,
+// unless strict is set.
+func (l *Locks) ExtendPause(ctx context.Context, c *client.Client, w io.Writer, strict bool) error {
 	if !l.needPause() {
 		return nil
 	}
-	_, err := c.ExtendLockPause(cmd.Context(), l.Cause, l.Pause, l.Endless...)
+	_, err := c.ExtendLockPause(ctx, l.Cause, l.Pause, l.Endless...)
 	switch {
 	case err == nil:
 		return nil
-	case !cliutil.IsUnreadable(err) && !errors.Is(err, command.ErrCommandLevel):
+	case !isRefused(err) && !errors.Is(err, command.ErrCommandLevel):
 		return problem.New("run the same command again", "cannot pause locks, so no key was recovered: %w", err)
-	case cliutil.Strict():
-		return problem.New(review.RecoverWithoutPause, "cannot pause locks, so no key was recovered: %w", err)
+	case strict:
+		return problem.New("stop all holders of locks, and run the command with HOLDFAST_STRICT=0", "cannot pause locks, so no key was recovered: %w", err)
 	}
-	cliutil.Warner(cmd)(fmt.Sprintf("cannot pause locks, so stop the holders of the lost locks now: %v", err))
+	fmt.Fprintln(w, "warning: cannot pause locks, so stop the holders of the lost locks now:", phrase.Printable(err.Error()))
 	return nil
 }

@@ -1,15 +1,15 @@
-package backupcmd
+package lost
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/phrase"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -28,7 +28,7 @@ func (l *lostRequirements) add(kept, latest []command.JournalRequirement, prefix
 	}
 	for _, r := range kept {
 		if !hasRequirement(latest, r.Prefix) {
-			commands = append(commands, fmt.Sprintf("holdfast backup require %s --remove", cliutil.QuotePrefix(r.Prefix)))
+			commands = append(commands, fmt.Sprintf("holdfast backup require %s --remove", phrase.QuotePrefix(r.Prefix)))
 		}
 	}
 	return commands
@@ -36,17 +36,17 @@ func (l *lostRequirements) add(kept, latest []command.JournalRequirement, prefix
 
 // compare drops the prefixes that have a requirement again, and describes the others. It reports whether all of the
 // former require the same journals as in the lost writes. If not, only the operator knows which choice is wanted.
-func (l *lostRequirements) compare(cmd *cobra.Command, c *client.Client) (same bool) {
+func (l *lostRequirements) compare(ctx context.Context, c *client.Client, w io.Writer) (same bool) {
 	if len(*l) == 0 {
 		return true
 	}
-	b, _ := c.Backup(cmd.Context()) // if the token lacks access, restore reports that
+	b, _ := c.Backup(ctx) // if the token lacks access, restore reports that
 	same = true
 	for _, r := range *l {
 		if !hasRequirement(b.Required, r.Prefix) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "the recovery repeats this lost change:", cliutil.Printable(requireCommand(r)))
+			fmt.Fprintln(w, "the recovery repeats this lost change:", phrase.Printable(requireCommand(r)))
 		} else if !slices.Contains(b.Required, r) {
-			cliutil.Warner(cmd)("this lost change is not recovered, because the prefix now has another requirement: " + requireCommand(r))
+			fmt.Fprintln(w, "warning: this lost change is not recovered, because the prefix now has another requirement:", phrase.Printable(requireCommand(r)))
 			same = false
 		}
 	}
@@ -55,9 +55,9 @@ func (l *lostRequirements) compare(cmd *cobra.Command, c *client.Client) (same b
 }
 
 // restore sets as many of the requirements as it can.
-func (l *lostRequirements) restore(cmd *cobra.Command, c *client.Client) (failed error) {
+func (l *lostRequirements) restore(ctx context.Context, c *client.Client) (failed error) {
 	for _, r := range *l {
-		if err := c.SetJournalRequirement(cmd.Context(), r); err != nil {
+		if err := c.SetJournalRequirement(ctx, r); err != nil {
 			failed = problem.New("start the journals, and run the same command again with operator:write",
 				"writes under %q no longer wait for %s, and that requirement cannot be restored: %v", r.Prefix, r.Journaled, err)
 		}
@@ -70,5 +70,5 @@ func hasRequirement(all []command.JournalRequirement, prefix string) bool {
 }
 
 func requireCommand(r command.JournalRequirement) string {
-	return fmt.Sprintf("holdfast backup require %s --journaled %s --wait %s", cliutil.QuotePrefix(r.Prefix), cliutil.ShellQuote(r.Journaled), r.Wait)
+	return fmt.Sprintf("holdfast backup require %s --journaled %s --wait %s", phrase.QuotePrefix(r.Prefix), phrase.ShellQuote(r.Journaled), r.Wait)
 }

@@ -1,4 +1,4 @@
-package backupcmd
+package lost
 
 import (
 	"context"
@@ -9,12 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/util/phrase"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -35,9 +33,9 @@ type fork struct {
 
 // findForks returns the points at which the cluster diverged from the journal's timelines, oldest
 // first.
-func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Reader) (forks []fork, err error) {
-	ctx, coverage := cmd.Context(), r.Coverage()
-	WarnIfEndUnknown(cmd, r)
+func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *journal.Reader) (forks []fork, err error) {
+	coverage := r.Coverage()
+	WarnIfEndUnknown(f.opt.Notes, r)
 	newest, err := intactEnd(r)
 	if err != nil {
 		return nil, err
@@ -45,8 +43,8 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	// This fails with an error other than ErrCompacted if the journal belongs to another cluster.
 	if _, err := c.JournalChanges(ctx, newest.Moment); err != nil && !errors.Is(err, command.ErrCompacted) {
 		// The command fails either way, so this read only improves the message.
-		if hazard, _ := DescribeForeign(ctx, c, newest.Cluster, f.prefix); hazard != "" {
-			return nil, problem.New("check the address and the location", "%w", cliutil.Reword(hazard, err))
+		if hazard, _ := DescribeForeign(ctx, c, newest.Cluster, f.opt.Prefix); hazard != "" {
+			return nil, problem.New("check the address and the location", "%s: %w", hazard, err)
 		}
 		return nil, err
 	}
@@ -58,25 +56,25 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 		forks = slices.DeleteFunc(forks, func(k fork) bool { return coverage[k.span].Timeline != r.Timeline })
 	}
 	switch {
-	case r.Timeline == 0 && (len(forks) == 0 || f.after > 0):
-		return nil, problem.New("if the disks were rolled back, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.files.Location, coverage.Describe())
+	case r.Timeline == 0 && (len(forks) == 0 || f.opt.After > 0):
+		return nil, problem.New("if the disks were rolled back, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.name, coverage.Describe())
 	case len(forks) == 0:
 		selected := slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment })
 		if lost, err = rollbackForks(ctx, c, r, selected); err != nil {
 			return nil, err
 		}
-		if forks = lost; f.after > 0 {
+		if forks = lost; f.opt.After > 0 {
 			forks = []fork{lost[selected-lost[0].span]}
 		}
 	}
-	if err := checkLostRestore(coverage, lost, forks[0]); err != nil && f.after == 0 {
+	if err := checkLostRestore(coverage, lost, forks[0]); err != nil && f.opt.After == 0 {
 		return nil, err
 	} else if err != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the lost writes continue in a later timeline, which is not recovered; holdfast backup journal verify lists it")
+		fmt.Fprintln(f.opt.Notes, "warning: the lost writes continue in a later timeline, which is not recovered; holdfast backup journal verify lists it")
 	}
-	if found := forks[0].kept; f.after > 0 {
-		if forks[0].kept, forks[0].found = f.after, found; found >= coverage[forks[0].span].First.Revision && found != f.after {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the cluster has this timeline up to revision %d, not %d\n", found, f.after)
+	if found := forks[0].kept; f.opt.After > 0 {
+		if forks[0].kept, forks[0].found = f.opt.After, found; found >= coverage[forks[0].span].First.Revision && found != f.opt.After {
+			fmt.Fprintf(f.opt.Notes, "warning: the cluster has this timeline up to revision %d, not %d\n", found, f.opt.After)
 		}
 	}
 	for i := range forks {
@@ -266,14 +264,14 @@ func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journ
 
 // checkOtherJournals warns if another journal may have later acknowledged writes, or returns an error in strict
 // mode. A journal that follows the cluster again has reported its lost writes.
-func (f *recovery) checkOtherJournals(cmd *cobra.Command, c *client.Client) error {
-	journals, _ := c.Journals(cmd.Context()) // after an error, all journals stay in doubt
-	b, err := c.Backup(cmd.Context())
+func (f *journalSource) checkOtherJournals(ctx context.Context, c *client.Client) error {
+	journals, _ := c.Journals(ctx) // after an error, all journals stay in doubt
+	b, err := c.Backup(ctx)
 	inDoubt := map[string][]string{}
 	for prefix, names := range f.elsewhere {
 		for _, name := range names {
 			follows := slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == "level" })
-			if err != nil || !follows || slices.ContainsFunc(b.Unrecovered, func(l command.Loss) bool { return l.Name == name && l.Last.Revision > f.end }) {
+			if err != nil || !follows || slices.ContainsFunc(b.Unrecovered, func(l command.Loss) bool { return l.Name == name && l.Last.Revision > f.end && !f.hasRead(l.Last) }) {
 				inDoubt[prefix] = append(inDoubt[prefix], name)
 			}
 		}
@@ -282,11 +280,11 @@ func (f *recovery) checkOtherJournals(cmd *cobra.Command, c *client.Client) erro
 		return nil
 	}
 	hazard := problem.New("connect those journals to this cluster, and run holdfast backup journal recover for them too", "%s", DescribeElsewhere(inDoubt, f.end))
-	if f.dryRun {
-		cliutil.Warner(cmd)(hazard.Error())
-		return nil
+	if f.opt.Strict {
+		return hazard
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), hazard)
+	f.warn(hazard.Error())
+	return nil
 }
 
 // departureError says that the lost writes continue after a backup's end.
@@ -306,5 +304,18 @@ func DescribeElsewhere(elsewhere map[string][]string, revision uint64) string {
 	}
 	slices.Sort(names)
 	return fmt.Sprintf("writes under %s did not have to wait for this source, so acknowledged writes after revision %d may be only in %s",
-		cliutil.Some(prefixes, cliutil.NamesShown), revision, cliutil.Some(slices.Compact(names), cliutil.NamesShown))
+		phrase.Some(prefixes, namesShown), revision, phrase.Some(slices.Compact(names), namesShown))
+}
+
+// DescribeForeign names both clusters if source is the ID of another cluster than that of c, and otherwise
+// returns "". The token needs access only to prefix.
+func DescribeForeign(ctx context.Context, c *client.Client, source, prefix string) (string, error) {
+	if source == "" {
+		return "", nil
+	}
+	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
+	if own := command.ShortID(meta.ClusterID()); own != "" && own != command.ShortID(source) {
+		return fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", command.ShortID(source), meta.Address, own), nil
+	}
+	return "", err
 }
