@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -169,7 +170,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command, begin func(command.Plan) error)
 		restored, err = store.RestoreDir(cmd.Context(), to, restore.Source{Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
 			info, err := snapfile.Replay(plain, func(c *command.Change) error { journals.observe(c); return fn(c) })
 			if len(journals.required) > 0 { // those journals may know of later locks
-				info.Locks.Pause.Length = max(info.Locks.Pause.Length, command.UnknownLocksPause)
+				recovery.PauseFor(recovery.Evidence{Incomplete: true}).AddTo(&info.Locks.Pause)
 			}
 			if err == nil && !info.Covers("") {
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",

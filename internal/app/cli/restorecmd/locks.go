@@ -2,7 +2,6 @@ package restorecmd
 
 import (
 	"fmt"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -60,27 +60,21 @@ func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix
 	if err != nil {
 		return err
 	}
-	locks := lost.Locks{Cause: a.PauseCause(prefix), Pause: a.Locks.Pause.Extension}
-	listed := map[string]bool{}
-	add := func(h command.WitnessedLock) {
-		if locks.Names = append(locks.Names, strconv.Quote(h.Name())); h.Session.Lifetime() == 0 {
-			locks.Endless = append(locks.Endless, h.Name())
-		} else {
-			locks.Pause = min(max(locks.Pause, h.Session.GiveUpTime()), command.MaxLockPause)
-		}
-	}
+	e, listed := recovery.Evidence{Longest: a.Locks.Pause.Extension}, map[string]bool{}
 	for _, h := range a.Locks.Holders {
 		listed[string(h.Key)], listed[h.Name()] = true, true
 		// The cluster protects a holder that it knows, but may have lost a contender's admission.
 		if now, _, _ := c.Get(cmd.Context(), string(h.Key), client.Consistent()); now.Session == "" || now.Session != h.Session.ID || h.Admitted {
-			add(h)
+			e.Holders = append(e.Holders, h)
 		}
 	}
 	for _, key := range source.Held() {
 		if !listed[key] {
-			add(command.WitnessedLock{Key: []byte(key)})
+			e.Holders = append(e.Holders, command.WitnessedLock{Key: []byte(key)})
 		}
 	}
+	locks := lost.Locks{Cause: a.PauseCause(prefix)}
+	locks.Cover(e, 0)
 	if locks.Describe(cmd.ErrOrStderr()); dryRun {
 		return nil
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/keyfile"
 	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -169,7 +170,9 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", review.UnknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if f.unjournaled { // those journals may know of later locks
-			if err := (&lost.Locks{Cause: info.PauseCause(""), Pause: command.UnknownLocksPause}).ExtendPause(cmd.Context(), c, cmd.ErrOrStderr(), cliutil.Strict()); err != nil {
+			locks := lost.Locks{Cause: info.PauseCause("")}
+			locks.Cover(recovery.Evidence{Incomplete: true}, 0)
+			if err := locks.ExtendPause(cmd.Context(), c, cmd.ErrOrStderr(), cliutil.Strict()); err != nil {
 				return client.Meta{}, err
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/phrase"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -29,25 +30,25 @@ type Locks struct {
 
 // add adds the holders at the end of a timeline that the cluster left at k, when t.Longest had the value kept.
 func (l *Locks) add(t *journal.Locks, k fork, kept time.Duration) {
-	var pause time.Duration
+	e := recovery.Evidence{Holders: slices.DeleteFunc(t.Current(), func(h command.WitnessedLock) bool { return h.Revision <= k.Revision })}
 	if t.Longest > kept { // a TTL is recorded before its lock, which the journal may lack
-		pause = t.Longest
+		e.Longest = t.Longest
 	}
-	for _, h := range t.Current() {
-		if h.Revision <= k.Revision {
-			continue
-		}
-		l.Names = append(l.Names, strconv.Quote(h.Name()))
-		if h.Session.Lifetime() == 0 {
-			l.Endless = append(l.Endless, h.Name())
-		} else {
-			pause = max(pause, h.Session.GiveUpTime())
-		}
-	}
+	var passed time.Duration
 	if !k.abandoned.IsZero() {
-		pause -= max(time.Since(k.abandoned)-forkClockMargin, 0).Truncate(time.Second)
+		passed = max(time.Since(k.abandoned)-forkClockMargin, 0).Truncate(time.Second)
 	}
-	l.Pause = min(max(l.Pause, pause), command.MaxLockPause)
+	l.Cover(e, passed)
+}
+
+// Cover adds the pause for more evidence of a loss, less the time that has passed since the loss.
+func (l *Locks) Cover(e recovery.Evidence, passed time.Duration) {
+	for _, h := range e.Holders {
+		l.Names = append(l.Names, strconv.Quote(h.Name()))
+	}
+	e.Additional = true
+	need := recovery.PauseFor(e)
+	l.Pause, l.Endless = max(l.Pause, need.Length-passed), append(l.Endless, need.Withheld...)
 }
 
 func (l *Locks) needPause() bool { return l.Pause > 0 || len(l.Endless) > 0 }
