@@ -3,6 +3,7 @@ package journal_test
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -58,4 +59,16 @@ func TestRestoreDir_RestoresEveryRevisionAndNoCorruption(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRestoreDir_SucceedsTheClusterOfJournalFormat1(t *testing.T) {
+	dir := t.TempDir()
+	must(0, os.CopyFS(dir, os.DirFS("testdata/format-1")))
+	r := must(journal.Open(t.Context(), journal.Dir(dir), nil))
+	defer r.Close()
+	p := must(r.Newest())
+	got := must(r.RestoreDir(t.Context(), p, restore.Target{Dir: t.TempDir(), Node: "n1", Site: "home", Succeed: true}))
+	if f := got.Fork; command.ShortID(got.NewCluster.ID) != p.Cluster || f.Epoch != 2 || f.Revision != p.Revision || fmt.Sprintf("%x", f.Lineage[:]) != p.Lineage {
+		t.Errorf("%+v with fork %+v succeeds %+v", got.NewCluster, f, p)
+	}
 }
