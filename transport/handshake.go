@@ -204,6 +204,11 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 		// Learning of a later epoch fences this node, so the report is not trusted if the peer has
 		// only a learner's certificate. Ignoring it is harmless, because the leader of the new home
 		// site dials every member anyway.
+		for i, f := range theirs.Forks {
+			if f.Succeeds > 0 && f.Epoch == theirs.Epoch && f.Contact == "" {
+				theirs.Forks[i].Contact = theirs.RaftAddr
+			}
+		}
 		t.cfg.Node.Newer(theirs.Forks)
 	}
 	return nil

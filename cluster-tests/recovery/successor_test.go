@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -89,9 +90,7 @@ func TestSuccessor_LearnersFollowTwice(t *testing.T) {
 	}
 	c.Expect(level, true, "", "kv", "put", "b", "second epoch")
 	harness.AwaitJournal(c, home, command.BackupJournal)
-	t.Log(c.Run(time.Minute, home, "backup", "journal", "recover", backup, "--dry-run")) //DEBUG
-	t.Log(c.Run(time.Minute, home, "doctor"))                                             //DEBUG
-	t.Log(c.Run(time.Minute, home, "operator", "lock-pause", "show"))                     //DEBUG
+	c.ExpectSoon(home, false, "writes_unrecovered", "doctor")
 
 	c.Kill(home)
 	writeSuccessor(c, home, backup)
@@ -104,7 +103,6 @@ func TestSuccessor_LearnersFollowTwice(t *testing.T) {
 		}
 	}
 	c.WaitInSync(time.Minute, c.Others(stolen)...)
-	t.Log(c.Run(time.Minute, home, "doctor")) //DEBUG
 	c.Start(stolen)
 	c.Must(stolen.AwaitExit(time.Minute))
 }
@@ -125,16 +123,20 @@ func TestSuccessor_FencesOldVotersAndRejectsARival(t *testing.T) {
 	c.Start(home)
 	c.ExpectSoon(home, true, "", "kv", "put", "a", "successor")
 	old.ExpectSoon(old.Node("e1"), true, "successor", "kv", "get", "a", "--consistent")
+	if term, _ := strconv.ParseFloat(home.Term(t), 64); term <= 2<<32 {
+		t.Errorf("the successor leads in term %v, before that of its state", term)
+	}
 	old.Kill(old.Node("e1"))
 	for _, n := range old.Voters() {
 		old.Start(n)
 	}
 	for _, n := range old.Voters() {
 		old.ExpectSoon(n, false, "fenced", "kv", "get", "a", "--consistent")
+		old.AwaitLog(n, "told the new home site")
 	}
 
 	rival := harness.NewCluster(t, []harness.Spec{harness.Voters[1]})
-	rival.Nodes[0].Args = append(rival.Nodes[0].Args, "--join", home.Raft)
+	rival.Nodes[0].Args = append(rival.Nodes[0].Args, "--bootstrap-expect", "3", "--join", home.Raft)
 	writeSuccessor(rival, rival.Nodes[0], backup)
 	rival.Start(rival.Nodes[0])
 	rival.AwaitLog(rival.Nodes[0], "second home site")
@@ -185,5 +187,8 @@ func TestSuccessor_VotersStartInAnyOrderWithTheirConfiguration(t *testing.T) {
 	for _, n := range c.Nodes {
 		await("after", "kv", "get", "a", "--consistent", "--http-addr", n.HTTP)
 	}
+	await("", "operator", "lock-pause", "end", "--yes")
 	await("", "doctor")
+	c.Kill(c.Nodes[0])
+	await("", "kv", "put", "a", "after a failover")
 }

@@ -36,6 +36,9 @@ type Fork struct {
 	// lost voters, as far as the backup knows them.
 	Succeeds uint64   `json:"succeeds,omitempty"`
 	Voters   []string `json:"voters,omitempty"`
+	// Contact is the address of a voter of such a successor, which no older list of members has. Only a fork that was
+	// learned in a handshake has it.
+	Contact string `json:"contact,omitempty"`
 	// Advanced marks the jump of a command.AdvanceRevision, which starts no epoch. Only Epoch, Revision,
 	// Begins and At are then set.
 	Advanced bool `json:"advanced,omitempty"`

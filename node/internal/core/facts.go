@@ -19,6 +19,8 @@ type Facts struct {
 	NewLeader atomic.Pointer[NewLeader]
 	// LossSettled is set by the fence if a promotion has lost none of this node's writes, or once the new leader knows of them.
 	LossSettled atomic.Bool
+	// Superseded is set once a learner has left its epoch for a later one. Its replica is then merely stale.
+	Superseded atomic.Bool
 	// Divergence is set by the verifier while the state is known to differ from the leader's.
 	Divergence atomic.Pointer[Divergence]
 	// RepairAwaited is set by the state guard while entries are waiting for a corrupt record to be repaired.

@@ -35,6 +35,12 @@ const catchUpTimeout = time.Minute
 func (pm *Promotion) EnterEpoch(ctx context.Context) error {
 	switch p := pm.identity.Promotion(); {
 	case p == nil:
+		// The first voter of a successor finds its epoch begun, because a restore has written its state.
+		if forks := pm.state.Forks(); len(forks) > 0 && forks[len(forks)-1].Succeeds > 0 && forks[len(forks)-1].Begins == pm.state.Revision() {
+			if err := pm.raiseTerm(); err != nil {
+				return err
+			}
+		}
 		return pm.fence.FollowEpoch(ctx)
 	case !p.Sealed:
 		if err := pm.catchUpWith(ctx, *p); err != nil {
@@ -82,22 +88,27 @@ func (pm *Promotion) becomeHome(ctx context.Context, p epochs.Promotion) error {
 	if err := pm.localLog.DropStaleLog(); err != nil {
 		return err
 	}
-	_, term, err := pm.localLog.LastHeld()
-	if err != nil {
+	if err := pm.raiseTerm(); err != nil {
 		return err
-	}
-	// Raise Raft's stored term to the first term of the epoch. This node has not voted in a higher
-	// term, and must not vote in a lower one.
-	if voted, err := pm.stable.GetUint64(stableTerm); err != nil || voted < term {
-		if err := pm.stable.SetUint64(stableTerm, term); err != nil {
-			return err
-		}
 	}
 	if err := pm.identity.EnterEpoch(p.Epoch, true); err != nil {
 		return err
 	}
 	pm.Log.Warn("promotion complete: this node is the seed of the new home site", "site", pm.Cfg.Self.Site, "epoch", p.Epoch, "revision", pm.state.Revision())
 	return nil
+}
+
+// raiseTerm raises Raft's stored term to that of the last entry, which no leader has sent if this node began the
+// epoch. This node must not vote or lead in a lower term.
+func (pm *Promotion) raiseTerm() error {
+	_, term, err := pm.localLog.LastHeld()
+	if err != nil {
+		return err
+	}
+	if voted, err := pm.stable.GetUint64(stableTerm); err == nil && voted >= term {
+		return nil
+	}
+	return pm.stable.SetUint64(stableTerm, term)
 }
 
 // isSuperseded reports whether any reachable member is in a later epoch than this node.

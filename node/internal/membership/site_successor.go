@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// greetPeriod is how often GreetLostVoters tries each address. It is well below command.MinLockPause.
-const greetPeriod = 5 * time.Second
+// greetPeriod is how often GreetLostVoters tries each address, as a leader does for a missing member.
+const greetPeriod = time.Second
 
 // GreetLostVoters fences the voters of a lost cluster if they come back. They would call a promoted learner
 // themselves, but they may not know the address of a successor. It returns when the node stops.

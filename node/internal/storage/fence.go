@@ -60,6 +60,7 @@ func (fc *Fence) cannotFollow(fork epochs.Fork) error {
 		if fc.ReadOnly != nil {
 			return command.ErrNoLeader.With("%s, which must first fetch a new copy of the data", why)
 		}
+		fc.Facts.Superseded.Store(true)
 		return fc.recordOutdated(nodestatus.Outdated{Ahead: true, Why: why})
 	}
 	_, epoch := fc.identity.Cluster()

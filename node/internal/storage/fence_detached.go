@@ -68,7 +68,7 @@ func (fc *Fence) NewHomeAddresses() []string {
 	if newest.Epoch == cluster.Epoch {
 		return nil
 	}
-	return slices.DeleteFunc(fc.reportAddresses(newest.Site), func(addr string) bool {
+	return slices.DeleteFunc(fc.reportAddresses(newest), func(addr string) bool {
 		return slices.ContainsFunc(members, func(m command.Member) bool { return m.RaftAddr == addr && m.Site != newest.Site })
 	})
 }

@@ -62,7 +62,7 @@ func TestFence_HasALearnerWithLostWritesRejoin(t *testing.T) {
 		l.Fence.Run()
 		coretest.Is(t, <-n.Fatal(), command.ErrAhead)
 		coretest.Equal(t, "recorded as ahead", n.Identity.Outdated.Get().Ahead, true)
-		coretest.Is(t, l.Guard.StateError(), command.ErrAhead)
+		coretest.Is(t, l.Guard.StateError(), nil)
 	}, coretest.AsLearner)
 }
 

@@ -37,7 +37,7 @@ func (fc *Fence) reportLoss() {
 			}
 		}
 		var failures error
-		for _, addr := range fc.reportAddresses(newest.Site) {
+		for _, addr := range fc.reportAddresses(newest) {
 			err := fc.reportTo(addr, common)
 			if err == nil {
 				fc.Facts.LossSettled.Store(true)
@@ -55,11 +55,14 @@ func (fc *Fence) reportLoss() {
 	}
 }
 
-// reportAddresses returns the addresses of all other known nodes, beginning with those at the site home.
-func (fc *Fence) reportAddresses(home string) []string {
+// reportAddresses returns the addresses of all other known nodes, beginning with those at the home site of f.
+func (fc *Fence) reportAddresses(f epochs.Fork) []string {
 	var first, rest []string
+	if f.Contact != "" {
+		first = append(first, f.Contact)
+	}
 	for _, m := range fc.state.Members() {
-		if m.Site == home {
+		if m.Site == f.Site {
 			first = append(first, m.RaftAddr)
 		} else {
 			rest = append(rest, m.RaftAddr)

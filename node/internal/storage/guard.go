@@ -186,7 +186,7 @@ func (sg *StateGuard) WriteSnapshot(ctx context.Context, begin func(revision uin
 
 // StateError returns the reason why this node's state must not be read, or nil.
 func (sg *StateGuard) StateError() error {
-	if err := sg.Facts.FencedOff(); errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrNotReady) {
+	if err := sg.Facts.FencedOff(); errors.Is(err, command.ErrAhead) && !sg.Facts.Superseded.Load() || errors.Is(err, command.ErrNotReady) {
 		return err
 	}
 	if at := sg.Facts.Diverged(); at != 0 {
