@@ -95,7 +95,7 @@ bench-security: ## compare a cluster from holdfast init with one without TLS and
 bench-idle: ## measure the WAN traffic and the disk writes of idle nodes (needs root)
 	go test -run '^TestMeasureIdle(Disk)?$$' -count 1 -timeout 15m -v ./cluster-tests/benchmarks -measure
 
-bench-edges: ## measure 1,000 edge sites, a rollout to them, and the WAN traffic and memory of an edge (needs root)
+bench-edges: ## measure 1,000 edge sites, rollouts to them, a rebuild of their home site, and the WAN traffic and memory of an edge (needs root)
 	go test -run '^TestMeasureEdge' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure
 
 bench-leader: peers ## measure the pause in writes when the leader fails, beside etcd and Consul

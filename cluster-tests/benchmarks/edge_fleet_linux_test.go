@@ -25,14 +25,16 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
 )
 
-var fleetSize = flag.Int("edge-sites", 1000, "number of edge sites in TestMeasureEdgeFleet and TestMeasureEdgeRollout")
+var fleetSize = flag.Int("edge-sites", 1000, "number of edge sites in TestMeasureEdgeFleet")
 
 const (
 	// The load is ownRate writes per second to the prefixes of single sites, and one to the prefix that
 	// all sites hold.
 	ownRate = 100
 	// fleetWindow is the length of each measurement, and fleetOutage that of the outage.
-	fleetWindow, fleetOutage = 30 * time.Second, 30 * time.Second
+	fleetWindow, fleetOutage = 20 * time.Second, 30 * time.Second
+	// fleetRounds is the number of measurements of the delay.
+	fleetRounds = 3
 )
 
 // TestMeasureEdgeFleet measures a thousand edge sites behind two learners. The members are
@@ -42,40 +44,61 @@ func TestMeasureEdgeFleet(t *testing.T) {
 	requireMeasureFlag(t, "make bench-edges")
 	c := harness.StartCluster(t, harness.ThreeSites, harness.WithTLSOn)
 	leader := c.WaitLeader()
-	monitor(c)
+	stopMonitoring := monitor(c)
 	f := newFleet(t, c, leader)
-	leaderCost := func() time.Duration {
-		before := processorTime(c, leader)
-		writes := f.write(fleetWindow)
-		return (processorTime(c, leader) - before) / time.Duration(writes)
-	}
 	f.write(5 * time.Second) // warm up
-	alone := leaderCost()
+	alone := f.costPerWrite(leader)
 
 	began := time.Now()
-	f.start(f.stream)
+	f.start()
+	stopStreams := f.runPrograms(f.stream)
+	f.expected.Store(0)
 	fmt.Printf("\n%d edges were ready after %v\n", *fleetSize, time.Since(began).Round(time.Second))
-	f.observe(true)
-	feeders := c.Learners()
-	feedersBefore := processorTime(c, feeders[0]) + processorTime(c, feeders[1])
-	withEdges := leaderCost()
-	feeding := processorTime(c, feeders[0]) + processorTime(c, feeders[1]) - feedersBefore
-	f.awaitDelivery()
-	delays := f.observe(false)
-	p99 := delays[len(delays)*99/100]
-	fmt.Printf("from sending a write to its event at an edge, %d events: median %v, 99th percentile %v, maximum %v\n",
-		len(delays), median(delays).Round(time.Millisecond), p99.Round(time.Millisecond), delays[len(delays)-1].Round(time.Millisecond))
+	f.measureLoad(leader, alone)
+	f.measureOutage()
+	stopStreams()
+	stopMonitoring()
+	f.measureRollouts()
+	f.measureRebuild()
+}
+
+// costPerWrite applies the load for one round, and returns a node's CPU time per write.
+func (f *fleet) costPerWrite(n *harness.Node) time.Duration {
+	before := processorTime(f.c, n)
+	writes := f.write(fleetWindow)
+	return (processorTime(f.c, n) - before) / time.Duration(writes)
+}
+
+// measureLoad measures the delay to the edges, and the members' CPU time. alone is the leader's cost of a write without edges.
+func (f *fleet) measureLoad(leader *harness.Node, alone time.Duration) {
+	feeders := f.c.Learners()
+	feedersTime := func() time.Duration { return processorTime(f.c, feeders[0]) + processorTime(f.c, feeders[1]) }
+	var medians, tails []time.Duration
+	var withEdges, feeding time.Duration
+	for round := range fleetRounds {
+		before := feedersTime()
+		withEdges += f.costPerWrite(leader) / fleetRounds
+		feeding += (feedersTime() - before) / fleetRounds
+		f.awaitDelivery()
+		delays := f.takeDelays()
+		medians, tails = append(medians, median(delays)), append(tails, delays[len(delays)*99/100])
+		fmt.Printf("round %d, %d events: median %.0f ms, 99th percentile %.0f ms, maximum %.0f ms\n",
+			round+1, len(delays), millis(medians[round]), millis(tails[round]), millis(slices.Max(delays)))
+	}
+	fmt.Printf("from sending a write to its event at an edge, as the median of the rounds: median %.0f ms, 99th percentile %.0f ms\n", millis(median(medians)), millis(median(tails)))
 	fmt.Printf("the two learners together used %.2f CPUs\n", feeding.Seconds()/fleetWindow.Seconds())
-
-	caughtUp := f.reconnect()
-	fmt.Printf("all edges had caught up %v after an outage of %v; %d of %d writes at home failed\n", caughtUp.Round(100*time.Millisecond), fleetOutage, f.failed.Load(), f.writes.Load())
-
-	f.stop()
-	alone = (alone + leaderCost()) / 2
 	ratio := float64(withEdges) / float64(alone)
 	fmt.Printf("the leader's CPU time per write: %v with the edges, %v without (%.2f times)\n", withEdges.Round(time.Microsecond), alone.Round(time.Microsecond), ratio)
-	if p99 > time.Second || ratio > 1.1 || caughtUp > time.Minute || f.failed.Load() > 0 {
-		t.Error("a figure misses its target: 1 s for the 99th percentile, 1.1 times the CPU time, 60 s to catch up, and no failed write")
+	if median(tails) > time.Second || ratio > 1.1 {
+		f.t.Error("a figure misses its target: 1 s for the 99th percentile, and 1.1 times the CPU time")
+	}
+}
+
+func (f *fleet) measureOutage() {
+	caughtUp := f.reconnect()
+	fmt.Printf("all edges had caught up %v after an outage of %v; %d of %d writes at home failed\n", caughtUp.Round(100*time.Millisecond), fleetOutage, f.failed.Load(), f.writes.Load())
+	if caughtUp > time.Minute || f.failed.Load() > 0 {
+		f.t.Error("a figure misses its target: 60 s to catch up, and no failed write")
 	}
 }
 
@@ -84,7 +107,6 @@ type fleet struct {
 	t      *testing.T
 	c      *harness.Cluster
 	home   *client.Client
-	stop   func()
 	wan    wanGate
 	offset int // the site that gets the next write
 
@@ -93,9 +115,8 @@ type fleet struct {
 	// edges' streams have delivered. Both count from the start of the edges.
 	expected, delivered atomic.Int64
 
-	mu        sync.Mutex
-	observing bool            // guarded by mu
-	delays    []time.Duration // guarded by mu
+	mu     sync.Mutex
+	delays []time.Duration // guarded by mu
 }
 
 func newFleet(t *testing.T, c *harness.Cluster, leader *harness.Node) *fleet {
@@ -106,27 +127,37 @@ func newFleet(t *testing.T, c *harness.Cluster, leader *harness.Node) *fleet {
 	return &fleet{t: t, c: c, home: home}
 }
 
-// start starts the edges and runs program at each. It returns when all programs are ready.
-func (f *fleet) start(program func(ctx context.Context, site int, c *client.Client, ready func())) {
+// start starts the edges, which run until the test ends.
+func (f *fleet) start() {
 	// Each real edge has a disk of its own, so a thousand of them must not share the voters' disk.
 	dir, err := os.MkdirTemp("/dev/shm", "hf-edges-")
 	f.c.Must(err)
-	ctx, cancel := context.WithCancel(f.t.Context())
-	var running, open sync.WaitGroup
-	f.stop = sync.OnceFunc(func() {
-		cancel()
+	var running sync.WaitGroup
+	f.t.Cleanup(func() {
 		running.Wait()
 		_ = os.RemoveAll(dir)
 	})
-	f.t.Cleanup(f.stop)
 	for i := range *fleetSize {
 		cfg := f.edgeConfig(i, dir)
 		running.Go(func() {
-			if err := agent.Run(ctx, cfg, agent.Host{Dial: f.wan.dial, Log: io.Discard}); err != nil {
+			if err := agent.Run(f.t.Context(), cfg, agent.Host{Dial: f.wan.dial, Log: io.Discard}); err != nil {
 				f.t.Errorf("%s: %v", cfg.Node, err)
 			}
 		})
-		c, err := client.New(client.Config{Addresses: []string{cfg.HTTP}})
+	}
+}
+
+// runPrograms runs program at each edge until stop is called. It returns when all programs are ready.
+func (f *fleet) runPrograms(program func(ctx context.Context, site int, c *client.Client, ready func())) (stop func()) {
+	ctx, cancel := context.WithCancel(f.t.Context())
+	var running, open sync.WaitGroup
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	f.t.Cleanup(stop)
+	for i := range *fleetSize {
+		c, err := client.New(client.Config{Addresses: []string{edgeHost(i) + ":8500"}})
 		f.c.Must(err)
 		open.Add(1)
 		running.Go(func() {
@@ -137,11 +168,13 @@ func (f *fleet) start(program func(ctx context.Context, site int, c *client.Clie
 		})
 	}
 	open.Wait()
-	f.expected.Store(0)
+	return stop
 }
 
+func edgeHost(site int) string { return fmt.Sprintf("127.1.%d.%d", site/250, 1+site%250) }
+
 func (f *fleet) edgeConfig(i int, dir string) agent.Config {
-	host, site := fmt.Sprintf("127.1.%d.%d", i/250, 1+i%250), fmt.Sprint("shop-", i)
+	host, site := edgeHost(i), fmt.Sprint("shop-", i)
 	cfg := agent.Config{
 		Node: site + "-a", Site: site, Role: command.RoleEdge, DataDir: filepath.Join(dir, site), Datacenter: "dc1", Version: "bench",
 		HTTP: host + ":8500", AdvertiseHTTP: host + ":8500", Raft: host + ":8300", AdvertiseRaft: host + ":8300",
@@ -181,17 +214,16 @@ func (f *fleet) deliver(value []byte) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.observing {
-		f.delays = append(f.delays, time.Since(sent))
-	}
+	f.delays = append(f.delays, time.Since(sent))
 }
 
-// observe turns the recording of delays on or off, and returns the delays so far in ascending order.
-func (f *fleet) observe(on bool) []time.Duration {
+// takeDelays returns the delays since the last call, in ascending order.
+func (f *fleet) takeDelays() []time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.observing = on
-	return slices.Sorted(slices.Values(f.delays))
+	delays := slices.Sorted(slices.Values(f.delays))
+	f.delays = nil
+	return delays
 }
 
 // write applies the load for the given time, and returns the number of writes.

@@ -12,10 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// TestMeasureEdgeLatency measures the time from the acknowledgement of a lone change at home to its event at
-// a learner and at an edge, each behind a link with a delay of 50 ms each way. Run it with make bench-edges.
-func TestMeasureEdgeLatency(t *testing.T) {
-	requireMeasureFlag(t, "make bench-edges")
+// measureEdgeLatency measures the time from the acknowledgement of a lone change at home to its event at
+// a learner and at an edge, each behind a link with a delay of 50 ms each way.
+func measureEdgeLatency(t *testing.T) {
 	const (
 		key, changes      = "config/prices", 41
 		roundTrip, target = 100 * time.Millisecond, 60 * time.Millisecond

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -26,18 +25,19 @@ const (
 	rolloutLimit = 5 * time.Minute
 )
 
-// TestMeasureEdgeRollout measures rollouts to the fleet of TestMeasureEdgeFleet. Each version changes
-// all keys. Run it with make bench-edges.
-func TestMeasureEdgeRollout(t *testing.T) {
-	requireMeasureFlag(t, "make bench-edges")
-	c := harness.StartCluster(t, harness.ThreeSites, harness.WithTLSOn)
-	f := &rolloutFleet{fleet: newFleet(t, c, c.WaitLeader()), programs: make([]siteProgram, *fleetSize)}
-	f.start(func(ctx context.Context, site int, c *client.Client, ready func()) {
-		f.programs[site].run(ctx, t, site, c, ready)
+// measureRollouts measures rollouts in which each version changes all keys.
+func (f *fleet) measureRollouts() {
+	r := &rolloutFleet{fleet: f, programs: make([]siteProgram, *fleetSize)}
+	stop := f.runPrograms(func(ctx context.Context, site int, c *client.Client, ready func()) {
+		r.programs[site].run(ctx, f.t, site, c, ready)
 	})
+	defer stop()
+	r.measure()
+}
 
-	c.Wait(rolloutLimit, "a report from each site", func() bool {
-		reports, err := f.home.Reports(t.Context(), "shops/")
+func (f *rolloutFleet) measure() {
+	f.c.Wait(rolloutLimit, "a report from each site", func() bool {
+		reports, err := f.home.Reports(f.t.Context(), "shops/")
 		return err == nil && len(reports) == len(f.programs)
 	})
 
@@ -60,7 +60,7 @@ func TestMeasureEdgeRollout(t *testing.T) {
 	atHome, atEdges := f.failInLastWave('c', 'b')
 	fmt.Printf("from the first failure report, with all sites written: rolled back at home after %.1f s, and at all edges after %.1f s\n", atHome.Seconds(), atEdges.Seconds())
 	if slowest > 30*time.Second || atHome > 5*time.Second {
-		t.Error("a figure misses its target: 30 s beyond the bake times, and 5 s for the rollback at home")
+		f.t.Error("a figure misses its target: 30 s beyond the bake times, and 5 s for the rollback at home")
 	}
 }
 
@@ -179,7 +179,7 @@ func (p *siteProgram) run(ctx context.Context, t *testing.T, site int, edge *cli
 		}
 		return err
 	}
-	for deadline := time.Now().Add(rolloutLimit); retry.Sleep(ctx, 250*time.Millisecond); { // the edge may still be starting
+	for deadline := time.Now().Add(rolloutLimit); retry.Sleep(ctx, 250*time.Millisecond); {
 		if err := edge.Follow(ctx, p.prefix, apply, client.Stale()); ctx.Err() == nil && time.Now().After(deadline) {
 			t.Errorf("cannot follow %s: %v", p.prefix, err)
 			return

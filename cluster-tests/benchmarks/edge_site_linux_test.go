@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,10 +15,38 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// TestMeasureEdgeSite measures the WAN traffic of sites with 1, 3 and 10 edges, when idle and under
-// load, with default settings, TLS, Prometheus and an open web UI. Run it with make bench-edges.
+// TestMeasureEdgeSite measures the WAN traffic, latency and memory of single sites. The idle case takes longest and
+// needs hardly any CPU time, so the others run beside it, each with its own cluster. Run it with make bench-edges.
 func TestMeasureEdgeSite(t *testing.T) {
 	requireMeasureFlag(t, "make bench-edges")
+	var idle sync.WaitGroup
+	defer idle.Wait()
+	idle.Go(func() { t.Run("idle", measureIdleSites) })
+	t.Run("writes", measureBusySites)
+	t.Run("latency", measureEdgeLatency)
+	t.Run("memory", measureEdgeMemory)
+}
+
+func measureIdleSites(t *testing.T) {
+	if measureSiteTraffic(t, "idle", func(*client.Client) { time.Sleep(2 * idleWindow) }).megabytesPerDay() > 10 {
+		t.Error("an idle edge costs more than 10 MB a day")
+	}
+}
+
+func measureBusySites(t *testing.T) {
+	measureSiteTraffic(t, "one write a second", func(home *client.Client) {
+		for range int(idleWindow.Seconds()) {
+			if _, _, err := home.Put(t.Context(), "config/prices", harness.RandomValue()); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+// measureSiteTraffic compares the WAN traffic of sites with 1, 3 and 10 edges during run, with default settings,
+// TLS, Prometheus and an open web UI. It returns that of the first.
+func measureSiteTraffic(t *testing.T, load string, run func(home *client.Client)) wanTraffic {
 	sizes := []int{1, 3, 10}
 	specs := slices.Clone(harness.Voters)
 	for _, size := range sizes {
@@ -34,36 +63,23 @@ func TestMeasureEdgeSite(t *testing.T) {
 	c, home := harness.StartShops(t, specs, harness.InLab(l))
 	monitor(c)
 	keepUIOpen(c)
-	measure := func(load string, run func()) []wanTraffic {
-		traffic := measureSites(l, shops, run)
-		for i, size := range sizes {
-			ratio := traffic[i].megabytesPerDay() / traffic[0].megabytesPerDay()
-			fmt.Printf("%s, %2d edges: %v (%.2f times)\n", load, size, traffic[i], ratio)
-			if ratio > 1.15 {
-				t.Errorf("%s, a site with %d edges uses more than 1.15 times the traffic of one with 1", load, size)
-			}
-		}
-		return traffic
-	}
-	fmt.Println()
 	time.Sleep(idleSettle)
-	if idle := measure("idle", func() { time.Sleep(2 * idleWindow) }); idle[0].megabytesPerDay() > 10 {
-		t.Error("an idle edge costs more than 10 MB a day")
-	}
-	measure("one write a second", func() {
-		for range int(idleWindow.Seconds()) {
-			_, _, err := home.Put(t.Context(), "config/prices", harness.RandomValue())
-			c.Must(err)
-			time.Sleep(time.Second)
+	traffic := measureSites(l, shops, func() { run(home) })
+	fmt.Println()
+	for i, size := range sizes {
+		ratio := traffic[i].megabytesPerDay() / traffic[0].megabytesPerDay()
+		fmt.Printf("%s, %2d edges: %v (%.2f times)\n", load, size, traffic[i], ratio)
+		if ratio > 1.15 {
+			t.Errorf("%s, a site with %d edges uses more than 1.15 times the traffic of one with 1", load, size)
 		}
-	})
+	}
+	return traffic[0]
 }
 
-// TestMeasureEdgeMemory measures the memory of an edge with 10,000 keys. The limit applies to its own
+// measureEdgeMemory measures the memory of an edge with 10,000 keys. The limit applies to its own
 // (anonymous) memory, because the kernel can reclaim the mapped pages of the binary and of the replica
-// file. Run it with make bench-edges.
-func TestMeasureEdgeMemory(t *testing.T) {
-	requireMeasureFlag(t, "make bench-edges")
+// file.
+func measureEdgeMemory(t *testing.T) {
 	const keys, limit = 10_000, 16 << 20
 	c, home := harness.StartShops(t, append(slices.Clone(harness.Voters), harness.Spec{Name: "a", Site: "shop-1", Home: false, Role: command.RoleEdge}))
 	edge := c.Node("a")

@@ -21,14 +21,20 @@ const (
 	uiRefresh                  = 2 * time.Second
 )
 
-// monitor monitors the cluster as the manual recommends, until the test ends: Prometheus at the home site
+// monitor monitors the cluster as the manual recommends, until stop is called or the test ends: Prometheus at the home site
 // scrapes every member, but no edge. In a lab, its requests cross the WAN.
-func monitor(c *harness.Cluster) {
+func monitor(c *harness.Cluster) (stop func()) {
+	var stops []func()
 	for _, n := range c.Nodes {
 		if n.Home {
-			poll(c, n, homeScrapes, "/metrics")
+			stops = append(stops, poll(c, n, homeScrapes, "/metrics"))
 		} else if n.Role != command.RoleEdge {
-			poll(c, n, remoteScrapes, "/metrics")
+			stops = append(stops, poll(c, n, remoteScrapes, "/metrics"))
+		}
+	}
+	return func() {
+		for _, stop := range stops {
+			stop()
 		}
 	}
 }
@@ -47,7 +53,7 @@ func keepUIOpen(c *harness.Cluster) {
 }
 
 // poll requests paths from a node in every period, on one connection and with compression.
-func poll(c *harness.Cluster, n *harness.Node, period time.Duration, paths ...string) {
+func poll(c *harness.Cluster, n *harness.Node, period time.Duration, paths ...string) (stop func()) {
 	transport := &http.Transport{}
 	if c.Lab != nil {
 		home := routeFromHome(c.Lab, c.Voters()[0], n)
@@ -69,11 +75,12 @@ func poll(c *harness.Cluster, n *harness.Node, period time.Duration, paths ...st
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var polling sync.WaitGroup
-	c.T.Cleanup(func() {
+	stop = func() {
 		cancel()
 		polling.Wait()
 		transport.CloseIdleConnections()
-	})
+	}
+	c.T.Cleanup(stop)
 	polling.Go(func() {
 		for next := time.Now(); retry.Sleep(ctx, time.Until(next)); next = next.Add(period) {
 			for _, path := range paths {
@@ -81,6 +88,7 @@ func poll(c *harness.Cluster, n *harness.Node, period time.Duration, paths ...st
 			}
 		}
 	})
+	return stop
 }
 
 // routeFromHome makes the host of a voter reach the client port of a node through the nodes' network, whose
