@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/recovery"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -123,7 +125,7 @@ func (ss *session) plan(ctx context.Context, p *protocol.Position, confirmed boo
 	}
 	if result.Target != nil {
 		f.head = *result.Target
-		result.LostAfter = o.Catalog.Cluster().Outages.LostAfter(p.Head.Revision, p.Head.Wall)
+		result.LostAfter = cmp.Or(o.Catalog.Cluster().Outages.LostAfter(p.Head.Revision, p.Head.Wall), result.LostAfter)
 	} else if f.complete = slices.Equal(p.Held, o.Subset); f.complete {
 		f.acked = Progress{Revision: p.Head.Revision, Catalog: p.Catalog, Generation: o.Generation, subset: o.Subset}
 	}
@@ -172,8 +174,11 @@ func isAheadOf(p *protocol.Position, o *Offer) bool {
 func planFor(p *protocol.Position, o *Offer, confirmed, canFollow bool) (protocol.Plan, error) {
 	at := p.Head.Revision
 	history := recovery.History{Revision: o.Head.Revision, Forks: o.Catalog.Cluster().Forks, LineageAt: o.View.LineageAt}
-	standing := history.Compare(recovery.Position{Revision: at, Lineage: recovery.Hex(p.Head.Lineage)}).Standing
-	comparable, lost := standing == recovery.Shared, standing == recovery.Lost || isAheadOf(p, o) || o.View.Given(at) != nil
+	found := history.Compare(recovery.Position{Revision: at, Lineage: recovery.Hex(p.Head.Lineage)})
+	comparable, lost := found.Standing == recovery.Shared, found.Standing == recovery.Lost || isAheadOf(p, o) || o.View.Given(at) != nil
+	if fork, _ := epochs.ForkAfter(history.Forks, p.Head.Epoch); at > 0 && fork.Succeeds > p.Head.Epoch {
+		lost = true // the backup did not record where the edge's epoch ended, so the edge compares its keys
+	}
 	// Without lineages, only the time shows that the edge has seen a newer history than this node,
 	// such as the one after a rollback of the home site.
 	doubtful := !comparable && p.Head.Wall > o.Head.Wall
@@ -187,7 +192,7 @@ func planFor(p *protocol.Position, o *Offer, confirmed, canFollow bool) (protoco
 			// edge's clients start over instead of resuming at such a revision.
 			target.Oldest = target.Revision
 		}
-		return protocol.Plan{Target: &target, Lost: true}, nil
+		return protocol.Plan{Target: &target, Lost: true, LostAfter: found.Common}, nil
 	case at == 0 || at < max(o.Head.Oldest, o.Head.Restored, o.unfilledUpTo(p.Held)):
 		return protocol.Plan{Target: &target}, nil
 	case o.Deferred.Hides(at):
