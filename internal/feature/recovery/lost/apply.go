@@ -45,6 +45,10 @@ func (p *Plan) Apply(ctx context.Context) error {
 	}
 	// Sites may have set the same writes aside. If the token may not ask them, their warnings stay.
 	if others, err := newGathered(ctx, p.c, Options{}); err == nil && others.gatherSites(ctx) == nil && others.Compare(ctx) == nil {
+		for _, k := range others.Keys {
+			own := p.byKey[k.Key]
+			k.untouched = k.untouched && (own == nil || own.Revision < k.Revision)
+		}
 		_ = others.settleRecovered(ctx)
 	}
 	return nil

@@ -198,8 +198,10 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 // beginsEpoch reports whether an interval starts with the jump in revisions that a site promotion
 // causes.
 func beginsEpoch(i *command.Interval) bool {
-	return i.First.Revision > i.Follows && (i.First.Revision-i.Follows)%(1<<32) == 0
+	return isEpochJump(i.Follows, i.First.Revision)
 }
+
+func isEpochJump(from, to uint64) bool { return to > from && (to-from)%(1<<32) == 0 }
 
 // keepsKeys reports whether next begins with a site promotion, or with an advance of revisions at the end
 // of prev. Unlike a restore, neither changes any key.

@@ -227,7 +227,7 @@ func (k *Key) checkHistory(ctx context.Context, c *client.Client) error {
 		k.Conflict = "changed since"
 	case len(changes) > 0 && changes[0].Index > k.fork:
 		k.Conflict = "deleted since"
-	case meta.Oldest > k.fork:
+	case meta.Oldest > k.fork && !isEpochJump(k.fork, meta.Oldest): // a successor has no history from before its epoch
 		k.Conflict = "history is too short to show whether it was deleted since"
 	}
 	return nil

@@ -63,8 +63,10 @@ type Plan struct {
 	byKey    map[string]*Key
 	journals []*journalSource
 	sites    []*witness
-	locks    Locks
-	required lostRequirements
+	// unreached is set if the files of a node could not be fetched.
+	unreached error
+	locks     Locks
+	required  lostRequirements
 }
 
 // New returns an empty plan. Add journals first, then files, and then call Compare.

@@ -18,7 +18,7 @@ func (p *Plan) Dismiss(ctx context.Context) error {
 	done := p.acknowledge(ctx, func(l command.Loss) bool {
 		return slices.ContainsFunc(shown, func(o command.Loss) bool { return samePoint(o.Last, l.Last) })
 	})
-	if err := p.settleSites(ctx, p.sites); err != nil || done {
+	if err := cmp.Or(p.settleSites(ctx, p.sites), p.unreached); err != nil || done {
 		return err
 	}
 	return problem.New("review holdfast backup status, and run holdfast backup acknowledge", "the backup or a journal still reports lost writes")
@@ -28,7 +28,7 @@ func (p *Plan) Dismiss(ctx context.Context) error {
 func (p *Plan) isRecovered(w *witness) bool {
 	return !w.partial && !slices.ContainsFunc(w.keys, func(name string) bool {
 		k := p.byKey[name]
-		return k != nil && (k.Conflict != "" || k.Action != "none" && !k.written)
+		return k != nil && (k.Conflict != "" || !k.written && (k.Action != "none" || k.untouched))
 	})
 }
 

@@ -50,6 +50,7 @@ func (p *Plan) gatherSites(ctx context.Context) error {
 		for i, node := range nodes {
 			if errs[i] != nil {
 				p.unread(node, errs[i])
+				p.unreached = fmt.Errorf("%s still warns of its file: %w", node, errs[i])
 			}
 			for _, f := range files[i] {
 				w := &witness{name: node, file: f.name}
