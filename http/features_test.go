@@ -1,6 +1,7 @@
 package http_test
 
 import (
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/feature/backup"
 	"github.com/holdfast-db/holdfast/internal/feature/copying"
@@ -47,6 +48,7 @@ func init() {
 		rollouts.AddRoutes(s, leader, reports)
 
 		// Recovery.
+		recovery.AddSurveyRoutes(s, &recovery.Member{View: func() (command.View, error) { return nil, command.ErrNotReady }})
 		recovery.AddRoutes(s, n.(recovery.Promoter))
 	}
 }

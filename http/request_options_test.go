@@ -147,6 +147,8 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/operator/lost-security":        "cas",
 	"POST /v1/operator/lock-pause":             "",
 	"POST /v1/operator/advance-revision":       "after",
+	"GET /v1/operator/recovery":                "",
+	"PUT /v1/operator/recovery/secret":         "",
 	"POST /v1/operator/promote-site":           "",
 	"GET /v1/operator/readmissions":            boundedRead,
 	"PUT /v1/operator/readmissions":            "",

@@ -72,6 +72,7 @@ var declaredCommands = map[string]commandFlags{
 	"acl token create": {notEmpty: "site from root read-prefix write-prefix"}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {},
 	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output data-dir datacenter identity-file key"},
 	"backup journal": {notEmpty: "recipient to"}, "backup journal forget": {}, "backup journal print": {}, "backup journal recover": {}, "backup journal verify": {}, "backup journal write": {notEmpty: "recipient"}, "backup journals": {},
+	"recover":          {notEmpty: "config from identity-file tls-secret-file"},
 	"snapshot inspect": {}, "snapshot restore": {}, "snapshot save": {},
 	"copy compare": {notEmpty: "except"}, "migrate to": {notEmpty: "except to"}, "migrate from": {notEmpty: "except from"},
 	"copy send": {notEmpty: "except to keys file"}, "copy mirror": {notEmpty: "except to from"}, "copy mirrors": {}, "copy mirrors release": {},

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/client"
@@ -97,7 +98,10 @@ func (m *Member) putSecret(x *http.Exchange) error {
 	if hasQuorum(s.Members) {
 		return command.ErrHomeReachable.With("a majority of its voters is reachable, so this node needs no secret")
 	}
-	return x.ReplyOrFail(true, m.AdoptSecret(secret))
+	if err = m.AdoptSecret(secret); errors.Is(err, command.ErrNoTarget) {
+		return http.BadRequest(err.Error())
+	}
+	return x.ReplyOrFail(true, err)
 }
 
 // maxSecretFile bounds the work of deriving a CA from each line.

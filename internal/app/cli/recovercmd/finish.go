@@ -1,8 +1,148 @@
 package recovercmd
 
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/display"
+	"github.com/holdfast-db/holdfast/internal/app/cli/lostwrites"
+	"github.com/holdfast-db/holdfast/internal/app/cli/review"
+	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// reportTimeout is how long the nodes may take to report that a condition has ended.
+const reportTimeout = 15 * time.Second
+
+// finish offers the lost writes of a cluster that has a quorum, and lists the remaining steps.
 func (r *run) finish() error {
-	if r.dryRun {
-		return r.rehearse()
+	ctx := r.cmd.Context()
+	c, err := r.open(r.currentAddresses()...)
+	if err != nil {
+		return err
 	}
-	return errQuorum()
+	defer c.Close()
+	p, err := lost.Gather(ctx, c, lost.Options{
+		Locations: r.from, IdentityFile: r.files.IdentityFile, Force: r.force, Strict: cliutil.Strict(), Notes: r.cmd.ErrOrStderr(),
+	})
+	switch {
+	case r.dryRun && (err != nil || !p.Pending()):
+		if err != nil {
+			cliutil.Warner(r.cmd)("cannot look for lost writes: " + err.Error())
+		}
+		return r.rehearse()
+	case err != nil:
+		return err
+	case !p.Pending() && r.result.Epoch == 1 && !r.endPause:
+		return cmp.Or(r.showSteps(c, nil), errQuorum())
+	}
+	r.result.Action, r.result.Lost = "finish", p
+	if err := r.settle(p); err != nil || r.dryRun {
+		return cmp.Or(err, r.showSteps(c, nil))
+	}
+	var ended []*condition.Kind
+	unsettled := r.unsettled(p)
+	if p.Pending() && unsettled == nil {
+		ended = append(ended, condition.WritesUnrecovered, condition.ChangesSetAside)
+	}
+	if r.endPause {
+		if _, err := c.SetLockPause(ctx, 0); err != nil {
+			return err
+		}
+		r.say("Locks are granted again.")
+		ended = append(ended, condition.LocksPaused, condition.LocksWithheld)
+	}
+	if err := cmp.Or(r.showSteps(c, ended), unsettled); err != nil {
+		return err
+	}
+	if r.result.Done = len(r.result.Steps) == 0; r.result.Done {
+		r.say("No step remains. holdfast doctor reports any site that returns with lost writes later.")
+	}
+	return nil
+}
+
+// currentAddresses returns the client ports that have responded from the latest epoch, beginning with the voters.
+func (r *run) currentAddresses() (addresses []string) {
+	for _, m := range r.result.Members {
+		switch report := r.reportOf(m.ID); {
+		case report.Epoch != r.result.Epoch:
+		case m.Voter:
+			addresses = slices.Insert(addresses, 0, report.Address)
+		default:
+			addresses = append(addresses, report.Address)
+		}
+	}
+	if len(addresses) == 0 {
+		return r.surveyor.Addresses
+	}
+	return addresses
+}
+
+// settle shows the lost writes, and applies or dismisses them once the operator agrees.
+func (r *run) settle(p *lost.Plan) error {
+	if !r.conn.JSON {
+		if err := lostwrites.Print(r.cmd, p.Keys); err != nil {
+			return err
+		}
+	}
+	for _, why := range p.Unread {
+		cliutil.Warner(r.cmd)(why)
+	}
+	if r.dismiss && p.Pending() {
+		if _, err := review.Confirm(r.cmd, command.Plan{}, "give up these lost writes"); err != nil || r.dryRun {
+			return err
+		}
+		return p.Dismiss(r.cmd.Context())
+	}
+	ctx, err := review.Confirm(r.cmd, p.Effects, p.Action())
+	if err != nil || r.dryRun {
+		return err
+	}
+	if err := p.Apply(ctx); err != nil {
+		return lostwrites.WithStatus(err)
+	}
+	writes, conflicts := lost.Count(p.Keys)
+	r.say("Recovered %s; %s.", units.Plural(writes, "key"), units.Plural(conflicts, "conflict"))
+	return nil
+}
+
+// unsettled returns an error if lost writes remain after settle.
+func (r *run) unsettled(p *lost.Plan) error {
+	if r.dismiss {
+		return nil
+	}
+	if err := cmp.Or(p.Conflicts(), p.Incomplete); err != nil || len(p.Unread) == 0 {
+		return err
+	}
+	return problem.New("follow the warnings and run the command again, or give the writes up with --dismiss", "some lost writes could not be read")
+}
+
+// showSteps lists the conditions that need an operator, after a short wait for those that this run has ended.
+func (r *run) showSteps(c *client.Client, ended []*condition.Kind) error {
+	for began := time.Now(); ; {
+		all, _, err := c.Conditions(r.cmd.Context())
+		if err != nil {
+			return err
+		}
+		r.result.Steps = lost.Steps(all.Conditions)
+		outdated := all.Partial || slices.ContainsFunc(ended, func(k *condition.Kind) bool { return slices.ContainsFunc(r.result.Steps, k.Is) })
+		if outdated && time.Since(began) < reportTimeout && retry.Sleep(r.cmd.Context(), pollInterval) {
+			continue
+		}
+		if len(r.result.Steps) > 0 {
+			r.say("\nRemaining steps:\n%s", strings.TrimRight(display.Conditions(r.result.Steps), "\n"))
+		}
+		if all.Partial {
+			return problem.New("run holdfast doctor", "cannot list all remaining steps, because no leader responds")
+		}
+		return nil
+	}
 }

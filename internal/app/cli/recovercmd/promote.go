@@ -27,7 +27,7 @@ func (r *run) promote() error {
 	choice, err := r.result.ChooseLearner(r.site, r.obstacle)
 	if err != nil {
 		from, _ := r.result.ChooseArchive()
-		return problem.New("add a learner's address to --http-addr, or rebuild on a voter's host with holdfast recover --config holdfast.yaml --from "+
+		return problem.New("if a learner survives, list it in --http-addr; otherwise rebuild on a voter's host with holdfast recover --config holdfast.yaml --from "+
 			cliutil.ShellQuote(cmp.Or(from.Source, "BACKUP")), "%w", err)
 	}
 	seed := choice.Seed

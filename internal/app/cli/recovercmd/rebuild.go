@@ -94,7 +94,7 @@ func resetUnjoined(path string) error {
 	defer dir.Close()
 	id = dir.Identity() // the node may have run until now
 	hasData := id.ClusterID != ""
-	if !hasData && id.HasState {
+	if !hasData && id.LogStore != "" {
 		err = agent.WithReplayedState(dir, id, func(s *store.State) error {
 			hasData = s.Head().Cluster.ID != ""
 			return nil

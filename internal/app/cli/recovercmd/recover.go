@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/recovery"
+	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -44,7 +45,8 @@ type result struct {
 	recovery.Situation
 	Promotion, Rebuild *recovery.Choice `json:",omitempty"`
 	// Missing lists the reasons why a rehearsed recovery would fail.
-	Missing []string `json:",omitempty"`
+	Missing []string   `json:",omitempty"`
+	Lost    *lost.Plan `json:",omitempty"`
 	// Steps lists the conditions that still need an operator.
 	Steps []command.Condition `json:",omitempty"`
 }
