@@ -35,7 +35,7 @@ func TestEdges_ReportsASetAsideFileDespiteAWrongClock(t *testing.T) {
 		restartWithSkew(0, to1970, shop)
 		w.within(3*time.Minute, "both problems are reported", func() bool {
 			_, body := n1.request(http.MethodGet, "/v1/edges", "", "", "")
-			return strings.Contains(body, "nodes collect") && strings.Contains(body, "clock")
+			return strings.Contains(body, "set-aside-") && strings.Contains(body, "clock")
 		})
 	})
 }
