@@ -107,7 +107,12 @@ func TestJournalRecover_DoesNotCountExpiryAsAChange(t *testing.T) {
 func TestJournalRecover_ObjectsAtANodeThatCannotReportDeletesAndRenewals(t *testing.T) {
 	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, reports := range []bool{false, true} {
-		clitest.NewStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+		clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+			if r.Method != http.MethodGet {
+				w.Header().Set("Content-Type", "application/json")
+				fmt.Fprint(w, `{"HasSchemas":false}`)
+				return true
+			}
 			if w.Header().Set("X-Consul-Index", "9"); reports {
 				w.Header().Set("X-Holdfast-Touched", "0")
 			}
