@@ -123,7 +123,7 @@ func TestRecoveryGuide_RebuildsFromTheBackup(t *testing.T) {
 	g := readRecoveryGuide(t)
 	runInitScript(t, g.loseHome(t)+`
 cp -Rp cluster/n1 "$top/hosts/"
-`+g.rebuild+`
+env -i PATH="$PATH" `+g.rebuild+`
 start n1 n2 n3 e1
 eventually voters 3
 `+g.finish("n1 n2 n3 e1"))
