@@ -66,6 +66,9 @@ func (r *run) finish() error {
 	if r.result.Done = len(r.result.Steps) == 0; r.result.Done {
 		r.say("No step remains. holdfast doctor reports any site that returns with lost writes later.")
 	}
+	if voters := slices.DeleteFunc(slices.Clone(r.result.Members), func(m command.Standing) bool { return !m.Voter }); len(voters) < 3 {
+		r.say("With %s, the cluster tolerates no failure. Add more with holdfast init add --voter.", units.Plural(len(voters), "voter"))
+	}
 	return nil
 }
 
