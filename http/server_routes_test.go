@@ -37,7 +37,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	switch {
 	case area == "journals", area == "backup" && method == "GET", area == "journal" && method == "DELETE", strings.HasPrefix(path, "/v1/backup/losses"):
 		area = "operator"
-	case area == "journal", area == "backup", area == "restore", strings.Contains(path, "/set-aside"):
+	case area == "journal", area == "backup", area == "restore", path == "/v1/operator/recovery/secret", strings.Contains(path, "/set-aside"):
 		area = "snapshot"
 	case area == "undo":
 		area = "kv"
@@ -77,6 +77,8 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		right += readAll
 	case path == "/v1/restore/{prefix}":
 		right += `key_prefix "" { policy = "write" } `
+	case strings.HasPrefix(path, "/v1/operator/recovery"): // they are steps of a promotion
+		right = strings.TrimPrefix(right, `operator = "read" `) + `operator = "write" `
 	case path == "/v1/backup" && method != "GET": // it changes a cluster setting
 		right += `operator = "write" `
 	}

@@ -675,7 +675,7 @@ groups:
           severity: critical
       - alert: HoldfastNodeNotReady
         annotations:
-          description: mount its data volume and restart it, or start the voters that have data; if the data is lost, see "Disaster recovery" in the manual
+          description: mount its data volume and restart it, or start the voters that have data; if the data is lost, stop it and run holdfast recover
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#started_without_data
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the voter has started without its data, and waits for the cluster that has already formed'
         expr: |-
@@ -701,7 +701,7 @@ groups:
           severity: critical
       - alert: HoldfastNoLeader
         annotations:
-          description: start a majority of the voters, or repair the network between them; if the home site is lost for good, see holdfast operator promote-site --help
+          description: start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#no_quorum
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the voters have no leader, so writes fail'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="no_quorum"})
@@ -711,7 +711,7 @@ groups:
           severity: critical
       - alert: HoldfastWarning
         annotations:
-          description: run holdfast backup journal recover on each set-aside-*.jsonl in the node's data directory, then move the set-aside files away; holdfast nodes collect fetches those of edges
+          description: run holdfast recover to review and apply them, or holdfast recover --dismiss to give them up
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#changes_set_aside
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node has set aside changes that the cluster may have lost'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="changes_set_aside"})
@@ -1255,7 +1255,7 @@ groups:
           severity: critical
       - alert: HoldfastWarning
         annotations:
-          description: recover them, and repeat the changes of settings, such as revocations, that the command names; to dismiss the rest, run holdfast backup acknowledge NAME
+          description: run holdfast recover, and repeat the changes of settings, such as revocations, that it names; to give up the rest, run holdfast recover --dismiss
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#writes_unrecovered
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the backup or journal has writes that the cluster lost in a rollback or a site promotion'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="writes_unrecovered"})
