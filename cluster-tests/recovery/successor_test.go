@@ -105,6 +105,8 @@ func TestSuccessor_LearnersFollowTwice(t *testing.T) {
 	c.WaitInSync(time.Minute, c.Others(stolen)...)
 	c.Start(stolen)
 	c.Must(stolen.AwaitExit(time.Minute))
+	stolen.ExitExpected = true
+	c.AwaitLog(stolen, "locked out")
 }
 
 func TestSuccessor_FencesOldVotersAndRejectsARival(t *testing.T) {

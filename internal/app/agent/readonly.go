@@ -122,7 +122,11 @@ func (r *readOnlyRun) run() (err error) {
 	if r.start(r.newNode) {
 		if r.info.replacing {
 			r.serve(r.replace)
-			if r.otherHistory.Load() {
+			if errors.As(r.err, new(*node.Restart)) {
+				r.recovery.ports.keep()
+			}
+			// A later epoch reuses no revision, so its clients notice a loss when they resume.
+			if r.otherHistory.Load() && r.info.Hello().Epoch == r.info.identity.Epoch {
 				r.node.MarkDiverged()
 			}
 		} else {

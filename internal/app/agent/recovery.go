@@ -51,7 +51,8 @@ type recovery struct {
 	// certificate is the certificate that the node used last.
 	certificate atomic.Pointer[pki.Credentials]
 	// met outlives a run, because a learner with a new identity requests a certificate before it opens its state.
-	met metAddresses
+	met   metAddresses
+	ports keptPorts
 	// clientCA also outlives a run, because its file may be unusable at the next start.
 	clientCA tlsnet.ClientCAs
 	// overrides holds the revocations that the node has learned of while it could not apply entries.

@@ -58,6 +58,7 @@ func Run(ctx context.Context, cfg Config, host Host) error {
 	if cfg.Role == command.RoleEdge {
 		return runEdge(ctx, cfg, host, r)
 	}
+	defer r.ports.close()
 	r.dataKept = dataKeptElsewhere(host, r)
 	return runAgain(ctx, cfg, host, r, runMember)
 }
@@ -111,6 +112,9 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 			r.log.Warn("cannot remove an unfinished copy of the data", "error", err)
 		}
 		r.serve(r.monitorDisk)
+		if cfg.Role == command.RoleLearner && errors.Is(r.err, command.ErrAhead) {
+			rec.ports.keep()
+		}
 		r.stop()
 		r.recovery.forks = r.node.HeardForks()
 	}
@@ -219,7 +223,7 @@ func (r *nodeRun) closeParts() error {
 func (r *nodeRun) listenForClients() error {
 	var listeners []net.Listener
 	if r.cfg.HTTP != "" {
-		l, err := r.listen("--http", r.cfg.HTTP)
+		l, err := r.listenForClient("--http", r.cfg.HTTP)
 		if err != nil {
 			return addressProblem("--http", r.cfg.HTTP, err)
 		}
@@ -230,7 +234,7 @@ func (r *nodeRun) listenForClients() error {
 		if err != nil {
 			return err
 		}
-		l, err := r.listen("--https", r.cfg.HTTPS)
+		l, err := r.listenForClient("--https", r.cfg.HTTPS)
 		if err != nil {
 			return addressProblem("--https", r.cfg.HTTPS, err)
 		}

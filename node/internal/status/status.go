@@ -157,7 +157,7 @@ func ownProblem(env *core.Env, state core.StateReader) (problem string) {
 func (re *Reporter) servesDespiteDisk(s nodestatus.NodeStatus) bool {
 	// A probe also fails if the leader responds that the cluster has lost this node's history.
 	failure := re.availability.Results(time.Now()).Failure
-	cutOff := (s.LeaderID == "" || failure != nil) && (!errors.Is(failure, command.ErrAhead) || re.Facts.Superseded.Load())
+	cutOff := (s.LeaderID == "" || failure != nil) && !errors.Is(failure, command.ErrAhead)
 	replacing := re.ReadOnly != nil && re.ReadOnly.Replacing
 	self := re.Cfg.Self
 	alone := !slices.ContainsFunc(re.state.Members(), func(m command.Member) bool { return m.Site == self.Site && m.Name != self.Name })
