@@ -81,6 +81,7 @@ func (g recoveryGuide) finish(members string) string {
 	return `
 eventually holdfast kv put config/recovered yes
 has config/recovered yes ` + members + ` s{1..19}
+eventually fails changes_set_aside holdfast doctor
 ` + g.accept + `
 has config/price 12 e1
 has config/greeting goodbye e1
@@ -93,7 +94,8 @@ has config/recovered yes s20
 eventually fails 'holdfast recover' holdfast doctor
 ` + g.accept + g.verify + `
 has shops/shop-20/till closed s20
-eventually holdfast kv put --http-addr $s1 shops/shop-1/till closed --journaled backup
+eventually holdfast kv put --http-addr $s1 shops/shop-1/till closed
+eventually holdfast kv put config/price 13 --journaled backup
 for n in ` + members + `; do eventually same config/ $n; eventually same shops/ $n; done
 for i in {1..20}; do eventually same config/ s$i; eventually same shops/shop-$i/ s$i; done
 for at in $s1 $s20; do HOLDFAST_HTTP_ADDR=$at eventually healthy; done
