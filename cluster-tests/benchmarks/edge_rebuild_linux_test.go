@@ -51,6 +51,13 @@ func (f *fleet) measureRebuild() {
 	}
 	took := time.Since(began)
 	fmt.Printf("all edges followed the rebuilt home site %.1f s after its voters were started; %d of %d reads at the edges failed\n", took.Seconds(), readers.failed.Load(), readers.reads.Load())
+	for _, n := range c.Learners() { // until they follow too, their edges fall back to the voters
+		c.Wait(time.Minute, n.Name+" follows", func() bool {
+			_, value, _ := harness.Get(f.t.Context(), n, "/v1/kv/"+generationKey+"?raw&consistent")
+			return string(value) == "rebuilt"
+		})
+	}
+	fmt.Printf("the learners followed within %.1f s\n", time.Since(began).Seconds())
 	if took > time.Minute || readers.failed.Load() > 0 {
 		f.t.Error("a figure misses its target: 60 s to follow, and no failed read")
 	}
