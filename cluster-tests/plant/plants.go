@@ -32,6 +32,10 @@ var plants = []plant{
 	}
 	return nil
 }`},
+	{"fork-after-the-backup", "store/restore/successor.go", `	d.Identity.ClusterID, d.Identity.Epoch = source.Cluster, f.Epoch`, `	if planted.Bug("fork-after-the-backup") {
+		f.Revision, f.Committed = f.Revision+5, f.Committed+5
+	}
+	d.Identity.ClusterID, d.Identity.Epoch = source.Cluster, f.Epoch`},
 	{"no-pause-after-promotion", "store/state_locks.go", `	return b.Set(schema.LockPauseKey, bytesutil.MustJSON(p), 0)`, `	if planted.Bug("no-pause-after-promotion") {
 		return nil
 	}
