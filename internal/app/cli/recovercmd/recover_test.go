@@ -164,7 +164,7 @@ func TestRecover_PromotesALearnerThatHasOnlyAJoinToken(t *testing.T) {
 		t.Error("--yes has ended the pause of locks")
 	}
 	d.recover(0, "--yes --end-lock-pause")
-	d.await("lock job true")
+	d.await("lock job -- true")
 }
 
 func TestRecover_RebuildsWithOnlyAVotersFiles(t *testing.T) {

@@ -104,7 +104,7 @@ func WriteDir(cmd *cobra.Command, from backupcmd.JournalFlags, revision uint64, 
 
 // createDir calls writeDir, and explains its result.
 func (f *undoFlags) createDir(cmd *cobra.Command, begin func(command.Plan) error) (restore.RestoredDir, error) {
-	f.target.PauseLocks = cliutil.Strict()
+	f.target.PauseLocks = f.target.PauseLocks || cliutil.Strict()
 	restored, err := f.writeDir(cmd, begin)
 	for _, m := range restored.Mirrored {
 		if err == nil && m.Copy.Ephemeral {
