@@ -78,7 +78,7 @@ type succession struct {
 	behind, beyond    []*member // the survivors, by their side of the fork
 
 	file []byte
-	fork uint64                             // the source's last revision
+	fork uint64                                // the source's last revision
 	had  map[*member]map[string]command.Record // the keys that each node served when the home site was lost
 }
 
