@@ -45,7 +45,9 @@ func (f *addFlags) addVoter(cmd *cobra.Command) error {
 	reload := f.listInAdminFile(cmd, c, next)
 	return cliutil.Report(cmd, f.conn.JSON, addReport{Directory: dir}, func(w io.Writer) error {
 		fmt.Fprintf(w, "Wrote the configuration of the voter %s at site %s to %s.\n", n.Name, next.Site, dir)
-		if old, site := c.member(n.Name); site != "" {
+		if old, site := c.member(n.Name); old.Address == n.Peer() {
+			fmt.Fprintln(w, "If that member is running, it needs the new files only for its next start.")
+		} else if site != "" {
 			fmt.Fprintf(w, "It takes the place of %s at %s, so stop that node first.\n", old.Name, old.Address)
 		}
 		printHostNeeds(w, n, command.RoleVoter)
