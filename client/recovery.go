@@ -19,7 +19,7 @@ type Survivors struct {
 	Members []command.Standing `json:",omitempty"`
 	// ClientAddresses maps the IDs of the members to their advertised client ports.
 	ClientAddresses map[string]string `json:",omitempty"`
-	// Locations lists the locations of the backup and the journals.
+	// Locations begins with the location in the backup's settings, or "". The rest are those that the writers of journals have named.
 	Locations []string `json:",omitempty"`
 	// Authorities lists the fingerprints of the trusted CAs, if they derive from a cluster secret. The first one signs.
 	Authorities []string `json:",omitempty"`

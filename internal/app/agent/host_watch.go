@@ -35,20 +35,35 @@ const (
 
 // hostWatch looks for conditions in the background, because a node must keep reporting its status while
 // its disk is stalled. It is safe for concurrent use.
-type hostWatch struct{ last atomic.Value }
+type hostWatch struct {
+	last atomic.Pointer[[]command.Condition]
+}
 
 // start calls look periodically until ctx is done. A run does not wait for that, because the disk may hang.
 func (w *hostWatch) start(ctx context.Context, period time.Duration, look func() []command.Condition) {
+	update := func() {
+		before := w.last.Load()
+		list := look()
+		w.last.CompareAndSwap(before, &list) // a condition that was added meanwhile is newer
+	}
 	go func() {
-		w.last.Store(look())
-		retry.Every(ctx, period, func() { w.last.Store(look()) })
+		update()
+		retry.Every(ctx, period, update)
 	}()
+}
+
+// add reports a condition at once, which the next look would find.
+func (w *hostWatch) add(c command.Condition) {
+	list := append(slices.DeleteFunc(slices.Clone(w.result()), func(old command.Condition) bool { return old.Code == c.Code }), c)
+	w.last.Store(&list)
 }
 
 // result returns the last result, which the caller must not modify.
 func (w *hostWatch) result() []command.Condition {
-	list, _ := w.last.Load().([]command.Condition)
-	return list
+	if list := w.last.Load(); list != nil {
+		return *list
+	}
+	return nil
 }
 
 // scarceResources returns the conditions of the node's shared resources, disk space and process limits.

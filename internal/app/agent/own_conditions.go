@@ -83,12 +83,16 @@ func (r *edgeRun) edgeDirFaults() []command.Condition {
 	self := r.ownSubject()
 	list := raise(condition.IdentityMissing, self, r.identityProblem())
 	if aside := r.setAsideProblem(r.keyHistory); aside != "" {
-		return append(list, condition.ChangesSetAside.At(self, "%s, even under prefixes withdrawn since; run holdfast recover", aside))
+		return append(list, r.setAsideAtEdge(aside))
 	}
 	if r.replica.LacksRoomForSync() {
 		list = append(list, condition.DiskLow.At(self, command.NoRoomForCopy))
 	}
 	return list
+}
+
+func (r *nodeRun) setAsideAtEdge(problem string) command.Condition {
+	return condition.ChangesSetAside.At(r.ownSubject(), "%s, even under prefixes withdrawn since; run holdfast recover", problem)
 }
 
 // keyHistory implements setaside.History.

@@ -133,6 +133,7 @@ func (r *nodeRun) setLossAside(head subset.Head, l *subset.Loss) error {
 	aside, err := l.SetAside(out)
 	if err == nil && aside.HasFile() {
 		r.log.Warn("saved changes that the cluster does not have to a file", "keys", aside.Keys, "file", out)
+		r.dirFaults.add(r.setAsideAtEdge(name + " " + command.MayHaveLostChanges)) // before the edge can report that it is in sync
 	}
 	return err
 }

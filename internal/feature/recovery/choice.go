@@ -36,6 +36,8 @@ type Situation struct {
 type Choice struct {
 	// Seed is the learner to promote, or nil for a rebuild.
 	Seed *command.Standing `json:",omitempty"`
+	// Sites lists the sites among which the seed was chosen.
+	Sites []string `json:",omitempty"`
 	// Source is the name of a learner or the location of an archive. It has all writes up to Revision and Until.
 	Source   string
 	Revision uint64
@@ -154,6 +156,9 @@ func (s *Situation) ChooseLearner(site string, obstacle func(command.Standing) e
 	seed := slices.MaxFunc(seeds, CompareLogs)
 	source := slices.MaxFunc(slices.Insert(sources, 0, seed), CompareLogs)
 	c := Choice{Seed: &seed, Source: source.Name, Revision: source.Revision, Until: source.Certified}
+	for _, m := range seeds {
+		c.Sites = distinct(append(c.Sites, m.Site))
+	}
 	s.findLater(&c, func(m command.Standing) bool { return CompareLogs(m, source) > 0 })
 	return c, nil
 }

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -76,5 +77,22 @@ func TestChooseArchive_TakesTheLatestOfThoseThatMayBeUsed(t *testing.T) {
 		if want == "" && !errors.Is(err, ErrNoArchive) || want != "" && fmt.Sprint(got.Source, " ", got.Later) != want || s.LatestEpoch != 3 {
 			t.Errorf("--from %q: %+v, %v, epoch %d", chosen, got, err, s.LatestEpoch)
 		}
+	}
+}
+
+func TestFindArchives_OpensOnlyTrustedLocations(t *testing.T) {
+	from := func(node string, mayOnlyLearn bool, locations ...string) Report {
+		r := report(1, 1, member("home", "n1", 1), member("east", "e1", 1))
+		r.Node, r.MayOnlyLearn, r.Locations = node, mayOnlyLearn, locations
+		return r
+	}
+	var opened []string
+	s := Surveyor{Chosen: []string{"given"}, Locations: []string{"configured"}, Inspect: func(_ context.Context, location string) Archive {
+		opened = append(opened, location)
+		return Archive{MovedTo: "moved"}
+	}}
+	found := s.FindArchives(t.Context(), []Report{from("e1", false, "learner", "backup"), from("n1", true, "impostor"), from("n1", false, "backup", "journal")})
+	if !slices.Equal(opened, []string{"given", "configured", "backup"}) || len(found) != 7 {
+		t.Errorf("opened %v, and found %+v", opened, found)
 	}
 }

@@ -22,17 +22,26 @@ type Report struct {
 	client.Survivors
 	Address  string
 	PeerPort bool
+	// MayOnlyLearn is set if the node's certificate does not support a claim to be a voter.
+	MayOnlyLearn bool
 	// Err is set if there was no report. Running is then set if a node that may be part of a quorum has responded.
 	Err     error
 	Running bool
 }
 
-// Archive describes a backup or a journal.
+// FromVoter reports whether a voter has made the report.
+func (r *Report) FromVoter() bool {
+	return !r.MayOnlyLearn && slices.ContainsFunc(r.Members, func(m command.Standing) bool { return m.ID == r.Node && m.Voter })
+}
+
+// Archive describes a backup, a journal or a snapshot file.
 type Archive struct {
 	Location string
 	// Chosen is set if the operator has named it.
 	Chosen bool `json:",omitempty"`
 	Last   command.PointInTime
+	// Members lists the members at Last, if the data has been read.
+	Members []command.Member `json:"-"`
 	// MovedTo is the location at which the backup continues.
 	MovedTo string `json:",omitempty"`
 	// Problem says why it cannot be read.
@@ -57,8 +66,8 @@ type Surveyor struct {
 // askTimeout allows for a node that waits for its own queries over slow links.
 const askTimeout = 15 * time.Second
 
-// AskNodes asks the given addresses, and then the other members that their reports name.
-func (s *Surveyor) AskNodes(ctx context.Context) []Report {
+// AskNodes asks the given addresses, and then the other members that their reports or the archives name.
+func (s *Surveyor) AskNodes(ctx context.Context, archives []Archive) []Report {
 	reports := s.ask(ctx, s.Addresses, s.Voters)
 	var addresses, peers []string
 	for _, r := range reports {
@@ -72,8 +81,15 @@ func (s *Surveyor) AskNodes(ctx context.Context) []Report {
 			}
 		}
 	}
+	for _, a := range archives {
+		for _, m := range a.Members {
+			if len(s.Voters) > 0 && a.Problem == "" && !slices.Contains(s.Voters, m.RaftAddr) {
+				peers = append(peers, m.RaftAddr)
+			}
+		}
+	}
 	for _, r := range s.ask(ctx, addresses, peers) {
-		r.Running = false // the first reports cover this member
+		r.Running = false // a remote member with a fault must not prevent a recovery
 		reports = append(reports, r)
 	}
 	return reports
@@ -99,9 +115,16 @@ func (s *Surveyor) ask(ctx context.Context, addresses, peers []string) []Report 
 	return reports
 }
 
-// FindArchives inspects the given locations, those in the reports, and those to which a backup has moved.
+// FindArchives inspects the given locations, and the backup that a voter reports. It only lists those that a learner, a journal's
+// writer or an archive names, because they must not decide where the operator's credentials are sent, or what is restored.
 func (s *Surveyor) FindArchives(ctx context.Context, reports []Report) (found []Archive) {
 	queue := slices.Concat(s.Chosen, s.Locations)
+	for _, r := range reports {
+		if r.FromVoter() && len(r.Locations) > 0 {
+			queue = append(queue, r.Locations[0])
+		}
+	}
+	trusted := len(queue)
 	for _, r := range reports {
 		queue = append(queue, r.Locations...)
 	}
@@ -112,8 +135,14 @@ func (s *Surveyor) FindArchives(ctx context.Context, reports []Report) (found []
 			continue
 		}
 		seen[name] = true
-		a := s.Inspect(ctx, queue[i])
+		a := Archive{Problem: "not opened; give it as --from if you trust it"}
+		if i < trusted {
+			a = s.Inspect(ctx, queue[i])
+		}
 		a.Location, a.Chosen = queue[i], i < len(s.Chosen)
+		if a.MovedTo != "" && !a.Chosen && a.Problem == "" {
+			a.Problem = "the backup has moved to " + a.MovedTo
+		}
 		found, queue = append(found, a), append(queue, a.MovedTo)
 	}
 	return found

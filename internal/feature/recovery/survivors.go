@@ -63,11 +63,12 @@ func (m *Member) survivors(ctx context.Context) (client.Survivors, error) {
 	return s, err
 }
 
-// locations returns the locations of the backup and the journals. An unreadable record must not prevent a recovery.
-func locations(v command.View) (all []string) {
+// locations returns the value of client.Survivors.Locations. An unreadable record must not prevent a recovery.
+func locations(v command.View) []string {
+	all := []string{""}
 	var backup command.BackupSettings
 	if value, _, err := v.Setting(command.SettingBackup); err == nil && json.Unmarshal(value, &backup) == nil {
-		all = append(all, backup.To)
+		all[0] = backup.To
 	}
 	_ = v.Settings(command.SettingsOfCoverage, "", func(s command.Setting) bool {
 		var record struct{ Location string }

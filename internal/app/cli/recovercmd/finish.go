@@ -2,6 +2,7 @@ package recovercmd
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/feature/recovery/lost"
+	"github.com/holdfast-db/holdfast/internal/util/phrase"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -21,6 +23,9 @@ import (
 
 // reportTimeout is how long the nodes may take to report that a condition has ended.
 const reportTimeout = 15 * time.Second
+
+// maxNamed is the number of nodes that a message names.
+const maxNamed = 10
 
 // finish offers the lost writes of a cluster that has a quorum, and lists the remaining steps.
 func (r *run) finish() error {
@@ -30,6 +35,10 @@ func (r *run) finish() error {
 		return err
 	}
 	defer c.Close()
+	// This comes first, because a node that follows later may be missing from the list of lost writes.
+	if r.result.Unheard, err = unheardNodes(ctx, c); err != nil && !r.dryRun {
+		return err
+	}
 	p, err := lost.Gather(ctx, c, lost.Options{
 		Locations: r.from, IdentityFile: r.files.IdentityFile, Force: r.force, Strict: cliutil.Strict(), Notes: r.cmd.ErrOrStderr(),
 	})
@@ -63,13 +72,32 @@ func (r *run) finish() error {
 	if err := cmp.Or(r.showSteps(c, ended), unsettled); err != nil {
 		return err
 	}
-	if r.result.Done = len(r.result.Steps) == 0; r.result.Done {
-		r.say("No step remains. holdfast doctor reports any site that returns with lost writes later.")
+	if r.result.Done = len(r.result.Steps)+len(r.result.Unheard) == 0; r.result.Done {
+		r.say("No step remains.")
 	}
 	if voters := slices.DeleteFunc(slices.Clone(r.result.Members), func(m command.Standing) bool { return !m.Voter }); len(voters) < 3 {
 		r.say("With %s, the cluster tolerates no failure. Add more with holdfast init add --voter.", units.Plural(len(voters), "voter"))
 	}
 	return nil
+}
+
+// unheardNodes returns the value of result.Unheard.
+func unheardNodes(ctx context.Context, c *client.Client) (names []string, _ error) {
+	sites, _, sitesErr := c.Sites(ctx)
+	for _, site := range sites {
+		for _, s := range site.Servers {
+			if !s.Voter && s.State != "learner" && s.State != "spare" {
+				names = append(names, site.Name+"/"+s.Name)
+			}
+		}
+	}
+	edges, _, err := c.Edges(ctx, client.EdgeFilter{})
+	for _, e := range edges.Edges {
+		if e.State != command.EdgeLevel {
+			names = append(names, e.Site+"/"+e.Name)
+		}
+	}
+	return names, cmp.Or(sitesErr, err)
 }
 
 // currentAddresses returns the client ports that have responded from the latest epoch, beginning with the voters.
@@ -142,6 +170,10 @@ func (r *run) showSteps(c *client.Client, ended []*condition.Kind) error {
 		}
 		if len(r.result.Steps) > 0 {
 			r.say("\nRemaining steps:\n%s", strings.TrimRight(display.Conditions(r.result.Steps), "\n"))
+		}
+		if n := len(r.result.Unheard); n > 0 && r.result.Action == "finish" {
+			r.say("Not in sync yet, so any lost writes there are unknown: %s (%s).\nRun this command again when they are back; holdfast doctor then warns of any such writes.",
+				units.Plural(n, "node"), phrase.Some(r.result.Unheard, maxNamed))
 		}
 		if all.Partial {
 			return problem.New("run holdfast doctor", "cannot list all remaining steps, because no leader responds")

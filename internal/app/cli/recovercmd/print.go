@@ -33,12 +33,8 @@ func (r *run) say(format string, args ...any) {
 	}
 }
 
-// showSurvivors completes the survey with the backups and journals, and prints it.
+// showSurvivors prints the survey.
 func (r *run) showSurvivors() error {
-	r.survey.Archives = r.surveyor.FindArchives(r.cmd.Context(), r.survey.Reports)
-	if err := r.assess(); err != nil {
-		return err
-	}
 	rows := [][]string{{"SOURCE", "KIND", "REVISION", "CURRENT AS OF", "PROBLEM"}}
 	for _, m := range r.result.Members {
 		row := []string{m.Site + "/" + m.Name, string(m.Role), "", "", "does not respond"}
@@ -71,7 +67,7 @@ func (r *run) showChoice(c recovery.Choice) {
 	r.say("Site %s becomes the home site, where no site policy limits the keys of edges.", c.Seed.Site)
 	r.say("%s becomes the only voter, with the data of %s at revision %d.", c.Seed.Name, c.Source, c.Revision)
 	if c.Seed.MayOnlyLearn {
-		r.say("%s receives the cluster secret at %s, and keeps it.", c.Seed.Name, r.addressOf(c.Seed.ID))
+		r.say("%s receives the cluster secret at %s, and keeps it even if the promotion fails.", c.Seed.Name, r.addressOf(c.Seed.ID))
 	}
 	if c.Seed.HistoryFrom > 0 {
 		r.say("It lacks the history before revision %d.", c.Seed.HistoryFrom)

@@ -32,12 +32,22 @@ func (r *run) promote() error {
 	}
 	seed := choice.Seed
 	r.result.Action, r.result.Promotion = "promote", &choice
-	source := standingOf(r.result.Members, choice.Source)
+	// A learner's log is only its own word, which must not decide who gets the secret.
+	if unattended := cliutil.AllSet(r.cmd, "yes") || !cliutil.Interactive(r.cmd); unattended && !r.dryRun && seed.MayOnlyLearn && len(choice.Sites) > 1 {
+		return problem.New("choose one with --site", "nothing was changed, because several sites could receive the cluster secret: %s", strings.Join(choice.Sites, ", "))
+	}
 	r.showChoice(choice)
 	r.showLosses(choice)
 	if err := r.confirm(choice, command.Plan{}, "promote site "+seed.Site); err != nil || r.dryRun {
 		return err
 	}
+	if err = r.promoteSeed(seed, standingOf(r.result.Members, choice.Source)); err != nil && seed.MayOnlyLearn {
+		cliutil.Warner(r.cmd)(seed.Name + " may now hold the cluster secret; if it stays a learner, delete .tls/tls-secret in its data directory, and restart it")
+	}
+	return err
+}
+
+func (r *run) promoteSeed(seed *command.Standing, source command.Standing) error {
 	if seed.MayOnlyLearn {
 		if err := r.giveSecret(seed); err != nil {
 			return fmt.Errorf("give the cluster secret to %s: %w", seed.Name, err)
@@ -116,6 +126,7 @@ func confirmPromotion(cmd *cobra.Command, c *client.Client, site, confirm string
 
 // awaitHome waits until site is the home site and has a leader.
 func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Duration) error {
+	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
@@ -126,7 +137,7 @@ func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Dur
 			}
 		}
 		if !retry.Sleep(ctx, pollInterval) {
-			return problem.New("the promotion continues, so check holdfast nodes and the seed's log", "site %s has not become the home site after %v", site, wait)
+			return problem.New("the promotion continues, so check holdfast nodes and the seed's log", "site %s has not become the home site after %v", site, min(wait, time.Since(began).Round(time.Millisecond)))
 		}
 	}
 }

@@ -47,6 +47,8 @@ type result struct {
 	// Missing lists the reasons why a rehearsed recovery would fail.
 	Missing []string   `json:",omitempty"`
 	Lost    *lost.Plan `json:",omitempty"`
+	// Unheard names the nodes that were not in sync, and so may have lost writes that they have not reported.
+	Unheard []string `json:",omitempty"`
 	// Steps lists the conditions that still need an operator.
 	Steps []command.Condition `json:",omitempty"`
 }
@@ -83,7 +85,7 @@ a healthy cluster, --dry-run rehearses both cases and names what is missing.`,
 	r.files.AddIdentity(r.cmd)
 	fs := r.cmd.Flags()
 	fs.StringVar(&r.configFile, "config", "", "configuration `file` of the voter to rebuild on this host")
-	fs.StringArrayVar(&r.from, "from", nil, "`location` of a backup or journal, repeatable (default: those that the nodes and --config name)")
+	fs.StringArrayVar(&r.from, "from", nil, "`location` of a backup, journal or snapshot file, repeatable (default: the backup that a voter or --config names)")
 	fs.Uint64Var(&r.revision, "rev", 0, "`revision` of --from to rebuild from (default: the latest)")
 	fs.StringVar(&r.site, "site", "", "`name` of the site to promote (default: that of the best learner)")
 	fs.StringVar(&r.secretFile, "tls-secret-file", "", "`file` with the cluster secret for the promoted learner (default: tls-secret beside --ca-file)")
@@ -114,6 +116,12 @@ func (r *run) execute() error {
 	}
 	if given := cliutil.GivenFlags(r.cmd, "dismiss", "force", "end-lock-pause"); len(given) > 0 {
 		return problem.New("start the voters, or recover the cluster without that flag first", "%s needs a cluster with a quorum", given[0])
+	}
+	if err := r.findArchives(); err != nil {
+		return err
+	}
+	if r.result.Quorum {
+		return r.withQuorum()
 	}
 	if err := r.showSurvivors(); err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
@@ -173,9 +174,7 @@ func TestRecover_RebuildsWithOnlyAVotersFiles(t *testing.T) {
 	d.await("backup off --yes --allow weaken-backup")
 	d.await("kv put later 1")
 	d.await(fmt.Sprint("kv get later --http-addr 127.0.0.1:", d.port-2))
-	for _, name := range []string{"HTTP_ADDR", "TOKEN", "CA_FILE", "STRICT"} {
-		t.Setenv("HOLDFAST_"+name, "")
-	}
+	d.unloadEnv()
 	rebuild := "--yes --config " + d.path("n1/holdfast.yaml")
 	allowed := rebuild + " --allow overwrite"
 	d.must(os.Rename(d.path("n1/data"), d.path("old")))
@@ -203,4 +202,67 @@ func TestRecover_RebuildsWithOnlyAVotersFiles(t *testing.T) {
 	if r := d.recover(0, allowed); !r.Quorum || r.Epoch != 2 {
 		t.Errorf("after the start: %+v", r)
 	}
+}
+
+func (d *deployment) unloadEnv() {
+	for _, name := range []string{"HTTP_ADDR", "TOKEN", "CA_FILE", "STRICT"} {
+		d.Setenv("HOLDFAST_"+name, "")
+	}
+}
+
+func TestRecover_TakesAccountOfAllSites(t *testing.T) {
+	d := deploy(t, "n1")
+	var address string
+	for _, name := range []string{"west", "east"} {
+		address = fmt.Sprint("https://127.0.0.1:", d.port)
+		clitest.Succeed(t, "init", "add", "--out", d.dir, "--learner", d.place(name), "--site", name)
+		d.start(name)
+		d.await("kv get a --max-stale 1m --http-addr " + address)
+	}
+	d.await("kv put b 1 --journaled backup")
+	d.loadEnv()
+	d.stop["n1"]()
+	d.recover(1, "--yes") // either site could get the secret
+	d.stop["west"]()
+
+	c, err := (&cliutil.Conn{Addresses: []string{address}, Token: os.Getenv("HOLDFAST_TOKEN"), TLS: client.TLS{CAFile: d.path("ca.pem")}}).Open()
+	d.must(err)
+	defer c.Close()
+	_, err = c.GiveSecret(t.Context(), d.read("tls-secret"))
+	d.must(err)
+	restart := func() { d.stop["east"](); d.start("east"); d.await("recover --dry-run") }
+	restart()
+	d.must(os.Remove(d.path("east/data/.tls/tls-secret")))
+	restart()
+	if r := d.recover(0, "--yes --site east"); !r.Promotion.Seed.MayOnlyLearn {
+		t.Error("the learner has kept a voter's rights without the secret")
+	}
+	if r := d.recover(0, "--yes --end-lock-pause"); r.Done || !slices.Equal(r.Unheard, []string{"west/west"}) {
+		t.Errorf("done %v, unheard %v", r.Done, r.Unheard)
+	}
+
+	d.unloadEnv()
+	d.must(os.RemoveAll(d.path("n1/data")))
+	if r := d.recover(1, "--yes --allow overwrite --config "+d.path("n1/holdfast.yaml")); r.Action != "" {
+		t.Errorf("the promoted site was missed: %+v", r)
+	}
+}
+
+func TestRecover_RebuildsFromASnapshotFile(t *testing.T) {
+	d := deploy(t, "n1")
+	clitest.Succeed(t, "snapshot", "save", "--stale", d.path("rescue.snap"))
+	d.stop["n1"]()
+	d.unloadEnv()
+	d.must(os.RemoveAll(d.path("n1/data")))
+	rebuild := "--config " + d.path("n1/holdfast.yaml") + " --from " + d.path("rescue.snap")
+	d.recover(0, rebuild+" --dry-run")
+	if _, err := os.Stat(d.path("n1/data")); err == nil {
+		t.Fatal("a dry run has written the directory")
+	}
+	if got := clitest.Succeed(t, strings.Fields("recover --yes "+rebuild)...); !strings.Contains(got.Err, review.LocksStayPaused) {
+		t.Errorf("the configuration is strict, but: %s", got.Err)
+	}
+	d.start("n1")
+	d.loadEnv()
+	d.await("kv get a --consistent")
 }

@@ -12,6 +12,9 @@ import (
 
 // rehearse shows both ways to recover a healthy cluster. It fails if neither would work.
 func (r *run) rehearse() error {
+	if err := r.findArchives(); err != nil {
+		return err
+	}
 	if err := r.showSurvivors(); err != nil {
 		return err
 	}
@@ -47,6 +50,7 @@ func (r *run) findLearnerGaps(after recovery.Situation) {
 	}
 	if !listed {
 		r.missing("--http-addr lists no learner; add " + r.addressOf(r.result.Promotion.Seed.ID))
+		r.result.Promotion = nil // the command would find no learner without the voters
 	}
 }
 

@@ -3,6 +3,7 @@ package recovercmd
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"io"
@@ -17,7 +18,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/agent"
 	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/app/cli/restorecmd"
 	"github.com/holdfast-db/holdfast/internal/feature/recovery"
+	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -73,7 +76,7 @@ func (r *run) openSurveyor() (func(), error) {
 func (r *run) askNodes() error {
 	ctx := r.cmd.Context()
 	for began := time.Now(); ; {
-		r.survey.Reports = r.surveyor.AskNodes(ctx)
+		r.survey.Reports = r.surveyor.AskNodes(ctx, r.result.Archives)
 		if err := cmp.Or(context.Cause(ctx), r.assess()); err != nil {
 			return err
 		}
@@ -133,7 +136,25 @@ func (r *run) askClientPort(ctx context.Context, address string) (report recover
 		leader, _, _ := c.Leader(ctx)
 		report.Running = leader != ""
 	}
+	report.MayOnlyLearn = report.FromVoter() && !r.mayBeVoter(ctx, address)
 	return report
+}
+
+// mayBeVoter checks the role in the certificate of a client port. Without such a role, there is only the node's word.
+func (r *run) mayBeVoter(ctx context.Context, address string) bool {
+	conn := r.conn
+	conn.Addresses = []string{address}
+	conf, _, err := conn.Secure()
+	if err != nil || !route.Encrypted(address) {
+		return err == nil
+	}
+	c, err := (&tls.Dialer{Config: conf}).DialContext(ctx, "tcp", strings.TrimSuffix(strings.TrimPrefix(address, "https://"), "/"))
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	name, err := pki.NameOf(c.(*tls.Conn).ConnectionState().PeerCertificates[0])
+	return err != nil || name.Role.MayVote()
 }
 
 func askPeerPort(ctx context.Context, t *transport.Transport, address string) (report recovery.Report) {
@@ -145,7 +166,7 @@ func askPeerPort(ctx context.Context, t *transport.Transport, address string) (r
 	if err == nil {
 		err = json.Unmarshal(answer, &report.Survivors)
 	}
-	report.Err, report.Running = err, err != nil
+	report.Err, report.Running, report.MayOnlyLearn = err, err != nil, peer.MayOnlyLearn
 	return report
 }
 
@@ -158,11 +179,11 @@ func isSilence(err error) bool {
 	return ok || errors.Is(err, io.EOF)
 }
 
-// inspect finds the end of a backup or journal. A dry run also reads its data, which checks the files and the key.
+// inspect finds the end of a backup or journal. A rebuild or a dry run also reads its data, which checks the files and the key.
 func (r *run) inspect(ctx context.Context, location string) (a recovery.Archive) {
 	files, named := r.files, slices.Contains(r.from, location)
 	if files.Location = location; files.IsSnapshotFile() {
-		return recovery.Archive{Problem: "it is a file; holdfast restore --data-dir makes a separate cluster from a snapshot file"}
+		return r.inspectFile(files)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -179,11 +200,8 @@ func (r *run) inspect(ctx context.Context, location string) (a recovery.Archive)
 	if named && r.revision > 0 {
 		p, err = reader.AtRevision(ctx, r.revision)
 	}
-	if err == nil && r.dryRun {
-		err = reader.Tolerate(func() error {
-			_, err := reader.Replay(ctx, p, p.Revision, nil, func(*command.Change) error { return nil })
-			return err
-		})
+	if err == nil && (r.dryRun || r.config != nil) {
+		a.Members, err = reader.Members(ctx, p)
 	}
 	if err != nil {
 		a.Problem = backupcmd.WithKeyRemedy(err).Error()
@@ -195,4 +213,28 @@ func (r *run) inspect(ctx context.Context, location string) (a recovery.Archive)
 		a.MovedTo = d.To
 	}
 	return a
+}
+
+func (r *run) inspectFile(file backupcmd.JournalFlags) recovery.Archive {
+	if stat, err := os.Stat(file.Location); err != nil || !stat.Mode().IsRegular() {
+		return recovery.Archive{Problem: "it cannot be read twice; save it to a file"}
+	}
+	info, err := restorecmd.InspectFile(r.cmd, file)
+	switch {
+	case err != nil:
+		return recovery.Archive{Problem: err.Error()}
+	case !info.Covers(""):
+		return recovery.Archive{Problem: "it holds only the keys under " + info.Prefix}
+	}
+	last := command.PointInTime{Cluster: command.ShortID(info.Cluster), Epoch: max(info.Origin.Epoch, 1), Revision: info.Revision, Time: info.Wall}
+	return recovery.Archive{Last: last, Members: info.Origin.Members}
+}
+
+// findArchives completes the survey with the backups and journals. A new host may learn only from them of a site that has been promoted.
+func (r *run) findArchives() error {
+	r.survey.Archives = r.surveyor.FindArchives(r.cmd.Context(), r.survey.Reports)
+	if err := r.assess(); err != nil || r.config == nil || r.result.Quorum {
+		return err
+	}
+	return r.askNodes()
 }

@@ -95,11 +95,26 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	return cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error { return f.printNextSteps(w, restored) })
 }
 
-// WriteDir writes a data directory from a backup or journal, at its newest revision if revision is 0. Before
+// WriteDir writes a data directory from a backup, journal or snapshot file, at its newest revision if revision is 0. Before
 // it writes anything, it calls begin with the effects that are known by then.
 func WriteDir(cmd *cobra.Command, from backupcmd.JournalFlags, revision uint64, to restore.Target, begin func(command.Plan) error) (restore.RestoredDir, error) {
 	f := undoFlags{files: from, target: to, when: pointInTimeFlags{revision: revision}}
+	if from.IsSnapshotFile() {
+		if err := begin(command.Plan{}); err != nil {
+			return restore.RestoredDir{}, err
+		}
+	}
 	return f.createDir(cmd, begin)
+}
+
+// InspectFile reads and verifies a snapshot file.
+func InspectFile(cmd *cobra.Command, from backupcmd.JournalFlags) (info snapfile.Info, err error) {
+	f := undoFlags{files: from}
+	err = f.withPlainSnapshot(cmd, &info, func(plain io.Reader) (err error) {
+		info, err = snapfile.Replay(plain, func(*command.Change) error { return nil })
+		return err
+	})
+	return info, backupcmd.WithKeyRemedy(err)
 }
 
 // createDir calls writeDir, and explains its result.

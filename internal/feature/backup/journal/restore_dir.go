@@ -118,3 +118,14 @@ func (s *dirSource) replay(fn func(*command.Change) error) (snapfile.Info, error
 	}
 	return info, err
 }
+
+// Members reads all files that lead to p, and returns the cluster's members at that point.
+func (r *Reader) Members(ctx context.Context, p Point) ([]command.Member, error) {
+	var origin snapfile.Origin
+	skip := func(*command.Change) error { return nil }
+	err := r.Tolerate(func() error {
+		_, _, err := r.replay(ctx, p, p.Revision, skip, visitor{base: func(info snapfile.Info) { origin = info.Origin }, origin: &origin, unverified: skip})
+		return err
+	})
+	return origin.Members, err
+}
