@@ -40,7 +40,9 @@ type Outdated struct {
 // Err returns command.ErrAhead or command.ErrWentBack, with the reason as its detail.
 func (o *Outdated) Err() error {
 	if o.Ahead {
-		return command.ErrAhead.With("%s", o.Why)
+		err := command.ErrAhead.With("%s", o.Why)
+		err.Message = "node needs a new copy of the data" // after a succession, it may have lost no write
+		return err
 	}
 	return command.ErrWentBack.With("%s", o.Why)
 }

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -100,4 +102,22 @@ func TestCheck_FlippedBitIsRejectedOrHarmless(t *testing.T) {
 		}
 	}
 	t.Logf("%d of %d bits change nothing", harmless, 8*len(good))
+}
+
+func TestCheck_ReadsAStoredOrigin(t *testing.T) {
+	const origin = `{"Epoch":2,"Lineage":"01000000000000000000000000000000","Stamp":7,` +
+		`"Forks":[{"epoch":2,"site":"home","revision":3,"begins":8,"succeeds":1,"voters":["n1:8300"]}],` +
+		`"Outages":[{"revision":3,"from":4,"until":5}],"Members":[{"id":"e1-1","name":"e1"}],"Removed":["e2-1"]}`
+	state := stateMagic + item(itemHeader, `{"Format":1,"Revision":9,"SourceOrigin":`+origin+`}`) + item(itemEnd, "\x00")
+	info, _, err := Check(bytes.NewReader(storetest.WithState(t, fileOf(t, 9), state)), t.TempDir())
+	want := Origin{
+		Epoch: 2, Lineage: schema.Digest{1}, Stamp: 7,
+		Forks:   []epochs.Fork{{Epoch: 2, Site: "home", Revision: 3, Begins: 8, Succeeds: 1, Voters: []string{"n1:8300"}}},
+		Outages: command.Outages{{Revision: 3, From: 4, Until: 5}},
+		Members: []command.Member{{ID: "e1-1", Name: "e1"}},
+		Removed: []string{"e2-1"},
+	}
+	if err != nil || !reflect.DeepEqual(info.Origin, want) {
+		t.Errorf("origin %+v: %v", info.Origin, err)
+	}
 }

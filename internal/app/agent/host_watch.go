@@ -110,10 +110,7 @@ func (r *nodeRun) memberDirFaults() []command.Condition {
 			return err
 		})
 	}
-	aside := r.setAsideProblem(func(key string, fn func(command.Change) bool) error {
-		return r.info.read(func(v command.View) error { return v.KeyHistory(key, fn) })
-	})
-	return slices.Concat(raise(condition.ChangesSetAside, self, aside), raise(condition.DiskLow, self, r.roomProblem(dir)), ofBackup)
+	return slices.Concat(raise(condition.ChangesSetAside, self, r.setAsideProblem()), raise(condition.DiskLow, self, r.roomProblem(dir)), ofBackup)
 }
 
 // roomProblem returns command.NoRoomForCopy if a learner's new copy of the data did not fit next to its

@@ -82,7 +82,7 @@ func (r *edgeRun) hostFaults() []command.Condition {
 func (r *edgeRun) edgeDirFaults() []command.Condition {
 	self := r.ownSubject()
 	list := raise(condition.IdentityMissing, self, r.identityProblem())
-	if aside := r.setAsideProblem(r.keyHistory); aside != "" {
+	if aside := r.setAsideProblem(); aside != "" {
 		return append(list, r.setAsideAtEdge(aside))
 	}
 	if r.replica.LacksRoomForSync() {
@@ -93,16 +93,6 @@ func (r *edgeRun) edgeDirFaults() []command.Condition {
 
 func (r *nodeRun) setAsideAtEdge(problem string) command.Condition {
 	return condition.ChangesSetAside.At(r.ownSubject(), "%s, even under prefixes withdrawn since; run holdfast recover", problem)
-}
-
-// keyHistory implements setaside.History.
-func (r *edgeRun) keyHistory(key string, fn func(command.Change) bool) error {
-	v, err := r.replica.View()
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	return v.KeyHistory(key, fn)
 }
 
 // identityProblem says how the edge's identity file is missing, or returns "".

@@ -33,7 +33,6 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
-	"github.com/holdfast-db/holdfast/store/setaside"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -165,7 +164,6 @@ type nodeRun struct {
 	joinOnly error
 	// dirFaults has the conditions of the data directory, and resources those of scarceResources.
 	dirFaults, resources hostWatch
-	asides               setaside.Watch
 	front                apiNode // set on a member
 	// replacementTooLarge is set while a read-only run waits for disk space.
 	replacementTooLarge atomic.Bool

@@ -138,12 +138,10 @@ func (r *nodeRun) setLossAside(head subset.Head, l *subset.Loss) error {
 	return err
 }
 
-// setAsideProblem names a node's earliest set-aside file that is not settled, or returns "" if there is none. It
-// first settles the files whose changes have all reached the replica.
-func (r *nodeRun) setAsideProblem(history setaside.History) string {
+// setAsideProblem names a node's earliest set-aside file that is not settled, or returns "" if there is none.
+func (r *nodeRun) setAsideProblem() string {
 	names := slices.DeleteFunc(asideNames(r.cfg.DataDir), func(name string) bool {
-		path := filepath.Join(r.cfg.DataDir, name)
-		return setaside.IsSettled(path) || strings.HasSuffix(name, changesSuffix) && r.asides.SettleIfRepeated(path, history)
+		return setaside.IsSettled(filepath.Join(r.cfg.DataDir, name))
 	})
 	switch len(names) {
 	case 0:

@@ -279,7 +279,7 @@ func (jn *Joiner) KnownAddresses() []string {
 	addrs := slices.Clone(jn.Cfg.Join)
 	if _, members, err := jn.cluster.ClusterTable(); err == nil {
 		for _, m := range members {
-			if !slices.Contains(addrs, m.RaftAddr) {
+			if m.RaftAddr != "" && !slices.Contains(addrs, m.RaftAddr) { // a restored voter has no address at first
 				addrs = append(addrs, m.RaftAddr)
 			}
 		}

@@ -127,6 +127,9 @@ func (rb *Detector) noteUnreached(revision uint64) error {
 func (rb *Detector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
 	w.Wall = 0 // a replica has already chosen the locks to report
 	c := recovery.HistoryOf(view).Compare(recovery.PositionOf(w))
+	if _, err := view.LineageAt(w.Revision); err == nil && c.Standing == recovery.Unverified {
+		return 0, true // a retained revision counts as shared only if its lineage matches
+	}
 	return c.Common, c.IsMissing() || w.Time.IsZero() // a replica reports only if it has lost writes
 }
 

@@ -79,3 +79,11 @@ func TestWatchRivals_KeepsLocksPausedWhileAForeignVoterCalls(t *testing.T) {
 		coretest.Equal(t, "pause after the voter has stopped", pausedFor(t, l, "job"), 0)
 	})
 }
+
+func TestCoverLocks_CoversAJournalWithoutALineage(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		report(t, n, l, command.Witness{Revision: 1000})
+		coretest.Must(t, l.Rollbacks.CoverLocks(command.Witness{Name: "vault", Revision: n.Store.Revision(), Time: time.Now(), Longest: time.Hour}))
+		coretest.Equal(t, "pause", pausedFor(t, l, "job"), time.Hour)
+	})
+}

@@ -29,6 +29,7 @@ import (
 type Member interface {
 	Backend
 	Self() command.Member
+	Failure() error
 	// View opens a view of the state, which must implement MemberView.
 	View() (command.View, error)
 	WaitRevision(ctx context.Context, revision uint64) error
@@ -145,6 +146,9 @@ func (m *memberSource) refresh(use func(*index, MemberView) error) (_ MemberView
 }
 
 func (m *memberSource) Open(name string) (o *Offer, err error) {
+	if errors.Is(m.member.Failure(), command.ErrFenced) {
+		return nil, command.ErrNotReady.With("%s is fenced, and may have writes that the cluster has lost", m.self.Name)
+	}
 	_, _, err = m.refresh(func(x *index, v MemberView) error {
 		if err := provenance.CheckFeeder(m.self, m.self.Role.MayVote(), x.policyOf(m.self.Site), name, x.members); err != nil {
 			return err

@@ -47,7 +47,7 @@ type Key struct {
 	disputed string
 	// written is set once Plan.Apply has recovered the key.
 	written bool
-	// untouched is set if the key has its recovered state although nothing has written it since the fork.
+	// untouched is set if the key has its recovered state although the cluster has no trace of this change.
 	untouched bool
 	// Last is the record after the last change. After an expiry, it has the TTL of the previous lost change, if any.
 	Last command.Record `json:"-"`
@@ -101,6 +101,9 @@ func (k *Key) Compare(ctx context.Context, c *client.Client, force bool) error {
 		return k.compareLocked(ctx, c, now.Session, equal)
 	case k.Action == "delete" && !exists, equal && (!k.maybeEphemeral || !k.isShared(k.Current)):
 		k.Action, k.untouched = "none", !exists || now.TTL == 0 && k.isShared(k.Current)
+		if exists && !k.isShared(k.Current) {
+			return k.checkOrigin(ctx, c)
+		}
 		return nil
 	case exists:
 		if inUse, err := isSemaphoreInUse(ctx, c, k.Key); inUse || err != nil {

@@ -2,10 +2,13 @@ package lost
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // originNote precedes the lost revision in the reason of a recovered write. Values alone cannot tell such a write,
@@ -45,15 +48,35 @@ func (k *Key) isRecoveredBy(ch client.Change) bool {
 	return k.Action == "put" && ch.Record.Copied().Equal(k.Last.Copied())
 }
 
-// reaffirm repeats a change that has no effect. The cluster records such writes after a recovery, so a witness with an
-// earlier change of the key then finds a conflict.
-func (k *Key) reaffirm(ctx context.Context, c *client.Client) error {
+// checkOrigin sets untouched if the key has its value from an earlier lost change. Another witness may have a change in between.
+func (k *Key) checkOrigin(ctx context.Context, c *client.Client) error {
+	changes, _, err := c.History(ctx, k.Key, client.Span{Limit: 1}, client.Consistent())
+	if errors.Is(err, command.ErrKeyNotFound) {
+		return nil
+	}
+	k.untouched = len(changes) > 0 && k.supersedes(changes[0])
+	return err
+}
+
+// reaffirm repeats a change that has no effect. The cluster records such writes after a recovery, so an earlier change
+// of the key can then no longer replace it.
+func (k *Key) reaffirm(ctx context.Context, c *client.Client) (err error) {
 	again := *k
 	if again.Action = "put"; k.Current == 0 {
 		again.Action = "delete"
 	}
-	if err := again.Write(k.withOrigin(ctx), c); !isRefused(err) {
-		return err
+	if k.Current == 0 || k.Last.TTL > 0 || k.isShared(k.Current) {
+		err = again.Write(k.withOrigin(ctx), c)
+	} else {
+		// Only a key's first unchanged put is recorded. Setting and removing a TTL in one revision always is.
+		_, _, err = c.Txn(k.withOrigin(ctx), []client.TxnOp{
+			{Verb: command.VerbCAS, Key: k.Key, Value: k.Last.Value, Flags: k.Last.Flags, Index: k.Current, TTL: time.Hour},
+			{Verb: command.VerbSet, Key: k.Key, Value: k.Last.Value, Flags: k.Last.Flags},
+		})
 	}
-	return nil
+	if isRefused(err) {
+		k.written = false // its witnesses stay in later plans
+		return nil
+	}
+	return err
 }

@@ -12,8 +12,11 @@ import (
 )
 
 // Dismiss gives up the lost writes of the witnesses that Gather has found, and ends their warnings. It changes no key,
-// and deletes no file.
+// and deletes no file. The holders of lost locks may still be running, so it first extends the pause.
 func (p *Plan) Dismiss(ctx context.Context) error {
+	if err := p.locks.ExtendPause(ctx, p.c, p.opt.Notes, p.opt.Strict); err != nil {
+		return err
+	}
 	shown := p.backup.Unrecovered
 	done := p.acknowledge(ctx, func(l command.Loss) bool {
 		return slices.ContainsFunc(shown, func(o command.Loss) bool { return samePoint(o.Last, l.Last) })
