@@ -70,7 +70,7 @@ JSON object per line, with the fields revision, at, op (put or delete), key,
 flags and value (base64). Once that file is safely on disk, the data directory
 is emptied, and you can start the node as a new learner.
 
-To review the saved changes and apply them, run "holdfast backup journal recover FILE".`,
+To review the saved changes and apply them, run "holdfast recover --from FILE".`,
 		Example: `  holdfast rejoin --data-dir /var/lib/holdfast --join e1:8300
   holdfast agent --data-dir /var/lib/holdfast --role learner --join e1:8300`,
 		Args: cliutil.Args(0, 0),
@@ -124,7 +124,7 @@ func (r *rejoinReport) text(dir, join string) string {
 		fmt.Fprintf(&b, "found no unreplicated values, but %s records that deletions may be lost\n", r.File)
 	} else {
 		fmt.Fprintf(&b, "saved %s to %s, revisions %d to %d, in %s\n", units.Plural(r.Changes, "change"), units.Plural(r.Keys, "key"), r.First, r.Last, r.File)
-		b.WriteString("to review and apply them, give that file to holdfast backup journal recover\n")
+		b.WriteString("to review and apply them, give that file to holdfast recover --from\n")
 	}
 	if r.Compacted > 0 {
 		fmt.Fprintf(&b, "history before revision %d was compacted: for earlier revisions, the file has only the last change to each key, and no deletions\n", r.Compacted)

@@ -11,18 +11,18 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/phrase"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // unseenWrites describes the later writes that cannot be conflicts, because the cluster has not recorded them.
-const unseenWrites = "a later write that changed nothing is shown as a conflict only if it was made within 30 days after " +
-	"the promotion or the detection of the rollback, the key was not locked, and all members had been upgraded; " +
-	"kv sync, kv load and copies skip unchanged keys, so repeat any that have run since"
+const unseenWrites = "these writes are over 30 days old, so a key that was since deleted again or set to its existing value may not show as a conflict"
 
 // The numbers of names and of keys that a message lists.
 const namesShown, keysShown = 5, 100
@@ -99,7 +99,8 @@ func (p *Plan) Compare(ctx context.Context) error {
 	if err := Validate(ctx, p.c, p.Keys...); err != nil {
 		return err
 	}
-	if writes, _ := Count(p.Keys); writes > 0 {
+	isOld := func(k *Key) bool { return !k.at.IsZero() && time.Since(k.at) > epochs.RecoveryPeriod }
+	if writes, _ := Count(p.Keys); writes > 0 && slices.ContainsFunc(p.Keys, isOld) {
 		fmt.Fprintln(p.opt.Notes, "note:", unseenWrites)
 	}
 	p.locks.Describe(p.opt.Notes)
@@ -156,6 +157,9 @@ func (p *Plan) Conflicts() error {
 	}
 	if p.gathered {
 		remedy = "write the values that you want to keep, and give up the others with holdfast recover --dismiss"
+	}
+	if len(p.backup.Unrecovered) > 0 && slices.ContainsFunc(keys, func(k *Key) bool { return k.Conflict == conflictUnproven }) {
+		remedy = "run the command again with --identity-file if the backup is encrypted, or else with the unread location as --from"
 	}
 	return problem.New(remedy, "kept %s", units.Plural(conflicts, "conflict"))
 }
