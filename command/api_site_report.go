@@ -13,6 +13,8 @@ const (
 	SiteSilent SiteState = "silent"
 	// SiteOffline means that none of the site's nodes is in contact with the cluster.
 	SiteOffline SiteState = "offline"
+	// SiteAlreadyFailing means that a site fails with a rollout's version, but was not healthy before it either.
+	SiteAlreadyFailing SiteState = "already-failing"
 	// SitePending means that a rollout has not reached the site.
 	SitePending SiteState = "pending"
 	// SiteRolledBack means that a rollout has restored the site's previous version.
@@ -22,9 +24,13 @@ const (
 // MaxReportReason is the length in bytes at which the reason of a report is cut off.
 const MaxReportReason = 1024
 
+// InstanceSeparator separates a program from its host in the name of a report, as in "till @host-1".
+const InstanceSeparator = " @"
+
 // Report is a program's statement about the keys that it has read under a prefix.
 type Report struct {
-	// Name distinguishes the programs that report on one prefix through one node.
+	// Name distinguishes the programs that report on one prefix at a site. Each instance of a program adds
+	// InstanceSeparator and its host name, which may change during a rollout.
 	Name string `json:",omitempty"`
 	// Index is the X-Consul-Index of the read.
 	Index  uint64
