@@ -23,8 +23,8 @@ const (
 	reportInterval = 2 * time.Second
 	// reportTimeout limits one attempt, and closeTimeout the delay that the last one adds to a command's exit.
 	reportTimeout, closeTimeout = 10 * time.Second, 2 * time.Second
-	// maxName is the length at which the name of a report is abbreviated.
-	maxName = 120
+	// maxHost and maxSubject are the lengths at which the two parts of a report's name are abbreviated.
+	maxHost, maxSubject = 40, 87
 )
 
 // Indexes identifies a version by the index at which each prefix was read. It is not modified once it is in use.
@@ -58,17 +58,27 @@ type Reporter struct {
 // command expire unless they are repeated. The caller must call Close.
 func NewReporter(ctx context.Context, send SendFunc, subject string, watching bool) *Reporter {
 	host, _ := os.Hostname() // The node and the subject still tell most programs apart.
-	r := &Reporter{send: send, name: cliutil.Printable(host + " " + subject), changed: make(chan struct{}, 1), closed: make(chan struct{})}
-	if len(r.name) > maxName {
-		digest := fmt.Sprintf(" %.4x", sha256.Sum256([]byte(r.name)))
-		r.name = cut(r.name, maxName-len(digest)) + digest
-	}
+	r := &Reporter{send: send, name: reportName(host, subject), changed: make(chan struct{}, 1), closed: make(chan struct{})}
 	if watching {
 		r.ttl = reportTTL.String()
 	}
 	ctx, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	r.sender.Go(func() { r.run(ctx) })
 	return r
+}
+
+// reportName returns the host as one word, followed by a text that depends only on the subject. By that text, a rollout
+// recognizes a program whose container has been recreated under another host name.
+func reportName(host, subject string) string {
+	return abbreviate(strings.ReplaceAll(host, " ", "-"), maxHost) + " " + abbreviate(subject, maxSubject)
+}
+
+func abbreviate(s string, size int) string {
+	if s = cliutil.Printable(s); len(s) <= size {
+		return s
+	}
+	digest := fmt.Sprintf("~%.4x", sha256.Sum256([]byte(s)))
+	return cut(s, size-len(digest)) + digest
 }
 
 func cut(s string, size int) string { return strings.ToValidUTF8(s[:min(len(s), size)], "") }
