@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/app/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/app/cli/proctree"
 	"github.com/holdfast-db/holdfast/internal/app/cli/review"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
@@ -142,6 +143,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	if err := f.validate(cmd, prefixes); err != nil {
 		return err
 	}
+	defer proctree.ReapOrphans()()
 	r := &follower{followFlags: f, cmd: cmd, target: target, prefix: mergedPrefix(prefixes), noted: map[string]bool{droppedTypes: target.typed || !cliutil.Strict()}}
 	for _, prefix := range prefixes {
 		r.layers = append(r.layers, &layer{prefix: prefix})

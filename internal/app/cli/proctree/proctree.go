@@ -89,6 +89,28 @@ func Await(timeout time.Duration) {
 	reap()
 }
 
+// ReapOrphans collects each child that exits, until stop is called, if this is the first process of a container, which
+// adopts all orphans. The caller must not need the exit status of a child meanwhile.
+func ReapOrphans() (stop func()) {
+	if os.Getpid() != 1 {
+		return func() {}
+	}
+	exits := make(chan os.Signal, 1)
+	signal.Notify(exits, syscall.SIGCHLD)
+	var reaper sync.WaitGroup
+	reaper.Go(func() {
+		reap()
+		for range exits {
+			reap()
+		}
+	})
+	return func() {
+		signal.Stop(exits)
+		close(exits)
+		reaper.Wait()
+	}
+}
+
 // preventSuspension makes this process and its future children ignore Ctrl-Z. It stands in for
 // LimitSuspension where the kernel cannot wake a stopped process.
 func preventSuspension() (end func() (killed bool)) {
