@@ -10,6 +10,8 @@ type RolloutSpec struct {
 	From, To string
 	// Sites lists site selectors.
 	Sites []string
+	// Exclude lists selectors of sites that are skipped although Sites selects them.
+	Exclude []string `json:",omitempty"`
 	// Waves says which sites have the version after each wave: a number, a percentage such as "10%", or
 	// a site selector. A last wave with the remaining sites is implied.
 	Waves []string
@@ -17,11 +19,23 @@ type RolloutSpec struct {
 	Bake string
 	// MinReports is the percentage of a wave's sites that must report success. The default is 80.
 	MinReports int `json:",omitempty"`
+	// MaxFailures is how many sites may fail after the first wave without halting the rollout: a number, or
+	// a percentage such as "5%" of the sites that have got the version, rounded up. The default is none.
+	MaxFailures string `json:",omitempty"`
 	// Manual makes each wave after the first wait for an approval.
 	Manual bool `json:",omitempty"`
 	// Force confirms the rollout's hazards.
 	Force bool `json:",omitempty"`
 }
+
+// LevelRolloutTolerance is the lowest command level that supports Exclude and MaxFailures.
+const LevelRolloutTolerance = 9
+
+// PinLabel is the label that pins a site. All rollouts skip the site, except the one whose ID is the label's value.
+const PinLabel = "rollout.pin"
+
+// SiteSkipped means that a rollout continues without the site, which is excluded, pinned or has been edited.
+const SiteSkipped SiteState = "skipped"
 
 // RolloutState is the state of a rollout.
 type RolloutState string
@@ -84,7 +98,7 @@ type Rollout struct {
 // RolloutTarget is the status of one site in a rollout.
 type RolloutTarget struct {
 	Site string
-	// Wave is only a forecast until that wave begins.
+	// Wave is only a forecast until that wave begins. It is 0 for a site that was skipped before its wave.
 	Wave  int
 	State SiteState
 	// Index is the revision at which the site's prefix got the version, or 0.
