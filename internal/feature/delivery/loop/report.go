@@ -1,0 +1,32 @@
+package loop
+
+import "fmt"
+
+// Report is the result for the newest version. It is zero while there is nothing to tell.
+type Report struct {
+	// Applied is set if the program works with the version. With a health check, that has only just succeeded.
+	Applied bool
+	Failure error
+	// Excused is set if Failure is no evidence against the version, because the program was not healthy before it.
+	Excused bool
+}
+
+// Report returns the result to tell the cluster after Next has returned Wait or Restore.
+func (s State[T]) Report(p Policy) Report {
+	switch r := s.run; {
+	case r.offer.Err != nil:
+		return Report{Failure: r.offer.Err}
+	case r.refusal != nil:
+		return Report{Failure: r.refusal, Excused: s.Refused.Excused}
+	case s.rejects(r.offer.Version.ID):
+		err := fmt.Errorf("going back to the last good version until the next attempt, because %s", s.Rejected.Reason)
+		if r.unhealthy != nil {
+			err = fmt.Errorf("%w; the earlier version fails too: %w", err, r.unhealthy)
+		}
+		return Report{Failure: err, Excused: s.Rejected.Excused}
+	case r.unhealthy != nil:
+		return Report{Failure: r.unhealthy, Excused: r.excused}
+	default:
+		return Report{Applied: s.Step == Settled && r.offer.Kind == Offered && r.offer.Version.ID == s.Current.ID && (r.verified || !p.Monitors)}
+	}
+}
