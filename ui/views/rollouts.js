@@ -15,9 +15,10 @@ const page = 50; // sites
 const tones = { running: "info", complete: "good", paused: "warn", "awaiting-approval": "warn", "rolling-back": "warn", "rolled-back": "warn" };
 
 /** siteTones lists the states of sites, beginning with those that need the most attention. */
-const siteTones = { failed: "bad", silent: "warn", offline: "warn", applied: "good", "rolled-back": "", pending: "" };
+const siteTones = { failed: "bad", silent: "warn", offline: "warn", skipped: "info", applied: "good", "rolled-back": "", pending: "" };
 
 const urgency = (siteState) => Object.keys(siteTones).indexOf(siteState);
+const siteUrgency = (t) => urgency(t.State === "pending" && t.Reason ? "skipped" : t.State);
 const words = (text) => text.replaceAll("-", " ");
 const toneOf = (r) => (r.Halted ? "bad" : tones[r.State] ?? "info");
 const stateOf = (r) => badge(words(r.State), toneOf(r));
@@ -42,11 +43,12 @@ function summary(r) {
       r.Reason && notice(toneOf(r), r.Halted ? `Halted in wave ${r.Wave}:` : "Status:", h("bdi.whole", r.Reason)),
       h("div.card", facts({
         State: stateOf(r), From: name(r.From), To: name(r.To), Sites: r.Sites.join(", "), Started: moment(r.Created), "Bake time": r.Bake,
+        "Allowed failures": r.MaxFailures ?? "0",
         Version: `${plural(r.Keys, "key")}, ${size(r.Bytes)}, revision ${number(r.Index)}`,
       }))),
     h("h2", "Waves"),
     recordTable("Waves", ["Wave", "Sites"], Object.entries(waves).map(([wave, byState]) =>
-      [h("span", `Wave ${wave}`, " ", Number(wave) === r.Wave && !isOver(r) && badge("current", "info")), counts(byState)])),
+      [h("span", wave === "0" ? "No wave" : `Wave ${wave}`, " ", Number(wave) === r.Wave && !isOver(r) && badge("current", "info")), counts(byState)])),
   ];
 }
 
@@ -68,12 +70,12 @@ function siteList() {
     if (matching.length === 0) return render(rows, empty("No site matches the filter"));
     render(rows,
       recordTable("Sites", ["Site", "Wave", "State", "Reason"], matching.slice(0, limit).map((t) =>
-        [h("div.tags", h("strong", t.Site)), t.Wave, badge(words(t.State), siteTones[t.State]), h("bdi.whole", t.Reason || "–")])),
+        [h("div.tags", h("strong", t.Site)), t.Wave || "–", badge(words(t.State), siteTones[t.State]), h("bdi.whole", t.Reason || "–")])),
       matching.length > limit && h("div.actions", h("span.muted", `${number(limit)} of ${plural(matching.length, "site")}`), button("Show more", showMore)));
   }
 
   return [node, (next = []) => {
-    targets = next.sort((a, b) => urgency(a.State) - urgency(b.State) || a.Wave - b.Wave || by("Site")(a, b));
+    targets = next.sort((a, b) => siteUrgency(a) - siteUrgency(b) || a.Wave - b.Wave || by("Site")(a, b));
     node.hidden = targets.length === 0;
     draw();
   }];

@@ -18,12 +18,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// sitesShown is the number of sites that a status lists by default.
+// sitesShown is the number of sites that a status lists by default, unless more of them need attention.
 const sitesShown = 20
 
 // byUrgency orders the states of sites by how much attention they need. Unknown states come first.
 func byUrgency(a, b command.SiteState) int {
-	order := []command.SiteState{command.SiteFailed, command.SiteSilent, command.SiteOffline, command.SiteApplied, command.SiteRolledBack, command.SitePending}
+	order := []command.SiteState{command.SiteFailed, command.SiteSilent, command.SiteOffline, command.SiteSkipped, command.SiteApplied, command.SiteRolledBack, command.SitePending}
 	return cmp.Or(slices.Index(order, a)-slices.Index(order, b), cmp.Compare(a, b))
 }
 
@@ -41,7 +41,7 @@ func describeCounts(counts map[command.SiteState]int) string {
 }
 
 func describeVersion(r command.Rollout) string {
-	return cliutil.Printable(fmt.Sprintf("%s from %s to %s at %s", units.Plural(r.Keys, "key"), r.From, r.To, units.Plural(len(r.Targets), "site")))
+	return cliutil.Printable(fmt.Sprintf("%s from %s to %s at %s", units.Plural(r.Keys, "key"), r.From, r.To, units.Plural(len(r.Targets)-r.Counts[command.SiteSkipped], "site")))
 }
 
 // describeState returns a text such as "paused (1 applied, 49 pending)", with the reason and the next step.
@@ -84,6 +84,19 @@ func waves(r command.Rollout) iter.Seq2[int, []command.RolloutTarget] {
 	}
 }
 
+func waveName(wave int) string {
+	if wave == 0 {
+		return "none"
+	}
+	return strconv.Itoa(wave)
+}
+
+// isBehind reports whether a site is not known to run the version, for another reason than the order of the waves or a rollback.
+func isBehind(t command.RolloutTarget) bool {
+	expected := t.State == command.SitePending || t.State == command.SiteRolledBack
+	return t.State != command.SiteApplied && (!expected || t.Reason != "")
+}
+
 func planRows(r command.Rollout) [][]string {
 	rows := [][]string{{"WAVE", "CREATES", "UPDATES", "DELETES", "SITES"}}
 	for wave, targets := range waves(r) {
@@ -91,12 +104,12 @@ func planRows(r command.Rollout) [][]string {
 		var names []string
 		for _, t := range targets {
 			creates, updates, deletes = creates+t.Creates, updates+t.Updates, deletes+t.Deletes
-			if t.State == command.SiteOffline {
-				t.Site += " (offline)"
+			if t.State == command.SiteOffline || t.State == command.SiteSkipped {
+				t.Site += " (" + string(t.State) + ")"
 			}
 			names = append(names, t.Site)
 		}
-		rows = append(rows, []string{strconv.Itoa(wave), count(creates), count(updates), count(deletes), cliutil.Some(names, 5)})
+		rows = append(rows, []string{waveName(wave), count(creates), count(updates), count(deletes), cliutil.Some(names, 5)})
 	}
 	return rows
 }
@@ -106,7 +119,7 @@ func printStatus(w io.Writer, r command.Rollout, all bool) error {
 		r.ID, describeState(r), describeVersion(r), display.Time(r.Created), r.Index, r.Bake)
 	rows := [][]string{{"WAVE", "SITES"}}
 	for wave, targets := range waves(r) {
-		name, counts := strconv.Itoa(wave), map[command.SiteState]int{}
+		name, counts := waveName(wave), map[command.SiteState]int{}
 		if wave == r.Wave && !r.State.Over() {
 			name += " (current)"
 		}
@@ -119,17 +132,19 @@ func printStatus(w io.Writer, r command.Rollout, all bool) error {
 		return err
 	}
 
-	shown := slices.SortedStableFunc(slices.Values(r.Targets), func(a, b command.RolloutTarget) int {
+	sites := slices.SortedStableFunc(slices.Values(r.Targets), func(a, b command.RolloutTarget) int {
 		return cmp.Or(byUrgency(a.State, b.State), a.Wave-b.Wave)
 	})
-	if !all {
-		shown = shown[:min(len(shown), sitesShown)]
-	}
 	rows = [][]string{{}, {"SITE", "WAVE", "STATE", "REASON"}}
-	for _, t := range shown {
-		rows = append(rows, []string{t.Site, strconv.Itoa(t.Wave), string(t.State), t.Reason})
+	more := 0
+	for i, t := range sites {
+		if all || i < sitesShown || isBehind(t) {
+			rows = append(rows, []string{t.Site, waveName(t.Wave), string(t.State), t.Reason})
+		} else {
+			more++
+		}
 	}
-	if more := len(r.Targets) - len(shown); more > 0 {
+	if more > 0 {
 		rows = append(rows, []string{"and " + count(more) + " more; --all lists them"})
 	}
 	return cliutil.Table(w, rows)

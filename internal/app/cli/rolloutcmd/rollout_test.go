@@ -142,8 +142,11 @@ func TestRollout_SummarizesAThousandSites(t *testing.T) {
 		r.Targets = append(r.Targets, command.RolloutTarget{Site: fmt.Sprint("shop-", i), Wave: 1, State: command.SiteApplied, Deletes: 2})
 	}
 	r.Targets[999].State, r.Targets[999].Reason, r.Hazards = command.SiteFailed, "a\nb", []string{"most keys are deleted"}
+	for i := 900; i < 999; i++ {
+		r.Targets[i].State = command.SiteSkipped
+	}
 	specs := serve(t, r)
-	clitest.WantParts(t, clitest.Run(t, "", "rollout", "status", "r1"), 0, "1 failed, 999 applied", "REASON shop-999", `a\nb`, "980 more", "!shop-500")
+	clitest.WantParts(t, clitest.Run(t, "", "rollout", "status", "r1"), 0, "1 failed, 99 skipped, 900 applied", "REASON shop-999", `a\nb`, "shop-998", "900 more", "!shop-500")
 	clitest.WantLine(t, "rollout status r1 --all", 0, "shop-500")
 	clitest.WantLine(t, startLine+" --dry-run", 0, "995 more").WantResult(t, 0, "2,000", "most keys are deleted")
 	if len(specs) > 0 {

@@ -19,14 +19,14 @@ func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status [ID]",
 		Short: "List the rollouts, or show the waves and sites of one",
-		Long: `List the rollouts. With an ID, show that rollout's waves and its sites, beginning
-with those that have failed, are silent or are offline.`,
+		Long: `List the rollouts. With an ID, show that rollout's waves and its sites. Every
+site that has failed, or is silent, offline or skipped, is listed with the reason.`,
 		Example: `  holdfast rollout status
   holdfast rollout status release-14 --follow`,
 		Args: idArgs(0),
 	}
 	cmd.Flags().BoolVar(&following, "follow", false, "print progress until the rollout is over, and fail unless it completes")
-	cmd.Flags().BoolVar(&all, "all", false, fmt.Sprintf("list all sites, not only the first %d", sitesShown))
+	cmd.Flags().BoolVar(&all, "all", false, fmt.Sprintf("list all sites, not only the first %d and those that need attention", sitesShown))
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		switch {
 		case following && all:

@@ -72,10 +72,10 @@ func (d *round) resume(r record) ([]*step, error) {
 }
 
 func (d *round) approve(r *record, force bool) ([]*step, error) {
-	switch halt, err := d.haltIfFailed(r); {
+	switch halt, err := d.noteFailures(r); {
 	case err != nil:
 		return nil, err
-	case halt != nil:
+	case halt != nil && halt[0].rollout.Halted:
 		return nil, conflict(r, "%s", halt[0].rollout.Cause)
 	case r.State == command.RolloutPaused || r.Recovery != d.recovery:
 		return nil, conflict(r, "resume it first")

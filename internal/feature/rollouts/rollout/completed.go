@@ -84,18 +84,24 @@ func (d *round) serveNewSites(r *record) ([]*step, error) {
 
 // newSites returns the sites that lack the version of the completed rollout r, and for which no later one replaces it.
 func (s *state) newSites(r *record) (sites []string, err error) {
-	later := s.after(r)
 	for _, site := range s.unwritten(r) {
-		if r.Retired || slices.ContainsFunc(later, func(o *record) bool {
-			return o.current() && o.selects(site, s.labels[site]) && strings.HasPrefix(r.prefix(site), o.prefix(site))
-		}) {
-			continue
-		}
-		if writers, err := s.writers(r, site, later); err != nil {
+		if later, err := s.superseded(r, site); err != nil {
 			return nil, err
-		} else if len(writers) == 0 {
+		} else if !later {
 			sites = append(sites, site)
 		}
 	}
 	return sites, nil
+}
+
+// superseded reports whether a later rollout takes the place of r at a site.
+func (s *state) superseded(r *record, site string) (bool, error) {
+	later := s.after(r)
+	if r.Retired || slices.ContainsFunc(later, func(o *record) bool {
+		return o.current() && o.selects(site, s.labels[site]) && strings.HasPrefix(r.prefix(site), o.prefix(site))
+	}) {
+		return true, nil
+	}
+	writers, err := s.writers(r, site, later)
+	return len(writers) > 0, err
 }

@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -29,7 +30,7 @@ func (d *round) decide(r *record) ([]*step, error) {
 	} else if r.State == command.RolloutComplete {
 		return d.maintain(r)
 	}
-	if steps, err := d.haltIfFailed(r); steps != nil || err != nil {
+	if steps, err := d.noteFailures(r); steps != nil || err != nil {
 		return steps, err
 	}
 	switch {
@@ -64,33 +65,6 @@ func (s *state) pause(r record, reason string) []*step {
 	return s.update(r, "paused a rollout")
 }
 
-// haltIfFailed returns the step that begins the rollback if a written site has failed, and otherwise nil.
-func (d *round) haltIfFailed(r *record) ([]*step, error) {
-	var from uint64
-	if r.Recovery != d.recovery {
-		// An earlier failure may concern a version that the recovery has removed. A promotion reuses no index.
-		from = max(d.view.Restored(), d.view.Advanced())
-	}
-	next := *r
-	var failed []command.SettingChange
-	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
-		reason, err := d.failure(r, site, from)
-		if err != nil {
-			return nil, err
-		}
-		if rec := r.sites[site]; reason != "" {
-			rec.Failure, next.Cause = reason, cmp.Or(next.Cause, fmt.Sprintf("site %s has failed: %s", site, reason))
-			failed = append(failed, r.putSite(site, rec))
-		}
-	}
-	if failed == nil {
-		return nil, nil
-	}
-	next.State, next.Halted, next.Reason = command.RolloutRollingBack, true, next.Cause
-	next.Counts = map[command.SiteState]int{command.SiteFailed: len(failed)}
-	return d.update(next, "halted a rollout", failed...), nil
-}
-
 // advance writes the sites of the current wave, passes the wave, or completes the rollout.
 func (d *round) advance(r *record) ([]*step, error) {
 	forecast, err := d.forecast(r, d.rank(r))
@@ -114,6 +88,9 @@ func (d *round) advance(r *record) ([]*step, error) {
 		return d.finish(*r, command.RolloutComplete, "", "completed a rollout")
 	}
 	steps, problem, err := d.batch(r, due, d.give)
+	if edit, ok := errors.AsType[editedError](err); ok {
+		return d.skipEdited(*r, edit), nil
+	}
 	if problem != "" {
 		return d.pause(*r, problem), nil
 	}
@@ -169,7 +146,7 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 	case t.applied < need:
 		reason := fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed", r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need)
 		if t.holdup != "" {
-			reason += fmt.Sprintf(" (%s); correct that, roll back, or pass the wave with holdfast rollout approve %s --force", t.holdup, r.ID)
+			reason += fmt.Sprintf(" (%s); correct that, skip a site with holdfast sites label SITE %s=skip, roll back, or pass the wave with holdfast rollout approve %s --force", t.holdup, command.PinLabel, r.ID)
 		}
 		return d.wait(r, true, reason)
 	case t.baked < need || !d.fresh:
@@ -182,10 +159,10 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 
 func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 	bake, err := time.ParseDuration(r.Bake)
-	unwritten, last := len(forecast[r.Wave]), nextWave(forecast, r.Wave) == 0
-	t := tally{size: unwritten, offline: unwritten, unwritten: unwritten, last: last}
+	unwritten := len(forecast[r.Wave])
+	t := tally{size: unwritten, offline: unwritten, unwritten: unwritten}
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
-		if r.sites[site].Wave != r.Wave || d.removed(site) {
+		if r.sites[site].Wave != r.Wave || !d.counts(r, site) {
 			continue
 		}
 		v, err := d.assess(r, site)
@@ -208,7 +185,9 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 		}
 	}
 	if t.size == 0 {
-		t.holdup = "its sites have been removed or relabeled"
+		t.holdup = "its sites have been removed, relabeled or skipped"
+	} else if t.holdup == "" && unwritten > 0 && t.applied+t.checking < t.needed(r.MinReports, r.Passed > 0) {
+		t.holdup = forecast[r.Wave][0] + ": it is offline"
 	}
 	return t, err
 }

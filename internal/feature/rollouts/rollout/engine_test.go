@@ -218,7 +218,9 @@ func TestStart_RejectsMistakes(t *testing.T) {
 		"no remote site":      func(_ *fleet, s *sp) { s.Sites = []string{"s*", "typo"} },
 		"matches none":        func(_ *fleet, s *sp) { s.Waves = []string{"ring=typo"} },
 		"whole number":        func(_ *fleet, s *sp) { s.Waves = []string{"0.1"} },
-		"not larger":          func(_ *fleet, s *sp) { s.Waves = []string{"90%", "1"} },
+		"not larger":          func(_ *fleet, s *sp) { s.Waves = []string{"90%", "10%"} },
+		"limit of failures":   func(_ *fleet, s *sp) { s.MaxFailures = "-1" },
+		"are skipped":         func(_ *fleet, s *sp) { s.Exclude = []string{"s*"} },
 		"bake time":           func(_ *fleet, s *sp) { s.Bake = "" },
 		"also writes":         func(f *fleet, _ *sp) { f.start(spec("other", "1")) },
 		"wrong prefix":        func(f *fleet, _ *sp) { f.put("shops/s2/", "b=0 c=0") },
@@ -392,21 +394,4 @@ func TestStatus_ShowsAFailureToApplyTheRollback(t *testing.T) {
 			f.t.Errorf("got %+v", got)
 		}
 	})
-}
-
-func TestEngine_PausesBeforeItDiscardsAKeyThatThePlanDidNotShow(t *testing.T) {
-	for _, site := range []string{"s2", "s3"} { // s3 has the key at the start, but joins later
-		withFleet(t, 2, func(f *fleet) {
-			f.put("shops/s3/", "own=x")
-			f.start(spec("r", "1"))
-			f.put("shops/"+site+"/", "own=x")
-			f.label(site, "main")
-			f.apply("s1")
-			f.wantState("r", command.RolloutPaused, site+"/own")
-			f.commit(&command.Delete{Key: "shops/" + site + "/own"})
-			f.must(f.act("r", command.RolloutResume, false))
-			f.apply()
-			f.wantState("r", command.RolloutRunning, "wave 2 is waiting for reports")
-		})
-	}
 }

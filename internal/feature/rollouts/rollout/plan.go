@@ -47,36 +47,40 @@ func checkSpec(spec *command.RolloutSpec) error {
 	case len(spec.Waves) == 0 || len(spec.Waves) > maxWaves:
 		return fmt.Errorf("it needs 1 to %d waves, such as 1,10%%,100%%", maxWaves)
 	}
-	for _, selector := range spec.Sites {
+	for _, selector := range slices.Concat(spec.Sites, spec.Exclude) {
 		if err := command.ValidateSiteSelector(selector); err != nil {
 			return err
 		}
 	}
-	return nil
+	_, err := allowedFailures(spec.MaxFailures, 0)
+	return err
 }
 
-// checkSelection returns an error if a selector or a wave of r makes no sense for the selected sites.
-func (s *state) checkSelection(r *record, sites []string) error {
-	matches := func(selector string) bool {
-		return slices.ContainsFunc(sites, func(site string) bool { return siterules.SelectsSite(selector, site, s.labels[site]) })
+// checkSelection returns an error if a selector of the new rollout r matches no site, or its first wave has none.
+func (s *state) checkSelection(r *record) error {
+	selected := s.lacking(r)
+	find := func(selector string, sites []string) int {
+		return slices.IndexFunc(sites, func(site string) bool { return siterules.SelectsSite(selector, site, s.labels[site]) })
 	}
 	for _, selector := range r.Sites {
-		if !matches(selector) {
+		if find(selector, selected) < 0 {
 			return fmt.Errorf("the selector %q matches no remote site", selector)
 		}
 	}
 	waves, err := parseWaves(r.Waves)
-	reached := 0
-	for i, w := range waves {
-		switch {
-		case w.selector != "" && !matches(w.selector):
-			return fmt.Errorf("the wave %q matches none of the selected sites", w.selector)
-		case w.selector == "" && w.reach(len(sites)) < reached:
-			return errDecreasing(r.Waves[i])
-		}
-		reached = max(reached, w.reach(len(sites)))
+	if err != nil {
+		return err
 	}
-	return err
+	for _, w := range waves {
+		if w.selector != "" && find(w.selector, selected) < 0 {
+			return fmt.Errorf("the wave %q matches none of the selected sites", w.selector)
+		}
+	}
+	if first := cmp.Or(waves[0].selector, "*"); find(first, s.unwritten(r)) < 0 {
+		site := selected[find(first, selected)]
+		return fmt.Errorf("all sites of the first wave are skipped (%s: %s)", site, s.skipReason(r, site))
+	}
+	return nil
 }
 
 // targets returns the prefixes that r has written, and those that it has yet to write.
@@ -130,6 +134,12 @@ type plan struct {
 	discarded             sample // the keys of Discards
 }
 
+// alters reports whether p would change any key of a site.
+func (p *plan) alters(site string) bool {
+	c := p.changes[site]
+	return c.Creates+c.Updates+c.Deletes > 0
+}
+
 // plan checks a rollout at all of its sites. It returns an obstacle if the rollout is invalid.
 func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
 	if err := checkSpec(&spec); err != nil {
@@ -141,7 +151,7 @@ func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
 		Recovery: s.recovery, sites: map[string]siteRecord{},
 	}}
 	sites := s.unwritten(&p.record)
-	if err := s.checkSelection(&p.record, sites); err != nil {
+	if err := s.checkSelection(&p.record); err != nil {
 		return nil, obstacleError{err}
 	}
 	if err := s.checkConflicts(&p.record); err != nil {
@@ -157,6 +167,14 @@ func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
 		} else if err != nil {
 			return nil, err
 		}
+	}
+	if !slices.ContainsFunc(sites, p.alters) {
+		p.Unchanged, p.Proven, p.Passed = true, true, 1
+	}
+	if fixed, err := s.findHotFixes(p, sites); err != nil {
+		return nil, err
+	} else if fixed.count > 0 {
+		p.Replaces = fixed.String()
 	}
 	p.Discards, p.Discarding = p.discarded.String(), p.discarded.count > 0
 	if p.mostlyDeleted.count > 0 {

@@ -36,6 +36,12 @@ type record struct {
 	Skipped int `json:",omitempty"`
 	// Waived holds the sorted sites that were silent or offline at a forced approval. No later wave waits for them.
 	Waived []string `json:",omitempty"`
+	// Edited holds the sites that were skipped for a value of their own, each with the key of that value.
+	Edited map[string]string `json:",omitempty"`
+	// Replaces names the sites that had a hot-fix from a rollout of their own, and were not pinned to it.
+	Replaces string `json:",omitempty"`
+	// Unchanged is set if all sites had the version at the start. The rollout then has nothing to test or to take back.
+	Unchanged bool `json:",omitempty"`
 	// Recovery is the value of state.recovery when an operator last started or resumed the rollout.
 	Recovery uint64 `json:",omitempty"`
 	// Cause is the reason for a rollback, and Overwrite is set if it was forced.
@@ -177,8 +183,13 @@ func (s *state) after(r *record) []*record {
 	return s.rollouts[slices.IndexFunc(s.rollouts, func(o *record) bool { return o.ID == r.ID })+1:]
 }
 
-// unwritten returns the sorted sites that r selects, and has not given its version.
-func (s *state) unwritten(r *record) (sites []string) {
+// unwritten returns the sorted sites that r has yet to give its version.
+func (s *state) unwritten(r *record) []string {
+	return slices.DeleteFunc(s.lacking(r), func(site string) bool { return s.skipReason(r, site) != "" })
+}
+
+// lacking returns the sorted sites that r selects and has not written, including those that it skips.
+func (s *state) lacking(r *record) (sites []string) {
 	for site, labels := range s.labels {
 		if _, written := r.sites[site]; !written && r.selects(site, labels) {
 			sites = append(sites, site)

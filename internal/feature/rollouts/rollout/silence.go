@@ -18,7 +18,7 @@ type silence struct {
 
 func (d *round) findSilence(r *record) (s silence, _ error) {
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
-		if _, waived := slices.BinarySearch(r.Waived, site); waived || d.removed(site) {
+		if _, waived := slices.BinarySearch(r.Waived, site); waived || !d.counts(r, site) {
 			continue
 		}
 		v, err := d.assess(r, site)

@@ -56,9 +56,6 @@ func (d *round) status(r *record) (command.Rollout, error) {
 		return status, err
 	}
 	forecast, err := d.forecast(r, d.rank(r))
-	if err == nil && r.State == command.RolloutComplete {
-		forecast[r.Wave], err = d.newSites(r)
-	}
 	if err != nil {
 		return status, err
 	}
@@ -68,12 +65,20 @@ func (d *round) status(r *record) (command.Rollout, error) {
 			wave++ // an empty wave takes no number
 		}
 		for _, site := range forecast[n] {
-			t := command.RolloutTarget{Site: site, Wave: wave, State: command.SitePending, Reason: d.memory[r.ID].site(site).problem}
-			if r.advancing() && !d.online[site] {
-				t.State = command.SiteOffline
+			t, err := d.unwrittenStatus(r, site, wave)
+			if err != nil {
+				return status, err
 			}
 			status.Targets = append(status.Targets, t)
 		}
+	}
+	for _, site := range d.lacking(r) {
+		if reason := d.skipReason(r, site); reason != "" {
+			status.Targets = append(status.Targets, command.RolloutTarget{Site: site, State: command.SiteSkipped, Reason: reason})
+		}
+	}
+	if r.Replaces != "" && r.Cause == "" {
+		addReason(&status, fmt.Sprintf("the version replaces that of a separate rollout to %s (the label %s keeps a hot-fix)", r.Replaces, command.PinLabel))
 	}
 	if err := d.addWrittenSites(r, &status); err != nil {
 		return status, err
@@ -87,6 +92,23 @@ func (d *round) status(r *record) (command.Rollout, error) {
 	}
 	return status, nil
 }
+
+// unwrittenStatus says why a site that is forecast for a wave lacks r's version.
+func (d *round) unwrittenStatus(r *record, site string, wave int) (command.RolloutTarget, error) {
+	t := command.RolloutTarget{Site: site, Wave: wave, State: command.SitePending, Reason: d.memory[r.ID].site(site).problem}
+	if r.State == command.RolloutComplete {
+		if later, err := d.superseded(r, site); later || err != nil {
+			t.Wave, t.State, t.Reason = 0, command.SiteSkipped, "a later rollout has superseded this one"
+			return t, err
+		}
+		t.Reason = cmp.Or(t.Reason, d.memory[r.ID].waitsFor)
+	} else if r.advancing() && !d.online[site] {
+		t.State, t.Reason = command.SiteOffline, cmp.Or(t.Reason, offlineReason)
+	}
+	return t, nil
+}
+
+const offlineReason = "none of its nodes is in contact; it gets the version when it returns"
 
 // addWrittenSites adds the sites that r has written to its status, and names those with a caveat in its reason.
 func (d *round) addWrittenSites(r *record, status *command.Rollout) error {
@@ -124,6 +146,7 @@ func (d *round) addWrittenSites(r *record, status *command.Rollout) error {
 func (d *round) siteStatus(r *record, site string) (verdict, error) {
 	rec, p := r.sites[site], d.memory[r.ID].site(site)
 	switch note := cmp.Or(p.problem, rec.Remains); {
+	case r.Cause == "": // the rollout stands, and a site whose failure it has tolerated may have recovered
 	case rec.Failure != "" && note != "":
 		return verdict{state: command.SiteFailed, reason: rec.Failure + "; " + note}, nil
 	case rec.Failure != "":
@@ -134,11 +157,26 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 		return verdict{state: command.SiteSilent, reason: cmp.Or(note, "it has yet to be rolled back")}, nil
 	}
 	v, err := d.assess(r, site)
-	if err != nil || p.modified {
+	if err != nil {
 		return v, err
 	}
-	if reason, err := d.failure(r, site, p.index); reason != "" || err != nil {
+	if reason := d.skipReason(r, site); reason != "" && (v.state != command.SiteApplied || r.advancing()) {
+		return verdict{state: command.SiteSkipped, reason: reason}, nil
+	}
+	if p.modified {
+		later, err := d.writers(r, site, d.after(r))
+		if v.reason = cmp.Or(v.reason, "its keys have been changed"); len(later) > 0 {
+			v.reason = "it has the version of rollout " + later[len(later)-1].ID
+		}
+		return v, err
+	}
+	reason, err := d.failure(r, site, p.index)
+	recovered := v.state == command.SiteApplied && (rec.Failure != "" || r.State.Over())
+	if reason = cmp.Or(reason, rec.Failure); reason != "" && !recovered || err != nil {
 		return verdict{state: command.SiteFailed, reason: reason}, err
+	}
+	if v.state == command.SiteOffline {
+		v.reason = cmp.Or(v.reason, offlineReason)
 	}
 	if v.state != command.SiteApplied || v.caveat >= partlyTested {
 		return v, nil

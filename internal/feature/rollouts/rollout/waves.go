@@ -41,7 +41,7 @@ func parseWaves(texts []string) (waves []wave, err error) {
 		case !isPercent && n > highest.count:
 			waves, highest.count = append(waves, wave{count: n}), n
 		default:
-			return nil, errDecreasing(text)
+			return nil, fmt.Errorf("the wave %q is not larger than an earlier one; each wave includes the sites before it, as in 1,10%%,100%%", text)
 		}
 	}
 	if highest.percent < 100 {
@@ -50,16 +50,12 @@ func parseWaves(texts []string) (waves []wave, err error) {
 	return waves, nil
 }
 
-func errDecreasing(text string) error {
-	return fmt.Errorf("the wave %q is not larger than an earlier one; each wave includes the sites before it, as in 1,10%%,100%%", text)
-}
-
 // reach returns how many of all sites have the version after a wave that has no selector.
 func (w wave) reach(all int) int { return min(max(w.count, (all*w.percent+99)/100), all) }
 
 // forecast divides the unwritten sites among the waves that have not passed, and returns them by the number of their
 // wave. A wave without a selector takes the sites with the lowest rank. A written site keeps its place in its wave
-// until it is removed from the cluster.
+// until it is skipped or removed from the cluster.
 func (s *state) forecast(r *record, rank func(site string) int) (map[int][]string, error) {
 	waves, err := parseWaves(r.Waves)
 	if err != nil {
@@ -76,7 +72,7 @@ func (s *state) forecast(r *record, rank func(site string) int) (map[int][]strin
 	slices.SortStableFunc(left, func(a, b string) int { return cmp.Compare(ranks[a], ranks[b]) })
 	reached := 0
 	for site := range r.sites {
-		if !s.removed(site) {
+		if s.takesPart(r, site) {
 			reached++
 		}
 	}
@@ -114,8 +110,6 @@ type tally struct {
 	offline                        int
 	// unwritten counts the offline sites that lack the version, which therefore cannot have cut them off.
 	unwritten int
-	// last is set if no later wave has any sites.
-	last bool
 	// holdup names a site from which no report can be expected soon, and the reason.
 	holdup string
 }
@@ -123,7 +117,7 @@ type tally struct {
 // needed returns how many sites must have baked for a wave to pass. One unwritten site never blocks a wave that has
 // other sites. Nor does it block a wave of its own, if an earlier wave has tested the version.
 func (t tally) needed(percent int, tested bool) int {
-	if tested && (t.size == 1 && t.unwritten == 1 || t.size == 0 && t.last) {
+	if tested && (t.size == 1 && t.unwritten == 1 || t.size == 0) {
 		return 0
 	}
 	return max(1, min(t.size*percent/100, t.size-min(t.unwritten, 1)))

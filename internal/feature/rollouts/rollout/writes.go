@@ -141,12 +141,12 @@ func (s *state) ownKeys(r *record, site string, have, want version) ([]string, e
 	return own, err
 }
 
-// checkUnplanned returns an obstacle if want would discard one of a site's own values that r's plan has not shown.
+// checkUnplanned returns an editedError if want would discard one of a site's own values that r's plan has not shown.
 func (s *state) checkUnplanned(r *record, site string, have, want version) error {
 	own, err := s.ownKeys(r, site, have, want)
 	for _, name := range own {
 		if have[name].ModifyRevision > r.Index || want[name] == nil && !r.Discarding {
-			return obstaclef("the site has a value of its own in %q, which was not in the plan; move or delete that key, and resume the rollout", have[name].Key)
+			return editedError{site, have[name].Key}
 		}
 	}
 	return err

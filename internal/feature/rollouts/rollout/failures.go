@@ -1,0 +1,69 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// allowedFailures returns how many of the written sites may fail under the given MaxFailures.
+func allowedFailures(limit string, written int) (int, error) {
+	digits, isPercent := strings.CutSuffix(cmp.Or(limit, "0"), "%")
+	n, err := strconv.Atoi(digits)
+	if err != nil || n < 0 || isPercent && n > 100 {
+		return 0, fmt.Errorf("the limit of failures %.80q is neither a whole number nor a percentage from 0%% to 100%%", limit)
+	}
+	if isPercent {
+		return wave{percent: n}.reach(written), nil
+	}
+	return n, nil
+}
+
+// noteFailures returns the step that stores the new failures of written sites, or nil. If r does not tolerate
+// them, the step begins the rollback. A stored failure counts even if its site recovers or falls silent.
+func (d *round) noteFailures(r *record) ([]*step, error) {
+	if r.Unchanged {
+		return nil, nil
+	}
+	var from uint64
+	if r.Recovery != d.recovery {
+		// An earlier failure may concern a version that the recovery has removed. A promotion reuses no index.
+		from = max(d.view.Restored(), d.view.Advanced())
+	}
+	var changes []command.SettingChange
+	var cause string
+	failed := 0
+	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
+		if d.skipReason(r, site) != "" {
+			continue
+		}
+		if rec := r.sites[site]; rec.Failure != "" {
+			failed++
+		} else if reason, err := d.failure(r, site, from); err != nil {
+			return nil, err
+		} else if reason != "" {
+			failed++
+			rec.Failure, cause = reason, cmp.Or(cause, fmt.Sprintf("site %s has failed: %s", site, reason))
+			changes = append(changes, r.putSite(site, rec))
+		}
+	}
+	allowed, err := allowedFailures(r.MaxFailures, len(r.sites))
+	if changes == nil || err != nil {
+		return nil, err
+	}
+	if r.Wave > 1 && allowed > 0 {
+		if failed <= allowed {
+			return d.update(*r, "a rollout continues although a site has failed", changes...), nil
+		}
+		cause += fmt.Sprintf("; %d sites have failed, and the limit is %d", failed, allowed)
+	}
+	next := *r
+	next.State, next.Halted, next.Cause, next.Reason = command.RolloutRollingBack, true, cause, cause
+	next.Counts = map[command.SiteState]int{command.SiteFailed: failed}
+	return d.update(next, "halted a rollout", changes...), nil
+}
