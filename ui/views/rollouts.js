@@ -15,7 +15,7 @@ const page = 50; // sites
 const tones = { running: "info", complete: "good", paused: "warn", "awaiting-approval": "warn", "rolling-back": "warn", "rolled-back": "warn" };
 
 /** siteTones lists the states of sites, beginning with those that need the most attention. */
-const siteTones = { failed: "bad", silent: "warn", offline: "warn", skipped: "info", applied: "good", "rolled-back": "", pending: "" };
+const siteTones = { failed: "bad", "already-failing": "warn", silent: "warn", offline: "warn", skipped: "info", applied: "good", "rolled-back": "", pending: "" };
 
 const urgency = (siteState) => Object.keys(siteTones).indexOf(siteState);
 const siteUrgency = (t) => urgency(t.State === "pending" && t.Reason ? "skipped" : t.State);

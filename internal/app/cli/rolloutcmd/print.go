@@ -23,7 +23,7 @@ const sitesShown = 20
 
 // byUrgency orders the states of sites by how much attention they need. Unknown states come first.
 func byUrgency(a, b command.SiteState) int {
-	order := []command.SiteState{command.SiteFailed, command.SiteSilent, command.SiteOffline, command.SiteSkipped, command.SiteApplied, command.SiteRolledBack, command.SitePending}
+	order := []command.SiteState{command.SiteFailed, command.SiteAlreadyFailing, command.SiteSilent, command.SiteOffline, command.SiteSkipped, command.SiteApplied, command.SiteRolledBack, command.SitePending}
 	return cmp.Or(slices.Index(order, a)-slices.Index(order, b), cmp.Compare(a, b))
 }
 
