@@ -24,7 +24,7 @@ const (
 	// reportTimeout limits one attempt, and closeTimeout the delay that the last one adds to a command's exit.
 	reportTimeout, closeTimeout = 10 * time.Second, 2 * time.Second
 	// maxHost and maxSubject are the lengths at which the two parts of a report's name are abbreviated.
-	maxHost, maxSubject = 40, 87
+	maxHost, maxSubject = 30, 96
 )
 
 // Indexes identifies a version by the index at which each prefix was read. It is not modified once it is in use.
@@ -67,10 +67,10 @@ func NewReporter(ctx context.Context, send SendFunc, subject string, watching bo
 	return r
 }
 
-// reportName returns the host as one word, followed by a text that depends only on the subject. By that text, a rollout
+// reportName returns a text that depends only on the subject, followed by the host. By that text, a rollout
 // recognizes a program whose container has been recreated under another host name.
 func reportName(host, subject string) string {
-	return abbreviate(strings.ReplaceAll(host, " ", "-"), maxHost) + " " + abbreviate(subject, maxSubject)
+	return abbreviate(subject, maxSubject) + command.InstanceSeparator + abbreviate(host, maxHost)
 }
 
 func abbreviate(s string, size int) string {

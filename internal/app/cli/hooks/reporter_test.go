@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 )
 
@@ -13,7 +14,7 @@ func TestReportName_NamesTheProgramAlikeOnEveryHost(t *testing.T) {
 	for _, subject := range []string{"kv pull /app", "kv pull /" + long + "1", "kv pull /" + long + "2"} {
 		for _, host := range []string{"", "till 1", long + "1", long + "2"} {
 			name := reportName(host, subject)
-			_, program, _ := strings.Cut(name, " ")
+			program, _, _ := strings.Cut(name, command.InstanceSeparator)
 			if names[name], programs[program] = true, true; len(name) > sitereport.MaxName {
 				t.Errorf("%q is too long", name)
 			}
