@@ -54,7 +54,7 @@ func (f *envFlags) add(cmd *cobra.Command) {
 	fs.StringVar(&f.namePrefix, "env-prefix", "", "`text` to put before the name of each variable, such as APP_")
 	fs.BoolVar(&f.keepCase, "keep-case", false, "do not convert the names of variables to upper case")
 	fs.StringSliceVar(&f.allowed, "allow", nil, "`names` of protected variables, such as PATH, that keys may set")
-	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "run the command even if a prefix has no keys, or loses most of them")
+	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "run the command even if a prefix has no keys")
 	fs.BoolVar(&f.all, "all", false, "confirm that the prefix / is meant to select every key")
 	fs.BoolVar(&f.clean, "clean-env", false, "do not pass the environment of this process to the command")
 	fs.BoolVar(&f.passToken, "pass-token", false, "pass the ACL token to the command, in HOLDFAST_TOKEN")

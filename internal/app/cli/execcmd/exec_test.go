@@ -183,15 +183,15 @@ func TestExec_DeliversEachSignalOnce(t *testing.T) {
 	}
 }
 
-func TestExec_KeepsRunningWhileMostKeysAreMissing(t *testing.T) {
+func TestExec_KeepsRunningWhileAllKeysAreMissing(t *testing.T) {
 	clitest.StartStrictWithACLs(t, "app/a", "app/b", "app/c")
 	p := clitest.StartExec(t, "--prefix app/ --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B."; sleep 60`)
 	p.Await("started app/a,app/b.")
-	clitest.SucceedLines(t, "kv delete --recurse --yes app/", "kv put app/a 2")
-	p.Await("a change is not applied: the number of keys")
+	clitest.SucceedLines(t, "kv delete --recurse --yes app/")
+	p.Await("a change is not applied")
 	clitest.SucceedLines(t, "kv put app/b 2")
-	if p.Await("started 2,2."); strings.Contains(p.Printed(), "started 2,.") {
-		t.Error("the command was restarted with one key")
+	if p.Await("started ,2."); strings.Contains(p.Printed(), "started ,.") {
+		t.Error("the command was restarted without keys")
 	}
 }
 

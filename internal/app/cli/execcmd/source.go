@@ -51,14 +51,6 @@ type envSource struct {
 	views   []*client.CacheView
 	indexes hooks.Indexes
 	layers  []string
-	// recent holds the last two environments if --health is set. A rollback to one of them may well remove most keys.
-	recent [2]countedEnv
-}
-
-// countedEnv is an environment with its value of envSource.counts.
-type countedEnv struct {
-	env    []string
-	counts []int
 }
 
 // change is a version of the keys, with its environment or the reason why it has none.
@@ -139,13 +131,7 @@ func (s *envSource) read(ctx context.Context, atLeast uint64) ([]string, error) 
 	if err != nil || s.flags.allowEmpty {
 		return env, err
 	}
-	if slices.Equal(env, s.recent[1].env) {
-		s.counts = s.recent[1].counts
-	}
-	if err = s.checkEmpty(ctx, records, revision); err == nil && s.flags.hooks.HasHealth() && !slices.Equal(env, s.recent[0].env) {
-		s.recent = [2]countedEnv{{env, s.counts}, s.recent[0]}
-	}
-	return env, err
+	return env, s.checkEmpty(ctx, records, revision)
 }
 
 // readConfirmed is like read, but skips the versions that the node may still be replaying.
@@ -196,9 +182,8 @@ func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, re
 	return records, nil
 }
 
-// checkEmpty returns an error if a prefix that had keys at the start has lost them all, and objects if it has
-// lost most of them. A prefix that is empty at the start is only a likely mistake, because it may be meant for
-// optional overrides.
+// checkEmpty returns an error if a prefix that had keys at the start has lost them all. A prefix that is empty at the
+// start is only a likely mistake, because it may be meant for optional overrides.
 func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.Record], revision uint64) error {
 	counts := make([]int, len(records))
 	for i, prefix := range s.flags.prefixes {
@@ -207,7 +192,6 @@ func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.R
 				counts[i]++
 			}
 		}
-		const remedy = "restore them, or start again with --allow-empty"
 		var err error
 		switch {
 		case s.counts == nil && counts[i] == 0:
@@ -217,9 +201,7 @@ func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.R
 			counts[i] = 0 // the prefix stays optional
 		case counts[i] == 0 && hooks.EndsInRollback(ctx, s.c, prefix, s.countedAt, revision):
 		case counts[i] == 0:
-			err = problem.New(remedy, "there are no keys under %q any more", prefix)
-		case s.counts[i] > 2*counts[i]:
-			err = cliutil.WarnOrRefuse(s.log, problem.New(remedy, "the number of keys under %q has fallen from %d to %d", prefix, s.counts[i], counts[i]))
+			err = problem.New("restore them, or start again with --allow-empty", "there are no keys under %q any more", prefix)
 		}
 		if err != nil {
 			return err
