@@ -152,15 +152,15 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	source.c, source.inherited = c, flags.inherit(os.Environ(), token)
 	defer source.close()
 	source.confirmer = hooks.Confirmer{Required: flags.hooks.Any()}
-	versions := &versions{hooks: &flags.hooks, log: source.log, retry: make(chan struct{}, 1)}
+	env, err := source.open(cmd.Context())
+	var versions *versions
 	if flags.follows() {
 		flags.hooks.Inherit(token, source.log)
-		versions.reporter = hooks.NewReporter(cmd.Context(), c.Report, subject(line, flags.prefixes), true)
-	}
-	defer versions.close()
-	env, err := source.open(cmd.Context())
-	if flags.follows() {
-		env, err = versions.begin(cmd.Context(), source, change{env, source.indexes, source.layers, err})
+		reporter := hooks.NewReporter(cmd.Context(), c.Report, subject(line, flags.prefixes), true)
+		defer reporter.Close()
+		versions = newVersions(&flags.hooks, reporter, source.log)
+		defer versions.close()
+		err = versions.begin(cmd.Context(), source, change{env, source.indexes, source.layers, err})
 	}
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)
@@ -185,7 +185,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		source.follow(ctx, updates, versions.retry)
 	}()
 	defer func() { stop(); <-done }()
-	s := supervisor{line: line, env: env, versions: versions, onChange: sig, killAfter: flags.killAfter, log: cmd.ErrOrStderr()}
+	s := supervisor{line: line, versions: versions, onChange: sig, killAfter: flags.killAfter, log: cmd.ErrOrStderr()}
 	return s.run(cmd.Context(), updates)
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/app/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -49,15 +50,15 @@ type envSource struct {
 	confirmer hooks.Confirmer
 	// views, indexes and layers describe the last read. The views are nil if that read must be repeated.
 	views   []*client.CacheView
-	indexes hooks.Indexes
+	indexes loop.Indexes
 	layers  []string
 }
 
 // change is a version of the keys, with its environment or the reason why it has none.
 type change struct {
 	env     []string
-	indexes hooks.Indexes
-	layers  []string // see hooks.Version.Layers
+	indexes loop.Indexes
+	layers  []string // see loop.Version.Layers
 	err     error
 }
 
@@ -118,7 +119,7 @@ func (s *envSource) read(ctx context.Context, atLeast uint64) ([]string, error) 
 	if err != nil {
 		return nil, err
 	}
-	s.started, s.views, s.indexes = true, views, hooks.Indexes{}
+	s.started, s.views, s.indexes = true, views, loop.Indexes{}
 	s.layers = make([]string, len(records))
 	for i, prefix := range s.flags.prefixes {
 		s.indexes[prefix], s.layers[i] = revision, hooks.LayerDigest(records[i])

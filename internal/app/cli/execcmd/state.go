@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -22,7 +23,7 @@ type savedState struct {
 	// Owner is the subject of the command that has saved the state.
 	Owner string
 	// History omits the inherited variables, which may include the token.
-	hooks.History[[]string]
+	History loop.State[[]string]
 }
 
 // stateDirs returns the directories in which the state may be kept, best first.
@@ -88,7 +89,7 @@ func (v *versions) open(dir, identity string) error {
 		if hooks.ReadState(dir, name(n), &found) != nil || found.Owner == "" { // An error recurs below if it matters.
 			break
 		}
-		if v.History = found.History; found.Owner == v.Owner && v.take(dir, name(n)) == nil {
+		if v.State = found.History; found.Owner == v.owner && v.take(dir, name(n)) == nil {
 			return nil
 		}
 	}
@@ -107,9 +108,9 @@ func (v *versions) take(dir, name string) error {
 		return err
 	}
 	if found.Owner != "" {
-		v.History = found.History
+		v.State = found.History
 	}
-	if err := store.Save(v.savedState); err != nil {
+	if err := store.Save(savedState{v.owner, v.State}); err != nil {
 		store.Close()
 		return err
 	}
@@ -117,17 +118,10 @@ func (v *versions) take(dir, name string) error {
 	return nil
 }
 
-// save stores s, unless the state is kept only in memory.
-func (v *versions) save(s savedState) error {
+// Save stores the state, unless that is kept only in memory.
+func (v *versions) Save() error {
 	if v.store == nil {
 		return nil
 	}
-	return v.store.Save(s)
-}
-
-// saveProgress saves the state after a step that the next command would only repeat if this fails.
-func (v *versions) saveProgress() {
-	if err := v.save(v.savedState); err != nil {
-		fmt.Fprintln(v.log, "warning:", err)
-	}
+	return v.store.Save(savedState{v.owner, v.State})
 }

@@ -8,13 +8,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 )
 
 // The sample must not be regenerated. It detects a renamed field, which gob would drop without an error.
 func TestSavedState_ReadsTheStoredSample(t *testing.T) {
 	want := savedState{Owner: "exec app"}
-	want.Current = hooks.Version[[]string]{Digest: "2", ID: "two", Index: 2, Saved: []string{"V=2"}}
-	want.Earlier = []hooks.Version[[]string]{{Digest: "1", Saved: []string{"V=1"}, WasHealthy: true}}
+	want.History.Current = loop.Version[[]string]{Digest: "2", ID: "two", Index: 2, Saved: []string{"V=2"}}
+	want.History.Earlier = []loop.Version[[]string]{{Digest: "1", Saved: []string{"V=1"}, WasHealthy: true}}
 	var got savedState
 	parent := t.TempDir()
 	dir := hooks.StateDir(parent, "")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/proctree"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 )
 
 // supervisor runs the command of exec, and restarts or signals it when its environment changes. The
@@ -62,15 +63,15 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 	if err := s.start(ctx); err != nil {
 		return err
 	}
-	for {
+	for retries := time.Tick(execRetryDelay); ; {
 		select {
 		case sig := <-signals:
 			s.forward(sig.(syscall.Signal))
 		case next := <-updates:
-			s.versions.offer(ctx, next)
-			s.update(ctx)
-		case result := <-s.versions.health:
-			s.versions.conclude(result)
+			_ = s.versions.offer(ctx, next) // The source or the loop has warned.
+		case <-retries:
+			s.versions.retryIfDue()
+		case <-s.versions.reload:
 			s.update(ctx)
 		case <-s.kill:
 			fmt.Fprintf(s.log, "warning: killing %s, which has not exited within %v\n", s.line[0], s.killAfter)
@@ -81,8 +82,8 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 				continue
 			}
 			s.cleanUp(signals)
-			if !s.restarting && !s.stopping && s.versions.exited(status) {
-				s.env, s.restarting = s.versions.env, true
+			if !s.restarting && !s.stopping && s.versions.exited(ctx, status) {
+				s.restarting = true
 			}
 			if !s.restarting {
 				return commandResult(status)
@@ -105,16 +106,16 @@ func commandResult(status syscall.WaitStatus) error {
 // start starts the command. If that fails, it tries the last good environment.
 func (s *supervisor) start(ctx context.Context) error {
 	for err := s.spawn(); err != nil; err = s.spawn() {
-		if !s.versions.failed(err) {
+		if !s.versions.failed(ctx, err) {
 			return err
 		}
-		s.env = s.versions.env
 	}
-	s.versions.started(ctx)
+	_ = s.versions.handle(ctx, event{Kind: loop.Reloaded})
 	return nil
 }
 
 func (s *supervisor) spawn() error {
+	s.env = s.versions.env()
 	path, err := findCommand(s.line[0])
 	if err != nil {
 		return err
@@ -157,7 +158,9 @@ func (s *supervisor) cleanUp(signals <-chan os.Signal) {
 
 // beginExit starts the time that the command has to exit, unless it is already running.
 func (s *supervisor) beginExit() {
-	s.versions.stopMonitor()
+	s.versions.Lock()
+	defer s.versions.Unlock()
+	s.versions.Suspend()
 	if s.killAt.IsZero() {
 		s.killAt, s.kill = time.Now().Add(s.killAfter), time.After(s.killAfter)
 	}
@@ -191,18 +194,18 @@ func (s *supervisor) signal(sig syscall.Signal) {
 
 // update restarts or signals the command if it should have another environment.
 func (s *supervisor) update(ctx context.Context) {
-	env := s.versions.env
-	if slices.Equal(env, s.env) {
-		return
-	}
-	names := cliutil.Some(changedVariables(s.env, env), 5)
+	env := s.versions.env()
+	changed := changedVariables(s.env, env)
+	names := cliutil.Some(changed, 5)
 	s.env = env
 	switch {
 	case !s.killAt.IsZero(): // The command is already exiting, and a restart uses the newest environment.
+	case len(changed) == 0:
+		_ = s.versions.handle(ctx, event{Kind: loop.Reloaded})
 	case s.onChange != 0:
 		fmt.Fprintf(s.log, "holdfast: sending %s to %s, because %s changed\n", unix.SignalName(s.onChange), s.line[0], names)
 		s.signal(s.onChange)
-		s.versions.started(ctx)
+		_ = s.versions.handle(ctx, event{Kind: loop.Reloaded})
 	default:
 		fmt.Fprintf(s.log, "holdfast: restarting %s, because %s changed\n", s.line[0], names)
 		s.restarting = true

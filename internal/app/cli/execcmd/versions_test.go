@@ -88,7 +88,7 @@ func TestExec_TriesAChangeAgainAfterAnOutage(t *testing.T) {
 	}
 	s.AwaitReport("app/", index, "--health failed")
 	index = s.Put("app/v", "2")
-	s.AwaitReport("app/", index, "fails too")
+	s.AwaitReport("app/", 0, "fails too")
 	s.CutOff.Store(true)
 	if err := errors.Join(os.Remove(work+"/down-2"), os.Remove(work+"/down-1")); err != nil {
 		t.Fatal(err)

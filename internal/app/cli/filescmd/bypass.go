@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -84,7 +85,7 @@ func (f *follower) refuse(reason error) error {
 func (f *follower) reportUntested(v version, reason error) {
 	var s installState
 	l := f.locator()
-	if err := hooks.ReadState(l.parent(), l.identity, &s); err != nil && !f.written || err == nil && (!s.Reports || s.Current.Digest == v.digest) {
+	if err := hooks.ReadState(l.parent(), l.identity, &s); err != nil && !f.written || err == nil && (!s.Reports || s.History.Current.Digest == v.digest) {
 		return
 	}
 	reporter := f.newReporter(false)
@@ -94,13 +95,13 @@ func (f *follower) reportUntested(v version, reason error) {
 
 // adoptHooks records which hooks the command has. It fails if the last command had more, unless force is set.
 func (n *installer) adoptHooks(force bool) error {
-	s, reloads, monitors := &n.state, n.hooks.HasReload(), n.hooks.HasHealth()
-	installed := s.Current.Digest != ""
+	s, reloads, monitors := &n.stored, n.hooks.HasReload(), n.hooks.HasHealth()
+	installed := s.History.Current.Digest != ""
 	if installed && !force && (s.Checks && !n.hooks.HasCheck() || s.Reloads && !reloads || s.Monitors && !monitors) {
 		return problem.New("repeat its --check, --reload and --health, or add --force once to stop using them", "%s was installed with a hook that this command omits", n.target.path)
 	}
-	if installed && reloads && !s.Reloads && s.Step == stepNone {
-		s.Step = stepReload
+	if installed && reloads && !s.Reloads && n.State.Step == loop.Settled {
+		n.State.Step = loop.Reloading
 	}
 	s.Checks, s.Reloads, s.Monitors = n.hooks.HasCheck(), reloads, monitors
 	return nil

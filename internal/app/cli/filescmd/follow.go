@@ -181,7 +181,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 // says nothing about the programs of the site. So may a run with --rev, unless it replaces a version that was reported.
 func (f *follower) reports() bool {
 	if f.installer != nil {
-		return f.installer.state.Reports
+		return f.installer.stored.Reports
 	}
 	return f.watch && !f.bypasses && (f.target.directory || isStorable(f.target.path))
 }
@@ -208,6 +208,7 @@ func (f *follower) read(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		f.installer.allowRetry(v)
 		if err = f.update(v); f.written && f.bypasses {
 			f.reportUntested(v, errors.New("--rev has installed this version without the hooks"))
 		}
@@ -271,7 +272,7 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 		}
 		return err
 	}
-	if f.installer.allowRetry() {
+	if f.installer.allowRetry(v) {
 		f.confirmed = ""
 	}
 	// Later listings are never older than the one that was written.
@@ -397,7 +398,7 @@ func (f *follower) hold(v version, err error) error {
 	switch {
 	case err == nil || f.cmd.Context().Err() != nil:
 	case f.installer != nil:
-		f.installer.hold(v, err)
+		f.installer.hold(f.cmd.Context(), v, err)
 	default:
 		f.reporter.Set(v.indexes, err)
 	}

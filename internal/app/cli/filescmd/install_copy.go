@@ -2,9 +2,7 @@ package filescmd
 
 import (
 	"bytes"
-	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
@@ -20,7 +18,7 @@ func (n *installer) readCopy(plan filePlan) savedFiles {
 	}
 	files := savedFiles{}
 	if err := files.add(n.target.root(), plan); err != nil {
-		n.warnings.Warn(err)
+		n.Warn(err)
 		return nil
 	}
 	return files
@@ -29,8 +27,8 @@ func (n *installer) readCopy(plan filePlan) savedFiles {
 // renewCopy adopts the permissions that an operator has given to the installed files.
 func (n *installer) renewCopy(plan filePlan) {
 	same := func(a, b savedFile) bool { return a.Mode == b.Mode && a.UID == b.UID && a.GID == b.GID }
-	if files := n.readCopy(plan); files != nil && !maps.EqualFunc(files, n.state.Copy, same) {
-		n.state.Copy = files
+	if files := n.readCopy(plan); files != nil && !maps.EqualFunc(files, n.stored.Copy, same) {
+		n.stored.Copy = files
 		n.save()
 	}
 }
@@ -58,20 +56,6 @@ func (s savedFiles) populated() bool {
 		}
 	}
 	return false
-}
-
-// refill arranges for the copy to be restored if the target has been emptied. It is called only if the newest
-// version has failed, because the copied one may have been rolled back.
-func (n *installer) refill() {
-	if n.target.populated() || !n.state.Copy.populated() {
-		return
-	}
-	if err := os.MkdirAll(n.target.root(), 0o755); err != nil {
-		n.warnings.Warn(fmt.Errorf("cannot restore the last good version: %w", err))
-		return
-	}
-	n.state.Step, n.state.Undo = stepRestore, n.state.Undo.overlaid(n.state.Copy.recreated())
-	n.save()
 }
 
 // recreated returns a copy of s whose directories get their saved permissions even if they exist.

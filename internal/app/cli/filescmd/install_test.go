@@ -180,8 +180,8 @@ func TestKVPull_TellsABadVersionFromAnOutage(t *testing.T) {
 	}
 	for name, runs := range map[string][]run{
 		"bad change in an outage":  {{value: "2", down: "1 2", loads: "2,1,"}, {down: "2", loads: "2,1,"}, {}},
-		"outage after good change": {{value: "2", ok: true, loads: "2,"}, {down: "1 2", loads: "1,"}, {cutOff: true}, {ok: true, loads: "2,"}},
-		"slow failure":             {{value: "2", ok: true, loads: "2,"}, {value: "3", ok: true, loads: "3,"}, {down: "2 3", loads: "2,1,"}},
+		"outage after good change": {{value: "2", ok: true, loads: "2,"}, {down: "1 2", loads: "2,1,"}, {cutOff: true}, {ok: true, loads: "2,"}},
+		"slow failure":             {{value: "2", ok: true, loads: "2,"}, {value: "3", ok: true, loads: "3,"}, {down: "2 3", loads: "3,2,1,"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, work := clitest.StartSite(t)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -42,8 +43,8 @@ func (l *layer) count() int {
 type version struct {
 	records []command.Record
 	meta    client.Meta
-	indexes hooks.Indexes
-	layers  []string // see hooks.Version.Layers
+	indexes loop.Indexes
+	layers  []string // see loop.Version.Layers
 	digest  string   // covers names, flags and values, so a rollback brings an earlier digest back
 }
 
@@ -66,7 +67,7 @@ func (f *follower) readLayers(ctx context.Context, listed *layer, listing *clien
 
 // merge returns the version that the layers hold.
 func (f *follower) merge() version {
-	v := version{meta: f.layers[0].meta, indexes: hooks.Indexes{}}
+	v := version{meta: f.layers[0].meta, indexes: loop.Indexes{}}
 	for _, l := range f.layers {
 		v.indexes[l.prefix] = l.meta.Index
 		v.meta.Index, v.meta.Filtered = max(v.meta.Index, l.meta.Index), v.meta.Filtered || l.meta.Filtered

@@ -8,19 +8,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/app/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 )
 
 // The sample must not be regenerated. It detects a renamed field, which gob would drop without an error.
 func TestInstallState_ReadsTheStoredSample(t *testing.T) {
 	files := savedFiles{"v": {Exists: true, Owned: true, Recreated: true, Mode: 0o640, UID: 1, GID: 2, Contents: []byte("1"), Attributes: map[string]string{"a": "b"}}}
 	want := installState{
-		Step: stepRestore, Undo: files, Copy: files, Known: keydir.Hashes{"v": {1}},
+		Step: loop.Restoring, Undo: files, Copy: files, Known: keydir.Hashes{"v": {1}},
 		Former:  keydir.Former{"x": {Path: "conf/x", Mode: 0o644, UID: 1, GID: 2, AccessList: map[string]string{"a": "b"}}},
 		Reports: true, Checks: true, Reloads: true, Monitors: true,
 	}
-	want.Current = hooks.Version[savedFiles]{Digest: "2", ID: "two", Index: 2, Layers: []string{"l"}, RolledBack: true, LastResort: true}
-	want.Earlier = []hooks.Version[savedFiles]{{Digest: "1", Saved: files, WasHealthy: true}}
-	want.Previous, want.Rejected.ID, want.Rejected.Reason, want.Rejected.Evidence = "1", "three", "it failed", 2
+	want.History.Current = loop.Version[savedFiles]{Digest: "2", ID: "two", Index: 2, Layers: []string{"l"}, RolledBack: true, LastResort: true}
+	want.History.Earlier = []loop.Version[savedFiles]{{Digest: "1", Saved: files, WasHealthy: true}}
+	want.History.Previous, want.History.Rejected.ID, want.History.Rejected.Reason, want.History.Rejected.Evidence = "1", "three", "it failed", 2
 	var got installState
 	parent := t.TempDir()
 	dir := hooks.StateDir(parent, "")

@@ -1,5 +1,5 @@
-// Package hooks holds the parts that kv pull, kv render and exec share to apply a change safely. It confirms the
-// change with the leader, runs the user's commands, stores the last good version, and reports the result.
+// Package hooks connects the delivery loop to the command line and the cluster. It runs the user's commands,
+// confirms a change with the leader, stores the loop's state, and sends its reports.
 package hooks
 
 import (
@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/proctree"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -129,10 +130,14 @@ func (h *Hooks) Check(ctx context.Context, staged string) error {
 // Reload runs --reload.
 func (h *Hooks) Reload(ctx context.Context) error { return h.run(ctx, "--reload", h.reload) }
 
-// Health runs --health until it has a verdict. After a failure, one success is not enough for that.
-func (h *Hooks) Health(ctx context.Context) error {
+// Verdict runs --health until it has a verdict. After a failure, one success is not enough for that. If starting is
+// set, it waits first, because an early success may come from a process that still has the old version.
+func (h *Hooks) Verdict(ctx context.Context, starting bool) error {
+	if starting && retry.Sleep(ctx, h.grace) {
+		h.failures.Store(0)
+	}
 	for {
-		err := h.run(ctx, "--health", h.health)
+		err := h.Sample(ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -150,36 +155,17 @@ func (h *Hooks) Health(ctx context.Context) error {
 		case window&0b11 == 0:
 			return nil
 		}
-		retry.Sleep(ctx, h.interval)
+		h.Pause(ctx)
 	}
 }
 
-// HealthAfterGrace is like Health for a program that has just been started or reloaded. It waits first, because an
-// early success may come from a process that still has the old version.
-func (h *Hooks) HealthAfterGrace(ctx context.Context) error {
-	if h.HasHealth() && !retry.Sleep(ctx, h.grace) {
-		return ctx.Err()
-	}
-	h.failures.Store(0)
-	return h.Health(ctx)
-}
+// Sample runs --health once.
+func (h *Hooks) Sample(ctx context.Context) error { return h.run(ctx, "--health", h.health) }
 
-// Monitor passes one result of Health after another to verdict, until ctx is done. If starting is set, it begins
-// with the grace time.
-func (h *Hooks) Monitor(ctx context.Context, starting bool, verdict func(error)) {
-	delay := h.interval
-	if starting {
-		delay = h.grace
-		h.failures.Store(0)
-	}
-	for ; h.HasHealth() && retry.Sleep(ctx, delay); delay = h.interval {
-		if err := h.Health(ctx); ctx.Err() == nil {
-			verdict(err)
-		}
-	}
-}
+// Pause waits for --health-interval, and returns false if ctx ends first.
+func (h *Hooks) Pause(ctx context.Context) bool { return retry.Sleep(ctx, h.interval) }
 
-// onProbation reports whether a failure is still blamed on a version that was installed at the given time.
-func (h *Hooks) onProbation(since time.Time) bool {
-	return h.HasHealth() && time.Since(since).Abs() < h.revertWithin // The clock may have been set back.
+// Policy returns the policy for a loop with these hooks.
+func (h *Hooks) Policy(watches bool) loop.Policy {
+	return loop.Policy{Watches: watches, Reloads: h.HasReload(), Monitors: h.HasHealth(), Probation: h.revertWithin}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 )
 
 func TestHooks_FailureHasTheEndOfTheOutputAndNoToken(t *testing.T) {
@@ -91,16 +92,16 @@ func TestReporter_RepeatsOnlyWhatHolds(t *testing.T) {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		}
-		r.Set(Indexes{"a/": 1}, nil)
+		r.Set(loop.Indexes{"a/": 1}, nil)
 		expect("applied 1,applied 1,")
-		r.Healthy(Indexes{"a/": 2})
+		r.Healthy(loop.Indexes{"a/": 2})
 		expect("applied 2,")
 		expect("")
 		r.Busy()
 		expect("applied 2,")
 		down.Store(true)
-		r.Set(Indexes{"a/": 3}, io.EOF)
-		r.Set(Indexes{"a/": 4}, nil)
+		r.Set(loop.Indexes{"a/": 3}, io.EOF)
+		r.Set(loop.Indexes{"a/": 4}, nil)
 		expect("")
 		down.Store(false)
 		expect("failed 3,applied 4,")
@@ -144,7 +145,7 @@ func TestReporter_CloseSilencesAWatchWithoutHidingAFailure(t *testing.T) {
 			return command.ReportReceipt{}, nil
 		}, "test", c.watching)
 		for _, result := range c.results {
-			r.Set(Indexes{"a/": 1}, result)
+			r.Set(loop.Indexes{"a/": 1}, result)
 		}
 		if r.Close(); got != c.want {
 			t.Errorf("%+v: got %q", c, got)

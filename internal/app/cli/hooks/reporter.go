@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -27,15 +28,12 @@ const (
 	maxHost, maxSubject = 30, 96
 )
 
-// Indexes identifies a version by the index at which each prefix was read. It is not modified once it is in use.
-type Indexes map[string]uint64
-
 // SendFunc is the type of client.Client.Report.
 type SendFunc func(context.Context, string, command.Report) (command.ReportReceipt, error)
 
 // outcome says that a version is applied, or why it is not.
 type outcome struct {
-	indexes  Indexes
+	indexes  loop.Indexes
 	failure  error
 	stopping bool // the command no longer watches the version
 }
@@ -84,13 +82,13 @@ func abbreviate(s string, size int) string {
 func cut(s string, size int) string { return strings.ToValidUTF8(s[:min(len(s), size)], "") }
 
 // Set reports that a version has failed, or is applied if failure is nil, and keeps repeating that.
-func (r *Reporter) Set(indexes Indexes, failure error) {
+func (r *Reporter) Set(indexes loop.Indexes, failure error) {
 	r.set(&outcome{indexes: indexes, failure: failure}, true)
 }
 
 // Healthy reports once that a version is applied. A rollout takes each repetition as proof of health, so a
 // command with --health calls Healthy after each success, and a check that hangs makes it fall silent.
-func (r *Reporter) Healthy(indexes Indexes) { r.set(&outcome{indexes: indexes}, false) }
+func (r *Reporter) Healthy(indexes loop.Indexes) { r.set(&outcome{indexes: indexes}, false) }
 
 func (r *Reporter) set(o *outcome, repeat bool) {
 	if r == nil || o.indexes == nil {

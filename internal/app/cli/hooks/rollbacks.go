@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/delivery/loop"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 	maxSearched, searchTimeout = 10_000, 5 * time.Second
 )
 
-// LayerDigest returns the element of Version.Layers for the records of one prefix.
+// LayerDigest returns the element of loop.Version.Layers for the records of one prefix.
 func LayerDigest(records iter.Seq[command.Record]) string {
 	hash := sha256.New()
 	for r := range records {
@@ -33,7 +34,7 @@ func LayerDigest(records iter.Seq[command.Record]) string {
 
 // DropRolledBack rules out the versions with a write that a rollout has taken back by the given indexes, and reports
 // whether there were any. If it fails, the next call searches the same changes again.
-func (y *History[T]) DropRolledBack(ctx context.Context, c *client.Client, indexes Indexes) (changed bool, err error) {
+func DropRolledBack[T any](ctx context.Context, c *client.Client, y *loop.State[T], indexes loop.Indexes) (changed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	oldest := y.Current.Index
@@ -49,7 +50,7 @@ func (y *History[T]) DropRolledBack(ctx context.Context, c *client.Client, index
 				id, _, _ := strings.Cut(rest, ": ")
 				written[id] = cmp.Or(written[id], at)
 			} else if id, ok := strings.CutPrefix(reason, rollbackReason); ok {
-				hasWrite := func(v Version[T]) bool { return written[id] <= v.Index && v.Index < at }
+				hasWrite := func(v loop.Version[T]) bool { return written[id] <= v.Index && v.Index < at }
 				y.Earlier = slices.DeleteFunc(slices.Clone(y.Earlier), hasWrite)
 				withdrawn = withdrawn || hasWrite(y.Current)
 			}
@@ -62,21 +63,6 @@ func (y *History[T]) DropRolledBack(ctx context.Context, c *client.Client, index
 		err = fmt.Errorf("cannot tell whether a saved version has been rolled back: %w", err)
 	}
 	return len(y.Earlier) != len(before.Earlier) || y.Current.RolledBack != before.Current.RolledBack, err
-}
-
-// dropUndoneBy rules out the versions that next takes back by returning a layer to earlier contents.
-func (y *History[T]) dropUndoneBy(next Version[T]) {
-	kept := len(y.Earlier)
-	for layer, digest := range next.Layers {
-		matches := func(v Version[T]) bool { return layer < len(v.Layers) && v.Layers[layer] == digest }
-		for i, v := range slices.Backward(y.Earlier) {
-			if matches(v) && !matches(y.Current) {
-				kept, y.Current.RolledBack = min(kept, i+1), true
-				break
-			}
-		}
-	}
-	y.Earlier = slices.DeleteFunc(slices.Clone(y.Earlier[:kept]), func(v Version[T]) bool { return v.Digest == next.Digest })
 }
 
 // EndsInRollback reports whether the last change under prefix between two revisions is known to be a rollout's rollback.

@@ -161,7 +161,8 @@ func (s *State[T]) refuse(err error, now time.Time) {
 	if s.Refused.ID != "" {
 		s.Refused.Probes++
 	}
-	s.Refused.ID, s.Refused.At, s.Refused.Excused, s.run.refusal = s.run.offer.Version.ID, now, s.run.health == ill, err
+	s.Refused.ID, s.Refused.At, s.run.refusal = s.run.offer.Version.ID, now, err
+	s.Refused.Excused = s.run.health == ill && s.Current.ID != ""
 }
 
 func (s *State[T]) written(p Policy, e Event[T], now time.Time) Action {
@@ -203,7 +204,7 @@ func (s *State[T]) conclude(p Policy, e Event[T], now time.Time) Action {
 		s.Step = Settled
 	}
 	if s.run.unhealthy == nil {
-		s.run.excused = before != well
+		s.run.excused = before != well && (s.Current.WasHealthy || len(s.Earlier) > 0) // A first version has no before.
 	}
 	s.observe(e.Err)
 	s.run.unhealthy, s.run.verified = e.Err, e.Err == nil
@@ -233,7 +234,7 @@ func (s *State[T]) conclude(p Policy, e Event[T], now time.Time) Action {
 		return Reload
 	case len(s.Earlier) > 0:
 		// A command that could not see the program's health before has only the restored version to compare with.
-		s.run.suspected = !p.Monitors && before == unknown || !p.Watches && booting
+		s.run.suspected = before == unknown && (!p.Monitors || e.Kind == Exited && !s.Current.WasHealthy) || !p.Watches && booting
 		return s.revert(now)
 	case e.Kind == Exited && r.Evidence == outage: // No version works, so the next command starts with the newest.
 		*r = setback{}

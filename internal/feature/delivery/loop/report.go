@@ -1,6 +1,24 @@
 package loop
 
-import "fmt"
+import (
+	"fmt"
+	"maps"
+)
+
+// Indexes identifies a version by the index at which each prefix was read. It is not modified once it is in use.
+type Indexes map[string]uint64
+
+// NoVersion is the index at which an excused failure is reported. It precedes the writes of every rollout, so the
+// site shows as failing, and yet no rollout takes that for a failure of its version.
+const NoVersion = 1
+
+func (x Indexes) withoutVersion() Indexes {
+	x = maps.Clone(x)
+	for prefix := range x {
+		x[prefix] = NoVersion
+	}
+	return x
+}
 
 // Report is the result for the newest version. It is zero while there is nothing to tell.
 type Report struct {
