@@ -30,3 +30,12 @@ func TestInstallState_ReadsTheStoredSample(t *testing.T) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }
+
+func TestKVPull_CompletesTheInterruptedStepOfTheStoredSample(t *testing.T) {
+	_, work := clitest.StartSite(t)
+	dir := hooks.StateDir(work, realPath(work+"/conf")+"\x00app/")
+	must(t, os.Mkdir(dir, 0o700), os.WriteFile(dir+"/state", clitest.ContentsOf("testdata/state.gob"), 0o600))
+	must(t, os.Mkdir(work+"/conf", 0o700), os.WriteFile(work+"/conf/v", []byte("half"), 0o600))
+	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1) // There are no keys.
+	wantFile(t, work+"/loaded", "1,")
+}

@@ -227,6 +227,9 @@ func (s *State[T]) conclude(p Policy, e Event[T], now time.Time) Action {
 	if begins || reloaded {
 		s.Down.At = now
 	}
+	if begins && now.Sub(s.run.lastReload.At) < time.Hour {
+		s.Down.Probes = s.run.lastReload.Probes
+	}
 	booting := s.Current.WasHealthy && !s.run.wasWell && e.Kind != Exited
 	switch {
 	case booting && p.Watches && s.Down.Probes < bootPauses:
@@ -261,6 +264,7 @@ func (s *State[T]) idle(p Policy, e Event[T], now time.Time) Action {
 	case e.Emptied || s.Current.ID == "" && s.Step == Settled:
 	case s.run.unhealthy != nil && reloadPauses.over(s.Down.Probes, s.Down.At, now):
 		if s.Down.At, s.Down.Probes = now, s.Down.Probes+1; p.Reloads {
+			s.run.lastReload = s.Down
 			return Reload
 		}
 	}

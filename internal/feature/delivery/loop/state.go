@@ -97,6 +97,7 @@ type run[T any] struct {
 	refusal    error    // the error of Refused
 	unhealthy  error    // the reason why the program does not work with Current
 	excused    bool     // see Report; it applies to unhealthy
+	lastReload setback  // Down as of its last reload, so that a brief recovery does not reset the pauses
 	suspected  bool     // Rejected loses its excuse if the restored version works at once
 }
 
