@@ -55,6 +55,8 @@ type SiteReport struct {
 	Report
 	// Age is an upper bound on the time since the report was last known to hold.
 	Age time.Duration
+	// Known is the time since the leader first heard from this sender. It is set only on the leader.
+	Known time.Duration `json:"-"`
 	// Recurring is set if a program without a TTL has reported more than once, and is expected to do so again.
 	Recurring bool `json:",omitempty"`
 	// FailedIndex and Failure are the index and the reason of the program's latest failure, if any. They

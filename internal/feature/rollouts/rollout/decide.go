@@ -169,6 +169,13 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 		if err != nil {
 			return t, err
 		}
+		if v.state == command.SiteAlreadyFailing {
+			// It has the bake time to recover, and its healthy programs have that time to fail.
+			if t.alreadyFailing++; d.now.Sub(d.memory[r.ID].site(site).written) < bake {
+				t.checking++
+			}
+			continue
+		}
 		t.size++
 		if t.holdup == "" && v.state != command.SiteApplied && !v.checking {
 			t.holdup = site + ": " + cmp.Or(v.reason, "it is offline")
@@ -184,7 +191,9 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 			t.offline++
 		}
 	}
-	if t.size == 0 {
+	if t.size == 0 && t.alreadyFailing > 0 {
+		t.holdup = "its sites were already failing, and none has recovered with the version"
+	} else if t.size == 0 {
 		t.holdup = "its sites have been removed, relabeled or skipped"
 	} else if t.holdup == "" && unwritten > 0 && t.applied+t.checking < t.needed(r.MinReports, r.Passed > 0) {
 		t.holdup = forecast[r.Wave][0] + ": it is offline"

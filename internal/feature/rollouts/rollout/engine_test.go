@@ -63,7 +63,7 @@ func TestEngine_WaitsWithoutProof(t *testing.T) {
 func TestEngine_CountsAnEarlierReportOfASiteThatHasTheVersion(t *testing.T) {
 	withFleet(t, 2, func(f *fleet) {
 		f.put("shops/s1/", "a=1")
-		f.apply("s1")
+		f.apply("s1", "s2")
 		f.put("other/", "a=1")
 		f.start(spec("r", "1"))
 		f.apply()

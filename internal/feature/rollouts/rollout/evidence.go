@@ -2,7 +2,6 @@ package rollout
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -71,21 +70,6 @@ func (p *progress) site(name string) *siteProgress {
 	return p.sites[name]
 }
 
-// rank orders the sites by how soon they can test a version.
-func (d *round) rank(r *record) func(site string) int {
-	return func(site string) int {
-		if !d.online[site] {
-			return 2
-		}
-		if slices.ContainsFunc(d.reports(site), func(rep command.SiteReport) bool {
-			return rep.State != command.SiteSilent && overlap(rep.Prefix, r.prefix(site))
-		}) {
-			return 0
-		}
-		return 1
-	}
-}
-
 // firstIndex returns the lowest index at which a report about prefix concerns r's version at a written site, or 0
 // if no such report does.
 func (s *state) firstIndex(r *record, site, prefix string) (uint64, error) {
@@ -142,17 +126,23 @@ func (d *round) untestedKey(r *record, site string) (string, error) {
 	return d.findChanged(r, site, untested)
 }
 
-// failure returns the reason of a failure of r's version at a written site, or "". It ignores those below the index
-// from, unless the program is still failing.
+const noReason = "no reason was given"
+
+// failure returns the reason why a program that was healthy at a site's write has failed since, or "". It ignores
+// failures below the index from, unless the program is still failing.
 func (d *round) failure(r *record, site string, from uint64) (string, error) {
-	for _, rep := range d.reports(site) {
-		if rep.FailedIndex == 0 {
+	rec, reports := r.sites[site], d.reports(site)
+	for _, rep := range reports {
+		// If the site already had the version, the index does not tell whether a past failure preceded the rollout.
+		mayBeOlder := rec.Previous == r.Version || rep.FailedIndex < from
+		lasts := isFailing(rep) && rep.Index >= rep.FailedIndex
+		if rep.FailedIndex == 0 || mayBeOlder && !lasts || !rec.wasHealthy(rep, reports) {
 			continue
 		}
 		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
 			return "", err
-		} else if first != 0 && rep.FailedIndex >= first && (rep.FailedIndex >= from || rep.State == command.SiteFailed) {
-			return cmp.Or(rep.Failure, "no reason was given"), nil
+		} else if first != 0 && rep.FailedIndex >= first {
+			return cmp.Or(rep.Failure, noReason), nil
 		}
 	}
 	return "", nil
@@ -209,6 +199,8 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 	case err != nil:
 	case d.removed(site):
 		v = verdict{state: command.SiteOffline, reason: "it has been removed from the cluster"}
+	case !d.online[site] && r.sites[site].onlyFailing():
+		v = verdict{state: command.SiteAlreadyFailing, caveat: alreadyFailing, reason: "it is offline"}
 	case !d.online[site] && !r.sites[site].Late && !p.modified:
 		v = verdict{state: command.SiteOffline, caveat: vanished, reason: "it went offline after getting the version"}
 	case !d.online[site]:
@@ -231,10 +223,11 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 	reports := d.reports(site)
 	var once string    // a program that does not repeat its report
 	var skipped string // a program that has not reported the version, and may never run again
-	for _, want := range rec.Programs {
+	var prior string   // a failure that says nothing about the version
+	for _, want := range rec.stopped(reports) {
 		if first, err := d.firstIndex(r, site, want.Prefix); err != nil {
 			return v, err
-		} else if first != 0 && r.advancing() && !slices.ContainsFunc(reports, want.isHeardIn) {
+		} else if first != 0 && r.advancing() {
 			v.reason = want.Name + " has stopped reporting"
 		}
 	}
@@ -246,7 +239,9 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 		switch heard := d.now.Add(-rep.Age); {
 		case err != nil:
 			return v, err
-		case first == 0:
+		case first == 0, rec.isLeftOver(rep, reports):
+		case isFailing(rep) && !rec.wasHealthy(rep, reports):
+			prior = describePriorFailure(rep)
 		case rep.State == command.SiteApplied && rep.Index >= first:
 			if applied = true; heard.Before(v.heard) {
 				v.heard = heard
@@ -258,12 +253,17 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 			skipped = reporter(rep)
 		case rep.State != command.SiteSilent:
 			v.reason, v.checking = reporter(rep)+" has not reported the version yet", d.now.Sub(p.written) < checkTimeout
+			if rep.State == command.SiteFailed {
+				v.reason += ", and is failing: " + cmp.Or(rep.Reason, noReason)
+			}
 		case heard.After(p.written), rep.Index >= first && rec.Previous != r.Version: // the version may have stopped it
 			v.reason = reporter(rep) + " has stopped reporting"
 		}
 	}
 	switch {
 	case v.reason != "":
+	case prior != "", !applied && rec.onlyFailing():
+		v.state, v.caveat, v.reason = command.SiteAlreadyFailing, alreadyFailing, prior
 	case applied && skipped != "":
 		v.state, v.caveat, v.reason = command.SiteApplied, partlyTested, skipped+" has not run since the write"
 	case once != "":
@@ -274,29 +274,4 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 		v.reason, v.checking = "no program reports on the changed keys", d.now.Sub(p.written) < firstReportTimeout
 	}
 	return v, nil
-}
-
-func reporter(rep command.SiteReport) string {
-	return fmt.Sprintf("%s on %s", cmp.Or(rep.Name, "a program"), rep.Node)
-}
-
-// program identifies the sender of reports at a site.
-type program struct{ Name, Prefix string }
-
-// maxPrograms limits the programs in a siteRecord.
-const maxPrograms = 32
-
-func (p program) isHeardIn(rep command.SiteReport) bool {
-	return rep.State != command.SiteSilent && rep.Prefix == p.Prefix && reporter(rep) == p.Name
-}
-
-// runningPrograms returns the programs that follow a site's prefix. A version may kill one before it can report that,
-// and a node that restarts forgets the failures that it has not delivered.
-func (d *round) runningPrograms(site, prefix string) (all []program) {
-	for _, rep := range d.reports(site) {
-		if rep.State != command.SiteSilent && overlap(rep.Prefix, prefix) && len(all) < maxPrograms {
-			all = append(all, program{reporter(rep), rep.Prefix})
-		}
-	}
-	return all
 }

@@ -66,8 +66,7 @@ type siteRecord struct {
 	Failure string `json:",omitempty"`
 	// Late is set if the site was written after the last wave had passed, when it need not have been online.
 	Late bool `json:",omitempty"`
-	// Programs lists those that had a current report at the write.
-	Programs []program `json:",omitempty"`
+	baseline
 	// Restored is set by a rollback, and Forced by a forced one. Remains describes the keys that it has left.
 	Restored bool   `json:",omitempty"`
 	Forced   bool   `json:",omitempty"`

@@ -176,10 +176,18 @@ func (e *Engine) plan(ctx context.Context, spec command.RolloutSpec) (p *plan, s
 	if d.missesPrograms(p) {
 		addReason(&status, fmt.Sprintf("the target %q may be mistyped: no selected site has keys there or reports on it, but some report on other prefixes; see holdfast sites reports", p.To))
 	}
+	var failing sample
 	for i := range status.Targets {
 		t := &status.Targets[i]
 		c := p.changes[t.Site]
 		t.Creates, t.Updates, t.Deletes = c.Creates, c.Updates, c.Deletes
+		if reason := d.priorFailure(&p.record, t.Site); reason != "" {
+			t.Reason = cmp.Or(t.Reason, reason)
+			failing.add(t.Site)
+		}
+	}
+	if failing.count > 0 {
+		addReason(&status, fmt.Sprintf(caveatFormats[alreadyFailing], &failing))
 	}
 	return p, status, err
 }

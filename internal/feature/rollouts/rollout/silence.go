@@ -28,6 +28,9 @@ func (d *round) findSilence(r *record) (s silence, _ error) {
 		if d.memory[r.ID].site(site).modified { // it no longer has the version
 			continue
 		}
+		if v.state == command.SiteAlreadyFailing {
+			continue
+		}
 		if v.state != command.SiteApplied {
 			s.sites = append(s.sites, site)
 		}

@@ -2,7 +2,6 @@ package rollout
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -27,7 +26,7 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 	for _, rep := range reports {
 		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
 			return 0, "", err
-		} else if first == 0 {
+		} else if first == 0 || rec.isLeftOver(rep, reports) && !isFailing(rep) {
 			continue
 		}
 		switch restored, err := lastChange(d.view, max(rep.Prefix, r.prefix(site))); {
@@ -46,10 +45,8 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 			note(unconfirmed, reporter(rep)+" has not reported the restored keys yet")
 		}
 	}
-	for _, p := range rec.Programs {
-		if !slices.ContainsFunc(reports, p.isHeardIn) {
-			note(unverifiable, p.Name+" has stopped reporting")
-		}
+	for _, p := range rec.stopped(reports) {
+		note(unverifiable, p.Name+" has stopped reporting")
 	}
 	if !confirmed {
 		note(unverifiable, "no program reports on the restored keys")

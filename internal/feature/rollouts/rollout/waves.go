@@ -77,12 +77,13 @@ func (s *state) forecast(r *record, rank func(site string) int) (map[int][]strin
 		}
 	}
 	byWave, all := map[int][]string{}, reached+len(left)
+	reached -= r.vacancies(left, rank)
 	waves = waves[r.Skipped:]
 	for n := max(r.Wave, r.Passed+1); n <= len(waves); n++ {
 		w := waves[n-1]
 		var rest []string
 		for _, site := range left {
-			if reached < w.reach(all) || w.selector != "" && siterules.SelectsSite(w.selector, site, s.labels[site]) {
+			if w.selector == "" && reached < w.reach(all) || w.selector != "" && siterules.SelectsSite(w.selector, site, s.labels[site]) {
 				byWave[n] = append(byWave[n], site)
 				reached++
 			} else {
@@ -110,6 +111,8 @@ type tally struct {
 	offline                        int
 	// unwritten counts the offline sites that lack the version, which therefore cannot have cut them off.
 	unwritten int
+	// alreadyFailing counts the sites in that state, which are not part of size.
+	alreadyFailing int
 	// holdup names a site from which no report can be expected soon, and the reason.
 	holdup string
 }

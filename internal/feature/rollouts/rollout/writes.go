@@ -84,7 +84,7 @@ func (d *round) give(r *record, site string) (*step, error) {
 		return nil, err
 	}
 	previous, hash := have.encode()
-	rec := siteRecord{Wave: r.Wave, Previous: hash, Late: r.Proven, Programs: d.runningPrograms(site, r.prefix(site))}
+	rec := siteRecord{Wave: r.Wave, Previous: hash, Late: r.Proven, baseline: d.takeBaseline(r, site, have)}
 	if maps.EqualFunc(have, want, keyplan.Same) {
 		if rec.Index, err = lastChange(d.view, r.prefix(site)); err != nil {
 			return nil, err

@@ -41,8 +41,8 @@ type row struct {
 	Entry
 	// heard is when the report was last known to hold, and expires when it becomes silent.
 	heard, expires time.Duration
-	// received is when its node last sent it.
-	received time.Duration
+	// received is when its node last sent it, and first when it first did.
+	received, first time.Duration
 }
 
 // lastMessage describes the newest message of a node.
@@ -87,9 +87,10 @@ func (t *Table) Receive(m Message, urgent bool) (Response, error) {
 	sent := min(now, m.Ticket.Issued+m.Held-m.Held/driftShare)
 	changed := s.silenceMissing(&m, now)
 	for i, e := range m.Entries {
-		key, r := rowKey{m.Node, e.program()}, &row{e, sent - e.Age - e.Age/driftShare, sent + 2*res.Interval + grace, now}
+		key, r := rowKey{m.Node, e.program()}, &row{e, sent - e.Age - e.Age/driftShare, sent + 2*res.Interval + grace, now, now}
 		old := s.rows[key]
 		if old != nil {
+			r.first = old.first
 			r.inheritFailure(&old.Entry)
 		} else if !s.makeRoom(e.FailedIndex > 0) {
 			res.Refused = append(res.Refused, i)
@@ -198,7 +199,7 @@ func (t *Table) Of(site string, h History) []command.SiteReport {
 		if r.expire(now) {
 			t.changed.Notify()
 		}
-		report := command.SiteReport{Site: site, Node: key.node, Prefix: r.Prefix, Report: r.Report, Age: now - r.heard, Recurring: r.Recurring}
+		report := command.SiteReport{Site: site, Node: key.node, Prefix: r.Prefix, Report: r.Report, Age: now - r.heard, Known: now - r.first, Recurring: r.Recurring}
 		// Before a restore or a recovery from a rollback, the same index may have meant other values.
 		if lost(r.Index) || r.Revision < max(h.Restored(), h.Advanced()) {
 			report.State, report.Index = command.SiteSilent, 0

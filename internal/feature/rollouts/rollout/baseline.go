@@ -1,0 +1,156 @@
+package rollout
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// maxPrograms limits each list of a baseline.
+const maxPrograms = 32
+
+// baseline is the health of a site's programs at its write. It is stored with the write, so every leader has it.
+type baseline struct {
+	// Programs lists the instances that were healthy, and Failing those whose last report was a failure.
+	Programs []instance `json:",omitempty"`
+	Failing  []instance `json:",omitempty"`
+	// Unknown is set if the site had keys but no healthy program, unlike an earlier wave. Without it, a program
+	// that is in neither list is presumed healthy, because a first release has no other evidence.
+	Unknown bool `json:",omitempty"`
+}
+
+func (b baseline) onlyFailing() bool { return len(b.Programs) == 0 && len(b.Failing) > 0 }
+
+// instance is one sender of reports at a site. Its Name is the result of reporter.
+type instance struct{ Name, Prefix string }
+
+const nodeSeparator = " on "
+
+func reporter(rep command.SiteReport) string {
+	return cmp.Or(rep.Name, "a program") + nodeSeparator + rep.Node
+}
+
+func instanceOf(rep command.SiteReport) instance { return instance{reporter(rep), rep.Prefix} }
+
+// atAnyNode returns the identity that i keeps when it reports through another node.
+func (i instance) atAnyNode() instance { return instance{beforeLast(i.Name, nodeSeparator), i.Prefix} }
+
+// hostFirst matches the names with which the commands of protocol version 8 report.
+var hostFirst = regexp.MustCompile(`^\S* (kv pull|kv render|exec) `)
+
+// program returns the identity that i shares with the instances on other hosts.
+func (i instance) program() instance {
+	name := i.atAnyNode().Name
+	if hostFirst.MatchString(name) {
+		_, name, _ = strings.Cut(name, " ")
+		return instance{name, i.Prefix}
+	}
+	return instance{beforeLast(name, command.InstanceSeparator), i.Prefix}
+}
+
+func (i instance) sameProgram(other instance) bool { return i.program() == other.program() }
+
+func beforeLast(s, separator string) string {
+	if i := strings.LastIndex(s, separator); i >= 0 {
+		return s[:i]
+	}
+	return s
+}
+
+// isFailing reports whether a program's last report is a failure, even if it has fallen silent since.
+func isFailing(rep command.SiteReport) bool {
+	return rep.State == command.SiteFailed ||
+		rep.State == command.SiteSilent && rep.FailedIndex >= max(rep.Index, 1) && (rep.Reason != "" || rep.Failure == "")
+}
+
+// replaces reports whether next is the program of old on another host or node: it began after old's last report.
+func replaces(next, old command.SiteReport) bool {
+	switch {
+	case next.State == command.SiteSilent:
+		return false
+	case next.Node != old.Node && next.Name == old.Name && next.Prefix == old.Prefix:
+		return old.State == command.SiteSilent || old.TTL == "" && next.Index > old.Index
+	}
+	return old.State == command.SiteSilent && next.Known <= old.Age && old.Age < old.Known && instanceOf(next).sameProgram(instanceOf(old))
+}
+
+// isLeftOver reports whether another report speaks for the program of rep. For a program in the baseline any
+// live instance does, because stopped counts them.
+func (b baseline) isLeftOver(rep command.SiteReport, reports []command.SiteReport) bool {
+	counted := rep.State == command.SiteSilent && slices.ContainsFunc(b.Programs, instanceOf(rep).sameProgram)
+	return slices.ContainsFunc(reports, func(other command.SiteReport) bool {
+		return replaces(other, rep) || counted && other.State != command.SiteSilent && instanceOf(other).sameProgram(instanceOf(rep))
+	})
+}
+
+// takeBaseline returns the baseline of a site that r is about to write.
+func (d *round) takeBaseline(r *record, site string, have version) (b baseline) {
+	for _, rep := range d.reports(site) {
+		switch {
+		case !overlap(rep.Prefix, r.prefix(site)):
+		case isFailing(rep) && len(b.Failing) < maxPrograms:
+			b.Failing = append(b.Failing, instanceOf(rep))
+		case rep.State == command.SiteApplied && len(b.Programs) < maxPrograms:
+			b.Programs = append(b.Programs, instanceOf(rep))
+		}
+	}
+	if len(b.Programs) == 0 && len(have) > 0 {
+		for _, rec := range r.sites {
+			b.Unknown = b.Unknown || rec.Wave < r.Wave && len(rec.Programs) > 0
+		}
+	}
+	return b
+}
+
+// wasHealthy reports whether the sender of rep, which is one of a site's reports, was healthy at the write.
+func (b baseline) wasHealthy(rep command.SiteReport, reports []command.SiteReport) bool {
+	sender := instanceOf(rep)
+	exactly := func(i instance) instance { return i }
+	for _, identity := range []func(instance) instance{exactly, instance.atAnyNode} {
+		same := func(i instance) bool { return identity(i) == identity(sender) }
+		if healthy := slices.ContainsFunc(b.Programs, same); healthy || slices.ContainsFunc(b.Failing, same) {
+			return healthy
+		}
+	}
+	if !slices.ContainsFunc(b.Failing, sender.sameProgram) {
+		return !b.Unknown
+	}
+	// A new host is the one that was failing, unless a healthy one is missing.
+	return slices.ContainsFunc(b.Programs, func(i instance) bool { return sender.sameProgram(i) && !slices.ContainsFunc(reports, i.isHeardIn) })
+}
+
+func (i instance) isHeardIn(rep command.SiteReport) bool {
+	return rep.State != command.SiteSilent && instanceOf(rep).atAnyNode() == i.atAnyNode()
+}
+
+// listsSuccessor reports whether i had been replaced before the write, although its report had yet to expire.
+func (b baseline) listsSuccessor(i instance, reports []command.SiteReport) bool {
+	old := slices.IndexFunc(reports, func(rep command.SiteReport) bool { return instanceOf(rep) == i })
+	return old >= 0 && slices.ContainsFunc(reports, func(next command.SiteReport) bool {
+		return replaces(next, reports[old]) && slices.Contains(b.Programs, instanceOf(next))
+	})
+}
+
+// stopped returns the healthy instances that no longer report. Each new host of a program takes the place of one.
+// A version may kill a program before it can report that, and a node that restarts forgets undelivered failures.
+func (b baseline) stopped(reports []command.SiteReport) (missing []instance) {
+	known := slices.Concat(b.Programs, b.Failing)
+	for _, want := range b.Programs {
+		if slices.ContainsFunc(reports, want.isHeardIn) || b.listsSuccessor(want, reports) {
+			continue
+		}
+		successor := slices.IndexFunc(reports, func(rep command.SiteReport) bool {
+			return rep.State != command.SiteSilent && want.sameProgram(instanceOf(rep)) &&
+				!slices.ContainsFunc(known, func(i instance) bool { return i.isHeardIn(rep) })
+		})
+		if successor < 0 {
+			missing = append(missing, want)
+		} else {
+			known = append(known, instanceOf(reports[successor]))
+		}
+	}
+	return missing
+}

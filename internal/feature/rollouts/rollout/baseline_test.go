@@ -1,0 +1,140 @@
+package rollout
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// tills reports the instances of one program at a site, such as "a/n1=applied b/n2=failed" for the hosts a and b.
+func (f *fleet) tills(site, instances string) {
+	var reports []command.SiteReport
+	for text := range strings.FieldsSeq(instances) {
+		sender, state, _ := strings.Cut(text, "=")
+		host, node, _ := strings.Cut(sender, "/")
+		r := f.live(site)
+		r.Name, r.Node, r.State = "till"+command.InstanceSeparator+host, node, command.SiteState(state)
+		if r.State == command.SiteFailed {
+			r.FailedIndex = r.Index
+		}
+		reports = append(reports, r)
+	}
+	f.report(site, reports...)
+}
+
+func TestBaseline_DecidesWhichReportsCountAfterAFailover(t *testing.T) {
+	const passes, waits, halts = command.RolloutComplete, command.RolloutRunning, command.RolloutRolledBack
+	for name, c := range map[string]struct {
+		before, after string
+		want          command.RolloutState
+	}{
+		"breaks":                 {"a=applied", "a=failed", halts},
+		"stays broken":           {"a=failed", "a=failed", passes},
+		"broken and silent":      {"a=failed", "", passes},
+		"returns broken":         {"", "a=failed", passes},
+		"new edge":               {"a/n1=applied", "a/n1=silent a/n2=applied", passes},
+		"new host":               {"a=applied", "a=silent b=applied", passes},
+		"breaks on a new host":   {"a=applied", "b=failed", halts},
+		"broken on a new host":   {"a=failed", "b=failed", passes},
+		"one of two breaks":      {"a=applied b=applied", "a=applied b=failed", halts},
+		"one of two dies":        {"a=applied b=applied", "a=applied b=silent", waits},
+		"two become one":         {"a=applied b=applied", "c=applied", waits},
+		"the other one breaks":   {"a=failed b=applied", "a=applied b=failed", halts},
+		"the other one dies":     {"a=failed b=applied", "a=failed", waits},
+		"the broken one moves":   {"a=failed b=applied", "c=failed b=applied", passes},
+		"the healthy one moves":  {"a=failed b=applied", "a=failed c=failed", halts},
+		"one name and two edges": {"a/n1=failed a/n2=applied", "a/n1=failed a/n2=failed", halts},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, 2, func(f *fleet) {
+				f.apply("s1")
+				f.tills("s2", c.before)
+				f.start(spec("r", "1"))
+				f.apply("s1")
+				f.failOver()
+				f.tills("s2", c.after)
+				for range 4 {
+					f.apply()
+				}
+				f.wantState("r", c.want, "")
+			})
+		})
+	}
+}
+
+func TestPlan_NamesAFailingSiteAndChoosesAnotherCanary(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.tills("s1", "a=failed")
+		all, err := f.engine.Serve(f.t.Context(), Request{Action: Plan, Spec: spec("r", "1")})
+		f.must(err)
+		if r := all[0]; !strings.Contains(r.Reason, "s1") || r.Targets[0].Site != "s2" || r.Targets[1].Reason == "" {
+			f.t.Errorf("got %+v", r)
+		}
+	})
+}
+
+func TestEngine_IgnoresAFailureThatHealedBeforeTheRollout(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.put("shops/s1/", "a=1")
+		f.fail("s1")
+		f.start(spec("r", "1"))
+		f.apply()
+		f.apply("s2")
+		f.wantState("r", command.RolloutComplete, "")
+	})
+}
+
+func TestEngine_WaitsForACanaryThatReboots(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.tills("s1", "a=applied")
+		f.start(spec("r", "1"))
+		booting := f.live("s1")
+		booting.State, booting.Index, booting.FailedIndex = command.SiteFailed, 1, 1
+		f.report("s1", booting)
+		f.apply()
+		f.wantKeys("s1/a=1 s2/a=0")
+		f.tills("s1", "b=applied")
+		f.apply()
+		f.wantKeys("s1/a=1 s2/a=1")
+	})
+}
+
+func TestEngine_NeedsOneSuccessInAFailingFleet(t *testing.T) {
+	for _, recovers := range []string{"s1", "s2"} { // the canary, or a site that then takes its place
+		withFleet(t, 3, func(f *fleet) {
+			for _, site := range []string{"s1", "s2", "s3"} {
+				f.tills(site, "a=failed")
+			}
+			f.start(spec("r", "1"))
+			f.tills("s1", "a=failed")
+			f.apply()
+			f.wantKeys("s1/a=1 s2/a=0 s3/a=0")
+			for range 3 {
+				f.tills(recovers, "a=applied")
+				f.apply()
+			}
+			f.wantState("r", command.RolloutComplete, "s3")
+			f.wantKeys("s1/a=1 s2/a=1 s3/a=1")
+		})
+	}
+}
+
+func TestBaseline_TellsARenamedHostFromASecondTill(t *testing.T) {
+	for known, missing := range map[time.Duration]int{30 * time.Second: 0, time.Hour: 1} {
+		old := command.SiteReport{Report: command.Report{Name: "till @a", State: command.SiteSilent}, Age: time.Minute, Known: time.Hour}
+		next := command.SiteReport{Report: command.Report{Name: "till @b", State: command.SiteApplied}, Known: known}
+		b := baseline{Programs: []instance{instanceOf(old), instanceOf(next)}}
+		if got := b.stopped([]command.SiteReport{old, next}); len(got) != missing {
+			t.Errorf("with a second host since %s, %v have stopped", known, got)
+		}
+	}
+}
+
+func TestInstance_KeepsItsProgramAcrossAnUpgrade(t *testing.T) {
+	old, upgraded := instance{"a kv pull /etc/app on n1", "p/"}, instance{"kv pull /etc/app @b on n2", "p/"}
+	if old.program() != upgraded.program() {
+		t.Errorf("got %v and %v", old.program(), upgraded.program())
+	}
+}
