@@ -29,6 +29,9 @@ func (n *fakeNode) ServeRollouts(ctx context.Context, q rollout.Request) ([]comm
 type oneRollout struct{ changes int }
 
 func (o *oneRollout) ServeRollouts(_ context.Context, q rollout.Request) ([]command.Rollout, error) {
+	if q.Limited {
+		return nil, command.ErrForbidden
+	}
 	if q.Changes() {
 		o.changes++
 	}
@@ -37,7 +40,7 @@ func (o *oneRollout) ServeRollouts(_ context.Context, q rollout.Request) ([]comm
 	}}, nil
 }
 
-func TestRollouts_NeedAccessToTheSourceAndAllTargets(t *testing.T) {
+func TestRollouts_AreLimitedWithoutAccessToTheSourceAndAllTargets(t *testing.T) {
 	const source, targets = ` key_prefix "vault/" { policy = "read" }`, ` key_prefix "shops/" { policy = "write" }`
 	for rules, want := range map[string]int{source + targets: 3, source: 0, targets: 0, source + targets + ` key "shops/9/a" { policy = "read" }`: 0} {
 		s, leader := newGuarded(t), &oneRollout{}

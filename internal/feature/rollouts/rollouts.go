@@ -20,7 +20,7 @@ type Survey func(ctx context.Context, sites string) (command.Edges, error)
 
 // Add adds the feature to a member. The result also takes the reports of the edges that the member feeds.
 func Add(n *node.Node, s *http.Server, monitor *health.Monitor, survey Survey, log hclog.Logger) *Reports {
-	ro := &service{node: n, survey: survey, log: log}
+	ro := &service{node: n, tokens: s.Tokens(), survey: survey, log: log}
 	sr := &Reports{node: n, log: log, table: sitereport.NewTable(n.Clock().Monotonic), urgent: ro.isUrgent}
 	sr.outbox = sitereport.NewOutbox(n.Clock().Monotonic, sitereport.Link{Send: sr.SendReports, Route: sr.route})
 	ro.reports = sr

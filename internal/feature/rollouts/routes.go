@@ -1,12 +1,16 @@
 package rollouts
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 )
 
@@ -26,21 +30,21 @@ func AddRoutes(s *http.Server, leader Leader, reports Reporter) {
 	s.Handle("GET", "/v1/report/*prefix", a.getReports, http.RuleData, http.Options{Edge: true})
 	s.Handle("PUT", "/v1/report/*prefix", a.putReport, http.RuleData, http.Options{Edge: true, Routine: true})
 
-	// These handlers also check the access to the source and to all possible targets.
-	s.Handle("GET", "/v1/rollouts", handler(rollout.List, a.list), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
-	s.Handle("POST", "/v1/rollouts", handler(rollout.Start, a.start), http.RuleOperatorWrite, http.Options{Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
-	s.Handle("POST", "/v1/rollouts/plan", handler(rollout.Plan, a.start), http.RuleOperatorWrite, http.Options{Action: "planned a rollout"})
-	s.Handle("GET", "/v1/rollouts/:id", handler(rollout.Get, a.get), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
-	s.Handle("DELETE", "/v1/rollouts/:id", handler(rollout.Delete, a.control), http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
-	s.Handle("PUT", "/v1/rollouts/:id/pause", handler(command.RolloutPause, a.control), http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
-	s.Handle("PUT", "/v1/rollouts/:id/resume", handler(command.RolloutResume, a.control), http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
-	s.Handle("PUT", "/v1/rollouts/:id/approve", handler(command.RolloutApprove, a.control), http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamForce), Action: "approved a wave of a rollout"})
-	s.Handle("PUT", "/v1/rollouts/:id/rollback", handler(command.RolloutRollBack, a.control), http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamForce), Action: http.LoggedElsewhere})
+	// These handlers check the token themselves, because it needs either an operator's rights or those to a rollout's keys.
+	s.Handle("GET", "/v1/rollouts", handler(rollout.List, a.list), http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
+	s.Handle("POST", "/v1/rollouts", handler(rollout.Start, a.start), http.RuleData, http.Options{Audit: true, Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
+	s.Handle("POST", "/v1/rollouts/plan", handler(rollout.Plan, a.start), http.RuleData, http.Options{Audit: true, Action: "planned a rollout"})
+	s.Handle("GET", "/v1/rollouts/:id", handler(rollout.Get, a.get), http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
+	s.Handle("DELETE", "/v1/rollouts/:id", handler(rollout.Delete, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/rollouts/:id/pause", handler(command.RolloutPause, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/rollouts/:id/resume", handler(command.RolloutResume, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/rollouts/:id/approve", handler(command.RolloutApprove, a.control), http.RuleData, http.Options{Audit: true, Params: http.ParamSet(http.ParamForce), Action: "approved a wave of a rollout"})
+	s.Handle("PUT", "/v1/rollouts/:id/rollback", handler(command.RolloutRollBack, a.control), http.RuleData, http.Options{Audit: true, Params: http.ParamSet(http.ParamForce), Action: http.LoggedElsewhere})
 }
 
 const rolloutsPath = "/v1/rollouts"
 
-func handler(action command.RolloutAction, respond func(*http.Exchange, rollout.Request) (any, error)) http.HandlerFunc {
+func handler[T any](action command.RolloutAction, respond func(*http.Exchange, rollout.Request) (T, error)) http.HandlerFunc {
 	return func(x *http.Exchange) error {
 		by, err := x.Author(x.Identity())
 		q := rollout.Request{Action: action, Author: rollout.OperatorOf(by)}
@@ -48,21 +52,46 @@ func handler(action command.RolloutAction, respond func(*http.Exchange, rollout.
 		if err != nil {
 			return err
 		}
+		access := acl.Write
+		if action == rollout.List || action == rollout.Get {
+			access = acl.Read
+		}
+		err = x.Need(access, acl.Operator, "")
+		if q.Limited = err != nil; q.Limited && !mayBeLimited(x.Identity()) {
+			return err
+		}
 		return x.ReplyOrFail(respond(x, q))
 	}
 }
 
-func (a api) list(x *http.Exchange, q rollout.Request) (any, error) {
+// list returns the rollouts that q asks for. An operator also sees the states of those whose keys it may not read.
+func (a api) list(x *http.Exchange, q rollout.Request) ([]command.Rollout, error) {
 	all, err := a.leader.ServeRollouts(x.Context(), q)
-	for i := range all {
-		all[i] = visibleRollout(x, all[i])
+	if err != nil || q.Limited || !slices.ContainsFunc(all, func(r command.Rollout) bool { return !mayReadRollout(x, r.RolloutSpec) }) {
+		return all, err
 	}
-	return all, err
+	var own []command.Rollout
+	if q.Limited = mayBeLimited(x.Identity()); q.Limited {
+		if own, err = a.leader.ServeRollouts(x.Context(), q); err != nil && !errors.Is(err, command.ErrForbidden) {
+			return nil, err
+		}
+	}
+	for i, r := range all {
+		if j := slices.IndexFunc(own, func(o command.Rollout) bool { return o.ID == r.ID }); j >= 0 {
+			all[i] = own[j]
+		} else {
+			all[i] = visibleRollout(x, r)
+		}
+	}
+	return all, nil
 }
 
 func (a api) get(x *http.Exchange, q rollout.Request) (any, error) {
-	r, err := a.ask(x, q)
-	return visibleRollout(x, r), err
+	all, err := a.list(x, q)
+	if err != nil {
+		return nil, err
+	}
+	return all[0], nil
 }
 
 // start starts or plans a rollout.
@@ -71,7 +100,7 @@ func (a api) start(x *http.Exchange, q rollout.Request) (any, error) {
 	if err := x.DecodeSetting("Rollout", http.DecodeStrictly, &q.Spec); err != nil {
 		return nil, err
 	}
-	if err := mayRollOut(x, q); err != nil {
+	if err := authorize(x, &q); err != nil {
 		return nil, err
 	}
 	if q.Changes() {
@@ -90,7 +119,7 @@ func (a api) start(x *http.Exchange, q rollout.Request) (any, error) {
 // review reviews the start of a rollout. It sets Force if the request accepts the hazards that need it.
 func (a api) review(x *http.Exchange, q *rollout.Request) error {
 	return x.Review(func(p *command.Plan) error {
-		r, err := a.ask(x, rollout.Request{Action: rollout.Plan, Author: q.Author, Spec: q.Spec})
+		r, err := a.ask(x, rollout.Request{Action: rollout.Plan, Author: q.Author, Spec: q.Spec, Limited: q.Limited})
 		if r.Discards != "" {
 			p.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "values that no rollout has written are deleted or overwritten: " + r.Discards})
 		}
@@ -115,11 +144,8 @@ func (a api) control(x *http.Exchange, q rollout.Request) (_ any, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if q.Spec = before.RolloutSpec; !mayReadRollout(x, q.Spec) { // a more precise error would reveal the prefixes
-		return nil, command.ErrForbidden.With("the token may not read all keys of rollout %s", before.ID)
-	}
-	if err := mayRollOut(x, q); err != nil {
-		return nil, err
+	if q.Spec = before.RolloutSpec; authorize(x, &q) != nil { // a more precise error would reveal the prefixes
+		return nil, command.ErrForbidden.With("the token may not read the source and write the targets of rollout %s", before.ID)
 	}
 	after, err := a.ask(x, q)
 	x.NoteChange("state of rollout "+before.ID, before.State, after.State)
@@ -138,12 +164,19 @@ func (a api) ask(x *http.Exchange, q rollout.Request) (command.Rollout, error) {
 	return all[0], nil
 }
 
-// mayRollOut returns an error unless the token may read the whole source, and write the target of any site.
-func mayRollOut(x *http.Exchange, q rollout.Request) error {
-	if x.Root() != "" {
-		return command.ErrForbidden.With("a token with a root prefix cannot manage rollouts")
+// authorize checks the access to q's source, and limits q unless the client is an operator who may write any site's target.
+func authorize(x *http.Exchange, q *rollout.Request) error {
+	q.Limited = false
+	err := cmp.Or(x.Need(acl.Write, acl.Operator, ""), x.MayPropose(q.Access()))
+	if q.Limited = err != nil; q.Limited && mayBeLimited(x.Identity()) {
+		return x.MayPropose(q.Access())
 	}
-	return x.MayPropose(q.Access())
+	return err
+}
+
+// mayBeLimited reports whether a token can have rollouts of its own.
+func mayBeLimited(who *acl.Identity) bool {
+	return who.Accessor != acl.Anonymous && who.Root == "" && who.MayUnder(acl.Write, "")
 }
 
 func mayReadRollout(x *http.Exchange, spec command.RolloutSpec) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
@@ -21,6 +22,7 @@ const memberSilence = 5 * time.Second
 // service runs a rollout.Engine while this node leads, and passes the clients' requests to the leader's engine.
 type service struct {
 	node    *node.Node
+	tokens  *acl.Resolver
 	survey  Survey
 	reports *Reports
 	log     hclog.Logger
@@ -73,6 +75,8 @@ func (ro *service) ServeRollouts(ctx context.Context, q rollout.Request) ([]comm
 		return nil, command.ErrCommandLevel.With("rollouts require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
 	} else if level < command.LevelRolloutTolerance && (q.Action == rollout.Plan || q.Action == rollout.Start) && (q.Spec.MaxFailures != "" || len(q.Spec.Exclude) > 0) {
 		return nil, command.ErrCommandLevel.With("--max-failures and --exclude (MaxFailures and Exclude in the API) require protocol version %d on all members", command.LevelRolloutTolerance)
+	} else if q.Limited && level < command.LevelRolloutTolerance { // an older leader would ignore the limit
+		return nil, command.ErrForbidden.With("until all members support protocol version %d, rollouts need operator rights and access to all possible targets", command.LevelRolloutTolerance)
 	}
 	method := peerproto.MethodReadRollouts
 	if q.Changes() {
@@ -84,20 +88,49 @@ func (ro *service) ServeRollouts(ctx context.Context, q rollout.Request) ([]comm
 // answer serves MethodReadRollouts and MethodChangeRollout.
 func (ro *service) answer(ctx context.Context, from command.Hello, q rollout.Request) ([]command.Rollout, error) {
 	if q.Changes() {
-		by, err := ro.node.AuthorizeRollout(ctx, from, q.Author.Author, q.Access())
+		by, err := ro.node.AuthorizeRollout(ctx, from, q.Author.Author, q.Access(), !q.Limited)
 		if err != nil {
 			return nil, err
 		}
 		q.Author = rollout.OperatorOf(by)
+	} else {
+		q.Author.Site = from.Site
 	}
 	return ro.serve(ctx, q)
 }
 
 func (ro *service) serve(ctx context.Context, q rollout.Request) ([]command.Rollout, error) {
-	if e := ro.engine.Load(); e != nil {
-		return e.Serve(ctx, q)
+	e := ro.engine.Load()
+	if e == nil {
+		return nil, command.ErrNotLeader
 	}
-	return nil, command.ErrNotLeader
+	if q.Limited {
+		var err error
+		if q.Rights, err = ro.rightsOf(ctx, q.Author.Author); err != nil {
+			return nil, err
+		}
+	}
+	return e.Serve(ctx, q)
+}
+
+// rightsOf returns the rights of an author's token in the leader's own state.
+func (ro *service) rightsOf(ctx context.Context, by command.Author) (*acl.Authorizer, error) {
+	if ro.tokens == nil {
+		return nil, command.ErrForbidden.With("the leader cannot check tokens")
+	}
+	who, err := ro.tokens.ResolveAccessor(ctx, by.Accessor)
+	if err == nil && by.Site != "" {
+		who, err = who.At(by.Site)
+	}
+	switch {
+	case errors.Is(err, acl.ErrNotFound):
+		return nil, command.ErrForbidden.With("%v", err).Because(command.ReasonUnknownToken)
+	case err != nil:
+		return nil, err
+	case !mayBeLimited(who):
+		return nil, command.ErrForbidden.With("the token cannot manage rollouts")
+	}
+	return who.Authorizer, nil
 }
 
 // rolloutTerm implements rollout.Cluster for one term.

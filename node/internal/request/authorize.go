@@ -298,12 +298,23 @@ func (az *Authorizer) AuthorizeCall(ctx context.Context, from command.Hello, met
 }
 
 // AuthorizeRollout authorizes a change of a rollout that a peer has forwarded, and returns its verified author.
-// The client needs the right to change settings as an operator, and the access to keys that access needs.
-func (az *Authorizer) AuthorizeRollout(ctx context.Context, from command.Hello, by command.Author, access command.Command) (command.Author, error) {
+// The peer's site must be free to change settings, and so must an operator's token. Any token must allow access.
+func (az *Authorizer) AuthorizeRollout(ctx context.Context, from command.Hello, by command.Author, access command.Command, operator bool) (command.Author, error) {
 	if from.MayOnlyLearn {
 		return by, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot change rollouts", from.Name)
 	}
-	for _, c := range []command.Command{&command.SettingPut{Name: command.SettingsOfRollouts}, access} {
+	needs := []command.Command{&command.SettingPut{Name: command.SettingsOfRollouts}, access}
+	if !operator {
+		rules, err := az.LeaderRules()
+		if err != nil {
+			return by, err
+		}
+		if _, site := az.nameAndSite(from); provenance.EdgeIn(ctx) != nil || rules.forWrites(rules.Restriction(site), site, false) != nil {
+			return by, command.ErrForbidden.With("site %s may not change rollouts, because its writes are restricted; send the request to the home site", site)
+		}
+		needs = needs[1:]
+	}
+	for _, c := range needs {
 		verified, err := az.authorize(ctx, from, provenance.Forwarded{Command: c, Author: &by})
 		if err != nil {
 			return by, err

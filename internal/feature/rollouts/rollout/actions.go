@@ -32,6 +32,9 @@ func (d *round) start(p *plan) ([]*step, error) {
 // act returns the step that carries out an operator's request, or none if it has been carried out already.
 func (d *round) act(q Request) ([]*step, error) {
 	r, err := d.find(q.Spec.ID)
+	if err == nil {
+		err = d.authorize(r, q)
+	}
 	switch {
 	case err != nil:
 		return nil, err

@@ -141,7 +141,8 @@ func (p *plan) alters(site string) bool {
 }
 
 // plan checks a rollout at all of its sites. It returns an obstacle if the rollout is invalid.
-func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
+func (s *state) plan(q Request) (*plan, error) {
+	spec := q.Spec
 	if err := checkSpec(&spec); err != nil {
 		return nil, obstacleError{err}
 	}
@@ -150,6 +151,9 @@ func (s *state) plan(spec command.RolloutSpec) (*plan, error) {
 		Rollout:  command.Rollout{RolloutSpec: spec, State: command.RolloutPlanned, Index: s.view.Revision(), Wave: 1},
 		Recovery: s.recovery, sites: map[string]siteRecord{},
 	}}
+	if err := s.limit(&p.record, q); err != nil {
+		return nil, err
+	}
 	sites := s.unwritten(&p.record)
 	if err := s.checkSelection(&p.record); err != nil {
 		return nil, obstacleError{err}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/mirrorscope"
@@ -29,6 +30,8 @@ type record struct {
 	Version string
 	// Author has started the rollout, or has asked for its rollback.
 	Author Operator
+	// Writable holds the rights of a limited request that has started the rollout.
+	Writable *acl.Writable `json:",omitempty"`
 	// Passed is the number of the last wave that has passed. Proven is set once all have.
 	Passed int  `json:",omitempty"`
 	Proven bool `json:",omitempty"`
@@ -190,7 +193,7 @@ func (s *state) unwritten(r *record) []string {
 // lacking returns the sorted sites that r selects and has not written, including those that it skips.
 func (s *state) lacking(r *record) (sites []string) {
 	for site, labels := range s.labels {
-		if _, written := r.sites[site]; !written && r.selects(site, labels) {
+		if _, written := r.sites[site]; !written && r.selects(site, labels) && r.mayWrite(site) {
 			sites = append(sites, site)
 		}
 	}

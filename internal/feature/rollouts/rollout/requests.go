@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -29,6 +31,9 @@ type Request struct {
 	Spec   command.RolloutSpec
 	Force  bool
 	Author Operator
+	// Limited is set unless the client was authorized as an operator. The leader then sets Rights to those of Author's token.
+	Limited bool            `json:",omitempty"`
+	Rights  *acl.Authorizer `json:"-"`
 }
 
 // Operator is a command.Author whose encoding keeps the fields that decide which share its writes use.
@@ -51,23 +56,11 @@ func (q *Request) Changes() bool {
 	return q.Action != List && q.Action != Get && q.Action != Describe && q.Action != Plan
 }
 
-// TargetRoot returns the prefix that contains the targets of all sites that a rollout may ever have.
-func TargetRoot(spec command.RolloutSpec) string {
-	root, _, _ := strings.Cut(spec.To, command.SitePlaceholder)
-	return root
-}
-
-// Access returns a command that needs the same access to keys as the request. It must never be proposed.
-func (q *Request) Access() command.Command {
-	root := TargetRoot(q.Spec)
-	return &command.Txn{Ops: []command.TxnOp{{Verb: command.VerbGetTree, Key: q.Spec.From}, {Verb: command.VerbDeleteTree, Key: root}}}
-}
-
 // Serve carries out an authorized request. It returns all rollouts for List, none for Delete, and otherwise one.
 func (e *Engine) Serve(ctx context.Context, q Request) ([]command.Rollout, error) {
 	switch q.Action {
 	case List, Get, Describe:
-		return e.report(ctx, q.Action, q.Spec.ID)
+		return e.report(ctx, q)
 	case Plan, Start:
 		return e.start(ctx, q)
 	case Delete, command.RolloutPause, command.RolloutResume, command.RolloutApprove, command.RolloutRollBack:
@@ -79,7 +72,8 @@ func (e *Engine) Serve(ctx context.Context, q Request) ([]command.Rollout, error
 	return nil, command.ErrInvalidCommand.With("rollout action %.40q", q.Action)
 }
 
-func (e *Engine) report(ctx context.Context, action command.RolloutAction, id string) ([]command.Rollout, error) {
+func (e *Engine) report(ctx context.Context, q Request) ([]command.Rollout, error) {
+	action, id := q.Action, q.Spec.ID
 	if last := e.published.Load(); action == Get && !last.reversed[id] || action == List && last.metrics.Active > 0 {
 		if err := e.survey(ctx); err != nil {
 			return nil, err
@@ -94,6 +88,11 @@ func (e *Engine) report(ctx context.Context, action command.RolloutAction, id st
 		for _, r := range d.rollouts {
 			if action != List && r.ID != id {
 				continue
+			}
+			if err := d.authorize(r, q); action == List && errors.Is(err, command.ErrForbidden) {
+				continue
+			} else if err != nil {
+				return err
 			}
 			status := d.summary(r)
 			if action == Get || action == List && !r.State.Over() {
@@ -116,7 +115,7 @@ func (e *Engine) report(ctx context.Context, action command.RolloutAction, id st
 
 // reportChange returns the status after a change. Its errors must not cause a retry, which could approve a second wave.
 func (e *Engine) reportChange(ctx context.Context, id string) ([]command.Rollout, error) {
-	status, err := e.report(ctx, Get, id)
+	status, err := e.report(ctx, Request{Action: Get, Spec: command.RolloutSpec{ID: id}})
 	if err != nil {
 		return nil, command.ErrOutcomeUnknown.With("the request for rollout %s was carried out, but its status is unknown: %v", id, err)
 	}
@@ -131,7 +130,7 @@ func (e *Engine) change(ctx context.Context, decide func(*round) ([]*step, error
 }
 
 func (e *Engine) start(ctx context.Context, q Request) ([]command.Rollout, error) {
-	p, status, err := e.plan(ctx, q.Spec)
+	p, status, err := e.plan(ctx, q)
 	switch {
 	case isObstacle(err):
 		return nil, command.ErrInvalidRollout.With("%v", err)
@@ -153,7 +152,7 @@ func (e *Engine) start(ctx context.Context, q Request) ([]command.Rollout, error
 }
 
 // plan reads every site. It does not hold e.mu, so that it cannot delay the halt of another rollout.
-func (e *Engine) plan(ctx context.Context, spec command.RolloutSpec) (p *plan, status command.Rollout, err error) {
+func (e *Engine) plan(ctx context.Context, q Request) (p *plan, status command.Rollout, err error) {
 	if err := e.survey(ctx); err != nil {
 		return nil, status, err
 	}
@@ -165,7 +164,7 @@ func (e *Engine) plan(ctx context.Context, spec command.RolloutSpec) (p *plan, s
 	if err := d.readFleet(); err != nil {
 		return nil, status, err
 	}
-	if p, err = d.plan(spec); err != nil {
+	if p, err = d.plan(q); err != nil {
 		return nil, status, err
 	}
 	if err := d.checkCanReport(&p.record); err != nil {
