@@ -92,6 +92,24 @@ func TestKVPull_DoesNotPruneTheFilesOfAnotherCluster(t *testing.T) {
 	clitest.WantLine(t, "kv pull --prune --yes --force app/ d", 0, "1 deleted")
 }
 
+func TestKVPull_PrunesItsOwnFilesWithoutASecondConfirmation(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv(cliutil.StrictVariable, "1")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b", "app/c")
+	pulls := []string{"kv pull --prune --yes app/ plain", "kv pull --prune --yes --check true app/ checked"}
+	clitest.SucceedLines(t, pulls...)
+	for _, name := range []string{"c", "renamed"} {
+		clitest.SucceedLines(t, "kv sync --prune --yes --force "+clitest.DirWith(t, map[string]string{name: "2"})+" app/")
+		clitest.WantNoWarning(t, pulls...)
+	}
+	if clitest.ContentsOf("plain/c") != nil || clitest.ContentsOf("checked/c") != nil {
+		t.Error("the file of a deleted key remains")
+	}
+	clitest.EditFile(t, "plain/local1", "x")
+	clitest.EditFile(t, "plain/local2", "x")
+	clitest.WantLine(t, pulls[0], 1, "mass-delete")
+}
+
 func TestKVSync_EmptiesItsOnlyFileButHoldsSeveral(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "one/a", "two/a", "two/b")
 	clitest.WantLine(t, "kv sync "+clitest.DirWith(t, map[string]string{"a": "", "b": ""})+" two/", 1, "only empty values")

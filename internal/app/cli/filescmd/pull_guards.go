@@ -129,15 +129,38 @@ func (p *puller) pruning(cmd *cobra.Command, records []command.Record, plan *com
 	if err != nil || len(r.Deleted) == 0 {
 		return "" // The write reports the error.
 	}
-	deleted, kept := len(r.Deleted), len(r.Updated)+r.Unchanged
-	if deleted > kept && (kept+len(r.Created) > 0 || !p.allowEmpty) {
-		summary := fmt.Sprintf("--prune deletes %d of the %d files in %s", deleted, deleted+kept, p.writer.Dir)
-		plan.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: deleted, Examples: r.Deleted, Required: kept == 0})
+	deleted, kept, foreign := len(r.Deleted), len(r.Updated)+r.Unchanged, r.Deleted
+	if deleted > kept {
+		foreign = p.foreignFiles(cmd.Context(), r.Deleted)
+	}
+	if all := deleted + kept; 2*len(foreign) > all && (kept+len(r.Created) > 0 || !p.allowEmpty) {
+		summary := fmt.Sprintf("--prune deletes %d of the %d files in %s", deleted, all, p.writer.Dir)
+		plan.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: deleted, Examples: r.Deleted, Required: len(foreign) == all})
 	}
 	if !cliutil.MustConfirm(cmd, p.yes) {
 		return ""
 	}
 	return fmt.Sprintf("delete %s from %s (%s)", units.Plural(deleted, "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, cliutil.NamesShown)))
+}
+
+// foreignFiles returns those of the named files that are not known to come from the present source. If a complete
+// listing lacks the key of any other file, a client has deleted that key, and the deletion was reviewed there.
+func (p *puller) foreignFiles(ctx context.Context, names []string) []string {
+	last, now := origin.OfDirectory(p.writer.Dir), p.source(origin.Record{})
+	if hazard, _ := (replacedFile{Record: last}).hazard(now, true); hazard != "" || now.Partial {
+		return names
+	}
+	known := p.installer.knownFiles()
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		if note := origin.KeyNoteAt(p.path(name)); note.Name != "" || last.Revision == 0 {
+			return note.Cluster == now.Cluster && note.Prefix == now.Prefix && note.Name == name
+		}
+		_, pulled := known[name] // Not every file can have a note.
+		if !pulled {
+			pulled, _ = p.wasPulled(ctx, name)
+		}
+		return pulled
+	})
 }
 
 // checkNewKeys warns if a key that is new to a watch replaces a local file, which the deletion of that key would not
