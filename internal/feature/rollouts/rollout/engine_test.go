@@ -248,7 +248,7 @@ func TestStart_RejectsMistakes(t *testing.T) {
 func TestPlan_NamesTheOwnKeysAndEditsThatItDiscards(t *testing.T) {
 	withFleet(t, 2, func(f *fleet) {
 		want := func(discards string) {
-			p, _, err := f.engine.plan(f.t.Context(), spec("r", "1"))
+			p, _, err := f.engine.plan(f.t.Context(), Request{Spec: spec("r", "1")})
 			if f.must(err); p.Discards != discards {
 				f.t.Errorf("got %s, want %s", p.Discards, discards)
 			}

@@ -57,6 +57,7 @@ type record struct {
 
 	revision uint64
 	sites    map[string]siteRecord // nil before state.loadSites
+	denied   []string              // the sites outside Writable; nil before state.maySupersede
 }
 
 // siteRecord is stored in the revision in which a site gets a version.
@@ -193,7 +194,7 @@ func (s *state) unwritten(r *record) []string {
 // lacking returns the sorted sites that r selects and has not written, including those that it skips.
 func (s *state) lacking(r *record) (sites []string) {
 	for site, labels := range s.labels {
-		if _, written := r.sites[site]; !written && r.selects(site, labels) && r.mayWrite(site) {
+		if _, written := r.sites[site]; !written && r.selects(site, labels) {
 			sites = append(sites, site)
 		}
 	}

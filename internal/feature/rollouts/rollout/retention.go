@@ -21,7 +21,7 @@ func (s *state) successors(r *record) (n int) {
 			pattern, _ := siterules.SplitSiteSelector(selector)
 			return !slices.ContainsFunc(o.Sites, func(other string) bool { return other == selector || siterules.MatchSite(other, pattern) })
 		}
-		if o.State == command.RolloutComplete && o.To == r.To && !slices.ContainsFunc(r.Sites, lacks) {
+		if o.State == command.RolloutComplete && o.To == r.To && !slices.ContainsFunc(r.Sites, lacks) && s.maySupersede(o, r) {
 			n++
 		}
 	}
@@ -83,7 +83,7 @@ func (s *state) remove(r *record) ([]*step, error) {
 	sites := s.labels.Names()
 	for _, o := range s.rollouts {
 		stillNeeds := func(site string) bool { return o.selects(site, s.labels[site]) && !r.selects(site, s.labels[site]) }
-		if r.current() && o.current() && o.Order < r.Order && strings.HasPrefix(o.To, r.To) && !slices.ContainsFunc(sites, stillNeeds) {
+		if r.current() && o.current() && o.Order < r.Order && strings.HasPrefix(o.To, r.To) && !slices.ContainsFunc(sites, stillNeeds) && s.maySupersede(r, o) {
 			o.Retired = true
 			changes = append(changes, o.put())
 		}

@@ -32,6 +32,17 @@ func (r *record) mayWrite(site string) bool {
 	return r.Writable == nil || r.Writable.Covers(r.prefix(site))
 }
 
+// maySupersede reports whether r's rights cover all sites that an earlier rollout has written.
+func (s *state) maySupersede(r, earlier *record) bool {
+	if r.Writable != nil && r.denied == nil {
+		r.denied = slices.DeleteFunc(s.labels.Names(), r.mayWrite)
+	}
+	return !slices.ContainsFunc(r.denied, func(site string) bool {
+		_, written, err := s.view.Setting(earlier.siteSetting(site))
+		return written != 0 || err != nil
+	})
+}
+
 // limit gives the new rollout r the rights of a limited request. They must cover all sites that it selects now.
 func (s *state) limit(r *record, q Request) error {
 	if !q.Limited {
@@ -65,7 +76,7 @@ func (s *state) authorize(r *record, q Request) error {
 	if err := s.loadSites(r); err != nil {
 		return err
 	}
-	sites := slices.AppendSeq(s.unwritten(r), maps.Keys(r.sites))
+	sites := slices.Concat(s.unwritten(r), slices.Collect(maps.Keys(r.sites)), slices.Collect(maps.Keys(r.Edited)))
 	lacks := func(prefix string) bool { return !q.Rights.DecideTree(acl.Write, acl.Key, prefix).Allowed }
 	if slices.ContainsFunc(sites, func(site string) bool { return lacks(r.prefix(site)) }) || len(sites) == 0 && slices.ContainsFunc(r.Writable.Prefixes, lacks) {
 		return denied

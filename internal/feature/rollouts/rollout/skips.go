@@ -19,6 +19,9 @@ func (s *state) skipReason(r *record, site string) string {
 	if pin := s.labels[site][command.PinLabel]; pin != "" && pin != r.ID {
 		return fmt.Sprintf("it is pinned to %s; to unpin it, run holdfast sites label %s --remove %s", pin, site, command.PinLabel)
 	}
+	if !r.mayWrite(site) {
+		return "the token that started the rollout could not write its target; extend the policy, and roll out again"
+	}
 	// A completed rollout treats an edited site like a new one, which also keeps its own values.
 	if key := r.Edited[site]; key != "" && !r.State.Over() {
 		return editedError{site, key}.Error()

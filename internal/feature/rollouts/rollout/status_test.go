@@ -93,7 +93,7 @@ func TestPlan_WarnsOfATargetThatNoSiteUses(t *testing.T) {
 		for to, want := range map[string]bool{"shops/{site}/": false, "new/{site}/": false, "shosp/{site}/": true} {
 			s := spec("r", "1")
 			s.To = to
-			_, r, err := f.engine.plan(f.t.Context(), s)
+			_, r, err := f.engine.plan(f.t.Context(), Request{Spec: s})
 			if f.must(err); strings.Contains(r.Reason, "mistyped") != want {
 				f.t.Errorf("the plan for %s says %q", to, r.Reason)
 			}
