@@ -34,7 +34,7 @@ func (d *round) rank(r *record) func(site string) int {
 
 // priorFailure describes a current failure at a site that began before r wrote the site, or returns "".
 func (d *round) priorFailure(r *record, site string) string {
-	reports := d.reports(site)
+	reports := d.reportsFor(r, site)
 	rec, written := r.sites[site]
 	for _, rep := range reports {
 		if isFailing(rep) && overlap(rep.Prefix, r.prefix(site)) && !rec.isLeftOver(rep, reports) && (!written || !rec.wasHealthy(rep, reports)) {

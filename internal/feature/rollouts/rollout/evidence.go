@@ -131,7 +131,7 @@ const noReason = "no reason was given"
 // failure returns the reason why a program that was healthy at a site's write has failed since, or "". It ignores
 // failures below the index from, unless the program is still failing.
 func (d *round) failure(r *record, site string, from uint64) (string, error) {
-	rec, reports := r.sites[site], d.reports(site)
+	rec, reports := r.sites[site], d.reportsFor(r, site)
 	for _, rep := range reports {
 		// If the site already had the version, the index does not tell whether a past failure preceded the rollout.
 		mayBeOlder := rec.Previous == r.Version || rep.FailedIndex < from
@@ -220,7 +220,7 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 
 func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, error) {
 	v, rec, applied := verdict{state: command.SiteSilent, heard: d.now}, r.sites[site], false
-	reports := d.reports(site)
+	reports := d.reportsFor(r, site)
 	var once string    // a program that does not repeat its report
 	var skipped string // a program that has not reported the version, and may never run again
 	var prior string   // a failure that says nothing about the version

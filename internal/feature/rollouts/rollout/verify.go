@@ -13,7 +13,7 @@ const settleTime = 10 * time.Second
 // verifyRollback returns the most serious doubt that a site runs its restored keys, and the reason for it.
 // It returns none if the site had no previous version, or if a later rollout has written it.
 func (d *round) verifyRollback(r *record, site string) (worst caveat, reason string, _ error) {
-	rec, reports := r.sites[site], d.reports(site)
+	rec, reports := r.sites[site], d.reportsFor(r, site)
 	if later, err := d.writers(r, site, d.after(r)); err != nil || len(later) > 0 || rec.Emptied {
 		return 0, "", err
 	}
