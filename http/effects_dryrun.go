@@ -21,7 +21,7 @@ func changePath(path string) string {
 // dryRunOf returns the route under /v1/plan that responds with the effects of rt.
 func dryRunOf(rt route) route {
 	rt.path, rt.handle = planPath+strings.TrimPrefix(rt.path, "/v1/"), asDryRun(rt.handle)
-	rt.Effects, rt.fast, rt.Routine, rt.Action = onlyChecked, false, true, ""
+	rt.Effects, rt.fast, rt.Routine, rt.Audit, rt.Action = onlyChecked, false, true, false, ""
 	return rt
 }
 

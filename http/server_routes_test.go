@@ -129,8 +129,8 @@ func tryTokens(t *testing.T, method, path string) {
 	}
 	served("no token", "", false)
 	right, weak := rulesFor(t, method, path)
-	if area == "rollouts" { // they also need access to their keys
-		right += ` key_prefix "" { policy = "write" }`
+	if area == "rollouts" { // they need only access to their keys
+		right, weak = `key_prefix "" { policy = "write" }`, `key_prefix "" { policy = "read" }`
 	}
 	if weak != "" {
 		secret, _ := s.token(weak)
