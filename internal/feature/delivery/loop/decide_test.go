@@ -149,3 +149,13 @@ func TestNext_UndoesAReturnOnlyToContentsOfLongAgo(t *testing.T) {
 		s.want(t, want, true)
 	}
 }
+
+func TestNext_ReturnsSoonToAVersionAfterSeveralSlowBoots(t *testing.T) {
+	s := newSite("old", "new")
+	for range 4 {
+		s.restart()
+		s.pass(2*time.Minute, down)
+		s.pass(5*time.Minute, never)
+		s.want(t, "new", false)
+	}
+}

@@ -16,6 +16,7 @@ var (
 	reloadPauses     = pauses{10 * time.Second, 15 * time.Minute, 2} // for reloading a program that is down
 	outagePauses     = pauses{time.Minute, time.Hour, 2}             // for an undone version, which may be the cure
 	disturbingPauses = pauses{30 * time.Second, 12 * time.Hour, 8}   // for an undone version while the program works
+	excusedPauses    = pauses{30 * time.Second, 12 * time.Hour, 2}   // the same if its failure was no evidence against it
 )
 
 // over reports whether the pause that follows n others has ended. The clock may have been set back.
@@ -39,7 +40,11 @@ func (s State[T]) Retry(p Policy, id string, now time.Time) (failed, due bool) {
 		return true, outagePauses.over(r.Probes, r.At, now)
 	case p.Monitors && s.run.health != well && s.Current.ID != "":
 		return true, false
+	case r.Evidence == recovered && r.Retries == 0:
+		return true, true
+	case r.Excused:
+		return true, excusedPauses.over(r.Retries, r.At, now)
 	default:
-		return true, r.Evidence == recovered && r.Retries == 0 || disturbingPauses.over(r.Retries, r.At, now)
+		return true, disturbingPauses.over(r.Retries, r.At, now)
 	}
 }
