@@ -24,6 +24,21 @@ func (c *Client) Schemas(ctx context.Context, opts ...ReadOption) ([]command.Sch
 	return call[[]command.Schema](ctx, c, read(opts).request(schemasPath))
 }
 
+// SchemasFor is like [Client.Schemas] for the schemas that may apply under prefix, whose site replaces {site}. The
+// schema of a document lacks its JSONSchema if the token may read only part of the document. At an edge, or a
+// node of an earlier version, SchemasFor returns [errors.ErrUnsupported].
+func (c *Client) SchemasFor(ctx context.Context, prefix string, opts ...ReadOption) ([]command.Schema, Meta, error) {
+	path, err := keyPath("/v1/schemas-for/", "prefix", prefix)
+	if err != nil {
+		return nil, Meta{}, err
+	}
+	schemas, meta, err := call[[]command.Schema](ctx, c, read(opts).request(path))
+	if hasCode(err, "unknown_path") || errors.Is(err, command.ErrNotOnEdge) {
+		err = fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
+	}
+	return schemas, meta, err
+}
+
 // SetSchema creates or replaces the schema with the Prefix and Match of s. From then on, a write that
 // violates it fails with [ErrSchemaViolation]. Existing keys stay; [Client.CheckSchema] finds the
 // invalid ones. [WithModifyIndex] makes the change conditional.

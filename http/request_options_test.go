@@ -173,6 +173,7 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/quotas/*prefix":         "cas",
 	"DELETE /v1/quotas/*prefix":      "cas",
 	"GET /v1/schemas":                boundedRead,
+	"GET /v1/schemas-for/*prefix":    boundedRead,
 	"PUT /v1/schemas/*prefix":        "cas",
 	"DELETE /v1/schemas/*prefix":     "cas",
 	"POST /v1/schema-check/*prefix":  "~after",

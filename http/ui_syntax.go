@@ -1,15 +1,12 @@
 package http
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/yamltext"
 )
 
 // postYAML serves POST /v1/syntax/yaml. It reports the first syntax error in the body, and stores
@@ -35,17 +32,15 @@ func (s *Server) postYAML(x *Exchange) error {
 // yamlProblem returns the first error in a stream of YAML documents, or "" if there is none.
 // Aliases are not expanded, so the work is proportional to the size of the text.
 func yamlProblem(text []byte) string {
-	for documents := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document yaml.Node
-		if err := documents.Decode(&document); errors.Is(err, io.EOF) {
-			return ""
-		} else if err != nil {
-			return strings.TrimPrefix(err.Error(), "yaml: ")
+	for document, err := range yamltext.Documents(text) {
+		if err != nil {
+			return err.Error()
 		}
-		if key := repeatedKey(&document); key != nil {
+		if key := repeatedKey(document); key != nil {
 			return fmt.Sprintf("line %d: duplicate key %.80q", key.Line, key.Value)
 		}
 	}
+	return ""
 }
 
 // repeatedKey returns the first key that occurs twice in one mapping under n, or nil.

@@ -19,7 +19,7 @@ const checkPageKeys, checkPageBytes, checkPageTime = 1000, 1 << 20, 2 * time.Sec
 func (a *api) postSchemaCheck(x *http.Exchange) error {
 	schema, err := namedSchema(x)
 	if err == nil {
-		err = x.DecodeSetting("Schema", http.DecodeStrictly, &schema.SchemaRules)
+		err = decodeRules(x, &schema.SchemaRules)
 	}
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package schemas
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -10,6 +11,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
+
+// maxRulesBody leaves room for spaces and escapes in the largest JSON Schema.
+const maxRulesBody = 1 << 20
+
+// maxTotalBytes limits the size of all schemas together, which every member keeps in memory.
+const maxTotalBytes = command.MaxSchemas * http.MaxSettingBody
 
 // Upstream validates values for an edge, which has no schemas.
 type Upstream interface {
@@ -29,6 +36,7 @@ func AddRoutes(s *http.Server, upstream Upstream) *valueschema.Cache {
 	a := &api{server: s, upstream: upstream}
 	s.SetValidator(a)
 	s.Handle("GET", http.SchemasPath, a.getSchemas, http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
+	s.Handle("GET", "/v1/schemas-for/*prefix", a.getSchemasFor, http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("PUT", "/v1/schemas/*prefix", a.putSchema, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere})
 	s.Handle("DELETE", "/v1/schemas/*prefix", a.deleteSchema, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere})
 	s.Handle("POST", "/v1/schema-check/*prefix", a.postSchemaCheck, http.RuleData, http.Options{Params: http.ParamSet(http.ParamMatch, http.ParamAfter)})
@@ -61,6 +69,44 @@ func (a *api) getSchemas(x *http.Exchange) error {
 	return x.ReplyValue(visible)
 }
 
+// getSchemasFor serves GET /v1/schemas-for/PREFIX. It lists the schemas that may apply under the prefix, with its site in
+// place of {site}. A client that may read only part of a document learns that it has a schema, but not the rules.
+func (a *api) getSchemasFor(x *http.Exchange) error {
+	schemas, err := a.readSchemas(x, command.ReadStale) // the read barrier has passed
+	if err = cmp.Or(err, http.CheckKey(x.PathArg())); err != nil {
+		return err
+	}
+	visible := []command.Schema{}
+	for _, schema := range schemas.Overlapping(x.Root() + x.PathArg()) {
+		relative, inside := strings.CutPrefix(schema.Prefix, x.Root())
+		if !inside {
+			relative = ""
+		}
+		fixed, _, _ := strings.Cut(relative, command.SitePlaceholder)
+		partial := schema.Format == valueschema.DocumentFormat && (!inside || !x.MayReadTree(fixed))
+		if partial && x.MayReadTree(x.PathArg()) {
+			schema.JSONSchema = nil
+		} else if partial || !x.SeesQuota(schema.Prefix) {
+			continue
+		}
+		schema.Prefix = relative
+		visible = append(visible, schema)
+	}
+	return x.ReplyValue(visible)
+}
+
+// decodeRules reads the rules of a schema from the request's body.
+func decodeRules(x *http.Exchange, rules *command.SchemaRules) error {
+	body, err := x.ReadBody(maxRulesBody, "Schema is too large", "shorten it")
+	if err != nil {
+		return err
+	}
+	if err := http.DecodeStrictly(body, rules); err != nil {
+		return http.BadRequest("Schema decoding failed: " + err.Error())
+	}
+	return nil
+}
+
 // namedSchema returns the schema that the request names, without rules.
 func namedSchema(x *http.Exchange) (command.Schema, error) {
 	schema := command.Schema{Prefix: x.PathArg(), Match: x.Query.Get(http.ParamMatch)}
@@ -83,10 +129,19 @@ func (a *api) compileSchema(schema command.Schema) (*valueschema.Set, error) {
 func (a *api) putSchema(x *http.Exchange) error {
 	schema, err := namedSchema(x)
 	if err == nil {
-		err = x.DecodeSetting("Schema", http.DecodeStrictly, &schema.SchemaRules)
+		err = decodeRules(x, &schema.SchemaRules)
 	}
-	if err == nil {
-		_, err = a.compileSchema(schema)
+	if err != nil {
+		return err
+	}
+	if schema.JSONSchema != nil { // compile the form that is stored, which escapes can make larger
+		schema.JSONSchema = bytesutil.MustJSON(schema.JSONSchema)
+	}
+	compiled, err := a.compileSchema(schema)
+	if err == nil && compiled.Level() > command.LevelFleets {
+		_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+			return http.CheckSupport(v, compiled.Level(), "large schemas, ECMAScript patterns, or the formats document and regex")
+		})
 	}
 	if err != nil {
 		return err
@@ -110,10 +165,12 @@ func (a *api) changeSchema(x *http.Exchange, schema command.Schema, change comma
 		return err
 	}
 	change.Name, change.CAS = schema.SettingName(), x.Query.Has(http.ParamCAS)
-	all := schemas.Schemas()
+	all, total := schemas.Schemas(), len(schema.JSONSchema)
 	for _, old := range all {
 		if old.SettingName() == change.Name {
 			change.Index = old.ModifyIndex
+		} else {
+			total += len(old.JSONSchema)
 		}
 	}
 	switch err := x.CheckCAS(change.Index); {
@@ -121,6 +178,8 @@ func (a *api) changeSchema(x *http.Exchange, schema command.Schema, change comma
 		return err
 	case change.Index == 0 && change.Delete:
 		return http.Reworded(command.ErrKeyNotFound, "No schema has that prefix and glob").Advise("list the schemas with holdfast schema list")
+	case len(schema.JSONSchema) > http.MaxSettingBody && total > maxTotalBytes:
+		return http.BadRequest(fmt.Sprintf("Invalid schema: all schemas together are limited to %d MiB", maxTotalBytes>>20)).Advise("remove a schema first")
 	case change.Index == 0 && len(all) >= command.MaxSchemas:
 		return http.BadRequest(fmt.Sprintf("Invalid schema: the cluster has %d schemas, which is the limit", command.MaxSchemas)).Advise("remove a schema first")
 	}

@@ -115,6 +115,11 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 	if err := f.show(cmd, report); err != nil {
 		return err
 	}
+	if source.IsDocument() {
+		if err := checkDocuments(cmd, c, source, plan); err != nil {
+			return err
+		}
+	}
 	if f.dryRun || report.Transactions > 1 {
 		if err := f.checkSchemas(cmd, plan); err != nil {
 			return err

@@ -119,3 +119,26 @@ func TestSchemas_WarnOfMirrors(t *testing.T) {
 	clitest.WantLine(t, "mirror from/ --to here/c/", 0, "not validated")
 	clitest.WantLine(t, "schema set c/ --format json", 0, "not validated")
 }
+
+func TestLoad_ValidatesTheResultingDocument(t *testing.T) {
+	clitest.StartStrictWithACLs(t)
+	clitest.EditFile(t, "s", `{"description":"`+strings.Repeat("x", 500<<10)+`","type":"object","required":["port"],
+		"properties":{"port":{"type":"integer"},"db":{"properties":{"port":{"maximum":9}}}}}`)
+	clitest.EditFile(t, "good.yaml", "port: 80")
+	clitest.EditFile(t, "bad.yaml", "port: '80'")
+	clitest.EditFile(t, "more.yaml", "urls: [http://x?y=1]")
+	clitest.EditFile(t, "all.yaml", "b: {port: x}")
+	clitest.SucceedLines(t, "schema set s/{site}/ --format yaml --json-schema s")
+	clitest.WantLine(t, "kv load good.yaml s/a/", 1, "--format document")
+	clitest.SucceedLines(t, "schema set s/{site}/ --format document", "kv load good.yaml s/a/", "kv load more.yaml s/a/", "schema check s/")
+	token := func(flags ...string) string {
+		return " --token " + clitest.TokenFrom(t, append([]string{"acl", "token", "create"}, flags...)...).SecretID
+	}
+	clitest.WantLine(t, "kv load bad.yaml s/a/"+token("--write-prefix=s/a/"), 1, `"s/a/" at /port`)
+	clitest.WantLine(t, "kv load bad.yaml a/"+token("--write-prefix=s/a/", "--root=s/"), 1, `"a/" at /port`)
+	clitest.WantLine(t, "kv load more.yaml s/a/ --prune --yes", 1, "'port'")
+	clitest.WantLine(t, "kv load all.yaml s/ --dry-run", 1, `"s/b/" at /port`)
+	clitest.WantLine(t, "kv load good.yaml s/a/db/", 1, "/db/port")
+	clitest.WantLine(t, "kv load good.yaml s/a/db/"+token("--write-prefix=s/a/db/"), 0, "not validated")
+	clitest.WantLine(t, "schema check s/", 1, "/db/port")
+}

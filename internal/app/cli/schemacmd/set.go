@@ -2,6 +2,8 @@ package schemacmd
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -27,12 +29,15 @@ it is, and the value "none" removes it.
 
 A prefix can have one schema for each --match, and a key must satisfy all schemas
 that cover it. Existing keys stay, and the command lists the invalid ones. With
---dry-run, it fails if there are any.`,
+--dry-run, it fails if there are any.
+
+With --format document, the JSON Schema describes all keys under PREFIX together.
+Only holdfast kv load and holdfast schema check apply such a schema.`,
 		Example: `  holdfast schema set config/ --format json --json-schema config.schema.json
   holdfast schema set 'shops/{site}/app/' --match '*.yaml' --format yaml`,
 	}
 	addMatch(cmd)
-	cmd.Flags().String("format", "", "format of the values: json, yaml, toml or int")
+	cmd.Flags().String("format", "", "format of the values: json, yaml, toml or int; or document, for the keys of kv load as a whole")
 	cmd.Flags().String("json-schema", "", "`file` with a JSON Schema that the values must satisfy, or - for standard input")
 	cmd.Flags().String("key-pattern", "", "regular expression that must match the whole rest of each key after PREFIX")
 	cliutil.IgnoreFlags(cmd, "allow-unknown", "allow-unmatched")
@@ -89,7 +94,7 @@ func applyFlags(cmd *cobra.Command, rules *command.SchemaRules) (err error) {
 	}
 	switch {
 	case rules.Format == "" && rules.JSONSchema != nil:
-		return problem.New("add --format json, yaml, toml or int", "a JSON Schema needs the format of the values")
+		return problem.New("add --format json, yaml, toml, int or document", "a JSON Schema needs the format of the values")
 	case !given || rules.Format == "" && rules.KeyPattern == "":
 		return problem.New("give --format or --key-pattern, or remove the schema with holdfast schema unset", "no rule was given")
 	}
@@ -112,12 +117,12 @@ func readJSONSchema(cmd *cobra.Command, path string) ([]byte, error) {
 	if err != nil {
 		return nil, problem.New("correct the file, which must be plain JSON", "%s: %w", path, err)
 	}
-	unknown, err := valueschema.UnknownKeywords(document)
-	if err != nil {
+	if err := valueschema.CheckIsSchema(document); err != nil {
 		return nil, problem.New("check the file; from the output of holdfast schema show, use only the field JSONSchema", "%s: %w", path, err)
 	}
-	if len(unknown) > 0 {
-		cliutil.Warner(cmd)("the JSON Schema has unknown keywords or formats, which are not enforced: " + cliutil.Some(unknown, cliutil.NamesShown))
+	places, _ := valueschema.Unenforced(text) // the node reports a schema that does not compile
+	for _, reason := range slices.Sorted(maps.Keys(places)) {
+		cliutil.Warner(cmd)(fmt.Sprintf("the JSON Schema is not enforced at %s: %s", cliutil.Some(places[reason], cliutil.NamesShown), reason))
 	}
 	return text, nil
 }

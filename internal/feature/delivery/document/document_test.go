@@ -84,7 +84,6 @@ func TestParse_NamesTheCauseAndTheLine(t *testing.T) {
 		{YAML, "a: 1\n---\nb: 2", "line 2: a second YAML document"},
 		{YAML, "a: 1\nb: !Ref x", "line 2: the tag !Ref"},
 		{YAML, "%YAML 1.3\n---\na: 1", "%YAML directive"},
-		{YAML, `a: "x\/y"`, `the escape \/`},
 		{YAML, "a: 1\nb: *.txt", "line 2"},
 		{YAML, "a: 1\nb: *c", "line 2: unknown anchor"},
 		{YAML, "a: &a [*a]", "line 1: *a refers to a value that contains it"},

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/base64"
-	"errors"
-	"io"
 	"regexp"
 	"strings"
 	"unicode"
@@ -14,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/yamltext"
 )
 
 // typedElsewhere matches scalars that the yaml package may take for strings, but other parsers do
@@ -30,24 +29,14 @@ func needsQuotes(text string) bool {
 	return plainTag(text) != "!!str" || typedElsewhere.MatchString(text)
 }
 
-// version12 matches a document that declares YAML 1.2. The yaml package accepts only the directive for
-// 1.1, and the difference does not matter for scalars that are stored as they were typed.
-var version12 = regexp.MustCompile(`^((?:[ \t]*(?:#.*)?\n)*%YAML[ \t]+1\.)2\b`)
-
 func parseYAML(source string) (*node, error) {
 	if countYAMLEntries(source) > maxNodes {
 		return nil, errTooLarge
 	}
-	source = version12.ReplaceAllString(source, "${1}1")
 	root, found := &node{kind: kindMap}, false
-	for d := yaml.NewDecoder(strings.NewReader(source)); ; {
-		var doc yaml.Node
-		err := d.Decode(&doc)
-		if errors.Is(err, io.EOF) {
-			return root, nil
-		}
-		if err != nil {
-			return nil, explainYAML(source, err)
+	for doc, mistake := range yamltext.Documents([]byte(source)) {
+		if mistake != nil {
+			return nil, explainYAML(source, mistake)
 		}
 		top := doc.Content[0]
 		if top.Tag == "!!null" && top.Value == "" { // a separator with nothing after it
@@ -60,10 +49,12 @@ func parseYAML(source string) (*node, error) {
 		if err := repairScalars(top, source); err != nil {
 			return nil, err
 		}
+		var err error
 		if root, err = (&yamlConverter{converted: map[*yaml.Node]*node{}}).convert(top); err != nil {
 			return nil, err
 		}
 	}
+	return root, nil
 }
 
 var (
@@ -71,12 +62,11 @@ var (
 	controlChar    = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]`)
 	pastedSpace    = regexp.MustCompile(`(?m)(:|^ *-)\x{a0}`)
 	decimalInteger = regexp.MustCompile(`^[-+]?\d+$`)
-	unknownAlias   = regexp.MustCompile(`^unknown anchor '(.*)' referenced`)
 )
 
 // explainYAML adds the line and the cause to those errors of the yaml package that lack them.
-func explainYAML(source string, err error) error {
-	message := strings.TrimPrefix(err.Error(), "yaml: ")
+func explainYAML(source string, err *yamltext.SyntaxError) error {
+	message := err.Reason
 	if at := tabIndent.FindStringIndex(source); at != nil && (strings.Contains(message, "tab character") || strings.Contains(message, "cannot start any token")) {
 		return problem.New("indent with spaces", "line %d is indented with a tab, which YAML does not allow", lineAt(source, at[0]))
 	}
@@ -89,16 +79,10 @@ func explainYAML(source string, err error) error {
 	if strings.Contains(message, "incompatible YAML document") {
 		return problem.New("remove the directive", "the %%YAML directive names a version other than 1.1 and 1.2")
 	}
-	if at := strings.Index(source, `\/`); at >= 0 && strings.Contains(message, "unknown escape") {
-		return problem.New("write / without the backslash, or use --format json for JSON", `line %d: the escape \/ is not supported in YAML`, lineAt(source, at))
+	if strings.Contains(message, "unknown anchor") {
+		return problem.New("define the anchor first, or put the value in quotes", "%v", err)
 	}
-	if m := unknownAlias.FindStringSubmatch(message); m != nil {
-		return problem.New("define the anchor first, or put the value in quotes", "line %d: %s", lineAt(source, max(0, strings.Index(source, "*"+m[1]))), message)
-	}
-	if !strings.HasPrefix(message, "line ") { // the package omits the number of the first line
-		message = "line 1: " + message
-	}
-	return problem.New("correct the YAML syntax at or after that line", "%s", message)
+	return problem.New("correct the YAML syntax", "%v", err)
 }
 
 // repairScalars finds the scalars under top that the yaml package has misread, by the text at their

@@ -3,6 +3,7 @@ package valueschema
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
@@ -62,7 +63,10 @@ func (b *budget) spendOn(s *jsonschema.Schema, value any, nesting int) bool {
 
 // spendOnComparisons covers const, enum and uniqueItems.
 func (b *budget) spendOnComparisons(s *jsonschema.Schema, value any) bool {
-	comparisons := len(s.Extensions)
+	comparisons := 0
+	if slices.Contains(s.Extensions, jsonschema.SchemaExt(uniqueItems{})) {
+		comparisons++
+	}
 	if s.Const != nil {
 		comparisons++
 	}
@@ -76,7 +80,15 @@ func (b *budget) spendOnComparisons(s *jsonschema.Schema, value any) bool {
 }
 
 func (b *budget) spendOnMatch(re jsonschema.Regexp, text string) bool {
-	if p, ok := re.(*pattern); ok {
+	if *b < 0 {
+		return false
+	}
+	switch p := re.(type) {
+	case backtracking: // only a trial shows the cost
+		began := time.Now()
+		p.MatchString(text)
+		*b -= 1 + budget(time.Since(began)/(maxBacktracking/maxSteps))
+	case *pattern:
 		steps := budget(p.size) * budget(1+len(text)) / bytesPerStep
 		if strings.HasPrefix(p.String(), "^") {
 			steps /= anchoredDiscount
@@ -109,7 +121,7 @@ func (b *budget) spendOnProperties(s *jsonschema.Schema, object map[string]any, 
 		}
 		sub, named := s.Properties[name]
 		b.spendOn(sub, value, nesting)
-		b.spendOn(s.PropertyNames, name, nesting)
+		b.spendOn(namesSchema(s), name, nesting)
 		for re, sub := range s.PatternProperties {
 			if b.spendOnMatch(re, name) && re.MatchString(name) {
 				named = true

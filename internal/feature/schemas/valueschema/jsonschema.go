@@ -1,6 +1,7 @@
 package valueschema
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -11,20 +12,22 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
-	"golang.org/x/text/language"
-	"golang.org/x/text/message"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// maxSchemaElements bounds the time to compile a JSON Schema, which is quadratic.
-const maxSchemaElements = 5000
+// maxSchemaBytes is the maximum size of a JSON Schema.
+const maxSchemaBytes = 512 << 10
+
+// The library keeps the JSON pointer of each subschema, and compares it with all others. These limits on their
+// number and total length bound the time and the memory to compile a JSON Schema.
+const maxSubschemas, maxPointerBytes = 30_000, 4 << 20
 
 const schemaBase = "holdfast:///"
 
 // ParseJSONSchema checks the syntax of a JSON Schema, and returns its decoded form.
 func ParseJSONSchema(text []byte) (any, error) {
-	documents, v := parse(parseJSON, text, maxSchemaElements)
+	documents, v := parse(parseJSON, text, maxElements)
 	if v != nil {
 		return nil, invalidJSONSchema(v)
 	}
@@ -35,66 +38,142 @@ func invalidJSONSchema(v *command.Violation) error {
 	return fmt.Errorf("the JSON Schema is invalid at %s: %s", cmp.Or(v.Place, topLevel), v.Reason)
 }
 
-func compileJSONSchema(text []byte) (*jsonschema.Schema, *counterRange, error) {
+// extent is the size of a decoded JSON Schema. Every object and Boolean counts as a subschema.
+type extent struct{ elements, subschemas, pointerBytes int }
+
+func (e *extent) add(value any, pointerBytes int) {
+	e.elements++
+	switch value := value.(type) {
+	case []any:
+		for _, item := range value {
+			e.add(item, pointerBytes+len("/0"))
+		}
+	case bool, map[string]any:
+		e.subschemas, e.pointerBytes = e.subschemas+1, e.pointerBytes+pointerBytes
+		object, _ := value.(map[string]any)
+		for name, member := range object {
+			e.add(member, pointerBytes+len("/")+len(name))
+		}
+	}
+}
+
+// checkSize applies the limits to a JSON Schema, and reports whether it exceeds those of protocol version 8.
+func checkSize(text []byte, document any) (extended bool, _ error) {
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, text); err != nil {
+		return false, err
+	}
+	size := compact.Len() - 5*bytes.Count(text, []byte(`\u`)) // an escape counts once, because encoders add them
+	var e extent
+	switch e.add(document, 0); {
+	case size <= version8Bytes && e.elements <= version8Elements:
+		return false, nil
+	case size > maxSchemaBytes:
+		return true, fmt.Errorf("the JSON Schema is larger than %d KiB", maxSchemaBytes>>10)
+	case e.subschemas > maxSubschemas || e.pointerBytes > maxPointerBytes:
+		return true, errors.New("the JSON Schema has too many subschemas, or their paths are too long; share them with $ref")
+	}
+	return true, nil
+}
+
+func (r *rules) compileJSONSchema(text []byte) error {
 	document, err := ParseJSONSchema(text)
 	if err != nil {
-		return nil, nil, err
+		return err
+	}
+	large, err := checkSize(text, document)
+	if err != nil {
+		return err
 	}
 	c := jsonschema.NewCompiler()
 	c.UseLoader(nil) // the default loader reads files
 	c.DefaultDraft(jsonschema.Draft2020)
 	c.AssertFormat()
-	room := 2 * maxPatternSize // the library compiles each pattern twice
-	c.UseRegexpEngine(func(text string) (jsonschema.Regexp, error) {
-		p, err := compilePattern(text, room)
-		if err != nil {
-			return nil, err
-		}
-		room -= p.size
-		return p, nil
-	})
+	patterns := patternSet{compiled: map[string]jsonschema.Regexp{}}
+	c.UseRegexpEngine(patterns.compile)
 	if err := c.AddResource(schemaBase, document); err != nil {
-		return nil, nil, err
+		return err
 	}
 	s, err := c.Compile(schemaBase)
-	if e, ok := errors.AsType[*jsonschema.LoadURLError](err); ok {
-		return nil, nil, fmt.Errorf("the JSON Schema refers to %.200q, but other documents are never fetched; copy it into $defs", strings.TrimPrefix(e.URL, schemaBase))
-	} else if e, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
-		return nil, nil, invalidJSONSchema(explain(e.Err))
-	} else if err != nil {
-		return nil, nil, fmt.Errorf("the JSON Schema is invalid: %.300s", strings.ReplaceAll(err.Error(), schemaBase, ""))
+	if patterns.size > maxPatternsSize {
+		return errPatternsTooLarge
 	}
-	if err := makeBounded(s, map[*jsonschema.Schema]bool{}); err != nil {
-		return nil, nil, err
+	if e, ok := errors.AsType[*jsonschema.LoadURLError](err); ok {
+		return fmt.Errorf("the JSON Schema refers to %.200q, but other documents are never fetched; copy it into $defs", strings.TrimPrefix(e.URL, schemaBase))
+	} else if e, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
+		return invalidJSONSchema(explain(e.Err))
+	} else if err != nil {
+		return fmt.Errorf("the JSON Schema is invalid: %.300s", strings.ReplaceAll(err.Error(), schemaBase, ""))
+	}
+	for sub := range reachable(s, subschemas) {
+		if err := r.adapt(sub); err != nil {
+			return err
+		}
 	}
 	if steps := budget(maxSteps); !steps.spendOn(s, nil, 0) {
-		return nil, nil, errors.New("the references of the JSON Schema form a cycle, or expand too far")
+		return errors.New("the references of the JSON Schema form a cycle, or expand too far")
 	}
-	return s, rangeOf(s, document), nil
+	r.schema, r.counter, r.extended = s, rangeOf(s, document), r.extended || large || patterns.extended()
+	return nil
 }
 
-// makeBounded rejects or replaces the keywords in s and its subschemas whose cost cannot be predicted.
-func makeBounded(s *jsonschema.Schema, seen map[*jsonschema.Schema]bool) error {
-	if s == nil || seen[s] {
-		return nil
+// adapt rejects or replaces the keywords of s whose cost cannot be predicted, or whose errors have no place.
+func (r *rules) adapt(s *jsonschema.Schema) error {
+	if s.DynamicRef != nil || s.RecursiveRef != nil {
+		return errors.New("the JSON Schema uses $dynamicRef or $recursiveRef, which are not supported")
 	}
-	seen[s] = true
-	if s.DynamicRef != nil || s.RecursiveRef != nil || s.Format != nil && s.Format.Name == "regex" {
-		return errors.New(`the JSON Schema uses $dynamicRef, $recursiveRef or the format "regex", which are not supported`)
+	if s.Format != nil && s.Format.Name == "regex" {
+		s.Format, r.extended = nil, true
 	}
 	if s.UniqueItems {
 		s.Extensions, s.UniqueItems = append(s.Extensions, uniqueItems{}), false
 	}
-	leading, all := itemSchemas(s)
-	for _, sub := range slices.Concat(inPlaceSchemas(s), leading, all,
-		slices.Collect(maps.Values(s.Properties)), slices.Collect(maps.Values(s.PatternProperties)),
-		[]*jsonschema.Schema{s.PropertyNames, s.UnevaluatedProperties, asSchema(s.AdditionalProperties)},
-	) {
-		if err := makeBounded(sub, seen); err != nil {
-			return err
-		}
+	if s.PropertyNames != nil {
+		s.Extensions, s.PropertyNames = append(s.Extensions, propertyNames{s.PropertyNames}), nil
 	}
 	return nil
+}
+
+// reachable returns root and all schemas that next leads to.
+func reachable(root *jsonschema.Schema, next func(*jsonschema.Schema) []*jsonschema.Schema) map[*jsonschema.Schema]bool {
+	seen := map[*jsonschema.Schema]bool{}
+	for queue := []*jsonschema.Schema{root}; len(queue) > 0; queue = queue[1:] {
+		if s := queue[0]; s != nil && !seen[s] {
+			seen[s], queue = true, append(queue, next(s)...)
+		}
+	}
+	return seen
+}
+
+// subschemas returns the schemas that s applies directly. Some are nil.
+func subschemas(s *jsonschema.Schema) []*jsonschema.Schema {
+	leading, all := itemSchemas(s)
+	return slices.Concat(inPlaceSchemas(s), leading, all,
+		slices.Collect(maps.Values(s.Properties)), slices.Collect(maps.Values(s.PatternProperties)),
+		[]*jsonschema.Schema{namesSchema(s), s.UnevaluatedProperties, asSchema(s.AdditionalProperties)})
+}
+
+// propertyNames implements that keyword. The library's version may report the location of another object.
+type propertyNames struct{ schema *jsonschema.Schema }
+
+// Validate implements jsonschema.SchemaExt.
+func (p propertyNames) Validate(ctx *jsonschema.ValidatorContext, value any) {
+	object, _ := value.(map[string]any)
+	for name := range object {
+		if p.schema.Validate(name) != nil {
+			ctx.AddError(&kind.PropertyNames{Property: name})
+		}
+	}
+}
+
+// namesSchema returns the propertyNames of s, or nil.
+func namesSchema(s *jsonschema.Schema) *jsonschema.Schema {
+	for _, extension := range s.Extensions {
+		if p, ok := extension.(propertyNames); ok {
+			return p.schema
+		}
+	}
+	return s.PropertyNames
 }
 
 // uniqueItems implements that keyword in linear time. The library's version is quadratic for items that
@@ -113,44 +192,4 @@ func (uniqueItems) Validate(ctx *jsonschema.ValidatorContext, value any) {
 		}
 		seen[string(text)] = i
 	}
-}
-
-// explain describes one cause of a failed validation. It does not quote strings, which may be secret.
-func explain(err error) *command.Violation {
-	e, ok := errors.AsType[*jsonschema.ValidationError](err)
-	if !ok {
-		return violation("", "%v", err)
-	}
-	e = deepestCause(e)
-	place := pointer(e.InstanceLocation)
-	switch k := e.ErrorKind.(type) {
-	case *kind.Pattern:
-		return violation(place, "the string does not match the pattern %s", k.Want)
-	case *kind.Format:
-		if k.Want != "regex" { // that format occurs only in the check of a schema itself
-			return violation(place, "the string is not a valid %s", k.Want)
-		}
-	case *kind.FalseSchema:
-		return violation(place, "the JSON Schema allows no value here")
-	case *kind.InvalidJsonValue:
-		return violation(place, "a JSON Schema allows only finite numbers")
-	case *kind.PropertyNames: // the library's location for this error is unreliable
-		place = ""
-	}
-	return violation(place, "%s", e.ErrorKind.LocalizedString(message.NewPrinter(language.English)))
-}
-
-// deepestCause returns the most specific cause of e, and the first by location among equally specific ones.
-func deepestCause(e *jsonschema.ValidationError) *jsonschema.ValidationError {
-	if _, ok := e.ErrorKind.(*kind.PropertyNames); ok {
-		return e
-	}
-	best := e
-	for i, cause := range e.Causes {
-		cause = deepestCause(cause)
-		if a, b := cause.InstanceLocation, best.InstanceLocation; i == 0 || cmp.Or(len(b)-len(a), slices.Compare(a, b)) < 0 {
-			best = cause
-		}
-	}
-	return best
 }

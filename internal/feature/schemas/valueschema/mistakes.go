@@ -6,69 +6,23 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The keywords of all drafts by the kind of their value, and the formats that the library enforces.
-var (
-	schemaKeywords = strings.Fields(`additionalItems additionalProperties allOf anyOf contains else if items not oneOf
-		prefixItems propertyNames then unevaluatedItems unevaluatedProperties`)
-	schemaMapKeywords = strings.Fields(`$defs definitions dependencies dependentSchemas patternProperties properties`)
-	plainKeywords     = strings.Fields(`$dynamicRef $recursiveRef $ref const dependentRequired enum exclusiveMaximum exclusiveMinimum
-		format maxContains maximum maxItems maxLength maxProperties minContains minimum minItems minLength minProperties
-		multipleOf pattern required type uniqueItems`)
-	// annotations require nothing. The last two lines are those of editors and other tools.
-	annotations = strings.Fields(`$anchor $comment $dynamicAnchor $id $recursiveAnchor $schema $vocabulary contentEncoding
-		contentMediaType contentSchema default deprecated description examples id readOnly title writeOnly
-		allowComments allowTrailingCommas defaultSnippets deprecationMessage doNotSuggest enumDescriptions enumNames errorMessage
-		example externalDocs markdownDeprecationMessage markdownDescription markdownEnumDescriptions patternErrorMessage`)
-	formats = strings.Fields(`date date-time duration email hostname ipv4 ipv6 iri iri-reference json-pointer period regex
-		relative-json-pointer semver time uri uri-reference uri-template uuid`)
-)
-
-func isRule(name string) bool {
-	return slices.Contains(schemaKeywords, name) || slices.Contains(schemaMapKeywords, name) || slices.Contains(plainKeywords, name)
-}
-
-// UnknownKeywords returns the places of the keywords and formats in a decoded JSON Schema that validation
-// ignores, apart from annotations. It fails if the document seems not to be a schema at all.
-func UnknownKeywords(document any) ([]string, error) {
+// CheckIsSchema fails if a decoded document has no rule at its top level, but a name that is not a keyword.
+func CheckIsSchema(document any) error {
 	object, _ := document.(map[string]any)
-	unknown := unknownAt("", object)
-	if len(unknown) > 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(object)), isRule) {
-		return nil, fmt.Errorf("the JSON Schema requires nothing, and %.80q is not a keyword, so it may be another kind of file", unknown[0][1:])
+	names := slices.Sorted(maps.Keys(object))
+	if slices.ContainsFunc(names, func(name string) bool { return isRule(name) || name == "$defs" || name == "definitions" }) {
+		return nil
 	}
-	slices.Sort(unknown)
-	return unknown, nil
-}
-
-// unknownAt implements UnknownKeywords for a schema or a list of schemas.
-func unknownAt(place string, schema any) (unknown []string) {
-	list, _ := schema.([]any)
-	for i, sub := range list {
-		unknown = append(unknown, unknownAt(fmt.Sprint(place, "/", i), sub)...)
+	if unknown := slices.DeleteFunc(names, isAnnotation); len(unknown) > 0 {
+		return fmt.Errorf("the JSON Schema requires nothing, and %.80q is not a keyword, so it may be another kind of file", unknown[0])
 	}
-	object, _ := schema.(map[string]any)
-	for _, name := range slices.Sorted(maps.Keys(object)) {
-		switch at, value := place+"/"+name, object[name]; {
-		case slices.Contains(schemaKeywords, name):
-			unknown = append(unknown, unknownAt(at, value)...)
-		case slices.Contains(schemaMapKeywords, name):
-			members, _ := value.(map[string]any)
-			for member, sub := range members {
-				unknown = append(unknown, unknownAt(fmt.Sprintf("%s/%.80s", at, member), sub)...)
-			}
-		case name == "format" && !slices.Contains(formats, fmt.Sprint(value)):
-			unknown = append(unknown, fmt.Sprintf("%s (%v)", at, value))
-		case !isRule(name) && !slices.Contains(annotations, name) && !strings.HasPrefix(name, "x-"):
-			unknown = append(unknown, at)
-		}
-	}
-	return unknown
+	return nil
 }
 
 // checkUseful rejects a new schema that cannot be what its author meant. r is its compiled form.
@@ -81,7 +35,7 @@ func checkUseful(s command.Schema, r *rules) error {
 	}
 	document, err := ParseJSONSchema(s.JSONSchema)
 	if err == nil {
-		_, err = UnknownKeywords(document)
+		err = CheckIsSchema(document)
 	}
 	return err
 }

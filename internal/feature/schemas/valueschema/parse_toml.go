@@ -24,7 +24,7 @@ func parseTOML(text []byte, l *limits) ([]any, *command.Violation) {
 		return nil, violation("", "a TOML value may contain at most %d of the characters %s", maxTOMLMarks, tomlMarks)
 	}
 	table := map[string]any{}
-	if err := toml.Unmarshal(text, &table); err != nil {
+	if err := toml.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &table); err != nil {
 		place := ""
 		if e, ok := errors.AsType[*toml.DecodeError](err); ok {
 			place = lineAndColumn(e.Position())

@@ -3,18 +3,13 @@ package valueschema
 import (
 	"bytes"
 	"cmp"
-	"errors"
-	"io"
 	"regexp"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/yamltext"
 )
-
-// yaml12 matches the directive %YAML 1.2 before a document. The library reads that version, but accepts only 1.1 there.
-var yaml12 = regexp.MustCompile(`((?:\A\x{feff}?|\n\.\.\.\s)(?:\s|[#%].*\n)*%YAML[ \t]+1\.)2\b`)
 
 // tagDirective matches a %TAG directive. The library compares each one with all others, and copies its prefix
 // into every tag that uses it, so their total length is limited to maxTagDirectives.
@@ -33,22 +28,11 @@ func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
 	if len(bytes.Join(tagDirective.FindAll(text, maxTagDirectives), nil)) > maxTagDirectives {
 		return nil, violation("", "the %%TAG directives of a value are limited to %d bytes", maxTagDirectives)
 	}
-	if bytes.Contains(text, []byte("%YAML")) {
-		text = yaml12.ReplaceAll(text, []byte("${1}1"))
-	}
-	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document yaml.Node // decoding into a Node does not expand aliases
-		switch err := decoder.Decode(&document); {
-		case errors.Is(err, io.EOF) && len(documents) == 0:
-			return nil, violation("", "the value has no YAML document")
-		case errors.Is(err, io.EOF):
-			return documents, nil
-		case err != nil:
-			reason := strings.TrimPrefix(err.Error(), "yaml: ")
-			if line, rest, ok := strings.Cut(reason, ": "); ok && strings.HasPrefix(line, "line ") {
-				return nil, violation(line, "invalid YAML: %s", rest)
-			}
-			return nil, violation("", "invalid YAML: %s", reason)
+	for document, err := range yamltext.Documents(text) {
+		if err != nil && err.Line == 0 {
+			return nil, violation("", "invalid YAML: %s", err.Reason)
+		} else if err != nil {
+			return nil, violation(lineAndColumn(err.Line, err.Column), "invalid YAML: %s", err.Reason)
 		}
 		for _, root := range document.Content {
 			if v := checkYAML(root, map[*yaml.Node]bool{}); v != nil {
@@ -63,6 +47,10 @@ func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
 			}
 		}
 	}
+	if len(documents) == 0 {
+		return nil, violation("", "the value has no YAML document")
+	}
+	return documents, nil
 }
 
 // checkYAML finds the invalid aliases and tags that the library accepts. It collects the document's anchors in anchored.

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"math"
 	"path"
-	"regexp"
-	"regexp/syntax"
 	"strings"
 	"unicode"
 
@@ -16,18 +14,13 @@ import (
 	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
-// maxPattern is the maximum length of a regular expression in bytes.
-const maxPattern = 2 << 10
-
-// maxPatternSize limits the total compiled size of a schema's regular expressions.
-const maxPatternSize = 50_000
-
 // rules is a compiled schema. A nil parse, schema or names requires nothing.
 type rules struct {
-	parse   parser
-	schema  *jsonschema.Schema
-	names   *pattern
-	counter *counterRange // nil unless the valid integers are known to form a range
+	parse    parser
+	schema   *jsonschema.Schema
+	names    *pattern
+	counter  *counterRange // nil unless the valid integers are known to form a range
+	extended bool          // see Set.Level
 }
 
 func compile(s command.Schema) (r *rules, err error) {
@@ -35,17 +28,25 @@ func compile(s command.Schema) (r *rules, err error) {
 		return nil, err
 	}
 	r = &rules{parse: parsers[s.Format], counter: &counterRange{math.MinInt64, math.MaxInt64}}
+	r.extended = s.Format == DocumentFormat || len(s.KeyPattern) > version8Pattern
+	if s.Format == DocumentFormat {
+		if len(s.JSONSchema) == 0 || s.Match+s.KeyPattern != "" || s.Prefix != "" && !strings.HasSuffix(s.Prefix, "/") {
+			return nil, errors.New("the format document needs a JSON Schema and a prefix that ends with a slash, and takes no glob or key pattern")
+		}
+		r.parse = parseJSON
+	}
 	if r.parse == nil && (s.Format != "" || s.KeyPattern == "" || len(s.JSONSchema) > 0) {
-		return nil, fmt.Errorf("the format must be json, yaml, toml or int, not %.40q", s.Format)
+		return nil, fmt.Errorf("the format must be json, yaml, toml, int or document, not %.40q", s.Format)
 	}
 	if s.KeyPattern != "" {
-		if r.names, err = compilePattern(s.KeyPattern, maxPatternSize); err != nil {
+		if r.names, err = compilePattern(s.KeyPattern); err != nil {
 			return nil, fmt.Errorf("the key pattern is not a usable regular expression: %w", err)
 		}
 		r.names.Longest()
+		r.extended = r.extended || r.names.size > version8PatternSize
 	}
 	if len(s.JSONSchema) > 0 {
-		if r.schema, r.counter, err = compileJSONSchema(s.JSONSchema); err != nil {
+		if err := r.compileJSONSchema(s.JSONSchema); err != nil {
 			return nil, err
 		}
 	}
@@ -83,7 +84,7 @@ func (r *rules) checkName(rest string) *command.Violation {
 	return nil
 }
 
-func (r *rules) checkValue(value []byte) *command.Violation {
+func (r *rules) checkValue(value []byte) (v *command.Violation) {
 	if r.parse == nil {
 		return nil
 	}
@@ -91,6 +92,15 @@ func (r *rules) checkValue(value []byte) *command.Violation {
 	if v != nil || r.schema == nil {
 		return v
 	}
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case backtracking:
+			v = violation("", "a string takes too much time or memory to match the pattern %s", p)
+		default:
+			panic(p)
+		}
+	}()
 	steps := budget(maxSteps)
 	for i, document := range documents {
 		if !steps.spendOn(r.schema, document, 0) {
@@ -117,41 +127,4 @@ func violation(place, format string, args ...any) *command.Violation {
 		}, fmt.Sprintf("%.300s", text))
 	}
 	return &command.Violation{Place: clean(place), Reason: clean(fmt.Sprintf(format, args...))}
-}
-
-// pattern is a regular expression. A match takes time proportional to size and to the length of the text.
-type pattern struct {
-	*regexp.Regexp
-	size int
-}
-
-func compilePattern(text string, maxSize int) (*pattern, error) {
-	if len(text) > maxPattern {
-		return nil, fmt.Errorf("it is longer than %d bytes", maxPattern)
-	}
-	tree, err := syntax.Parse(text, syntax.Perl)
-	if err != nil {
-		return nil, err
-	}
-	p := &pattern{size: patternSize(tree)}
-	if p.size > maxSize {
-		return nil, errors.New("it repeats too much, alone or together with the other patterns")
-	}
-	p.Regexp, err = regexp.Compile(text)
-	return p, err
-}
-
-// patternSize estimates the number of instructions that an expression compiles to.
-func patternSize(re *syntax.Regexp) int {
-	size := 1 + len(re.Rune)
-	if re.Op == syntax.OpCharClass { // the ranges take memory, but little time
-		size = 1 + len(re.Rune)/64
-	}
-	for _, sub := range re.Sub {
-		size += patternSize(sub)
-	}
-	if re.Op == syntax.OpRepeat {
-		size *= max(1, re.Min, re.Max)
-	}
-	return size
 }

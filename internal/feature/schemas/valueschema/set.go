@@ -2,7 +2,8 @@
 //
 // The leader uses it before a write enters the log. The state machine must not, because the result may
 // depend on the version of a parser. The package reads no files and makes no requests. It bounds the work
-// for each value by counting, so the outcome does not depend on the load of the machine.
+// for each value by counting, so the outcome does not depend on the load of the machine. Only patterns that
+// need backtracking are timed.
 package valueschema
 
 import (
@@ -123,6 +124,9 @@ func newEntry(s command.Setting) *entry {
 
 // covers reports whether the schema applies to key, and returns the rest of the key after its prefix.
 func (e *entry) covers(key string) (rest string, ok bool) {
+	if e.Format == DocumentFormat {
+		return "", false
+	}
 	prefix := e.Prefix
 	if siterules.HasSitePlaceholder(prefix) {
 		if prefix, _, ok = command.AllowanceOf(prefix, key); !ok {
@@ -146,6 +150,21 @@ func (s *Set) Schemas() []command.Schema {
 		return cmp.Or(cmp.Compare(a.Prefix, b.Prefix), cmp.Compare(a.Match, b.Match))
 	})
 	return all
+}
+
+// Overlapping returns the schemas that may apply under prefix. If prefix names a site, that replaces {site}.
+func (s *Set) Overlapping(prefix string) (found []command.Schema) {
+	for _, schema := range s.Schemas() {
+		if before, _, ok := strings.Cut(schema.Prefix, command.SitePlaceholder); ok {
+			if _, site, ok := command.AllowanceOf(before+command.SitePlaceholder+"/", prefix); ok {
+				schema.Prefix = strings.Replace(schema.Prefix, command.SitePlaceholder, site, 1)
+			}
+		}
+		if strings.HasPrefix(schema.Prefix, prefix) || strings.HasPrefix(prefix, schema.Prefix) {
+			found = append(found, schema)
+		}
+	}
+	return found
 }
 
 // Covers reports whether any schema applies to key.

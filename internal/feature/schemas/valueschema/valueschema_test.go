@@ -3,8 +3,10 @@ package valueschema
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,6 +31,8 @@ func nested(depth int) string { return strings.Repeat("[", depth) + strings.Repe
 
 func TestValidate_Values(t *testing.T) {
 	const port = `{"required":["port"],"properties":{"port":{"type":"integer","maximum":9}}}`
+	const union = `{"oneOf":[{"type":"null"},{"type":"object","properties":{"kind":{"const":"file"}}},
+		{"type":"object","required":["port"],"properties":{"kind":{"const":"tcp"},"port":{"type":"integer"}}}]}`
 	aliases := "a0: &a0 [x]\n"
 	for i := range 30 {
 		aliases += fmt.Sprintf("a%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
@@ -81,6 +85,31 @@ func TestValidate_Values(t *testing.T) {
 		{"toml", port, "port = inf", "/port"},
 		{"toml", "", "a = 1\na = 2", "line 2"},
 		{"toml", "", strings.Repeat("a.", 20_000) + "a = 1", "at most"},
+		{"toml", port, "\ufeffport = 1", ""},
+		{"yaml", `{"const":["http://x?y=1","/",1,"1",null,{"a":1},{"a":1}]}`, `[http://x?y=1, "\/", 1, !!str 1, ~, &a {a: 1}, {<<: *a}]`, ""},
+		{"yaml", port, "port: 1\n---\nport: [a?b]", "document 2"},
+		{"yaml", "", "&a [a?b, *a]", "levels deep"},
+		{"yaml", "", "b: [a?b]\n" + aliases, "elements"},
+		{"yaml", "", "a:\n  b:\n    c: 1\n   d: 2", "at line 4"},
+		{"yaml", "", "a: 1\nb\n\nc: 1", "at line 2"},
+		{"yaml", "", "a: 1\nb: 'x\n\nc: 1", "at line 2"},
+		{"yaml", "", "a: 1\nb: *x\n", "at line 2"},
+		{"json", `{"maximum":10485760}`, "10485760.5", "10485760.5, want 10485760"},
+		{"json", `{"minLength":1000}`, `""`, "1000"},
+		{"json", `{"pattern":"^(?!-)[a-z\\u00c0-\\u017f\\_-]+$"}`, `"é_-"`, ""},
+		{"json", `{"pattern":"^(?!-)[\\w-.]+$"}`, `"-a"`, "does not match"},
+		{"json", `{"pattern":"^(?!-)a$"}`, `"a\n"`, "does not match"},
+		{"json", `{"pattern":"^(?!-)\\p{L}\\p{Script=Greek}.{1,2048}$"}`, `"éαx"`, ""},
+		{"json", `{"pattern":"^[[:alpha:]]\\z"}`, `"a"`, ""},
+		{"json", `{"not":{"pattern":"^(?=a)(a|aa)+\\1$"}}`, `"` + strings.Repeat("a", 90) + `!"`, "too much"},
+		{"json", `{"items":{"pattern":"^(?=a)(a|aa)+\\1$"}}`, "[" + strings.Repeat(`"aaaaaaaaaaaaaaaaaaaaaa!",`, 30_000) + "1]", "steps"},
+		{"json", union, `{"kind":"tcp","port":"x"}`, "at /port"},
+		{"json", union, `{"kind":"tcp"}`, "'port'"},
+		{"json", union, `{"kind":"udp"}`, "'file', 'tcp'"},
+		{"json", union, `1`, "null or object"},
+		{"json", `{"items":{"additionalProperties":false}}`, `[{"a":1}]`, "at /0/a"},
+		{"json", `{"items":{"propertyNames":{"maxLength":1}}}`, `[{"ab":1},{}]`, "at /0/ab"},
+		{"json", `{"contains":{"const":1}}`, `[2]`, "top level"},
 		{"int", "", "-5\n", ""},
 		{"int", "", "5.0", "integer"},
 	} {
@@ -103,7 +132,7 @@ func TestCompile_RejectsUnusableJSONSchemas(t *testing.T) {
 		`{"$ref":"#"}`:                                         "cycle",
 		`{"items":{"$dynamicRef":"#"}}`:                        "not supported",
 		`{"type":"text"}`:                                      "/type",
-		`{"pattern":"(?=a)"}`:                                  "/pattern",
+		`{"pattern":"(?=a"}`:                                   "/pattern",
 		`{"pattern":"` + strings.Repeat("a{1000}", 100) + `"}`: "/pattern",
 	} {
 		_, err := compiled("json", schema)
@@ -157,4 +186,41 @@ func TestValidate_DoesNotWaitForABusyNeighbor(t *testing.T) {
 	expect(t, "another schema", set.Validate(t.Context(), other.Prefix, []byte("1")), "")
 	token := provenance.WithAuthor(t.Context(), &command.Author{Accessor: command.UUID{0: 1, 15: 1}})
 	expect(t, "another token", set.Validate(token, busy.Prefix, []byte("1")), "")
+}
+
+func TestLevel_RisesOnlyForWhatVersion8CannotLoad(t *testing.T) {
+	var large strings.Builder
+	for i := 0; large.Len() < 511<<10; i++ {
+		fmt.Fprintf(&large, `"p%d":{"type":"string","pattern":"^[a-z]{1,63}$"},`, i)
+	}
+	for schema, want := range map[string]uint32{
+		`{"pattern":"^a+$"}`: 8, `{"pattern":"(?=a)"}`: 9, `{"format":"regex"}`: 9,
+		`{"enum":[` + strings.Repeat("1,", 5000) + `1]}`:                     9,
+		`{"allOf":[` + strings.Repeat(`{"pattern":"a{1000}"},`, 20) + `{}]}`: 9,
+		`{"properties":{` + large.String() + `"z":{}}}`:                      9,
+	} {
+		if set, err := compiled("json", schema); err != nil || set.Level() != want {
+			t.Errorf("%.60s: want level %d; error: %v", schema, want, err)
+		}
+	}
+}
+
+func TestUnenforced_FollowsTheDraft(t *testing.T) {
+	const draft4, draft7 = `"$schema":"http://json-schema.org/draft-04/schema#",`, `"$schema":"http://json-schema.org/draft-07/schema#",`
+	const ref = `"definitions":{"n":{"type":"integer"}},"items":{"$ref":"#/definitions/n","type":"integer","title":"","maximum":1}`
+	for _, tt := range [][2]string{
+		{ref, ""},
+		{draft7 + ref, "/items/maximum"},
+		{draft7 + `"const":1,"unevaluatedProperties":false`, "/unevaluatedProperties"},
+		{draft4 + `"properties":{"a/% b":{"const":1}}`, "/properties/a~1% b/const"},
+		{`"then":{},"additionalItems":false,"minContains":1`, "/additionalItems /minContains /then"},
+		{`"allOf":[{"type":"array","maxLength":1}],"propertyNames":{"format":"regex"}`, "/allOf/0/maxLength /propertyNames/format"},
+		{`"$defs":{"a":{"type":"string"}}`, topLevel},
+	} {
+		places, err := Unenforced([]byte("{" + tt[0] + "}"))
+		got := slices.Concat(slices.Collect(maps.Values(places))...)
+		if slices.Sort(got); err != nil || strings.Join(got, " ") != tt[1] {
+			t.Errorf("%s: got %v, %v, want %s", tt[0], places, err, tt[1])
+		}
+	}
 }
