@@ -107,6 +107,7 @@ func tryTokens(t *testing.T, method, path string) {
 		"/v1/internal/acl/authorize": `[{"Resource": "key", "Access": "write", "Segment": "a"}]`,
 	}[path]
 	target := strings.NewReplacer("{key}", "planted", "{prefix}", "", "{id}", id, "{name}", "n1").Replace(path)
+	path = strings.Replace(path, "/schemas-for/", "/schemas/", 1) // both have the same rules
 	area := strings.Split(path+"/", "/")[2]
 	query := "?token="
 	switch area {
