@@ -50,6 +50,12 @@ func levelOfLockPause(value []byte) uint32 {
 	return levelIf(IsIndefinite(p.Length) || p.LastEnd() >= Never, LevelFleets)
 }
 
+// levelOfRollout detects the limits of a rollout that an older leader would ignore.
+func levelOfRollout(value []byte) uint32 {
+	var r struct{ Writable, Exclude, MaxFailures json.RawMessage }
+	return levelIf(json.Unmarshal(value, &r) == nil && (r.Writable != nil || r.Exclude != nil || r.MaxFailures != nil), LevelRolloutTolerance)
+}
+
 func levelOfSitePolicy(value []byte) uint32 {
 	var p SitePolicy
 	if json.Unmarshal(value, &p) == nil && (p.HistoryAge != "" || p.NoKeys || siterules.SelectsByLabel(p.Site)) {

@@ -12,6 +12,7 @@ var settingTable = inheritRules([]SettingRules{
 	{Name: SettingsOfQuotas, level: LevelQuotas, levelOf: levelOfQuota},
 	{Name: SettingsOfSchemas, level: LevelFleets, Writer: ByOperatorSingly},
 	{Name: SettingsOfRollouts, level: LevelFleets, caching: uncached},
+	{Name: SettingsOfRollouts + "record/", levelOf: levelOfRollout},
 
 	{Name: SettingsOfTokens, level: LevelTokens, levelOf: levelOfPerSite, Edges: ToEdgesWithTokens},
 	{Name: SettingACLMode, levelOf: levelOfACLMode, Restore: RestoreReconciles},
