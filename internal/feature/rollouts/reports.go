@@ -3,7 +3,6 @@ package rollouts
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -97,11 +96,7 @@ func (sr *Reports) list(_ context.Context, prefix string) (all []command.SiteRep
 	}
 	defer v.Close()
 	for _, site := range sr.table.Sites() {
-		for _, r := range sr.table.Of(site, v) {
-			if strings.HasPrefix(r.Prefix, prefix) {
-				all = append(all, r)
-			}
-		}
+		all = append(all, sitereport.Under(sr.table.Of(site, v), prefix)...)
 	}
 	return all, nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	nethttp "net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,7 +28,7 @@ const (
 type Reporter interface {
 	// PutReport is as sitereport.Outbox.Put.
 	PutReport(ctx context.Context, e sitereport.Entry, ttl time.Duration) (delivered bool, _ error)
-	// ListReports returns the reports about the prefixes that begin with prefix.
+	// ListReports returns the reports about the prefixes that begin with prefix, as sitereport.Under does.
 	ListReports(ctx context.Context, prefix string) ([]command.SiteReport, error)
 }
 
@@ -123,11 +124,15 @@ func (a api) getReports(x *http.Exchange) error {
 	if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, checkReportSupport); err != nil {
 		return err
 	}
-	all, err := a.reports.ListReports(x.Context(), x.Root()+prefix)
+	readable := func(full string) bool {
+		rest, inside := strings.CutPrefix(full, x.Root())
+		return inside && x.MayReadTree(rest)
+	}
+	all, err := listReports(x.Context(), a.reports, x.Root()+prefix, readable)
 	visible := []command.SiteReport{}
 	for _, r := range all {
-		var inside bool
-		if r.Prefix, inside = strings.CutPrefix(r.Prefix, x.Root()); inside && x.MayReadTree(r.Prefix) {
+		if readable(r.Prefix) {
+			r.Prefix = strings.TrimPrefix(r.Prefix, x.Root())
 			visible = append(visible, r)
 		}
 	}
@@ -135,4 +140,20 @@ func (a api) getReports(x *http.Exchange) error {
 		x.MarkFiltered()
 	}
 	return x.ReplyOrFail(visible, x.VisibleSubsetError(err))
+}
+
+// listReports returns the reports under prefix, with the messages of those programs whose prefixes are all readable.
+func listReports(ctx context.Context, from Reporter, prefix string, readable func(string) bool) ([]command.SiteReport, error) {
+	all, err := from.ListReports(ctx, prefix)
+	withheld := func(r command.SiteReport) bool {
+		return r.Reason == sitereport.Withheld || r.Failure == sitereport.Withheld
+	}
+	if slices.ContainsFunc(all, withheld) {
+		// Only the full list has the program's other prefixes. A site that holds a subset cannot get it.
+		if full, err := from.ListReports(ctx, ""); err == nil {
+			all = full
+		}
+	}
+	outside := func(r command.SiteReport) bool { return !strings.HasPrefix(r.Prefix, prefix) }
+	return slices.DeleteFunc(sitereport.Withhold(all, readable), outside), err
 }

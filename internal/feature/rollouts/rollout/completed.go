@@ -98,7 +98,7 @@ func (s *state) newSites(r *record) (sites []string, err error) {
 func (s *state) superseded(r *record, site string) (bool, error) {
 	later := s.after(r)
 	if r.Retired || slices.ContainsFunc(later, func(o *record) bool {
-		return o.current() && o.selects(site, s.labels[site]) && strings.HasPrefix(r.prefix(site), o.prefix(site)) && (o.mayWrite(site) || s.maySupersede(o, r))
+		return o.current() && o.selects(site, s.labels[site]) && strings.HasPrefix(r.prefix(site), o.prefix(site)) && o.mayWrite(site)
 	}) {
 		return true, nil
 	}

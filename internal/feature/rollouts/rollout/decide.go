@@ -140,9 +140,13 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch need := t.needed(r.MinReports, r.Passed > 0); {
+	// A wave in which the version has failed passes it on only after a success of its own.
+	doubted := t.failed.count > 0 && nextWave(forecast, r.Wave) != 0
+	switch need := t.needed(r.MinReports, r.Passed > 0 && !doubted); {
 	case d.held(r):
 		return d.wait(r, true, heldReason)
+	case doubted && t.size == 0 && t.checking == 0:
+		return d.halt(*r, fmt.Sprintf("wave %d has failed at %s, and succeeded nowhere", r.Wave, &t.failed), t.failed.count), nil
 	case t.applied < need:
 		reason := fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed", r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need)
 		if t.holdup != "" {
@@ -162,7 +166,11 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 	unwritten := len(forecast[r.Wave])
 	t := tally{size: unwritten, offline: unwritten, unwritten: unwritten}
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
-		if r.sites[site].Wave != r.Wave || !d.counts(r, site) {
+		if r.sites[site].Wave != r.Wave || !d.takesPart(r, site) {
+			continue
+		}
+		if r.sites[site].Failure != "" {
+			t.failed.add(site)
 			continue
 		}
 		v, err := d.assess(r, site)

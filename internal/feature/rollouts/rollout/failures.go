@@ -36,7 +36,7 @@ func (d *round) noteFailures(r *record) ([]*step, error) {
 		from = max(d.view.Restored(), d.view.Advanced())
 	}
 	var changes []command.SettingChange
-	var cause string
+	var cause, canary string
 	failed := 0
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
 		if d.skipReason(r, site) != "" {
@@ -48,7 +48,11 @@ func (d *round) noteFailures(r *record) ([]*step, error) {
 			return nil, err
 		} else if reason != "" {
 			failed++
-			rec.Failure, cause = reason, cmp.Or(cause, fmt.Sprintf("site %s has failed: %s", site, reason))
+			text := fmt.Sprintf("site %s has failed: %s", site, reason)
+			rec.Failure, cause = reason, cmp.Or(cause, text)
+			if rec.Wave == 1 && r.Passed < 2 { // no other wave has tested the version yet
+				canary = cmp.Or(canary, text)
+			}
 			changes = append(changes, r.putSite(site, rec))
 		}
 	}
@@ -56,14 +60,18 @@ func (d *round) noteFailures(r *record) ([]*step, error) {
 	if changes == nil || err != nil {
 		return nil, err
 	}
-	if r.Wave > 1 && allowed > 0 {
+	if canary == "" && allowed > 0 {
 		if failed <= allowed {
 			return d.update(*r, "a rollout continues although a site has failed", changes...), nil
 		}
 		cause += fmt.Sprintf("; %d sites have failed, and the limit is %d", failed, allowed)
 	}
-	next := *r
-	next.State, next.Halted, next.Cause, next.Reason = command.RolloutRollingBack, true, cause, cause
-	next.Counts = map[command.SiteState]int{command.SiteFailed: failed}
-	return d.update(next, "halted a rollout", changes...), nil
+	return d.halt(*r, cmp.Or(canary, cause), failed, changes...), nil
+}
+
+// halt returns the step that begins the rollback of r, because a number of sites have failed.
+func (s *state) halt(r record, cause string, failed int, changes ...command.SettingChange) []*step {
+	r.State, r.Halted, r.Cause, r.Reason = command.RolloutRollingBack, true, cause, cause
+	r.Counts = map[command.SiteState]int{command.SiteFailed: failed}
+	return s.update(r, "halted a rollout", changes...)
 }

@@ -48,3 +48,22 @@ func TestEngine_ToleratesFailuresUpToTheLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestEngine_HaltsWithinTheLimitIfAWaveDisprovesTheVersion(t *testing.T) {
+	for name, sites := range map[string][]string{"a whole wave": {"s2", "s3"}, "a canary after its bake": {"s1"}} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, 4, func(f *fleet) {
+				f.apply("s1", "s2", "s3", "s4")
+				s := spec("r", "1", "3")
+				s.MaxFailures = "5"
+				f.start(s)
+				f.apply("s1")
+				for _, site := range sites {
+					f.wantKeys("s1/a=1 s2/a=1 s3/a=1 s4/a=0")
+					f.fail(site)
+				}
+				f.wantState("r", command.RolloutRolledBack, sites[0])
+			})
+		})
+	}
+}

@@ -158,7 +158,7 @@ func (s *state) plan(q Request) (*plan, error) {
 	if err := s.checkSelection(&p.record); err != nil {
 		return nil, obstacleError{err}
 	}
-	if err := s.checkConflicts(&p.record); err != nil {
+	if err := cmp.Or(s.checkPins(&p.record), s.checkConflicts(&p.record)); err != nil {
 		return nil, err
 	}
 	want, err := s.readSource(p)

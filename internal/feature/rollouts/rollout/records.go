@@ -57,7 +57,6 @@ type record struct {
 
 	revision uint64
 	sites    map[string]siteRecord // nil before state.loadSites
-	denied   []string              // the sites outside Writable; nil before state.maySupersede
 }
 
 // siteRecord is stored in the revision in which a site gets a version.

@@ -16,12 +16,15 @@ const (
 
 // successors counts the completed rollouts that replace r at every site that it could ever select.
 func (s *state) successors(r *record) (n int) {
+	if s.pinned(r) {
+		return 0
+	}
 	for _, o := range s.after(r) {
 		lacks := func(selector string) bool {
 			pattern, _ := siterules.SplitSiteSelector(selector)
 			return !slices.ContainsFunc(o.Sites, func(other string) bool { return other == selector || siterules.MatchSite(other, pattern) })
 		}
-		if o.State == command.RolloutComplete && o.To == r.To && !slices.ContainsFunc(r.Sites, lacks) && s.maySupersede(o, r) {
+		if o.State == command.RolloutComplete && o.To == r.To && !slices.ContainsFunc(r.Sites, lacks) && o.maySupersede(r) {
 			n++
 		}
 	}
@@ -83,7 +86,7 @@ func (s *state) remove(r *record) ([]*step, error) {
 	sites := s.labels.Names()
 	for _, o := range s.rollouts {
 		stillNeeds := func(site string) bool { return o.selects(site, s.labels[site]) && !r.selects(site, s.labels[site]) }
-		if r.current() && o.current() && o.Order < r.Order && strings.HasPrefix(o.To, r.To) && !slices.ContainsFunc(sites, stillNeeds) && s.maySupersede(r, o) {
+		if r.current() && o.current() && o.Order < r.Order && strings.HasPrefix(o.To, r.To) && !slices.ContainsFunc(sites, stillNeeds) && r.maySupersede(o) && !s.pinned(o) {
 			o.Retired = true
 			changes = append(changes, o.put())
 		}

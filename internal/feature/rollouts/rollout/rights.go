@@ -2,11 +2,13 @@ package rollout
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
 )
 
 // An operator who may write all possible targets is authorized before a request reaches the Engine. Any other
@@ -32,15 +34,16 @@ func (r *record) mayWrite(site string) bool {
 	return r.Writable == nil || r.Writable.Covers(r.prefix(site))
 }
 
-// maySupersede reports whether r's rights cover all sites that an earlier rollout has written.
-func (s *state) maySupersede(r, earlier *record) bool {
-	if r.Writable != nil && r.denied == nil {
-		r.denied = slices.DeleteFunc(s.labels.Names(), r.mayWrite)
+// maySupersede reports whether r's rights cover every target that an earlier rollout could ever write.
+func (r *record) maySupersede(earlier *record) bool {
+	if r.Writable == nil || reflect.DeepEqual(r.Writable, earlier.Writable) {
+		return true
 	}
-	return !slices.ContainsFunc(r.denied, func(site string) bool {
-		_, written, err := s.view.Setting(earlier.siteSetting(site))
-		return written != 0 || err != nil
-	})
+	needed := []string{TargetRoot(earlier.RolloutSpec)}
+	if earlier.Writable != nil {
+		needed = earlier.Writable.Prefixes
+	}
+	return !slices.ContainsFunc(needed, func(prefix string) bool { return !r.Writable.Covers(prefix) })
 }
 
 // limit gives the new rollout r the rights of a limited request. They must cover all sites that it selects now.
@@ -90,14 +93,6 @@ func (d *round) reportsFor(r *record, site string) []command.SiteReport {
 	if r.Writable == nil {
 		return d.reports(site)
 	}
-	reports := slices.Clone(d.reports(site))
-	for i := range reports {
-		rep := &reports[i]
-		for _, text := range []*string{&rep.Reason, &rep.Failure} {
-			if *text != "" && !strings.HasPrefix(rep.Prefix, r.prefix(site)) {
-				*text = "the program also reads other keys, so only holdfast sites reports shows its message"
-			}
-		}
-	}
-	return reports
+	target := r.prefix(site)
+	return sitereport.Withhold(d.reports(site), func(prefix string) bool { return strings.HasPrefix(prefix, target) })
 }

@@ -97,3 +97,29 @@ func TestLimitedRollout_QuotesOnlyProgramsWithinItsTarget(t *testing.T) {
 		})
 	}
 }
+
+func TestLimitedRollout_DoesNotQuoteAProgramWithAnotherLayer(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.must(f.serve(limited(Start, spec("r", "100%"), "s1")))
+		rep := f.applied("shops/s1/")
+		rep.FailedIndex, rep.Failure = rep.Index, "hunter2"
+		f.report("s1", rep, f.applied("secrets/"))
+		f.apply()
+		if shown := fmt.Sprint(f.wantState("r", command.RolloutRolledBack, "")); strings.Contains(shown, rep.Failure) {
+			f.t.Errorf("the status is %s", shown)
+		}
+	})
+}
+
+func TestLimitedRollout_LeavesNewSitesBeyondItsRightsToTheEarlierOne(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.complete("wide", "a=1", "s*")
+		f.put("release/", "a=2")
+		f.must(f.serve(limited(Start, spec("r", "100%"), "s1", "s2")))
+		f.apply("s1")
+		f.label("s2", "main")
+		f.label("s3", "main")
+		f.apply()
+		f.wantKeys("s1/a=2 s2/a=2 s3/a=1")
+	})
+}

@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -100,5 +101,60 @@ func TestEngine_CompletesAnUnchangedReleaseAtOnce(t *testing.T) {
 		f.setOnline("s2", false)
 		f.start(spec("again", "1"))
 		f.wantState("again", command.RolloutComplete, "")
+	})
+}
+
+func TestRollback_GivesASiteNoReleaseThatExcludedIt(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.label("s2", "main")
+		s := spec("wide", "100%")
+		s.Exclude = []string{"s2"}
+		f.start(s)
+		f.apply("s1")
+		f.complete("r", "a=2", "s2")
+		f.must(f.act("r", command.RolloutRollBack, false))
+		f.wantKeys("s1/a=1")
+	})
+}
+
+func TestEngine_KeepsARolloutWhileAPinNamesIt(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.pin("s1", "fix")
+		f.complete("fix", "a=fix", "s1")
+		for i := range keptRollouts + 1 {
+			f.complete(fmt.Sprint("r", i), fmt.Sprint("a=", i+1), "s*")
+		}
+		f.must(f.act(fmt.Sprint("r", keptRollouts), Delete, false))
+		f.must(f.act("fix", command.RolloutRollBack, false))
+		f.wantKeys(fmt.Sprint("s1/a=0 s2/a=", keptRollouts+1))
+	})
+}
+
+// viewAtLevel shows a cluster with one member, which has the given command level.
+type viewAtLevel struct {
+	command.View
+	level uint32
+}
+
+func (v viewAtLevel) Members() ([]command.Member, error) {
+	return []command.Member{{Level: v.level}}, nil
+}
+
+func TestPlan_RefusesAPinThatAnOlderLeaderWouldIgnore(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		check := func(level uint32, want error) {
+			d, err := f.engine.newRound()
+			f.must(err)
+			defer d.view.Close()
+			f.must(d.readFleet())
+			d.view = viewAtLevel{d.view, level}
+			if _, err := d.plan(Request{Spec: spec("r", "1")}); !errors.Is(err, want) {
+				f.t.Errorf("at level %d: got %v, want %v", level, err, want)
+			}
+		}
+		check(command.LevelFleets, nil)
+		f.pin("s1", "fix")
+		check(command.LevelFleets, command.ErrCommandLevel)
+		check(command.LevelRolloutTolerance, nil)
 	})
 }

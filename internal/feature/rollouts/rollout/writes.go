@@ -220,7 +220,7 @@ func (s *state) previous(r *record, site string) (version, error) {
 		return previous, err
 	}
 	for _, o := range slices.Backward(s.rollouts) {
-		if !o.current() || o.To != r.To || !o.selects(site, s.labels[site]) || !o.mayWrite(site) {
+		if !o.current() || o.To != r.To || !o.selects(site, s.labels[site]) || s.skipReason(o, site) != "" {
 			continue
 		}
 		if _, written, err := s.view.Setting(o.siteSetting(site)); err != nil || written != 0 {
