@@ -174,6 +174,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	if err = r.read(cmd.Context()); err == errWritten || f.watch && cmd.Context().Err() != nil { // an interrupt is the normal way to stop
 		return nil
 	}
+	if r.installer != nil { // The installed version may be the reason why there is no node.
+		r.installer.AwaitVerdict(cmd.Context())
+	}
 	return err
 }
 

@@ -157,7 +157,7 @@ func TestKVPull_WatchReportsWithoutHooks(t *testing.T) {
 }
 
 func TestHookFlags_AreRejectedWhereTheyCannotWork(t *testing.T) {
-	clitest.ServeFixed(t, 400, nil, "")
+	clitest.ServeFixed(t, 400, nil, `{"error":"bad_request","message":"refused"}`)
 	t.Chdir(t.TempDir())
 	for line, want := range map[string]string{
 		"kv pull a/ d --check=":                               "--check is empty",
@@ -367,4 +367,17 @@ func TestKVPull_RepeatsTheFailedCheckOfARollback(t *testing.T) {
 			t.Fatal("the rollback was not tried again")
 		}
 	}
+}
+
+func TestKVPull_WatchJudgesAVersionOnProbationBeforeItGivesUp(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	line := []string{"kv", "pull", "app/", work + "/conf", "--health-grace=300ms", "--health-interval=20ms", `--health=cp "$WORK/conf/v" "$WORK/probed"`}
+	for _, v := range []string{"1", "2"} {
+		s.Put("app/v", v)
+		clitest.Succeed(t, line...)
+	}
+	must(t, os.Remove(work+"/probed"))
+	clitest.ServeFixed(t, 400, nil, `{"error":"bad_request","message":"refused"}`)
+	clitest.Run(t, "", append(line, "--watch")...).WantResult(t, 1)
+	wantFile(t, work+"/probed", "2")
 }

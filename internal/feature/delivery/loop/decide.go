@@ -162,7 +162,7 @@ func (s *State[T]) refuse(err error, now time.Time) {
 		s.Refused.Probes++
 	}
 	s.Refused.ID, s.Refused.At, s.run.refusal = s.run.offer.Version.ID, now, err
-	s.Refused.Excused = s.run.health == ill && s.Current.ID != ""
+	s.Refused.Excused = s.run.health == ill && s.Current.ID != "" && s.Current.shouldWork()
 }
 
 func (s *State[T]) written(p Policy, e Event[T], now time.Time) Action {
@@ -204,7 +204,7 @@ func (s *State[T]) conclude(p Policy, e Event[T], now time.Time) Action {
 		s.Step = Settled
 	}
 	if s.run.unhealthy == nil {
-		s.run.excused = before != well && (s.Current.WasHealthy || len(s.Earlier) > 0) // A first version has no before.
+		s.run.excused = before != well && (s.Current.WasHealthy || slices.ContainsFunc(s.Earlier, Version[T].shouldWork)) // A first version has no before.
 	}
 	s.observe(e.Err)
 	s.run.unhealthy, s.run.verified = e.Err, e.Err == nil

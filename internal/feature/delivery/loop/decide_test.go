@@ -159,3 +159,16 @@ func TestNext_ReturnsSoonToAVersionAfterSeveralSlowBoots(t *testing.T) {
 		s.want(t, "new", false)
 	}
 }
+
+func TestNext_BlamesTheSecondAttemptAtAFirstVersion(t *testing.T) {
+	for _, fails := range []func(Action) bool{down, func(a Action) bool { return down(a) || a == Check }} {
+		s := newSite()
+		s.newest = "bad"
+		s.pass(time.Second, down)
+		s.Current.RolledBack, s.Current.LastResort, s.newest = true, true, "worse"
+		s.pass(time.Second, fails)
+		if r := s.Report(watch); r.Failure == nil || r.Excused {
+			t.Errorf("got %+v", r)
+		}
+	}
+}

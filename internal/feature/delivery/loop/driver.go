@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // Target is the place where a program gets its versions. A Driver is locked while it calls these methods.
@@ -58,11 +60,13 @@ type Driver[T any] struct {
 	warm        bool // the program has had its grace time
 	stopMonitor context.CancelFunc
 	monitors    sync.WaitGroup
+	handled     wake.Signal
 }
 
 // Handle takes an event and all actions that follow from it, and returns the failure of the newest version, if any.
 // A watch then monitors the program until ctx ends. A step that ctx interrupts stays outstanding.
 func (d *Driver[T]) Handle(ctx context.Context, e Event[T]) error {
+	defer d.handled.Notify()
 	for ctx.Err() == nil || e.Kind == Written { // The state must follow a write, even at an interrupt.
 		e.Emptied = d.Target.Emptied()
 		before := d.State
@@ -152,6 +156,22 @@ func (d *Driver[T]) monitor(ctx context.Context) {
 			d.Unlock()
 		}
 	})
+}
+
+// AwaitVerdict waits until a monitored version on probation has proved healthy, or has been undone. The caller does not hold the lock.
+func (d *Driver[T]) AwaitVerdict(ctx context.Context) {
+	for ctx.Err() == nil {
+		d.Lock()
+		s, handled := d.State, d.handled.Wait()
+		open := d.stopMonitor != nil && len(s.Earlier) > 0 && s.run.health != well && s.Step != Restoring && !d.Target.Emptied()
+		if d.Unlock(); !open {
+			return
+		}
+		select {
+		case <-handled:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // Suspend stops monitoring until the next event. The caller holds the lock.

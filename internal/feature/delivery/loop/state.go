@@ -32,6 +32,9 @@ type Version[T any] struct {
 	WasHealthy bool
 }
 
+// shouldWork reports whether a program that fails with v has a fault of its own. It need not if v was a bad first release.
+func (v Version[T]) shouldWork() bool { return v.WasHealthy || !v.RolledBack }
+
 // Step is the work that is outstanding, which the next command takes up after a kill.
 type Step int
 

@@ -71,10 +71,17 @@ func replaces(next, old command.SiteReport) bool {
 	switch {
 	case next.State == command.SiteSilent:
 		return false
-	case next.Node != old.Node && next.Name == old.Name && next.Prefix == old.Prefix:
+	case next.Node != old.Node && next.Name == old.Name && next.Prefix == old.Prefix, upgrades(next, old):
 		return old.State == command.SiteSilent || old.TTL == "" && next.Index > old.Index
 	}
 	return old.State == command.SiteSilent && next.Known <= old.Age && old.Age < old.Known && instanceOf(next).sameProgram(instanceOf(old))
+}
+
+// upgrades reports whether next is from the same command and host as old, whose name has the form of hostFirst.
+func upgrades(next, old command.SiteReport) bool {
+	_, host, ok := strings.Cut(next.Name, command.InstanceSeparator)
+	start, _, _ := strings.Cut(host+" ", "~") // A long host name is abbreviated.
+	return ok && strings.HasPrefix(old.Name, start) && hostFirst.MatchString(old.Name) && instanceOf(next).sameProgram(instanceOf(old))
 }
 
 // isLeftOver reports whether another report speaks for the program of rep. For a program in the baseline any
@@ -86,11 +93,55 @@ func (b baseline) isLeftOver(rep command.SiteReport, reports []command.SiteRepor
 	})
 }
 
+// healthReports returns the reports that show how a site's programs fare with their present keys. A failure at an empty
+// target is left out, and a program that has rejected a version is healthy again once that has been rolled back.
+func (d *round) healthReports(r *record, site string) (reports []command.SiteReport) {
+	for _, rep := range d.reportsFor(r, site) {
+		if !overlap(rep.Prefix, r.prefix(site)) || isFailing(rep) && d.isEmpty(r.prefix(site)) {
+			continue
+		}
+		if d.failureIsUndone(site, rep) {
+			rep.State = command.SiteApplied
+		}
+		reports = append(reports, rep)
+	}
+	return reports
+}
+
+// isEmpty reports whether a prefix is known to have no keys.
+func (s *state) isEmpty(prefix string) bool {
+	found := false
+	err := s.view.ScanKeys(prefix, "", func(string, uint64) bool {
+		found = true
+		return false
+	})
+	return err == nil && !found
+}
+
+// failureIsUndone reports whether rep is known to be the failure of a healthy program with a version that has been
+// rolled back since. The program has then yet to report on the restored keys.
+func (d *round) failureIsUndone(site string, rep command.SiteReport) bool {
+	if rep.State != command.SiteFailed || rep.TTL == "" && !rep.Recurring {
+		return false
+	}
+	for _, o := range slices.Backward(d.rollouts) {
+		if !overlap(rep.Prefix, o.prefix(site)) {
+			continue
+		}
+		if changed, err := lastChange(d.view, max(rep.Prefix, o.prefix(site))); err != nil || rep.Index >= changed || d.loadSites(o) != nil {
+			return false
+		}
+		if rec, written := o.sites[site]; written {
+			return rec.Restored && rep.Index >= rec.Index && rec.wasHealthy(rep, d.reports(site))
+		}
+	}
+	return false
+}
+
 // takeBaseline returns the baseline of a site that r is about to write.
 func (d *round) takeBaseline(r *record, site string, have version) (b baseline) {
-	for _, rep := range d.reports(site) {
+	for _, rep := range d.healthReports(r, site) {
 		switch {
-		case !overlap(rep.Prefix, r.prefix(site)):
 		case isFailing(rep) && len(b.Failing) < maxPrograms:
 			b.Failing = append(b.Failing, instanceOf(rep))
 		case rep.State == command.SiteApplied && len(b.Programs) < maxPrograms:

@@ -138,3 +138,72 @@ func TestInstance_KeepsItsProgramAcrossAnUpgrade(t *testing.T) {
 		t.Errorf("got %v and %v", old.program(), upgraded.program())
 	}
 }
+
+func TestEngine_JudgesAFirstReleaseAlthoughItsProgramsLackedKeys(t *testing.T) {
+	for _, result := range []command.SiteState{command.SiteSilent, command.SiteFailed} {
+		withFleet(t, 3, func(f *fleet) {
+			f.commit(&command.DeleteTree{Prefix: "shops/"})
+			f.tills("s2", "a=failed")
+			f.tills("s3", "a=failed")
+			f.start(spec("r", "1", "2"))
+			f.wantKeys("s2/a=1")
+			if result == command.SiteFailed {
+				f.tills("s2", "a=failed")
+				f.apply()
+				f.wantState("r", command.RolloutRolledBack, "s2")
+				return
+			}
+			for range 4 {
+				f.apply("s2")
+			}
+			f.wantKeys("s2/a=1 s3/a=1")
+		})
+	}
+}
+
+func TestStatus_ShowsARecoveredSiteAsOffline(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.tills("s1", "a=failed")
+		f.start(spec("r", "1"))
+		f.tills("s1", "a=applied")
+		f.setOnline("s1", false)
+		f.apply()
+		all, err := f.engine.Serve(f.t.Context(), Request{Action: Get, Spec: spec("r")})
+		if f.must(err); all[0].Targets[0].State != command.SiteOffline {
+			f.t.Errorf("got %+v", all[0].Targets)
+		}
+	})
+}
+
+func TestEngine_TakesARestoredCanaryForHealthy(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.tills("s1", "a=applied")
+		f.tills("s2", "a=applied")
+		for _, id := range []string{"first", "second", "third"} {
+			f.start(spec(id, "1"))
+			f.wantKeys("s1/a=1 s2/a=0")
+			f.tills("s1", "a=failed")
+			f.apply()
+			f.wantState(id, command.RolloutRolledBack, "s1")
+		}
+		f.tills("s1", "a=failed") // with the restored keys too
+		f.start(spec("last", "1"))
+		f.wantKeys("s1/a=0 s2/a=1")
+	})
+}
+
+func TestEngine_DoesNotAwaitTheFormerNameOfAnUpgradedCommand(t *testing.T) {
+	for host, want := range map[string]string{"till-1": "1", "till~0a1b2c3d": "1", "till": "0"} {
+		withFleet(t, 2, func(f *fleet) {
+			old := f.applied("shops/s1/")
+			old.Name, old.Recurring = "till-1 kv pull /app", true
+			f.report("s1", old)
+			f.start(spec("r", "1"))
+			upgraded := f.applied("shops/s1/")
+			upgraded.Name = "kv pull /app @" + host
+			f.report("s1", old, upgraded)
+			f.apply()
+			f.wantKeys("s1/a=1 s2/a=" + want)
+		})
+	}
+}

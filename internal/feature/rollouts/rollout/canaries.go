@@ -10,6 +10,7 @@ import (
 // A wave takes sites in the order of these ranks.
 const (
 	rankHealthy = iota
+	rankWaiting // a program is running, but has had no version
 	rankUnreported
 	rankFailing
 	rankOffline
@@ -23,10 +24,12 @@ func (d *round) rank(r *record) func(site string) int {
 			return rankOffline
 		case d.priorFailure(r, site) != "":
 			return rankFailing
-		case slices.ContainsFunc(d.reports(site), func(rep command.SiteReport) bool {
-			return rep.State == command.SiteApplied && overlap(rep.Prefix, r.prefix(site))
-		}):
+		case slices.ContainsFunc(d.healthReports(r, site), func(rep command.SiteReport) bool { return rep.State == command.SiteApplied }):
 			return rankHealthy
+		case slices.ContainsFunc(d.reports(site), func(rep command.SiteReport) bool {
+			return rep.State == command.SiteFailed && overlap(rep.Prefix, r.prefix(site))
+		}):
+			return rankWaiting
 		}
 		return rankUnreported
 	}
@@ -34,10 +37,10 @@ func (d *round) rank(r *record) func(site string) int {
 
 // priorFailure describes a current failure at a site that began before r wrote the site, or returns "".
 func (d *round) priorFailure(r *record, site string) string {
-	reports := d.reportsFor(r, site)
+	reports := d.healthReports(r, site)
 	rec, written := r.sites[site]
 	for _, rep := range reports {
-		if isFailing(rep) && overlap(rep.Prefix, r.prefix(site)) && !rec.isLeftOver(rep, reports) && (!written || !rec.wasHealthy(rep, reports)) {
+		if isFailing(rep) && !rec.isLeftOver(rep, reports) && (!written || !rec.wasHealthy(rep, reports)) {
 			return describePriorFailure(rep)
 		}
 	}

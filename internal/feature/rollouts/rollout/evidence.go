@@ -199,7 +199,7 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 	case err != nil:
 	case d.removed(site):
 		v = verdict{state: command.SiteOffline, reason: "it has been removed from the cluster"}
-	case !d.online[site] && r.sites[site].onlyFailing():
+	case !d.online[site] && r.advancing() && r.sites[site].onlyFailing() && !d.hasApplied(r, site):
 		v = verdict{state: command.SiteAlreadyFailing, caveat: alreadyFailing, reason: "it is offline"}
 	case !d.online[site] && !r.sites[site].Late && !p.modified:
 		v = verdict{state: command.SiteOffline, caveat: vanished, reason: "it went offline after getting the version"}
@@ -216,6 +216,13 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 		p.applied = time.Time{}
 	}
 	return v, err
+}
+
+// hasApplied reports whether the last report of a program at a written site was a success with r's version.
+func (d *round) hasApplied(r *record, site string) bool {
+	return slices.ContainsFunc(d.reports(site), func(rep command.SiteReport) bool {
+		return overlap(rep.Prefix, r.prefix(site)) && rep.Index >= r.sites[site].Index && !isFailing(rep)
+	})
 }
 
 func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, error) {
