@@ -16,7 +16,7 @@ import (
 // startWithHealth runs a program that logs its value of V. It is unhealthy while a file down-VALUE exists.
 // Its last argument differs at each start.
 func startWithHealth(t *testing.T, flags ...string) *clitest.Process {
-	const health = `cd "$WORK"; until kill -0 $(cat pid); do sleep 0.01; done; ! test -e down-$(tail -n 1 started)`
+	const health = `cd "$WORK"; until kill -0 $(cat pid); do test -d "$WORK" || exit 1; sleep 0.01; done; ! test -e down-$(tail -n 1 started)`
 	const program = `cd "$WORK"; echo $V >>started; [ $V = crash ] && exit 3; echo $$ >pid
 		[ $V = quits ] || exec sleep 600; until [ -e quit ]; do sleep 0.01; done`
 	line := strings.Fields("exec --prefix app/ --restart --debounce=0 --health-grace=0 --health-interval=20ms")
