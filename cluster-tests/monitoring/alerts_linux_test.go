@@ -156,7 +156,13 @@ var alertScenarios = []alertScenario{
 			w.Start(w.e1)
 			w.WaitInSync(time.Minute)
 		},
-		again: func(w *monitoredCluster) { harness.Put(w.n1, "large", strings.Repeat("x", 20_000), "") }},
+		again: func(w *monitoredCluster) {
+			harness.Put(w.n1, "large", strings.Repeat("x", 20_000), "")
+			harness.Eventually(10*time.Second, func() bool { // the node repairs each stall within seconds, which slow scrapes would miss
+				_, metrics, _ := harness.Get(w.T.Context(), w.WaitLeader(), "/metrics")
+				return strings.Contains(string(metrics), `code="replication_stalled"`)
+			})
+		}},
 }
 
 // atNode returns a step that runs command lines at the named node.
