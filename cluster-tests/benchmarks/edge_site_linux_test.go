@@ -45,7 +45,7 @@ func measureBusySites(t *testing.T) {
 }
 
 // measureSiteTraffic compares the WAN traffic of sites with 1, 3 and 10 edges during run, with default settings,
-// TLS, Prometheus and an open web UI. It returns that of the first.
+// TLS, Prometheus and an open web UI. It returns the traffic of the site with one edge.
 func measureSiteTraffic(t *testing.T, load string, run func(home *client.Client)) wanTraffic {
 	sizes := []int{1, 3, 10}
 	specs := slices.Clone(harness.Voters)

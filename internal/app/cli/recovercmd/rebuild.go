@@ -47,7 +47,7 @@ func (r *run) rebuild() error {
 	r.showChoice(choice)
 	r.showLosses(choice)
 	if !checked && cfg.TLS.Mode == agent.TLSAuto {
-		r.say("No node or --ca-file confirms the cluster secret. Sites follow only if it is the one that the voters had last.")
+		r.say("The cluster secret could not be checked against a node or --ca-file. Sites will follow only if it is the lost voters' latest secret.")
 	}
 	files := r.files
 	if files.Location = choice.Source; files.IsSnapshotFile() {

@@ -33,7 +33,7 @@ type shop struct {
 	bootsAt, readyAt time.Duration
 	// signals is set if --reload fails while the program is down.
 	signals bool
-	// keys is the release at the leader, files that on the disk, and loaded that of the program, if it runs.
+	// These fields hold the release in the leader's keys, in the shop's files, and in its program, if that runs.
 	keys, files, loaded *release
 	keysIndex           uint64
 	loadedAt, seenAt    time.Duration
