@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-// The Go programs in docs/reference/go-client.md must compile as written.
+// The Go programs in docs/use/go.md must compile as written.
 func TestAPIDocs_GoProgramsCompile(t *testing.T) {
 	long.Skip(t)
-	manual, err := os.ReadFile("../docs/reference/go-client.md")
+	manual, err := os.ReadFile("../docs/use/go.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -106,7 +106,7 @@ If a write was sent and its response was lost, both report ~outcome_unknown~. Th
 The cluster has no leader, this node cannot reach the leader (for example because its site is cut off), or the leader
 cannot commit writes. The hint and ~/readyz~ name the cause. A request waits 7 seconds for a leader before it fails. If
 the problem has already lasted for a while, a write waits only 1 second. See
-[Troubleshooting](../guides/troubleshoot.md).
+[Troubleshooting](../recover/troubleshoot.md).
 
 ### outcome_unknown
 

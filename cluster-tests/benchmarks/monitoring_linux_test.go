@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// The scrape intervals that docs/guides/monitor.md recommends, and the refresh interval of the web UI.
+// The scrape intervals that docs/operate/monitor.md recommends, and the refresh interval of the web UI.
 const (
 	homeScrapes, remoteScrapes = 15 * time.Second, time.Minute
 	uiRefresh                  = 2 * time.Second

@@ -67,7 +67,7 @@ func runInitScript(t *testing.T, script string) {
 
 // runAClusterSteps returns the commands that the guide runs on the workstation.
 func runAClusterSteps(t *testing.T) (create, verify, add, renew string) {
-	page, err := os.ReadFile("../../docs/guides/run-a-cluster.md")
+	page, err := os.ReadFile("../../docs/start/run-a-cluster.md")
 	if err != nil {
 		t.Fatal(err)
 	}

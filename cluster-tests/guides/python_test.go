@@ -45,7 +45,7 @@ var pythonFile = regexp.MustCompile("(?ms)^```python\n# (\\w+\\.py)\n(.*?)^```\n
 // pythonGuideAsShell returns the path of a copy of the guide in which commands save the Python blocks,
 // at the same line numbers. Before it cleans up, the copy also tests the failures that the guide omits.
 func pythonGuideAsShell(t *testing.T) string {
-	page, err := os.ReadFile("../../docs/guides/python.md")
+	page, err := os.ReadFile("../../docs/use/python.md")
 	if err != nil {
 		t.Fatal(err)
 	}

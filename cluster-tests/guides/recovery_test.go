@@ -16,7 +16,7 @@ type recoveryGuide struct{ rehearse, promote, rebuild, accept, verify, addVoters
 
 // readRecoveryGuide also checks that each of a recovery's three steps is one command.
 func readRecoveryGuide(t *testing.T) recoveryGuide {
-	page, err := os.ReadFile("../../docs/guides/disaster-recovery.md")
+	page, err := os.ReadFile("../../docs/recover/disaster-recovery.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ func TestRolloutGuide(t *testing.T) {
 		addresses[fmt.Sprint("127.0.0.1:", 8500+i)] = fmt.Sprint("127.0.0.1:", first+i)
 	}
 	prelude := fmt.Sprintf("export HOLDFAST_HTTP_ADDR=127.0.0.1:%d HOLDFAST_HTTP_PORT=%[1]d HOLDFAST_RAFT_PORT=%d\n", first, first+nodes)
-	followPage(t, "../../docs/guides/roll-out.md", prelude, addresses, "bash", "curl", "git", "nginx", "pgrep")
+	followPage(t, "../../docs/use/roll-out.md", prelude, addresses, "bash", "curl", "git", "nginx", "pgrep")
 }
 
 // freePortRange returns the first of count consecutive free ports.

@@ -18,7 +18,7 @@ import (
 
 func TestTutorial(t *testing.T) {
 	t.Parallel()
-	followPage(t, "../../docs/getting-started/tutorial.md", "", map[string]string{}, "bash", "curl")
+	followPage(t, "../../docs/start/tutorial.md", "", map[string]string{}, "bash", "curl")
 }
 
 // followPage runs prelude and then the commands of a page in one bash shell, as a reader does. Every command

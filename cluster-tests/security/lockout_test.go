@@ -57,7 +57,7 @@ func startWithSecret(t *testing.T) (c *harness.Cluster, operator func(args ...st
 	return c, operator, secret
 }
 
-// This test follows "A host was stolen" in docs/guides/stolen-host.md.
+// This test follows "A host was stolen" in docs/recover/stolen-host.md.
 func TestRunbook_AHostWasStolen(t *testing.T) {
 	t.Parallel()
 	c, operator, secret := startWithSecret(t)
@@ -202,7 +202,7 @@ func TestJoinToken_SingleUseListAndRevoke(t *testing.T) {
 	}
 }
 
-// This test follows "Rotate the CA" in docs/guides/enable-tls.md.
+// This test follows "Rotate the CA" in docs/operate/tls.md.
 func TestCARotation_KeepsHTTPSClientsWorking(t *testing.T) {
 	t.Parallel()
 	var secret string

@@ -10,7 +10,7 @@ import (
 func TestVersion_IsTheSameEverywhere(t *testing.T) {
 	expectAll(t, "deploy/helm/holdfast/Chart.yaml", `(?m)^(?:version|appVersion): (.*)`, version)
 	expectAll(t, "deploy/kubernetes/*.yaml", `image: "holdfast:(.*)"`, version)
-	expectAll(t, "docs/getting-started/install.md", `(?:holdfast_|tags/v)(\d[^_\s]*)`, version)
+	expectAll(t, "docs/start/install.md", `(?:holdfast_|tags/v)(\d[^_\s]*)`, version)
 	if newest := find(t, "CHANGELOG.md", `(?m)^## (\d\S*)`)[0]; newest != version {
 		t.Errorf("the newest version in CHANGELOG.md is %s, want %s", newest, version)
 	}

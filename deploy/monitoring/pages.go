@@ -11,7 +11,7 @@ import (
 const runbookIntro = `# Alerts
 
 This page lists the Prometheus alerts that ship with Holdfast. To install the rules and the Grafana dashboards, see
-[Monitor a cluster](../guides/monitor.md). The rules assume that each cluster is one Prometheus job with "holdfast" in its name.
+[Monitor a cluster](../operate/monitor.md). The rules assume that each cluster is one Prometheus job with "holdfast" in its name.
 
 Most alerts report a [condition](conditions.md), and have its summary and remedy as annotations. They fire once for each subject,
 however many nodes report it, and have the labels ~code~, ~subject~ and, if the subject has a location, ~site~.
@@ -23,7 +23,7 @@ const conditionsIntro = `<!-- Generated from internal/condition by ~make monitor
 # Conditions
 
 A *condition* is one problem of a cluster. ~holdfast doctor~, the web UI and the [alerts](alerts.md) all show the list from
-~GET /v1/conditions~. Look up a condition here by its code, or see [Troubleshooting](../guides/troubleshoot.md) for procedures.
+~GET /v1/conditions~. Look up a condition here by its code, or see [Troubleshooting](../recover/troubleshoot.md) for procedures.
 
 A **critical** condition means that requests fail or data is in danger. A **warning** needs an operator, but not at once.
 A **note** may be intended. A condition is hidden while one of its causes is present for the same subject, node or site,

@@ -100,7 +100,7 @@ alerts:
       Most other alerts cannot fire without metrics.
     remedy: >-
       Check that the nodes are running, and then check the Targets page of Prometheus. See
-      [Monitor a cluster](../guides/monitor.md). If you have shut down one of several clusters on purpose, silence the alert for its job.
+      [Monitor a cluster](../operate/monitor.md). If you have shut down one of several clusters on purpose, silence the alert for its job.
       It resolves after one day.
   - name: HoldfastNodeDown
     node: true
@@ -113,7 +113,7 @@ alerts:
     summary: Prometheus cannot scrape a node, and no other alert reports it as unreachable.
     cause: The node's process or host is down, or the ACL token that Prometheus uses lacks `agent` read permission.
     remedy: >-
-      Read the node's log and restart it, or [replace the node](../guides/manage-members.md). Do not stop another
+      Read the node's log and restart it, or [replace the node](../operate/members.md). Do not stop another
       voter until it is back.
   - name: HoldfastFrequentElections
     severity: warning

@@ -43,7 +43,7 @@ type Stats struct {
 const (
 	hintState    = "start the node, which repairs its replica from another node; if that fails, move the directory away so that the node joins as a new member" + hintLastCopy
 	hintRejoin   = "start the node if it is a learner, which fetches a new copy by itself; otherwise move the directory away so that the node joins as a new member" + hintLastCopy
-	hintLastCopy = `, but only while this host can reach a leader on another node; without one, keep the directory, which may be the last copy, and see "If the seed is corrupt" in docs/reference/recovery-cases.md`
+	hintLastCopy = `, but only while this host can reach a leader on another node; without one, keep the directory, which may be the last copy, and see "If the seed is corrupt" in docs/recover/special-cases.md`
 )
 
 // DeltaVerifier verifies a saved incremental state transfer, and returns the Raft index that it leads

@@ -57,7 +57,7 @@ settings:
   strict: true
 
 # The persistent volume of each pod. An empty className selects the default StorageClass. Kubernetes rejects an
-# upgrade that changes these values; docs/guides/kubernetes.md shows how to enlarge the volumes.
+# upgrade that changes these values; docs/operate/kubernetes.md shows how to enlarge the volumes.
 storage:
   size: 10Gi
   className: ""

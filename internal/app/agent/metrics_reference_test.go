@@ -21,7 +21,7 @@ const metricsIntro = `<!-- Generated from the code by internal/app/agent/metrics
 # Metrics
 
 Every node serves Prometheus metrics at ~/metrics~ on its client port. Scrape all nodes. With ACLs enabled, the scraper
-needs a token with ~agent:read~. [Monitor a cluster](../guides/monitor.md) explains the setup, and [Alerts](alerts.md)
+needs a token with ~agent:read~. [Monitor a cluster](../operate/monitor.md) explains the setup, and [Alerts](alerts.md)
 lists the rules that use these metrics.
 
 Besides the metrics below, a node exports the standard ~go_*~ and ~process_*~ metrics. There is no metric for the

@@ -139,7 +139,7 @@ func TestReference_CLI(t *testing.T) {
 	b.WriteString(ticks(`# CLI reference
 
 This page lists every command of ´holdfast´. ´holdfast COMMAND --help´ shows the same text. For an introduction, see
-[Use the CLI](../guides/use-the-cli.md).
+[Use the CLI](../use/cli.md).
 
 | Topic | Commands |
 |---|---|
@@ -178,7 +178,7 @@ need two dashes. Write ´--´ before arguments that begin with a dash.
 ## Empty values
 
 A flag with an empty value usually comes from an unset shell variable. It causes a warning, or an error in
-[strict mode](../guides/use-the-cli.md#strict-mode). The following tables list the exceptions.
+[strict mode](../use/cli.md#strict-mode). The following tables list the exceptions.
 `))
 	for _, table := range []struct {
 		intro string
@@ -249,7 +249,7 @@ func TestReference_AgentSettings(t *testing.T) {
 	var b strings.Builder
 	b.WriteString(ticks(`# Agent settings
 
-This page lists every setting of ´holdfast agent´. To set up a cluster, see [Run a cluster](../guides/run-a-cluster.md).
+This page lists every setting of ´holdfast agent´. To set up a cluster, see [Run a cluster](../start/run-a-cluster.md).
 
 ## Flags, variables and the configuration file
 

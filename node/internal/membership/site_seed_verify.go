@@ -18,7 +18,7 @@ const unfitCorrupt = "its replica is corrupt"
 
 const corruptSeedRemedy = "keep its data directory, which may be the last copy; promote an intact learner, " +
 	"rebuild from a backup with holdfast restore, or save the intact keys with holdfast kv export --stale PREFIX " +
-	`(see "If the seed is corrupt" in docs/reference/recovery-cases.md)`
+	`(see "If the seed is corrupt" in docs/recover/special-cases.md)`
 
 // seedScrub is one pass over the seed's state. The other fields are set when done is closed.
 type seedScrub struct {

@@ -44,7 +44,7 @@ func read(t *testing.T, path ...string) string {
 func TestInit_WritesTheFileThatTheGuideShows(t *testing.T) {
 	dir := mustInit(t, "--backup /mnt/backups/holdfast/prod --voter n1=10.0.0.1 --voter n2=10.0.0.2 --voter n3=10.0.0.3")
 	text := regexp.MustCompile(`[0-9a-f]{64}`).ReplaceAllString(read(t, dir, "n1", configFile), "...")
-	if !strings.Contains(read(t, "../../../../docs/guides/run-a-cluster.md"), "```yaml\n"+text+"```") {
+	if !strings.Contains(read(t, "../../../../docs/start/run-a-cluster.md"), "```yaml\n"+text+"```") {
 		t.Errorf("the guide does not show:\n%s", text)
 	}
 }

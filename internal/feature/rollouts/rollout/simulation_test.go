@@ -69,7 +69,7 @@ func TestSimulation_CompletesGoodReleasesAndStopsBadOnes(t *testing.T) {
 
 // guideSettings returns the rollout that the first command of the guide starts.
 func guideSettings(t *testing.T) (s command.RolloutSpec) {
-	guide, err := os.ReadFile("../../../../docs/guides/roll-out.md")
+	guide, err := os.ReadFile("../../../../docs/use/roll-out.md")
 	if err != nil {
 		t.Fatal(err)
 	}
