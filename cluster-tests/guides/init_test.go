@@ -65,22 +65,27 @@ func runInitScript(t *testing.T, script string) {
 	}
 }
 
-// runAClusterSteps returns the commands that the guide runs on the workstation.
-func runAClusterSteps(t *testing.T) (create, verify, add, renew string) {
-	page, err := os.ReadFile("../../docs/start/run-a-cluster.md")
+// startPageSteps returns the commands that a page in docs/start runs on the workstation.
+func startPageSteps(t *testing.T, name string, want int) (steps []string) {
+	page, err := os.ReadFile("../../docs/start/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	recipe, _, _ := strings.Cut(string(page), "## Prepare the backup")
-	var steps []string
-	for _, m := range fencedBlock.FindAllStringSubmatch(recipe, -1) {
+	adapt := strings.NewReplacer("holdfast doctor", "eventually healthy", "https://10.1.0.1:8501", "$e1")
+	for _, m := range fencedBlock.FindAllStringSubmatch(string(page), -1) {
 		if m[1] == "sh" {
-			steps = append(steps, strings.ReplaceAll(m[2], "holdfast doctor", "eventually healthy"))
+			steps = append(steps, adapt.Replace(m[2]))
 		}
 	}
-	if len(steps) != 4 {
-		t.Fatalf("the recipe has %d sh blocks, want 4", len(steps))
+	if len(steps) != want {
+		t.Fatalf("%s has %d sh blocks, want %d", name, len(steps), want)
 	}
+	return steps
+}
+
+// runAClusterSteps returns the steps of the guide that sets up a cluster.
+func runAClusterSteps(t *testing.T) (create, verify, add, renew string) {
+	steps := startPageSteps(t, "run-a-cluster.md", 4)
 	return "mkdir /mnt/backups/holdfast\n" + steps[0], steps[1], steps[2], steps[3]
 }
 
@@ -88,8 +93,18 @@ func TestInit_FollowsTheGuide(t *testing.T) {
 	long.Skip(t)
 	t.Parallel()
 	create, verify, add, renew := runAClusterSteps(t)
+	connect := strings.Join(startPageSteps(t, "connect-an-application.md", 5), "")
+	maintain := strings.Join(startPageSteps(t, "keep-it-running.md", 3), "")
 	runInitScript(t, create+"start n1 n2 n3\n"+verify+add+renew+`
-start e1 s1
+start e1
+eventually holdfast status --ready --http-addr $e1
+`+connect+maintain+`
+test "$(holdfast kv get --consistent app/colour)" = blue
+fails denied holdfast kv get --token "$APP_TOKEN" config/greeting
+
+holdfast init add --out cluster --edge s1=10.2.0.1 --site shop-1 --prefix config/ --write-prefix 'shops/{site}/'
+holdfast init add --out cluster --renew s1
+start s1
 grep -F ",$e1" cluster/admin.env
 for at in $e1 $s1; do eventually holdfast kv get --http-addr $at config/greeting; done
 for at in $n1 $e1 $s1; do fails denied env -u HOLDFAST_TOKEN holdfast kv get --http-addr $at config/greeting; done
