@@ -89,6 +89,17 @@ class Failures(unittest.TestCase):
     def test_library_alone_sends_no_token_for_sessions(self):
         self.assertRaises(consul.ACLPermissionDenied, library_alone().session.create)
 
+    def test_library_reports_a_destroyed_session(self):
+        sessions = connect().session
+        session = sessions.create(ttl=30)
+        sessions.destroy(session)
+        self.assertRaises(consul.NotFound, sessions.renew, session)
+
+    def test_library_reports_a_key_outside_the_subset(self):
+        edge_port = urlsplit(os.environ["HOLDFAST_HTTP_ADDR"]).port + 5  # the edge is the sixth node
+        kv = connect(f"https://127.0.0.1:{edge_port}").kv
+        self.assertRaisesRegex(consul.ConsulException, "^421", kv.get, "shops/shop-2/hours")
+
     def test_lock_needs_both_permissions(self):
         for flags in ["--sessions"], ["--write-prefix", "locks/"]:
             with with_token(*flags), self.assertRaisesRegex(holdfast.Error, "^403"), lock(holdfast.Client(), "locks/b"):
