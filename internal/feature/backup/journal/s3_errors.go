@@ -40,7 +40,8 @@ func (b *bucket) transient(err error) bool {
 	return b.reached.Load() && !untrusted
 }
 
-// wrapError adds the operation and the location to err. It returns nil if err is nil.
+// wrapError adds the operation and the location to err. It returns nil if err is nil. If the store may
+// have rejected the credentials, the next request fetches them again, so that a rotation needs no restart.
 func (b *bucket) wrapError(what string, err error) error {
 	if err == nil {
 		return nil
@@ -56,6 +57,9 @@ func (b *bucket) wrapError(what string, err error) error {
 			err = fmt.Errorf("%w (the request was sent without credentials, because %s)", err, why)
 		}
 		err = denied{err}
+		b.credentials.Expire()
+	case response.StatusCode == http.StatusBadRequest: // S3's status for an expired session token
+		b.credentials.Expire()
 	}
 	return fmt.Errorf("%s %s: %w", what, b.location, err)
 }

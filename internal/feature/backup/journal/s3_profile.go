@@ -18,17 +18,24 @@ import (
 
 // awsProfile provides the credentials of a profile in the AWS files. It runs a credential_process itself,
 // because minio-go rejects a command without arguments, and does not understand quotes.
-type awsProfile struct{ credentials.FileAWSCredentials }
+type awsProfile struct {
+	credentials.FileAWSCredentials
+	longLived bool // the process has printed credentials without an Expiration
+}
 
 func newAWSProfile(name string) *awsProfile {
-	return &awsProfile{credentials.FileAWSCredentials{Profile: name}}
+	return &awsProfile{FileAWSCredentials: credentials.FileAWSCredentials{Profile: name}}
 }
+
+// IsExpired implements credentials.Provider.
+func (p *awsProfile) IsExpired() bool { return !p.longLived && p.FileAWSCredentials.IsExpired() }
 
 // Retrieve implements credentials.Provider.
 func (p *awsProfile) Retrieve() (credentials.Value, error) { return p.RetrieveWithCredContext(nil) }
 
 // RetrieveWithCredContext implements credentials.Provider.
 func (p *awsProfile) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	p.longLived = false
 	words := splitCommand(p.process())
 	if len(words) == 0 {
 		return p.FileAWSCredentials.RetrieveWithCredContext(cc)
@@ -44,6 +51,7 @@ func (p *awsProfile) RetrieveWithCredContext(cc *credentials.CredContext) (crede
 	if json.Unmarshal(out, &printed) != nil || printed.AccessKeyID == "" || printed.SecretAccessKey == "" {
 		return credentials.Value{}, errors.New("credential_process " + words[0] + " did not print credentials as JSON")
 	}
+	p.longLived = printed.Expiration.IsZero()
 	p.SetExpiration(printed.Expiration, credentials.DefaultExpiryWindow)
 	return credentials.Value{
 		AccessKeyID: printed.AccessKeyID, SecretAccessKey: printed.SecretAccessKey, SessionToken: printed.SessionToken,

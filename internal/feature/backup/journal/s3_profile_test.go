@@ -2,9 +2,13 @@ package journal
 
 import (
 	"cmp"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
 func TestAWSProfile_RunsCredentialProcess(t *testing.T) {
@@ -23,6 +27,39 @@ func TestAWSProfile_RunsCredentialProcess(t *testing.T) {
 	for name, want := range map[string]string{"bare": "id", "quoted": "ida b", "static": "own"} {
 		if v, err := newAWSProfile(name).Retrieve(); err != nil || v.AccessKeyID != want {
 			t.Errorf("%s: got %q, %v, want %q", name, v.AccessKeyID, err, want)
+		}
+	}
+}
+
+func TestAWSProfile_KeepsCredentialsUntilExpiredOrRejected(t *testing.T) {
+	for _, c := range []struct {
+		expiration   string
+		status, runs int
+	}{
+		{"", http.StatusNotFound, 1},
+		{"", http.StatusForbidden, 3},
+		{"", http.StatusBadRequest, 3},
+		{`, "Expiration": "2200-01-01T00:00:00Z"`, http.StatusNotFound, 1},
+		{`, "Expiration": "2000-01-01T00:00:00Z"`, http.StatusNotFound, 3},
+	} {
+		t.Chdir(t.TempDir())
+		t.Setenv("AWS_CONFIG_FILE", "config")
+		t.Setenv("AWS_SHARED_CREDENTIALS_FILE", "absent")
+		if err := cmp.Or(
+			os.WriteFile("get-key", []byte(`printf x >> runs; echo '{"AccessKeyId": "id", "SecretAccessKey": "s"`+c.expiration+`}'`), 0o600),
+			os.WriteFile("config", []byte("[profile p]\ncredential_process = sh get-key\n"), 0o600),
+		); err != nil {
+			t.Fatal(err)
+		}
+		b := &bucket{credentials: credentials.New(newAWSProfile("p"))}
+		for range 3 {
+			if _, err := b.credentials.GetWithContext(nil); err != nil {
+				t.Fatal(err)
+			}
+			_ = b.wrapError("read", minio.ErrorResponse{StatusCode: c.status})
+		}
+		if runs, _ := os.ReadFile("runs"); len(runs) != c.runs {
+			t.Errorf("%+v: the process ran %d times for 3 requests", c, len(runs))
 		}
 	}
 }
