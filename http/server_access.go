@@ -31,8 +31,9 @@ type Access struct {
 	Proxies []netip.Prefix
 	// Host lists the addresses of the node's own host, in addition to loopback.
 	Host []netip.Addr
-	// Names lists the host names of this node that are accepted in the Origin header of a write.
-	Names []string
+	// Names lists the host names that the operator has configured for the web UI, and OwnNames those
+	// that the node has anyway. Both are accepted in the Origin header of a write.
+	Names, OwnNames []string
 	// Connections limits the total number of open connections, and PerAddress the number from one
 	// address. Zero means no limit. Each stream and each blocking query uses one connection.
 	Connections, PerAddress int
@@ -313,22 +314,40 @@ func (x *Exchange) checkAddress(access *Access) *Problem {
 
 // checkOrigin rejects writes from web pages other than this node's web UI. Any page can make a
 // browser send requests to the hosts that its user can reach, but the browser names the page in the
-// Origin header. The origin must match the Host header. To prevent DNS rebinding, it must also be
-// an IP address or a known name of this node.
+// Origin header. The page must have the same origin as the API. To prevent DNS rebinding, its host
+// must also be an IP address or a known name of this node.
 func (x *Exchange) checkOrigin(access *Access) *Problem {
 	origin := x.Request.Header["Origin"]
 	if len(origin) == 0 || x.Request.Method == nethttp.MethodGet || x.Request.Method == nethttp.MethodOptions {
 		return nil
 	}
 	page, err := url.Parse(origin[0])
-	if err != nil || page.Host == "" || !strings.EqualFold(page.Host, x.Request.Host) {
+	if err != nil || page.Host == "" || !access.sameOrigin(x.Request, strings.ToLower(page.Host)) {
 		return Forbidden(fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]),
-			"use the node's own web UI, or a client other than a browser")
+			"use the node's own web UI; a reverse proxy must serve it over HTTPS, or pass the Host header unchanged (in nginx: proxy_set_header Host $http_host)")
 	}
 	host := strings.ToLower(strings.TrimSuffix(page.Hostname(), "."))
-	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") || slices.Contains(access.Names, host) {
+	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") ||
+		slices.Contains(access.Names, host) || slices.Contains(access.OwnNames, host) {
 		return nil
 	}
 	return Forbidden(fmt.Sprintf("%s is not a known host name of this node", host),
 		"open the web UI at the node's IP address, or start the node with --http-names "+host)
+}
+
+// sameOrigin reports whether the browser sent r to page, which is the host and port in its Origin
+// header. The Host header alone cannot tell, because a proxy may have rewritten it.
+func (access *Access) sameOrigin(r *nethttp.Request, page string) bool {
+	host := strings.ToLower(r.Host)
+	if host == page {
+		return true
+	}
+	// Pages cannot set this header, but browsers omit it over plain HTTP.
+	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
+		return site == "same-origin"
+	}
+	// A configured name stands only for its default port, because others may serve other applications.
+	peer, _ := access.addressOf(r.RemoteAddr)
+	toOtherPort := strings.HasPrefix(host, page+":")
+	return within(access.Proxies, peer) && slices.Contains(access.Names, page) && !toOtherPort
 }

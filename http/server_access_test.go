@@ -161,6 +161,47 @@ func TestAccess_RejectsCrossOriginWrites(t *testing.T) {
 	}
 }
 
+func TestAccess_ChecksOriginBehindProxy(t *testing.T) {
+	access := &Access{Names: []string{"kv.test"}, OwnNames: []string{"n1"}, Proxies: prefixes("10.0.0.9/32")}
+	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Access = func() *Access { return access } })
+	const proxy, other, upstream = "10.0.0.9:1", "10.0.0.8:1", "10.0.0.1:8500"
+	for _, c := range []struct {
+		from, host, origin, site string
+		code                     int
+	}{
+		{proxy, upstream, "https://kv.test", "same-origin", 200},
+		{proxy, "kv.test", "https://kv.test:8443", "same-origin", 200},
+		{other, upstream, "https://10.0.0.8", "same-origin", 200},
+		{proxy, upstream, "https://kv.test", "same-site", 403},
+		{proxy, upstream, "https://evil.test", "cross-site", 403},
+		{proxy, upstream, "https://evil.test", "same-origin", 403}, // DNS rebinding
+		{proxy, upstream, "null", "same-origin", 403},
+
+		// Over plain HTTP, browsers send no Sec-Fetch-Site.
+		{proxy, upstream, "http://kv.test", "", 200},
+		{proxy, "n1:8080", "http://n1:8080", "", 200},
+		{other, upstream, "http://kv.test", "", 403},
+		{proxy, upstream, "http://kv.test:3000", "", 403},
+		{proxy, "kv.test:8080", "http://kv.test", "", 403},
+		{proxy, upstream, "http://n1", "", 403},
+		{proxy, upstream, "http://localhost", "", 403},
+		{proxy, upstream, "http://192.0.2.1", "", 403},
+		{proxy, upstream, "http://evil.test", "", 403},
+	} {
+		r := httptest.NewRequest("PUT", "/v1/kv/a", strings.NewReader("v"))
+		r.Host, r.RemoteAddr = c.host, c.from
+		r.Header.Set("Origin", c.origin)
+		if c.site != "" {
+			r.Header.Set("Sec-Fetch-Site", c.site)
+		}
+		w := httptest.NewRecorder()
+		s.ServeHTTP(w, r)
+		if w.Code != c.code {
+			t.Errorf("%+v: got %d %s", c, w.Code, w.Body)
+		}
+	}
+}
+
 // Another node or a TLS client that connects to this port gets an error at once, instead of a
 // timeout.
 func TestServer_ExplainsWrongProtocol(t *testing.T) {

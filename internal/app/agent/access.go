@@ -43,13 +43,15 @@ func (r *nodeRun) clientAccess() func() *http.Access {
 		clients *http.Access
 	}
 	var last atomic.Pointer[made]
-	names, host := hostNames(r.cfg), hostAddresses()
+	own := r.cfg
+	own.Access = Access{} // a reload can remove the configured names
+	names, host := hostNames(own), hostAddresses()
 	return func() *http.Access {
 		now := r.access()
 		m := last.Load()
 		if m == nil || m.of != now {
 			clients := now.Clients
-			clients.Names, clients.Host = slices.Concat(clients.Names, names), host
+			clients.OwnNames, clients.Host = names, host
 			m = &made{now, &clients}
 			last.Store(m)
 		}
