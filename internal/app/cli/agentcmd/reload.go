@@ -58,6 +58,11 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 		if access := next.Access; !reflect.DeepEqual(access, *live.Load()) {
 			live.Store(&access)
 			log.Info("applied new access settings")
+			for _, name := range access.Clients.Names {
+				if cfg.TLS.Mode == agent.TLSAuto && cfg.HTTPS != "" && !slices.Contains(cfg.Access.Clients.Names, name) {
+					log.Warn("new --http-names are added to the HTTPS certificate only after a restart", "name", name)
+				}
+			}
 		}
 		if next.LogLevel != cfg.LogLevel {
 			cfg.LogLevel = next.LogLevel
