@@ -80,7 +80,8 @@ func (pe *Peers) majorityHasData(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, dataKeptTimeout)
 	defer cancel()
 	_, members, err := pe.cluster.ClusterTable()
-	if err != nil {
+	// A rebuilt voter has no address at first, and a node that copied such a state could not find it again.
+	if err != nil || slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == pe.ID && m.RaftAddr == "" }) {
 		return false
 	}
 	asked := pe.cluster.AllVoters()
