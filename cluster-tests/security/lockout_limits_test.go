@@ -75,9 +75,10 @@ func TestLockout_AsksForANewSecretOnlyIfTheHostMayHoldIt(t *testing.T) {
 				t.Errorf("exposed is %v, but the lockout returned %v\n%s", want, err, out)
 			}
 		}
-		if out, _, _ := c.Run(30*time.Second, c.Nodes[0], "doctor", "--json"); strings.Contains(out, "lockout_ineffective") != want {
-			t.Errorf("exposed is %v, but doctor printed:\n%s", want, out)
-		}
+		soon(c, "doctor agrees with the lockout", func() bool { // a node reports its CAs once a second
+			out, _, _ := c.Run(30*time.Second, c.Nodes[0], "doctor", "--json")
+			return strings.Contains(out, "hint_few_voters") && strings.Contains(out, "lockout_ineffective") == want
+		})
 	}
 	expectExposed(true)
 	next := c.Operator("tls-secret")
