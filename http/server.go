@@ -130,15 +130,23 @@ type Metric struct {
 	Value func() float64
 }
 
+const (
+	defaultMaxReply       = 256 << 20
+	defaultMaxHeaderBytes = 64 << 10
+	defaultBodyTimeout    = 30 * time.Second
+	// recordAllowance is the room in an imported record for everything but its value.
+	recordAllowance = 64 << 10
+)
+
 func (c *Config) fill() {
 	fill(&c.Datacenter, "dc1")
 	fill(&c.Version, "dev")
 	fill(&c.MaxValue, command.DefaultMaxValue)
-	fill(&c.MaxRecord, 2*c.MaxValue+64<<10)
-	fill(&c.MaxReply, 256<<20)
-	fill(&c.MaxHeaderBytes, 64<<10)
+	fill(&c.MaxRecord, 2*c.MaxValue+recordAllowance)
+	fill(&c.MaxReply, defaultMaxReply)
+	fill(&c.MaxHeaderBytes, defaultMaxHeaderBytes)
 	fill(&c.ReadHeaderTimeout, 10*time.Second)
-	fill(&c.BodyTimeout, 30*time.Second)
+	fill(&c.BodyTimeout, defaultBodyTimeout)
 	fill(&c.WriteTimeout, 30*time.Second)
 	fill(&c.IdleTimeout, 2*time.Minute)
 	fill(&c.Linger, 100*time.Millisecond)

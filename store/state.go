@@ -27,6 +27,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/watch"
 )
 
+const defaultBufferBytes, defaultBufferAge = 48 << 20, 5 * time.Second
+
 // StateConfig configures a State.
 type StateConfig struct {
 	// Dir is the data directory. It must exist and be used by one process only.
@@ -76,11 +78,11 @@ type StateConfig struct {
 }
 
 func (c StateConfig) validate() (StateConfig, error) {
-	c.BufferBytes = cmp.Or(c.BufferBytes, 48<<20)
+	c.BufferBytes = cmp.Or(c.BufferBytes, defaultBufferBytes)
 	if c.Rescue {
 		c.BufferAge = cmp.Or(c.BufferAge, time.Second)
 	}
-	c.BufferAge = cmp.Or(c.BufferAge, 5*time.Second)
+	c.BufferAge = cmp.Or(c.BufferAge, defaultBufferAge)
 	c.MaxData = cmp.Or(c.MaxData, 64<<30)
 	c.RewriteFree = cmp.Or(c.RewriteFree, 64<<20)
 	if c.Log == nil {

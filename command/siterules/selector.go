@@ -100,4 +100,6 @@ func MatchSite(pattern, site string) bool {
 
 // NamePattern matches valid node, site and datacenter names. Such names are safe to use in fault
 // switch addresses, tables, HTTP headers and file names.
-var NamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+var NamePattern = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9][A-Za-z0-9._-]{0,%d}$`, maxName-1))
+
+const maxName = 63

@@ -15,8 +15,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
+const maxACLName = 256
+
 // aclName matches a valid name of a policy or role.
-var aclName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
+var aclName = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9_-]{1,%d}$`, maxACLName))
 
 func checkACLName(what, name string) error {
 	if !aclName.MatchString(name) {

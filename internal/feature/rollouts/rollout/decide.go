@@ -14,7 +14,9 @@ import (
 )
 
 // batchLimit limits the sites that are written concurrently. Failures are looked for between batches.
-var batchLimit = keyplan.Size{Keys: 128, Bytes: 4 << 20}
+var batchLimit = keyplan.Size{Keys: batchSites, Bytes: batchBytes}
+
+const batchSites, batchBytes = 128, 4 << 20
 
 // decide returns the next steps of a rollout, which may be committed concurrently, or none if it has to wait.
 func (d *round) decide(r *record) ([]*step, error) {
