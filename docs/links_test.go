@@ -105,5 +105,10 @@ func indexOf(page string) string {
 	if strings.HasPrefix(page, "../docs/contributing/") {
 		return "../CONTRIBUTING.md"
 	}
+	if own := filepath.Join(filepath.Dir(page), "README.md"); own != page {
+		if _, err := os.Stat(own); err == nil {
+			return own
+		}
+	}
 	return "../docs/README.md"
 }

@@ -59,7 +59,7 @@ func referenceFacts(t *testing.T, tree string) (facts []string) {
 			facts = append(facts, "error "+m[1]+" "+status)
 		}
 	}
-	for _, m := range find(exitList, "cli.md") {
+	for _, m := range slices.Concat(find(exitList, "cli/README.md"), find(exitList, "cli.md")) { // earlier releases have one page
 		for _, code := range word.FindAllString(m[2], -1) {
 			facts = append(facts, "exit "+code+" "+m[1])
 		}

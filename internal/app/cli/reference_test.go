@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -93,7 +94,80 @@ func tableRow(cells ...string) string {
 }
 
 func commandLink(cmd *cobra.Command) string {
-	return fmt.Sprintf("[`%s`](#%s)", strings.TrimPrefix(cmd.CommandPath(), "holdfast "), strings.ReplaceAll(cmd.CommandPath(), " ", "-"))
+	return fmt.Sprintf("[`%s`](%s#%s)", strings.TrimPrefix(cmd.CommandPath(), "holdfast "), pageOf(cmd), strings.ReplaceAll(cmd.CommandPath(), " ", "-"))
+}
+
+// pageOf returns the page that describes a command. A top-level command with subcommands has its own page,
+// and the others share the page of their group in the help.
+func pageOf(cmd *cobra.Command) string {
+	for cmd.HasParent() && cmd.Parent().HasParent() {
+		cmd = cmd.Parent()
+	}
+	for _, g := range groupedCommands(cmd.Root()) {
+		if slices.Contains(g.commands, cmd) && !cmd.HasAvailableSubCommands() {
+			return strings.NewReplacer(", ", "-", " ", "-").Replace(strings.ToLower(g.title)) + ".md"
+		}
+	}
+	return cmd.Name() + ".md"
+}
+
+const flagTableHead = "| Flag | Default | Description |\n|---|---|---|\n"
+
+func flagRow(f *pflag.Flag) string {
+	syntax, usage := flagSyntax(f)
+	return tableRow(code(syntax), code(flagDefault(f)), markdown(usage))
+}
+
+// sharedFlags returns the table rows, by name, of the flags that at least three commands define alike.
+// If a name has several definitions, the most common one counts.
+func sharedFlags(root *cobra.Command) map[string]string {
+	shared, uses := map[string]string{}, map[string]int{}
+	eachCommand(root, func(cmd *cobra.Command) {
+		for _, section := range flagSections(cmd) {
+			if section.Title == cliutil.ConnectionFlags {
+				continue
+			}
+			for _, f := range section.Flags {
+				row := flagRow(f)
+				if uses[row]++; uses[row] >= 3 && uses[row] > uses[shared[f.Name]] {
+					shared[f.Name] = row
+				}
+			}
+		}
+	})
+	return shared
+}
+
+// flagReference describes a command's own flags, and names those that it shares with others.
+func flagReference(cmd *cobra.Command, shared map[string]string) string {
+	if cmd.Name() == "agent" {
+		return "[Agent settings](../agent-settings.md) describes the flags.\n\n"
+	}
+	var table string
+	var names, others []string
+	for _, section := range flagSections(cmd) {
+		if section.Title == cliutil.ConnectionFlags {
+			others = append(others, "the [global flags](README.md#global-flags)")
+			continue
+		}
+		for _, f := range section.Flags {
+			if row := flagRow(f); shared[f.Name] == row {
+				names = append(names, code("--"+f.Name))
+			} else {
+				table += row
+			}
+		}
+	}
+	if table != "" {
+		table = flagTableHead + table + "\n"
+	}
+	if names != nil {
+		others = append(others, "these [shared flags](README.md#shared-flags): "+strings.Join(names, ", "))
+	}
+	if others == nil {
+		return table
+	}
+	return table + paragraph("It accepts "+strings.Join(others, ", and ")+".")
 }
 
 func commandTable(commands []*cobra.Command) string {
@@ -104,29 +178,13 @@ func commandTable(commands []*cobra.Command) string {
 	return table + "\n"
 }
 
-func commandReference(cmd *cobra.Command) string {
+func commandReference(cmd *cobra.Command, shared map[string]string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "### %s\n\n%s```text\n%s\n```\n\n", cmd.CommandPath(), markdownDescription(cmd), strings.Join(usageLines(cmd), "\n"))
+	fmt.Fprintf(&b, "## %s\n\n%s```text\n%s\n```\n\n", cmd.CommandPath(), markdownDescription(cmd), strings.Join(usageLines(cmd), "\n"))
 	for _, g := range groupedCommands(cmd) {
 		b.WriteString(commandTable(g.commands))
 	}
-	sections := flagSections(cmd)
-	if cmd.Name() == "agent" {
-		b.WriteString("[Agent settings](agent-settings.md) describes the flags.\n\n")
-		sections = nil
-	}
-	for _, section := range sections {
-		if section.Title == cliutil.ConnectionFlags {
-			b.WriteString("This command accepts the [connection flags](#global-flags).\n\n")
-			continue
-		}
-		b.WriteString("| Flag | Default | Description |\n|---|---|---|\n")
-		for _, f := range section.Flags {
-			syntax, usage := flagSyntax(f)
-			b.WriteString(tableRow(code(syntax), code(flagDefault(f)), markdown(usage)))
-		}
-		b.WriteString("\n")
-	}
+	b.WriteString(flagReference(cmd, shared))
 	if cmd.Example != "" {
 		fmt.Fprintf(&b, "```sh%s\n```\n\n", strings.ReplaceAll("\n"+strings.Trim(cmd.Example, "\n"), "\n  ", "\n"))
 	}
@@ -138,8 +196,8 @@ func TestReference_CLI(t *testing.T) {
 	var b strings.Builder
 	b.WriteString(ticks(`# CLI reference
 
-This page lists every command of ´holdfast´. ´holdfast COMMAND --help´ shows the same text. For an introduction, see
-[Use the CLI](../use/cli.md).
+These pages describe every command of ´holdfast´. ´holdfast COMMAND --help´ shows the same text. For an introduction, see
+[Use the CLI](../../use/cli.md).
 
 | Topic | Commands |
 |---|---|
@@ -175,10 +233,20 @@ command. A flag overrides its environment variable. Flags that change the meanin
 If no token is set, the CLI uses Consul's ´CONSUL_HTTP_TOKEN´ or ´CONSUL_HTTP_TOKEN_FILE´. Unlike Consul's flags, long flags
 need two dashes. Write ´--´ before arguments that begin with a dash.
 
+## Shared flags
+
+Several commands have these flags. Each command names those that it accepts.
+
+`) + flagTableHead)
+	shared := sharedFlags(root)
+	for _, name := range slices.Sorted(maps.Keys(shared)) {
+		b.WriteString(shared[name])
+	}
+	b.WriteString(ticks(`
 ## Empty values
 
 A flag with an empty value usually comes from an unset shell variable. It causes a warning, or an error in
-[strict mode](../use/cli.md#strict-mode). The following tables list the exceptions.
+[strict mode](../safeguards.md#strict-mode). The following tables list the exceptions.
 `))
 	for _, table := range []struct {
 		intro string
@@ -220,14 +288,14 @@ A flag with an empty value usually comes from an unset shell variable. It causes
 | 1 | A negative result, such as a missing key or a failed ´--cas´, or an invalid command line or request |
 | 2 | No node can serve the request now, or the outcome of a write is unknown |
 
-[´holdfast lock´](#holdfast-lock) exits with the status of the command that it runs, or with 128 plus the number of the
+´holdfast lock´ exits with the status of the command that it runs, or with 128 plus the number of the
 signal that killed that command. It exits with 3 if the lock was lost, with 4 if ´--try´ finds the lock held, with 2 if
 the command succeeded but the cluster was unavailable for the release, and with 1
-after other failures. [´holdfast exec´](#holdfast-exec) also exits with the status of its command, and with 125, 126 or 127
+after other failures. ´holdfast exec´ also exits with the status of its command, and with 125, 126 or 127
 if it cannot start the command.
 
 A failure prints one line on standard error, with the remedy after a semicolon. With ´--json´, it prints
-´{"Error":{"Code":"not_found","Message":"..."}}´ instead. The code is one of the API's [error codes](errors.md), or one of the
+´{"Error":{"Code":"not_found","Message":"..."}}´ instead. The code is one of the API's [error codes](../errors.md), or one of the
 CLI's own: ´unreachable´ (no node responded), ´interrupted´, ´condition_failed´ (a check-and-set or a transaction failed),
 ´cut_off´ (the response ended early), ´invalid_key´, and ´failed´ for everything else.
 
@@ -235,13 +303,25 @@ CLI's own: ´unreachable´ (no node responded), ´interrupted´, ´condition_fai
 	for _, status := range []int{1, cliutil.ExitUnavailable} {
 		b.WriteString(paragraph(fmt.Sprintf("Codes with exit status %d: `%s`.", status, strings.Join(cliutil.Codes(status), "`, `"))))
 	}
+	checkReference(t, "cli/README.md", b.String())
+}
+
+func TestReference_CLICommands(t *testing.T) {
+	root := fullRoot()
+	shared, pages := sharedFlags(root), map[string]string{}
 	for _, g := range groupedCommands(root) {
-		b.WriteString("## " + g.title + "\n\n")
 		for _, top := range g.commands {
-			eachCommand(top, func(cmd *cobra.Command) { b.WriteString(commandReference(cmd)) })
+			page, title := pageOf(top), g.title
+			if top.HasAvailableSubCommands() {
+				title = "The " + top.Name() + " commands"
+			}
+			pages[page] = cmp.Or(pages[page], "# "+title+"\n\nThe [CLI reference](README.md) lists all commands and their exit statuses.\n\n")
+			eachCommand(top, func(cmd *cobra.Command) { pages[page] += commandReference(cmd, shared) })
 		}
 	}
-	checkReference(t, "cli.md", b.String())
+	for page, text := range pages {
+		checkReference(t, "cli/"+page, text)
+	}
 }
 
 func TestReference_AgentSettings(t *testing.T) {
