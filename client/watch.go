@@ -370,7 +370,7 @@ func (w *watcher) rebuiltError(s server, oldest uint64, now string) error {
 	return &Error{
 		Address: s.address, Code: command.ErrCompacted.Code, Oldest: oldest, Rebuilt: true, sentinel: command.ErrCompacted,
 		Message: fmt.Sprintf("%s is not part of this cluster's history: %s", w.position(), now),
-		Hint:    "the cluster was rebuilt or rolled back to a backup, or another site was promoted; restart the watch from the current state",
+		Hint:    "the cluster was rebuilt or reverted to an older state, or another site was promoted; restart the watch from the current state",
 	}
 }
 

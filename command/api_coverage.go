@@ -209,7 +209,7 @@ func (c Coverage) ambiguous(want Selector, choices []choice) error {
 		}
 		texts = append(texts, fmt.Sprintf(format, c[o.interval].Label(), o.Revision, messageTime(o.Time)))
 	}
-	err := ErrNoPointInTime.With("%s matches more than one timeline, because the cluster was rolled back or another site was promoted. The choices are: %s",
+	err := ErrNoPointInTime.With("%s matches more than one timeline, because the cluster was reverted or another site was promoted. The choices are: %s",
 		want.describe(), strings.Join(texts, "; "))
 	err.Hint = "choose a timeline of a backup or journal with --from and --timeline, or a revision of history with --rev"
 	return err

@@ -192,7 +192,7 @@ var (
 
 	// ErrMirrored means that the keys belong to another store, and only the mirror of that store
 	// may change them here. Nothing was written.
-	ErrMirrored = sentinel("mirrored", ClassImpossible, "keys are a read-only mirror", "write to the cluster that owns the keys; holdfast copy mirrors lists the owners")
+	ErrMirrored = sentinel("mirrored", ClassImpossible, "keys are a read-only mirror", "write to the cluster that owns the keys; holdfast copy mirrors lists the sources")
 	// ErrInvalidJob means that a job cannot run as specified. Retrying does not help.
 	ErrInvalidJob = sentinel("invalid_job", ClassImpossible, "job cannot run", "check the existing jobs and mirrors with holdfast copy jobs and holdfast copy mirrors")
 	// ErrJobNotFound means that no job or mirror has the given ID.

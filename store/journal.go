@@ -38,7 +38,7 @@ func (s *State) ChangesAfter(after command.PointInTime) (page []byte, err error)
 	case err != nil:
 		return nil, err
 	case own.Lineage != after.Lineage:
-		return nil, command.ErrCompacted.With("revision %d belongs to a different history, because the cluster was rolled back", after.Revision)
+		return nil, command.ErrCompacted.With("revision %d belongs to a different history, because the cluster was reverted", after.Revision)
 	case m.NextRevision(after.Revision) != after.Revision+1:
 		return nil, command.ErrCompacted.With("revisions jump after revision %d, because another site was promoted or they were advanced", after.Revision)
 	case after.Revision == m.Revision:

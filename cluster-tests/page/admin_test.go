@@ -266,7 +266,7 @@ func TestAdmin_BackupSnapshotsAndJobsWithoutACLs(t *testing.T) {
 	snapshot := p.downloads("Download", "holdfast-*.snap")
 	c.put("app/a", "changed", "app/new", "4")
 	p.clicks("Restore a snapshot…").uploads("cut.snap", snapshot[:len(snapshot)/2]).clicks("Show the changes").finds(`document.querySelector("dialog .notice.bad")`)
-	p.uploads("whole.snap", snapshot).clicks("Show the changes").sees("app/a roll back", "app/new delete").inspectsAll("restore")
+	p.uploads("whole.snap", snapshot).clicks("Show the changes").sees("app/a change back", "app/new delete").inspectsAll("restore")
 	p.types("To confirm, type replace everything", "yes").misses("mismatch:").clicks("Restore").finds(`document.querySelector("dialog :invalid")`)
 	c.has("app/a", "changed")
 	p.types("To confirm, type replace everything", "replace everything").saves("Restore").sees("Restored whole.snap")

@@ -173,8 +173,8 @@ func keysAtEdge(c cluster, relay string) {
 
 	p.opens("edit/shops/shop-1/hours").types("Value", "9 to 20").clicks("Review and save", "Save").sees("Edit value")
 	c.at("n1").has("shops/shop-1/hours", "9 to 20")
-	p.clicks("Delete…", "Delete 1 key", "Undo").sees("Rolled back 1 key", "9 to 20").clicks("Dismiss").inspects("edge")
-	p.clicks("Point in time…").types("Revision", fmt.Sprint(c.revision("shops/shop-1/hours"))).clicks("Show").sees("To compare or roll back a folder", "9 to 20")
+	p.clicks("Delete…", "Delete 1 key", "Undo").sees("Restored 1 key", "9 to 20").clicks("Dismiss").inspects("edge")
+	p.clicks("Point in time…").types("Revision", fmt.Sprint(c.revision("shops/shop-1/hours"))).clicks("Show").sees("To compare or restore a folder", "9 to 20")
 	p.opens("keys/config/").sees("2 keys").clicks("Delete…").sees("undo this at a voter or a learner")
 }
 

@@ -153,7 +153,7 @@ func past(c cluster) {
 
 	moment := time.Now().Truncate(time.Second).Add(time.Second) // the form accepts only whole seconds
 	p.finds(fmt.Sprint("Date.now() > ", moment.Add(time.Second).UnixMilli()))
-	p.clicks(fmt.Sprint("Roll back to revision ", versions[2].Index), "Save")
+	p.clicks(fmt.Sprint("Restore revision ", versions[2].Index), "Save")
 	c.has("past/k", "one")
 
 	p.opens("changes/past/").sees("changed past/k one")
@@ -163,8 +163,8 @@ func past(c cluster) {
 	p.types("Author, address or reason", "releaser").clicks("Filter").misses("past/k").sees("past/new")
 
 	p.opens("keys/past/").clicks("Point in time…").chooses("Date and time (your time zone)", moment.In(local).Format("2006-01-02T15:04:05")).clicks("Show")
-	p.sees("k three").misses("fresh").clicks("Roll back to this revision…").sees("past/new")
-	p.clicks("Also undo changes made by others", "Roll back").sees("1 key ·")
+	p.sees("k three").misses("fresh").clicks("Restore this revision…").sees("past/new")
+	p.clicks("Also undo changes made by others", "Restore").sees("1 key ·")
 	c.has("past/k", "three", "past/new", missing)
 }
 

@@ -64,7 +64,7 @@ func TestEveryView(t *testing.T) {
 
 	var versions []struct{ Index uint64 }
 	c.decode(&versions, "GET", "history/shop/catalog/database", "")
-	p.opens(fmt.Sprint("keys/shop/?rev=", versions[0].Index)).clicks("Roll back to this revision…").sees("shop/search/replicas restore").inspects("back").clicks("Cancel")
+	p.opens(fmt.Sprint("keys/shop/?rev=", versions[0].Index)).clicks("Restore this revision…").sees("shop/search/replicas restore").inspects("back").clicks("Cancel")
 
 	p.opens("jobs/").sees("No backup is configured", "No journals", "No jobs")
 	c.run("backup", "set", "--to", filepath.Join(c.dir, "backup"))

@@ -75,7 +75,7 @@ func TestDiskRollback_OfAllNodesRequiresRebuild(t *testing.T) {
 	for _, n := range c.Nodes[:2] {
 		c.Wait(30*time.Second, n.Name+" names the way out", func() bool {
 			ok, why := n.Ready()
-			return !ok && strings.Contains(why, "older than what peers have seen") && strings.Contains(why, "if the disks of all voters were rolled back, see docs/recover/special-cases.md")
+			return !ok && strings.Contains(why, "older than what peers have seen") && strings.Contains(why, "if the disks of all voters were reverted, see docs/recover/special-cases.md")
 		})
 	}
 	if !last.Running() {

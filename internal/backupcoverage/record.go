@@ -46,7 +46,7 @@ type BackupMove struct {
 
 // DescribeUnrecordedMove explains an entry of Backup.UnrecordedMoves.
 func DescribeUnrecordedMove(location string) string {
-	return location + " does not record yet that the backup has left it, so a rollback, a site promotion or a rebuild would take it for complete"
+	return location + " does not record yet that the backup has left it, so a disk revert, a site promotion or a rebuild would take it for complete"
 }
 
 // ReadCoverageRecord returns the record in a setting and the revision of its last change. It

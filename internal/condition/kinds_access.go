@@ -20,17 +20,17 @@ var (
 	})
 	ACLModeLost = declare(Kind{
 		Code: "acl_mode_lost", Severity: command.SeverityCritical, Area: "access",
-		Summary: "a promotion or a rollback has lost the ACL mode",
+		Summary: "a promotion or a disk revert has lost the ACL mode",
 		Remedy:  command.LostModeRemedy,
 	})
 	SecurityChangesLost = declare(Kind{
 		Code: "security_changes_lost", Severity: command.SeverityCritical, Area: "access", Private: true,
-		Summary: "a promotion or a rollback may have undone the deletion or a change of security settings",
+		Summary: "a promotion or a disk revert may have undone the deletion or a change of security settings",
 		Remedy:  command.LostSecurityRemedy,
 	})
 	SitePolicyLost = declare(Kind{
 		Code: "site_policy_lost", Severity: command.SeverityWarning, Area: "access",
-		Summary: "a promotion or a rollback has lost a narrower policy of the site, whose edges keep their narrower prefixes",
+		Summary: "a promotion or a disk revert has lost a narrower policy of the site, whose edges keep their narrower prefixes",
 		Remedy:  command.LostSubsetRemedy,
 	})
 	SiteWithoutKeys = declare(Kind{

@@ -67,7 +67,7 @@ var (
 	})
 	WritesUnrecovered = declare(Kind{
 		Code: "writes_unrecovered", Severity: command.SeverityWarning, Area: "backups", Private: true,
-		Summary: "the backup or journal has writes that the cluster lost in a rollback or a site promotion",
+		Summary: "the backup or journal has writes that the cluster lost in a disk revert or a site promotion",
 		Remedy:  "run holdfast recover, and repeat the changes of settings, such as revocations, that it names; to give up the rest, run holdfast recover --dismiss",
 	})
 )

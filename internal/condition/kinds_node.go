@@ -113,7 +113,7 @@ var (
 	ReplicaDiverged = ofNode(Kind{
 		Code: "replica_diverged", Severity: command.SeverityCritical, Area: "copies", Alert: "HoldfastCopyWrong", For: time.Minute,
 		Summary: "the node's replica differs from the leader's",
-		Remedy:  "wait for the node to repair itself with a full state transfer; unless the voters were rolled back, keep its log and report the bug",
+		Remedy:  "wait for the node to repair itself with a full state transfer; unless the voters' disks were reverted, keep its log and report the bug",
 	})
 	ReplicaCorrupt = ofNode(Kind{
 		Code: "replica_corrupt", Severity: command.SeverityCritical, Area: "copies", Alert: "HoldfastCopyWrong", For: time.Minute,

@@ -10,7 +10,7 @@ import { state } from "../kit/state.js";
 import { send } from "./records.js";
 
 const stepsShown = 100;
-const effects = { create: ["restore", "good"], revert: ["roll back", "info"], delete: ["delete", "bad"] };
+const effects = { create: ["restore", "good"], revert: ["change back", "info"], delete: ["delete", "bad"] };
 
 /** verify checks a file's gzip checksum and length, because a proxy can make an interrupted response look complete. */
 async function verify(blob) {
@@ -84,7 +84,7 @@ export async function restoreSnapshot() {
     wide: true,
     plan,
     content: [
-      facts({ "Keys restored": number(Created), "Keys rolled back": number(Reverted), "Keys deleted": number(Deleted) }),
+      facts({ "Keys restored": number(Created), "Keys changed back": number(Reverted), "Keys deleted": number(Deleted) }),
       steps.length > 0 && h("div.preview", table("Changes", ["Key", ["Change", "tight"]], steps.map((step) => [name(step.Key), badge(...effects[step.Action])]))),
       Created + Reverted + Deleted > steps.length && h("p.muted", `The first ${steps.length} changes are shown.`),
       notice("bad", "All history is discarded, and so are writes made since this comparison.", "The restore can be undone only from a backup, a journal or another snapshot."),

@@ -14,7 +14,7 @@ const stepsShown = 200;
 const tellEvery = 1000; // keys between progress updates
 const tries = 5;
 const byOthers = "changed by others";
-const effects = { create: ["restore", "good"], revert: ["roll back", "info"], delete: ["delete", "bad"] };
+const effects = { create: ["restore", "good"], revert: ["change back", "info"], delete: ["delete", "bad"] };
 
 /**
  * undo calls /v1/undo. It returns the first steps, the number of keys for each action, and the number of keys skipped
@@ -71,7 +71,7 @@ async function undeleteKey(key, revision, reason) {
 }
 
 function report({ keys, left }) {
-  const done = `Rolled back ${plural(keys - left, "key")}`;
+  const done = `Restored ${plural(keys - left, "key")}`;
   toast(left ? notice("warn", `${done}.`, `Skipped keys that are locked or were changed by others: ${plural(left, "key")}.`) : done);
 }
 
@@ -155,9 +155,9 @@ export async function goBack(prefix, rev, writable, viewEnds) {
       stepTable(plan.steps),
       offered && plan.ofOthers > 0 && h("label", h("input", { type: "checkbox", name: "force", value: "true" }), " ",
         h("span", "Also undo changes made by others"), ` (${plural(plan.ofOthers, "key")}, otherwise skipped)`),
-      offered && reasonField(`roll back to revision ${rev}`),
+      offered && reasonField(`restore revision ${rev}`),
     ],
-    choices: offered ? [{ label: "Roll back", kind: "danger", run }] : [],
+    choices: offered ? [{ label: "Restore", kind: "danger", run }] : [],
     cancel: offered ? "Cancel" : "Close",
   });
   if (!done) return;

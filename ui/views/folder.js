@@ -58,8 +58,8 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
         ]),
       mirrored(shown.mirror),
       rev && notice("info", ["Showing this folder as of ", at && [moment(at), ", "], `revision ${number(rev)}.`], h("a", { href: link("keys", prefix) }, "Show the current state"),
-        state.edge && ". To compare or roll back a folder, open the web UI of a voter or a learner."));
-    render(tools, rev ? !state.edge && button(mayAll ? "Roll back to this revision…" : "Compare with the current state", async () => (await action("undo")).goBack(prefix, rev, mayAll, signal), { kind: "primary" }) : changers());
+        state.edge && ". To compare or restore a folder, open the web UI of a voter or a learner."));
+    render(tools, rev ? !state.edge && button(mayAll ? "Restore this revision…" : "Compare with the current state", async () => (await action("undo")).goBack(prefix, rev, mayAll, signal), { kind: "primary" }) : changers());
     render(list, entries.length ? rows() : nothing(), pager());
   }
 

@@ -56,7 +56,7 @@ export default async function showHistory({ root, key, query, signal, live }) {
   async function putBack({ Index, KV }) {
     const base = await getKey(key);
     const warning = !base && KV.Session && notice("warn", "The key may have ended with its session.", "Saving it again makes it permanent.");
-    const outcome = await save({ key, base, bytes: fromBase64(KV.Value), flags: KV.Flags, ttl: KV.TTL, warning, reason: `roll back to revision ${Index}` });
+    const outcome = await save({ key, base, bytes: fromBase64(KV.Value), flags: KV.Flags, ttl: KV.TTL, warning, reason: `restore revision ${Index}` });
     if (outcome && !outcome.done) go(link("edit", key));
   }
 
@@ -68,7 +68,7 @@ export default async function showHistory({ root, key, query, signal, live }) {
       h("a.item", { href: link("key", key, { rev: c.Index }) }, moment(c.Time, "unknown time")),
       [number(c.Index), " ", c.Op === "delete" ? badge("deleted", "bad") : i === 0 && badge("current", "good")],
       author(c.Author) || "–", c.Author?.Address ?? "–", c.Author?.Reason,
-      i > 0 && c.Op !== "delete" && button("Roll back…", () => putBack(c), { "aria-label": `Roll back to revision ${c.Index}` }),
+      i > 0 && c.Op !== "delete" && button("Restore…", () => putBack(c), { "aria-label": `Restore revision ${c.Index}` }),
     ]));
   }
 }

@@ -96,7 +96,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 	}
 	page, err := s.state.ChangesAfter(after)
 	if errors.Is(err, command.ErrRevisionNotReached) {
-		err = command.ErrCompacted.With("the cluster was rolled back to before revision %d", after.Revision)
+		err = command.ErrCompacted.With("the cluster was reverted to before revision %d", after.Revision)
 	}
 	return page, err
 }

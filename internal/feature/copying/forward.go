@@ -99,7 +99,7 @@ func (a *api) checkNeedsNoJournal(x *http.Exchange, c command.Command, rejection
 func (a *api) writeAtOwner(x *http.Exchange, m *command.Mirror, w *forwardedWrite, once string) error {
 	link, err := a.ownerLink(m.Owner)
 	if err != nil {
-		return http.Reworded(command.ErrMirrored, "the key is mirrored, and the write was not forwarded to its owner: "+err.Error())
+		return http.Reworded(command.ErrMirrored, "the key is mirrored, and the write was not forwarded to its source: "+err.Error())
 	}
 	ctx, cancel := context.WithTimeout(x.Context(), forwardTimeout)
 	defer cancel()
@@ -117,7 +117,7 @@ func (a *api) writeAtOwner(x *http.Exchange, m *command.Mirror, w *forwardedWrit
 			return err
 		}
 	}
-	return http.Reworded(command.ErrOutcomeUnknown, "the write was forwarded to the key's owner, and may or may not have happened: "+err.Error())
+	return http.Reworded(command.ErrOutcomeUnknown, "the write was forwarded to the mirror's source, and may or may not have happened: "+err.Error())
 }
 
 // maxOwnerLinks limits the size of the ownerLinks cache. Without a limit, the cache would keep a

@@ -181,11 +181,11 @@ func (pe *Peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 		if pe.mayReject(peer.ID) {
 			seen.WentBack = why
 			if err := pe.logs.SetPeer(peer.ID, seen); err != nil {
-				pe.Log.Warn("cannot record that a peer's data directory was rolled back", "peer", peer.Name, "error", err)
+				pe.Log.Warn("cannot record that a peer's data directory was reverted to an older state", "peer", peer.Name, "error", err)
 			}
 			return false, command.ErrWentBack.With("%s", why)
 		}
-		pe.Log.Warn("a voter's data directory was rolled back; the other voters decide whether to accept it", "because", why)
+		pe.Log.Warn("a voter's data directory was reverted to an older state; the other voters decide whether to accept it", "because", why)
 		now.LastIndex = peer.Applied
 	}
 	if err := pe.logs.SetPeer(peer.ID, now); err != nil {

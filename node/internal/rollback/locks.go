@@ -92,7 +92,7 @@ func (rb *Detector) CoverSilentJournals(clock *core.ClusterTime) {
 		return true
 	})
 	if err == nil && len(silent) > 0 { // after an error, Awaited remains and the caller tries again
-		rb.Log.Warn("required journals have not reported since the rollback or site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast backup journal recover")
+		rb.Log.Warn("required journals have not reported since the disk revert or site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast backup journal recover")
 	}
 	if err == nil && len(emptied) > 0 {
 		rb.Log.Warn(command.UnknownLocks, "journals-without-earlier-files", emptied, "remedy", command.UnknownLocksRemedy)
@@ -139,7 +139,7 @@ type lockCover struct {
 	pause   *command.LockPause
 	now     command.Stamp
 	jump    uint64 // the first revision after the last recovery
-	resumed uint64 // the revision to which the cluster was rolled back, or 0 if that is unknown
+	resumed uint64 // the revision to which the cluster was reverted, or 0 if that is unknown
 
 	changed, unknown    bool
 	withheld, uncovered []string

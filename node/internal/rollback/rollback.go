@@ -158,7 +158,7 @@ func (rb *Detector) jumpPast(w command.Witness) error {
 	}
 	log := rb.Log.With("witness", w.Name[:min(len(w.Name), 128)], "witness-revision", w.Revision, "revision", from)
 	if rb.jumps == maxJumps || rb.jumps < maxJumps && after < w.Revision {
-		log.Error("a witness of a rollback exceeds the limits for automatic jumps; if the voters' disks were rolled back, run holdfast operator advance-revision --after-rev with its revision")
+		log.Error("a witness of lost revisions exceeds the limits for automatic jumps; if the voters' disks were reverted, run holdfast operator advance-revision --after-rev with its revision")
 	}
 	if rb.jumps >= maxJumps {
 		rb.jumps = maxJumps + 1 // log only once
@@ -170,7 +170,7 @@ func (rb *Detector) jumpPast(w command.Witness) error {
 		return err
 	}
 	rb.jumps++
-	log.Warn("the cluster has lost revisions, as after a rollback of all voters' disks; advanced the revision and paused locks", "new-revision", res.Revision)
+	log.Warn("the cluster has lost revisions, as when all voters' disks are reverted; advanced the revision and paused locks", "new-revision", res.Revision)
 	log.Warn("a lost lock can get a second holder when the pause ends, if its session has no TTL or a longer one than the pause, and no learner, edge, backup or journal reports it", "remedy", core.EndlessSessionsRemedy)
 	return nil
 }

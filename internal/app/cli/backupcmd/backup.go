@@ -265,7 +265,7 @@ NAME is "history", "backup" or the name of a journal. Without NAME, all losses
 are acknowledged. The command lists the losses that it acknowledges.
 
 It also clears the warning of "holdfast doctor" about writes that only the
-backup or a journal has after a rollback or a site promotion, and ends the
+backup or a journal has after a disk revert or a site promotion, and ends the
 attempts to record a move of the backup at a location that is gone.`,
 		Example: `  holdfast backup acknowledge
   holdfast backup acknowledge history`,

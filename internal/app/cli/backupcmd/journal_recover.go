@@ -44,7 +44,7 @@ command names them, and pauses locks until their holders have had time to stop.
 
 "holdfast recover" does the same for the backup and all sites at once.
 
-After a cluster's disks were rolled back, specify the abandoned timeline with
+After a cluster's disks were reverted, specify the abandoned timeline with
 --timeline.
 
 Exit status: 0 if everything is recovered, 1 if conflicts remain or the request

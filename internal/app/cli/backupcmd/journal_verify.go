@@ -139,7 +139,7 @@ func TimelineNotes(c command.Coverage) (notes []string) {
 			notes = append(notes, fmt.Sprintf("revisions %d to %d of timeline %d did not reach the new home site; holdfast backup journal recover adds them to the promoted cluster, but not to a rebuilt one, "+
 				"where holdfast restore --timeline %[3]d --prefix PREFIX --from LOCATION can reset a prefix to the end of that timeline", next.Follows+1, was.Last.Revision, was.Timeline))
 		case next.Follows < was.Last.Revision:
-			notes = append(notes, fmt.Sprintf("the cluster was rolled back after timeline %d, which has changes that timeline %d lacks", was.Timeline, next.Timeline))
+			notes = append(notes, fmt.Sprintf("the cluster was reverted after timeline %d, which has changes that timeline %d lacks", was.Timeline, next.Timeline))
 		}
 	}
 	return notes

@@ -57,7 +57,7 @@ var adviceByCode = map[string]string{
 	"key_exists":             "choose another target, or add --overwrite",
 	"key_locked":             "stop the lock's holder, or end its session with holdfast session destroy; holdfast session list shows the sessions",
 	"method_not_allowed":     "check that the node's version supports this command; holdfast nodes shows the versions",
-	"mirrored":               "write to the cluster that owns the keys; holdfast copy mirrors shows the owner",
+	"mirrored":               "write to the cluster that owns the keys; holdfast copy mirrors shows the source",
 	"name_in_use":            "choose a different name with --node",
 	"no_datacenter":          "use the datacenter name that the nodes were started with",
 	"lock_unconfirmed":       "do not repeat the writes; acquire the lock again before you rely on it",

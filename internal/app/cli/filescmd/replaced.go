@@ -91,7 +91,7 @@ func (e pruneError) Unwrap() error { return e.error }
 func (f *follower) reviewFirstWrite(v version) error {
 	if i := slices.IndexFunc(f.layers, (*layer).isCopying); i >= 0 {
 		cause := fmt.Sprintf("a mirror has not copied all keys under %q", f.layers[i].prefix)
-		if err := needFlag(f.cmd, "partial", cause, "wait until it is in sync, read from the mirror's owner"); err != nil {
+		if err := needFlag(f.cmd, "partial", cause, "wait until it is in sync, read from the mirror's source"); err != nil {
 			return err
 		}
 	}

@@ -182,7 +182,7 @@ func newJobsResume() *cobra.Command {
 give it new credentials or CA certificates for the other store.`
 	cmd.PreRunE = dropEmptyJobFlags
 	side.add(cmd, "remote")
-	cmd.Flags().StringVar(&ownerCA, "owner-ca-file", "", "`file` with the owner's new CA certificates, for a mirror that forwards writes")
+	cmd.Flags().StringVar(&ownerCA, "owner-ca-file", "", "`file` with the source's new CA certificates, for a mirror that forwards writes")
 	cliutil.IgnoreFlags(cmd, "force")
 	return cmd
 }

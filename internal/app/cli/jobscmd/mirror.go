@@ -80,9 +80,9 @@ lag.
 	fs := cmd.Flags()
 	fs.StringArrayVar(&to, "to", nil, "`store` to mirror this cluster's keys to")
 	fs.StringArrayVar(&from, "from", nil, "`store` to mirror keys from")
-	fs.BoolVar(&f.spec.Forward, "forward", false, "make the target forward plain puts and deletes to the owner instead of rejecting them")
-	fs.StringVar(&owner, "owner", "", "address at which the target and its clients reach the owner (default: --from, or the voters' advertised addresses)")
-	fs.StringVar(&ownerCA, "owner-ca-file", "", "file with the owner's CA certificates, for --forward")
+	fs.BoolVar(&f.spec.Forward, "forward", false, "make the target forward plain puts and deletes to the source instead of rejecting them")
+	fs.StringVar(&owner, "owner", "", "address at which the target and its clients reach the source (default: --from, or the voters' advertised addresses)")
+	fs.StringVar(&ownerCA, "owner-ca-file", "", "file with the source's CA certificates, for --forward")
 	return cmd
 }
 
@@ -136,9 +136,9 @@ func newMirrorsRelease() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "release ID",
-		Short: "Make a mirrored prefix writable after its owner is lost",
+		Short: "Make a mirrored prefix writable after its source is lost",
 		Long: `Make a mirror's keys writable in this cluster in their current state, without
-contacting the cluster that owns them. If the owner comes back, its mirror job
+contacting the cluster that owns them. If that cluster comes back, its mirror job
 fails and writes nothing more.`,
 		Example: `  holdfast copy mirrors release east-to-home`,
 		Args:    cliutil.Args(1, 1),

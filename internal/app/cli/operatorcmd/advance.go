@@ -11,10 +11,10 @@ import (
 func newAdvanceRevision() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "advance-revision",
-		Short: "Move revisions and fencing tokens forward after a rollback",
+		Short: "Move revisions and fencing tokens forward after disks were reverted",
 		Long: `Skip at least a billion revisions, to a number that grows with the clock, so
 that the cluster does not repeat the fencing tokens that it issued before the
-disks of all voters were rolled back. The leader also skips revisions by itself
+disks of all voters were reverted. The leader also skips revisions by itself
 if a learner, edge, backup or journal reveals the rollback.
 
 Keys and history are kept. Sessions with a TTL can no longer be renewed, so

@@ -15,7 +15,7 @@ func newLostSecurity() *cobra.Command {
 		Use:   "lost-security",
 		Short: "List the security changes that a recovery has lost",
 		Long: `List the ACL records, lockouts, join tokens, site policies and labels of which
-a learner or an edge had another version before a promotion or a rollback. A
+a learner or an edge had another version before a promotion or a disk revert. A
 listed token may have been deleted, and is valid again. Repeat the changes,
 and then acknowledge the list. Until then, holdfast doctor fails.
 
@@ -39,7 +39,7 @@ A site that was read-only stays so until you set that again or acknowledge.`,
 			return conn.Line(cmd, lost, "no lost security changes are listed")
 		}
 		limits := "--acknowledge lifts the kept write limits of: "
-		text := "a promotion or a rollback may have lost changes of:"
+		text := "a promotion or a disk revert may have lost changes of:"
 		if acknowledge {
 			text, limits = "acknowledged the lost changes of:", "lifted the kept write limits of: "
 		}

@@ -345,6 +345,6 @@ func (f *undoFlags) findUnrecovered(cmd *cobra.Command, info snapfile.Info) erro
 	for _, l := range lost {
 		names = append(names, fmt.Sprintf("%s up to revision %d", l.Label(), l.Last.Revision))
 	}
-	hazard := "the restored data lacks writes that were lost in a rollback or a site promotion and not recovered; they are in " + cliutil.Some(names, cliutil.NamesShown)
+	hazard := "the restored data lacks writes that were lost in a disk revert or a site promotion and not recovered; they are in " + cliutil.Some(names, cliutil.NamesShown)
 	return f.rebuildOmitsWrites(cmd, info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast backup journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow mismatch --key KEY", info.Revision, lost[0].Timeline))
 }

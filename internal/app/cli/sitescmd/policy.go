@@ -347,7 +347,7 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 	lost, _, _ := c.LostSecurity(cmd.Context(), client.Stale()) // edges and older nodes have no such list
 	every := "every site"
 	if limited := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lost.KeyLimited, lost.WriteLimited)))); len(limited) > 0 {
-		cliutil.Warner(cmd)("stricter limits from before a promotion or a rollback still apply to " + cliutil.Some(limited, cliutil.SitesShown) + "; see holdfast doctor")
+		cliutil.Warner(cmd)("stricter limits from before a promotion or a disk revert still apply to " + cliutil.Some(limited, cliutil.SitesShown) + "; see holdfast doctor")
 		every = "every other site"
 	}
 	if len(all) == 0 {

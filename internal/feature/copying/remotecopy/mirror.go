@@ -259,7 +259,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	own := m.toInfo.Mirrors[i]
 	if !slices.Equal(own.Cursor, m.stored) {
 		if own.Cursor == nil && m.cursor.At.Revision != 0 {
-			m.requestResync("the target was interrupted or rolled back, and may have lost writes")
+			m.requestResync("the target was interrupted or reverted, and may have lost writes")
 		}
 		m.adopt(own.Cursor)
 	}

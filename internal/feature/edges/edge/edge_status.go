@@ -94,7 +94,7 @@ func (e *Edge) LastContact() (since time.Duration, ok bool) {
 }
 
 // rolledBackReason describes an edge while Edge.rolledBack is set.
-const rolledBackReason = "this edge serves changes that the cluster lost in a rollback or a site promotion, until it has synchronized"
+const rolledBackReason = "this edge serves changes that the cluster lost in a disk revert or a site promotion, until it has synchronized"
 
 // cannotRecordReason describes an edge whose disk does not even take revocations.
 const cannotRecordReason = "this edge cannot record revocations, so after a restart it may serve a withdrawn prefix and " + command.MayAcceptDeletedToken

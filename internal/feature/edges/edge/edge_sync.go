@@ -87,7 +87,7 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 		}
 	}
 	if p.Lost {
-		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a rollback; replacing them", "revision", old.Head.Revision, "cluster-revision", target.Revision)
+		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a disk revert; replacing them", "revision", old.Head.Revision, "cluster-revision", target.Revision)
 	}
 	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: lost, lostAfter: p.LostAfter}
 	// A repair compares history too, because most of the history that the edge has is right.

@@ -82,7 +82,7 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 	}
 	gain, from := siterules.SiteGain(site, was, is), describePolicy(was, site)
 	if !old.Includes(next.Intersect(was.Subset(site))) {
-		gain, from = "hold more keys", "the narrower prefixes that its edges have kept since a promotion or a rollback"
+		gain, from = "hold more keys", "the narrower prefixes that its edges have kept since a promotion or a disk revert"
 		m.undoesNarrowing = true
 	}
 	if gain == "" {

@@ -57,7 +57,7 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 	}
 	switch {
 	case r.Timeline == 0 && (len(forks) == 0 || f.opt.After > 0):
-		return nil, problem.New("if the disks were rolled back, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.name, coverage.Describe())
+		return nil, problem.New("if the disks were reverted, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.name, coverage.Describe())
 	case len(forks) == 0:
 		selected := slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment })
 		if lost, err = rollbackForks(ctx, c, r, selected); err != nil {

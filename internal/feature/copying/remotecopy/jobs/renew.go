@@ -34,7 +34,7 @@ func (m *Manager) renew(ctx context.Context, r *record, renewed []command.JobRen
 		return command.ErrInvalidJob.With("got %d sets of credentials, but the job uses %d other stores", len(renewed), others)
 	}
 	if ca := renewed[0].OwnerCA; ca != "" && !r.Spec.Forward {
-		return command.ErrInvalidJob.With("only a mirror that forwards writes uses the owner's CA")
+		return command.ErrInvalidJob.With("only a mirror that forwards writes uses the source's CA")
 	} else if ca != "" {
 		r.Spec.Owner.CA = ca
 	}
