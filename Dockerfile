@@ -19,11 +19,10 @@ ARG GO_VERSION=1.26
 # Settings that both images share. They have no shell. The one binary is the server, the command line (`docker
 # exec NAME holdfast status`) and the health check.
 FROM scratch AS base
-# The data directory is only a default, which any data-dir setting replaces. The two addresses override a
-# configuration file, so change them with flags or variables.
+# HOLDFAST_CONTAINER makes a node listen on all interfaces, and lets the health check reach it without a
+# client port. See docs/operate/containers.md.
 ENV HOLDFAST_DEFAULT_DATA_DIR=/data \
-    HOLDFAST_HTTP=0.0.0.0:8500 \
-    HOLDFAST_RAFT=0.0.0.0:8300
+    HOLDFAST_CONTAINER=1
 EXPOSE 8500 8300
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=2s --timeout=3s --start-period=20s --retries=5 \

@@ -121,11 +121,23 @@ func (d *ComposeCluster) down() []string {
 	return append(slices.Clone(d.compose), "down", "-v", "--timeout", "15")
 }
 
+// Compose runs a Compose command on the cluster's files.
+func (d *ComposeCluster) Compose(args ...string) {
+	d.T.Helper()
+	d.Must(slices.Concat(d.compose, args)...)
+}
+
 // Up starts all containers and waits until they are healthy.
 func (d *ComposeCluster) Up() {
 	d.T.Helper()
-	d.Must(append(slices.Clone(d.compose), "up", "-d", "--no-build")...)
-	for _, n := range d.Nodes {
+	d.Compose("up", "-d", "--no-build")
+	d.WaitHealthy(d.Nodes...)
+}
+
+// WaitHealthy waits until the nodes' containers pass their health checks.
+func (d *ComposeCluster) WaitHealthy(nodes ...*Node) {
+	d.T.Helper()
+	for _, n := range nodes {
 		d.Wait(90*time.Second, n.Name+" is healthy", func() bool {
 			health, err := d.Run("docker", "inspect", "-f", "{{.State.Health.Status}}", d.Container(n))
 			return err == nil && health == "healthy"

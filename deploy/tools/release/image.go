@@ -55,7 +55,7 @@ func (r *release) writeImage(to, goarch string, program []byte) error {
 		OS: "linux", Architecture: goarch, Created: v1.Time{Time: r.date}, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Entrypoint: []string{"/bin/holdfast"}, Cmd: []string{"agent"}, User: fmt.Sprintf("%d:%[1]d", nonRoot), StopSignal: "SIGTERM",
-			Env:          []string{"PATH=/bin", "HOLDFAST_DEFAULT_DATA_DIR=/data", "HOLDFAST_HTTP=0.0.0.0:8500", "HOLDFAST_RAFT=0.0.0.0:8300"},
+			Env:          []string{"PATH=/bin", "HOLDFAST_DEFAULT_DATA_DIR=/data", "HOLDFAST_CONTAINER=1"},
 			ExposedPorts: map[string]struct{}{"8500/tcp": {}, "8300/tcp": {}},
 			Volumes:      map[string]struct{}{"/data": {}},
 			Healthcheck: &v1.HealthConfig{

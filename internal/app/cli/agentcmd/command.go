@@ -151,6 +151,7 @@ override variables, and variables override the file.`,
       --join 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			f.chooseAddresses(cmd)
 			ignored := f.chooseDataDir(cmd)
 			cfg, err := f.check()
 			cfg.ignoredDataDir = ignored

@@ -41,9 +41,23 @@ func valueRoom(maxValue int) int64 {
 	return valueCopies * max(int64(maxValue)-command.DefaultMaxValue, 0)
 }
 
-// limitMemory tunes the garbage collector once a second until ctx is cancelled. GOMEMLIMIT and GOGC
-// in the environment take precedence.
-func limitMemory(ctx context.Context, maxValue int) {
+// cgroupMemoryPercent is the share of a cgroup's memory limit that the Go runtime may use. The rest is
+// for socket buffers, the binary and the page cache of the data files.
+const cgroupMemoryPercent = 75
+
+// memoryCeiling returns the highest soft memory limit that fits the limit of the node's container or
+// service. There is no ceiling if that limit is not set or cannot be read.
+func memoryCeiling(cgroupLimit func() (uint64, error)) int64 {
+	limit, err := cgroupLimit()
+	if err != nil {
+		return math.MaxInt64
+	}
+	return int64(min(limit/100*cgroupMemoryPercent, math.MaxInt64))
+}
+
+// limitMemory tunes the garbage collector once a second until ctx is cancelled. The soft memory limit
+// never exceeds ceiling. GOMEMLIMIT and GOGC in the environment take precedence.
+func limitMemory(ctx context.Context, maxValue int, ceiling int64) {
 	goal := memoryGoal + valueRoom(maxValue)
 	limit, percent := debug.SetMemoryLimit, debug.SetGCPercent
 	if os.Getenv("GOMEMLIMIT") != "" {
@@ -52,7 +66,7 @@ func limitMemory(ctx context.Context, maxValue int) {
 	if os.Getenv("GOGC") != "" {
 		percent = func(n int) int { return n }
 	}
-	limit(goal)
+	limit(min(goal, ceiling))
 	go func() {
 		defer limit(math.MaxInt64)
 		defer percent(100)
@@ -65,7 +79,7 @@ func limitMemory(ctx context.Context, maxValue int) {
 			metrics.Read(samples)
 			live, stacks := samples[0].Value.Uint64(), samples[1].Value.Uint64()
 			if want := memoryLimit(goal, live, stacks, samples[3].Value.Uint64()); want != lastLimit {
-				limit(want)
+				limit(min(want, ceiling))
 				lastLimit = want
 			}
 			if want := garbagePercent(live); want != lastPercent {
@@ -83,8 +97,11 @@ func limitMemory(ctx context.Context, maxValue int) {
 // counts for more than speed.
 const edgeGarbagePercent = 33
 
-// saveMemory tunes the garbage collector for an edge, unless GOGC is set in the environment.
-func saveMemory() {
+// saveMemory tunes the garbage collector for an edge. GOMEMLIMIT and GOGC in the environment take precedence.
+func saveMemory(ceiling int64) {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(ceiling)
+	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(edgeGarbagePercent)
 	}

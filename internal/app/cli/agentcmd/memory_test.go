@@ -1,7 +1,13 @@
 package agentcmd
 
 import (
+	"errors"
+	"math"
+	"runtime"
+	"runtime/debug"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -56,4 +62,43 @@ func TestGarbagePercent_AllowsMinimumGarbage(t *testing.T) {
 			t.Errorf("%d MiB in use: %d MiB of garbage", live>>20, garbage>>20)
 		}
 	}
+}
+
+func TestMemoryCeiling_IsAbsentWithoutACgroupLimit(t *testing.T) {
+	if got := memoryCeiling(func() (uint64, error) { return 0, errors.ErrUnsupported }); got != math.MaxInt64 {
+		t.Errorf("the ceiling is %d", got)
+	}
+}
+
+func TestLimitMemory_GrowsOnlyUpToTheCeiling(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	synctest.Test(t, func(t *testing.T) {
+		const ceiling = memoryGoal + 1<<20
+		limitMemory(t.Context(), command.DefaultMaxValue, ceiling)
+		live := make([]byte, memoryGoal)
+		runtime.GC()
+		<-time.After(2 * time.Second) // virtual time
+		if got := debug.SetMemoryLimit(-1); got != ceiling {
+			t.Errorf("the limit is %d, want %d", got, ceiling)
+		}
+		runtime.KeepAlive(live)
+	})
+}
+
+func TestMemoryCeiling_LeavesRoomInASmallContainer(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	t.Setenv("GOGC", "100")
+	const container = 128 << 20
+	ceiling := memoryCeiling(func() (uint64, error) { return container, nil })
+	synctest.Test(t, func(t *testing.T) {
+		for role, tune := range map[string]func(){
+			"member": func() { limitMemory(t.Context(), maxMaxValue, ceiling) },
+			"edge":   func() { saveMemory(ceiling) },
+		} {
+			tune()
+			if got := debug.SetMemoryLimit(math.MaxInt64); got < container/2 || got > container*9/10 {
+				t.Errorf("%s: the limit is %d MiB", role, got>>20)
+			}
+		}
+	})
 }

@@ -2,14 +2,18 @@ package agentcmd
 
 import (
 	"context"
+	"net"
 	"os"
 	"os/signal"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/app/agent"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/internal/app/devtools/devcluster"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
@@ -22,10 +26,11 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.checkHost(); err != nil {
 		return err
 	}
+	ceiling := memoryCeiling(memlimit.FromCgroup)
 	if cfg.Role == command.RoleEdge {
-		saveMemory()
+		saveMemory(ceiling)
 	} else {
-		limitMemory(ctx, cfg.MaxValue)
+		limitMemory(ctx, cfg.MaxValue, ceiling)
 	}
 	raiseMaxProcs()
 	if os.Getenv("NOTIFY_SOCKET") != "" || os.Getpid() == 1 {
@@ -49,17 +54,24 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		defer stop()
 	}
-	notify := func(func() nodestatus.NodeStatus) func() { return func() {} }
+	supervisor := &notifier{ctx: ctx}
+	host.Waiting = supervisor.waiting
 	if os.Getenv("NOTIFY_SOCKET") != "" {
-		systemd := &notifier{ctx: ctx}
-		notify, host.Waiting = systemd.serving, systemd.waiting
-		go systemd.run()
+		go supervisor.run()
+	}
+	if socket := cliutil.ReadinessSocket(); socket != "" {
+		if l, err := net.Listen("unix", socket); err != nil {
+			host.Loggers.Node.Warn("cannot listen for the container's health check", "error", err)
+		} else {
+			defer func() { _ = l.Close() }()
+			go supervisor.serveReadiness(l)
+		}
 	}
 	// The node owns its data directory once it serves. A later run must not undo the record of a reload.
 	record := sync.OnceFunc(func() { cfg.recordSafeguards(host.Loggers.Node) })
 	host.Serving = func(status func() nodestatus.NodeStatus) func() {
 		record()
-		return notify(status)
+		return supervisor.serving(status)
 	}
 	if cfg.FaultSwitch != "" {
 		lines := cutnet.New(cutnet.Config{Name: cfg.Node, Site: cfg.Site, Handshake: transport.ParseHandshake})

@@ -19,9 +19,9 @@ import (
 // shorter one.
 const statusPeriod = 5 * time.Second
 
-// notifier reports the node's status to systemd; see sd_notify(3).
+// notifier reports the node's status to a container's health check, and to systemd; see sd_notify(3).
 //
-// A node counts as started once it serves requests, with or without a leader, because the first
+// For systemd, a node counts as started once it serves requests, with or without a leader, because the first
 // voter must not wait for the second one to be installed. So does a node that responds only with
 // the reason why it cannot start yet, or the host's boot would wait for a voter. The watchdog
 // is fed as long as the node
@@ -55,6 +55,21 @@ func (n *notifier) waiting(reason string) {
 	if last := n.delay.Swap(&reason); last == nil || *last != reason {
 		notify(daemon.SdNotifyReady, n.statusLine())
 	}
+}
+
+// readiness returns the same result as /readyz.
+func (n *notifier) readiness() cliutil.Readiness {
+	if n.ctx.Err() != nil {
+		return cliutil.Readiness{Reason: "stopping"}
+	}
+	if status := n.status.Load(); status != nil {
+		s := (*status)()
+		return cliutil.Readiness{Ready: s.Ready, Reason: s.NotReadyBecause}
+	}
+	if reason := n.delay.Load(); reason != nil {
+		return cliutil.Readiness{Reason: *reason}
+	}
+	return cliutil.Readiness{Reason: "starting"}
 }
 
 func (n *notifier) statusLine() string {

@@ -2,9 +2,11 @@ package sitescmd
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -71,6 +73,12 @@ current state. A learner is ready if it has a complete replica.`,
 	cmd.Flags().BoolVar(&ready, "ready", false, "only check readiness; fail with the reason if the node is not ready")
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if ready {
+			if socket := cliutil.ReadinessSocket(); socket != "" && !cmd.Flags().Changed("http-addr") {
+				// A container without a node of its own, such as a sidecar, uses the default address.
+				if node, err := net.Dial("unix", socket); err == nil {
+					return readReadiness(node)
+				}
+			}
 			err := c.Ready(cmd.Context())
 			if cliutil.ErrorCode(err) == command.ErrNotReady.Code {
 				err = cliutil.WithStatus(1, err) // "not ready" is a definite result
@@ -83,6 +91,20 @@ current state. A learner is ready if it has a complete replica.`,
 		}
 		return cliutil.Report(cmd, conn.JSON, r, r.print)
 	})
+}
+
+// readReadiness returns an error unless the node at cliutil.ReadinessSocket is ready. It closes the connection.
+func readReadiness(node net.Conn) error {
+	defer func() { _ = node.Close() }()
+	_ = node.SetDeadline(time.Now().Add(10 * time.Second))
+	var r cliutil.Readiness
+	if err := json.NewDecoder(node).Decode(&r); err != nil {
+		return cliutil.WithStatus(2, fmt.Errorf("the node in this container did not respond: %w", err))
+	}
+	if !r.Ready {
+		return cliutil.WithStatus(1, fmt.Errorf("%w: %s", command.ErrNotReady, r.Reason))
+	}
+	return nil
 }
 
 // fetchNodeReport collects the report of the first node that responds.
