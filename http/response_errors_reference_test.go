@@ -35,7 +35,7 @@ policy, or with another site's session or token. The request had no effect, and 
 
 - After ~outcome_unknown~, ~request_cancelled~, ~peer_failed~ and ~internal~, the write **may have happened**. Read the
   key before you retry, or send writes with an ~Idempotency-Key~ header, which makes a retry safe (see the
-  [HTTP API](api.md)).
+  [HTTP API](api/README.md)).
 - After ~remote_failed~, the other store of a job or mirror **may have been changed**. Check ~holdfast copy jobs~.
 - After ~not_answered~, the transaction **was applied**. Read the keys again to get its result.
 - After ~revision_not_reached~ from a CLI command with ~--journaled~ or ~--await~, the write **was committed**, but the
@@ -56,7 +56,7 @@ Operations that take several steps can fail with **any** code after they have wr
 
 A restore of the whole cluster is atomic. If it fails with ~outcome_unknown~, it may have replaced all the data.
 
-In the HTTP API, a write whose [wait for sites or journals](api.md#waiting-for-replication) times out is not an error.
+In the HTTP API, a write whose [wait for sites or journals](api/writes.md#waiting-for-replication) times out is not an error.
 The write is committed, and the response has the header ~X-Holdfast-Await: timeout~. A write that gets no response at
 all may have happened.
 

@@ -31,7 +31,7 @@ lineage. To compare lineages, run ~holdfast nodes --wide~ and look at nodes that
 // metricSections lists the sections of the page. A metric belongs to the first section that has a
 // prefix of its name.
 var metricSections = []struct{ title, prefixes, note string }{
-	{"Conditions", "condition", "A voter exports the [conditions](api.md#conditions) of the whole cluster. A learner or an edge exports only those that it knows itself,\n" +
+	{"Conditions", "condition", "A voter exports the [conditions](api/status.md#conditions) of the whole cluster. A learner or an edge exports only those that it knows itself,\n" +
 		"so a scrape causes no traffic between sites. After 20 series with one code, the subject ~(more)~ stands for the rest.\n" +
 		"The subjects of jobs, rollouts and most backup problems are hidden unless the token also has operator read."},
 	{"Node", "node_ ready degraded link_ start_time time_ clock_ revision", ""},
@@ -43,13 +43,13 @@ var metricSections = []struct{ title, prefixes, note string }{
 	{"Disk", "disk_", "Of the slow, full, stalled and failed metrics, only the one for the most severe current condition is 1."},
 	{"Store", "store_", ""},
 	{"Shared resources", "usage_", "Every node exports its own [shared resources](shared-resources.md) and its ten costliest clients. The leader adds the resources of the cluster."},
-	{"Quotas", "quota_", "Every member exports these metrics for each [quota](api.md#quotas)."},
+	{"Quotas", "quota_", "Every member exports these metrics for each [quota](api/schemas-and-quotas.md#quotas)."},
 	{"HTTP", "http_", ""},
 	{"TLS", "tls_", "Only nodes that use TLS export these metrics. For alerts, prefer the timestamp to the number of days."},
 	{"Jobs and mirrors", "jobs_ mirror_", "A job is reported by the node that runs it."},
 	{"Rollouts", "rollout", ""},
 	{"Backups and journals", "journal_ coverage_ backup_", "The ~source~ label is history, the backup or a journal. The ~backup_check~ metrics exist only while a backup is\n" +
-		"configured. See [Backups](../concepts/backups.md) for journals and coverage."},
+		"configured. See [Backups](../operate/back-up.md) for journals and coverage."},
 }
 
 func TestReference_Metrics(t *testing.T) {

@@ -779,7 +779,7 @@ groups:
           severity: warning
       - alert: HoldfastCopyWrong
         annotations:
-          description: wait for the node to repair itself with a full state transfer; unless the voters were rolled back, keep its log and report the bug
+          description: wait for the node to repair itself with a full state transfer; unless the voters' disks were reverted, keep its log and report the bug
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#replica_diverged
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node''s replica differs from the leader''s'
         expr: |-
@@ -791,7 +791,7 @@ groups:
           severity: critical
       - alert: HoldfastEdgeProblem
         annotations:
-          description: wait for the node to repair itself with a full state transfer; unless the voters were rolled back, keep its log and report the bug
+          description: wait for the node to repair itself with a full state transfer; unless the voters' disks were reverted, keep its log and report the bug
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#replica_diverged
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node''s replica differs from the leader''s'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="replica_diverged", edge="true"})
@@ -975,7 +975,7 @@ groups:
         annotations:
           description: set the mode again with holdfast acl mode; if the tokens were lost too, first restart a voter with --acl and run holdfast acl bootstrap
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#acl_mode_lost
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a promotion or a rollback has lost the ACL mode'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a promotion or a disk revert has lost the ACL mode'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="acl_mode_lost"})
         for: 1m
         labels:
@@ -1069,7 +1069,7 @@ groups:
         annotations:
           description: list them with holdfast operator lost-security, repeat the changes, and then run that command with --acknowledge
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#security_changes_lost
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a promotion or a rollback may have undone the deletion or a change of security settings'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a promotion or a disk revert may have undone the deletion or a change of security settings'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="security_changes_lost"})
         for: 1m
         labels:
@@ -1079,7 +1079,7 @@ groups:
         annotations:
           description: set the policy's prefixes again with holdfast sites set --prefix
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#site_policy_lost
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a promotion or a rollback has lost a narrower policy of the site, whose edges keep their narrower prefixes'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a promotion or a disk revert has lost a narrower policy of the site, whose edges keep their narrower prefixes'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="site_policy_lost"})
         for: 5m
         labels:
@@ -1257,7 +1257,7 @@ groups:
         annotations:
           description: run holdfast recover, and repeat the changes of settings, such as revocations, that it names; to give up the rest, run holdfast recover --dismiss
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#writes_unrecovered
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the backup or journal has writes that the cluster lost in a rollback or a site promotion'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the backup or journal has writes that the cluster lost in a disk revert or a site promotion'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="writes_unrecovered"})
         for: 5m
         labels:
