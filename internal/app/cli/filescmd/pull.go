@@ -53,7 +53,7 @@ func NewPullCommand() *cobra.Command {
 		Short: "Write the keys under a prefix to a directory",
 		Long: `Write each key under PREFIX to a file under DIR. Each file is replaced
 atomically, and nothing outside DIR is written or deleted. New files can be read
-only by their owner, unless --mode is set. Hidden names, editors' backups and
+only by your user, unless --mode is set. Hidden names, editors' backups and
 .git are skipped.
 
 With --watch, the command keeps DIR current until it is interrupted, and deletes

@@ -39,7 +39,7 @@ lag.
 ` + endpointHelp,
 		Example: `  holdfast copy mirror east/ --to http://n1:8500,n2:8500,n3:8500 --id east-to-home
 
-  # Mirror all other keys back, and forward writes to their owner
+  # Mirror all other keys back, and forward writes to their source
   holdfast copy mirror "" --all --except east/ --from http://n1:8500 --forward`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

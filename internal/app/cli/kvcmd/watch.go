@@ -50,7 +50,7 @@ missing or repeating a change. To resume later, pass a line's ID to --after.
 
 The command warns if its token loses the right to read some keys.
 
-If the cluster was rebuilt from a snapshot file, rolled back to a backup, or
+If the cluster was rebuilt from a snapshot file, reverted to older disks, or
 moved to a home site that lacks changes already printed, the command reports
 this on standard error and prints the current keys, as with --init. It then
 prints a delete for each key that it has printed and that is no longer listed.

@@ -15,7 +15,7 @@ func newAdvanceRevision() *cobra.Command {
 		Long: `Skip at least a billion revisions, to a number that grows with the clock, so
 that the cluster does not repeat the fencing tokens that it issued before the
 disks of all voters were reverted. The leader also skips revisions by itself
-if a learner, edge, backup or journal reveals the rollback.
+if a learner, edge, backup or journal reveals the loss.
 
 Keys and history are kept. Sessions with a TTL can no longer be renewed, so
 their clients lose their locks. No locks are granted for the longest TTL

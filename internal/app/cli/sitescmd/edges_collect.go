@@ -26,7 +26,7 @@ func newEdgesCollect() *cobra.Command {
 		Use:   "collect NAME DIRECTORY",
 		Short: "Fetch the changes that an edge has set aside",
 		Long: `Copy an edge's set-aside files into a local directory, over the link that the
-edge has opened. They have the changes that the cluster lost in a rollback or a
+edge has opened. They have the changes that the cluster lost in a disk revert or a
 site promotion. "holdfast recover" applies them without this command.
 
 With ACLs, the token needs acl write permission, as for a snapshot.`,
