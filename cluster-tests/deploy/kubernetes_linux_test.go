@@ -2,9 +2,15 @@ package deploy
 
 import (
 	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,11 +47,19 @@ type podSpec struct {
 	Containers [1]struct {
 		Args []string
 		Env  []struct {
-			Name string
-			From struct {
+			Name, Value string
+			From        struct {
 				Secret *struct{ Name, Key string } `yaml:"secretKeyRef"`
 			} `yaml:"valueFrom"`
 		}
+		Ports []struct {
+			Name   string
+			Number string `yaml:"containerPort"`
+		}
+		Readiness struct{ Exec struct{ Command []string } } `yaml:"readinessProbe"`
+		Liveness  struct {
+			TCP struct{ Port string } `yaml:"tcpSocket"`
+		} `yaml:"livenessProbe"`
 		Mounts []struct {
 			Name string
 			Path string `yaml:"mountPath"`
@@ -54,6 +68,9 @@ type podSpec struct {
 	Volumes []struct {
 		Name      string
 		ConfigMap struct{ Name string } `yaml:"configMap"`
+		Secret    struct {
+			Name string `yaml:"secretName"`
+		}
 		Projected struct {
 			Sources []struct {
 				Secret struct {
@@ -66,7 +83,7 @@ type podSpec struct {
 }
 
 // kubelet is a fake kubelet that runs the pods of manifests as processes, with their arguments,
-// environment variables and volumes. A pod gets a new loopback address on each start, and
+// environment variables, volumes and probes. A pod gets a new loopback address on each start, and
 // /etc/hosts stands in for the headless service.
 type kubelet struct {
 	*harness.Cluster
@@ -82,15 +99,29 @@ func newKubelet(t *testing.T) *kubelet {
 	return k
 }
 
-func (k *kubelet) apply(name, site string, role command.Role) {
+// apply starts the pods of a file of manifests, and returns them.
+func (k *kubelet) apply(name, site string, role command.Role) []*harness.Node {
+	set, before := k.load(name), len(k.Nodes)
+	for i := range set.Spec.Replicas {
+		pod := fmt.Sprint(set.Metadata.Name, "-", i)
+		root := filepath.Join(k.Dir, pod)
+		n := &harness.Node{Spec: harness.Spec{Name: pod, Site: site, Role: role}, Data: root + "/data", Log: root + ".log"}
+		k.Nodes, k.sets[n] = append(k.Nodes, n), set
+	}
+	k.schedule(k.Nodes[before:]...)
+	return slices.Clone(k.Nodes[before:])
+}
+
+// load stores the ConfigMaps and certificates of a file of manifests, and returns its StatefulSet.
+func (k *kubelet) load(name string) (set manifest) {
 	file, err := os.Open("../../deploy/kubernetes/" + name)
 	k.Must(err)
 	defer file.Close()
-	issue, before := k.NewIssuer(time.Hour), len(k.Nodes)
+	issue := k.NewIssuer(time.Hour)
 	for decoder := yaml.NewDecoder(file); ; {
 		var m manifest
 		if err = decoder.Decode(&m); errors.Is(err, io.EOF) {
-			break
+			return set
 		}
 		k.Must(err)
 		switch m.Kind {
@@ -99,18 +130,12 @@ func (k *kubelet) apply(name, site string, role command.Role) {
 		case "Certificate":
 			k.data[m.Spec.SecretName] = issue(m.Spec.URIs[0], m.Spec.DNSNames...)
 		case "StatefulSet":
-			for i := range m.Spec.Replicas {
-				pod := fmt.Sprint(m.Metadata.Name, "-", i)
-				root := filepath.Join(k.Dir, pod)
-				n := &harness.Node{Spec: harness.Spec{Name: pod, Site: site, Role: role}, Data: root + "/data", Log: root + ".log"}
-				k.Nodes, k.sets[n] = append(k.Nodes, n), m
-			}
+			set = m
 		}
 	}
-	k.schedule(k.Nodes[before:]...)
 }
 
-// schedule starts pods, and waits for their readiness probes.
+// schedule starts pods, and waits for their probes.
 func (k *kubelet) schedule(pods ...*harness.Node) {
 	for _, n := range pods {
 		k.addresses++
@@ -118,22 +143,82 @@ func (k *kubelet) schedule(pods ...*harness.Node) {
 		n.HTTP = ip + ":8500"
 		k.publishNames()
 		k.mountVolumes(n)
-		container := k.sets[n].Spec.Template.Spec.Containers[0]
-		inPod := strings.NewReplacer("$(POD_NAME)", n.Name, "=:", "="+ip+":", "=/", "="+filepath.Join(k.Dir, n.Name)+"/")
-		n.Args, k.Env = nil, nil
-		for _, arg := range container.Args {
-			n.Args = append(n.Args, inPod.Replace(arg))
-		}
+		n.Args = k.inPod(n, k.sets[n].Spec.Template.Spec.Containers[0].Args...)
 		n.Args = append(n.Args, "--log-level", "debug") // shows the state changes of hashicorp/raft
-		for _, v := range container.Env {
-			if s := v.From.Secret; s != nil {
-				k.Env = append(k.Env, v.Name+"="+k.data[s.Name][s.Key])
-			}
-		}
+		k.Env = k.environment(n)
 		k.Start(n)
 	}
+	k.awaitProbes(pods...)
+}
+
+func podIP(n *harness.Node) string { return strings.TrimSuffix(n.HTTP, ":8500") }
+
+// inPod replaces the addresses and paths of a container with those of the pod's process.
+func (k *kubelet) inPod(n *harness.Node, texts ...string) (replaced []string) {
+	ip, root := podIP(n), filepath.Join(k.Dir, n.Name)+"/"
+	r := strings.NewReplacer("$(POD_NAME)", n.Name, "=:", "="+ip+":", "127.0.0.1", ip, "=/", "="+root, `"/`, `"`+root, ":///", "://"+root)
+	for _, text := range texts {
+		replaced = append(replaced, r.Replace(text))
+	}
+	return replaced
+}
+
+func (k *kubelet) environment(n *harness.Node) (env []string) {
+	for _, v := range k.sets[n].Spec.Template.Spec.Containers[0].Env {
+		if s := v.From.Secret; s != nil {
+			v.Value = k.data[s.Name][s.Key]
+		}
+		env = append(env, v.Name+"="+v.Value)
+	}
+	return k.inPod(n, env...)
+}
+
+// exec runs the binary in a pod, like kubectl exec.
+func (k *kubelet) exec(n *harness.Node, args ...string) (output string, ok bool) {
+	ctx, cancel := context.WithTimeout(k.T.Context(), time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, k.Bin, k.inPod(n, args...)...)
+	cmd.Env = k.environment(n)
+	out, err := cmd.CombinedOutput()
+	return string(out), err == nil
+}
+
+// These addresses are routed to loopback, but no interface has them, so a node takes them for other hosts.
+const kubeletIP, clientIP = "192.0.2.1", "192.0.2.200"
+
+func dialerAt(ip string) *net.Dialer {
+	return &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}, Timeout: 2 * time.Second}
+}
+
+func listens(n *harness.Node, port string) bool {
+	conn, err := dialerAt(kubeletIP).Dial("tcp", net.JoinHostPort(podIP(n), port))
+	return err == nil && conn.Close() == nil
+}
+
+// probe runs a pod's liveness and readiness probes.
+func (k *kubelet) probe(n *harness.Node) (live, ready bool) {
+	container := k.sets[n].Spec.Template.Spec.Containers[0]
+	for _, port := range container.Ports {
+		if port.Name == container.Liveness.TCP.Port {
+			live = listens(n, port.Number)
+		}
+	}
+	if len(container.Readiness.Exec.Command) == 0 {
+		k.T.Fatalf("the readiness probe of %s is not a command", n)
+	}
+	_, ready = k.exec(n, container.Readiness.Exec.Command[1:]...)
+	return live, ready
+}
+
+func (k *kubelet) awaitProbes(pods ...*harness.Node) {
 	for _, n := range pods {
-		k.WaitReadyWithin(2*time.Minute, n)
+		k.Wait(2*time.Minute, n.Name+" passes its probes", func() bool {
+			if !n.Running() {
+				k.T.Fatalf("%s has exited", n)
+			}
+			live, ready := k.probe(n)
+			return live && ready
+		})
 	}
 }
 
@@ -151,11 +236,12 @@ func (k *kubelet) mountVolumes(n *harness.Node) {
 	pod, at := k.sets[n].Spec.Template.Spec, map[string]string{}
 	for _, m := range pod.Containers[0].Mounts {
 		at[m.Name] = filepath.Join(n.Name, m.Path)
+		k.Must(os.MkdirAll(filepath.Join(k.Dir, at[m.Name]), 0o700))
 	}
 	k.Must(os.MkdirAll(filepath.Join(n.Data, "lost+found"), 0o700))
 	for _, v := range pod.Volumes {
-		for name, content := range k.data[v.ConfigMap.Name] {
-			k.WriteFile(filepath.Join(at[v.Name], name), content)
+		for name, content := range k.data[cmp.Or(v.ConfigMap.Name, v.Secret.Name)] {
+			k.WriteFile(filepath.Join(at[v.Name], name), k.inPod(n, content)[0])
 		}
 		for _, source := range v.Projected.Sources {
 			for _, item := range source.Secret.Items {
@@ -230,7 +316,9 @@ func TestKubernetes(t *testing.T) {
 	// /etc/hosts.
 	if os.Getenv("HOLDFAST_OWN_NAMESPACES") == "" {
 		bin, err := harness.Binary()
-		again := exec.Command("unshare", "--mount", "--net", "sh", "-ec", `ip link set lo up; exec "$0" -test.run ^TestKubernetes$ -test.v`, os.Args[0])
+		_, subtests, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
+		again := exec.Command("unshare", "--mount", "--net", "sh", "-ec",
+			`ip link set lo up; ip route add local 192.0.2.0/24 dev lo; exec "$0" -test.run "^TestKubernetes$/$1" -test.v`, os.Args[0], subtests)
 		again.Env, again.Stdout, again.Stderr = append(os.Environ(), "HOLDFAST_OWN_NAMESPACES=1", "HOLDFAST_BINARY="+bin), os.Stdout, os.Stderr
 		if err := cmp.Or(err, again.Run()); err != nil {
 			t.Fatal(err)
@@ -254,10 +342,8 @@ func TestKubernetes(t *testing.T) {
 		k.data["holdfast-tls"] = map[string]string{
 			"secret": secret, "join-token": k.Operator("join-token", "--role", "edge", "--site", "shop-17", "--tls-secret-file", k.WriteFile("secret", secret)),
 		}
-		k.apply("voters.yaml", "home", command.RoleVoter)
-		voters := slices.Clone(k.Nodes)
-		k.apply("edges.yaml", "shop-17", command.RoleEdge)
-		edges := k.Others(voters...)
+		voters := k.apply("voters.yaml", "home", command.RoleVoter)
+		edges := k.apply("edges.yaml", "shop-17", command.RoleEdge)
 		haveKey := func(key string) {
 			for _, n := range edges {
 				k.Wait(time.Minute, n.Name+" has "+key, func() bool {
@@ -276,9 +362,104 @@ func TestKubernetes(t *testing.T) {
 		k.AwaitAck(edges[1], "second", time.Now(), 2*time.Minute)
 		haveKey("second")
 	})
+	t.Run("mTLS", testUpgradeToMTLS)
 	t.Run("cert-manager's", func(t *testing.T) {
 		k := newKubelet(t)
 		k.apply("voters-cert-manager.yaml", "home", command.RoleVoter)
 		k.runLifecycle()
 	})
+}
+
+// statusFrom returns the status of a GET request from an IP address, or 0 if there is no response.
+func statusFrom(ip, url string, conf *tls.Config) int {
+	transport := &http.Transport{DialContext: dialerAt(ip).DialContext, TLSClientConfig: conf, DisableKeepAlives: true}
+	res, err := (&http.Client{Transport: transport, Timeout: 10 * time.Second}).Get(url)
+	if err != nil {
+		return 0
+	}
+	defer res.Body.Close()
+	return res.StatusCode
+}
+
+// restrictClients adds allow-clients to the ConfigMap of a site's pods, which reload it.
+func (k *kubelet) restrictClients(pods []*harness.Node) {
+	files := k.data[k.sets[pods[0]].Metadata.Name]
+	files["holdfast.json"] = strings.Replace(files["holdfast.json"], "{", `{"allow-clients": ["`+clientIP+`"],`, 1)
+	for _, n := range pods {
+		k.mountVolumes(n)
+	}
+}
+
+// testUpgradeToMTLS restricts the clients of a default installation, closes its plain port pod by pod, and adds edges.
+func testUpgradeToMTLS(t *testing.T) {
+	k := newKubelet(t)
+	k.SkipFinalCheck = true // see runLifecycle
+	secret := k.Operator("tls-secret")
+	secretFile := k.WriteFile("secret", secret)
+	k.data["holdfast-tls"] = map[string]string{
+		"secret": secret, "join-token": k.Operator("join-token", "--role", "edge", "--site", "shop-17", "--tls-secret-file", secretFile),
+	}
+	client := k.NewIssuer(time.Hour)("spiffe://example.org/monitor")
+	client["client-ca.crt"], client["ca.crt"] = client["ca.crt"], k.Operator("ca", "--tls-secret-file", secretFile)
+	k.data["holdfast-client"] = client
+	succeeds := func(n *harness.Node, want string, args ...string) {
+		k.Wait(time.Minute, fmt.Sprint(args, " succeeds in ", n), func() bool {
+			out, ok := k.exec(n, args...)
+			return ok && strings.Contains(out, want)
+		})
+	}
+
+	voters := k.apply("voters.yaml", "home", command.RoleVoter)
+	k.restrictClients(voters)
+	for _, n := range voters {
+		k.Wait(time.Minute, n.Name+" rejects the kubelet", func() bool {
+			return statusFrom(kubeletIP, "http://"+n.HTTP+"/metrics", nil) == http.StatusForbidden
+		})
+	}
+	k.awaitProbes(voters...)
+
+	upgraded := k.load("voters-mtls.yaml")
+	k.restrictClients(voters)
+	for _, n := range slices.Backward(voters) {
+		k.Stop(n)
+		k.sets[n] = upgraded
+		k.schedule(n)
+		k.awaitProbes(voters...)
+		succeeds(n, "", "kv", "put", "upgraded", n.Name)
+	}
+	k.Wait(time.Minute, "doctor examines all voters", func() bool {
+		out, _ := k.exec(voters[0], "doctor", "--ca-file=/client/ca.crt", "--client-cert=/client/tls.crt", "--client-key=/client/tls.key")
+		return strings.Contains(out, "examined 3 of 3 nodes")
+	})
+	edges := k.apply("edges-mtls.yaml", "shop-17", command.RoleEdge)
+	k.restrictClients(edges)
+	succeeds(edges[0], voters[0].Name, "kv", "get", "upgraded")
+
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(client["ca.crt"]))
+	cert, err := tls.X509KeyPair([]byte(client["tls.crt"]), []byte(client["tls.key"]))
+	k.Must(err)
+	for _, n := range k.Nodes {
+		scrape := func(from string, certs ...tls.Certificate) bool { // as the PodMonitor does
+			conf := &tls.Config{RootCAs: roots, Certificates: certs, ServerName: k.sets[n].Metadata.Name + "-api.holdfast.svc"}
+			return statusFrom(from, "https://"+podIP(n)+":8501/metrics", conf) == http.StatusOK
+		}
+		k.Wait(time.Minute, n.Name+" serves only the allowed address", func() bool { return scrape(clientIP, cert) && !scrape(kubeletIP, cert) })
+		if scrape(clientIP) || listens(n, "8500") {
+			t.Errorf("%s serves clients without a certificate", n)
+		}
+	}
+
+	// The probes survive a broken client key, and the socket that a killed process leaves behind.
+	client["tls.key"] = "broken"
+	k.Kill(voters[0])
+	k.schedule(voters[0])
+	k.awaitProbes(k.Nodes...)
+
+	k.Kill(voters[1:]...)
+	k.Wait(time.Minute, "a voter without a quorum is live, but not ready", func() bool {
+		live, ready := k.probe(voters[0])
+		return live && !ready
+	})
+	k.awaitProbes(edges...)
 }

@@ -141,9 +141,9 @@ spec:
             - --node=$(POD_NAME)
             - --site=east
             - --data-dir=/data/holdfast
-            - --http=:8500
             - --raft=:8300
             - --advertise-raft=$(POD_NAME).holdfast-east.holdfast.svc.cluster.local:8300
+            - --http=:8500
             - --advertise-http=$(POD_NAME).holdfast-east.holdfast.svc.cluster.local:8500
             - --join=holdfast-home-0.holdfast-home.holdfast.svc.cluster.local:8300
             - --join=holdfast-home-1.holdfast-home.holdfast.svc.cluster.local:8300
@@ -161,10 +161,17 @@ spec:
             - {name: http, containerPort: 8500}
             - {name: raft, containerPort: 8300}
             - {name: https, containerPort: 8501}
+          # The probe runs in the pod, because allow-clients and client-ca would reject the kubelet.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
-            periodSeconds: 2
-            timeoutSeconds: 2
+            exec:
+              command:
+                - /bin/holdfast
+                - status
+                - --ready
+                - --http-addr=http://127.0.0.1:8500
+            periodSeconds: 5
+            failureThreshold: 2
+            timeoutSeconds: 5
           # Check only the port, because a restart does not help a node that waits for a quorum, a state
           # transfer or its disk.
           livenessProbe:

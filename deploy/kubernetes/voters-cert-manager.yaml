@@ -141,9 +141,9 @@ spec:
             - --node=$(POD_NAME)
             - --site=home
             - --data-dir=/data/holdfast
-            - --http=:8500
             - --raft=:8300
             - --advertise-raft=$(POD_NAME).holdfast-home.holdfast.svc.cluster.local:8300
+            - --http=:8500
             - --advertise-http=$(POD_NAME).holdfast-home.holdfast.svc.cluster.local:8500
             - --home
             - --bootstrap-expect=3
@@ -163,13 +163,20 @@ spec:
             - {name: http, containerPort: 8500}
             - {name: raft, containerPort: 8300}
             - {name: https, containerPort: 8501}
+          # The probe runs in the pod, because allow-clients and client-ca would reject the kubelet.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            exec:
+              command:
+                - /bin/holdfast
+                - status
+                - --ready
+                - --http-addr=http://127.0.0.1:8500
             # Give DNS caches time to drop a voter's old address before the next voter stops. minReadySeconds
             # would not delay a drain, nor, in Kubernetes 1.30, an upgrade of parallel pods.
             initialDelaySeconds: 30
-            periodSeconds: 2
-            timeoutSeconds: 2
+            periodSeconds: 5
+            failureThreshold: 2
+            timeoutSeconds: 5
           # Check only the port, because a restart does not help a node that waits for a quorum, a state
           # transfer or its disk.
           livenessProbe:

@@ -27,8 +27,9 @@ clusterDomain: cluster.local
 # POD.advertiseDomain.
 nodeServices:
   enabled: false
-  # Also publishes each pod's HTTP port, which `holdfast doctor` needs to examine it from another Kubernetes
-  # cluster. That port serves all keys without encryption, so this requires sourceRanges or settings.acl.
+  # Also publishes each pod's client port, which `holdfast doctor` needs to examine it from another Kubernetes
+  # cluster. That port serves all keys, and is encrypted only with settings.require-tls. So this requires
+  # sourceRanges, settings.acl, or settings.require-tls with settings.client-ca.
   http: false
   # Your cloud provider's annotations that keep the load balancer internal.
   annotations: {}
@@ -49,8 +50,13 @@ tls:
   caBundle:
     configMapName: ""
     key: ca.crt
+  # For settings.require-tls: the name of your Secret with which `holdfast doctor` in a pod, and Prometheus, connect to
+  # the pods. Its key "ca.crt" holds the cluster's CA. With settings.client-ca, "tls.crt" and "tls.key" hold a client
+  # certificate. It is mounted at /client.
+  clientSecretName: ""
 
 # Additional flags for `holdfast agent`, such as {acl: true, max-value: 1MiB}. Put secrets in extraEnv.
+# The chart sets the addresses itself. With {require-tls: true}, it closes the plain port 8500.
 settings:
   log-format: json
   # Keeps voters that have lost their volumes from forming an empty cluster while the old one has other nodes.

@@ -22,6 +22,16 @@
 {{- end -}}
 {{- end -}}
 
+{{/* Not empty if the pods have no plain port. */}}
+{{- define "holdfast.tlsOnly" -}}
+{{- if eq (toString (get .Values.settings "require-tls")) "true" }}true{{ end -}}
+{{- end -}}
+
+{{/* The entry of a Service for the client port that the nodes advertise. */}}
+{{- define "holdfast.advertisedPort" -}}
+{{- if include "holdfast.tlsOnly" . }}{name: https, port: 8501}{{ else }}{name: http, port: 8500}{{ end -}}
+{{- end -}}
+
 {{- define "holdfast.labels" -}}
 app.kubernetes.io/name: holdfast
 app.kubernetes.io/instance: {{ include "holdfast.name" . }}

@@ -35,6 +35,7 @@ A forbidden lookup is fatal, so an ordinary upgrade gets only the objects that H
 {{- printf "tls.mode would change from %s to %s; " $tls .Values.tls.mode -}}
 {{- end -}}
 {{- $settings := fromJson (dig "data" "holdfast.json" "{}" (lookup "v1" "ConfigMap" $.Release.Namespace $name)) -}}
+{{- $_ := set $settings "require-tls" (has "--require-tls" $args) -}}
 {{- range list "acl" "allow-clients" "allow-nodes" "audit-log" "client-ca" "require-tls" -}}
 {{- if and (get $settings .) (not (hasKey $.Values.settings .)) -}}
 {{- printf "settings.%s would be removed; " . -}}

@@ -18,6 +18,9 @@ spec:
     - holdfast://{{ $.Values.site }}/{{ $.Values.role }}/{{ $name }}-{{ . }}
   dnsNames:
     - {{ $name }}-{{ . }}.{{ include "holdfast.domain" $ }}
+    {{- if and (include "holdfast.tlsOnly" $) (ne (include "holdfast.httpDomain" $) (include "holdfast.domain" $)) }}
+    - {{ $name }}-{{ . }}.{{ include "holdfast.httpDomain" $ }}
+    {{- end }}
     - {{ $name }}-api.{{ $.Release.Namespace }}.svc
     - {{ $name }}-api.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
 {{- end }}

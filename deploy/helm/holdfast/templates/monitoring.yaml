@@ -14,7 +14,23 @@ spec:
     matchLabels:
       {{- include "holdfast.labels" . | nindent 6 }}
   podMetricsEndpoints:
+    {{- if include "holdfast.tlsOnly" . }}
+    {{- $secret := required "with settings.require-tls, monitoring.podMonitor needs tls.clientSecretName" .Values.tls.clientSecretName | quote }}
+    - port: https
+      scheme: https
+      tlsConfig:
+        # Prometheus connects to a pod's IP address, which is not in its certificate.
+        serverName: {{ $name }}-api.{{ .Release.Namespace }}.svc
+        ca:
+          secret: {name: {{ $secret }}, key: ca.crt}
+        {{- if get .Values.settings "client-ca" }}
+        cert:
+          secret: {name: {{ $secret }}, key: tls.crt}
+        keySecret: {name: {{ $secret }}, key: tls.key}
+        {{- end }}
+    {{- else }}
     - port: http
+    {{- end }}
       interval: 15s
       {{- with .Values.monitoring.tokenSecretName }}
       authorization:

@@ -1,10 +1,12 @@
 {{- $name := include "holdfast.name" . -}}
+{{- $tlsOnly := include "holdfast.tlsOnly" . -}}
+{{- $authenticates := or (eq (toString .Values.settings.acl) "true") (and $tlsOnly (get .Values.settings "client-ca")) -}}
 {{- with .Values.nodeServices -}}
 {{- if and .enabled (eq $.Values.role "edge") -}}
 {{- fail "no other site connects to an edge; remove nodeServices.enabled" -}}
 {{- else if and .http (not .enabled) -}}
 {{- fail "nodeServices.http requires nodeServices.enabled" -}}
-{{- else if and .http (not .sourceRanges) (ne (toString $.Values.settings.acl) "true") -}}
+{{- else if and .http (not .sourceRanges) (not $authenticates) -}}
 {{- fail "nodeServices.http would let anyone read and write all keys; set nodeServices.sourceRanges or settings.acl" -}}
 {{- end -}}
 {{- end -}}
@@ -18,7 +20,9 @@ spec:
   selector:
     {{- include "holdfast.labels" . | nindent 4 }}
   ports:
+    {{- if not $tlsOnly }}
     - {name: http, port: 8500}
+    {{- end }}
     {{- if ne .Values.tls.mode "none" }}
     - {name: https, port: 8501}
     {{- end }}
@@ -37,7 +41,7 @@ spec:
     {{- include "holdfast.labels" . | nindent 4 }}
   ports:
     - {name: raft, port: 8300}
-    - {name: http, port: 8500}
+    - {{ include "holdfast.advertisedPort" . }}
 {{- if .Values.nodeServices.enabled }}
 {{- range until (int .Values.replicas) }}
 ---
@@ -63,7 +67,7 @@ spec:
   ports:
     - {name: raft, port: 8300}
     {{- if $.Values.nodeServices.http }}
-    - {name: http, port: 8500}
+    - {{ include "holdfast.advertisedPort" $ }}
     {{- end }}
 {{- end }}
 {{- end }}

@@ -5,6 +5,11 @@
 {{- $files := eq .Values.tls.mode "cert-manager" -}}
 {{- $secret := and $auto (or (eq .Values.role "voter") .Values.tls.learnersHaveSecret) -}}
 {{- $bundle := (.Values.tls.caBundle | default dict).configMapName -}}
+{{- $tlsOnly := include "holdfast.tlsOnly" . -}}
+{{- $socket := "unix:///tmp/holdfast.sock" -}}
+{{- if and $tlsOnly (not (or $auto $files)) -}}
+{{- fail "settings.require-tls requires tls.mode=auto or tls.mode=cert-manager" -}}
+{{- end -}}
 {{- if and $bundle (not $files) -}}
 {{- fail "tls.caBundle requires tls.mode=cert-manager" -}}
 {{- end -}}
@@ -74,10 +79,17 @@ spec:
             - --node=$(POD_NAME)
             - --site={{ .Values.site }}
             - --data-dir=/data/holdfast
-            - --http=:8500
             - --raft=:8300
             - --advertise-raft=$(POD_NAME).{{ $domain }}:8300
+            {{- if $tlsOnly }}
+            - --require-tls
+            # Only the probe and `kubectl exec` reach this socket.
+            - --http={{ $socket }}
+            - --advertise-http=https://$(POD_NAME).{{ include "holdfast.httpDomain" . }}:8501
+            {{- else }}
+            - --http=:8500
             - --advertise-http=$(POD_NAME).{{ include "holdfast.httpDomain" . }}:8500
+            {{- end }}
             {{- if eq .Values.role "voter" }}
             - --home
             {{- else if eq .Values.role "edge" }}
@@ -113,28 +125,40 @@ spec:
               valueFrom:
                 secretKeyRef: {name: {{ .Values.tls.secretName | quote }}, key: join-token}
             {{- end }}
+            {{- if $tlsOnly }}
+            - {name: HOLDFAST_HTTP_ADDR, value: {{ $socket | quote }}}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
+            {{- if not $tlsOnly }}
             - {name: http, containerPort: 8500}
+            {{- end }}
             - {name: raft, containerPort: 8300}
             {{- if or $auto $files }}
             - {name: https, containerPort: 8501}
             {{- end }}
+          # The probe runs in the pod, because allow-clients and client-ca would reject the kubelet.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            exec:
+              command:
+                - /bin/holdfast
+                - status
+                - --ready
+                - --http-addr={{ if $tlsOnly }}{{ $socket }}{{ else }}http://127.0.0.1:8500{{ end }}
             {{- if and (eq .Values.role "voter") (gt (len $pods) 1) }}
             # Give DNS caches time to drop a voter's old address before the next voter stops. minReadySeconds
             # would not delay a drain, nor, in Kubernetes 1.30, an upgrade of parallel pods.
             initialDelaySeconds: 30
             {{- end }}
-            periodSeconds: 2
-            timeoutSeconds: 2
+            periodSeconds: 5
+            failureThreshold: 2
+            timeoutSeconds: 5
           # Check only the port, because a restart does not help a node that waits for a quorum, a state
           # transfer or its disk.
           livenessProbe:
-            tcpSocket: {port: http}
+            tcpSocket: {port: {{ if $tlsOnly }}https{{ else }}http{{ end }}}
             periodSeconds: 10
             failureThreshold: 6
           # Give services time to stop routing clients here. On the SIGTERM that follows, a leader transfers
@@ -154,6 +178,9 @@ spec:
             - {name: settings, mountPath: /settings}
             {{- if or $secret $files }}
             - {name: tls, mountPath: /tls}
+            {{- end }}
+            {{- if .Values.tls.clientSecretName }}
+            - {name: client, mountPath: /client}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -186,6 +213,10 @@ spec:
                     {{- end }}
               {{- end }}
               {{- end }}
+        {{- end }}
+        {{- with .Values.tls.clientSecretName }}
+        - name: client
+          secret: {secretName: {{ . | quote }}, defaultMode: 0440}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -1,0 +1,2 @@
+tls: {clientSecretName: holdfast-client}
+settings: {require-tls: true, client-ca: /client/client-ca.crt}

@@ -1,0 +1,214 @@
+---
+# Source: holdfast/templates/disruptionbudget.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: holdfast-shop-17
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-shop-17
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: holdfast
+      app.kubernetes.io/instance: holdfast-shop-17
+
+---
+# Source: holdfast/templates/settings.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: holdfast-shop-17
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-shop-17
+data:
+  holdfast.json: |
+    {
+      "client-ca": "/client/client-ca.crt",
+      "http-names": [
+        "holdfast-shop-17-api.holdfast.svc",
+        "holdfast-shop-17-api.holdfast.svc.cluster.local"
+      ],
+      "log-format": "json",
+      "strict": true
+    }
+
+---
+# Source: holdfast/templates/services.yaml
+# The service for clients, which selects only ready pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: holdfast-shop-17-api
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-shop-17
+spec:
+  selector:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-shop-17
+  ports:
+    - {name: https, port: 8501}
+
+---
+# Source: holdfast/templates/services.yaml
+# The service for nodes. It includes pods that are not ready, because nodes must find each other to become
+# ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: holdfast-shop-17
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-shop-17
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-shop-17
+  ports:
+    - {name: raft, port: 8300}
+    - {name: https, port: 8501}
+
+---
+# Source: holdfast/templates/statefulset.yaml
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: holdfast-shop-17
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-shop-17
+spec:
+  serviceName: holdfast-shop-17
+  replicas: 2
+  # Start pods in parallel, because no voter is ready until a majority runs. Upgrades still proceed one pod at
+  # a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: holdfast
+      app.kubernetes.io/instance: holdfast-shop-17
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: holdfast
+        app.kubernetes.io/instance: holdfast-shop-17
+      annotations:
+        checksum/settings: 5abf47959a14903f5cb73a44023d20137c5058be42b668b04de0ea5216c5a8f9
+    spec:
+      automountServiceAccountToken: false
+      # Service link variables would begin with HOLDFAST_, and be mistaken for settings.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 30
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: holdfast
+                  app.kubernetes.io/instance: holdfast-shop-17
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: holdfast
+              app.kubernetes.io/instance: holdfast-shop-17
+      containers:
+        - name: holdfast
+          image: "holdfast:1.0.0"
+          args:
+            - agent
+            - --config=/settings/holdfast.json
+            - --node=$(POD_NAME)
+            - --site=shop-17
+            - --data-dir=/data/holdfast
+            - --raft=:8300
+            - --advertise-raft=$(POD_NAME).holdfast-shop-17.holdfast.svc.cluster.local:8300
+            - --require-tls
+            # Only the probe and `kubectl exec` reach this socket.
+            - --http=unix:///tmp/holdfast.sock
+            - --advertise-http=https://$(POD_NAME).holdfast-shop-17.holdfast.svc.cluster.local:8501
+            - --role=edge
+            - --join=holdfast-home-0.holdfast-home.holdfast.svc.cluster.local:8300
+            - --join=holdfast-home-1.holdfast-home.holdfast.svc.cluster.local:8300
+            - --join=holdfast-home-2.holdfast-home.holdfast.svc.cluster.local:8300
+            - --https=:8501
+            - --tls=auto
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: HOLDFAST_JOIN_TOKEN
+              valueFrom:
+                secretKeyRef: {name: "holdfast-tls", key: join-token}
+            - {name: HOLDFAST_HTTP_ADDR, value: "unix:///tmp/holdfast.sock"}
+          ports:
+            - {name: raft, containerPort: 8300}
+            - {name: https, containerPort: 8501}
+          # The probe runs in the pod, because allow-clients and client-ca would reject the kubelet.
+          readinessProbe:
+            exec:
+              command:
+                - /bin/holdfast
+                - status
+                - --ready
+                - --http-addr=unix:///tmp/holdfast.sock
+            periodSeconds: 5
+            failureThreshold: 2
+            timeoutSeconds: 5
+          # Check only the port, because a restart does not help a node that waits for a quorum, a state
+          # transfer or its disk.
+          livenessProbe:
+            tcpSocket: {port: https}
+            periodSeconds: 10
+            failureThreshold: 6
+          # Give services time to stop routing clients here. On the SIGTERM that follows, a leader transfers
+          # leadership before it exits.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          resources:
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: tmp, mountPath: /tmp}
+            - {name: settings, mountPath: /settings}
+            - {name: client, mountPath: /client}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        - name: settings
+          configMap: {name: holdfast-shop-17}
+        - name: client
+          secret: {secretName: "holdfast-client", defaultMode: 0440}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 1Gi}
