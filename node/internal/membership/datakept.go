@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -80,8 +81,7 @@ func (pe *Peers) majorityHasData(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, dataKeptTimeout)
 	defer cancel()
 	_, members, err := pe.cluster.ClusterTable()
-	// A rebuilt voter has no address at first, and a node that copied such a state could not find it again.
-	if err != nil || slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == pe.ID && m.RaftAddr == "" }) {
+	if err != nil || !pe.awaitOwnAddress(ctx) {
 		return false
 	}
 	asked := pe.cluster.AllVoters()
@@ -102,6 +102,19 @@ func (pe *Peers) majorityHasData(ctx context.Context, name string) bool {
 		}
 	}
 	return kept > voters/2
+}
+
+// awaitOwnAddress reports false if this node's entry in the members table still has no address when ctx ends.
+// A rebuilt voter has none at first, and a node that copied such a state could not find the voter again.
+func (pe *Peers) awaitOwnAddress(ctx context.Context) bool {
+	for {
+		if m, listed := pe.cluster.Member(pe.ID); !listed || m.RaftAddr != "" {
+			return true
+		}
+		if !retry.Sleep(ctx, 20*time.Millisecond) {
+			return false
+		}
+	}
 }
 
 // hasData reports whether a voter has its data and can write to its disk.

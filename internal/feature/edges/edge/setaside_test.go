@@ -308,7 +308,8 @@ func TestRollback_DegradesAnEdgeUntilItHasSynchronized(t *testing.T) {
 		w.throttle("shop", 20_000)
 		launch(e)
 		w.within(time.Minute, "the edge reports the rollback", func() bool {
-			return strings.Contains(n1.reports()[e.name].Problem, "rollback") && strings.Contains(e.status().Degraded, "rollback")
+			const lost = "changes that the cluster lost"
+			return strings.Contains(n1.reports()[e.name].Problem, lost) && strings.Contains(e.status().Degraded, lost)
 		})
 		w.within(10*time.Minute, "the edge has synchronized", func() bool { return e.status().Degraded == "" })
 		w.awaitEqual(settleTime, "", n1, e)

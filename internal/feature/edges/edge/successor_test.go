@@ -112,8 +112,12 @@ func TestSuccessor_IsFollowedByEdgesOnEitherSideOfTheFork(t *testing.T) {
 				stop(off...)
 				succeed()
 
-				edges := slices.Concat(behind, at, beyond, late, other)
-				launch(slices.Concat(behind, at)...)
+				early, last := slices.Concat(behind, at), off
+				if feeder == "learner" { // until it has its new replica, it passes the lost writes on to its edges
+					early, last = nil, slices.Concat(early, off)
+				}
+				edges := slices.Concat(early, beyond, late, other)
+				launch(early...)
 				w.awaitValue(settleTime, "app/steady", "same", edges...)
 				before := wanBytes(edges...)
 				var reading sync.WaitGroup
@@ -134,7 +138,7 @@ func TestSuccessor_IsFollowedByEdgesOnEitherSideOfTheFork(t *testing.T) {
 					w.Errorf("the edges have exchanged %d bytes, which is more than one copy", wanBytes(edges...)-before)
 				}
 				time.Sleep(10 * time.Minute)
-				w.start(off...)
+				w.start(last...)
 				w.awaitEqual(settleTime, "app/", n1, slices.Concat(behind, at, beyond, late, off)...)
 
 				for _, e := range slices.Concat(behind, at, other) {
@@ -145,7 +149,7 @@ func TestSuccessor_IsFollowedByEdgesOnEitherSideOfTheFork(t *testing.T) {
 					n1.collect(e)
 				}
 				time.Sleep(2 * time.Minute)
-				w.expectNoWarnings(n1, append(edges, off...)...)
+				w.expectNoWarnings(n1, append(edges, last...)...)
 			})
 		})
 	}
