@@ -346,7 +346,11 @@ func (r round) run(t, disks *testing.T) {
 	// election without any fault. Also tolerate eight extra round trips: real TCP doubles its rate
 	// once per round trip, and needs eight to send the megabytes that a distant learner missed
 	// while it was connecting.
-	monitor := progress.NewMonitor(workload.Members(s.clients()), r.seed, progress.Tolerance{LeaderChanges: 1, RoundTrips: 8})
+	tolerance := progress.Tolerance{LeaderChanges: 1, RoundTrips: 8}
+	if slices.Contains(drawn.flags, "--raft-multiplier") {
+		tolerance.Delay = 2 * time.Second // the two probes that find a faulty link take twice as long
+	}
+	monitor := progress.NewMonitor(workload.Members(s.clients()), r.seed, tolerance)
 	err = fault.Run(ctx, s, fault.Monitored(r.plan(faults), monitor), func(f fault.Record) {
 		h.RecordFault(f.Fault, describeFault(f), f.From, f.To)
 		r.results.recordFault(r.runtime.name, f)
