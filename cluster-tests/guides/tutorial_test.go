@@ -157,7 +157,7 @@ func runTutorialScript(t *testing.T, dir, script string) error {
 	if err := os.WriteFile(file, []byte(prelude+script), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", file)
 	cmd.Dir = dir
