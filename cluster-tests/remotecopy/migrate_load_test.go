@@ -243,7 +243,12 @@ func TestMigrateEtcd_UnderLoad(t *testing.T) {
 	l.phase("with compaction", func() {
 		for _, prefix := range []string{"quiet", "busy"} {
 			began := time.Now()
-			c.ExpectStatus(0, l.importArgs(prefix, "once-"+prefix)+" --once", "1,000 sent")
+			// Both prefixes are being written, so the comparison after the copy may find differences, and must then fail.
+			out, stderr, err := c.Run(time.Minute, c.Nodes[0], strings.Fields(l.importArgs(prefix, "once-"+prefix)+" --once")...)
+			out += stderr
+			if !strings.Contains(out, "1,000 sent") || !strings.Contains(out, "after: ") || (err == nil) != strings.Contains(out, "after: 1,000 equal") {
+				t.Errorf("import --once of the %s prefix: %v\n%s", prefix, err, out)
+			}
 			t.Logf("import --once of the %s prefix took %.1f s", prefix, time.Since(began).Seconds())
 		}
 	})
