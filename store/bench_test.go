@@ -15,7 +15,7 @@ import (
 
 func benchState(b *testing.B, keys int) *State {
 	statefile.FlushPages = 4096 // the production value
-	s := openTestState(b, StateConfig{BufferBytes: 32 << 20, BufferAge: time.Second})
+	s := openTestState(b, StateConfig{BufferBytes: 32 << 20, BufferAge: time.Hour}) // flush by size, whatever the machine's speed
 	value := bytes.Repeat([]byte("v"), 256)
 	for i := 0; i < keys; {
 		inOneEntry(b, s, func(batch *Batch) {
