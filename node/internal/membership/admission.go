@@ -144,6 +144,9 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		if old.Name != m.Name || old.ID == m.ID && old.RaftAddr == m.RaftAddr {
 			continue
 		}
+		if m.ID == ro.ID && j.Incarnation == ro.Cfg.Incarnation { // it will update its own entry
+			return "", command.ErrNoLeader.With("%s was elected while its request to join was under way", m.Name)
+		}
 		short, cancel := context.WithTimeout(ctx, time.Second+4*ro.transport.RoundTrip(old.ID))
 		there, err := core.Ask[core.Pong](short, ro.transport, old.RaftAddr, peerproto.MethodPing, nil)
 		cancel()

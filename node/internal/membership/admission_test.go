@@ -97,3 +97,13 @@ func TestJoin_LimitsALearnersCertificateToItsOwnRecord(t *testing.T) {
 		coretest.Must(t, ask(coretest.Learner("l1", "home")))
 	})
 }
+
+func TestJoin_LeaderDoesNotTakeItsOwnRequestForAClone(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		manage(n, l)
+		own := joinRequest(&n.Cfg, true)
+		own.Member.RaftAddr = "moved.test:8300"
+		coretest.Equal(t, "fatal", permanent(coretest.Err(l.Roster.handleJoin(n.Ctx, own))), false)
+		coretest.Is(t, requestJoin(n, l, own.Member), command.ErrNameInUse) // from another process
+	})
+}
