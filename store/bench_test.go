@@ -15,7 +15,8 @@ import (
 
 func benchState(b *testing.B, keys int) *State {
 	statefile.FlushPages = 4096 // the production value
-	s := openTestState(b, StateConfig{BufferBytes: 32 << 20, BufferAge: time.Hour}) // flush by size, whatever the machine's speed
+	// Flush by size only, whatever the speed of the machine.
+	s := openTestState(b, StateConfig{BufferBytes: 32 << 20, BufferAge: time.Hour})
 	value := bytes.Repeat([]byte("v"), 256)
 	for i := 0; i < keys; {
 		inOneEntry(b, s, func(batch *Batch) {
