@@ -3,7 +3,6 @@ package guides
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -42,9 +41,7 @@ var guideHost = regexp.MustCompile(`\b10\.[012]\.0\.\d+`)
 
 // runInitScript runs a script after replacing the guide's hosts with free ports. $n1 and so on are their client addresses.
 func runInitScript(t *testing.T, script string) {
-	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip(err)
-	}
+	requireTools(t, "bash")
 	names := map[string]string{"0": "n", "1": "e", "2": "s"}
 	free, variables := map[string]string{}, ""
 	script = guideHost.ReplaceAllStringFunc(script, func(host string) string {

@@ -2,7 +2,6 @@ package guides
 
 import (
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -14,11 +13,7 @@ import (
 func TestReverseProxyGuide(t *testing.T) {
 	long.Skip(t)
 	t.Parallel()
-	for _, tool := range []string{"curl", "nginx", "openssl"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip(err)
-		}
-	}
+	requireTools(t, "curl", "nginx", "openssl")
 	page, err := os.ReadFile("../../docs/operate/reverse-proxy.md")
 	if err != nil {
 		t.Fatal(err)

@@ -21,15 +21,21 @@ func TestTutorial(t *testing.T) {
 	followPage(t, "../../docs/start/tutorial.md", "", map[string]string{}, "bash", "curl")
 }
 
+// requireTools skips the test unless the programs are installed. CI's cluster stage installs them, and fails on such a skip.
+func requireTools(t *testing.T, tools ...string) {
+	t.Helper()
+	for _, tool := range tools {
+		if _, err := exec.LookPath(tool); err != nil {
+			t.Skipf("this test runs only where %s is installed: %v", tool, err)
+		}
+	}
+}
+
 // followPage runs prelude and then the commands of a page in one bash shell, as a reader does. Every command
 // must succeed, and every block must print the output that the page shows for it. free holds
 // the replacements that the caller has chosen for the page's addresses.
 func followPage(t *testing.T, path, prelude string, free map[string]string, tools ...string) {
-	for _, tool := range tools {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("the tutorial needs %s: %v", tool, err)
-		}
-	}
+	requireTools(t, tools...)
 	steps := readTutorial(t, path)
 
 	// Replace each address on the page with a free one.
