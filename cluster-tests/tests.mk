@@ -1,12 +1,12 @@
 # Targets that run tests. The Makefile includes this file, and .ci/run arranges the targets in stages.
 
-.PHONY: test soak compat-test sim-test sim model-check cluster-test compose-test page-test page-test-all pictures jepsen race race-quick fuzz
+.PHONY: test soak compat-test sim-test sim model-check cluster-test compose-test page-test page-test-all pictures jepsen race race-units race-sim race-clusters race-quick fuzz
 
 # Tests sync thousands of small files, which is slow on a busy disk. So they use /dev/shm if it has 4 GB free,
 # unless TMPDIR is set.
 IN_MEMORY := $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/ { print $$2 }' /proc/mounts 2>/dev/null | tail -n 1)
 IN_MEMORY := $(if $(IN_MEMORY),$(shell df -Pk $(IN_MEMORY) | awk 'NR == 2 && $$4 > 4000000 { print $$6 }'))
-test sim-test cluster-test page-test page-test-all pictures race race-quick fuzz: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
+test sim-test sim cluster-test page-test page-test-all pictures race race-units race-sim race-clusters race-quick fuzz: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
 
 # .ci/run replaces GO_TEST. vet is off because lint runs it.
 GO_TEST ?= go test
@@ -38,7 +38,7 @@ sim-test: ## run simulated clusters under faults, and search them for planted bu
 
 SEEDS ?= 1000
 sim: ## run SEEDS longer simulations, starting at HOLDFAST_SEED or else at a new seed
-	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(TEST) -timeout 24h -run '^TestSim' ./cluster-tests/sim -seeds $(SEEDS) -length 60s
+	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(LESS_GC) $(TEST) -timeout 24h -run '^TestSim' ./cluster-tests/sim -seeds $(SEEDS) -length 60s
 
 model-check: ## verify the models of site promotion, freshness proofs and the lock queue (needs spin and gcc)
 	$(TEST) ./cluster-tests/models -spin
@@ -72,9 +72,16 @@ jepsen: image-context ## run every workload under every fault on real processes 
 # a small heap, so only the compiler gets LESS_GC.
 RACE = CGO_ENABLED=1 $(LESS_GC) $(TEST) -exec 'env GOGC=100 GORACE=atexit_sleep_ms=0' -race -cpu 1 -parallel 2
 
-race: bin/peers/etcd ## run all tests with the race detector, including the clusters' processes
-	$(RACE) -timeout 4h $(UNIT)
+race: race-units race-sim race-clusters ## run all tests with the race detector, including the clusters' processes
+
+# HOLDFAST_SOAK repeats the same code with more inputs, which takes hours under the detector. Other stages do that.
+race-units:
+	HOLDFAST_SOAK= $(RACE) -timeout 4h $(UNIT)
+
+race-sim:
 	$(RACE) -timeout 4h ./cluster-tests/sim -seeds 20
+
+race-clusters: bin/peers/etcd
 	CGO_ENABLED=1 HOLDFAST_SOAK= $(TEST) -race -short -timeout 4h -p 1 $(CLUSTERS)
 
 # A package is concurrent if its code starts a goroutine or imports a package for synchronization.
