@@ -441,8 +441,8 @@ func checkTornWrite(path string, tail types.SegmentWriter) error {
 	if err != nil {
 		return err
 	}
-	rest := make([]byte, used-end)
-	if _, err := f.ReadAt(rest, end); err != nil {
+	rest := make([]byte, used-end+walFrameHeader) // the last checksum may end in zeros
+	if _, err := f.ReadAt(rest[:used-end], end); err != nil {
 		return err
 	}
 	for at := 0; at+walFrameHeader <= len(rest); at += walFrameHeader {
