@@ -1,14 +1,12 @@
 package raftlog
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -283,19 +281,12 @@ func (c *logChecker) checkTail(s types.SegmentInfo, tail types.SegmentWriter) er
 	if tail.LastIndex() > 0 {
 		end += walFrameHeader // skip the commit frame
 	}
-	r := bufio.NewReaderSize(io.NewSectionReader(f, end, 1<<62), 1<<20)
-	for {
-		switch b, err := r.ReadByte(); {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return err
-		case b != 0:
-			c.report(Finding{File: c.file, Note: true, At: fmt.Sprintf("log index %d", max(tail.LastIndex()+1, s.MinIndex)),
-				What: "the log ends here, but more bytes follow: either a crash interrupted a write, or an entry is corrupt"})
-			return nil
-		}
+	used, err := usedEnd(f, end)
+	if err == nil && used > end {
+		c.report(Finding{File: c.file, Note: true, At: fmt.Sprintf("log index %d", max(tail.LastIndex()+1, s.MinIndex)),
+			What: "the log ends here, but more bytes follow: either a crash interrupted a write, or an entry is corrupt"})
 	}
+	return err
 }
 
 // readOnlyFS gives raft-wal read-only access to files.
