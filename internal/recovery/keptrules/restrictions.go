@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/keyrecord"
@@ -46,6 +47,7 @@ func readGrants(v command.SettingsReader, policy string) (grants map[string]uint
 }
 
 // RecordGrants returns the changes that note the prefixes which p, which may be nil, adds to all of its bases.
+// A prefix that remains of an earlier grant keeps the revision of that grant.
 func RecordGrants(v command.View, p *command.SitePolicy, bases []*command.SitePolicy) ([]command.SettingChange, error) {
 	if p == nil {
 		return nil, nil
@@ -59,8 +61,12 @@ func RecordGrants(v command.View, p *command.SitePolicy, bases []*command.SitePo
 	for _, prefix := range p.Subset(site) {
 		if !slices.ContainsFunc(bases, func(base *command.SitePolicy) bool { return base.Subset(site).Covers(prefix) }) {
 			grants[prefix] = v.Revision() + 1
-		} else if at, ok := old[prefix]; ok {
-			grants[prefix] = at
+			continue
+		}
+		for granted, at := range old { // these do not overlap
+			if strings.HasPrefix(prefix, granted) {
+				grants[prefix] = at
+			}
 		}
 	}
 	if err != nil || maps.Equal(old, grants) {
