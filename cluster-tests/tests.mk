@@ -90,10 +90,11 @@ race-quick: ## run the quick tests of all concurrent packages with the race dete
 	concurrent=$(CONCURRENT); \
 	$(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./internal/feature/edges/edge ./store ./node $$concurrent
 
+# By default, Go spends up to a minute on minimizing each new input, which leaves no time to try others.
 FUZZ_TIME ?= 1m
 fuzz: ## run each fuzz test for FUZZ_TIME
 	git grep -oE '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | { failed=0; while read -r file name; do \
-		go test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZ_TIME) "./$${file%/*}" || failed=1; \
+		go test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZ_TIME) -fuzzminimizetime 10x "./$${file%/*}" || failed=1; \
 	done; exit $$failed; }
 
 .PHONY: bin/tools/testreport
