@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"strings"
 	"sync"
@@ -171,6 +172,7 @@ func cpuTime(t *testing.T) time.Duration {
 
 // peak returns the highest additional memory use while fn runs.
 func peak(fn func()) int64 {
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // garbage counts, so GOGC must not decide the result
 	runtime.GC()
 	before, most, ended := heap(), int64(0), make(chan struct{})
 	var watching sync.WaitGroup
@@ -207,6 +209,7 @@ func FuzzEntriesAtTheirLimits(f *testing.F) {
 			f.Add(byte(kind), []byte{0, remove, 0, 0, set, 0, 0, get, 0, 0}, waits) // trees are deleted, written and read in turn
 		}
 	}
+	f.Add(byte(command.KindTxn), []byte{0, 6, 0, 0}, false) // much garbage
 	dir := f.TempDir()
 	s, err := store.OpenState(store.StateConfig{Dir: dir, MaxData: 1 << 30})
 	if err != nil {
