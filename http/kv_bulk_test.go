@@ -474,10 +474,10 @@ func TestGetBulk_ReportsFailureBeforeAndAfterFirstRecord(t *testing.T) {
 }
 
 func FuzzRecords(f *testing.F) {
-	for _, s := range []string{`[{"key":"a"}]`, `{"key":"a\"}"}`, `[{},{}`, "{\"a\":\"\\\\\"}{}", "[]", "[[", `{"a":{"b":"}"}}`} {
-		f.Add(s, 3)
+	for _, s := range []string{`[{"key":"a"}]`, `{"key":"a\"}"}`, `[{},{}`, "{\"a\":\"\\\\\"}{}", "[]", "[[", `{"a":{"b":"}"}}`, "\x00\xff", "{\x00}\x00"} {
+		f.Add(s)
 	}
-	f.Fuzz(func(t *testing.T, in string, piece int) {
+	f.Fuzz(func(t *testing.T, in string) {
 		// The records must not depend on how the input is split into reads.
 		read := func(r io.Reader) (out []string) {
 			rr := newRecordReader(r, 1<<20, func() {})
@@ -490,7 +490,11 @@ func FuzzRecords(f *testing.F) {
 			}
 		}
 		whole, bytewise := read(strings.NewReader(in)), read(iotest.OneByteReader(strings.NewReader(in)))
-		if fmt.Sprint(whole) != fmt.Sprint(bytewise) {
+		if whole[0] == errUTF16.Error() { // a single byte does not reveal the encoding, so the reason may differ
+			if p, err := newRecordReader(iotest.OneByteReader(strings.NewReader(in)), 1<<20, func() {}).next(); err == nil || err == io.EOF {
+				t.Fatalf("UTF-16 was read as %+v, %v", p, err)
+			}
+		} else if fmt.Sprint(whole) != fmt.Sprint(bytewise) {
 			t.Fatalf("%q and %q", whole, bytewise)
 		}
 	})
