@@ -74,7 +74,7 @@ RACE = CGO_ENABLED=1 $(LESS_GC) $(TEST) -exec 'env GOGC=100 GORACE=atexit_sleep_
 
 race: race-units race-sim race-clusters ## run all tests with the race detector, including the clusters' processes
 
-# HOLDFAST_SOAK repeats the same code with more inputs, which takes hours under the detector. Other stages do that.
+# The scenarios that HOLDFAST_SOAK adds would take hours under the detector, so only the other stages run them.
 race-units:
 	HOLDFAST_SOAK= $(RACE) -timeout 4h $(UNIT)
 
