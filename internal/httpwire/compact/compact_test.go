@@ -97,6 +97,11 @@ func FuzzChanges(f *testing.F) {
 		}
 		var again []byte
 		for i := range changes {
+			for _, r := range []*command.Record{&changes[i].Record, changes[i].Prev} {
+				if r != nil && r.TTL == 0 {
+					r.Expires = time.Time{} // no node sends a time of expiry without a TTL
+				}
+			}
 			again = AppendChange(again, &changes[i])
 		}
 		if got, err := Changes(AppendEnd(again)); err != nil || !reflect.DeepEqual(got, changes) {
