@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
@@ -215,7 +216,8 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 	_, err := c.do(ctx, c.members[i], http.MethodDelete, "/v1/operator/raft/peer?address="+url.QueryEscape(m.cfg.AdvertiseRaft), nil)
 	if err != nil {
 		m.run.exitExpected.Store(false)
-		if strings.Contains(err.Error(), "not a majority") { // a voter may still be recovering from the last fault
+		// A voter may still be recovering from the last fault, or restarting after it.
+		if strings.Contains(err.Error(), "not a majority") || errors.Is(err, syscall.ECONNREFUSED) {
 			return fmt.Errorf("%w: %w", fault.ErrMissed, err)
 		}
 		return err
