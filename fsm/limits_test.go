@@ -172,7 +172,7 @@ func cpuTime(t *testing.T) time.Duration {
 
 // peak returns the highest additional memory use while fn runs.
 func peak(fn func()) int64 {
-	defer debug.SetGCPercent(debug.SetGCPercent(100)) // garbage counts, so GOGC must not decide the result
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // the result includes garbage, and would otherwise depend on GOGC
 	runtime.GC()
 	before, most, ended := heap(), int64(0), make(chan struct{})
 	var watching sync.WaitGroup

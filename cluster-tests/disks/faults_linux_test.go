@@ -101,7 +101,7 @@ func (s *diskCluster) powerOn(nodes ...*harness.Node) {
 // failed.
 func (s *diskCluster) restartCorrupted(n *harness.Node) (refused bool) {
 	s.T.Helper()
-	s.noteStateLoss(n) // a node with corrupt files serves what is intact until it has caught up
+	s.noteStateLoss(n) // stale reads may return older data until the node has caught up
 	s.Start(n)
 	return s.awaitReadyOrFailed(n)
 }

@@ -47,7 +47,7 @@ func readGrants(v command.SettingsReader, policy string) (grants map[string]uint
 }
 
 // RecordGrants returns the changes that note the prefixes which p, which may be nil, adds to all of its bases.
-// A prefix that remains of an earlier grant keeps the revision of that grant.
+// If p narrows a granted prefix, such as a/ to a/b/, the narrower one keeps the revision of that grant.
 func RecordGrants(v command.View, p *command.SitePolicy, bases []*command.SitePolicy) ([]command.SettingChange, error) {
 	if p == nil {
 		return nil, nil
