@@ -4,12 +4,11 @@ import "bytes"
 
 // A Node is a branch or leaf page, together with a position in it.
 type Node struct {
-	Page  []byte
-	Count int // number of elements
-	At    int // index of the current element
-	Leaf  bool
-	// trusted and strict are Tree.Trusted and Tree.Strict.
-	trusted, strict bool
+	Page    []byte
+	Count   int // number of elements
+	At      int // index of the current element
+	Leaf    bool
+	trusted bool // Tree.Trusted
 }
 
 // ParseNode parses the header of a branch or leaf page.
@@ -57,7 +56,7 @@ func (n *Node) isValid(i int) bool {
 	if !n.Leaf {
 		return field(0)+field(4) <= uint64(len(e))
 	}
-	return field(4)+field(8)+field(12) <= uint64(len(e)) && (!n.strict || field(0)&BucketElement == 0)
+	return field(4)+field(8)+field(12) <= uint64(len(e))
 }
 
 // Element checks and parses element i.

@@ -19,10 +19,6 @@ type Tree struct {
 	// Trusted makes searches faster by not checking the elements that they compare. The caller must
 	// recover from the panic that a malformed one may cause.
 	Trusted bool
-	// Strict adds checks for a tree without page checksums. It must have no nested bucket, only its root
-	// may be empty, and each page on a Path must begin with the key under which its parent refers to it.
-	// Otherwise bbolt would not find that reference when it moves the page, and would add a second one.
-	Strict bool
 }
 
 // load reads page id, which has depth pages above it, into n.
@@ -36,10 +32,10 @@ func (t *Tree) load(n *Node, id uint64, depth int) (err error) {
 			return err
 		}
 	}
-	if !n.parse(page) || n.Count == 0 && (!n.Leaf || t.Strict && depth > 0) {
+	if !n.parse(page) || n.Count == 0 && !n.Leaf {
 		return t.Source.Corrupt(id, "is not part of a table")
 	}
-	n.trusted, n.strict = t.Trusted, t.Strict
+	n.trusted = t.Trusted
 	return nil
 }
 
@@ -103,10 +99,6 @@ func (p *Path) push(by int, key []byte) (err error) {
 		n.At = n.Count - 1
 	}
 	valid := by != 0 || n.Search(key)
-	if valid && p.Strict && len(p.Levels) > 0 {
-		first, err := n.Element(0)
-		valid = err == nil && bytes.Equal(first.Key, link.Key)
-	}
 	if p.Levels = append(p.Levels, n); !valid {
 		return p.malformed(&n)
 	}

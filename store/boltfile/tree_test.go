@@ -48,15 +48,13 @@ func scan(t Tree, by int) (keys string) {
 
 func TestPath_ReportsCorruptPagesAndContinues(t *testing.T) {
 	for name, c := range map[string]struct {
-		corrupt                   func(memory)
-		forward, backward, strict string
+		corrupt           func(memory)
+		forward, backward string
 	}{
-		"intact":        {func(memory) {}, "abcdef", "fedcba", "abcdef"},
-		"zeroed":        {func(m memory) { clear(m[4]) }, "ab!ef", "fe!ba", "ab!ef"},
-		"empty":         {func(m memory) { m.put(4, "") }, "abef", "feba", "ab!ef"},
-		"cycle":         {func(m memory) { m.put(4, "c", 4) }, "ab!ef", "fe!ba", "ab!ef"},
-		"misplaced":     {func(m memory) { m.put(4, "x") }, "abxef", "fexba", "ab!ef"},
-		"nested bucket": {func(m memory) { ByteOrder.PutUint32(m[4][PageHeader:], BucketElement) }, "abcdef", "fedcba", "ab!def"},
+		"intact": {func(memory) {}, "abcdef", "fedcba"},
+		"zeroed": {func(m memory) { clear(m[4]) }, "ab!ef", "fe!ba"},
+		"empty":  {func(m memory) { m.put(4, "") }, "abef", "feba"},
+		"cycle":  {func(m memory) { m.put(4, "c", 4) }, "ab!ef", "fe!ba"},
 	} {
 		m := memory{}
 		m.put(2, "ace", 3, 4, 5)
@@ -65,8 +63,8 @@ func TestPath_ReportsCorruptPagesAndContinues(t *testing.T) {
 		m.put(5, "ef")
 		c.corrupt(m)
 		tree := Tree{Source: m, Root: 2}
-		got := []string{scan(tree, 1), scan(tree, -1), scan(Tree{Source: m, Root: 2, Strict: true}, 1)}
-		if want := []string{c.forward, c.backward, c.strict}; !slices.Equal(got, want) {
+		got := []string{scan(tree, 1), scan(tree, -1)}
+		if want := []string{c.forward, c.backward}; !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}

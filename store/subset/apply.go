@@ -276,7 +276,7 @@ func (r *Replica) checkWritable(rd *reader) error {
 	err := rd.file.check(func() error {
 		last, err := rd.lastCommit()
 		if current = last.TxID == rd.commit.TxID; err == nil && current {
-			err = rd.checkFreelist()
+			_, err = rd.page(last.Freelist)
 		}
 		return err
 	})

@@ -52,11 +52,11 @@ func (f *intactFile) flips(fn func(offset int, flipped byte)) {
 }
 
 // overwrite changes the file of an open replica.
-func overwrite(t *testing.T, path string, offset int, b byte) {
+func overwrite(t *testing.T, path string, offset int, content ...byte) {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	must(t, err)
 	defer f.Close()
-	must(t, errorOf(f.WriteAt([]byte{b}, int64(offset))))
+	must(t, errorOf(f.WriteAt(content, int64(offset))))
 }
 
 func corruptText(t *testing.T, path, text string) {
@@ -130,9 +130,7 @@ func TestReplica_ReportsCorruptionAfterOpen(t *testing.T) {
 		f.wantRightOrDamaged(t, r, what)
 	}
 	f.flips(func(offset int, flipped byte) {
-		if at := offset % os.Getpagesize(); at != 10 { // only Open and a Sync notice a lower element count
-			try(fmt.Sprintf("byte %d set to %#x", offset, flipped), func() { overwrite(t, path, offset, flipped) })
-		}
+		try(fmt.Sprintf("byte %d set to %#x", offset, flipped), func() { overwrite(t, path, offset, flipped) })
 	})
 	for size := 0; size < len(f.data); size += 2048 {
 		try(fmt.Sprint("truncated to ", size), func() { must(t, os.Truncate(path, int64(size))) })
@@ -143,8 +141,8 @@ func TestReplica_SurvivesAPageThatRefersToItself(t *testing.T) {
 	f, dir := newIntactFile(t), t.TempDir()
 	storetest.Write(t, filepath.Join(dir, replicaName), f.data)
 	r := open(t, dir)
-	root := r.current.Load().reader.root
-	id := boltfile.ByteOrder.Uint64(root)
+	id := r.current.Load().reader.root
+	root := f.data[int(id)*os.Getpagesize():]
 	for i := range int(boltfile.ByteOrder.Uint16(root[10:])) {
 		overwrite(t, r.path(replicaName), int(id)*os.Getpagesize()+boltfile.PageHeader+i*boltfile.ElementSize+8, byte(id))
 	}

@@ -1,7 +1,6 @@
 package subset
 
 import (
-	"bytes"
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -11,7 +10,6 @@ import (
 
 var (
 	errChecksum = errors.New("a record does not match its checksum")
-	errOrder    = errors.New("records are out of order")
 	errFields   = errors.New("a record has invalid fields")
 )
 
@@ -45,16 +43,11 @@ func (c *cursor) do(fn func() error) {
 // read takes the record at the end of the path.
 func (c *cursor) read() error {
 	l := c.path.Last()
-	e, err := l.Element(l.At)
-	switch {
-	case err != nil:
-		return errPage
-	case !isKeyIntact(e.Key, e.Value):
+	key, value, _ := l.Record(l.At)
+	if !isKeyIntact(key, value) {
 		return errChecksum
-	case bytes.Compare(e.Key, c.key) <= 0:
-		return errOrder
 	}
-	c.key, c.value = append(c.key[:0], e.Key...), e.Value
+	c.key, c.value = append(c.key[:0], key...), value
 	return nil
 }
 
@@ -79,34 +72,18 @@ func (c *cursor) skip() {
 	c.skipping = false
 }
 
-// seek moves to the first record whose key is at least key. It also verifies the record before that
-// one, because a corrupt key could have led the search past its target.
+// seek moves to the first record whose key is at least key.
 func (c *cursor) seek(key []byte) {
 	c.do(func() error {
 		if r := c.tree.remains; r != nil {
 			i, _ := r.search(key)
 			return c.moveInRemains(key, i)
 		}
-		c.key = c.key[:0]
 		if err := c.path.Seek(key); err != nil {
 			return err
 		}
-		moved, err := c.path.Step(-1)
-		if err == nil && moved {
-			err = c.read()
-		} else if err == nil {
-			c.path.Last().At-- // before the first record
-		}
-		if err != nil {
-			return err
-		}
-		if moved && bytes.Compare(c.key, key) >= 0 {
-			return errOrder
-		}
-		if err = c.advance(); err == nil && c.ok && bytes.Compare(c.key, key) < 0 {
-			return errOrder
-		}
-		return err
+		c.path.Last().At-- // the record may be in the next leaf
+		return c.advance()
 	})
 }
 
@@ -117,7 +94,7 @@ func (c *cursor) in(table byte) bool { return c.ok && c.key[0] == table }
 // it. decode reports whether it has succeeded.
 func (c *cursor) decode(fn func(*bytesutil.Fields)) bool {
 	c.do(func() error {
-		if c.lost || !isBodyIntact(c.value) {
+		if c.lost || !isKeyIntact(c.key, c.value) || !isBodyIntact(c.value) {
 			return c.corruptBody()
 		}
 		f := bytesutil.Fields{Left: c.value[sumsSize:]}

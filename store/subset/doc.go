@@ -45,9 +45,9 @@
 // the other records and the sum of their checksums. Open verifies the page structure, every record
 // and these totals.
 //
-// Reads verify each record that they use, and both neighbors of each key that they search for. They
-// do not use bbolt's cursors, which would follow a corrupt page into an endless recursion. Corruption
-// that they find is reported as command.ErrCorrupt, and the next Sync repairs it.
+// Each page of an open file also has a checksum, which is kept only in memory. Reads and commits verify
+// each page and each record that they use. They report corruption as command.ErrCorrupt, and the next
+// Sync repairs it.
 //
 // A file that is corrupt or cannot be written is never changed or removed, except by the Commit that
 // replaces it. Open and Replica.Check rescue it instead: they collect its intact records, also from

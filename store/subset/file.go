@@ -42,10 +42,11 @@ var minMapping int64 = 1 << 30
 
 // file is an open bbolt file. It is closed when its last reference is released.
 type file struct {
-	db   *bbolt.DB
-	name string
-	log  hclog.Logger
-	refs atomic.Int64
+	db    *bbolt.DB
+	name  string
+	log   hclog.Logger
+	refs  atomic.Int64
+	pages pageSums
 	// corruption is the first corruption that was found.
 	corruption atomic.Pointer[error]
 	// stuck is set if bbolt has panicked while it may have held a lock. It must not be called again.
@@ -158,7 +159,7 @@ func (f *file) firstCorruption() error {
 	return nil
 }
 
-// begin starts a transaction, which must be passed to end.
+// begin starts a transaction, which must be passed to end. Only the goroutine that writes may call it.
 func (f *file) begin(writable bool) (tx *bbolt.Tx, t *tree, err error) {
 	if err = f.guardLocks(func() (err error) { tx, err = f.db.Begin(writable); return err }); err != nil {
 		return nil, nil, err
@@ -176,7 +177,6 @@ func (f *file) end(tx *bbolt.Tx) { _ = f.guardLocks(tx.Rollback) }
 // reader is a read transaction that any number of goroutines can share.
 type reader struct {
 	*tree
-	commit    boltfile.Meta
 	refs      atomic.Int64
 	summaries summaries
 	// done is called when the last reference is released.
@@ -193,14 +193,6 @@ func (f *file) read() (*reader, error) {
 		f.end(tx)
 		f.release()
 	}}
-	if err := f.check(func() error {
-		// bbolt has just used the page, so it is valid. It alternates between the two.
-		r.commit, _ = boltfile.ParseMeta(t.data[uint64(tx.ID()%2)*t.pageSize:])
-		return nil
-	}); err != nil {
-		f.end(tx)
-		return nil, err
-	}
 	r.refs.Store(1)
 	f.refs.Add(1)
 	return r, nil

@@ -68,7 +68,7 @@ func deletedTokens(d CatalogDiff, missing gaps) (deleted CatalogDiff) {
 func (t *tree) findRoots() (commits []boltfile.Meta) {
 	for id := uint64(2); id < uint64(len(t.data))/t.pageSize; id++ {
 		_ = boltfile.Guard(replicaName, func() error { // an unreadable page is no root
-			if root, err := t.bucketRoot(id); err == nil && root != nil {
+			if _, root, err := t.bucketRoot(id); err == nil && root != nil {
 				commits = append(commits, boltfile.Meta{PageSize: int64(t.pageSize), Root: id})
 			}
 			return nil

@@ -32,6 +32,7 @@ func (s *Sync) FindLoss(head Head, keys command.Subset, common uint64, use func(
 			return err
 		}
 		defer rd.release()
+		current = s.r.confine(current)
 		keys = keys.Intersect(current.Held)
 		l := &Loss{own: newestVersions{current.reader, current.Head, current.Held}, theirs: newestVersions{rd, head, keys}, records: current.meta.totals.records}
 		if common > 0 {

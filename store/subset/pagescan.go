@@ -38,7 +38,7 @@ func scanPages(t *tree, commit boltfile.Meta, spare *spare) []foundRecord {
 		maps.Copy(s.excluded, free)
 	}
 	s.try(func() error {
-		root, err := t.bucketRoot(commit.Root)
+		_, root, err := t.bucketRoot(commit.Root)
 		if err != nil || root == nil {
 			return errPage
 		}
@@ -175,7 +175,7 @@ func (s *pageScan) adoptOrphans(pages uint64, free map[uint64]bool) {
 // freeList returns the IDs of a commit's free pages, as 8 bytes each, or nil if the list is corrupt.
 func (t *tree) freeList(commit boltfile.Meta) (ids []byte) {
 	_ = boltfile.Guard(replicaName, func() error {
-		page, err := t.Page(commit.Freelist)
+		page, err := t.page(commit.Freelist)
 		if err == nil {
 			page, err = boltfile.FreePages(page)
 		}

@@ -52,8 +52,8 @@ func mapFile(path string) ([]byte, error) {
 // snapshotOf returns the snapshot of a rescued commit in t's file, and reports its losses. It calls
 // done when the last reference to its reader is released.
 func (r *Replica) snapshotOf(res *rescued, t tree, done func()) *snapshot {
-	t.root, t.remains = nil, &res.remains
-	rd := &reader{tree: &t, commit: res.commit, done: done}
+	t.commit, t.remains = res.commit, &res.remains
+	rd := &reader{tree: &t, done: done}
 	rd.refs.Store(1)
 	s := newSnapshot(rd, res.meta, res.catalog, decodeCatalog(res.catalog))
 	switch {
@@ -123,13 +123,13 @@ func (r *Replica) Check() {
 	}
 	var err error
 	switch s := r.current.Load(); {
-	case r.Corruptions() != nil && !s.isRescued():
+	case r.Corruptions() != nil:
 		r.confine(s)
-	case r.Corruptions() == nil && s.isRescued():
+	case s.isRescued():
 		if err = r.reopen(s); errors.Is(err, command.ErrCorrupt) {
 			err = nil
 		}
-	case r.Corruptions() == nil && r.stored != nil:
+	case r.stored != nil:
 		err = r.applyRecords(s, &Update{Head: s.Head})
 	}
 	r.repairUnstored()
@@ -143,19 +143,23 @@ func (r *Replica) Check() {
 	}
 }
 
-// confine replaces a snapshot whose file has become corrupt with one of its remains. If it cannot
-// tell what is missing, reads keep verifying the pages that they use.
-func (r *Replica) confine(s *snapshot) {
-	if r.unconfined == s.reader {
-		return
+// confine replaces the current snapshot s with one of its remains if its file has become corrupt, and
+// returns the current snapshot. If it cannot tell what is missing, reads keep failing at each corrupt page.
+func (r *Replica) confine(s *snapshot) *snapshot {
+	if r.Corruptions() == nil || s.isRescued() || r.unconfined == s.reader {
+		return s
 	}
-	res, err := rescue(s.reader.tree, s.reader.commit, spareOf(s, s.meta.certified), false)
+	t := *s.reader.tree
+	t.sums = nil
+	res, err := rescue(&t, t.commit, spareOf(s, s.meta.certified), false)
 	if err != nil {
 		r.unconfined = s.reader
-		return
+		return s
 	}
 	s.reader.acquire()
-	r.publish(r.snapshotOf(res, *s.reader.tree, s.reader.release))
+	s = r.snapshotOf(res, t, s.reader.release)
+	r.publish(s)
+	return s
 }
 
 // reopen replaces a rescued snapshot, whose file could not be written, with one that can be.

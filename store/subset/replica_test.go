@@ -304,6 +304,10 @@ func BenchmarkReplica(b *testing.B) {
 			defer v.Close()
 			return v.Scan("config/service/05", "", func(command.Record) bool { return true })
 		}},
+		{"Sync", func() error {
+			s, _ := r.BeginSync()
+			return s.Commit(r.State().Head, r.State().Held)
+		}},
 		{"ApplyHead", func() error { return r.Apply(next(r)) }},
 		{"ApplyChange", func() error { return r.Apply(next(r, "config/service/05000", "v")) }},
 	} {

@@ -440,7 +440,7 @@ func TestCheck_ConfinesCorruptionThatAReadHasFound(t *testing.T) {
 	sp.open(t, "intact", func(map[string][]byte) {})
 	r := open(t, sp.dir)
 	corruptText(t, r.path(replicaName), "vk/033/")
-	overwrite(t, r.path(replicaName), int(boltfile.ByteOrder.Uint64(r.current.Load().reader.root))*os.Getpagesize()+8, 0xff)
+	overwrite(t, r.path(replicaName), int(r.current.Load().reader.root)*os.Getpagesize()+8, 0xff)
 	if o := sp.compare(t, "before", r); len(o.keys) != len(sp.last.values) {
 		t.Fatalf("only %d keys fail without the root page", len(o.keys))
 	}

@@ -38,10 +38,15 @@ func (r *Replica) rewriteFrom(m meta, catalog *Catalog, origins ...origin) (*sna
 	m.keys, m.totals, m.compacted = 0, totals{}, command.Position{Revision: m.head.Oldest}
 	m.certified, m.unerased = r.certified.Load(), false
 	defer os.Remove(r.path(newName)) // exists only after an error
-	if err := r.build(origins, &m, catalog); err != nil {
+	f, err := openScratch(r.path(newName), newName, r.log)
+	if err != nil {
 		return nil, err
 	}
-	rd, err := r.install()
+	err = build(f, origins, &m, catalog)
+	if f.release(); err != nil {
+		return nil, err
+	}
+	rd, err := r.install(f.pages)
 	if err != nil {
 		return nil, err
 	}
@@ -50,12 +55,7 @@ func (r *Replica) rewriteFrom(m meta, catalog *Catalog, origins ...origin) (*sna
 }
 
 // build writes and syncs the new file, and completes m.
-func (r *Replica) build(origins []origin, m *meta, catalog *Catalog) error {
-	f, err := openScratch(r.path(newName), newName, r.log)
-	if err != nil {
-		return err
-	}
-	defer f.release()
+func build(f *file, origins []origin, m *meta, catalog *Catalog) error {
 	// The format comes first, because a key may raise it.
 	if err := f.update(&m.totals, func(w *writer) error { w.putFormat(format); return nil }); err != nil {
 		return err
@@ -97,13 +97,15 @@ func copyRange(f *file, source origin, m *meta, sel command.Versions) error {
 	return cmp.Or(versions.err(), b.flush())
 }
 
-// install makes the new file the replica's file, and returns a reader of it.
-func (r *Replica) install() (*reader, error) {
+// install makes the new file the replica's file, and returns a reader of it. pages holds the
+// checksums of what was written to it.
+func (r *Replica) install(pages pageSums) (*reader, error) {
 	f, err := openDurable(r.path(newName), r.log)
 	if err != nil {
 		return nil, err
 	}
 	defer f.release()
+	f.pages = pages
 	rd, err := f.read()
 	if err != nil {
 		return nil, err

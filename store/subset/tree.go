@@ -12,71 +12,105 @@ import (
 // bucketName is the name of the only bucket.
 var bucketName = []byte("replica")
 
-// errPage reports a malformed page.
+// errPage reports a page that is malformed or does not match its checksum.
 var errPage = errors.New("a page is corrupt")
 
-// tree reads the committed pages of a bbolt transaction, and checks every offset. It does not see
-// the changes of a write transaction. All access must happen inside file.guard, because a truncated
-// file or a disk error causes a memory fault.
+// tree reads the committed pages of a bbolt transaction, and verifies them. It does not see the
+// changes of a write transaction. All access must happen inside file.guard, because a truncated file
+// or a disk error causes a memory fault.
 type tree struct {
 	file     *file
 	data     []byte // the mapped file
 	pageSize uint64
-	root     []byte // the root page of the bucket; nil if there is no bucket yet
+	commit   boltfile.Meta
+	sums     []uint32 // the checksums of the pages; nil in a rescue, which relies on those of the records
+	root     uint64   // the ID of the bucket's root page, or inlineRoot
 	// remains, unless it is nil, takes the place of the pages under root.
 	remains *remains
 }
 
+// inlineRoot is the root ID of a small bucket, which bbolt stores inside the root page of the file.
+const inlineRoot = 0
+
 // treeOf returns the tree of tx, which is valid until tx commits or ends.
-func treeOf(f *file, tx *bbolt.Tx) (*tree, error) {
-	t := &tree{file: f}
+func treeOf(f *file, tx *bbolt.Tx) (t *tree, err error) {
+	t = &tree{file: f}
 	t.data, t.pageSize = boltfile.Mapping(tx)
-	var err error
-	t.root, err = t.bucketRoot(uint64(tx.Cursor().Bucket().Root()))
+	id := uint64(tx.ID())
+	if tx.Writable() {
+		id--
+	}
+	// bbolt has just used the meta page, so it is valid. It alternates between the two.
+	t.commit, _ = boltfile.ParseMeta(t.data[id%2*t.pageSize:])
+	if err = f.pages.attach(t); err == nil {
+		t.root, _, err = t.bucketRoot(t.commit.Root)
+	}
 	return t, err
 }
 
-// bucketRoot returns the root page of the bucket, or nil if there is none. id is the root page of
-// the file.
-func (t *tree) bucketRoot(id uint64) ([]byte, error) {
-	top, err := t.Page(id)
-	if err != nil {
-		return nil, err
+// bucketRoot returns the root page of the bucket and its ID. The page is nil if there is no bucket.
+// top is the root page of the file.
+func (t *tree) bucketRoot(top uint64) (id uint64, page []byte, err error) {
+	if page, err = t.page(top); err != nil {
+		return 0, nil, err
 	}
-	n, err := boltfile.ParseNode(top)
+	n, err := boltfile.ParseNode(page)
 	if err != nil || !n.Leaf || n.Count > 1 {
-		return nil, errPage
+		return 0, nil, errPage
 	}
 	if n.Count == 0 {
-		return nil, nil
+		return 0, nil, nil
 	}
 	e, _ := n.Element(0) // Root rejects a malformed element
-	switch id, inline, err := e.Root(); {
-	case err != nil || !bytes.Equal(e.Key, bucketName):
-		return nil, errPage
-	case id == 0:
-		return inline, nil
-	default:
-		return t.Page(id)
+	if id, page, err = e.Root(); err != nil || !bytes.Equal(e.Key, bucketName) {
+		return 0, nil, errPage
 	}
+	if id != inlineRoot {
+		page, err = t.page(id)
+	}
+	return id, page, err
 }
 
-// Page implements boltfile.Source.
-func (t *tree) Page(id uint64) ([]byte, error) {
+// page verifies a page, and returns it together with its overflow pages.
+func (t *tree) page(id uint64) ([]byte, error) {
 	page, err := boltfile.MappedPage(t.data, t.pageSize, id)
-	if err != nil {
+	if err != nil || t.sums != nil && t.sums[id] != pageSum(0, page) {
 		return nil, errPage
 	}
 	return page, nil
 }
 
-// Corrupt implements boltfile.Source.
-func (t *tree) Corrupt(uint64, string) error { return errPage }
-
-// path returns an empty path in the bucket.
+// path returns an empty path in the bucket. It is for one read or one write transaction, because the
+// operating system may read a page from the disk again at any time.
 func (t *tree) path() boltfile.Path {
-	return boltfile.Path{Tree: boltfile.Tree{Source: t, RootPage: t.root, Strict: true}, Levels: make([]boltfile.Node, 0, 4)}
+	s := &pathSource{tree: t}
+	return boltfile.Path{Tree: boltfile.Tree{Source: s, Root: t.root, Trusted: true}, Levels: s.levels[:0]}
 }
+
+// pathSource is the boltfile.Source of one path.
+type pathSource struct {
+	tree *tree
+	// verified holds the IDs of recent pages, each at its remainder. Most searches pass through the same ones.
+	verified [13]uint64
+	levels   [4]boltfile.Node
+}
+
+func (s *pathSource) Page(id uint64) (page []byte, err error) {
+	t, recent := s.tree, &s.verified[id%uint64(len(s.verified))]
+	switch id {
+	case inlineRoot:
+		_, page, err = t.bucketRoot(t.commit.Root)
+	case *recent:
+		page, err = boltfile.MappedPage(t.data, t.pageSize, id)
+	default:
+		if page, err = t.page(id); err == nil {
+			*recent = id
+		}
+	}
+	return page, err
+}
+
+func (*pathSource) Corrupt(uint64, string) error { return errPage }
 
 // lastCommit returns the newer of the two meta pages, and an error unless both are valid.
 func (t *tree) lastCommit() (boltfile.Meta, error) {
@@ -94,11 +128,8 @@ func (t *tree) lastCommit() (boltfile.Meta, error) {
 // checkFreelist verifies that the list of free pages is no larger than bbolt would have made it, and
 // that it does not list itself. In either case bbolt would reuse a page that is in use.
 func (t *tree) checkFreelist() error {
-	last, err := t.lastCommit()
-	if err != nil {
-		return err
-	}
-	page, err := t.Page(last.Freelist)
+	first := t.commit.Freelist
+	page, err := t.page(first)
 	if err != nil {
 		return err
 	}
@@ -109,7 +140,7 @@ func (t *tree) checkFreelist() error {
 		return errPage
 	}
 	for ; len(ids) > 0; ids = ids[8:] {
-		if id := boltfile.ByteOrder.Uint64(ids); id >= last.Freelist && id < last.Freelist+pages {
+		if id := boltfile.ByteOrder.Uint64(ids); id >= first && id < first+pages {
 			return errPage
 		}
 	}

@@ -1,8 +1,6 @@
 package subset
 
 import (
-	"slices"
-
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -14,7 +12,7 @@ type writer struct {
 	// committed reads the file as it was when the transaction began.
 	committed *tree
 	path      boltfile.Path
-	checked   map[*byte]bool // the pages that isMalformed has accepted, by address
+	isNew     bool // the file had no bucket
 	bucket    *bbolt.Bucket
 	totals    totals
 	err       error
@@ -27,8 +25,9 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 		return err
 	}
 	defer f.end(tx)
-	w := &writer{committed: t, path: t.path(), checked: map[*byte]bool{}, totals: *sum}
+	w := &writer{committed: t, path: t.path(), totals: *sum}
 	err = f.guard(func() (err error) {
+		w.isNew = tx.Bucket(bucketName) == nil
 		if w.bucket, err = tx.CreateBucketIfNotExists(bucketName); err != nil {
 			return err
 		}
@@ -40,7 +39,12 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 		}
 		return tx.Commit()
 	})
+	if err != nil {
+		return err
+	}
+	rd, err := f.read() // records the checksums of the new pages while those are still in memory
 	if err == nil {
+		rd.release()
 		*sum = w.totals
 	}
 	return err
@@ -49,10 +53,8 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 // remove takes the record of key out of the totals, and reports whether there is one. It first
 // checks the pages through which bbolt will search, because bbolt trusts them.
 func (w *writer) remove(key []byte) bool {
-	if w.err == nil && w.committed.root != nil {
-		if w.path.Seek(key) != nil || slices.ContainsFunc(w.path.Levels, w.isMalformed) {
-			w.err = w.committed.file.corrupt(errPage)
-		}
+	if w.err == nil && !w.isNew && w.path.Seek(key) != nil {
+		w.err = w.committed.file.corrupt(errPage)
 	}
 	if w.err != nil {
 		return false
@@ -61,23 +63,8 @@ func (w *writer) remove(key []byte) bool {
 	if old == nil {
 		return false
 	}
-	if !isKeyIntact(key, old) {
-		w.err = w.committed.file.corrupt(errChecksum)
-		return false
-	}
 	w.totals.add(-1, key, old)
 	return true
-}
-
-// isMalformed checks a page once per transaction, because most searches pass through the same branches.
-func (w *writer) isMalformed(n boltfile.Node) bool {
-	if page := &n.Page[0]; !w.checked[page] {
-		if n.Check() != nil {
-			return true
-		}
-		w.checked[page] = true
-	}
-	return false
 }
 
 // put stores a record, and reports whether it has replaced another.
