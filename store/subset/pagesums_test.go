@@ -97,6 +97,7 @@ func TestApply_DoesNotHideACorruptPageInItsCopy(t *testing.T) {
 	for i := range deletes.Changes {
 		deletes.Changes[i].Deleted = true
 	}
+	deletes.Head.Oldest = deletes.Head.Revision // so that the next compaction reads only the deleted keys
 	must(t, intact.Apply(deletes))
 	want := "a=v " + contents(t, intact)
 	eachNode(readFile(t, intact.Path()), func(offset int, n boltfile.Node) {
