@@ -82,6 +82,16 @@ func (n *Node) Key(i int) []byte {
 	return e[from : from+size : from+size]
 }
 
+// KeyEnd returns the offset in the page at which the key of element i ends. In a leaf, the value begins there.
+func (n *Node) KeyEnd(i int) int {
+	at := PageHeader + i*ElementSize
+	e := n.Page[at:]
+	if n.Leaf {
+		e = e[4:]
+	}
+	return at + int(ByteOrder.Uint32(e)) + int(ByteOrder.Uint32(e[4:]))
+}
+
 // Record returns element i of a leaf. Unlike Element, it may panic if the page is corrupt.
 func (n *Node) Record(i int) (k, v []byte, bucket bool) {
 	e := n.Page[PageHeader+i*ElementSize:]

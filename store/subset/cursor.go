@@ -1,6 +1,7 @@
 package subset
 
 import (
+	"bytes"
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -10,6 +11,7 @@ import (
 
 var (
 	errChecksum = errors.New("a record does not match its checksum")
+	errOrder    = errors.New("records are out of order")
 	errFields   = errors.New("a record has invalid fields")
 )
 
@@ -44,8 +46,11 @@ func (c *cursor) do(fn func() error) {
 func (c *cursor) read() error {
 	l := c.path.Last()
 	key, value, _ := l.Record(l.At)
-	if !isKeyIntact(key, value) {
+	switch {
+	case !isKeyIntact(key, value):
 		return errChecksum
+	case bytes.Compare(key, c.key) <= 0:
+		return errOrder
 	}
 	c.key, c.value = append(c.key[:0], key...), value
 	return nil
@@ -55,6 +60,14 @@ func (c *cursor) read() error {
 func (c *cursor) advance() (err error) {
 	if c.tree.remains != nil {
 		return c.moveInRemains(c.key, c.index+1)
+	}
+	if leaf := c.path.Last(); leaf.At == leaf.Count-1 {
+		// The step follows branches that a slow scan has verified long ago.
+		for _, branch := range c.path.Levels[:len(c.path.Levels)-1] {
+			if !c.tree.isIntact(branch.Page) {
+				return errPage
+			}
+		}
 	}
 	if c.ok, err = c.path.Step(1); err != nil || !c.ok {
 		return err
@@ -79,6 +92,7 @@ func (c *cursor) seek(key []byte) {
 			i, _ := r.search(key)
 			return c.moveInRemains(key, i)
 		}
+		c.key = c.key[:0]
 		if err := c.path.Seek(key); err != nil {
 			return err
 		}
@@ -94,6 +108,7 @@ func (c *cursor) in(table byte) bool { return c.ok && c.key[0] == table }
 // it. decode reports whether it has succeeded.
 func (c *cursor) decode(fn func(*bytesutil.Fields)) bool {
 	c.do(func() error {
+		// The key is a copy, so the file may now have another record in this place.
 		if c.lost || !isKeyIntact(c.key, c.value) || !isBodyIntact(c.value) {
 			return c.corruptBody()
 		}

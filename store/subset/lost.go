@@ -19,7 +19,7 @@ type Loss struct {
 	// exact is set if the histories are known to part right after Common.
 	exact       bool
 	own, theirs newestVersions
-	records     uint64 // in the replica's file
+	totals      totals // of the replica's file
 }
 
 // FindLoss compares the replica with the working copy, which must be complete at head for the given
@@ -32,9 +32,8 @@ func (s *Sync) FindLoss(head Head, keys command.Subset, common uint64, use func(
 			return err
 		}
 		defer rd.release()
-		current = s.r.confine(current)
 		keys = keys.Intersect(current.Held)
-		l := &Loss{own: newestVersions{current.reader, current.Head, current.Held}, theirs: newestVersions{rd, head, keys}, records: current.meta.totals.records}
+		l := &Loss{own: newestVersions{current.reader, current.Head, current.Held}, theirs: newestVersions{rd, head, keys}, totals: current.meta.totals}
 		if common > 0 {
 			l.Proven, l.Common, l.exact = true, common, true
 		} else if err := l.locate(); err != nil {
@@ -83,7 +82,7 @@ func (l *Loss) locate() error {
 // includes keys that the upstream no longer offers, because the policy that added them may be lost too.
 func (l *Loss) Each(fn func(*command.Change) error) (err error) {
 	last := ""
-	salvage(l.own.rd.tree, l.records, func(own command.Change) bool {
+	salvage(l.own.rd.tree, l.totals, func(own command.Change) bool {
 		if key := own.Record.Key; key != last && l.own.keys.Covers(key) {
 			last, err = key, l.ifLost(&own, fn)
 		}

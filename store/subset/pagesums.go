@@ -94,20 +94,25 @@ func (p *pageSums) addTree(t *tree, id uint64, link []byte) error {
 	return err
 }
 
-// pageSum adds a page to a checksum. It covers the checksums of records in place of their bodies, so that
-// a corrupt body affects no other record, and a search need not read the bodies that it passes. It may
-// panic if the page is corrupt.
+// pageSum adds the used part of a page to a checksum. It covers the checksums of records in place of their
+// bodies, so that a corrupt body affects no other record, and a search need not read the bodies that it
+// passes. It may panic if the page is corrupt.
 func pageSum(sum uint32, page []byte) uint32 {
 	n, err := boltfile.ParseNode(page)
-	if err != nil || !n.Leaf {
-		return bytesutil.CRC32C(sum, page)
+	if err != nil {
+		free, _ := boltfile.FreePages(page)
+		return bytesutil.CRC32C(bytesutil.CRC32C(sum, page[:boltfile.PageHeader]), free)
+	}
+	if !n.Leaf {
+		return bytesutil.CRC32C(sum, page[:n.KeyEnd(n.Count-1)])
 	}
 	sum = bytesutil.CRC32C(sum, page[:boltfile.PageHeader+n.Count*boltfile.ElementSize])
 	for i := range n.Count {
 		key, value, isBucket := n.Record(i)
-		sum = bytesutil.CRC32C(bytesutil.CRC32C(sum, key), value[:sumsSize]) // in a bucket, these bytes are the ID of its root
-		if isBucket {
-			sum = pageSum(sum, value[boltfile.BucketHeader:]) // the root, if it is inline
+		end := n.KeyEnd(i)
+		sum = bytesutil.CRC32C(sum, page[end-len(key):end+sumsSize]) // a bucket has its root's ID instead of checksums
+		if isBucket && len(value) > boltfile.BucketHeader {
+			sum = pageSum(sum, value[boltfile.BucketHeader:]) // its inline root
 		}
 	}
 	return sum

@@ -131,3 +131,36 @@ func TestView_DetectsAnotherRecordInThePlaceOfARescuedOne(t *testing.T) {
 	overwrite(t, r.Path(), 0, bytes.ReplaceAll(readFile(t, r.Path()), stored(set(1, 0, "a", "1")), stored(set(1, 1, "b", "2")))...)
 	wantError(t, errorOf(view(t, r).Get("a")), command.ErrCorrupt)
 }
+
+func TestScan_DetectsAChangeOfABranchThatItIsReading(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "")
+	must(t, r.Apply(next(r, numbered("k", 200, strings.Repeat("v", 50))...)))
+	offset := int(r.current.Load().reader.root) * os.Getpagesize()
+	root, err := boltfile.ParseNode(readFile(t, r.Path())[offset:])
+	must(t, err)
+	err = view(t, r).Scan("", "", func(rec command.Record) bool {
+		overwrite(t, r.Path(), offset+boltfile.PageHeader+(root.Count-2)*boltfile.ElementSize+8, byte(root.Child(root.Count-1)))
+		return rec.Key != "k00199"
+	})
+	wantError(t, err, command.ErrCorrupt)
+}
+
+func TestBeginSync_CopiesTheRestOfACorruptPageThatNoReadHasFound(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "")
+	must(t, r.Apply(next(r, numbered("k", 200, "v")...)))
+	corruptText(t, r.Path(), "vk00100")
+	if got := len(strings.Fields(copied(t, beginSync(t, r)))); got != 199 || r.Corruptions() == nil {
+		t.Errorf("the copy has %d versions, and the corruption is %v", got, r.Corruptions())
+	}
+}
+
+func TestApply_IgnoresTheUnusedPartOfAPage(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "")
+	must(t, r.Apply(next(r, numbered("k", 200, "v")...)))
+	rd := r.current.Load().reader
+	for _, id := range []uint64{rd.root, rd.commit.Root, rd.commit.Freelist} {
+		overwrite(t, r.Path(), int(id+1)*os.Getpagesize()-1, 0xff)
+	}
+	must(t, r.Apply(next(r, "k", "v")))
+	must(t, rd.file.firstCorruption())
+}

@@ -123,13 +123,13 @@ func (r *Replica) Check() {
 	}
 	var err error
 	switch s := r.current.Load(); {
-	case r.Corruptions() != nil:
+	case r.Corruptions() != nil && !s.isRescued():
 		r.confine(s)
-	case s.isRescued():
+	case r.Corruptions() == nil && s.isRescued():
 		if err = r.reopen(s); errors.Is(err, command.ErrCorrupt) {
 			err = nil
 		}
-	case r.stored != nil:
+	case r.Corruptions() == nil && r.stored != nil:
 		err = r.applyRecords(s, &Update{Head: s.Head})
 	}
 	r.repairUnstored()
@@ -143,23 +143,19 @@ func (r *Replica) Check() {
 	}
 }
 
-// confine replaces the current snapshot s with one of its remains if its file has become corrupt, and
-// returns the current snapshot. If it cannot tell what is missing, reads keep failing at each corrupt page.
-func (r *Replica) confine(s *snapshot) *snapshot {
-	if r.Corruptions() == nil || s.isRescued() || r.unconfined == s.reader {
-		return s
+// confine replaces a snapshot whose file has become corrupt with one of its remains. If it cannot
+// tell what is missing, reads keep verifying the pages that they use.
+func (r *Replica) confine(s *snapshot) {
+	if r.unconfined == s.reader {
+		return
 	}
-	t := *s.reader.tree
-	t.sums = nil
-	res, err := rescue(&t, t.commit, spareOf(s, s.meta.certified), false)
+	res, err := rescue(s.reader.unverified(), s.reader.commit, spareOf(s, s.meta.certified), false)
 	if err != nil {
 		r.unconfined = s.reader
-		return s
+		return
 	}
 	s.reader.acquire()
-	s = r.snapshotOf(res, t, s.reader.release)
-	r.publish(s)
-	return s
+	r.publish(r.snapshotOf(res, *s.reader.unverified(), s.reader.release))
 }
 
 // reopen replaces a rescued snapshot, whose file could not be written, with one that can be.

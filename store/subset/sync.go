@@ -52,7 +52,7 @@ func (r *Replica) beginSync(extend bool) (*Sync, error) {
 		if extend {
 			s.kept = current.Held
 		} else if err == nil {
-			err = r.work.copyOnce(r.confine(current))
+			err = r.work.copyOnce(current)
 		}
 		if err != nil {
 			_ = r.dropWork() // the next Sync or Open tries again

@@ -74,43 +74,40 @@ func (t *tree) bucketRoot(top uint64) (id uint64, page []byte, err error) {
 // page verifies a page, and returns it together with its overflow pages.
 func (t *tree) page(id uint64) ([]byte, error) {
 	page, err := boltfile.MappedPage(t.data, t.pageSize, id)
-	if err != nil || t.sums != nil && t.sums[id] != pageSum(0, page) {
+	if err != nil || !t.isIntact(page) {
 		return nil, errPage
 	}
 	return page, nil
 }
 
-// path returns an empty path in the bucket. It is for one read or one write transaction, because the
-// operating system may read a page from the disk again at any time.
-func (t *tree) path() boltfile.Path {
-	s := &pathSource{tree: t}
-	return boltfile.Path{Tree: boltfile.Tree{Source: s, Root: t.root, Trusted: true}, Levels: s.levels[:0]}
+// isIntact reports whether a page matches the checksum for the ID with which it begins.
+func (t *tree) isIntact(page []byte) bool {
+	return t.sums == nil || t.sums[boltfile.ByteOrder.Uint64(page)] == pageSum(0, page)
 }
 
-// pathSource is the boltfile.Source of one path.
-type pathSource struct {
-	tree *tree
-	// verified holds the IDs of recent pages, each at its remainder. Most searches pass through the same ones.
-	verified [13]uint64
-	levels   [4]boltfile.Node
+// unverified returns a copy of t that ignores the checksums of the pages.
+func (t tree) unverified() *tree {
+	t.sums = nil
+	return &t
 }
 
-func (s *pathSource) Page(id uint64) (page []byte, err error) {
-	t, recent := s.tree, &s.verified[id%uint64(len(s.verified))]
-	switch id {
-	case inlineRoot:
-		_, page, err = t.bucketRoot(t.commit.Root)
-	case *recent:
-		page, err = boltfile.MappedPage(t.data, t.pageSize, id)
-	default:
-		if page, err = t.page(id); err == nil {
-			*recent = id
-		}
+// Page implements boltfile.Source. It verifies a page on each access, because the operating system may
+// have read it from the disk again.
+func (t *tree) Page(id uint64) ([]byte, error) {
+	if id != inlineRoot {
+		return t.page(id)
 	}
+	_, page, err := t.bucketRoot(t.commit.Root)
 	return page, err
 }
 
-func (*pathSource) Corrupt(uint64, string) error { return errPage }
+// Corrupt implements boltfile.Source.
+func (t *tree) Corrupt(uint64, string) error { return errPage }
+
+// path returns an empty path in the bucket.
+func (t *tree) path() boltfile.Path {
+	return boltfile.Path{Tree: boltfile.Tree{Source: t, Root: t.root, Trusted: true}, Levels: make([]boltfile.Node, 0, 4)}
+}
 
 // lastCommit returns the newer of the two meta pages, and an error unless both are valid.
 func (t *tree) lastCommit() (boltfile.Meta, error) {

@@ -268,7 +268,7 @@ func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 	if errors.Is(err, command.ErrCorrupt) {
 		locks = nil
 		last := ""
-		salvage(v.s.reader.tree, v.s.meta.totals.records, func(c command.Change) bool {
+		salvage(v.s.reader.tree, v.s.meta.totals, func(c command.Change) bool {
 			if key := c.Record.Key; key != last && c.Record.Session != "" && strings.HasPrefix(key, prefix) {
 				current, _ := v.Get(key) // empty if the key is not served, or a newer version is lost
 				add(current)

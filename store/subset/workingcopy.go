@@ -143,7 +143,7 @@ func (w *workingCopy) copyOnce(s *snapshot) error {
 	}
 	b := w.batch()
 	wanted := s.Wanted()
-	salvage(s.reader.tree, s.meta.totals.records, func(c command.Change) bool {
+	salvage(s.reader.tree, s.meta.totals, func(c command.Change) bool {
 		withdrawn := len(wanted) > 0 && !wanted.Covers(c.Record.Key)
 		return withdrawn || b.add(c)
 	})
@@ -169,12 +169,18 @@ func (r *Replica) eraseWork() {
 	}
 }
 
-// salvage calls fn for each intact version of a tree with the given number of records, until fn
-// returns false. It skips corrupt records and pages.
-func salvage(t *tree, records uint64, fn func(command.Change) bool) {
+// salvage calls fn for each intact version of a tree with the given totals, even in a corrupt page, until
+// fn returns false.
+func salvage(t *tree, want totals, fn func(command.Change) bool) {
+	if t.remains == nil && t.verify(want) != nil {
+		free := t.freeList(t.commit)
+		t = t.unverified()
+		records, _ := usable(scanPages(t, t.commit, &spare{free: free}), true)
+		t.remains = &remains{records: records}
+	}
 	c := t.versions()
 	c.records.seek(nil)
-	for range records + 2 { // the format and the meta are not counted
+	for range want.records + 2 { // the format and the meta are not counted
 		if c.moved(); c.ok {
 			if change, ok := c.change(0); ok && !fn(change) {
 				return

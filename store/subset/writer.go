@@ -26,6 +26,7 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 	}
 	defer f.end(tx)
 	w := &writer{committed: t, path: t.path(), totals: *sum}
+	w.path.Source = verifiedOnce{t, map[uint64][]byte{}}
 	err = f.guard(func() (err error) {
 		w.isNew = tx.Bucket(bucketName) == nil
 		if w.bucket, err = tx.CreateBucketIfNotExists(bucketName); err != nil {
@@ -65,6 +66,21 @@ func (w *writer) remove(key []byte) bool {
 	}
 	w.totals.add(-1, key, old)
 	return true
+}
+
+// verifiedOnce is the boltfile.Source of a write transaction, most of whose searches pass through the same
+// pages. Those that it changes are verified again after the commit.
+type verifiedOnce struct {
+	*tree
+	pages map[uint64][]byte
+}
+
+func (s verifiedOnce) Page(id uint64) (page []byte, err error) {
+	if page = s.pages[id]; page == nil {
+		page, err = s.tree.Page(id)
+		s.pages[id] = page
+	}
+	return page, err
 }
 
 // put stores a record, and reports whether it has replaced another.
