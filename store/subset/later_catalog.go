@@ -36,7 +36,8 @@ func (r *Replica) salvageCatalog(last progress) {
 		switch {
 		case listed && (err != nil || !res.confirmed):
 			// Only what the branches lead to is certain, because an orphan may be an old page.
-			records, missing := usable(scanPages(&t, commit, nil), false)
+			scanned, _ := scanPages(&t, commit, nil)
+			records, missing := usable(scanned, false)
 			found := catalogOf(records)
 			r.setInMemory(s.Head, deletedTokens(found.DiffFrom(s.Catalog), missing))
 			uncertain = missing.touch(tableCatalog) || found.Digest() != r.State().Catalog.Digest()

@@ -29,8 +29,9 @@ type foundRecord struct {
 }
 
 // scanPages returns the records of a commit in order. The first has an empty key, and stands for the
-// start of the tree. spare is the commit's spare, or nil.
-func scanPages(t *tree, commit boltfile.Meta, spare *spare) []foundRecord {
+// start of the tree. spare is the commit's spare, or nil. outdated is set if the pages contradict each
+// other, as they do if some are left over from earlier commits.
+func scanPages(t *tree, commit boltfile.Meta, spare *spare) (found []foundRecord, outdated bool) {
 	s := &pageScan{tree: t, excluded: map[uint64]bool{}, misplaced: map[uint64]bool{}, found: make([]foundRecord, 1)}
 	free := pageSet(t.freeList(commit))
 	if spare != nil && spare.free != nil {
@@ -54,13 +55,20 @@ func scanPages(t *tree, commit boltfile.Meta, spare *spare) []foundRecord {
 			s.found[i].gapAfter = true
 		}
 	}
+	found = sortedOnce(s.found)
+	outdated = len(s.misplaced) > 0 || len(found) < len(s.found)
 	if spare != nil {
 		for _, r := range spare.index {
-			s.found = append(s.found, foundRecord{record: r, gapAfter: true})
+			found = append(found, foundRecord{record: r, gapAfter: true})
 		}
 	}
-	slices.SortStableFunc(s.found, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })
-	return slices.CompactFunc(s.found, func(a, b foundRecord) bool { return bytes.Equal(a.key, b.key) })
+	return sortedOnce(found), outdated
+}
+
+// sortedOnce sorts records in place, and keeps the first one of each key.
+func sortedOnce(found []foundRecord) []foundRecord {
+	slices.SortStableFunc(found, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })
+	return slices.CompactFunc(found, func(a, b foundRecord) bool { return bytes.Equal(a.key, b.key) })
 }
 
 // try calls fn, which accesses the file, and records a gap if it fails.
@@ -77,7 +85,7 @@ func (s *pageScan) page(id uint64) ([]byte, error) {
 		return nil, errPage
 	}
 	page := t.data[id*t.pageSize:]
-	if len(page) < boltfile.PageHeader || boltfile.ByteOrder.Uint64(page) != id {
+	if len(page) < boltfile.PageHeader || boltfile.ByteOrder.Uint64(page) != id || !t.isIntact(page) {
 		return nil, errPage
 	}
 	return page, nil
@@ -174,6 +182,9 @@ func (s *pageScan) adoptOrphans(pages uint64, free map[uint64]bool) {
 
 // freeList returns the IDs of a commit's free pages, as 8 bytes each, or nil if the list is corrupt.
 func (t *tree) freeList(commit boltfile.Meta) (ids []byte) {
+	if t.sums != nil {
+		return t.free
+	}
 	_ = boltfile.Guard(replicaName, func() error {
 		page, err := t.page(commit.Freelist)
 		if err == nil {

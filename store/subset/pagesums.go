@@ -17,6 +17,7 @@ type pageSums struct {
 	commit boltfile.Meta // the last one that the checksums cover
 	sums   []uint32      // by page ID
 	used   []bool        // by page ID, as of commit
+	free   []byte        // a copy of the list of free pages, as of commit
 	err    error         // why the checksums cannot follow the file any further
 }
 
@@ -28,7 +29,7 @@ func (p *pageSums) attach(t *tree) error {
 	if p.err == nil && t.commit != p.commit {
 		p.err = t.file.check(func() error { return p.advance(t) })
 	}
-	t.sums = p.sums
+	t.sums, t.free = p.sums, p.free
 	return p.err
 }
 
@@ -45,7 +46,7 @@ func (p *pageSums) advance(t *tree) error {
 		return err
 	}
 	free, err := boltfile.FreePages(list)
-	for ; err == nil && len(free) > 0; free = free[8:] {
+	for p.free = bytes.Clone(free); err == nil && len(free) > 0; free = free[8:] {
 		// bbolt has built the new pages from those that the commit has freed, which must therefore be intact.
 		if id := boltfile.ByteOrder.Uint64(free); p.used[id] {
 			p.used[id] = false

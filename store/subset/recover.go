@@ -149,7 +149,12 @@ func (r *Replica) confine(s *snapshot) {
 	if r.unconfined == s.reader {
 		return
 	}
-	res, err := rescue(s.reader.unverified(), s.reader.commit, spareOf(s, s.meta.certified), false)
+	spare := spareOf(s, s.meta.certified)
+	res, err := rescue(s.reader.unverified(), s.reader.commit, spare, false)
+	if err != nil || res.outdated || len(res.remains.gaps) > 0 {
+		// The records in the corrupt pages may be out of date, so use only the pages that match their checksums.
+		res, err = rescue(s.reader.tree, s.reader.commit, spare, false)
+	}
 	if err != nil {
 		r.unconfined = s.reader
 		return

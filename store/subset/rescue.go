@@ -22,6 +22,10 @@ type rescued struct {
 	lostVersions int
 	// confirmed is set if the totals or the spare show that no record is left over from an earlier commit.
 	confirmed bool
+	// outdated is set if the file shows that some of its pages are left over from earlier commits.
+	outdated bool
+	// indexIsWhole is set if the index alone names as many versions as the commit has, including all that were found.
+	indexIsWhole bool
 }
 
 // errInconsistent means that it is unknown which records of a commit are missing or out of date.
@@ -95,8 +99,8 @@ func rescue(t *tree, commit boltfile.Meta, spare *spare, unlisted bool) (*rescue
 	if spare != nil && spare.commit != commit {
 		spare = nil
 	}
-	found := scanPages(t, commit, spare)
-	res := &rescued{commit: commit}
+	found, outdated := scanPages(t, commit, spare)
+	res := &rescued{commit: commit, outdated: outdated}
 	res.remains.records, res.remains.gaps = usable(found, true)
 	var formatErr error
 	if boltfile.Guard(replicaName, func() error { // the disk may fail to read a page a second time
@@ -163,6 +167,10 @@ func (res *rescued) reconcile(found []foundRecord, spare *spare, unlisted bool) 
 		res.remains.gaps = nil
 		return nil
 	}
+	if res.outdated && !res.indexIsWhole {
+		// An outdated page lacks versions without leaving a gap, and its compacted ones can make up their number.
+		return errInconsistent
+	}
 	if res.confirmed = spare != nil; !whole {
 		// An orphan may be an old page, with a token that has since been deleted.
 		records, missing := usable(found, false)
@@ -223,6 +231,7 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 	indexed := r.readIndex(found)
 	var added []record
 	var count uint64
+	res.indexIsWhole = uint64(len(indexed)) == m.totals.versions
 	for i := range r.records {
 		rec := &r.records[i]
 		var v version
@@ -236,9 +245,12 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 		key := indexKey(v.at)
 		if _, ok := r.search(key); !ok {
 			added = append(added, record{key, seal(key, []byte(v.key)), true})
+			res.outdated = res.outdated || !r.gaps.hide(key)
 			if v.at.Before(m.compacted) && !r.gaps.hide(key) {
 				// Compaction may have removed the version, along with the delete that followed it.
 				*rec, count = record{key: version{key: v.key, at: v.at}.encode()}, count-1
+			} else {
+				res.indexIsWhole = false
 			}
 		}
 		if delete(indexed, v.at); !rec.intact {
@@ -246,7 +258,8 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 		}
 	}
 	for at, key := range indexed {
-		added = append(added, record{key: version{key: key, at: at}.encode()})
+		lost := version{key: key, at: at}.encode()
+		added, res.outdated = append(added, record{key: lost}), res.outdated || !r.gaps.hide(lost)
 		count++
 		res.lostVersions++
 	}

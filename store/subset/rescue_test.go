@@ -259,11 +259,11 @@ func (sp *specimen) eachRecord(t *testing.T, fn func(key []byte, from, to int)) 
 	data := sp.files[replicaName]
 	tree := &tree{data: data, pageSize: uint64(os.Getpagesize())}
 	commit := slices.MaxFunc(tree.findCommits(), func(a, b boltfile.Meta) int { return int(a.TxID) - int(b.TxID) })
-	found := scanPages(tree, commit, nil)[1:]
+	found, _ := scanPages(tree, commit, nil)
 	if len(found) < 2*len(sp.last.values) {
 		t.Fatalf("only %d records", len(found))
 	}
-	for _, r := range found {
+	for _, r := range found[1:] {
 		at := int(reflect.ValueOf(r.value).Pointer() - reflect.ValueOf(data).Pointer())
 		fn(r.key, at-len(r.key), at+len(r.value))
 	}

@@ -173,9 +173,9 @@ func (r *Replica) eraseWork() {
 // fn returns false.
 func salvage(t *tree, want totals, fn func(command.Change) bool) {
 	if t.remains == nil && t.verify(want) != nil {
-		free := t.freeList(t.commit)
 		t = t.unverified()
-		records, _ := usable(scanPages(t, t.commit, &spare{free: free}), true)
+		found, _ := scanPages(t, t.commit, &spare{free: t.free})
+		records, _ := usable(found, true)
 		t.remains = &remains{records: records}
 	}
 	c := t.versions()
