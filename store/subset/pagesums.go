@@ -65,6 +65,7 @@ func (p *pageSums) addPage(t *tree, id uint64) ([]byte, error) {
 	if err != nil {
 		return nil, errPage
 	}
+	clear(p.sums[id:][:boltfile.Span(page)]) // or an overflow page that reverts to a leaf would pass for current
 	p.sums[id], p.used[id] = pageSum(0, page), true
 	return page, nil
 }

@@ -164,3 +164,23 @@ func TestApply_IgnoresTheUnusedPartOfAPage(t *testing.T) {
 	must(t, r.Apply(next(r, "k", "v")))
 	must(t, rd.file.firstCorruption())
 }
+
+func TestPageSums_ForgetALeafThatHasBecomeAnOverflowPage(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "")
+	must(t, r.Apply(next(r, numbered("k", 200, "1")...)))
+	before := readFile(t, r.Path())
+	must(t, r.Apply(next(r, numbered("k", 200, "2")...)))
+	must(t, r.Apply(next(r, "a", "v"))) // lets bbolt reuse the first leaves
+	must(t, r.Apply(next(r, "large", strings.Repeat("L", 2*os.Getpagesize()))))
+	rd, reused := r.current.Load().reader, 0
+	eachNode(before, func(offset int, n boltfile.Node) {
+		if bytes.HasPrefix(rd.data[offset:], []byte("LLLL")) {
+			if reused++; rd.isIntact(n.Page) {
+				t.Errorf("the earlier content of page %d is accepted", offset/os.Getpagesize())
+			}
+		}
+	})
+	if reused == 0 {
+		t.Error("no leaf was reused")
+	}
+}
