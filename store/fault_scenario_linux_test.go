@@ -439,7 +439,16 @@ func (l *scenario) modelAt(index uint64) *model {
 
 // fullScenario covers everything that a node does to its directory.
 func fullScenario() *scenario {
-	return newScenario(crashEntry,
+	entry := func(index uint64) scriptEntry {
+		e := crashEntry(index)
+		for i, c := range e.commands {
+			if c.op == "compact" && index > 125 && index <= 140 {
+				e.commands[i].op = "none" // the sender of the delta must retain this history
+			}
+		}
+		return e
+	}
+	return newScenario(entry,
 		start(raftlog.WAL), join("c", 1), newTerm(2), voteFor(2, "a"),
 		appendLog(1, 20, 2), apply(10), flush(), apply(20), syncMarker(), flush(),
 		appendLog(21, 41, 2), apply(40), takeSnapshot(barrier), compact(), dropLog(1, 30),
