@@ -73,7 +73,7 @@ func (d *Disks) LosePower(_ context.Context, seed uint64, names ...string) error
 		old.Close()
 		n := d.c.Node(name)
 		n.Data = filepath.Join(d.ByName[name].Path(), "data")
-		n.Args = d.c.AgentArgs(n)
+		n.Args[slices.Index(n.Args, "--data-dir")+1] = n.Data
 	}
 	return nil
 }
