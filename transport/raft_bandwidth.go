@@ -5,8 +5,12 @@ import (
 	"time"
 )
 
-// rampTrips is the number of round trips that a new connection may need to reach the link's speed.
-const rampTrips = 4
+const (
+	// rampTrips is the number of round trips that one request may need while the windows are growing.
+	rampTrips = 4
+	// fullSpeedTrips is the number of round trips that a new connection may need to reach the link's speed.
+	fullSpeedTrips = 12
+)
 
 // bandwidthMeter measures the throughput of replication while the link limits it. That is the case during
 // an unbroken run of requests that take clearly longer than a round trip. Unlike replicationRate, it
@@ -29,7 +33,7 @@ func (m *bandwidthMeter) record(at time.Time, bytes int, took, roundTrip time.Du
 	switch began, span := at.Add(-took), m.to.Sub(m.from); {
 	case m.bytes == 0 || began.Sub(m.to) > roundTrip+time.Second:
 		m.from, m.bytes = began, 0
-	case span > 2*(rateDecay+rampTrips*roundTrip):
+	case span > 2*(rateDecay+fullSpeedTrips*roundTrip):
 		m.from, m.bytes = m.from.Add(span/2), m.bytes/2
 	}
 	if m.bytes > 0 || bytes >= minRateSample {
@@ -48,7 +52,7 @@ func (m *bandwidthMeter) reset() {
 func (m *bandwidthMeter) perSecond(roundTrip time.Duration) float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if span := m.to.Sub(m.from); span > rampTrips*roundTrip {
+	if span := m.to.Sub(m.from); span > fullSpeedTrips*roundTrip {
 		return float64(m.bytes) / span.Seconds()
 	}
 	return 0

@@ -14,12 +14,12 @@ func TestBandwidthMeter_TellsBandwidthFromLatency(t *testing.T) {
 		every, took, roundTrip time.Duration
 		want                   float64
 	}{
-		"slow link":              {1, 0, 2 * second, second / 4, size / 2},
+		"slow link":              {2, 2 * second, 2 * second, second / 4, size / 2},
 		"distant link":           {100, 3 * second, 3 * second, 3 * second, 0},
-		"new distant connection": {1, 0, 7 * second, 3 * second, 0},
-		"slow and distant link":  {3, 8 * second, 8 * second, 3 * second, size / 8},
+		"new distant connection": {4, 5 * second, 15 * second, 3 * second, 0},
+		"slow and distant link":  {5, 8 * second, 8 * second, 3 * second, size / 8},
 		"overlapping requests":   {100, second, 5 * second, second, size},
-		"occasional requests":    {100, time.Minute, second, second / 10, size},
+		"occasional requests":    {100, time.Minute, second, second / 20, size},
 	} {
 		var m bandwidthMeter
 		for i := range time.Duration(tc.requests) {
