@@ -231,7 +231,7 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 	indexed := r.readIndex(found)
 	var added []record
 	var count uint64
-	res.indexIsWhole = uint64(len(indexed)) == m.totals.versions
+	res.indexIsWhole = uint64(len(indexed)) == m.totals.versions && !namesCompacted(indexed, m.compacted)
 	for i := range r.records {
 		rec := &r.records[i]
 		var v version
@@ -277,6 +277,21 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 		}
 	}
 	return nil
+}
+
+// namesCompacted reports whether an index has two versions of a key before the position that compaction
+// has reached. One of them is then from an outdated page, and may be counted in place of a missing one.
+func namesCompacted(indexed map[command.Position]string, compacted command.Position) bool {
+	seen := map[string]bool{}
+	for at, key := range indexed {
+		if at.Before(compacted) {
+			if seen[key] {
+				return true
+			}
+			seen[key] = true
+		}
+	}
+	return false
 }
 
 // readIndex returns the key that changed at each position in the index.
