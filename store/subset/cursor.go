@@ -62,7 +62,7 @@ func (c *cursor) advance() (err error) {
 		return c.moveInRemains(c.key, c.index+1)
 	}
 	if leaf := c.path.Last(); leaf.At == leaf.Count-1 {
-		// The step follows branches that a slow scan has verified long ago.
+		// Moving to the next leaf reads the branches again, and they may have changed since they were verified.
 		for _, branch := range c.path.Levels[:len(c.path.Levels)-1] {
 			if !c.tree.isIntact(branch.Page) {
 				return errPage
@@ -108,7 +108,7 @@ func (c *cursor) in(table byte) bool { return c.ok && c.key[0] == table }
 // it. decode reports whether it has succeeded.
 func (c *cursor) decode(fn func(*bytesutil.Fields)) bool {
 	c.do(func() error {
-		// The key is a copy, so the file may now have another record in this place.
+		// Check the key again, because the file may have changed since the key was copied.
 		if c.lost || !isKeyIntact(c.key, c.value) || !isBodyIntact(c.value) {
 			return c.corruptBody()
 		}

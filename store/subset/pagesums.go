@@ -14,17 +14,17 @@ import (
 // Only the goroutine that writes the file uses a pageSums. Each tree reads the slice sums without a
 // lock: an entry changes only when bbolt reuses its page, which no open transaction can then reach.
 type pageSums struct {
-	commit boltfile.Meta // the last one that the checksums cover
+	commit boltfile.Meta // the latest commit whose pages have checksums
 	sums   []uint32      // by page ID
 	used   []bool        // by page ID, as of commit
 	free   []byte        // a copy of the list of free pages, as of commit
-	err    error         // why the checksums cannot follow the file any further
+	err    error         // corruption that a commit has revealed; all later transactions fail with it
 }
 
-var errOtherCommit = errors.New("its header is not the one that was written")
+var errOtherCommit = errors.New("the file header does not match the last commit")
 
-// attach makes t verify its pages. If t's commit is new, attach first records their checksums. It takes
-// the first commit as it finds it, so whoever opens an existing file must verify its totals.
+// attach makes t verify its pages. If t's commit is new, attach first records their checksums. The first
+// call trusts the file's content, so code that opens an existing file must also call tree.verify.
 func (p *pageSums) attach(t *tree) error {
 	if p.err == nil && t.commit != p.commit {
 		p.err = t.file.check(func() error { return p.advance(t) })
@@ -46,7 +46,8 @@ func (p *pageSums) advance(t *tree) error {
 		return err
 	}
 	free, err := boltfile.FreePages(list)
-	for p.free = bytes.Clone(free); err == nil && len(free) > 0; free = free[8:] {
+	p.free = bytes.Clone(free)
+	for ; err == nil && len(free) > 0; free = free[8:] {
 		// bbolt has built the new pages from those that the commit has freed, which must therefore be intact.
 		if id := boltfile.ByteOrder.Uint64(free); p.used[id] {
 			p.used[id] = false
@@ -65,7 +66,8 @@ func (p *pageSums) addPage(t *tree, id uint64) ([]byte, error) {
 	if err != nil {
 		return nil, errPage
 	}
-	clear(p.sums[id:][:boltfile.Span(page)]) // or an overflow page that reverts to a leaf would pass for current
+	// An overflow page may have been a leaf. If the disk loses this write, that leaf must not be accepted.
+	clear(p.sums[id:][:boltfile.Span(page)])
 	p.sums[id], p.used[id] = pageSum(0, page), true
 	return page, nil
 }

@@ -168,7 +168,7 @@ func (res *rescued) reconcile(found []foundRecord, spare *spare, unlisted bool) 
 		return nil
 	}
 	if res.outdated && !res.indexIsWhole {
-		// An outdated page lacks versions without leaving a gap, and its compacted ones can make up their number.
+		// Neither the gaps nor the count is reliable: an outdated page lacks new versions, and still has compacted ones.
 		return errInconsistent
 	}
 	if res.confirmed = spare != nil; !whole {
@@ -259,7 +259,8 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 	}
 	for at, key := range indexed {
 		lost := version{key: key, at: at}.encode()
-		added, res.outdated = append(added, record{key: lost}), res.outdated || !r.gaps.hide(lost)
+		added = append(added, record{key: lost})
+		res.outdated = res.outdated || !r.gaps.hide(lost)
 		count++
 		res.lostVersions++
 	}

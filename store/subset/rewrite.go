@@ -98,7 +98,7 @@ func copyRange(f *file, source origin, m *meta, sel command.Versions) error {
 }
 
 // install makes the new file the replica's file, and returns a reader of it. pages holds the
-// checksums of what was written to it.
+// checksums that were recorded while the file was built.
 func (r *Replica) install(pages pageSums) (*reader, error) {
 	f, err := openDurable(r.path(newName), r.log)
 	if err != nil {

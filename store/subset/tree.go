@@ -23,7 +23,7 @@ type tree struct {
 	data     []byte // the mapped file
 	pageSize uint64
 	commit   boltfile.Meta
-	sums     []uint32 // the checksums of the pages; nil if only those of the records count
+	sums     []uint32 // the checksums of the pages; nil if pages are not verified
 	free     []byte   // a copy of the list of free pages, if there are checksums
 	root     uint64   // the ID of the bucket's root page, or inlineRoot
 	// remains, unless it is nil, takes the place of the pages under root.
