@@ -26,6 +26,9 @@ const secondRelease = "ca15011"
 // fourthRelease is the commit of the release at command level 8.
 const fourthRelease = "4fa03c2"
 
+// fifthRelease is the commit of the release at command level 9.
+const fifthRelease = "9e6862ff"
+
 // upgrade restarts a node with the given binary, which may be newer or older, and waits until the
 // cluster is healthy.
 func upgrade(c *harness.Cluster, n *harness.Node, program string) {
