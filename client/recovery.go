@@ -37,3 +37,9 @@ func (c *Client) GiveSecret(ctx context.Context, secret []byte) (Meta, error) {
 	r.body = secret
 	return c.doMeta(ctx, r, new(bool))
 }
+
+// Reclaim makes the responding voter continue the cluster after a successor has fenced it. The voter restarts itself. It must
+// have the most complete log among a fenced majority, and the client must have only its address.
+func (c *Client) Reclaim(ctx context.Context) (Meta, error) {
+	return c.doMeta(ctx, putRequest("/v1/operator/recovery/reclaim", ""), new(bool))
+}

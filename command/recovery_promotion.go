@@ -33,6 +33,8 @@ type Standing struct {
 	// MayOnlyLearn is true if the member has a learner's certificate, and so cannot become the
 	// first voter of a new home site.
 	MayOnlyLearn bool `json:",omitempty"`
+	// Fenced is true if a later epoch has fenced the member, so that its log no longer changes.
+	Fenced bool `json:",omitempty"`
 }
 
 // PromotionPlan describes the effects of promoting a site to home site.

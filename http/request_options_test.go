@@ -149,6 +149,7 @@ var promisesOfRoutes = map[string]string{
 	"POST /v1/operator/advance-revision":       "after",
 	"GET /v1/operator/recovery":                "",
 	"PUT /v1/operator/recovery/secret":         "",
+	"PUT /v1/operator/recovery/reclaim":        "",
 	"POST /v1/operator/promote-site":           "",
 	"GET /v1/operator/readmissions":            boundedRead,
 	"PUT /v1/operator/readmissions":            "",

@@ -113,6 +113,9 @@ func (n *Node) TaskLeases(ctx context.Context) ([]command.TaskLease, error) {
 	return n.stack.Tasks.TaskLeases(ctx)
 }
 
+// Reclaim makes this fenced voter continue the cluster in a new epoch, and restarts it.
+func (n *Node) Reclaim(ctx context.Context) error { return n.stack.Promotion.Reclaim(ctx) }
+
 // ReportWitness tells the leader of a revision that the cluster may have lost. If it has, the leader
 // advances the revisions before ReportWitness returns.
 func (n *Node) ReportWitness(ctx context.Context, w command.Witness) error {

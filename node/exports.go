@@ -45,6 +45,8 @@ type (
 	Instant = core.Instant
 	// Restart is the error that a node reports when it needs to be stopped and started again in the same process.
 	Restart = core.Restart
+	// CopyError is the fatal error of a node that runs from a copy of the data directory of a running member.
+	CopyError = membership.CopyError
 	// ReadOnly says why a node cannot use its data directory.
 	ReadOnly = core.ReadOnly
 )

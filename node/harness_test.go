@@ -720,19 +720,12 @@ func TestJoin_RejectsCloneOfLiveMember(t *testing.T) {
 		f.start()
 		c.leader().mustPut("a", "1")
 		c.awaitInSync()
-		clone.start()
-		select {
-		case err := <-clone.n.Load().Fatal():
-			// The clone may be rejected for either of two reasons. It duplicates a running member.
-			// And to a peer that remembers the original's last report, it looks like a disk that
-			// was rolled back.
-			if !errors.Is(err, command.ErrNameInUse) && !errors.Is(err, command.ErrWentBack) {
-				t.Errorf("refused with %v", err)
-			}
-		case <-time.After(testTimeout):
-			t.Error("never refused")
+		if err := clone.tryStart(t.Context()); !errors.Is(err, command.ErrNameInUse) {
+			t.Fatalf("refused with %v", err)
 		}
-		clone.stop()
+		if err := errors.Join(clone.tr.Close(), clone.state.Close(), clone.logs.Close(), clone.disk.Close()); err != nil {
+			t.Error(err)
+		}
 	})
 }
 

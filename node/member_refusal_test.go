@@ -34,7 +34,7 @@ func TestJoin_LearnerLearnsOfRollbackDespiteUncheckedConnections(t *testing.T) {
 		e1, w1 := c.add("e1", "east", command.RoleLearner), c.add("w1", "west", command.RoleLearner)
 		c.awaitInSync()
 		e1.stop()
-		old := command.Hello{ID: e1.id.ID, Name: e1.name, Starts: 1, Incarnation: "of an older copy"}
+		old := command.Hello{ID: e1.id.ID, Name: e1.name, RaftAddr: e1.addr, Starts: 1, Incarnation: "of an older copy"}
 		if err := c.leader().n.Load().Check(old); err == nil {
 			t.Fatal("the leader has not noticed it")
 		}

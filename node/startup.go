@@ -26,7 +26,8 @@ import (
 //  3. If the node is far behind and another member responds immediately, it fetches a delta instead
 //     of catching up from the log. Then it repeats step 1.
 //  4. It applies the log up to the commit marker, so that reads never return older data after a
-//     restart, even without a leader. Raft does not persist its commit index.
+//     restart, even without a leader. Raft does not persist its commit index. It then
+//     returns a [CopyError] if the member still runs at another address.
 //  5. If the node was asked to be the seed of a new home site, or has learned of a new home site,
 //     it enters that epoch (see membership/site_epoch.go).
 //  6. It starts Raft, and shuts it down again immediately if the node is fenced.
@@ -49,6 +50,9 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 		return nil, err
 	}
 	if err := n.stack.Recovery.Replay(ctx); err != nil {
+		return nil, err
+	}
+	if err := n.stack.Peers.CheckMoved(); err != nil {
 		return nil, err
 	}
 	if err := n.stack.Promotion.EnterEpoch(ctx); err != nil {
@@ -89,16 +93,35 @@ func (n *Node) startRaft() error {
 	rc.Logger = n.env.Cfg.RaftLog
 	n.parts.Transport.HoldResponses(n.stack.Raft.RaftLog.WaitDurable)
 	n.parts.Transport.ReadEntriesFrom(n.stack.Raft.RaftLog)
-	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
-	// node that leaves Raft because its disk has failed still needs to talk to its peers.
 	r, err := raft.NewRaft(rc, n.stack.Guard.WrapFSM(n.parts.FSM), n.stack.Raft.RaftLog, n.parts.Stable,
-		n.stack.Guard.WrapSnapshots(n.parts.Snapshots), struct{ Transport }{n.parts.Transport})
+		n.stack.Guard.WrapSnapshots(n.parts.Snapshots), raftTransport{n.parts.Transport, n.stack.Fence.MayAskForVotes})
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	n.stack.Raft.Raft = r
 	go n.stack.Raft.RaftLog.Run()
 	return nil
+}
+
+// raftTransport is the transport as hashicorp/raft sees it. It hides Close, which Raft would call at shutdown, because a
+// node that leaves Raft after a disk failure still needs to talk to its peers.
+type raftTransport struct {
+	Transport
+	mayAskForVotes func() error
+}
+
+func (t raftTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := t.mayAskForVotes(); err != nil {
+		return err
+	}
+	return t.Transport.RequestPreVote(id, at, req, resp)
+}
+
+func (t raftTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if err := t.mayAskForVotes(); err != nil {
+		return err
+	}
+	return t.Transport.RequestVote(id, at, req, resp)
 }
 
 // maxAppendEntries is the maximum number of entries in one AppendEntries message. The transport

@@ -29,7 +29,7 @@ func (b *Batch) epochJump(e epochs.EpochStart) uint64 {
 		}
 	}
 	_, saved := b.Stamp()
-	floor := b.meta.Outages.RecoveryFloor(b.Revision(), saved, e.Fork.At)
+	floor := max(e.After, b.meta.Outages.RecoveryFloor(b.Revision(), saved, e.Fork.At))
 	if b.s.Level() < command.LevelFleets { // an older seed passes only one range for an epoch that it has missed
 		rank = 0
 	} else if floor > b.Revision()+advanceGap {

@@ -74,7 +74,7 @@ type Config struct {
 	PingInterval time.Duration
 	DeadAfter    time.Duration
 
-	// Rejected, if set, is called when a peer is rejected because it has no suitable certificate.
+	// Rejected, if set, is called when a peer is rejected because it has no suitable certificate, or is a copy of a member.
 	Rejected func(name, site string, err error)
 
 	// Log is the transport's logger. If it is nil, messages are discarded.

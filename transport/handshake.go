@@ -243,16 +243,18 @@ func (t *Transport) awaitGreeting(c *conn) (greeting, error) {
 func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 	p := c.purpose
 	mine := t.greeting("", IsEncrypted(c.Conn))
-	certErr := verifyCertificate(c, &theirs.Hello)
-	c.remote = theirs.Hello
+	identityErr := verifyCertificate(c, &theirs.Hello)
+	if c.remote = theirs.Hello; identityErr == nil {
+		identityErr = t.checkNotCopy(c, mine.Hello)
+	}
 	var forkErr error
-	if certErr == nil { // only an authenticated peer may fence this node
+	if identityErr == nil { // only an authenticated peer may fence this node
 		forkErr = t.checkForks(&mine, &theirs)
 		t.foreign.note(mine.Hello, theirs.Hello, p)
 	}
 	switch {
-	case certErr != nil:
-		err = certErr
+	case identityErr != nil:
+		err = identityErr
 	case p == purposeRaft && theirs.MayOnlyLearn:
 		err = learnerCertificateError(theirs.Hello)
 	case p < purposeRaft || p > purposeWatch:
@@ -356,9 +358,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 	mine := t.greeting(want, IsEncrypted(c.Conn))
 	if newestEpoch {
 		mine.Starts, mine.Revision, mine.Applied, mine.LastIndex = 0, 0, 0, 0
-		for _, f := range mine.Forks {
-			mine.Epoch = max(mine.Epoch, f.Epoch)
-		}
+		mine.Epoch = max(mine.Epoch, epochs.Latest(mine.Forks))
 	}
 	mine.Probe = c.purpose&purposeProbe != 0
 	p := c.purpose &^ purposeProbe
@@ -380,6 +380,9 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 		return command.Hello{}, &RefusedError{Peer: addr, Err: err}
 	}
 	c.remote = theirs.Hello
+	if err := t.checkNotCopy(c, mine.Hello); err != nil {
+		return command.Hello{}, &RefusedError{Peer: name, Err: err}
+	}
 	forkErr := t.checkForks(&mine, &theirs)
 	own := checkPeer(mine.Hello, theirs.Hello, p)
 	switch {

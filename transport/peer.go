@@ -228,6 +228,7 @@ func (t *Transport) addresses(id string) []string {
 // this node since the previous call to Prune. Without pruning, the transport would keep every
 // identity that has ever connected.
 func (t *Transport) Prune(isMember func(id string) bool) {
+	t.searches.Clear()
 	t.mu.Lock()
 	for id := range t.hints {
 		t.peerLocked(id)

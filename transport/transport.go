@@ -53,6 +53,7 @@ type Transport struct {
 	transfers     transferCounters
 
 	loggedForks sync.Map // conflicting forks already logged, by site and time
+	searches    sync.Map // of *originalSearch, by ID and incarnation
 	rival       atomic.Pointer[rivalSighting]
 	foreign     foreignNodes
 

@@ -220,10 +220,15 @@ var (
 		Summary: "the node is " + command.DroppedNodeProblem,
 		Remedy:  command.DroppedNodeRemedy,
 	})
+	MemberCopied = ofPeer(Kind{
+		Code: "member_copied", Severity: command.SeverityWarning, Area: "members",
+		Summary: "another host has started with a copy of the node's data directory, and was rejected",
+		Remedy:  "stop the copy, and delete its data directory; to test a backup, use holdfast recover --drill",
+	})
 	FencedNode = ofPeer(Kind{
 		Code: "fenced_node", Severity: command.SeverityWarning, Area: "members",
 		Summary: "the node is from before a site promotion, and may have the only copy of acknowledged writes",
-		Remedy:  "run holdfast rejoin on the node, which sets those writes aside, and start it again",
+		Remedy:  "run holdfast rejoin on the node, which sets those writes aside, and start it again; if nobody wanted the promotion or rebuild, run holdfast recover --reclaim instead",
 	})
 	RivalHome = ofPeer(Kind{
 		Code: "rival_home", Severity: command.SeverityCritical, Area: "members",

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -32,7 +33,11 @@ func (r *Rejections) Note(name, site string, err error) {
 	if name == condition.Cluster.Name || !siterules.NamePattern.MatchString(name) || !siterules.NamePattern.MatchString(site) {
 		return
 	}
-	c := condition.JoinRejected.At(condition.Node(name, site), "%.300s", err)
+	kind := condition.JoinRejected
+	if errors.Is(err, command.ErrWrongIdentity) {
+		kind = condition.MemberCopied
+	}
+	c := kind.At(condition.Node(name, site), "%.300s", err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if i := slices.IndexFunc(r.list, func(o rejection) bool { return o.Subject == name }); i >= 0 {

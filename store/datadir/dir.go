@@ -76,6 +76,7 @@ const (
 	DivergedFile    = "diverged"
 	RejoiningFile   = ".rejoining"
 	RemovedFile     = "removed"
+	CopyFile        = "copied"
 	JournalsFile    = "journals.list"
 )
 

@@ -36,6 +36,7 @@ func (r *nodeRun) addFeatures() {
 
 	recoveryfeature.AddSurvey(r.node, r.api, &recoveryfeature.Member{
 		ID: r.info.self.ID, View: r.state.View, Standings: r.node.Standings, Authorities: r.ownAuthorities, AdoptSecret: r.adoptSecret,
+		Reclaim: r.node.Reclaim,
 	})
 	recoveryfeature.AddRoutes(r.api, r.node)
 }

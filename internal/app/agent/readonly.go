@@ -66,6 +66,9 @@ func causedByDisk(err error) bool {
 func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) (err error) {
 	defer func() { recordRemoval(ctx, cfg, host, err) }()
 	err = runNode(ctx, cfg, host, rec)
+	if cfg.Strict && errors.As(err, new(node.CopyError)) { // a service manager would otherwise retry until the original restarts
+		return errors.Join(err, datadir.MarkCopy(cfg.DataDir))
+	}
 	cause, ok := errors.AsType[*unusable](err)
 	if restart, ends := errors.AsType[*node.Restart](err); ends && errors.Is(err, command.ErrAhead) {
 		// A full disk may have kept the node from recording this for the next start.

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -692,7 +693,7 @@ func logHoldsState(logs *raftlog.Logs, applied uint64) bool {
 // directory is empty. It writes nothing, except to complete an interrupted reset of an outdated
 // directory, or a replacement (see replace.go).
 func identify(cfg Config) (datadir.Identity, error) {
-	if err := datadir.CheckRemoved(cfg.DataDir); err != nil {
+	if err := cmp.Or(datadir.CheckRemoved(cfg.DataDir), datadir.CheckNotCopy(cfg.DataDir)); err != nil {
 		return datadir.Identity{}, err
 	}
 	if err := datadir.EmptyOutdated(cfg.DataDir); err != nil {

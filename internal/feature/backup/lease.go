@@ -72,7 +72,7 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 		retry.Sleep(ctx, tasklease.StuckTimeout)
 		return
 	}
-	p.Source, p.Scratch, p.Now, p.Log = s, s.state.Scratch, s.now, s.log
+	p.Source, p.Home, p.Scratch, p.Now, p.Log = s, s.home, s.state.Scratch, s.now, s.log
 	if p.Cluster = s.cluster(); settings.Override {
 		p.Override = settings.Updated.Format(time.RFC3339Nano)
 	}

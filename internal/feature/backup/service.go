@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -35,6 +36,7 @@ type Service struct {
 	// once.
 	sorting chan struct{}
 	sharing sharingReport
+	address string // the peer address at which the node runs
 }
 
 // New returns the backup service of node n. now returns the node's wall clock time.
@@ -74,7 +76,9 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 	case command.ShortID(own.ID) != after.Cluster:
 		return nil, otherCluster(after.Cluster, command.ShortID(own.ID))
 	case own.Epoch < after.Epoch:
-		return nil, command.ErrFenced.With("the journal is at epoch %d, but this node is at epoch %d", after.Epoch, own.Epoch)
+		err := command.ErrFenced.With("it is at epoch %d, but this node is at epoch %d; stop one of the two clusters, and to keep this one, run holdfast recover --reclaim", after.Epoch, own.Epoch)
+		err.Message = "a successor of this cluster has taken over the location"
+		return nil, err
 	}
 	poll, cancel := context.WithTimeout(ctx, time.Second)
 	_ = s.state.WaitRevision(poll, after.Revision+1) // a timeout is not an error
@@ -99,6 +103,15 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 		err = command.ErrCompacted.With("the cluster was reverted to before revision %d", after.Revision)
 	}
 	return page, err
+}
+
+// home implements journal.Config.Home.
+func (s *Service) home() journal.Home {
+	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Self: s.address}
+	for _, m := range s.state.Members() {
+		h.Members = append(h.Members, m.RaftAddr)
+	}
+	return h
 }
 
 // AckJournal implements journal.Source. It also records that the journal depends on this node's history.

@@ -34,6 +34,18 @@ func (r *Report) FromVoter() bool {
 	return !r.MayOnlyLearn && slices.ContainsFunc(r.Members, func(m command.Standing) bool { return m.ID == r.Node && m.Voter })
 }
 
+// BestFencedVoter returns the fenced voter with the most complete log, among those that have responded themselves.
+func (s *Survey) BestFencedVoter() (best command.Standing, found bool) {
+	for _, r := range s.Reports {
+		for _, m := range r.Members {
+			if m.ID == r.Node && m.Fenced && r.FromVoter() && (!found || CompareLogs(m, best) > 0) {
+				best, found = m, true
+			}
+		}
+	}
+	return best, found
+}
+
 // Archive describes a backup, a journal or a snapshot file.
 type Archive struct {
 	Location string

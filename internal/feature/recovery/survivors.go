@@ -24,6 +24,8 @@ type Member struct {
 	Authorities func() []string
 	// AdoptSecret verifies and stores the cluster secret, and restarts the node with it.
 	AdoptSecret func(secret []byte) error
+	// Reclaim makes a fenced voter the seed of a new epoch.
+	Reclaim func(context.Context) error
 }
 
 // AddSurvey makes a member report the survivors on both of its ports. A new host has no token, so it uses the peer port.
@@ -38,7 +40,10 @@ func AddSurvey(n *node.Node, s *http.Server, m *Member) {
 func AddSurveyRoutes(s *http.Server, m *Member) {
 	s.Handle("GET", "/v1/operator/recovery", m.getSurvivors, http.RuleOperatorWrite, http.Options{})
 	s.Handle("PUT", "/v1/operator/recovery/secret", m.putSecret, http.RuleACLWrite, http.Options{Action: "an operator gave this node the cluster secret"})
+	s.Handle("PUT", "/v1/operator/recovery/reclaim", m.reclaim, http.RuleOperatorWrite, http.Options{Action: "an operator reclaimed the cluster for its fenced voters"})
 }
+
+func (m *Member) reclaim(x *http.Exchange) error { return x.ReplyOrFail(true, m.Reclaim(x.Context())) }
 
 func (m *Member) getSurvivors(x *http.Exchange) error {
 	return x.ReplyOrFail(m.survivors(x.Context()))

@@ -36,6 +36,9 @@ type Fork struct {
 	// lost voters, as far as the backup knows them.
 	Succeeds uint64   `json:"succeeds,omitempty"`
 	Voters   []string `json:"voters,omitempty"`
+	// Resumes is set if fenced voters have reclaimed the cluster, and is the epoch whose log they continue. It cancels
+	// the forks in between. Voters then holds the addresses of those voters.
+	Resumes uint64 `json:"resumes,omitempty"`
 	// Contact is the address of a voter of such a successor, which no older list of members has. Only a fork that was
 	// learned in a handshake has it.
 	Contact string `json:"contact,omitempty"`
@@ -89,7 +92,8 @@ func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 }
 
 // AllForks returns all forks that a node knows: the forks in its state, plus the forks that it has
-// learned from other nodes for epochs that its state does not have yet.
+// learned from other nodes for epochs that its state does not have yet. It omits those that a later
+// fork has cancelled.
 func AllForks(state, learned []Fork) []Fork {
 	all := slices.Clone(state)
 	for _, f := range learned {
@@ -97,7 +101,18 @@ func AllForks(state, learned []Fork) []Fork {
 			all = append(all, f)
 		}
 	}
+	for _, later := range slices.Clone(all) {
+		all = slices.DeleteFunc(all, func(f Fork) bool { return later.Resumes > 0 && later.Resumes < f.Epoch && f.Epoch < later.Epoch })
+	}
 	return all
+}
+
+// Latest returns the highest epoch that any of the forks has begun, or 0 if there are none.
+func Latest(forks []Fork) (epoch uint64) {
+	for _, f := range forks {
+		epoch = max(epoch, f.Epoch)
+	}
+	return epoch
 }
 
 // Parting returns the fork at which a node diverged from a home site, and reports whether the two
@@ -131,6 +146,8 @@ type EpochStart struct {
 	Voter string
 	// PauseLocks is as in Promotion.
 	PauseLocks bool
+	// After is a revision of another history that the new epoch must pass, or 0.
+	After uint64
 }
 
 // Promotion is an operator's request to make a node the seed, or first voter, of a new home site.
@@ -153,6 +170,8 @@ type Promotion struct {
 	Applied LogPosition `json:"applied,omitzero"`
 	// PauseLocks keeps all locks paused until an operator ends the pause.
 	PauseLocks bool `json:"pause_locks,omitempty"`
+	// Reclaims is set if the seed is a fenced voter; see Fork.Resumes.
+	Reclaims bool `json:"reclaims,omitempty"`
 }
 
 // EpochClaim is a member's promise to grant an epoch to no other seed for a while.

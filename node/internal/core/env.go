@@ -66,7 +66,7 @@ func NewEnv(cfg Config) *Env {
 
 // Self identifies this node as the sender of a request that it serves itself.
 func (e *Env) Self() command.Hello {
-	return command.Hello{ID: e.ID, Name: e.Cfg.Self.Name, Site: e.Cfg.Self.Site}
+	return command.Hello{ID: e.ID, Name: e.Cfg.Self.Name, Site: e.Cfg.Self.Site, RaftAddr: e.Cfg.Self.RaftAddr}
 }
 
 // Spawn runs fn in a goroutine that node.Node.Stop waits for. fn must return once Ctx is done.

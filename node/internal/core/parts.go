@@ -326,6 +326,8 @@ type Caller interface {
 	RoundTrip(id string) time.Duration
 	// Identify returns the handshake of the node that is at an address now.
 	Identify(ctx context.Context, addr string) (command.Hello, error)
+	// Original returns the address of another running process with the same ID as the given one, or "".
+	Original(process command.Hello) string
 	// Rival returns a node that a recent handshake has shown to follow a rival home site.
 	Rival() (command.Rival, bool)
 	// ForeignNodes returns the nodes of other clusters that have recently tried to connect.

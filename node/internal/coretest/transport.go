@@ -176,6 +176,7 @@ func (tr *Transport) Link(id string) nodestatus.Link              { return tr.Li
 func (tr *Transport) Replication(id string) peerproto.Replication { return tr.Progress.Get(id) }
 func (tr *Transport) RoundTrip(id string) time.Duration           { return tr.RoundTrips.Get(id) }
 func (tr *Transport) LinkProbes() []peerproto.LinkProbe           { return slices.Clone(tr.Probes.Get()) }
+func (tr *Transport) Original(command.Hello) string               { return "" }
 func (tr *Transport) ForeignNodes() []command.ForeignNode         { return tr.Foreign.Get() }
 
 func (tr *Transport) Hurry(id string)                     { tr.did("Hurry", id) }

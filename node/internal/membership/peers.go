@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -35,6 +36,8 @@ type Peers struct {
 	pauser    *core.Pauser
 
 	dropped droppedNodes
+	// calledCopy is set when a peer rejects this node as a copy of a running member. Run then checks that claim.
+	calledCopy atomic.Bool
 	// learnerCertificates has an entry for the ID of each member that has connected with TLS. The
 	// value is one of:
 	//
@@ -179,7 +182,10 @@ func (pe *Peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 			return true, nil
 		}
 		if pe.mayReject(peer.ID) {
-			seen.WentBack = why
+			// A process at another address may be a copy, whose age says nothing about the member's own disk.
+			if m, listed := pe.cluster.Member(peer.ID); !listed || m.RaftAddr == peer.RaftAddr {
+				seen.WentBack = why
+			}
 			if err := pe.logs.SetPeer(peer.ID, seen); err != nil {
 				pe.Log.Warn("cannot record that a peer's data directory was reverted to an older state", "peer", peer.Name, "error", err)
 			}
@@ -247,6 +253,9 @@ func (pe *Peers) Refused(by command.Hello, reason error) {
 	if errors.Is(reason, command.ErrRemoved) && pe.Cfg.Self.Role == command.RoleLearner && (pe.Failure() != nil || pe.pauser.Paused()) {
 		pe.Fail(reason, true)
 	}
+	if errors.Is(reason, command.ErrWrongIdentity) {
+		pe.calledCopy.Store(true)
+	}
 	if !errors.Is(reason, command.ErrWentBack) {
 		return
 	}
@@ -267,6 +276,11 @@ func (pe *Peers) certificateOf(id string) (onlyLearns any, seen bool) {
 func (pe *Peers) Run() {
 	retry.Every(pe.Ctx, core.HousekeepingPeriod, func() {
 		pe.rememberPeers()
+		if pe.calledCopy.Swap(false) {
+			if err := pe.checkNotCopy(); err != nil {
+				pe.Fail(err, true)
+			}
+		}
 		if pe.cluster.LeaderID() == "" && !pe.pauser.Paused() && pe.Failure() == nil {
 			pe.pauser.PingVoters(pe.Ctx)
 		}

@@ -74,7 +74,7 @@ func (pm *Promotion) becomeHome(ctx context.Context, p epochs.Promotion) error {
 	if cluster, members, err := pm.cluster.ClusterTable(); err != nil {
 		return err
 	} else if cluster.Epoch < p.Epoch {
-		if pm.isSuperseded(ctx, members) {
+		if !p.Reclaims && pm.isSuperseded(ctx, members) {
 			pm.Log.Error("abandoning the promotion: another site was promoted first", "epoch", p.Epoch)
 			if err := pm.identity.SetPromotion(nil); err != nil {
 				return err
@@ -156,13 +156,17 @@ func (pm *Promotion) beginEpoch(ctx context.Context, p epochs.Promotion) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storage.FlushLimit)
 	defer cancel()
-	return pm.state.BeginEpoch(ctx, epochs.EpochStart{
+	start := epochs.EpochStart{
 		Fork: epochs.Fork{
 			Epoch: p.Epoch, Site: pm.Cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.Cfg.Clock.Wall().UTC(),
 			EarlierTerms: pm.localLog.EarlierTerms(p.Applied, storage.Entry{Index: index, Term: term}),
 		},
 		Term: highest + 1, Voter: pm.ID, PauseLocks: p.PauseLocks,
-	})
+	}
+	if p.Reclaims {
+		pm.resumeEpoch(&start)
+	}
+	return pm.state.BeginEpoch(ctx, start)
 }
 
 // catchUpWith fetches data from the promotion's source until this node's log ends at the same entry

@@ -212,12 +212,12 @@ func siteNames(members []command.Member) (names []string) {
 // Standings queries the given members. It also returns the latest epoch that this node has heard of, including from them.
 func (pm *Promotion) Standings(ctx context.Context, members []command.Member) ([]command.Standing, uint64) {
 	all := pm.promotionStatuses(ctx, members)
+	return all, pm.latestEpoch()
+}
+
+func (pm *Promotion) latestEpoch() uint64 {
 	origins := pm.Origins()
-	latest := origins.Epoch
-	for _, fork := range origins.Forks {
-		latest = max(latest, fork.Epoch)
-	}
-	return all, latest
+	return max(origins.Epoch, epochs.Latest(origins.Forks))
 }
 
 // promotionStatuses queries all members concurrently, and returns their statuses sorted by name.
@@ -258,7 +258,7 @@ func (pm *Promotion) PromotionStatus(ctx context.Context) command.Standing {
 		ID: pm.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, Role: self.Role, Reachable: true,
 		Revision: pm.state.Revision(), Certified: pm.state.LastFresh(), CutOff: "never", HistoryFrom: pm.state.HistoryFrom(),
 	}
-	s.Voter = pm.cluster.IsVoter(pm.ID)
+	s.Voter, s.Fenced = pm.cluster.IsVoter(pm.ID), pm.isFenced()
 	if since, ok := pm.cluster.LastContact(); ok {
 		s.CutOff = since.Round(time.Millisecond).String()
 	}

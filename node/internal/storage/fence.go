@@ -104,8 +104,11 @@ func (fc *Fence) Newer(forks []epochs.Fork) {
 	}
 	if why := fc.Facts.FencedOff(); why != nil {
 		known := fc.identity.Forks()
-		if all := epochs.AllForks(known, forks); len(all) > len(known) && errors.Is(why, command.ErrFenced) {
-			_ = fc.identity.SetForks(all) // reportLoss needs the newest epoch, and its next handshake retries this
+		// reportLoss needs the newest epoch. After an error, the next handshake tries again.
+		if all := epochs.AllForks(known, forks); epochs.Latest(all) > epochs.Latest(known) && errors.Is(why, command.ErrFenced) && fc.identity.SetForks(all) == nil {
+			if last, err := fc.lastEntry(); err == nil && fc.mayFollow(all, epoch, last) {
+				fc.Restart("another voter has reclaimed the cluster")
+			}
 		}
 		return
 	}
@@ -151,13 +154,21 @@ func (fc *Fence) FollowEpoch(ctx context.Context) error {
 	if err := fc.localLog.DropLog(ctx); err != nil {
 		return err
 	}
-	for _, f := range forks {
-		epoch = max(epoch, f.Epoch)
-	}
+	epoch = epochs.Latest(forks)
 	if err := fc.identity.EnterEpoch(epoch, false); err != nil {
 		return err
 	}
 	fc.Log.Warn("this node now follows the new home site", "site", fork.Site, "epoch", epoch)
+	return nil
+}
+
+// MayAskForVotes returns an error while this node has entered an epoch whose state it lacks. Its configuration still
+// names the old voters, which must not elect a second leader of the new epoch among themselves.
+func (fc *Fence) MayAskForVotes() error {
+	cluster, _, _ := fc.cluster.ClusterTable()
+	if _, epoch := fc.identity.Cluster(); cluster.Epoch > 0 && cluster.Epoch < epoch {
+		return command.ErrNotReady.With("it is waiting for the state of epoch %d", epoch)
+	}
 	return nil
 }
 

@@ -592,7 +592,7 @@ groups:
           severity: info
       - alert: HoldfastWarning
         annotations:
-          description: run holdfast rejoin on the node, which sets those writes aside, and start it again
+          description: run holdfast rejoin on the node, which sets those writes aside, and start it again; if nobody wanted the promotion or rebuild, run holdfast recover --reclaim instead
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#fenced_node
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node is from before a site promotion, and may have the only copy of acknowledged writes'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="fenced_node"})
@@ -633,6 +633,16 @@ groups:
         for: 5m
         labels:
           code: learner_unreachable
+          severity: warning
+      - alert: HoldfastWarning
+        annotations:
+          description: stop the copy, and delete its data directory; to test a backup, use holdfast recover --drill
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#member_copied
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}another host has started with a copy of the node''s data directory, and was rejected'
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="member_copied"})
+        for: 5m
+        labels:
+          code: member_copied
           severity: warning
       - alert: HoldfastCritical
         annotations:

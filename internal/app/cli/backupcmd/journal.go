@@ -69,6 +69,8 @@ type JournalFlags struct {
 	Location, IdentityFile string
 	recipients             []string
 	Timeline               uint64
+	// ReadOnly keeps Open from writing to the location.
+	ReadOnly bool
 }
 
 // AddTimeline adds --timeline to cmd.
@@ -128,7 +130,11 @@ func (f *JournalFlags) Open(ctx context.Context) (*journal.Reader, error) {
 	if err != nil {
 		return nil, problem.New("check --identity-file", "%w", err)
 	}
-	r, err := journal.Open(ctx, s, ids)
+	open := journal.Open
+	if f.ReadOnly {
+		open = journal.OpenReadOnly
+	}
+	r, err := open(ctx, s, ids)
 	if err != nil {
 		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("check the location, and its permissions or credentials", "cannot read the backup or journal: %w", err))
 	}

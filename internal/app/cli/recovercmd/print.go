@@ -56,6 +56,9 @@ func (r *run) showSurvivors() error {
 		rows = append(rows, row)
 	}
 	defer r.say("")
+	if seed, fenced := r.survey.BestFencedVoter(); fenced && !r.result.Quorum {
+		defer r.say("\nA later epoch has fenced %s. If nobody wanted it, holdfast recover --reclaim brings the voters back, and loses no write.", seed.Name)
+	}
 	return cliutil.Table(r.out(), rows)
 }
 
@@ -84,6 +87,9 @@ func (r *run) showLosses(c recovery.Choice) {
 	}
 	if slices.ContainsFunc(r.result.Members, func(m command.Standing) bool { return m.Voter && m.Reachable }) {
 		r.say("A minority of the voters still runs. If you can start a majority with its data instead, no write is lost.")
+	}
+	if r.result.StillWritten != "" {
+		r.say("The old home site is alive: it still writes %s. Stop its voters first, or both sites take writes.", r.result.StillWritten)
 	}
 	r.say("Old voters that are only cut off accept writes until they meet the new home site.")
 }

@@ -43,9 +43,15 @@ func (r *run) rebuild() error {
 		return problem.New("start the voters if a majority has its data; otherwise stop this node and move the directory away, but keep it, because holdfast rejoin can save its later writes",
 			"nothing was changed, because %s holds the data of %s", cfg.DataDir, id.Name)
 	}
+	if r.findWriter(1); r.result.StillWritten != "" {
+		return problem.New("to test the backup, use --drill; to replace that cluster, stop it or revoke its access to the backup",
+			"%w", cliutil.Reword("nothing was changed, because the cluster is alive: it still writes "+r.result.StillWritten, command.ErrHomeReachable))
+	}
 	r.result.Rebuild = &choice
 	r.showChoice(choice)
 	r.showLosses(choice)
+	r.say("This replaces the cluster: it fences the old voters, and takes over their backup.")
+	r.say("To test the backup instead, use holdfast recover --drill. For a separate cluster, use holdfast restore --data-dir.")
 	if !checked && cfg.TLS.Mode == agent.TLSAuto {
 		r.say("The cluster secret could not be checked against a node or --ca-file. Sites will follow only if it is the lost voters' latest secret.")
 	}

@@ -29,6 +29,7 @@ type run struct {
 	revision                     uint64
 	dryRun, force                bool
 	dismiss, endPause            bool
+	drill, reclaim               bool
 
 	config   *agentcmd.Config // nil without --config
 	secret   secret
@@ -39,11 +40,13 @@ type run struct {
 
 // result is the JSON output.
 type result struct {
-	// Action is "promote", "rebuild", "finish" or "rehearse". Done is set once it has been carried out.
+	// Action is "promote", "rebuild", "finish", "rehearse" or "reclaim". Done is set once it has been carried out.
 	Action string
 	Done   bool
 	recovery.Situation
 	Promotion, Rebuild *recovery.Choice `json:",omitempty"`
+	// StillWritten is the location of a backup or journal which shows that the cluster to be replaced is alive.
+	StillWritten string `json:",omitempty"`
 	// Missing lists the reasons why a rehearsed recovery would fail.
 	Missing []string   `json:",omitempty"`
 	Lost    *lost.Plan `json:",omitempty"`
@@ -68,8 +71,13 @@ the voters. It does neither while the cluster has a quorum. Learners and edges
 follow by themselves.
 
 Afterwards, run it again to review the lost writes and the remaining steps. On
-a healthy cluster, --dry-run rehearses both cases and names what is missing.`,
+a healthy cluster, --dry-run rehearses both cases and names what is missing.
+
+To test a backup, use --drill. It restores and verifies a temporary cluster in
+TMPDIR, contacts no node, and only reads the backup. If a rebuild that nobody
+wanted has fenced the voters or taken their backup, --reclaim undoes that.`,
 		Example: `  holdfast recover --dry-run
+  holdfast recover --drill --from s3://backups/prod --json
   holdfast recover
   holdfast recover --config holdfast.yaml --from s3://backups/prod`,
 		Args: cliutil.Args(0, 0),
@@ -90,6 +98,8 @@ a healthy cluster, --dry-run rehearses both cases and names what is missing.`,
 	fs.StringVar(&r.site, "site", "", "`name` of the site to promote (default: that of the best learner)")
 	fs.StringVar(&r.secretFile, "tls-secret-file", "", "`file` with the cluster secret for the promoted learner (default: tls-secret beside --ca-file)")
 	fs.BoolVar(&r.dryRun, "dry-run", false, "show the plan without changing anything")
+	fs.BoolVar(&r.drill, "drill", false, "test the backup in --from by restoring it into a temporary cluster")
+	fs.BoolVar(&r.reclaim, "reclaim", false, "take the cluster or its backup back from an unwanted successor")
 	fs.Bool("yes", false, cliutil.YesHelp)
 	fs.BoolVar(&r.force, "force", false, "recover lost writes even if their keys have changed since")
 	fs.BoolVar(&r.dismiss, "dismiss", false, "give up the lost writes that remain")
@@ -100,6 +110,9 @@ a healthy cluster, --dry-run rehearses both cases and names what is missing.`,
 
 // execute surveys the cluster, and performs the step that is due.
 func (r *run) execute() error {
+	if r.drill {
+		return r.runDrill()
+	}
 	if err := r.readFlags(); err != nil {
 		return err
 	}
@@ -110,6 +123,9 @@ func (r *run) execute() error {
 	defer closeSurveyor()
 	if err := r.askNodes(); err != nil {
 		return err
+	}
+	if r.reclaim {
+		return r.reclaimCluster()
 	}
 	if r.result.Quorum {
 		return r.withQuorum()
@@ -129,11 +145,14 @@ func (r *run) execute() error {
 	if r.config != nil {
 		return r.rebuild()
 	}
+	r.findWriter(1)
 	return r.promote()
 }
 
 func (r *run) readFlags() error {
-	switch {
+	switch given := cliutil.GivenFlags(r.cmd, "config", "site", "dismiss", "force", "end-lock-pause"); {
+	case r.reclaim && len(given) > 0:
+		return problem.New("remove one of them", "%s cannot be combined with --reclaim", given[0])
 	case r.dismiss && r.force:
 		return problem.New("remove one of them", "--dismiss cannot be combined with --force")
 	case r.revision > 0 && (r.configFile == "" || len(r.from) != 1):
@@ -178,7 +197,7 @@ func (r *run) withQuorum() error {
 }
 
 func errQuorum() error {
-	return problem.New("to replace a voter, start it with an empty data directory; to rehearse a recovery, use --dry-run",
+	return problem.New("to replace a voter, start it with an empty data directory; to rehearse a recovery, use --dry-run; to test the backup, use --drill",
 		"%w", cliutil.Reword("nothing was changed, because the cluster has a quorum", command.ErrHomeReachable))
 }
 

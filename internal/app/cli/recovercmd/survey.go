@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
@@ -19,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/app/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/app/cli/restorecmd"
+	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/feature/recovery"
 	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
@@ -237,4 +239,21 @@ func (r *run) findArchives() error {
 		return err
 	}
 	return r.askNodes()
+}
+
+// findWriter sets result.StillWritten if a working cluster writes one of the archives that have reached the given epoch.
+func (r *run) findWriter(epoch uint64) {
+	written := make([]string, len(r.result.Archives))
+	var asked sync.WaitGroup
+	for i, a := range r.result.Archives {
+		if store, err := journal.Locate(a.Location); err == nil && a.Last.Cluster == r.result.Cluster && a.Last.Epoch >= epoch {
+			asked.Go(func() {
+				if journal.IsBeingWritten(r.cmd.Context(), store) {
+					written[i] = a.Location
+				}
+			})
+		}
+	}
+	asked.Wait()
+	r.result.StillWritten = cmp.Or(written...)
 }

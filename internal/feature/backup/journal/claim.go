@@ -49,7 +49,9 @@ func (w *Writer) claim(ctx context.Context, v *locationState, cluster string) er
 	if v.manifest != nil {
 		m.Overrides, m.End, m.Base, m.Departures = v.manifest.Overrides, v.manifest.End, v.manifest.Base, v.manifest.Departures
 	}
-	m.Damaged = w.knownCorrupt(v)
+	if m.Damaged = w.knownCorrupt(v); w.cfg.Home != nil {
+		m.Members = w.cfg.Home().Members
+	}
 	if s := v.newest(); s != nil && (m.End == nil || !m.End.after(s.end())) {
 		m.End, m.Base = s.end(), s.Bases[len(s.Bases)-1].Name
 	}

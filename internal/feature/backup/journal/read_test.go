@@ -266,7 +266,7 @@ func TestWriter_DoesNotRereadStoreThatRejectsDeletes(t *testing.T) {
 		s.write(40, 2*time.Second)
 		time.Sleep(20 * time.Minute)
 		s.files.Before(func(ctx context.Context, call, name string) error {
-			if call == "get" && name != "manifest.json" {
+			if call == "get" && name != "manifest.json" && name != journal.RollCallName {
 				t.Errorf("%s is read again", name)
 			}
 			return refuse(ctx, call, name)

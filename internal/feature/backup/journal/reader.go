@@ -68,12 +68,21 @@ func (r *Reader) Source() string {
 }
 
 // Open opens the journal in s for reading. The caller must close the Reader.
-func Open(ctx context.Context, s Store, ids Identities) (r *Reader, err error) {
-	r = &Reader{store: s, ids: ids}
+func Open(ctx context.Context, s Store, ids Identities) (*Reader, error) {
+	r := &Reader{store: s, ids: ids}
 	// The reader creates its hold before it lists the files, and a writer marks the oldest base
 	// before it looks for holds. So either the reader sees the marker, or the writer sees the hold.
 	r.release, r.HoldErr = hold(ctx, s)
-	if r.locationState, err = readLocation(ctx, s); err != nil {
+	return r.list(ctx)
+}
+
+// OpenReadOnly is like Open, but creates no hold. Only files that have expired can disappear while it reads.
+func OpenReadOnly(ctx context.Context, s Store, ids Identities) (*Reader, error) {
+	return (&Reader{store: s, ids: ids, release: func() {}}).list(ctx)
+}
+
+func (r *Reader) list(ctx context.Context) (_ *Reader, err error) {
+	if r.locationState, err = readLocation(ctx, r.store); err != nil {
 		r.Close()
 		return nil, err
 	}

@@ -125,6 +125,10 @@ func (c *Catalog) quarantine(ctx context.Context, s Store, o Object) error {
 	if _, taken := c.other(name); taken {
 		name = quarantinePrefix + name
 	}
+	return rename(ctx, s, o, name)
+}
+
+func rename(ctx context.Context, s Store, o Object, name string) error {
 	if dir, ok := s.(Dir); ok {
 		return dir.rename(o.Name, name)
 	}

@@ -63,6 +63,8 @@ type Config struct {
 	// CheckDir, if it is set, is called each time before the writer creates or resumes a journal in a directory.
 	// An error keeps the writer from doing so.
 	CheckDir func(context.Context, Dir) error
+	// Home is set if the writer runs in a member.
+	Home func() Home
 	// Scratch returns the place where a base is spooled until it is complete. If it is nil, the
 	// system's temporary directory is used.
 	Scratch func() (disk.Scratch, error)
@@ -100,6 +102,8 @@ type Writer struct {
 	// undeletable is the name of a redundant file whose deletion the store has rejected. Only
 	// maintenance uses it.
 	undeletable string
+	// isCopy is set once checkTwins has heard from the original.
+	isCopy bool
 	// reported is the lineage for which reportLocks last succeeded.
 	reported string
 	// adopted is the lineage at which the journal ended when it had no manifest, so later files may have been lost.
@@ -201,6 +205,9 @@ func (w *Writer) resume(ctx context.Context) error {
 	w.recordResult(ctx, partPlacement, CheckPlacement(w.cfg.Store))
 	v, err := w.inspect(ctx, "")
 	if err == nil {
+		err = w.checkTwins(ctx, &v)
+	}
+	if err == nil {
 		err = w.reportMissingEnd(ctx, &v)
 	}
 	if err == nil {
@@ -228,6 +235,7 @@ func (w *Writer) resume(ctx context.Context) error {
 	g, following := errgroup.WithContext(ctx)
 	pages := make(chan page, 8)
 	g.Go(func() error { w.fetch(following, s.Last, pages); return nil })
+	g.Go(func() error { w.answerRollCalls(following); return nil })
 	g.Go(func() error { return w.write(following, c, pages) })
 	g.Go(func() error { return w.maintain(following, s.Timeline) })
 	if err = g.Wait(); !errors.Is(err, command.ErrCompacted) {

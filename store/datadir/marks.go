@@ -10,11 +10,16 @@ import (
 
 // MarkRemoved durably records that the cluster has permanently removed the learner that owns the directory.
 // The file is empty, so that it fits on a full disk. A directory without a state is left untouched.
-func MarkRemoved(path string) error {
+func MarkRemoved(path string) error { return mark(path, RemovedFile) }
+
+// MarkCopy durably records that the directory is a copy, because its member has responded from another one.
+func MarkCopy(path string) error { return mark(path, CopyFile) }
+
+func mark(path, file string) error {
 	if _, err := os.Stat(filepath.Join(path, StateFile)); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err := os.WriteFile(filepath.Join(path, RemovedFile), nil, FileMode); err != nil {
+	if err := os.WriteFile(filepath.Join(path, file), nil, FileMode); err != nil {
 		return err
 	}
 	dir, err := os.Open(path)
@@ -29,6 +34,16 @@ func CheckRemoved(path string) error {
 	name := filepath.Join(path, RemovedFile)
 	if _, err := os.Stat(name); err == nil {
 		return command.ErrRemoved.With("this is recorded in %s; delete that file to ask the cluster again", name)
+	}
+	return nil
+}
+
+// CheckNotCopy returns an error if MarkCopy has marked the directory.
+func CheckNotCopy(path string) error {
+	name := filepath.Join(path, CopyFile)
+	if _, err := os.Stat(name); err == nil {
+		return &Error{Path: path, Cause: "is a copy, whose original has run at the same time",
+			Remedy: "delete the directory; if the original is gone for good, delete only " + name}
 	}
 	return nil
 }
