@@ -157,7 +157,7 @@ func (f Fault) CheckTarget(t Target) error {
 
 // All returns all faults.
 func All() []Fault {
-	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, raftFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, blackoutFaults, composedFaults)
+	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, raftFaults, memberFaults, crowdFaults, backupFaults, copyFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, blackoutFaults, composedFaults)
 }
 
 // Groups returns the names of all groups of faults, in the order in which they appear in All.

@@ -184,6 +184,10 @@ func (p *fakeTarget) RollBackDisk(ctx context.Context, name string) error {
 	return p.call(ctx, "put back", name)
 }
 
+func (p *fakeTarget) StartCopies(ctx context.Context, _ time.Duration, names ...string) (func(context.Context) error, error) {
+	return func(ctx context.Context) error { return p.call(ctx, "stop copies", names...) }, p.call(ctx, "start copies", names...)
+}
+
 func (p *fakeTarget) Move(ctx context.Context, name string) error {
 	return p.set(ctx, "move", p.down, false, name)
 }

@@ -109,6 +109,8 @@ type Cluster struct {
 	encrypted bool
 	// rolledBack is set once a fault has rolled any disk back to a backup.
 	rolledBack bool
+	// copies counts the results of copyMembers.
+	copies int
 	// zombies are runs that were killed but whose goroutines have not exited yet.
 	zombies []*run
 	// died receives a message for each node that exits unexpectedly.
