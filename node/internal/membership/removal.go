@@ -23,11 +23,16 @@ import (
 // would have no healthy majority, and command.ErrNoLeader if no leader was found.
 func (ro *Roster) RemovePeer(ctx context.Context, id, address string) error {
 	r := removal{ID: id, Address: address}
-	return ro.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
+	err := ro.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
 		_, err := ro.router.CallOn(ctx, leader, peerproto.MethodRemove, bytesutil.MustJSON(r), ro.AnswerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
 		return core.RetryIfLost(err)
 	})
+	// A node that is being removed loses its connection to the leader before the response arrives.
+	if removed, _ := ro.cluster.IsRemoved(ro.ID); removed && (id == ro.ID || address == ro.Cfg.Self.RaftAddr) {
+		return nil
+	}
+	return err
 }
 
 // removal is the request to remove the member with the given ID or address.

@@ -1,9 +1,11 @@
 package membership
 
 import (
+	"context"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -35,4 +37,24 @@ func TestRoster_FinishesTheRemovalOfAnEarlierLeader(t *testing.T) {
 		coretest.Equal(t, "servers", serverIDs(l), []string{"n1", "n2"})
 		coretest.Equal(t, "disconnected", n.Transport.Did("Disconnect"), []string{"n3"})
 	})
+}
+
+func TestRemovePeer_SucceedsAtTheNodeThatItStops(t *testing.T) {
+	for name, c := range map[string]struct {
+		id, address string
+		recorded    bool
+	}{"by ID": {"n1", "", true}, "by address": {"", "n1.test:8300", true}, "stopped for another reason": {"n1", "", false}} {
+		coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+			n.Follow("n2")
+			n.Transport.Handle(peerproto.MethodRemove, func(context.Context, string, []byte) ([]byte, error) {
+				if c.recorded {
+					n.Apply(&command.MemberRemove{ID: n.ID, Permanent: true})
+				}
+				n.Cancel()
+				return nil, command.ErrOutcomeUnknown
+			})
+			err := l.Roster.RemovePeer(t.Context(), c.id, c.address)
+			coretest.Equal(t, name, err == nil, c.recorded)
+		})
+	}
 }

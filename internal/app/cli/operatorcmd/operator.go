@@ -103,7 +103,14 @@ lockout add".`,
 				}
 			}
 			if _, err := c.RemovePeer(cmd.Context(), id); err != nil {
-				return err
+				// The node that had the request may have stopped after the removal, so the member list decides.
+				isTarget := func(p client.RaftServer) bool { return p.ID == id }
+				ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
+				defer cancel()
+				left, _, unknown := c.RaftConfiguration(ctx, client.Consistent())
+				if unknown != nil || !slices.ContainsFunc(peers, isTarget) || slices.ContainsFunc(left, isTarget) {
+					return err
+				}
 			}
 			return conn.Line(cmd, struct{ Removed string }{id}, "removed %s", id)
 		},
