@@ -189,6 +189,16 @@ func (jn *Joiner) discover(ctx context.Context) error {
 			}
 		}
 	}
+	// All hosts in Config.Join may have been retired. The leader still calls the member that this node replaces.
+	if addr := jn.caller.Load(); addr != nil && !formed && promised == "" && len(jn.Cfg.Join) > 0 {
+		ctx, cancel := context.WithTimeout(jn.Ctx, jn.Cfg.Wait) // silent hosts may have used up ctx
+		defer cancel()
+		err := jn.joinAt(ctx, *addr)
+		if err == nil {
+			return nil
+		}
+		problems = append(problems, err.Error())
+	}
 	if jn.self().Expect > 0 && len(candidates) == jn.Cfg.BootstrapExpect {
 		return jn.formCluster(ctx, promised, candidates)
 	}

@@ -42,6 +42,7 @@ type Joiner struct {
 
 	started     time.Time
 	predecessor atomic.Pointer[string] // describes the last call that Mistaken has seen
+	caller      atomic.Pointer[string] // the address of the last leader that has called this node's previous identity
 	forming     struct {               // locked while this node forms a cluster or makes a promise
 		wake.Mutex
 		init *command.Init // set once all candidates have promised to join

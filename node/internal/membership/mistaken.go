@@ -40,6 +40,9 @@ func (jn *Joiner) Mistaken(by command.Hello, want string, votes bool) {
 	}
 	evidence := fmt.Sprintf("%.64s at %.64s knows %s as a member of cluster %s", by.Name, by.Site, name, command.ShortID(by.ClusterID))
 	jn.predecessor.Store(&evidence)
+	if votes && by.Leads {
+		jn.caller.Store(&by.RaftAddr)
+	}
 	switch alone := len(jn.cluster.Servers()) == 1 && jn.cluster.Votes(); {
 	case votes && alone && jn.Cfg.BootstrapExpect == 1 && jn.justFormed():
 		jn.fence.MarkOutdated(nodestatus.Outdated{Ahead: true, Why: fmt.Sprintf(
