@@ -23,7 +23,7 @@ func (w *Writer) maintain(ctx context.Context, t Timeline) error {
 	period := min(max(w.cfg.BaseEvery, time.Second), time.Minute)
 	// On a store without conditional writes, two writers can claim a location at the same time. The
 	// first round comes early so that the loser notices soon.
-	for left := min(period, firstMaintenance); retry.Sleep(ctx, min(left, time.Second)); {
+	for left := min(period, firstMaintenance); step(ctx, idle) == nil && retry.Sleep(ctx, min(left, time.Second)); {
 		if left -= time.Second; left > 0 {
 			w.advanceEnd(ctx, t)
 			continue
@@ -34,6 +34,7 @@ func (w *Writer) maintain(ctx context.Context, t Timeline) error {
 			return err
 		}
 		w.recordResult(ctx, partMaintenance, err)
+		w.recordResult(ctx, partInherited, nil)
 	}
 	return nil
 }

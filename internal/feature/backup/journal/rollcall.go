@@ -44,7 +44,7 @@ func IsBeingWritten(ctx context.Context, s Store) bool {
 
 // answerRollCalls runs until ctx is done. A writer that has lost its cluster stays silent.
 func (w *Writer) answerRollCalls(ctx context.Context) {
-	for answered := ""; retry.Sleep(ctx, rollCallPeriod); {
+	for answered := ""; step(ctx, idle) == nil && retry.Sleep(ctx, rollCallPeriod); {
 		w.mu.Lock()
 		follows := w.problems[partSource] == ""
 		w.mu.Unlock()

@@ -141,10 +141,12 @@ func (b *bucket) String() string { return b.location }
 func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReader) error {
 	b.sending.Store(name, true)
 	defer b.sending.Delete(name)
-	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
+	_ = step(ctx, writing)
+	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true, Progress: meter{ctx, writing}}
 	if _, err := b.client.PutObject(ctx, b.name, b.prefix+name, contents, contents.Size(), o); err != nil {
 		return b.wrapError("write to", err)
 	}
+	_ = step(ctx, writing)
 	info, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 	if err == nil {
 		b.noteExpiry(info)
@@ -160,6 +162,7 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 func (b *bucket) Create(ctx context.Context, name string, contents []byte) error {
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
 	o.SetMatchETagExcept("*")
+	_ = step(ctx, writing)
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(contents), int64(len(contents)), o)
 	switch minio.ToErrorResponse(err).StatusCode {
 	case http.StatusPreconditionFailed, http.StatusConflict:
@@ -183,14 +186,14 @@ func (b *bucket) getFrom(ctx context.Context, name string, offset int64) (body i
 		_ = o.SetRange(offset, 0) // fails only for a negative range
 	}
 	var header http.Header
-	err = b.retry(ctx, func() (err error) {
+	err = b.retry(ctx, reading, func() (err error) {
 		body, _, header, err = minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, o)
 		return err
 	})
 	if strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
 		skipped = offset
 	}
-	return body, skipped, b.wrapError("read from", err)
+	return metered(ctx, body), skipped, b.wrapError("read from", err)
 }
 
 // isMissing implements prober.
@@ -201,12 +204,13 @@ func (b *bucket) isMissing(ctx context.Context, name string) bool {
 
 // List implements Store.
 func (b *bucket) List(ctx context.Context) (all []Object, err error) {
-	err = b.retry(ctx, func() error {
+	err = b.retry(ctx, listing, func() error {
 		all = nil
 		for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
 			if o.Err != nil {
 				return o.Err
 			}
+			_ = step(ctx, listing)
 			all = append(all, Object{strings.TrimPrefix(o.Key, b.prefix), o.Size})
 		}
 		return ctx.Err() // a cancelled listing ends without an error
@@ -216,7 +220,7 @@ func (b *bucket) List(ctx context.Context) (all []Object, err error) {
 
 // Delete implements Store.
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	return b.wrapError("delete from", b.retry(ctx, func() error {
+	return b.wrapError("delete from", b.retry(ctx, deleting, func() error {
 		return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	}))
 }

@@ -22,6 +22,7 @@ type uploadAborter interface {
 func (b *bucket) abortUploads(ctx context.Context, before time.Time) error {
 	core := minio.Core{Client: b.client}
 	for keyMarker, idMarker := "", ""; ; {
+		_ = step(ctx, listing)
 		page, err := core.ListMultipartUploads(ctx, b.name, b.prefix, keyMarker, idMarker, "", 1000)
 		if err != nil {
 			return b.wrapError("list the unfinished uploads in", err)

@@ -95,13 +95,13 @@ func (d Dir) Make() error {
 }
 
 // Put implements Store.
-func (d Dir) Put(_ context.Context, name string, contents *io.SectionReader) error {
-	return d.write(name, contents, os.Rename)
+func (d Dir) Put(ctx context.Context, name string, contents *io.SectionReader) error {
+	return d.write(ctx, name, contents, os.Rename)
 }
 
 // Create implements creator.
-func (d Dir) Create(_ context.Context, name string, contents []byte) error {
-	return d.write(name, bytes.NewReader(contents), func(temporary, final string) error {
+func (d Dir) Create(ctx context.Context, name string, contents []byte) error {
+	return d.write(ctx, name, bytes.NewReader(contents), func(temporary, final string) error {
 		err := os.Link(temporary, final)
 		if err == nil {
 			return os.Remove(temporary)
@@ -123,13 +123,20 @@ func (d Dir) share(f *os.File) error {
 	return f.Chmod(0o660)
 }
 
+// syncSize is the most data that one sync of a file has to write, so that a slow volume shows its progress.
+const syncSize = 4 << 20
+
 // write writes contents to a temporary file and syncs it, and then calls publish to give the file
 // its final name.
-func (d Dir) write(name string, contents io.Reader, publish func(temporary, final string) error) error {
+func (d Dir) write(ctx context.Context, name string, contents io.Reader, publish func(temporary, final string) error) error {
+	_ = step(ctx, writing)
 	f, err := os.OpenFile(filepath.Join(string(d), tempPrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
-		_, err = io.Copy(f, contents)
-		if err = cmp.Or(err, d.share(f), f.Sync(), f.Close()); err == nil {
+		err = d.share(f)
+		for n := int64(syncSize); n == syncSize && err == nil; err = cmp.Or(err, f.Sync()) {
+			n, err = io.Copy(f, io.TeeReader(io.LimitReader(contents, syncSize), meter{ctx, writing}))
+		}
+		if err = cmp.Or(err, f.Close(), step(ctx, writing)); err == nil {
 			err = publish(f.Name(), filepath.Join(string(d), name))
 		}
 		if err != nil {
@@ -146,14 +153,15 @@ func (d Dir) write(name string, contents io.Reader, publish func(temporary, fina
 }
 
 // Get implements Store.
-func (d Dir) Get(_ context.Context, name string) (io.ReadCloser, error) {
+func (d Dir) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	_ = step(ctx, reading)
 	f, err := os.Open(filepath.Join(string(d), name))
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, fmt.Errorf("%w (a directory that several users share needs a common group and mode 2770)", err)
 	} else if err != nil {
 		return nil, err
 	}
-	return f, nil
+	return metered(ctx, f), nil
 }
 
 func (d Dir) rename(from, to string) error {
@@ -166,7 +174,8 @@ func (d Dir) isMissing(_ context.Context, name string) bool {
 }
 
 // List implements Store.
-func (d Dir) List(context.Context) (all []Object, err error) {
+func (d Dir) List(ctx context.Context) (all []Object, err error) {
+	_ = step(ctx, listing)
 	entries, err := os.ReadDir(string(d))
 	if err != nil {
 		return nil, err
@@ -175,6 +184,7 @@ func (d Dir) List(context.Context) (all []Object, err error) {
 	// read-only volume needs no sync.
 	_ = atomicfile.Sync(string(d))
 	for _, e := range entries {
+		_ = step(ctx, listing)
 		if info, err := os.Stat(filepath.Join(string(d), e.Name())); err == nil && info.Mode().IsRegular() {
 			all = append(all, Object{e.Name(), info.Size()})
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -185,7 +195,10 @@ func (d Dir) List(context.Context) (all []Object, err error) {
 }
 
 // Delete implements Store.
-func (d Dir) Delete(_ context.Context, name string) error {
+func (d Dir) Delete(ctx context.Context, name string) error {
+	if err := step(ctx, deleting); err != nil {
+		return err
+	}
 	if err := os.Remove(filepath.Join(string(d), name)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

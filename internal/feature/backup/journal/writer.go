@@ -65,6 +65,9 @@ type Config struct {
 	CheckDir func(context.Context, Dir) error
 	// Home is set if the writer runs in a member.
 	Home func() Home
+	// Hang is the problem of an earlier writer that has hung. This writer reports it until it has shown that it can
+	// write and maintain the location.
+	Hang string
 	// Scratch returns the place where a base is spooled until it is complete. If it is nil, the
 	// system's temporary directory is used.
 	Scratch func() (disk.Scratch, error)
@@ -132,6 +135,7 @@ const (
 	partStore part = iota
 	partSource
 	partMaintenance
+	partInherited // Config.Hang
 	partPlacement // a problem that does not keep the writer from working
 	partAck
 	parts
@@ -149,7 +153,7 @@ func NewWriter(cfg Config) *Writer {
 	if cfg.Log == nil {
 		cfg.Log = hclog.NewNullLogger()
 	}
-	return &Writer{cfg: cfg, states: map[string]fileState{}, ack: command.JournalAck{Location: cfg.Store.String()}}
+	return &Writer{cfg: cfg, states: map[string]fileState{}, ack: command.JournalAck{Location: cfg.Store.String()}, problems: [parts]string{partInherited: cfg.Hang}}
 }
 
 // Rebase asks the writer to add a base soon, so that the newest points in time no longer depend on
@@ -165,8 +169,9 @@ var errReload = errors.New("the journal's files changed unexpectedly while it wa
 func (w *Writer) Run(ctx context.Context) {
 	var acking sync.WaitGroup
 	defer acking.Wait()
+	ctx = w.watch(ctx, partStore)
 	acking.Go(func() { w.acknowledge(ctx) })
-	defer w.recordEnd(ctx)
+	defer w.recordEnd(outlast(ctx, 2*stopGrace))
 	for ctx.Err() == nil {
 		if err := w.resume(ctx); !errors.Is(err, errReload) {
 			w.recordResult(ctx, partStore, err)
@@ -177,8 +182,6 @@ func (w *Writer) Run(ctx context.Context) {
 
 // recordEnd updates the manifest when the writer stops. If that fails, the manifest merely lags behind the files.
 func (w *Writer) recordEnd(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
-	defer cancel()
 	if ack, _ := w.Status(); ack.Durable.Revision == 0 {
 		return
 	}
@@ -191,6 +194,7 @@ func (w *Writer) recordEnd(ctx context.Context) {
 // it cannot. Changes that the store has lost are therefore fetched again, as long as history has
 // them.
 func (w *Writer) resume(ctx context.Context) error {
+	_ = step(ctx, opening)
 	if dir, ok := w.cfg.Store.(Dir); ok {
 		if w.cfg.CheckDir != nil {
 			if err := w.cfg.CheckDir(ctx, dir); err != nil {
@@ -235,9 +239,9 @@ func (w *Writer) resume(ctx context.Context) error {
 	g, following := errgroup.WithContext(ctx)
 	pages := make(chan page, 8)
 	g.Go(func() error { w.fetch(following, s.Last, pages); return nil })
-	g.Go(func() error { w.answerRollCalls(following); return nil })
+	g.Go(func() error { w.answerRollCalls(w.watch(following, partMaintenance)); return nil })
 	g.Go(func() error { return w.write(following, c, pages) })
-	g.Go(func() error { return w.maintain(following, s.Timeline) })
+	g.Go(func() error { return w.maintain(w.watch(following, partMaintenance), s.Timeline) })
 	if err = g.Wait(); !errors.Is(err, command.ErrCompacted) {
 		if errors.Is(err, errReload) {
 			w.cfg.Log.Warn("files are missing or corrupt, or another writer has used the location; reading it again")
@@ -284,6 +288,7 @@ func (w *Writer) beginTimeline(ctx context.Context, c *locationState) error {
 	})
 	if err != nil && !errors.Is(err, errReload) { // back off, because snapshots are expensive for the node
 		w.recordResult(ctx, partStore, err)
+		_ = step(ctx, idle)
 		retry.Sleep(ctx, time.Since(began))
 	}
 	return cmp.Or(err, errReload)
@@ -297,13 +302,14 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 		return err
 	}
 	_ = w.cfg.Store.Delete(ctx, probe) // if this fails, maintenance deletes it
+	_ = step(ctx, snapshotting)
 	tmp, err := w.cfg.Scratch()
 	if err != nil {
 		return err
 	}
 	f, err := putBase(ctx, w.cfg.Store, tmp, w.cfg.Recipients, func(f *File, out io.Writer) error {
 		var base command.Base
-		err := w.cfg.Source.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return out })
+		err := w.cfg.Source.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return io.MultiWriter(out, meter{ctx, snapshotting}) })
 		if f.From, f.To = base.Follows, base.Moment; err == nil {
 			f.Timeline, err = place(base)
 		}
@@ -365,7 +371,9 @@ func (w *Writer) write(ctx context.Context, c *Catalog, pages <-chan page) (end 
 	defer watch.close()
 	segment := newSegment(s.Last, w.cfg.Recipients)
 	var due <-chan time.Time
+	last := outlast(ctx, stopGrace) // a stopping writer stores its last changes
 	for late := false; ; {
+		_ = step(ctx, reading)
 		// An idle writer gets here too, because it receives an empty page every second.
 		if err := w.checkFiles(ctx, watch, segment.from.Revision, false); err != nil {
 			return err
@@ -379,7 +387,7 @@ func (w *Writer) write(ctx context.Context, c *Catalog, pages <-chan page) (end 
 				retry.Sleep(ctx, gatherPause)
 				return errReload
 			}
-			if err := w.put(ctx, segment, s.Timeline, watch); err != nil {
+			if err := w.put(last, segment, s.Timeline, watch); err != nil {
 				return err
 			}
 			due, late = nil, false
@@ -387,6 +395,7 @@ func (w *Writer) write(ctx context.Context, c *Catalog, pages <-chan page) (end 
 		if end != nil {
 			return end
 		}
+		_ = step(ctx, idle)
 		select {
 		case p := <-pages:
 			end = p.end
@@ -415,14 +424,8 @@ func (w *Writer) checkFiles(ctx context.Context, watch *dirWatch, revision uint6
 	return errReload
 }
 
-// put writes a segment and updates the status. If ctx is already done, it still tries for two
-// seconds, so that a stopping writer stores its last changes.
+// put writes a segment and updates the status.
 func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline, watch *dirWatch) error {
-	if ctx.Err() != nil {
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
-		defer cancel()
-		ctx = last
-	}
 	f, err := segment.put(ctx, w.cfg.Store, t)
 	if err == nil {
 		w.noteWritten(f)
