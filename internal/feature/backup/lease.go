@@ -16,9 +16,6 @@ import (
 
 const (
 	leaseName = "backup"
-	// A node that has been unable to write for tasklease.StuckTimeout gives up the task lease for
-	// yieldPeriod, so that another node can try.
-	yieldPeriod = 12 * time.Second
 	// stopTimeout is how long a node waits for the writer to stop, in case the store hangs.
 	stopTimeout = 3 * time.Second
 )
@@ -51,8 +48,7 @@ func (s *Service) Run(ctx context.Context, self string) {
 		if settings != nil {
 			if due, restart := next.isDue(ctx, settings); due {
 				if lease := task.Acquire(ctx); lease != nil {
-					s.writeBackup(ctx, lease, settings, restart)
-					next = turn{Service: s, self: self}
+					next = turn{Service: s, self: self, failed: s.writeBackup(ctx, lease, settings, restart)}
 				}
 			}
 		}
@@ -64,8 +60,8 @@ func (s *Service) Run(ctx context.Context, self string) {
 
 // writeBackup runs the journal writer and the nightly check until this node loses the task lease,
 // the settings change, or the writer is stuck or lacks the volume and another node could take over.
-// restart is as for lacksVolume.
-func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, settings *command.BackupSettings, restart bool) {
+// restart is as for lacksVolume. If the writer is stuck, writeBackup returns the time at which it gave up.
+func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, settings *command.BackupSettings, restart bool) (failed time.Time) {
 	p, err := parseSettings(settings)
 	if err != nil {
 		s.log.Error("this node cannot write the backup", "error", err)
@@ -75,6 +71,9 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 	p.Source, p.Home, p.Scratch, p.Now, p.Log = s, s.home, s.state.Scratch, s.now, s.log
 	if p.Cluster = s.cluster(); settings.Override {
 		p.Override = settings.Updated.Format(time.RFC3339Nano)
+	}
+	if problem := s.reportFor(ctx, p.Store).Problem; journal.IsHang(problem) {
+		p.Hang = problem // the location may hang for every member
 	}
 	s.log.Info("this node is now writing the backup", "to", settings.To)
 	var w *journal.Writer
@@ -106,15 +105,18 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 		if now, _ := s.settings(); !reflect.DeepEqual(now, settings) || !lease.Renew(ctx, report) {
 			return
 		}
-		if ack, stuck := w.Status(); !stuck || ack.Durable.Revision != durable {
+		hung := w.Hung()
+		ack, stuck := w.Status()
+		if !stuck || ack.Durable.Revision != durable {
 			lastProgress, durable = time.Now(), ack.Durable.Revision
-		} else if time.Since(lastProgress) > tasklease.StuckTimeout && len(s.state.Members()) > 1 {
+		}
+		if (hung || time.Since(lastProgress) > tasklease.StuckTimeout) && len(s.state.Members()) > 1 {
 			s.log.Warn("backup is making no progress on this node; letting another node write it", "because", ack.Problem)
-			stop()
-			retry.Sleep(ctx, yieldPeriod)
-			return
+			_, _ = s.AckJournal(ctx, p.Name, ack) // the writer may not have reported the cause yet
+			return time.Now()
 		}
 	}
+	return
 }
 
 // cluster returns the short ID of the cluster.

@@ -127,11 +127,11 @@ func (s *Service) lacksParent(ctx context.Context, record backupcoverage.Coverag
 	return slices.Contains(record.Unshared, self) || s.reportFor(ctx, journal.Dir(record.Location)).Problem == ""
 }
 
-// reportFor returns the leader's view of the backup in dir, or the zero value if there is none.
-func (s *Service) reportFor(ctx context.Context, dir journal.Dir) command.Journal {
+// reportFor returns the leader's view of the backup at a location, or the zero value if there is none.
+func (s *Service) reportFor(ctx context.Context, at journal.Store) command.Journal {
 	all, _ := s.Node.Journals(ctx) // without a leader, no member can write
 	for _, j := range all {
-		if j.Name == command.BackupJournal && j.Location == dir.String() {
+		if j.Name == command.BackupJournal && j.Location == at.String() {
 			return j
 		}
 	}

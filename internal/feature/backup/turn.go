@@ -15,10 +15,14 @@ import (
 // wait until the lease has been vacant for one of these periods, which shows that no better writer is alive.
 const (
 	waitIfAllLack    = 3 * time.Second  // every member has reported that it lacks the files
+	waitIfFailed     = 7 * time.Second  // the member was stuck within failureMemory
 	waitIfUnsure     = 15 * time.Second // the member may have the wrong storage
 	waitIfLacking    = 30 * time.Second // the member would restart the backup
 	waitIfUnreadable = 40 * time.Second // the member could only report an error
 )
+
+// failureMemory is how long a member that was stuck lets all others go first.
+const failureMemory = 10 * time.Minute
 
 var (
 	errOtherStorage = errors.New("the backup's files are missing on its writer: they were deleted, or the volume is not mounted there")
@@ -30,22 +34,28 @@ type turn struct {
 	*Service
 	self     string
 	occupied time.Time   // when another member may last have held the lease
+	failed   time.Time   // when this member last gave up the lease because it was stuck
 	seen     journal.Dir // the directory in which this member has found the backup
 }
 
 // isDue reports whether the member may claim the lease now, and whether it may then write without the backup's files.
 func (t *turn) isDue(ctx context.Context, settings *command.BackupSettings) (due, restart bool) {
 	p, _ := parseSettings(settings) // writeBackup reports the error
-	dir, ok := p.Store.(journal.Dir)
 	members := t.state.Members()
-	if !ok || len(members) == 1 {
+	if len(members) == 1 {
 		return true, false
 	}
 	i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == t.self })
 	if i < 0 {
 		return false, false
 	}
-	wait, restart := t.vacancyNeeded(ctx, dir, members[i].Role)
+	var wait time.Duration
+	if dir, ok := p.Store.(journal.Dir); ok {
+		wait, restart = t.vacancyNeeded(ctx, dir, members[i].Role)
+	}
+	if time.Since(t.failed) < failureMemory {
+		wait = max(wait, waitIfFailed)
+	}
 	if wait == 0 {
 		t.occupied = time.Time{}
 		return true, false
