@@ -88,6 +88,14 @@ func (c *Client) Ready(ctx context.Context) error {
 	return err
 }
 
+// ReadyStrict is like [Client.Ready], but also fails if the server cannot commit writes or read the current state.
+func (c *Client) ReadyStrict(ctx context.Context) error {
+	r := localRequest("/readyz")
+	r.query = "strict="
+	_, err := c.doMeta(ctx, r, exactText("ready"))
+	return err
+}
+
 // Metrics returns the metrics of the first server that responds, in the Prometheus text format.
 func (c *Client) Metrics(ctx context.Context) (string, Meta, error) {
 	text, meta, err := call[plainText](ctx, c, localRequest("/metrics"))

@@ -28,6 +28,8 @@ const (
 // Configured addresses that match no member come last. Discover updates the list soon after the
 // membership changes, and otherwise about every 30 seconds. It retries failed requests.
 //
+// Any member may then get the client's token, so do not use Discover with a management token.
+//
 // A client that uses TLS adds only the members that advertise an https address (--advertise-http).
 //
 // While an edge responds to Discover, the client uses only the configured addresses. An edge site

@@ -114,6 +114,9 @@ func (c *Client) currentToken() string {
 
 // tokenFor returns the secret to send with r.
 func (c *Client) tokenFor(r *request) string {
+	if r.path == "/healthz" || r.path == "/readyz" {
+		return "" // Probes need none, and also go to servers that the client does not use.
+	}
 	if r.token != "" || r.isLogin {
 		return r.token
 	}
