@@ -101,6 +101,7 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}
+	conf = keepTokenHome(client.Config{Addresses: addresses, Token: token, TLS: conf})
 	c, err := client.New(client.Config{
 		Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout,
 		OnRootSiteNeeded: f.warnOfSite, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost, OnRightsGained: f.OnRightsGained,
@@ -287,6 +288,7 @@ func CompleteEndpoint(f Conn, e *command.Endpoint, n *remotecopy.Network) (err e
 	if e.Credentials.Token == "" {
 		e.Credentials.Token, err = f.SecretOrLogin()
 	}
+	n.TLS = keepTokenHome(client.Config{Addresses: e.Addresses, Token: e.Credentials.Token, TLS: n.TLS})
 	return err
 }
 
