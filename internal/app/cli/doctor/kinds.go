@@ -39,6 +39,8 @@ var (
 	notServing   = kind("node_not_serving", critical, "copies", "the node is not ready", "read the node's log")
 	otherCluster = kind("clusters_differ", critical, "members", "the node belongs to a different cluster",
 		"check --http-addr, and the node's --join and --bootstrap-expect")
+	twoHomes = kind("two_homes", critical, "members", "two home sites both take writes, and their data is diverging",
+		"stop the voters of the home that you give up; holdfast rejoin then saves their writes for holdfast recover")
 	clockDiffers = kind("host_clock_differs", warning, "clocks", "the node's clock differs from this host's",
 		"run NTP on both hosts, because the expiry of certificates and tokens depends on the clock")
 	unusedAddress = kind("address_unused", note, "ports", "no member of the recovered cluster has this address",
