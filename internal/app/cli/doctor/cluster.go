@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -37,6 +38,9 @@ func (c Cluster) conditions() []command.Condition {
 			facts := health.Facts{Sites: n.sites, Edges: command.Edges{Edges: c.Edges.All, Silent: c.Edges.Silent}}
 			list = health.OfCluster(facts, condition.Node(n.Name, n.site), n.Replica)
 		}
+		if n.degraded != "" {
+			list = append(list, condition.Degraded.At(condition.Node(n.Name, ""), "%s", n.degraded))
+		}
 		if i == best {
 			all = slices.Concat(list, all) // its causes take precedence
 			continue
@@ -47,7 +51,36 @@ func (c Cluster) conditions() []command.Condition {
 			}
 		}
 	}
+	for _, n := range c.Nodes {
+		for i, found := range all {
+			if n.degraded != "" && found.Node == n.Name && condition.IsUnreachable(found) {
+				all[i].Cause += "; " + n.Name + " itself reports: " + n.degraded
+			}
+		}
+	}
 	return condition.Leading(all)
+}
+
+// diagnoseHomes adds one finding if two nodes of the cluster commit writes through different sets of voters. It returns
+// listed without the symptoms of that: each home misses the other's nodes.
+func (c Cluster) diagnoseHomes(r *report, listed []command.Condition) []command.Condition {
+	var ours, theirs Node
+	for _, n := range slices.Backward(c.Nodes) {
+		switch {
+		case n.leader == "":
+		case slices.ContainsFunc(c.servers(), func(s command.Server) bool { return s.Voter && s.Address == n.leader }):
+			ours = n
+		default:
+			theirs = n
+		}
+	}
+	if ours.leader == "" || theirs.leader == "" || theirs.ClusterID != "" && theirs.ClusterID != cmp.Or(ours.ClusterID, theirs.ClusterID) {
+		return listed
+	}
+	r.add(twoHomes, condition.Cluster.Name, "%s writes through the leader at %s, and %s through the one at %s", ours.Name, ours.leader, cmp.Or(theirs.Name, theirs.Address), theirs.leader)
+	return slices.DeleteFunc(slices.Clone(listed), func(l command.Condition) bool {
+		return condition.IsUnreachable(l) || condition.SiteUnreachable.Is(l) || condition.RivalHome.Is(l) || condition.FencedNode.Is(l)
+	})
 }
 
 // addNotes says which checks were skipped, and adds the hints about the setup.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,7 +57,9 @@ agree with its own. If --http-addr names an edge, the members are not contacted.
 Nothing is changed.
 
 With --agent-config, also check this host, whether or not its node is running.
-With ACLs, the token needs agent read and operator read permission.
+With ACLs, the token needs agent read and operator read permission. A management
+token is not sent to remote sites while a voter responds. Their problems then
+come from the leader's list and their readiness checks.
 
 The exit status is 1 if there is a warning or a critical finding.`,
 		Example: "  holdfast doctor\n  holdfast doctor --agent-config /etc/holdfast/holdfast.yaml",
@@ -115,8 +118,10 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 		conn.Addresses, conn.DialTimeout = []string{address}, f.timeout
 		return conn.Open()
 	}
+	home := sync.OnceValue(func() *cliutil.Home { return f.FindHome(cmd.Context(), f.timeout) })
+	withholds := func(address string) *cliutil.Remote { return home().Withholds(cmd.Context(), address) }
 	e.host.Examine(cmd.Context(), local, f.timeout)
-	e.cluster = Examine(cmd.Context(), given.Addresses(), dial, f.timeout)
+	e.cluster = Examine(cmd.Context(), given.Addresses(), dial, withholds, f.timeout)
 	if cmd.Name() != "doctor" { // a support bundle leaves the organization
 		e.cluster.redact()
 	}

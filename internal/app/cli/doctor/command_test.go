@@ -35,7 +35,7 @@ func TestDiagnose_SkippedPlainPortIsNotAStoppedNode(t *testing.T) {
 			_, err := memberAddress(address, route.Given{Addresses: []string{given}}, true)
 			return nil, err
 		}
-		findings := Diagnose(Host{}, Examine(t.Context(), []string{"192.0.2.2:8500"}, dial, time.Second))
+		findings := Diagnose(Host{}, Examine(t.Context(), []string{"192.0.2.2:8500"}, dial, withholdsNothing, time.Second))
 		i := slices.IndexFunc(findings, func(f Finding) bool { return strings.Contains(f.Problem, "without TLS") })
 		if i < 0 || !strings.Contains(findings[i].Remedy, want) || strings.Contains(findings[i].Remedy, "start the node;") {
 			t.Errorf("through %s: %+v", given, findings)

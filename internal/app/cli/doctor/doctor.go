@@ -32,7 +32,7 @@ type Finding struct {
 // Diagnose returns the findings, most urgent first.
 func Diagnose(h Host, c Cluster) []Finding {
 	r, listed := report{}, c.conditions()
-	for _, found := range listed {
+	for _, found := range c.diagnoseHomes(&r, listed) {
 		k := condition.KindOf(found)
 		if c.redacted && (k.Private || k == condition.NotReady) { // an edge's reason may name its prefixes
 			found = condition.Redact(found)

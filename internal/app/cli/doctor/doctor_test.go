@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
@@ -68,10 +69,12 @@ func (s stubs) lists(name string, list ...command.Condition) {
 	}
 }
 
+func withholdsNothing(string) *cliutil.Remote { return nil }
+
 func (s stubs) examine(t *testing.T) Cluster {
 	return Examine(t.Context(), []string{"n1:8500", "http://n2:8500", "e1:8500"}, func(address string) (*client.Client, error) {
 		return client.New(client.Config{Addresses: []string{address}, HTTP: &http.Client{Transport: s}})
-	}, time.Minute)
+	}, withholdsNothing, time.Minute)
 }
 
 func TestDiagnose_GivesOneFindingForEachCause(t *testing.T) {

@@ -55,13 +55,15 @@ type Node struct {
 	// Metrics is the node's unparsed response to /metrics.
 	Metrics string `json:"-"`
 
-	err    error // the error behind Unexamined
-	silent bool  // the node did not respond at all
-	older  bool  // the node is too old to serve list
-	list   command.Conditions
-	sites  []command.Site
-	site   string // the name of its own site
-	epoch  int    // above 1 after a recovery; 0 if the node does not tell
+	err      error // the error behind Unexamined
+	silent   bool  // the node did not respond at all
+	older    bool  // the node is too old to serve list
+	list     command.Conditions
+	sites    []command.Site
+	site     string // the name of its own site
+	epoch    int    // above 1 after a recovery; 0 if the node does not tell
+	leader   string // the peer address of the leader through which it can commit writes, or ""
+	degraded string // why it cannot, if it was examined without the token
 }
 
 func (n Node) isEdge() bool { return n.Replica.Mode == string(command.RoleEdge) }
@@ -69,19 +71,22 @@ func (n Node) isEdge() bool { return n.Replica.Mode == string(command.RoleEdge) 
 // Dial returns a client for one address.
 type Dial func(address string) (*client.Client, error)
 
+// Withholds returns nil if the node at address may get the token.
+type Withholds func(address string) *cliutil.Remote
+
 // nodesAtOnce limits the number of nodes that are queried concurrently.
 const nodesAtOnce = 64
 
 // Examine queries the nodes at addresses, and then all other members that the members among them
 // know. timeout applies to each response separately, so that a node behind a high-latency link can
 // be examined too.
-func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Duration) (c Cluster) {
+func Examine(ctx context.Context, addresses []string, dial Dial, withholds Withholds, timeout time.Duration) (c Cluster) {
 	fetchAll := func(nodes []Node) {
 		var g errgroup.Group
 		g.SetLimit(nodesAtOnce)
 		for i := range nodes {
 			g.Go(func() error {
-				if err := nodes[i].fetch(ctx, dial, timeout); err != nil {
+				if err := nodes[i].fetch(ctx, dial, withholds, timeout); err != nil {
 					nodes[i].Unexamined, nodes[i].err = describe(err), err
 				}
 				return nil
@@ -176,9 +181,9 @@ func (c Cluster) servers() (all []command.Server) {
 	return all
 }
 
-// fetch collects the node's information. It starts with the requests that a node serves even if it
-// cannot start.
-func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) error {
+// fetch collects the node's information. It starts with the request that a node serves even if it
+// cannot start, and that carries no token.
+func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeout time.Duration) error {
 	c, err := dial(n.Address)
 	if err != nil {
 		return err
@@ -195,6 +200,17 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 	} else if err != nil {
 		n.silent = !isTLSRejection(err)
 		return err
+	}
+	timer.Stop()
+	if remote := withholds(c.Addresses()[0]); remote != nil {
+		n.Name, n.list.Partial = cmp.Or(remote.Name, n.Name, remote.ID), true
+		err = c.ReadyStrict(next())
+		if refusal, ok := errors.AsType[*client.Error](err); ok {
+			n.degraded = cliutil.Plain(refusal.Message)
+			return nil
+		}
+		n.leader = remote.Follows
+		return cmp.Or(err, remote.Err)
 	}
 	if n.Replica, _, err = c.ReplicaStatus(next()); err != nil {
 		return err
@@ -214,6 +230,11 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 	n.epoch, _ = strconv.Atoi(self.Stats["holdfast"]["epoch"])
 	if n.sites, _, err = c.Sites(next()); err != nil {
 		return err
+	}
+	for _, s := range (Cluster{Sites: n.sites}).servers() {
+		if s.Leader && n.NotReady+n.Replica.Degraded == "" {
+			n.leader = s.Address
+		}
 	}
 	n.list, _, err = c.Conditions(next())
 	if n.older = cliutil.IsUnknownRoute(err); n.older {

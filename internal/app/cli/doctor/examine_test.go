@@ -34,7 +34,7 @@ func TestExamine_TimeoutAppliesToEachRequest(t *testing.T) {
 			dial := func(address string) (*client.Client, error) {
 				return client.New(client.Config{Addresses: []string{address}, HTTP: &http.Client{Transport: distantNode(delay)}})
 			}
-			n := Examine(t.Context(), []string{"e1:8500"}, dial, 10*time.Second).Nodes[0]
+			n := Examine(t.Context(), []string{"e1:8500"}, dial, withholdsNothing, 10*time.Second).Nodes[0]
 			if (n.Unexamined == "") != examined {
 				t.Errorf("with responses after %v, Unexamined is %q", delay, n.Unexamined)
 			}
