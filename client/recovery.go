@@ -30,6 +30,14 @@ func (c *Client) Survivors(ctx context.Context) (Survivors, Meta, error) {
 	return call[Survivors](ctx, c, getRequest("/v1/operator/recovery"))
 }
 
+// SurvivorsAt returns the report of the member with the given ID, which the responding member fetches. An older
+// release returns its own report instead.
+func (c *Client) SurvivorsAt(ctx context.Context, id string) (Survivors, Meta, error) {
+	r := getRequest("/v1/operator/recovery")
+	r.query = param("id", id)
+	return call[Survivors](ctx, c, r)
+}
+
 // GiveSecret gives the contents of the cluster's secret file to the responding learner, so that it can be promoted. The learner
 // restarts itself. The client must have only that learner's HTTPS address, and a management token.
 func (c *Client) GiveSecret(ctx context.Context, secret []byte) (Meta, error) {

@@ -26,6 +26,8 @@ type Member struct {
 	AdoptSecret func(secret []byte) error
 	// Reclaim makes a fenced voter the seed of a new epoch.
 	Reclaim func(context.Context) error
+
+	node *node.Node // set by AddSurvey
 }
 
 // AddSurvey makes a member report the survivors on both of its ports. A new host has no token, so it uses the peer port.
@@ -33,19 +35,25 @@ func AddSurvey(n *node.Node, s *http.Server, m *Member) {
 	n.Handle(peerproto.MethodSurvivors, node.JSON(func(ctx context.Context, _ command.Hello, _ struct{}) (client.Survivors, error) {
 		return m.survivors(ctx)
 	}))
+	m.node = n
 	AddSurveyRoutes(s, m)
 }
 
 // AddSurveyRoutes adds only the routes. m is nil at an edge, which does not serve them.
 func AddSurveyRoutes(s *http.Server, m *Member) {
-	s.Handle("GET", "/v1/operator/recovery", m.getSurvivors, http.RuleOperatorWrite, http.Options{})
+	s.Handle("GET", "/v1/operator/recovery", m.getSurvivors, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamID)})
 	s.Handle("PUT", "/v1/operator/recovery/secret", m.putSecret, http.RuleACLWrite, http.Options{Action: "an operator gave this node the cluster secret"})
 	s.Handle("PUT", "/v1/operator/recovery/reclaim", m.reclaim, http.RuleOperatorWrite, http.Options{Action: "an operator reclaimed the cluster for its fenced voters"})
 }
 
 func (m *Member) reclaim(x *http.Exchange) error { return x.ReplyOrFail(true, m.Reclaim(x.Context())) }
 
+// getSurvivors serves GET /v1/operator/recovery. It relays another member's report, so that the token need not go there.
 func (m *Member) getSurvivors(x *http.Exchange) error {
+	if id := x.Query.Get(http.ParamID); id != "" && m.node != nil {
+		report, err := m.node.AskMember(x.Context(), id, peerproto.MethodSurvivors, []byte("{}"))
+		return x.ReplyOrFail(json.RawMessage(report), err)
+	}
 	return x.ReplyOrFail(m.survivors(x.Context()))
 }
 

@@ -33,6 +33,7 @@ type run struct {
 
 	config   *agentcmd.Config // nil without --config
 	secret   secret
+	home     *cliutil.Home // relays the learners' reports while the cluster has a quorum
 	surveyor recovery.Surveyor
 	survey   recovery.Survey
 	result   result

@@ -48,7 +48,7 @@ func (r *run) openSurveyor() (func(), error) {
 	s := &r.surveyor
 	s.AskClientPort, s.Advertised, s.Inspect, s.Chosen = r.askClientPort, r.advertised, r.inspect, r.from
 	if r.config == nil || r.cmd.Flags().Changed("http-addr") {
-		s.Addresses = addresses
+		s.Addresses, r.home = addresses, r.conn.FindHome(r.cmd.Context(), client.DefaultDialTimeout)
 	}
 	if r.config == nil {
 		return func() {}, nil
@@ -79,7 +79,12 @@ func (r *run) askNodes() error {
 	ctx := r.cmd.Context()
 	for began := time.Now(); ; {
 		r.survey.Reports = r.surveyor.AskNodes(ctx, r.result.Archives)
-		if err := cmp.Or(context.Cause(ctx), r.assess()); err != nil {
+		err := cmp.Or(context.Cause(ctx), r.assess())
+		if r.home != nil && !r.result.Quorum { // a real recovery needs the learners themselves
+			r.home = nil
+			continue
+		}
+		if err != nil {
 			return err
 		}
 		unseen := r.result.UnseenVoters()
@@ -125,11 +130,23 @@ func (r *run) reportOf(id string) (found recovery.Report) {
 }
 
 func (r *run) askClientPort(ctx context.Context, address string) (report recovery.Report) {
+	remote := r.home.Withholds(ctx, address)
+	relayed := remote != nil && !remote.Promoted
+	if relayed {
+		address = r.home.Address
+	}
 	c, err := r.open(address)
 	if err != nil {
 		return recovery.Report{Err: err}
 	}
 	defer c.Close()
+	if relayed {
+		if report.Err = remote.Err; report.Err == nil {
+			report.Survivors, _, report.Err = c.SurvivorsAt(ctx, remote.ID)
+			report.Node, report.MayOnlyLearn = remote.ID, true
+		}
+		return report
+	}
 	report.Survivors, _, report.Err = c.Survivors(ctx)
 	if e, responded := errors.AsType[*client.Error](report.Err); responded {
 		if e.Status == 404 {
