@@ -338,10 +338,29 @@ func putRequest(path string, q query) request {
 	return request{method: http.MethodPut, path: path, query: q, contentType: "application/json", write: true}
 }
 
-// idempotencyHeader returns the idempotency key without surrounding whitespace. Plain HTTP strips
-// the whitespace and multiplexed frames do not, but the key must be identical when a retry uses the
-// other transport.
-func (r *request) idempotencyHeader() string { return strings.TrimSpace(r.idempotencyKey) }
+// headerField is a field of a request's header. Its name is in canonical form, and it is omitted if its value is empty.
+type headerField struct{ name, value string }
+
+// headerOf returns the header of r, for both plain and multiplexed connections.
+func (c *Client) headerOf(ctx context.Context, s *server, r *request) [8]headerField {
+	var reason, keepTTLs string
+	if !r.reads {
+		reason = c.reasonIn(ctx)
+	}
+	if r.keepTTLs {
+		keepTTLs = "true"
+	}
+	return [...]headerField{
+		{"Accept", cmp.Or(r.accept, acceptResponse)},
+		{"Content-Type", r.contentType},
+		{"Idempotency-Key", strings.TrimSpace(r.idempotencyKey)}, // plain HTTP would strip the spaces, and frames would not
+		{command.HeaderKeepTTLs, keepTTLs},
+		{"Last-Event-Id", r.lastEventID},
+		{"X-Consul-Token", c.tokenFor(r)},
+		{headerRootSite, c.expectedRootSite(s)},
+		{"X-Holdfast-Reason", reason},
+	}
+}
 
 // responseInfo holds the information in the headers of a successful response.
 type responseInfo struct {
@@ -522,25 +541,10 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 			return nil, false, err
 		}
 	}
-	req.Header.Set("Accept", cmp.Or(r.accept, acceptResponse))
-	if r.contentType != "" {
-		req.Header.Set("Content-Type", r.contentType)
-	}
-	if r.idempotencyKey != "" {
-		req.Header.Set("Idempotency-Key", r.idempotencyHeader())
-	}
-	if r.keepTTLs {
-		req.Header.Set(command.HeaderKeepTTLs, "true")
-	}
-	if r.lastEventID != "" {
-		req.Header.Set("Last-Event-ID", r.lastEventID)
-	}
-	if token := c.tokenFor(&r); token != "" {
-		req.Header.Set("X-Consul-Token", token)
-	}
-	req.Header.Set(headerRootSite, c.expectedRootSite(&s))
-	if reason := c.reasonIn(ctx); reason != "" && !r.reads {
-		req.Header.Set("X-Holdfast-Reason", reason)
+	for _, f := range c.headerOf(ctx, &s, &r) {
+		if f.value != "" {
+			req.Header.Set(f.name, f.value)
+		}
 	}
 	res, err = c.http.Do(req)
 	if err != nil {

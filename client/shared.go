@@ -133,7 +133,7 @@ var responseBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, 1<<
 const maxPooledResponse = 4 << 20
 
 // fetchOnce makes one attempt and reads the whole response. It uses a multiplexed connection if
-// possible.
+// the server would receive the same request there.
 func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte) (multiplex.Answer, bool, error) {
 	if r.leading != nil {
 		*r.leading = nil // An earlier attempt may have left some.
@@ -147,15 +147,18 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		return a, true, err
 	}
 	pool := c.shared.pool(&s, c.tokenFor(&r), c.expectedRootSite(&s))
-	if pool == nil || r.largeResponse || r.stream != nil || r.accept != "" || effectsOf(ctx, &r) != nil {
+	if pool == nil || r.largeResponse || r.stream != nil || effectsOf(ctx, &r) != nil {
 		return plain()
 	}
 	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body, Room: buf}
-	if r.contentType != "" {
-		ask.Fields = ask.Fields.With("Content-Type", r.contentType)
-	}
-	if r.idempotencyKey != "" {
-		ask.Fields = ask.Fields.With("Idempotency-Key", r.idempotencyHeader())
+	for _, f := range c.headerOf(ctx, &s, &r) {
+		switch {
+		case f.value == "":
+		case f.name == "Content-Type", f.name == "Idempotency-Key": // the only fields that a frame may have
+			ask.Fields = ask.Fields.With(f.name, f.value)
+		case !slices.Contains(pool.Header[f.name], f.value):
+			return plain()
+		}
 	}
 	a, sent, err := pool.Do(ctx, &ask, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.acceptStatus {

@@ -3,6 +3,7 @@ package client
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -235,5 +236,65 @@ func TestClient_NamesItsRootSiteOnSharedConnections(t *testing.T) {
 	s.crowd(t, c, 100)
 	if _, _, err := c.Put(t.Context(), "last", nil); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestMultiplexing_SendsTheSameRequestAsPlainHTTP(t *testing.T) {
+	type arrival struct {
+		Method, Target, Body string
+		Header               http.Header
+	}
+	var last atomic.Pointer[arrival]
+	s := &multiplexServer{handler: func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		h := r.Header.Clone()
+		for _, ofConnection := range []string{"Connection", "Upgrade", "User-Agent", "Accept-Encoding", "Content-Length"} {
+			h.Del(ofConnection)
+		}
+		last.Store(&arrival{r.Method, r.RequestURI, string(body), h})
+		_, _ = io.WriteString(w, "true")
+	}}
+	c, err := New(Config{Addresses: []string{serve(t, s.ServeHTTP)}, Token: "secret", Reason: "ticket 7"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	s.crowd(t, c, 100)
+
+	ctx := t.Context()
+	for name, tc := range map[string]struct {
+		ctx    context.Context
+		r      request
+		shares bool
+	}{
+		"no option":       {ctx, request{}, true},
+		"query and body":  {ctx, request{query: param("cas", "7"), body: []byte("v")}, true},
+		"content type":    {ctx, request{contentType: "application/json"}, true},
+		"idempotency key": {ctx, request{idempotencyKey: " once "}, true},
+		"accept":          {ctx, request{accept: "text/plain"}, false},
+		"last event":      {ctx, request{lastEventID: "7"}, false},
+		"kept TTLs":       {ctx, request{keepTTLs: true}, false},
+		"other token":     {ctx, request{token: "other"}, false},
+		"stream":          {ctx, request{stream: bytes.NewReader([]byte("v"))}, false},
+		"added reason":    {AddReason(ctx, "note"), request{}, false},
+		"allowed effects": {AllowEffects(ctx, command.EffectOverwrite), request{}, false},
+	} {
+		tc.r.method, tc.r.path = http.MethodPut, "/v1/kv/a b"
+		server := (*c.servers.Load())[0]
+		res, _, err := c.sendOnce(tc.ctx, server, tc.r, nil)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		_ = res.Body.Close()
+		want, before := last.Load(), s.shared.Load()
+		if _, _, err := c.fetchOnce(tc.ctx, server, tc.r, nil); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if got := last.Load(); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
+		}
+		if tc.shares && s.shared.Load() == before {
+			t.Errorf("%s: the request has not shared a connection", name)
+		}
 	}
 }
