@@ -5,8 +5,8 @@ import (
 	"os"
 )
 
-// keptPorts keeps a learner's TCP ports for clients open from one run to the next, while it replaces its
-// replica. Clients then wait for a moment instead of being refused.
+// keptPorts keeps a learner's TCP ports for clients open from one run to the next, while it restarts or
+// replaces its replica. Clients then wait for a moment instead of being refused.
 type keptPorts struct {
 	current map[string]*net.TCPListener // by address
 	kept    map[string]*os.File         // duplicates of their sockets

@@ -45,6 +45,9 @@ const preflightTimeout = 250 * time.Millisecond
 const (
 	transferLimit = 3 * time.Second
 	requestsLimit = 5 * time.Second
+	// leaderlessLimit replaces requestsLimit when a learner without a leader restarts. Its writes cannot succeed,
+	// and new reads must not wait for them.
+	leaderlessLimit = 200 * time.Millisecond
 )
 
 // Run runs a node on host until ctx is cancelled or the node fails for good. It restarts the node
@@ -89,7 +92,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 	r := newNodeRun(ctx, cfg, host, rec)
 	defer r.cancel()
 	defer func() { err = r.closeParts() }()
-	if r.start(
+	started := r.start(
 		r.listenForClients,
 		r.identify,
 		r.formOnlyOnce,
@@ -106,19 +109,28 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.openState,
 		r.checkMissingCertificate,
 		r.newNode,
-	) {
+	)
+	if started {
 		r.recovery.unusableStarts = 0
 		if err := r.dir.DropReplacement(); err != nil {
 			r.log.Warn("cannot remove an unfinished copy of the data", "error", err)
 		}
 		r.serve(r.monitorDisk)
-		if cfg.Role == command.RoleLearner && errors.Is(r.err, command.ErrAhead) {
-			rec.ports.keep()
-		}
+	}
+	if r.isRestartingLearner() || started && cfg.Role == command.RoleLearner && errors.Is(r.err, command.ErrAhead) {
+		rec.ports.keep()
+	}
+	if started {
 		r.stop()
 		r.recovery.forks = r.node.HeardForks()
 	}
 	return r.err
+}
+
+// isRestartingLearner reports whether the run of a learner ends with a restart, as in a promotion. The learner may be the
+// only node that serves reads at its site.
+func (r *nodeRun) isRestartingLearner() bool {
+	return r.cfg.Role == command.RoleLearner && errors.As(r.err, new(*node.Restart))
 }
 
 func newNodeRun(ctx context.Context, cfg Config, host Host, rec *recovery) *nodeRun {
@@ -578,6 +590,8 @@ func (r *nodeRun) stop() {
 		// The node has failed, so shorten the wait. Requests that are waiting for a leader will be
 		// served sooner if the node restarts quickly.
 		limit = closeLimit
+	} else if r.isRestartingLearner() && r.node.Status().LeaderID == "" {
+		limit = leaderlessLimit
 	}
 	bounded, cancel = context.WithTimeout(context.Background(), limit)
 	if err := r.api.Shutdown(bounded); err != nil {
