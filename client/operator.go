@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -88,6 +89,14 @@ func (c *Client) SetLockPause(ctx context.Context, length time.Duration) (Meta, 
 	}
 	r := request{method: http.MethodPost, path: "/v1/operator/lock-pause", write: true, body: []byte(`{"Length": "` + text + `"}`)}
 	return c.doMeta(ctx, r, new(bool))
+}
+
+// DismissFenced gives up the lost writes of a fenced node, and ends the cluster's warning. name is the subject of that condition.
+func (c *Client) DismissFenced(ctx context.Context, name string) (Meta, error) {
+	if strings.Contains(name, "/") { // a remote node may have chosen it
+		return Meta{}, command.ErrNoTarget.With("%q is not the name of a node", name)
+	}
+	return c.delete(ctx, "/v1/operator/fenced/"+name)
 }
 
 // RemovePeer permanently removes the server with the given ID from the cluster. The server can

@@ -161,7 +161,8 @@ type ReplicaStatus struct {
 	Rival *Rival `json:",omitempty"`
 	// ForeignNodes lists the nodes of other clusters that this member has rejected in the last 90 seconds.
 	ForeignNodes []ForeignNode `json:",omitempty"`
-	// FencedNodes lists the former members that have reported writes which the last week's promotion has lost, and have not rejoined.
+	// FencedNodes lists the former members that may have writes which a recovery has lost, until they rejoin or are dismissed.
+	// A name that a member has too begins with FormerNode.
 	FencedNodes []string `json:",omitempty"`
 	// DroppedNodes lists, as "site/name", the nodes that keep contacting this voter although they are no longer members.
 	DroppedNodes []string `json:",omitempty"`

@@ -78,14 +78,28 @@ type LockPause struct {
 	Unreached uint64 `json:",omitempty"`
 	// Heard identifies the latest reports of fenced nodes, which repeat them after each restart.
 	Heard []string `json:",omitempty"`
-	// Fenced names the latest fenced nodes that have reported at all.
+	// Fenced names the fenced nodes that have reported, until holdfast rejoin saves their writes or an operator dismisses them.
 	Fenced []string `json:",omitempty"`
+	// FencedIn holds the epoch of each fenced node's last report. It outlasts Fenced, because a node repeats its report at each start.
+	FencedIn map[string]uint64 `json:",omitempty"`
 	// LostSessions holds the Session.GiveUpTime of lost holders by their IDs, for the reports of edges, which may lack it.
 	LostSessions map[string]time.Duration `json:",omitempty"`
 	// Awaited names the journals that were required at a rollback or a site promotion, until they report or the leader stops waiting.
 	Awaited []string `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.
 	Keys []PausedKeys `json:",omitempty"`
+}
+
+// FormerNode precedes the name of a fenced node if a member has the same name.
+const FormerNode = "former "
+
+// SettleFenced removes a node from Fenced, and reports whether it was listed.
+func (p *LockPause) SettleFenced(name string) bool {
+	i := slices.Index(p.Fenced, name)
+	if i >= 0 {
+		p.Fenced = slices.Delete(p.Fenced, i, i+1)
+	}
+	return i >= 0
 }
 
 // PausedKeys pauses the lock on one key, or the locks under a prefix.
@@ -220,7 +234,7 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	}
 	return LockPause{
 		Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys,
-		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard, Fenced: p.Fenced, Awaited: p.Awaited,
+		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard, Fenced: p.Fenced, FencedIn: p.FencedIn, Awaited: p.Awaited,
 	}
 }
 

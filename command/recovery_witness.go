@@ -22,6 +22,8 @@ type Witness struct {
 	// Trusted is set by a member for its own lost writes, and cleared by any node that gets the report from a
 	// peer with a learner's certificate. Only a trusted witness changes access for the whole cluster.
 	Trusted bool `json:",omitempty"`
+	// Rejoined is set, with only Name, once holdfast rejoin has saved the node's lost writes. It is cleared like Trusted.
+	Rejoined bool `json:",omitempty"`
 	// Common is a revision up to which a member shares the cluster's history. It is set together with Records.
 	Common uint64 `json:",omitempty"`
 	// Restrictions are those that a replica enforces at Revision.

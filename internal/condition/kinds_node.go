@@ -227,8 +227,8 @@ var (
 	})
 	FencedNode = ofPeer(Kind{
 		Code: "fenced_node", Severity: command.SeverityWarning, Area: "members",
-		Summary: "the node is from before a site promotion, and may have the only copy of acknowledged writes",
-		Remedy:  "run holdfast rejoin on the node, which sets those writes aside, and start it again; if nobody wanted the promotion or rebuild, run holdfast recover --reclaim instead",
+		Summary: "the node is from before a recovery, and may have the only copy of acknowledged writes",
+		Remedy:  "run holdfast rejoin on the node, which saves those writes for holdfast recover --from; to give them up, stop the node and run holdfast recover --dismiss; to undo an unwanted rebuild, run holdfast recover --reclaim",
 	})
 	RivalHome = ofPeer(Kind{
 		Code: "rival_home", Severity: command.SeverityCritical, Area: "members",

@@ -121,7 +121,7 @@ func ofOutsiders(self condition.Subject, s command.ReplicaStatus) (list []comman
 		list = append(list, condition.RivalHome.At(condition.Site(r.Home), "%s has recently reported %s as the home site, at revision %d", r.Node, r.Home, r.Revision))
 	}
 	for _, name := range s.FencedNodes {
-		list = append(list, condition.FencedNode.At(named(name), "it has reported writes that the promotion lost"))
+		list = append(list, condition.FencedNode.At(named(name), "it has contacted the new home site"))
 	}
 	for _, name := range s.DroppedNodes {
 		list = append(list, condition.DroppedNode.At(named(name), "it keeps contacting %s", self.Name))

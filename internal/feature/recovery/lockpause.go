@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -37,10 +38,8 @@ func setLockPause(x *http.Exchange) error {
 	if body.Cause != "" && !body.Extend || len(body.Cause) > command.MaxKey {
 		return http.BadRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").Advise(`add "Extend": true, or shorten it`)
 	}
-	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
-	plan := func(v command.View) error {
+	return changeLockPause(x, func(v command.View, p *command.LockPause) error {
 		length, withhold := length, body.Withhold
-		p, revision, err := command.ReadLockPause(v)
 		if body.Cause != "" {
 			if p.Cause == body.Cause {
 				length, withhold = 0, nil
@@ -61,8 +60,27 @@ func setLockPause(x *http.Exchange) error {
 		}
 		if length == 0 && !body.Extend {
 			p.Keys, p.Unknown, p.Unreached = nil, false, 0
-		} else if err == nil { // an older leader would ignore the pause
-			err = http.CheckSupport(v, command.LevelFleets, "pauses of locks")
+			return nil
+		}
+		return http.CheckSupport(v, command.LevelFleets, "pauses of locks") // an older leader would ignore the pause
+	})
+}
+
+// dismissFenced serves DELETE /v1/operator/fenced/NAME.
+func dismissFenced(x *http.Exchange) error {
+	return changeLockPause(x, func(_ command.View, p *command.LockPause) error {
+		p.SettleFenced(strings.TrimPrefix(x.PathArg(), command.FormerNode))
+		return nil
+	})
+}
+
+// changeLockPause commits a change of the pause's record, and responds.
+func changeLockPause(x *http.Exchange, change func(command.View, *command.LockPause) error) error {
+	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
+	plan := func(v command.View) error {
+		p, revision, err := command.ReadLockPause(v)
+		if err == nil {
+			err = change(v, &p)
 		}
 		put.Value, put.Index = bytesutil.MustJSON(p), revision
 		return err

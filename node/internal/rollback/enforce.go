@@ -20,7 +20,7 @@ const maxKeptPolicies = 256 << 10
 // LimitTrust returns w without the claims that the peer's certificate does not support.
 func (rb *Detector) LimitTrust(from command.Hello, w command.Witness) command.Witness {
 	if from.MayOnlyLearn {
-		w.Trusted = false
+		w.Trusted, w.Rejoined = false, false
 		if m, _ := rb.cluster.Member(from.ID); w.Records != nil && w.Site == "" && m.Name != w.Name {
 			w.Records.Values = nil
 		}

@@ -1,33 +1,49 @@
 package rollback
 
 import (
+	"maps"
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
-// fencedMemory is how long after a promotion the fenced nodes stay listed, because some never rejoin.
-const fencedMemory = 7 * 24 * time.Hour
-
-// noteFenced adds w to command.LockPause.Fenced if it is a former member. A learner sets its writes aside by itself.
+// noteFenced updates command.LockPause.Fenced with the report of a former member.
 func (rb *Detector) noteFenced(w command.Witness) error {
 	_, err := rb.gate.UpdateLockPause(func(v command.View, p *command.LockPause) bool {
-		isMember := slices.ContainsFunc(rb.state.Members(), func(m command.Member) bool { return m.Name == w.Name })
-		if isMember || !isFenced(v, w) || !siterules.NamePattern.MatchString(w.Name) || slices.Contains(p.Fenced, w.Name) {
+		if w.Rejoined {
+			return p.SettleFenced(w.Name)
+		}
+		// A learner sets its writes aside by itself.
+		if !isFenced(v, w) || rb.roleOf(w.Name) == command.RoleLearner || !siterules.NamePattern.MatchString(w.Name) || p.FencedIn[w.Name] >= w.Epoch {
 			return false
 		}
+		p.SettleFenced(w.Name)
 		p.Fenced = append(p.Fenced[max(len(p.Fenced)+1-maxFenced, 0):], w.Name)
+		if p.FencedIn == nil {
+			p.FencedIn = map[string]uint64{}
+		}
+		if p.FencedIn[w.Name] = w.Epoch; len(p.FencedIn) > maxFenced {
+			maps.DeleteFunc(p.FencedIn, func(name string, _ uint64) bool { return !slices.Contains(p.Fenced, name) })
+		}
 		return true
 	})
 	return err
 }
 
+// roleOf returns the role of the member with the given name, or "" if there is none.
+func (rb *Detector) roleOf(name string) command.Role {
+	for _, m := range rb.state.Members() {
+		if m.Name == name {
+			return m.Role
+		}
+	}
+	return ""
+}
+
 // FencedNodes implements node.Node.FencedNodes.
 func (rb *Detector) FencedNodes() (names []string) {
-	clock := rb.cluster.Tenure()
-	if clock == nil {
+	if rb.cluster.Tenure() == nil {
 		return nil
 	}
 	v, err := rb.guard.View()
@@ -36,10 +52,13 @@ func (rb *Detector) FencedNodes() (names []string) {
 	}
 	defer v.Close()
 	pause, _, _ := command.ReadLockPause(v) // the pause reports its own errors
-	members := rb.state.Members()
 	for _, name := range pause.Fenced {
-		if time.Duration(clock.Now()-pause.Jumped) < fencedMemory && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == name }) {
+		switch role := rb.roleOf(name); {
+		case pause.FencedIn[name] == 0: // an earlier release has left the name, even if the node has rejoined
+		case role == "":
 			names = append(names, name)
+		case role.MayVote():
+			names = append(names, command.FormerNode+name)
 		}
 	}
 	slices.Sort(names)

@@ -213,6 +213,8 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	if err := datadir.MarkRejoining(path); err != nil {
 		return r, err
 	}
+	// If this fails, the cluster warns of the node until holdfast recover --dismiss.
+	_ = command.Witness{Name: id.Name, Rejoined: true}.Send(context.WithoutCancel(ctx), node.WitnessAt(tr, join))
 	return r, dir.Empty()
 }
 
