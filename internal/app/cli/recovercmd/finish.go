@@ -54,22 +54,27 @@ func (r *run) finish() error {
 		return cmp.Or(r.showSteps(c, nil), errQuorum())
 	}
 	r.result.Action, r.result.Lost = "finish", p
-	if err := r.settle(p); err != nil || r.dryRun {
+	confirmed, err := r.review(p)
+	if err != nil || r.dryRun {
 		return cmp.Or(err, r.showSteps(c, nil))
 	}
+	// The pause depends only on the holders of locks, so it also ends if some lost writes remain.
 	var ended []*condition.Kind
-	unsettled := r.unsettled(p)
-	if p.Pending() && unsettled == nil {
+	unsettled := r.settle(confirmed, p)
+	if p.Pending() && unsettled == nil && !p.StillWarns {
 		ended = append(ended, condition.WritesUnrecovered, condition.ChangesSetAside)
+	}
+	if r.dismiss && unsettled == nil {
+		ended = append(ended, condition.FencedNode)
 	}
 	if r.endPause {
 		if _, err := c.SetLockPause(ctx, 0); err != nil {
-			return err
+			return cmp.Or(unsettled, err)
 		}
 		r.say("Locks are granted again.")
 		ended = append(ended, condition.LocksPaused, condition.LocksWithheld)
 	}
-	if err := cmp.Or(r.showSteps(c, ended), unsettled); err != nil {
+	if err := cmp.Or(unsettled, r.showSteps(c, ended)); err != nil {
 		return err
 	}
 	if r.result.Done = len(r.result.Steps)+len(r.result.Unheard) == 0; r.result.Done {
@@ -117,39 +122,36 @@ func (r *run) currentAddresses() (addresses []string) {
 	return addresses
 }
 
-// settle shows the lost writes, and applies or dismisses them once the operator agrees.
-func (r *run) settle(p *lost.Plan) error {
+// review shows the lost writes, and returns the context for settle once the operator agrees.
+func (r *run) review(p *lost.Plan) (context.Context, error) {
 	if !r.conn.JSON {
 		if err := lostwrites.Print(r.cmd, p.Keys); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	for _, why := range p.Unread {
 		cliutil.Warner(r.cmd)(why)
 	}
-	if r.dismiss && p.Pending() {
-		if _, err := review.Confirm(r.cmd, command.Plan{}, "give up these lost writes"); err != nil || r.dryRun {
-			return err
-		}
-		return p.Dismiss(r.cmd.Context())
+	if r.dismiss = r.dismiss && (p.Pending() || len(p.Fenced) > 0); !r.dismiss {
+		return review.Confirm(r.cmd, p.Effects, p.Action())
 	}
-	ctx, err := review.Confirm(r.cmd, p.Effects, p.Action())
-	if err != nil || r.dryRun {
-		return err
+	for _, name := range p.Fenced {
+		r.say("%s is fenced, and may have lost writes that are not listed.", name)
+	}
+	_, err := review.Confirm(r.cmd, command.Plan{}, "give up these lost writes")
+	return r.cmd.Context(), err
+}
+
+// settle applies or dismisses the lost writes. It returns an error if any remain.
+func (r *run) settle(ctx context.Context, p *lost.Plan) error {
+	if r.dismiss {
+		return p.Dismiss(ctx)
 	}
 	if err := p.Apply(ctx); err != nil {
 		return lostwrites.WithStatus(err)
 	}
 	writes, conflicts := lost.Count(p.Keys)
 	r.say("Recovered %s; %s.", units.Plural(writes, "key"), units.Plural(conflicts, "conflict"))
-	return nil
-}
-
-// unsettled returns an error if lost writes remain after settle.
-func (r *run) unsettled(p *lost.Plan) error {
-	if r.dismiss {
-		return nil
-	}
 	if err := cmp.Or(p.Conflicts(), p.Incomplete); err != nil || len(p.Unread) == 0 {
 		return err
 	}
@@ -172,7 +174,8 @@ func (r *run) showSteps(c *client.Client, ended []*condition.Kind) error {
 			r.say("\nRemaining steps:\n%s", strings.TrimRight(display.Conditions(r.result.Steps), "\n"))
 		}
 		if n := len(r.result.Unheard); n > 0 && r.result.Action == "finish" {
-			r.say("Not in sync yet, so any lost writes there are unknown: %s (%s).\nRun this command again when they are back; holdfast doctor then warns of any such writes.",
+			r.say("Not in sync yet, so any lost writes there are unknown: %s (%s).\nRun this command again when they are back; holdfast doctor then warns of any such writes.\n"+
+				"If one is lost for good, remove it: an edge with holdfast nodes remove, and a learner with holdfast operator remove-peer.",
 				units.Plural(n, "node"), phrase.Some(r.result.Unheard, maxNamed))
 		}
 		if all.Partial {

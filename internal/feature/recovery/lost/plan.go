@@ -50,10 +50,14 @@ type Plan struct {
 	Keys []*Key
 	// Unread says which witnesses are missing from Keys, wholly or in part, and why.
 	Unread []string `json:",omitempty"`
+	// Fenced names the old voters whose writes only holdfast rejoin can read.
+	Fenced []string `json:",omitempty"`
 	// Effects must be confirmed before Apply.
 	Effects command.Plan `json:"-"`
 	// Incomplete describes lost changes that a witness no longer has, or that Apply could not restore.
 	Incomplete error `json:"-"`
+	// StillWarns is set if Apply could not end the warning of a site whose writes it has recovered.
+	StillWarns bool `json:"-"`
 
 	c   *client.Client
 	opt Options
@@ -63,7 +67,7 @@ type Plan struct {
 	byKey    map[string]*Key
 	journals []*journalSource
 	sites    []*witness
-	// unreached is set if the files of a node could not be fetched.
+	// unreached is set if a node cannot be dismissed.
 	unreached error
 	locks     Locks
 	required  lostRequirements

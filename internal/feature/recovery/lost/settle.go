@@ -17,6 +17,11 @@ func (p *Plan) Dismiss(ctx context.Context) error {
 	if err := p.locks.ExtendPause(ctx, p.c, p.opt.Notes, p.opt.Strict); err != nil {
 		return err
 	}
+	for _, name := range p.Fenced {
+		if _, err := p.c.DismissFenced(ctx, name); err != nil {
+			p.unreached = fmt.Errorf("dismiss %s: %w", name, err)
+		}
+	}
 	shown := p.backup.Unrecovered
 	done := p.acknowledge(ctx, func(l command.Loss) bool {
 		return slices.ContainsFunc(shown, func(o command.Loss) bool { return samePoint(o.Last, l.Last) })
@@ -77,7 +82,12 @@ func (p *Plan) settleRecovered(ctx context.Context) error {
 			}
 		}
 	}
-	return p.settleSites(ctx, slices.DeleteFunc(slices.Clone(p.sites), func(w *witness) bool { return !p.isRecovered(w) }))
+	// The writes are in the cluster, so a site that is too old or has gone offline only keeps its warning.
+	if err := p.settleSites(ctx, slices.DeleteFunc(slices.Clone(p.sites), func(w *witness) bool { return !p.isRecovered(w) })); err != nil {
+		p.StillWarns = true
+		p.warn(err.Error())
+	}
+	return nil
 }
 
 func (p *Plan) settleSites(ctx context.Context, files []*witness) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
@@ -50,7 +51,7 @@ func (p *Plan) gatherSites(ctx context.Context) error {
 		for i, node := range nodes {
 			if errs[i] != nil {
 				p.unread(node, errs[i])
-				p.unreached = fmt.Errorf("%s still warns of its file: %w", node, errs[i])
+				p.unreached = problem.New("run the command again when it is back, or remove it if it is lost for good", "the file of %s was not dismissed: %v", node, errs[i])
 			}
 			for _, f := range files[i] {
 				w := &witness{name: node, file: f.name}
@@ -65,7 +66,7 @@ func (p *Plan) gatherSites(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// findSites returns the keys that each node with a file holds according to the cluster, and the cluster's short ID.
+// findSites returns the keys that each node with a file holds according to the cluster, and the cluster's short ID. It also sets Fenced.
 func (p *Plan) findSites(ctx context.Context) (held map[string]command.Subset, cluster string, err error) {
 	health, _, healthErr := p.c.Conditions(ctx)
 	sites, _, sitesErr := p.c.Sites(ctx)
@@ -78,6 +79,11 @@ func (p *Plan) findSites(ctx context.Context) (held map[string]command.Subset, c
 	warns := func(node, problem string) bool { // another fault can hide the warning in either place
 		return strings.Contains(problem, command.MayHaveLostChanges) ||
 			slices.ContainsFunc(health.Conditions, func(c command.Condition) bool { return c.Node == node && condition.ChangesSetAside.Is(c) })
+	}
+	for _, c := range health.Conditions {
+		if condition.FencedNode.Is(c) {
+			p.Fenced = append(p.Fenced, c.Subject)
+		}
 	}
 	held = map[string]command.Subset{}
 	for _, site := range sites {
