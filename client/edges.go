@@ -43,6 +43,11 @@ func (c *Client) EdgeStatus(ctx context.Context, name string) (command.EdgeStatu
 	return inspectEdge[command.EdgeStatus](ctx, c, name, "status", func(*request) {})
 }
 
+// EdgeReach makes the edge with the given name test its connections to the learners. The errors are those of [Client.EdgeStatus].
+func (c *Client) EdgeReach(ctx context.Context, name string) (command.EdgeReach, Meta, error) {
+	return inspectEdge[command.EdgeReach](ctx, c, name, "reach", func(*request) {})
+}
+
 // EdgeLog returns the last lines of the log of the edge with the given name, at most 100 if lines is 0.
 // An edge keeps up to [command.MaxEdgeLogLines]. The errors are those of [Client.EdgeStatus].
 //

@@ -25,6 +25,13 @@ type EdgeSelfReport struct {
 	Replica ReplicaStatus
 }
 
+// EdgeReach is the response of /v1/edges/NAME/reach.
+type EdgeReach struct {
+	// Follows tells for the name of each learner whether the edge could follow it after a promotion. The edge must
+	// be able to connect to that learner, or to another one that is in its join list.
+	Follows map[string]bool
+}
+
 // EdgeLog is the recent log of one edge, as /v1/edges/NAME/log returns it.
 type EdgeLog struct {
 	// Lines holds the lines at level info and above, oldest first, in the edge's own log format.

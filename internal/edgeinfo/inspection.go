@@ -10,6 +10,8 @@ type EdgeInquiry struct {
 	Lines int `json:",omitempty"`
 	// SetAside, if set, asks about the edge's set-aside files instead of its status and log.
 	SetAside *command.SetAsideRequest `json:",omitempty"`
+	// Reach asks the edge to connect to the learners instead.
+	Reach bool `json:",omitempty"`
 }
 
 // EdgeInspection is an edge's response to an EdgeInquiry.
@@ -17,4 +19,5 @@ type EdgeInspection struct {
 	Status   command.EdgeStatus
 	Log      command.EdgeLog
 	SetAside command.SetAsideFiles `json:",omitzero"`
+	Reach    command.EdgeReach     `json:",omitzero"`
 }

@@ -32,6 +32,7 @@ func AddRoutes(s *http.Server, survey http.EdgeSurvey, registry Registry) {
 	a := api{survey, registry}
 	s.Handle("GET", edgesPath, a.getEdges, http.RuleToken, http.Options{Params: http.ParamsOfConsistency | http.ParamSet(http.ParamSite, http.ParamBehind), ReadBarrier: true, Edge: true})
 	s.Handle("GET", "/v1/edges/:name/status", a.getEdgeStatus, http.RuleEdgeRead, http.Options{})
+	s.Handle("GET", "/v1/edges/:name/reach", a.getEdgeReach, http.RuleOperatorWrite, http.Options{})
 	s.Handle("GET", "/v1/edges/:name/log", a.getEdgeLog, http.RuleEdgeRead, http.Options{Params: http.ParamSet(http.ParamLimit)})
 	s.Handle("GET", "/v1/edges/:name/set-aside", a.edgeSetAside, http.RuleACLWrite, http.Options{})
 	s.Handle("GET", "/v1/edges/:name/set-aside/:id", a.edgeSetAside, http.RuleACLWrite, http.Options{Params: http.ParamSet(http.ParamFrom)})
