@@ -52,6 +52,7 @@ updates the addresses in that file: first the voters, and then the learners.
 
 A voter joins the current home site. With the name of a member at that site, it
 replaces that member, and your other settings in its holdfast.yaml are kept.
+After a promotion, --learner also converts a voter of the old home site.
 
 An edge holds only the keys that its site's policy names. For a site without a
 policy, --prefix and --write-prefix create one. The command never changes an
@@ -108,8 +109,14 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	n, err := parseNode(string(role), cmp.Or(f.edge, f.learner))
 	wanted, policyErr := f.wantedPolicy()
 	dir := filepath.Join(f.out, n.Name)
-	if err := cmp.Or(err, policyErr, nodeflags.CheckName("site", f.site), checkDataDir(f.dataDir),
-		checkUnused(dir, "choose another name, or get a new join token with "+f.renewCommand(n.Name))); err != nil {
+	if err := cmp.Or(err, policyErr, nodeflags.CheckName("site", f.site), checkDataDir(f.dataDir)); err != nil {
+		return err
+	}
+	oldText, _ := os.ReadFile(filepath.Join(dir, configFile))
+	if old, _ := parseConfig(oldText); role == command.RoleLearner && old.Role.MayVote() {
+		return f.returnVoter(cmd, n, old, string(oldText))
+	}
+	if err := checkUnused(dir, "choose another name, or get a new join token with "+f.renewCommand(n.Name)); err != nil {
 		return err
 	}
 	c, err := openCluster(cmd, &f.conn, f.out)
@@ -152,6 +159,31 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 		_, err := fmt.Fprintf(w, "\nKeep the directory private. Its join token admits one node until\n%s. For a new token, run:\n  %s\n%s", expiry(token), f.renewCommand(n.Name), reload)
 		return err
 	})
+}
+
+// returnVoter makes a voter of a former home site a learner. The node keeps the cluster secret, so it needs no join token.
+func (f *addFlags) returnVoter(cmd *cobra.Command, n node, next config, text string) error {
+	c, err := openCluster(cmd, &f.conn, f.out)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if next.node != n || next.Site != f.site || f.site == c.home() {
+		return problem.New("choose another name", "%s is a voter at %s in site %s, and can return as a learner only there, after a promotion of another site", n.Name, next.Client(), next.Site)
+	}
+	if _, err := c.prepareSite(cmd.Context(), command.RoleLearner, f.site, nil); err != nil {
+		return err
+	}
+	next.Role, next.Voters, next.Join = command.RoleLearner, 0, c.voters()
+	rendered, err := next.render()
+	dir := filepath.Join(f.out, n.Name)
+	if err == nil {
+		err = replaceFiles(dir, file{configFile, withSettings(text, rendered, []string{"role", "home", "bootstrap-expect", "join"})})
+	}
+	if err != nil {
+		return err
+	}
+	return f.conn.Line(cmd, addReport{Directory: dir}, "%s is now configured as a learner. Copy %s to its host.%s", n.Name, dir, f.listInAdminFile(cmd, c, next))
 }
 
 // listInAdminFile updates adminFile, and returns any advice to print. A failure is only a warning, because the node's files are complete.
