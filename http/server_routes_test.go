@@ -41,7 +41,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		area = "snapshot"
 	case area == "undo":
 		area = "kv"
-	case area == "edges" && method == "GET":
+	case area == "edges" && method == "GET" && !strings.HasSuffix(path, "/reach"):
 		area = "agent"
 	}
 	enough, less := "write", "read"
@@ -77,7 +77,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		right += readAll
 	case path == "/v1/restore/{prefix}":
 		right += `key_prefix "" { policy = "write" } `
-	case strings.HasPrefix(path, "/v1/operator/recovery"): // they are steps of a promotion
+	case strings.HasPrefix(path, "/v1/operator/recovery"), strings.HasSuffix(path, "/reach"): // they are steps of a promotion or its rehearsal
 		right = strings.TrimPrefix(right, `operator = "read" `) + `operator = "write" `
 	case path == "/v1/backup" && method != "GET": // it changes a cluster setting
 		right += `operator = "write" `
