@@ -592,9 +592,9 @@ groups:
           severity: info
       - alert: HoldfastWarning
         annotations:
-          description: run holdfast rejoin on the node, which sets those writes aside, and start it again; if nobody wanted the promotion or rebuild, run holdfast recover --reclaim instead
+          description: run holdfast rejoin on the node, which saves those writes for holdfast recover --from; to give them up, stop the node and run holdfast recover --dismiss; to undo an unwanted rebuild, run holdfast recover --reclaim
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#fenced_node
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node is from before a site promotion, and may have the only copy of acknowledged writes'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node is from before a recovery, and may have the only copy of acknowledged writes'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="fenced_node"})
         for: 5m
         labels:
