@@ -94,7 +94,7 @@ func (n *Node) startRaft() error {
 	n.parts.Transport.HoldResponses(n.stack.Raft.RaftLog.WaitDurable)
 	n.parts.Transport.ReadEntriesFrom(n.stack.Raft.RaftLog)
 	r, err := raft.NewRaft(rc, n.stack.Guard.WrapFSM(n.parts.FSM), n.stack.Raft.RaftLog, n.parts.Stable,
-		n.stack.Guard.WrapSnapshots(n.parts.Snapshots), raftTransport{n.parts.Transport, n.stack.Fence.MayAskForVotes})
+		n.stack.Guard.WrapSnapshots(n.parts.Snapshots), raftTransport{n.parts.Transport, n.stack.Cluster.AwaitsEpoch})
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
@@ -107,19 +107,19 @@ func (n *Node) startRaft() error {
 // node that leaves Raft after a disk failure still needs to talk to its peers.
 type raftTransport struct {
 	Transport
-	mayAskForVotes func() error
+	awaitsEpoch func() bool // the node then asks for no votes
 }
 
 func (t raftTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := t.mayAskForVotes(); err != nil {
-		return err
+	if t.awaitsEpoch() {
+		return command.ErrNotReady
 	}
 	return t.Transport.RequestPreVote(id, at, req, resp)
 }
 
 func (t raftTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := t.mayAskForVotes(); err != nil {
-		return err
+	if t.awaitsEpoch() {
+		return command.ErrNotReady
 	}
 	return t.Transport.RequestVote(id, at, req, resp)
 }

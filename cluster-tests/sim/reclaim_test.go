@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -65,12 +66,16 @@ func TestReclaim_BringsBackFencedVotersWithEveryWrite(t *testing.T) {
 				a.must(err)
 				a.startAll()
 				time.Sleep(10 * time.Second)
+				reclaim := func(m *member) error { _, err := a.only(m.Name, "").Reclaim(a.ctx); return err }
+				if err := reclaim(voters[1]); !errors.Is(err, command.ErrHomeReachable) {
+					t.Fatalf("while the successor runs: %v", err)
+				}
 				stop()
+				time.Sleep(10 * time.Second)
 				if _, _, err := a.kv.Put(a.ctx, "k", nil); !errors.Is(err, command.ErrFenced) {
 					t.Fatalf("production is not fenced: %v", err)
 				}
 
-				reclaim := func(m *member) error { _, err := a.only(m.Name, "").Reclaim(a.ctx); return err }
 				if err := reclaim(voters[0]); !errors.Is(err, command.ErrPlanChanged) {
 					t.Fatalf("the voter that lacks writes: %v", err)
 				}
@@ -95,6 +100,11 @@ func TestReclaim_BringsBackFencedVotersWithEveryWrite(t *testing.T) {
 					t.Errorf("revision %d does not pass the successor's %d: %v", meta.Index, theirs.AppliedIndex, err)
 				}
 				a.wantBackedUp()
+				for _, m := range voters {
+					if s, err := a.status(a.ctx, m); err != nil || len(s.FencedNodes) > 0 {
+						t.Errorf("%s lists %v as fenced: %v", m.Name, s.FencedNodes, err)
+					}
+				}
 
 				defer a.runCopies([]*member{successor})()
 				time.Sleep(time.Minute)
@@ -107,6 +117,31 @@ func TestReclaim_BringsBackFencedVotersWithEveryWrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReclaim_DoesNotUndoAPromotion(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{sites: map[string]int{"east": 1}}, plan{}, func(t *testing.T, a, _ *side) {
+		old, learner := a.only(a.members[0].Name, ""), a.only(a.members[1].Name, "")
+		a.net.Block(apart(a.members[:1], a.members[1:]))
+		_, _, err := old.Put(a.ctx, "k", nil)
+		a.must(err)
+		time.Sleep(15 * time.Second)
+		plan, _, err := learner.PromoteSite(a.ctx, "east", "", false)
+		a.must(err)
+		_, _, err = learner.PromoteSite(a.ctx, "east", plan.Confirm, false)
+		a.must(err)
+		time.Sleep(5 * time.Second)
+		a.net.Block(nil)
+		time.Sleep(time.Minute)
+		a.must(a.stop(a.members[1]))
+		if _, _, err := old.Put(a.ctx, "k", nil); !errors.Is(err, command.ErrFenced) {
+			t.Fatalf("the old voter is not fenced: %v", err)
+		}
+		if _, err := old.Reclaim(a.ctx); !errors.Is(err, command.ErrNoTarget) {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 // Voters that have followed a new epoch keep their old configuration until they receive its state.
@@ -145,10 +180,12 @@ func TestBackupOverride_TakesTheLocationBackFromASuccessor(t *testing.T) {
 		a.net.Block(apart([]*member{successor}, a.members))
 		stop := a.runCopies([]*member{successor})
 		a.writeAtSuccessor(successor)
+		dir := a.backupDir()
+		a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: dir, Override: true})) // the successor still writes
+		time.Sleep(time.Minute)
 		stop()
 		a.write("k=production")
 		time.Sleep(2 * time.Minute)
-		dir := a.backupDir()
 		timelines := func() (epochs []uint64) {
 			c, err := journal.List(a.ctx, journal.Dir(dir))
 			a.must(errors.Join(err, c.Err()))
@@ -156,6 +193,9 @@ func TestBackupOverride_TakesTheLocationBackFromASuccessor(t *testing.T) {
 				epochs = append(epochs, s.Timeline.Epoch)
 			}
 			return epochs
+		}
+		if renamed, _ := filepath.Glob(filepath.Join(dir, "unwanted_*")); len(renamed) > 0 {
+			t.Errorf("the files of a running successor were renamed: %v", renamed)
 		}
 		if got := timelines(); !slices.Equal(got, []uint64{1, 2}) {
 			t.Fatalf("before the override, the timelines are of the epochs %v", got)

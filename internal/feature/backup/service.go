@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -36,7 +37,8 @@ type Service struct {
 	// once.
 	sorting chan struct{}
 	sharing sharingReport
-	address string // the peer address at which the node runs
+	address string      // the peer address at which the node runs
+	isCopy  atomic.Bool // see journal.Home
 }
 
 // New returns the backup service of node n. now returns the node's wall clock time.
@@ -107,7 +109,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 
 // home implements journal.Config.Home.
 func (s *Service) home() journal.Home {
-	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Self: s.address}
+	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Self: s.address, IsCopy: &s.isCopy}
 	for _, m := range s.state.Members() {
 		h.Members = append(h.Members, m.RaftAddr)
 	}

@@ -34,6 +34,7 @@ type ClusterView struct {
 	*Env
 	RaftState
 	state     StateReader
+	identity  Identity
 	fsm       FSM
 	transport LinkMonitor
 
@@ -90,6 +91,17 @@ func (cv *ClusterView) IsVoter(id string) bool {
 
 // Votes reports whether this node is a voter in its latest configuration.
 func (cv *ClusterView) Votes() bool { return cv.IsVoter(cv.ID) }
+
+// AwaitsEpoch reports whether this node has entered an epoch whose state it lacks. Its configuration then still names
+// the old voters, which must not elect a second leader of the new epoch among themselves.
+func (cv *ClusterView) AwaitsEpoch() bool {
+	_, epoch := cv.identity.Cluster()
+	if epoch <= 1 {
+		return false
+	}
+	cluster, _, err := cv.ClusterTable()
+	return err == nil && cluster.Epoch < epoch
+}
 
 // Voters returns the IDs of the other voters in the latest configuration. self is 1 if this node is
 // a voter, and 0 if not.

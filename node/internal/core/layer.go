@@ -35,7 +35,7 @@ func (l *Layer) Assemble(e *Env, p Parts, up Callbacks) {
 		ended: make(chan struct{}), disk: &l.DiskStatus,
 	}
 	l.Cluster = ClusterView{
-		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, RaftState: &l.Raft, began: time.Now(),
+		Env: e, identity: p.Identity, state: p.State, fsm: p.FSM, transport: p.Transport, RaftState: &l.Raft, began: time.Now(),
 	}
 	l.Group = groupcommit.New(groupcommit.Config{
 		Apply: l.Raft.Apply, Stamp: l.Cluster.Stamp, Admit: up.AdmitWrite, MaxInFlight: e.Cfg.InFlight,

@@ -19,14 +19,14 @@ func (ho *Handover) Ineligible() error {
 	return ho.disk.DiskProblem()
 }
 
-// MayLead reports whether this node may become the leader. It must be a voter in its latest
-// configuration, [Handover.Ineligible] must return nil, its state must not be known to be wrong, and
+// MayLead reports whether this node may become the leader. It must be a voter in a configuration
+// of its own epoch, [Handover.Ineligible] must return nil, its state must not be known to be wrong, and
 // [Handover.Leave] must not have been called.
 func (ho *Handover) MayLead() bool {
 	if !ho.raft.Running() || ho.leaving.Load() || !ho.Facts.StateTrusted() || ho.Ineligible() != nil {
 		return false
 	}
-	return ho.cluster.Votes()
+	return ho.cluster.Votes() && !ho.cluster.AwaitsEpoch()
 }
 
 // Candidate is a voter that could lead instead of this node.

@@ -25,6 +25,6 @@ func (pe *Peers) checkNotCopy() error {
 		return nil
 	}
 	err := command.ErrNameInUse.With("%s is already running at %s, and this data directory is a copy of its own", self.Name, original)
-	err.Hint = "to test a backup, use holdfast recover --drill; to fill another cluster, use holdfast restore --data-dir; to move the node, stop it first"
+	err.Hint = "to move the node, stop it first; to test a backup or fill a staging cluster, see docs/recover/drill.md"
 	return CopyError{err}
 }

@@ -185,9 +185,9 @@ func (pe *Peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 			// A process at another address may be a copy, whose age says nothing about the member's own disk.
 			if m, listed := pe.cluster.Member(peer.ID); !listed || m.RaftAddr == peer.RaftAddr {
 				seen.WentBack = why
-			}
-			if err := pe.logs.SetPeer(peer.ID, seen); err != nil {
-				pe.Log.Warn("cannot record that a peer's data directory was reverted to an older state", "peer", peer.Name, "error", err)
+				if err := pe.logs.SetPeer(peer.ID, seen); err != nil {
+					pe.Log.Warn("cannot record that a peer's data directory was reverted to an older state", "peer", peer.Name, "error", err)
+				}
 			}
 			return false, command.ErrWentBack.With("%s", why)
 		}

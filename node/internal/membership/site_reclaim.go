@@ -15,16 +15,24 @@ import (
 // fenced it. It does so only if a majority of the voters is fenced, and none of them has a more complete log. This log then has
 // every acknowledged write, and no further one can be acknowledged.
 //
+// A fenced voter still accepts tokens that were revoked later, so it never replaces a promoted site, or a successor that it
+// finds running.
+//
 // After a nil result, the node restarts and completes the promotion by itself. After an error, nothing has changed.
 func (pm *Promotion) Reclaim(ctx context.Context) error {
 	pm.accepting.Lock()
 	defer pm.accepting.Unlock()
 	standings := pm.promotionStatuses(ctx, pm.state.Members())
+	_, epoch := pm.identity.Cluster()
 	voters, own := pm.cluster.AllVoters(), pm.PromotionStatus(ctx)
 	standings = slices.DeleteFunc(standings, func(s command.Standing) bool { return !s.Fenced || !slices.Contains(voters, s.ID) })
 	switch {
 	case !own.Fenced || !own.Voter:
 		return command.ErrNoTarget.With("%s is not a fenced voter", own.Name)
+	case slices.ContainsFunc(pm.identity.Forks(), func(f epochs.Fork) bool { return f.Epoch > epoch && f.Succeeds == 0 }):
+		return command.ErrNoTarget.With("a promotion has fenced %s, and only a rebuild can be undone; see holdfast rejoin --help", own.Name)
+	case pm.fence.SuccessorLeads(ctx):
+		return command.ErrHomeReachable.With("the cluster that has fenced %s still has a leader", own.Name)
 	case len(standings) <= len(voters)/2:
 		return command.ErrNoTarget.With("only %d of the %d voters respond as fenced, so the others may have acknowledged writes that these lack; start a majority, with this release", len(standings), len(voters))
 	case slices.ContainsFunc(standings, func(s command.Standing) bool {

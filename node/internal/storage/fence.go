@@ -64,8 +64,12 @@ func (fc *Fence) cannotFollow(fork epochs.Fork) error {
 		return fc.recordOutdated(nodestatus.Outdated{Ahead: true, Why: why})
 	}
 	_, epoch := fc.identity.Cluster()
+	home := fork.Site
+	if fork.Contact != "" {
+		home += ", rebuilt at " + fork.Contact + ","
+	}
 	return command.ErrFenced.With("%s has been the home site since %s (epoch %d); %s is still in epoch %d and may have writes that the new home site never received",
-		fork.Site, fork.At.Format(time.RFC3339), fork.Epoch, fc.Cfg.Self.Name, epoch)
+		home, fork.At.Format(time.RFC3339), fork.Epoch, fc.Cfg.Self.Name, epoch)
 }
 
 // mayFollow reports whether each promotion after epoch has kept all acknowledged writes of this node, whose
@@ -159,16 +163,6 @@ func (fc *Fence) FollowEpoch(ctx context.Context) error {
 		return err
 	}
 	fc.Log.Warn("this node now follows the new home site", "site", fork.Site, "epoch", epoch)
-	return nil
-}
-
-// MayAskForVotes returns an error while this node has entered an epoch whose state it lacks. Its configuration still
-// names the old voters, which must not elect a second leader of the new epoch among themselves.
-func (fc *Fence) MayAskForVotes() error {
-	cluster, _, _ := fc.cluster.ClusterTable()
-	if _, epoch := fc.identity.Cluster(); cluster.Epoch > 0 && cluster.Epoch < epoch {
-		return command.ErrNotReady.With("it is waiting for the state of epoch %d", epoch)
-	}
 	return nil
 }
 

@@ -1,7 +1,9 @@
 package storage
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -38,6 +40,9 @@ func (fc *Fence) reportLoss() {
 		}
 		var failures error
 		for _, addr := range fc.reportAddresses(newest) {
+			if last, err := fc.lastEntry(); err == nil && fc.ReadOnly == nil && fc.mayFollow(fc.knownForks(), epoch, last) {
+				return // the last attempt has shown that the cluster was reclaimed, so nothing is lost
+			}
 			err := fc.reportTo(addr, common)
 			if err == nil {
 				fc.Facts.LossSettled.Store(true)
@@ -53,6 +58,19 @@ func (fc *Fence) reportLoss() {
 			return
 		}
 	}
+}
+
+// SuccessorLeads reports whether any known node responds from the newest epoch, and has a leader there.
+func (fc *Fence) SuccessorLeads(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(fc.transport, detachedTimeout))
+	defer cancel()
+	addresses := fc.reportAddresses(slices.MaxFunc(fc.knownForks(), func(a, b epochs.Fork) int { return cmp.Compare(a.Epoch, b.Epoch) }))
+	leads := core.FanOut(addresses, func(addr string) bool {
+		var p core.Pong
+		b, err := fc.transport.CallNewestEpoch(ctx, addr, peerproto.MethodPing, nil)
+		return err == nil && json.Unmarshal(b, &p) == nil && p.Leader != ""
+	})
+	return slices.ContainsFunc(addresses, func(string) bool { return <-leads })
 }
 
 // reportAddresses returns the addresses of all other known nodes, beginning with those at the home site of f.

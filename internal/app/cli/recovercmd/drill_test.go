@@ -34,7 +34,9 @@ func (d *deployment) testHost() string {
 func TestDrill_VerifiesTheBackupAndLeavesNoTrace(t *testing.T) {
 	d := deploy(t, "n1")
 	d.await("kv put b 2 --journaled backup")
+	clitest.Succeed(t, "snapshot", "save", d.path("saved.snap"))
 	d.stop["n1"]()
+	d.recover(0, "--drill --from "+d.path("saved.snap"))
 	scratch, drill := t.TempDir(), "--drill --from "+d.backup()
 	t.Setenv("TMPDIR", scratch)
 	before, err := os.Stat(d.backup())

@@ -3,6 +3,7 @@ package recovercmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -43,7 +44,7 @@ func (r *run) finish() error {
 		Locations: r.from, IdentityFile: r.files.IdentityFile, Force: r.force, Strict: cliutil.Strict(), Notes: r.cmd.ErrOrStderr(),
 	})
 	switch {
-	case r.dryRun && (err != nil || !p.Pending()):
+	case r.dryRun && (err != nil || !p.Pending() && (!r.dismiss || len(p.Fenced) == 0)):
 		if err != nil {
 			cliutil.Warner(r.cmd)("cannot look for lost writes: " + err.Error())
 		}
@@ -61,6 +62,9 @@ func (r *run) finish() error {
 	// The pause depends only on the holders of locks, so it also ends if some lost writes remain.
 	var ended []*condition.Kind
 	unsettled := r.settle(confirmed, p)
+	if errors.Is(unsettled, lost.ErrInterrupted) { // new holders would work on half of the recovered keys
+		return unsettled
+	}
 	if p.Pending() && unsettled == nil && !p.StillWarns {
 		ended = append(ended, condition.WritesUnrecovered, condition.ChangesSetAside)
 	}

@@ -57,7 +57,7 @@ func (r *run) showSurvivors() error {
 	}
 	defer r.say("")
 	if seed, fenced := r.survey.BestFencedVoter(); fenced && !r.result.Quorum {
-		defer r.say("\nA later epoch has fenced %s. If nobody wanted it, holdfast recover --reclaim brings the voters back, and loses no write.", seed.Name)
+		defer r.say("\nA later epoch has fenced %s. If that was a rebuild that nobody wanted, holdfast recover --reclaim brings\nthese voters back with their writes. Whatever the rebuilt cluster has written then counts as lost.", seed.Name)
 	}
 	return cliutil.Table(r.out(), rows)
 }

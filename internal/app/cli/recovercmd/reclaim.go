@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-const stopSuccessor = "if nobody wants that cluster, stop its voters and delete their data directories, and run the command again"
+const stopSuccessor = "if that is the cluster in use, there is nothing to reclaim; if it was only a test, stop it and run the command again"
 
 // reclaimCluster undoes what an unwanted successor has done: it has fenced the voters, or else taken the backup.
 func (r *run) reclaimCluster() error {
@@ -35,7 +35,7 @@ func (r *run) reclaimCluster() error {
 	case r.result.Quorum && !fenced:
 		return r.reclaimBackup()
 	case r.result.Quorum:
-		return problem.New(stopSuccessor, "nothing was changed, because the cluster that has fenced %s still has a quorum", seed.Name)
+		return problem.New(stopSuccessor, "nothing was changed, because the cluster that has fenced %s still has a quorum, at site %s in epoch %d", seed.Name, r.result.HomeSite, r.result.Epoch)
 	case !fenced:
 		return problem.New("start the voters, and list them in --http-addr", "nothing was changed, because no fenced voter responds")
 	}

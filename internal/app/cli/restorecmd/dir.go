@@ -137,6 +137,9 @@ func (f *undoFlags) createDir(cmd *cobra.Command, begin func(command.Plan) error
 
 // confirmEffects confirms the effects that have been found since the last call.
 func (f *undoFlags) confirmEffects(cmd *cobra.Command) error {
+	if f.files.ReadOnly { // a drill replaces nothing, so other sources with later writes are no reason to stop
+		return nil
+	}
 	_, err := f.confirm(cmd, command.Plan{}, "")
 	f.effects = command.Plan{}
 	return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 )
 
 // A successor, and voters that run from copied disks, have the ID of the cluster that they were made from. The files
@@ -16,22 +17,24 @@ type Home struct {
 	// Self and Members are peer addresses. Self is the one at which the writer runs, which Members may not list yet.
 	Self    string
 	Members []string
+	// IsCopy is set once the original has answered. It outlasts a writer, so that a copy does not wait for the original to fail.
+	IsCopy *atomic.Bool
 }
 
 var errOriginalWrites = errors.New("another cluster with the same ID writes this backup, so this one runs from copies of its disks; stop it, or give it a location of its own")
 
 // checkTwins returns an error if the location is in use by the cluster that this one was copied from. If the operator
-// has overridden the location's owner, it removes the files of a successor.
+// has overridden the location's owner, it removes the files of a successor that has stopped.
 func (w *Writer) checkTwins(ctx context.Context, v *locationState) error {
 	if w.cfg.Home == nil || v.manifest == nil || v.manifest.End == nil {
 		return nil
 	}
 	switch home, m := w.cfg.Home(), v.manifest; {
-	case m.End.Timeline.Epoch > home.Epoch && w.mayOverride(m):
+	case m.End.Timeline.Epoch > home.Epoch && w.mayOverride(m) && !IsBeingWritten(ctx, w.cfg.Store):
 		return w.evictSuccessor(ctx, v, home.Epoch)
 	case m.End.Timeline.Epoch != home.Epoch || len(m.Members) == 0 || slices.Contains(m.Members, home.Self):
-	case w.isCopy || IsBeingWritten(ctx, w.cfg.Store): // otherwise the member is new, or has moved
-		w.isCopy = true
+	case home.IsCopy.Load() || IsBeingWritten(ctx, w.cfg.Store): // otherwise the member is new, or has moved
+		home.IsCopy.Store(true)
 		return errOriginalWrites
 	}
 	return nil

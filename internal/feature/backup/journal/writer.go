@@ -105,8 +105,6 @@ type Writer struct {
 	// undeletable is the name of a redundant file whose deletion the store has rejected. Only
 	// maintenance uses it.
 	undeletable string
-	// isCopy is set once checkTwins has heard from the original.
-	isCopy bool
 	// reported is the lineage for which reportLocks last succeeded.
 	reported string
 	// adopted is the lineage at which the journal ended when it had no manifest, so later files may have been lost.
