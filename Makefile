@@ -36,7 +36,7 @@ include cluster-tests/tests.mk
 
 .PHONY: docs
 docs: monitoring ## regenerate the reference pages, and check all links
-	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./http ./internal/app/agent ./internal/app/cli/...
+	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./http ./cmd/holdfast/agent ./cmd/holdfast/cli/...
 	go test -count 1 ./docs
 
 lint: export GOGC := 400
@@ -82,12 +82,12 @@ bench-migrate: bin/peers/etcd ## measure mirroring from a real etcd under load
 	HOLDFAST_SOAK=1 go test -run '^TestMigrateEtcd_UnderLoad$$' -count 1 -timeout 1h -v ./cluster-tests/remotecopy
 
 bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy use on another
-	go test -p 1 -run '^$$' -bench Accounting ./http ./internal/feature/teams/ledger
+	go test -p 1 -run '^$$' -bench Accounting ./http ./feature/teams/ledger
 	go test -run '^TestMeasure(Quotas|Neighbors)$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure
 
 .PHONY: bench-login
 bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens
-	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./internal/feature/edges/edge
+	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./feature/edges/edge
 
 bench-security: ## compare a cluster from holdfast init with one without TLS and ACLs; DOCS=docs updates the manual
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure $(MEASURED) $(SECURITY_FLAGS)
@@ -131,7 +131,7 @@ bin/peers/etcd: cluster-tests/peers/etcd.mod cluster-tests/peers/etcd.sum
 bin/peers/nats-server: cluster-tests/peers/nats-server.mod cluster-tests/peers/nats-server.sum
 	$(LESS_GC) go build -modfile $< -o $@ github.com/nats-io/nats-server/v2
 
-bin/peers/etcdclient bin/peers/natsclient: $(wildcard $(addprefix cluster-tests/peers/,clients/go.* clients/*/*.go appload/*.go) internal/app/devtools/bench/*.go)
+bin/peers/etcdclient bin/peers/natsclient: $(wildcard $(addprefix cluster-tests/peers/,clients/go.* clients/*/*.go appload/*.go) cmd/holdfast/devtools/bench/*.go)
 	go build -C cluster-tests/peers/clients -o $(CURDIR)/$@ ./$(@F)
 
 image-context: ## prepare bin/image for `docker build --target prebuilt`

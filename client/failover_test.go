@@ -43,7 +43,7 @@ func TestFailover_ClassifiesEveryErrorCode(t *testing.T) {
 	}
 	declaration := regexp.MustCompile(`(?:sentinel\(|\b[cC]ode[A-Z]\w* += |\bCode: )"([a-z_]+)"`)
 	declared := map[string]bool{}
-	for _, pattern := range []string{"../command/*.go", "../http/*.go", "../internal/feature/*/*.go"} {
+	for _, pattern := range []string{"../command/*.go", "../http/*.go", "../feature/*/*.go"} {
 		files, _ := filepath.Glob(pattern)
 		for _, file := range files {
 			source, err := os.ReadFile(file)

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// The package internal/app/cli tests all followers in the same situations. These tests cover what takes
+// The package cmd/holdfast/cli tests all followers in the same situations. These tests cover what takes
 // too long there, without a virtual clock.
 
 // silentNodes plays the node a, whose streams have only heartbeats, and the node b, which has an event.

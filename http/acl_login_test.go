@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/security/login/logintest"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/security/login/logintest"
 	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )

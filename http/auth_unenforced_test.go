@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 

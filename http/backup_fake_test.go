@@ -5,8 +5,8 @@ import (
 	"io"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/backup"
-	"github.com/holdfast-db/holdfast/internal/feature/backup/undo"
+	"github.com/holdfast-db/holdfast/feature/backup"
+	"github.com/holdfast-db/holdfast/feature/backup/undo"
 )
 
 // emptyBackup is a backup without contents, which treats every snapshot file as empty.

@@ -2,15 +2,15 @@ package http_test
 
 import (
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/backup"
+	"github.com/holdfast-db/holdfast/feature/copying"
+	"github.com/holdfast-db/holdfast/feature/edges"
+	"github.com/holdfast-db/holdfast/feature/recovery"
+	"github.com/holdfast-db/holdfast/feature/rollouts"
+	"github.com/holdfast-db/holdfast/feature/schemas"
+	"github.com/holdfast-db/holdfast/feature/security"
+	"github.com/holdfast-db/holdfast/feature/teams"
 	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/internal/feature/backup"
-	"github.com/holdfast-db/holdfast/internal/feature/copying"
-	"github.com/holdfast-db/holdfast/internal/feature/edges"
-	"github.com/holdfast-db/holdfast/internal/feature/recovery"
-	"github.com/holdfast-db/holdfast/internal/feature/rollouts"
-	"github.com/holdfast-db/holdfast/internal/feature/schemas"
-	"github.com/holdfast-db/holdfast/internal/feature/security"
-	"github.com/holdfast-db/holdfast/internal/feature/teams"
 )
 
 // The tests of this package cover the whole API, so their servers have all features.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/feature/teams/share"
 )
 
 // TeamsNode connects a fake node to the teams feature.

@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/copying"
+	"github.com/holdfast-db/holdfast/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/internal/feature/copying"
-	"github.com/holdfast-db/holdfast/internal/feature/copying/remotecopy"
 )
 
 var copyingConfig = copying.Config{Log: hclog.NewNullLogger()}

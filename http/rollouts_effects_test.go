@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
+	"github.com/holdfast-db/holdfast/feature/rollouts/rollout"
 )
 
 // harmfulRollouts plans a rollout with both kinds of effects, and records the ones that start.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/rollouts/rollout"
-	"github.com/holdfast-db/holdfast/internal/feature/rollouts/sitereport"
+	"github.com/holdfast-db/holdfast/feature/rollouts/rollout"
+	"github.com/holdfast-db/holdfast/feature/rollouts/sitereport"
 )
 
 const rolloutsPath = "/v1/rollouts"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/teams/share"
+	"github.com/holdfast-db/holdfast/feature/teams/share"
 	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 

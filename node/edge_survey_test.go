@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
+	"github.com/holdfast-db/holdfast/feature/edges/fleet"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/edgeinfo"

@@ -19,14 +19,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
+	"github.com/holdfast-db/holdfast/feature/edges/fleet"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
-	"github.com/holdfast-db/holdfast/internal/app/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/provenance"

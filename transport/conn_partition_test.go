@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/devtools/cutnet"
 )
 
 // east returns the identity of a learner at the remote site.

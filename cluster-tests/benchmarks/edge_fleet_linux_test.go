@@ -20,9 +20,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/agent"
-	"github.com/holdfast-db/holdfast/internal/feature/edges/edge"
+	"github.com/holdfast-db/holdfast/feature/edges/edge"
 )
 
 var fleetSize = flag.Int("edge-sites", 1000, "number of edge sites in TestMeasureEdgeFleet")

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
-	"github.com/holdfast-db/holdfast/internal/feature/security/login/logintest"
+	"github.com/holdfast-db/holdfast/feature/security/login/logintest"
 )
 
 // teamRate is the rate limit of a team in the guide.

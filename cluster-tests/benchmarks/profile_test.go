@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
-	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 )
 
 // The categories to which a CPU sample is attributed. They are the columns of the table.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
 )
 
 // TestMeasureQuotas measures what quotas cost, and how much a team that is over its limits delays

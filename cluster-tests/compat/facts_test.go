@@ -32,7 +32,9 @@ func commandFacts(t *testing.T, tree string) []string {
 	probe, err := filepath.Abs("testdata/commands.go")
 	check(t, err)
 	overlay := filepath.Join(t.TempDir(), "overlay.json")
-	check(t, os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {"internal/app/cli/zz_commands.go": %q}}`, probe), 0o644))
+	// The releases have the command line in the second directory.
+	replace := `{"Replace": {"cmd/holdfast/cli/zz_commands.go": %[1]q, "internal/app/cli/zz_commands.go": %[1]q}}`
+	check(t, os.WriteFile(overlay, fmt.Appendf(nil, replace, probe), 0o644))
 	return lines(run(t, tree, "go", "run", "-overlay", overlay, "./cmd/holdfast"))
 }
 

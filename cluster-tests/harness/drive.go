@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 )
 
 // Failures describes the failed requests of an operation, with one line for each kind of error.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 )
 
 // longestGap returns the longest interval between consecutive acknowledgements, considering only

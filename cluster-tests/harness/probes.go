@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
-	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 )
 
 // Probes is a set of clients whose requests must never fail, even when the leader changes. Each

@@ -20,9 +20,9 @@ func ringOf(pkg string) ring {
 	switch {
 	case under(pkg, "cluster-tests", "internal/testutil") || strings.HasSuffix(pkg, "test"):
 		return tests
-	case under(pkg, "cmd", "internal/app", "deploy", "examples"):
+	case under(pkg, "cmd", "deploy", "examples"):
 		return program
-	case under(pkg, "internal/feature"):
+	case under(pkg, "feature"):
 		return features
 	}
 	return core
@@ -45,7 +45,7 @@ func brokenRule(from, to string) string {
 	fromPart, _, _ := strings.Cut(from, "/")
 	toPart, _, _ := strings.Cut(to, "/")
 	_, isPart := coreParts[toPart]
-	isGroup := func(pkg string) bool { return under(pkg, "internal/app/cli") && strings.HasSuffix(pkg, "cmd") }
+	isGroup := func(pkg string) bool { return under(pkg, "cmd/holdfast/cli") && strings.HasSuffix(pkg, "cmd") }
 	switch {
 	case ringOf(to) > ringOf(from):
 		return "imports point inward, from the program to the features to the core"

@@ -14,13 +14,13 @@ const message = `\.(Error|Detail|Message|Hint|Problem|Degraded|NotReady|NotReady
 
 // mayMatchMessages lists the files that translate the texts of a source that has no codes.
 var mayMatchMessages = map[string]string{
-	"command/frozen_texts.go":                    "released nodes",
-	"http/request_decode.go":                     "encoding/json",
-	"internal/feature/delivery/document/json.go": "encoding/json",
-	"internal/app/cli/cliutil/errors.go":         "the alerts of crypto/tls",
-	"internal/app/cli/cliutil/settings.go":       "the YAML parser",
-	"internal/app/cli/restorecmd/snapshot.go":    "pflag",
-	"store/disk/errors.go":                       "bbolt, which does not wrap system errors",
+	"command/frozen_texts.go":                 "released nodes",
+	"http/request_decode.go":                  "encoding/json",
+	"feature/delivery/document/json.go":       "encoding/json",
+	"cmd/holdfast/cli/cliutil/errors.go":      "the alerts of crypto/tls",
+	"cmd/holdfast/cli/cliutil/settings.go":    "the YAML parser",
+	"cmd/holdfast/cli/restorecmd/snapshot.go": "pflag",
+	"store/disk/errors.go":                    "bbolt, which does not wrap system errors",
 }
 
 func TestProduct_DecidesByNoMessageText(t *testing.T) {

@@ -10,9 +10,9 @@ write. The number of requests is unlimited. All clocks run at the same speed, an
 
 code: node/internal/request/read_index.go LocalIndex ProveLeadership confirmRound AnswerIndex RemoteIndex
 code: readreplica/reader.go Read awaitReadIndex Prove
-code: internal/feature/edges/upstream/server_begin.go planFor
-code: internal/feature/edges/upstream/server_fetch.go fetch nextUpdate
-code: internal/feature/edges/edge/edge_follow.go fetch
+code: feature/edges/upstream/server_begin.go planFor
+code: feature/edges/upstream/server_fetch.go fetch nextUpdate
+code: feature/edges/edge/edge_follow.go fetch
 
 variant: NO_LEADERSHIP_ROUND breaks staleness_is_true
 variant: LEASE_AGE_IGNORED breaks staleness_is_true

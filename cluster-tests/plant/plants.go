@@ -8,12 +8,12 @@ var plants = []plant{
 			c.Flags = uint64(time.Now().UnixNano())
 		}
 		return set(b, c)`},
-	{"proof-renewed-by-a-relay", "internal/feature/edges/upstream/server_fetch.go", `			held := now.Monotonic - arrived`, `			held := now.Monotonic - arrived
+	{"proof-renewed-by-a-relay", "feature/edges/upstream/server_fetch.go", `			held := now.Monotonic - arrived`, `			held := now.Monotonic - arrived
 			if planted.Bug("proof-renewed-by-a-relay") && len(ss.source.Route().Path) > 1 {
 				proof = now
 			}`},
 	{"withdrawn-keys-stay", "store/subset/sync.go", `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held)`, `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held) && !planted.Bug("withdrawn-keys-stay")`},
-	{"confirmed-by-a-relay", "internal/feature/edges/upstream/server_calls.go", `	info, err := ss.backend.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })`, `	o := command.ReadOptions{Mode: command.ReadConsistent}
+	{"confirmed-by-a-relay", "feature/edges/upstream/server_calls.go", `	info, err := ss.backend.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })`, `	o := command.ReadOptions{Mode: command.ReadConsistent}
 	if planted.Bug("confirmed-by-a-relay") && len(ss.source.Route().Path) > 1 {
 		o.Mode = command.ReadStale
 	}
@@ -40,8 +40,8 @@ var plants = []plant{
 		return nil
 	}
 	return b.Set(schema.LockPauseKey, bytesutil.MustJSON(p), 0)`},
-	{"wave-not-baked", "internal/feature/rollouts/rollout/decide.go", `v.heard.Sub(p.applied) >= bake {`, `v.heard.Sub(p.applied) >= bake || planted.Bug("wave-not-baked") {`},
-	{"undo-drops-the-ttl", "internal/feature/backup/undo/commit.go", `		if v == nil {`, `		if planted.Bug("undo-drops-the-ttl") {
+	{"wave-not-baked", "feature/rollouts/rollout/decide.go", `v.heard.Sub(p.applied) >= bake {`, `v.heard.Sub(p.applied) >= bake || planted.Bug("wave-not-baked") {`},
+	{"undo-drops-the-ttl", "feature/backup/undo/commit.go", `		if v == nil {`, `		if planted.Bug("undo-drops-the-ttl") {
 			op.TTL = 0
 		}
 		if v == nil {`},

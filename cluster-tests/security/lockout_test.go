@@ -17,7 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
+	"github.com/holdfast-db/holdfast/feature/security/pki"
 )
 
 // expectRejected waits until the host has exited with the given reason.

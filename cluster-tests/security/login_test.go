@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/security/login/logintest"
+	"github.com/holdfast-db/holdfast/feature/security/login/logintest"
 )
 
 // Workloads log in at a voter, a learner and an edge with Consul's client, and then with the command

@@ -19,9 +19,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
-	"github.com/holdfast-db/holdfast/internal/feature/security/pki"
+	"github.com/holdfast-db/holdfast/feature/security/pki"
 )
 
 // soon fails the test unless the given function returns true within 30 seconds.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
-	"github.com/holdfast-db/holdfast/internal/app/agent"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 )
 
 var _ fault.Copies = (*Cluster)(nil)

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/agent"
 )
 
 var longTTL = flag.Duration("ttl", 10*time.Minute, "TTL in TestExpiry_LeaderChangesDoNotExtendALongTTL; an hour takes 8 s to simulate")

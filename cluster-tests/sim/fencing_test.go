@@ -19,7 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/feature/backup/journal"
 )
 
 // fencingToken acquires a lock at the first voter as soon as it can, and releases it.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/app/agent"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 )
 
 func TestLearner_GetsRevocationsFromAPromotedSiteThatItCannotFollow(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
-	"github.com/holdfast-db/holdfast/internal/app/agent"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/node"
 )
 

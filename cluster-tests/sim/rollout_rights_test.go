@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/app/agent"
 )
 
 // pipeline returns a client of m with a new token that may read the releases, and write one shop.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/accounting"
-	"github.com/holdfast-db/holdfast/internal/app/agent"
 )
 
 // withTeams runs a test with three voters whose shared resources are small. The side's client is an

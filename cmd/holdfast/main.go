@@ -1,13 +1,13 @@
 // Command holdfast is Holdfast's only binary. It contains the server (holdfast agent), a local
-// five-node cluster for experiments (holdfast dev), and the client commands. Package internal/app/cli
+// five-node cluster for experiments (holdfast dev), and the client commands. Package cmd/holdfast/cli
 // implements all of them.
 package main
 
 import (
 	"os"
 
-	"github.com/holdfast-db/holdfast/internal/app/cli"
-	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 // version is the version of every kind of build. The Makefile reads it from this line, and

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-db/holdfast/internal/app/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
-// An overlay adds this file to internal/app/cli, so that the binary prints its command tree and exits.
+// An overlay adds this file to cmd/holdfast/cli, so that the binary prints its command tree and exits.
 func init() {
 	root := newRoot(nil)
 	addBuiltins(root)

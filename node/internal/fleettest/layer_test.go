@@ -2,7 +2,7 @@
 package fleettest
 
 import (
-	"github.com/holdfast-db/holdfast/internal/feature/edges/fleet"
+	"github.com/holdfast-db/holdfast/feature/edges/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )

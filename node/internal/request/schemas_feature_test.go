@@ -1,7 +1,7 @@
 package request_test
 
 import (
-	"github.com/holdfast-db/holdfast/internal/feature/schemas"
+	"github.com/holdfast-db/holdfast/feature/schemas"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )

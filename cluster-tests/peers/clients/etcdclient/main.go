@@ -20,7 +20,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/peers/appload"
-	"github.com/holdfast-db/holdfast/internal/app/devtools/bench"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 )
 
 func main() {

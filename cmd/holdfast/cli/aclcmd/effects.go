@@ -1,0 +1,64 @@
+package aclcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// addAllowExpose adds --allow to a command that was released with --allow-wider.
+func addAllowExpose(cmd *cobra.Command) {
+	review.AddFlags(cmd, review.Released{"allow-wider": {command.EffectExpose}})
+}
+
+// putChecked writes an ACL record once its effects are accepted.
+func putChecked[T any](cmd *cobra.Command, put func(context.Context, T) (T, client.Meta, error), record T) (stored T, meta client.Meta, err error) {
+	err = review.Run(cmd, "", func(ctx context.Context) (err error) {
+		stored, meta, err = put(ctx, record)
+		return err
+	})
+	return stored, meta, err
+}
+
+// confirmAndDelete has the user confirm the action and its effects, removes id, and reports that the record is deleted.
+func confirmAndDelete(cmd *cobra.Command, conn *cliutil.Conn, action, record string, remove func(context.Context, string) (client.Meta, error), id string) error {
+	if !cliutil.MustConfirm(cmd, false) {
+		action = ""
+	}
+	var meta client.Meta
+	if err := review.Run(cmd, action, func(ctx context.Context) (err error) {
+		meta, err = remove(ctx, id)
+		return err
+	}); err != nil {
+		return err
+	}
+	return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted %s", record)
+}
+
+// warnOfMirroredSecrets follows a change of a policy. It warns if a mirror within the cluster copies keys out of a deny rule.
+func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
+	defer cancel()
+	jobs, _ := c.Jobs(ctx) // the token may only manage ACLs
+	for _, j := range jobs {
+		if !j.MirrorsFromHere() || !j.To[0].Local() {
+			continue
+		}
+		decisions, _, _ := c.AuthorizeCopy(ctx, j.From.Prefix, j.To[0].Prefix)
+		for _, d := range decisions {
+			if keys := slices.DeleteFunc(d.Examples, func(key string) bool { return j.LeavesOut(key) }); len(keys) > 0 {
+				cliutil.Warner(cmd)(fmt.Sprintf("the rules of %s deny access to %q, but allow reading %q, to which mirror %s copies it; deny the copy too",
+					d.ExposedTo, keys[0], j.To[0].Prefix+strings.TrimPrefix(keys[0], j.From.Prefix), j.ID))
+			}
+		}
+	}
+}

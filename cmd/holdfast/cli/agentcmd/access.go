@@ -1,0 +1,124 @@
+package agentcmd
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// checkAccess validates the flags that restrict who can connect to the node, and completes a with
+// them.
+func (f *agentFlags) checkAccess(a *agent.Access) (err error) {
+	if a.Clients.Allow, err = parseRanges("--allow-clients", f.allowClients); err != nil {
+		return err
+	}
+	if a.Nodes, err = parseRanges("--allow-nodes", f.allowNodes); err != nil {
+		return err
+	}
+	if a.Clients.Proxies, err = parseRanges("--proxies", f.proxies); err != nil {
+		return err
+	}
+	for i, name := range a.Clients.Names {
+		a.Clients.Names[i] = strings.ToLower(strings.TrimSpace(name))
+	}
+	if c := &a.Clients; c.Connections < 0 || c.PerAddress < 0 || c.Rate < 0 {
+		return problem.New("use 0 for no limit", "--max-connections, --max-connections-per-address and --rate-per-address cannot be negative")
+	}
+	return nil
+}
+
+// parseRanges parses the CIDR ranges or single addresses of a flag. It skips empty items.
+func parseRanges(flag string, given []string) (ranges []netip.Prefix, err error) {
+	for _, text := range given {
+		text = strings.TrimSpace(text)
+		if text == "" {
+			continue
+		}
+		p, err := http.ParseRange(text)
+		if err != nil {
+			return nil, problem.New("use CIDR ranges such as 10.0.0.0/8, or single addresses", "%s %q is not an address range", flag, text)
+		}
+		ranges = append(ranges, p)
+	}
+	return ranges, nil
+}
+
+// exposures returns an error for each setting that leaves the node open to other hosts. They are fatal
+// only with --require-tls, because earlier releases accept all of them.
+func (c *Config) exposures(flags *pflag.FlagSet) (found []error) {
+	if c.TLS.Mode == agent.TLSOff && reachable(c.Raft) {
+		found = append(found, problem.New("add --tls auto, or --tls files", "any host that reaches the peer port %s can read all data", c.Raft))
+	}
+	if reachable(c.HTTP) {
+		lacks := "TLS"
+		if c.TLS.ClientCAFile != "" {
+			lacks = "TLS, and without the certificate that --client-ca requires"
+		}
+		found = append(found, problem.New("use --https, and close the port with --http ''", "other hosts can use the client port %s without %s", c.HTTP, lacks))
+	}
+	for _, f := range []struct {
+		name  string
+		empty bool
+	}{
+		{"client-ca", c.TLS.ClientCAFile == ""},
+		{"allow-clients", len(c.Access.Clients.Allow) == 0},
+		{"allow-nodes", len(c.Access.Nodes) == 0},
+	} {
+		if f.empty && cliutil.IsMentioned(flags.Lookup(f.name)) {
+			found = append(found, problem.New("give it a value, or remove it", "--%s is empty, so it restricts nothing", f.name))
+		}
+	}
+	return append(found, misspelledSafeguards(flags)...)
+}
+
+// misspelledSafeguards returns an error for each environment variable that is no setting, but resembles one that
+// protects the node. Other unknown variables may be meant for the CLI.
+func misspelledSafeguards(flags *pflag.FlagSet) (found []error) {
+	for _, variable := range os.Environ() {
+		variable, _, _ = strings.Cut(variable, "=")
+		name, ours := strings.CutPrefix(variable, cliutil.EnvPrefix+"_")
+		name = strings.ToLower(strings.ReplaceAll(name, "_", "-"))
+		if !ours || flags.Lookup(name) != nil || name == "client-cert" || name == "client-key" {
+			continue
+		}
+		for _, safeguard := range []string{"acl", "allow-clients", "allow-nodes", "audit-log", "client-ca", "require-tls"} {
+			if !flags.Changed(safeguard) && strings.HasPrefix(name, safeguard[:2]) && cliutil.DidYouMean(name, []string{safeguard}, "", "") != "" {
+				found = append(found, problem.New("did you mean "+cliutil.EnvName(safeguard)+"?", "%s is not a setting, and has no effect", variable))
+			}
+		}
+	}
+	return found
+}
+
+// checkExposure rejects the first exposure if strict is set, and otherwise keeps all of them for the log.
+func (c *Config) checkExposure(flags *pflag.FlagSet, strict bool) error {
+	for _, err := range c.exposures(flags) {
+		if strict {
+			return fmt.Errorf("--require-tls is set, but %w", err)
+		}
+		c.Warnings = append(c.Warnings, cliutil.Explain(err))
+	}
+	// This is never fatal, because the cluster's ACL mode is not known yet.
+	if c.Role.MayVote() && reachable(c.HTTPS) && !c.ACL.Enabled && c.TLS.ClientCAFile == "" && len(c.Access.Clients.Allow) == 0 {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("unless the cluster enforces ACLs, any host that reaches %s can read and write all keys; add --acl, --client-ca or --allow-clients", c.HTTPS))
+	}
+	return nil
+}
+
+// reachable reports whether other hosts may be able to connect to a listen address.
+func reachable(address string) bool {
+	if address == "" || strings.HasPrefix(address, cliutil.UnixScheme) {
+		return false
+	}
+	host, _, _ := net.SplitHostPort(address)
+	return host != "localhost" && !net.ParseIP(host).IsLoopback()
+}

@@ -1,0 +1,161 @@
+package cliutil
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/security/pki"
+	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+)
+
+// The thief of a remote node gets the tokens that clients send to it. The CLI therefore sends a management token
+// to the first address that responds, and otherwise keeps it at the home site while a voter responds.
+
+// Home is the first node that has responded, if it has confirmed a management token, and is at the home site or
+// hears from a leader. Without such a node, a Home is nil and withholds nothing.
+type Home struct {
+	client.Meta
+	sites []command.Site
+	cfg   client.Config
+}
+
+// Remote describes a node from which the token is withheld.
+type Remote struct {
+	// Server is the node's entry in the list of members, if it has one.
+	command.Server
+	// Follows is the peer address of the node's leader, or "".
+	Follows string
+	// Promoted is set if that is not one of the voters, and the node does not have a learner's certificate.
+	Promoted bool
+	// Err is set if the node has not responded.
+	Err error
+}
+
+// FindHome returns the Home among the configured addresses, or nil. timeout is as for client.Config.DialTimeout.
+func (f *Conn) FindHome(ctx context.Context, timeout time.Duration) *Home {
+	conf, addresses, _ := f.Secure() // Open reports the errors
+	token, _ := f.Secret()
+	return findHome(ctx, client.Config{Addresses: addresses, Token: token, TLS: conf, DialTimeout: timeout})
+}
+
+func findHome(ctx context.Context, cfg client.Config) *Home {
+	if cfg.Token == "" {
+		return nil
+	}
+	h := &Home{cfg: cfg}
+	responses := make([]chan bool, len(cfg.Addresses))
+	for i, address := range cfg.Addresses {
+		responses[i] = make(chan bool, 1)
+		go func() { responses[i] <- h.glance(ctx, address).Err == nil }()
+	}
+	for i := range responses {
+		one := cfg
+		one.Addresses = cfg.Addresses[i : i+1]
+		c, _ := client.New(one) // a node has responded only at a valid address
+		if !<-responses[i] {
+			continue
+		}
+		defer c.Close()
+		token, _, err := c.Token(ctx, "self", client.Stale())
+		if err != nil {
+			continue
+		}
+		if !slices.ContainsFunc(token.Policies, func(p client.Link) bool { return p.ID == acl.ManagementPolicy }) {
+			return nil
+		}
+		h.sites, h.Meta, _ = c.Sites(ctx)
+		if h.KnownLeader || slices.ContainsFunc(h.sites, func(s command.Site) bool { return s.Home && s.Name == h.Site }) {
+			return h
+		}
+		return nil
+	}
+	return nil
+}
+
+// glance asks a node for its leader, without the token. It sets ID only if the node has a learner's or an edge's certificate.
+func (h *Home) glance(ctx context.Context, address string) (r Remote) {
+	var id atomic.Value
+	cfg := h.cfg
+	cfg.Addresses, cfg.Token = []string{address}, ""
+	cfg.TLS = onHandshake(cfg.TLS, func(name pki.Name, remote bool) error {
+		if remote {
+			id.Store(name.Node)
+		}
+		return nil
+	})
+	c, err := client.New(cfg)
+	if err == nil {
+		defer c.Close()
+		r.Follows, _, err = c.Leader(ctx)
+	}
+	if _, responded := errors.AsType[*client.Error](err); !responded {
+		r.Err = err
+	}
+	r.ID, _ = id.Load().(string)
+	return r
+}
+
+// Withholds returns nil if the node at address may get the token. The list of members and the
+// node's certificate decide that. A promoted learner gets it only if the old home site has no leader.
+func (h *Home) Withholds(ctx context.Context, address string) *Remote {
+	complete := route.Given{}.Complete // addresses with TLS already have their scheme
+	if h == nil || complete(address) == complete(h.Address) {
+		return nil
+	}
+	r := h.glance(ctx, address)
+	r.Promoted = r.ID == "" && r.Follows != ""
+	for _, site := range h.sites {
+		for _, s := range site.Servers {
+			r.Promoted = r.Promoted && !(s.Voter && s.Address == r.Follows)
+			if s.ID == r.ID || s.Name == r.ID || r.ID == "" && !site.Home && complete(s.HTTP) == complete(address) {
+				r.Server = s
+			}
+		}
+	}
+	if r.ID == "" && r.Err == nil || r.Promoted && !h.KnownLeader {
+		return nil
+	}
+	return &r
+}
+
+// onHandshake returns a copy of conf that calls check before it sends a request to a node. remote is set if the
+// node has a learner's or an edge's certificate.
+func onHandshake(conf *tls.Config, check func(name pki.Name, remote bool) error) *tls.Config {
+	if conf = conf.Clone(); conf != nil {
+		conf.VerifyConnection = func(cs tls.ConnectionState) error {
+			name, err := pki.NameOf(cs.PeerCertificates[0])
+			return check(name, err == nil && !name.Role.MayVote())
+		}
+	}
+	return conf
+}
+
+var errWithheld = errors.New("the management token is not sent to a remote site while a voter responds")
+
+// keepTokenHome returns a TLS configuration for cfg with which neither a failover nor a watch's check of the other
+// addresses takes a management token to a remote site. It costs nothing until the client goes from a voter to such a site.
+func keepTokenHome(cfg client.Config) *tls.Config {
+	if len(cfg.Addresses) == 1 {
+		return cfg.TLS
+	}
+	cfg.DialTimeout = AdviceTimeout // the handshake is waiting
+	var metVoter, lifted atomic.Bool
+	return onHandshake(cfg.TLS, func(name pki.Name, remote bool) error {
+		if !remote {
+			metVoter.Store(true)
+		} else if metVoter.Load() && !lifted.Load() {
+			h := findHome(context.Background(), cfg)
+			if lifted.Store(h == nil); h != nil && h.Site != name.Site {
+				return errWithheld
+			}
+		}
+		return nil
+	})
+}

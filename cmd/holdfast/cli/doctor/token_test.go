@@ -1,0 +1,173 @@
+package doctor_test
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/json"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/doctor"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/security/pki"
+	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/condition"
+)
+
+// twoSites describes the state of the voter n1 and the learner e1.
+type twoSites struct {
+	plain, unlisted    bool // no TLS; --http-addr lacks e1
+	noLeader, voterOff bool
+	promoted           bool
+	degraded           string // e1's reason
+	listed             []command.Condition
+}
+
+// start serves both nodes, and returns whether e1 has received a token.
+func (s twoSites) start(t *testing.T) *atomic.Bool {
+	var leaked atomic.Bool
+	var sites []command.Site
+	var addresses []string
+	authorities, _ := pki.ParseSecrets([]byte(pki.NewSecret()))
+	for _, m := range []pki.Name{{Site: "home", Role: command.RoleVoter, Node: "n1"}, {Site: "east", Role: command.RoleLearner, Node: "e1"}} {
+		home, leader := m.Node == "n1", "n1:8300"
+		if !home && s.promoted {
+			m.Role, leader = command.RoleVoter, "e1:8300"
+		}
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			token, path := r.Header.Get("X-Consul-Token"), r.URL.Path
+			leaked.CompareAndSwap(false, !home && token != "")
+			w.Header().Set("X-Holdfast-Node", m.Node)
+			w.Header().Set("X-Holdfast-Site", m.Site)
+			if !s.noLeader && !s.voterOff {
+				w.Header().Set("X-Consul-Knownleader", "true")
+			}
+			fail := func(status int, code, text string) {
+				w.Header().Set("X-Holdfast-Error", code)
+				http.Error(w, text, status)
+			}
+			body, known := map[string]any{
+				"/v1/status/leader": leader, "/v1/sites": sites, "/v1/conditions": command.Conditions{Conditions: s.listed},
+				"/v1/acl/token/self": client.Token{Policies: []client.Link{{ID: token}}},
+				"/v1/agent/self":     map[string]any{"Config": map[string]string{"NodeName": m.Node}},
+				"/v1/replica/status": command.ReplicaStatus{Running: true, Status: "level", Mode: map[bool]string{true: "leader", false: "learner"}[home]},
+			}[path]
+			switch {
+			case known:
+				_ = json.NewEncoder(w).Encode(body)
+			case path == "/readyz" && !home && s.degraded != "" && r.URL.Query().Has("strict"):
+				fail(http.StatusServiceUnavailable, "not_ready", s.degraded)
+			case path == "/readyz":
+				_, _ = w.Write([]byte("ready\n"))
+			case home && s.noLeader && strings.HasPrefix(path, "/v1/kv/"):
+				fail(http.StatusInternalServerError, "no_leader", "No cluster leader")
+			case path != "/metrics":
+				fail(http.StatusNotFound, "unknown_path", "")
+			}
+		}))
+		t.Cleanup(server.Close)
+		key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+		chain, err := authorities.Issue(key.Public(), m, []string{"127.0.0.1"}, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		address := server.Listener.Addr().String()
+		if server.TLS = (&tls.Config{Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: key}}}); !s.plain {
+			address = "https://" + address
+		}
+		if home || !s.unlisted {
+			addresses = append(addresses, address)
+		}
+		sites = append(sites, command.Site{Name: m.Site, Home: home, Leader: home, Servers: []command.Server{
+			{ID: m.Node, Name: m.Node, Address: m.Node + ":8300", HTTP: address, Voter: home, Leader: home},
+		}})
+		switch {
+		case home && s.voterOff:
+			server.Close()
+		case s.plain:
+			defer server.Start()
+		default:
+			defer server.StartTLS()
+		}
+	}
+	t.Setenv("HOLDFAST_HTTP_ADDR", strings.Join(addresses, ","))
+	if ca := filepath.Join(t.TempDir(), "ca.pem"); !s.plain {
+		_ = os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authorities.Roots()[0].Raw}), 0o600)
+		t.Setenv("HOLDFAST_CA_FILE", ca)
+	}
+	return &leaked
+}
+
+func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) {
+	const management = acl.ManagementPolicy // the stubs give each token the policy of the same ID
+	for name, c := range map[string]struct {
+		twoSites
+		line, token string
+		sent        bool
+	}{
+		"doctor":                  {twoSites{}, "doctor", management, false},
+		"an unlisted learner":     {twoSites{unlisted: true}, "doctor", management, false},
+		"no TLS":                  {twoSites{plain: true}, "doctor", management, false},
+		"no leader":               {twoSites{noLeader: true}, "doctor", management, false},
+		"two homes":               {twoSites{promoted: true}, "doctor", management, false},
+		"support bundle":          {twoSites{}, "support-bundle " + filepath.Join(t.TempDir(), "b.zip"), management, false},
+		"failover":                {twoSites{noLeader: true}, "kv get a", management, false},
+		"another token":           {twoSites{}, "doctor", "reader", true},
+		"another token, failover": {twoSites{noLeader: true}, "kv get a", "reader", true},
+		"no voter":                {twoSites{voterOff: true}, "doctor", management, true},
+		"no voter, failover":      {twoSites{voterOff: true}, "kv get a", management, true},
+		"a new home":              {twoSites{noLeader: true, promoted: true}, "doctor", management, true},
+		"a new home, failover":    {twoSites{noLeader: true, promoted: true}, "kv get a", management, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			leaked := c.start(t)
+			if r := clitest.Run(t, "", append(strings.Fields(c.line), "--token", c.token)...); leaked.Load() != c.sent {
+				t.Errorf("the learner has received the token: %v; %+v", leaked.Load(), r)
+			}
+		})
+	}
+}
+
+func TestDoctor_ReportsALearnersProblemsWithoutTheToken(t *testing.T) {
+	cutOff := []command.Condition{condition.LearnerUnreachable.At(condition.Node("e1", "east"), "")}
+	for name, c := range map[string]struct {
+		twoSites
+		want string
+	}{
+		"healthy":               {twoSites{}, ""},
+		"unknown to the leader": {twoSites{degraded: "behind"}, "warning " + condition.Degraded.Code},
+		"cut off":               {twoSites{degraded: "no leader", listed: cutOff}, "warning learner_unreachable"},
+		"two homes":             {twoSites{promoted: true, listed: cutOff}, "critical two_homes"},
+		"two homes, no TLS":     {twoSites{promoted: true, plain: true, unlisted: true, listed: cutOff}, "critical two_homes"},
+		"promoted, but stalled": {twoSites{promoted: true, degraded: "no commits", listed: cutOff}, "warning learner_unreachable"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.start(t)
+			var findings []doctor.Finding
+			_ = json.Unmarshal([]byte(clitest.Run(t, "", "doctor", "--json", "--token", acl.ManagementPolicy).Out), &findings)
+			var got []string
+			for _, f := range findings {
+				if f.Severity != command.SeverityNote {
+					got = append(got, string(f.Severity), f.Code)
+					if !strings.Contains(f.Problem, c.degraded) {
+						t.Errorf("%+v lacks the learner's own reason", f)
+					}
+				}
+			}
+			if len(findings) == 0 || strings.Join(got, " ") != c.want {
+				t.Errorf("got %+v, want %s", findings, c.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,116 @@
+package filescmd
+
+import (
+	"errors"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/feature/delivery/upload"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// NewLoadCommand returns the command "holdfast kv load".
+func NewLoadCommand() *cobra.Command {
+	var (
+		flags  planFlags
+		format string
+		number int
+	)
+	cmd := &cobra.Command{
+		Use:   "load FILE PREFIX",
+		Short: "Store a YAML, JSON or .env file as keys",
+		Long: `Store each value in FILE as a key under PREFIX, exactly as it is typed. FILE is
+"-" for standard input. Nested names are joined with slashes, and the flags of
+each key record its type, so that holdfast kv render can restore the document.
+
+Maps are merged with the existing keys, and lists are replaced. With --prune,
+all keys that are not in FILE are deleted. The changes are applied as by
+holdfast kv sync.`,
+		Example: `  holdfast kv load --prune values.yaml app/
+  holdfast kv load --dry-run --diff .env app/env/`,
+		Args: cliutil.Args(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			prefix, err := folderPrefix(args[1])
+			if err != nil {
+				return err
+			}
+			name := args[0]
+			if name == "-" {
+				name = "standard input"
+			}
+			in, err := cliutil.OpenSource(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			defer func() { _ = in.Close() }()
+			var effects command.Plan
+			source, err := readDocument(cmd, in, args[0], name, format, prefix, number, &effects)
+			if err != nil {
+				return err
+			}
+			return flags.run(cmd, *source, effects)
+		},
+	}
+	flags.add(cmd, "file")
+	cmd.Flags().StringVar(&format, "format", "", "format of FILE: yaml, json or env (default: from its name)")
+	cmd.Flags().IntVar(&number, "document", 0, "`number` of the document to load from a YAML file that has several, counted from 1")
+	return cmd
+}
+
+// readDocument returns the contents of in, which was opened from path. Messages refer to the file by name.
+func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag, prefix string, number int, effects *command.Plan) (*upload.Source, error) {
+	format, err := formatOf(formatFlag, path)
+	if err != nil {
+		return nil, err
+	}
+	if format == "" {
+		return nil, problem.New("set --format to yaml, json or env", "cannot tell the format of %s from its name", name)
+	}
+	selects := cmd.Flags().Changed("document")
+	if selects && format != document.YAML {
+		return nil, problem.New("remove the flag", "--document only applies to YAML")
+	}
+	file, err := io.ReadAll(io.LimitReader(in, origin.MaxDocument+1))
+	if err != nil {
+		return nil, problem.File(name, err)
+	}
+	if len(file) > origin.MaxDocument {
+		return nil, problem.New("split the file, or use holdfast kv import for bulk data", "%s is larger than %s", name, units.Bytes(origin.MaxDocument))
+	}
+	text, err := cliutil.WholeText(file)
+	if err != nil {
+		return nil, problem.New(cliutil.SaveAsUTF8, "%s: %w", name, err)
+	}
+	if kind := cliutil.StrayKind(path, text); kind != "" {
+		effects.Note(command.EffectExpose, "a file that looks like "+kind+" is stored", name)
+	}
+	source := &upload.Source{Name: name, Prefix: prefix, Format: format}
+	source.ReadOrigin(in.File(), file, text)
+	if selects {
+		if text, err = document.SelectYAML(text, number); err != nil {
+			return nil, err
+		}
+	}
+	source.Records, err = document.Parse(format, text, prefix)
+	if p, ok := errors.AsType[*problem.Problem](err); ok {
+		return nil, problem.New(p.Remedy, "%s: %s", name, p.Cause)
+	}
+	return source, err
+}
+
+// formatOf returns the format that --format names, or else the one that path indicates, if any.
+func formatOf(flag, path string) (document.Format, error) {
+	switch format := document.Format(flag); format {
+	case "":
+		return document.FormatOf(path), nil
+	case document.YAML, document.JSON, document.Env:
+		return format, nil
+	}
+	return "", problem.New("use yaml, json or env", "unknown --format %q", flag)
+}

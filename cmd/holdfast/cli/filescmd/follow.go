@@ -1,0 +1,409 @@
+package filescmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// followFlags are the flags of the commands that write a prefix to local files, once or continually.
+type followFlags struct {
+	conn                   cliutil.Conn
+	reads                  consistency.ReadFlags
+	hooks                  hooks.Hooks
+	watch, allowEmpty, all bool
+
+	client    *client.Client // set by run
+	installer *installer     // set by run if there are hooks
+	// source returns the origin of the listing that is being written, with the parts that only the target knows from o.
+	source func(o origin.Record) origin.Record
+}
+
+func (f *followFlags) add(cmd *cobra.Command, target string) {
+	f.conn.Add(cmd)
+	f.reads.AddMode(cmd)
+	f.reads.AddRev(cmd)
+	f.hooks.AddFileFlags(cmd, target)
+	cmd.Flags().BoolVar(&f.all, "all", false, allHelp)
+	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read, or that a mirror has not copied")
+	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
+	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX")
+	cmd.Flags().Bool("force", false, "continue without the hooks that the "+target+" was installed with, and accept all effects on local files")
+	review.AddFlags(cmd, review.Released{"force": {command.EffectMassDelete, command.EffectOverwrite, command.EffectMismatch}})
+}
+
+// followTarget is the file or directory that a command writes keys to.
+type followTarget struct {
+	// path names the file or directory. It is empty if nothing is stored.
+	path string
+	// complete makes the command fail unless the token can read all keys under the prefix.
+	complete bool
+	// directory is set if path names a directory.
+	directory bool
+	// writer writes that directory, and is nil for a file.
+	writer *keydir.Writer
+	// populated reports whether the target holds any version.
+	populated func() bool
+	// prepare, unless nil, makes the target's own checks before plan and write.
+	prepare func([]command.Record) error
+	// plan returns the effect of write without changing the target. It fails if the write would be incomplete.
+	plan func([]command.Record, client.Meta) (filePlan, error)
+	// restored is called after the writes to the given files have been undone.
+	restored func(savedFiles)
+	// write calls wrote once it has stored keys, even if it then fails, with the parts of the origin that only it knows.
+	write func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error
+	// changes returns the changes by which write could undo the write of a later revision.
+	changes func([]command.Record) []fileChange
+	// replaced returns the files that write would replace or delete.
+	replaced func([]command.Record) []replacedFile
+	// pruning, unless nil, adds the effect of the first write's deletions to a plan. It returns the action to confirm, or "".
+	pruning func([]command.Record, *command.Plan) string
+	// stopPruning makes write keep the files that have no key. It is nil if the target deletes none.
+	stopPruning func()
+	// typed is set if the target keeps the types that kv load has stored in flags.
+	typed bool
+}
+
+// fileChange is a file that would be replaced or deleted, or created if missing is set.
+type fileChange struct {
+	path    string
+	missing bool
+}
+
+// isEmptyFile reports whether path is a regular file of length zero.
+func isEmptyFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular() && info.Size() == 0
+}
+
+// errWritten ends a command without --watch after its only update.
+var errWritten = errors.New("the keys are written")
+
+// incompleteError means that some files could not be written. The target has already warned of each one.
+type incompleteError struct{ error }
+
+// follower is one run of kv pull or kv render.
+type follower struct {
+	*followFlags
+	cmd        *cobra.Command
+	target     followTarget
+	opts       []client.ReadOption
+	warnings   follow.RetryWarner
+	readOrigin func(origin.Record) origin.Record
+	reporter   *hooks.Reporter
+	prefix     string // see mergedPrefix
+	bypasses   bool   // is set if the target was installed with hooks, and this command has none
+
+	mu        sync.Mutex // is held while a listing is handled, and guards the fields below
+	layers    []*layer
+	confirmer hooks.Confirmer
+	revision  uint64          // the revision at which the layers were read
+	writtenAt uint64          // the index of the last version that was stored
+	confirmed string          // the digest of the last version that needs no further confirmation
+	noted     map[string]bool // see warnOfDroppedAttributes
+	// started is set once a version has passed the checks of access, and written once one has been stored.
+	started, written bool
+}
+
+// validate checks the flags that both commands share.
+func (f *followFlags) validate(cmd *cobra.Command, prefixes []string) error {
+	if f.watch && cmd.Flags().Changed("rev") {
+		return problem.New("remove one of them", "--watch follows the current state, and cannot be used with --rev")
+	}
+	for _, prefix := range prefixes {
+		if err := checkWholeStore(cmd, prefix); err != nil {
+			return err
+		}
+	}
+	return f.hooks.Validate(cmd)
+}
+
+// run writes the keys under the prefixes to the target, and with --watch does so again after each change.
+func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTarget) (err error) {
+	if err := f.validate(cmd, prefixes); err != nil {
+		return err
+	}
+	defer proctree.ReapOrphans()()
+	r := &follower{followFlags: f, cmd: cmd, target: target, prefix: mergedPrefix(prefixes), noted: map[string]bool{droppedTypes: target.typed || !cliutil.Strict()}}
+	for _, prefix := range prefixes {
+		r.layers = append(r.layers, &layer{prefix: prefix})
+	}
+	r.warnings.Output = cmd.ErrOrStderr()
+	f.conn.OnHealth = r.warnings.ReportKeys
+	if f.client, r.opts, err = f.reads.Open(cmd, &f.conn); err != nil {
+		return err
+	}
+	r.confirmer = hooks.Confirmer{Required: f.hooks.Any()}
+	if f.hooks.Any() {
+		err = r.openInstaller()
+	} else {
+		err = r.checkUnhooked()
+	}
+	if err != nil {
+		return err
+	}
+	if r.reports() {
+		r.reporter = r.newReporter(f.watch)
+		defer func() { r.reporter.Close() }() // checkUnhooked may close and remove it first.
+	}
+	if r.installer != nil {
+		defer r.installer.close()
+		r.installer.resume(cmd.Context(), r.reporter)
+	}
+	r.readOrigin = origin.Reader(cmd.Context(), f.client, f.conn.Authenticates(), target.path)
+	if err = r.read(cmd.Context()); err == errWritten || f.watch && cmd.Context().Err() != nil { // an interrupt is the normal way to stop
+		return nil
+	}
+	if r.installer != nil { // The installed version may be the reason why there is no node.
+		r.installer.AwaitVerdict(cmd.Context())
+	}
+	return err
+}
+
+// reports tells whether the command reports its results. A single run without hooks may be an operator's copy, which
+// says nothing about the programs of the site. So may a run with --rev, unless it replaces a version that was reported.
+func (f *follower) reports() bool {
+	if f.installer != nil {
+		return f.installer.stored.Reports
+	}
+	return f.watch && !f.bypasses && (f.target.directory || isStorable(f.target.path))
+}
+
+func (f *follower) newReporter(watching bool) *hooks.Reporter {
+	path, _ := filepath.Abs(f.target.path)
+	return hooks.NewReporter(f.cmd.Context(), f.client.Report, "kv "+f.cmd.Name()+" "+path, watching)
+}
+
+// list reads each layer once.
+func (f *follower) list(ctx context.Context) (_ version, err error) {
+	for _, l := range f.layers {
+		if l.records, l.meta, err = f.client.List(ctx, l.prefix, f.opts...); err != nil {
+			return version{}, err
+		}
+	}
+	return f.merge(), nil
+}
+
+// read passes one version to update, or with --watch all of them.
+func (f *follower) read(ctx context.Context) error {
+	if f.reads.Rev > 0 {
+		v, err := f.list(ctx)
+		if err != nil {
+			return err
+		}
+		f.installer.allowRetry(v)
+		if err = f.update(v); f.written && f.bypasses {
+			f.reportUntested(v, errors.New("--rev has installed this version without the hooks"))
+		}
+		return err
+	}
+	if !f.watch {
+		return f.follow(ctx, f.layers[0])
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var following sync.WaitGroup
+	for _, l := range f.layers {
+		following.Go(func() { cancel(f.follow(ctx, l)) })
+	}
+	following.Wait()
+	return context.Cause(ctx)
+}
+
+// follow handles the listings of one layer until an error ends the command.
+func (f *follower) follow(ctx context.Context, l *layer) error {
+	if f.watch && !f.reads.Stale {
+		if err := consistency.CatchUpUnderLock(ctx, f.client, l.prefix, f.cmd.ErrOrStderr()); err != nil {
+			return err
+		}
+	}
+	// After a power cut, this command may start before its node does.
+	waiting := follow.RetryWarner{Output: f.cmd.ErrOrStderr(), Prefix: "waiting for the cluster: "}
+	for deadline, listed := time.Now().Add(follow.StartTimeout), false; ; {
+		err := f.client.Follow(ctx, l.prefix, func(listing *client.Listing) error {
+			listed = true
+			return f.onListing(ctx, l, listing)
+		}, f.opts...)
+		if !f.watch || listed || !cliutil.IsUnavailable(err) || time.Now().After(deadline) || ctx.Err() != nil {
+			return err
+		}
+		waiting.Warn(err)
+		retry.Sleep(ctx, follow.RestartDelay)
+	}
+}
+
+// onListing makes sure that a new listing of l is current enough, and updates the target.
+func (f *follower) onListing(ctx context.Context, l *layer, listing *client.Listing) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.layers) > 1 && listing.Meta.Applied < f.revision {
+		// Another layer has overtaken this listing, unless the cluster itself was rolled back.
+		if overtaken := (hooks.Confirmer{Required: true}); overtaken.Confirm(ctx, listing.Confirm) != nil {
+			return client.ErrListAgain
+		}
+	}
+	v, err := f.readLayers(ctx, l, listing)
+	if err != nil {
+		return f.listAgain(err)
+	}
+	confirm := func(ctx context.Context) error {
+		if err := listing.Confirm(ctx); err != nil {
+			return err
+		}
+		if v, err = f.readLayers(ctx, l, listing); err == nil {
+			f.confirmed = v.digest
+		}
+		return err
+	}
+	if f.installer.allowRetry(v) {
+		f.confirmed = ""
+	}
+	// Later listings are never older than the one that was written.
+	if !f.written && !f.reads.Consistent && !f.installer.hasRejected(v) {
+		if err := f.protectNewerFiles(v, confirm); err != nil {
+			if !f.watch || ctx.Err() != nil {
+				return err
+			}
+			f.warnings.Warn(err)
+			return nil
+		}
+	}
+	if err == nil && f.needsConfirmation(v) {
+		if err := f.confirmer.Confirm(ctx, confirm); err != nil {
+			return f.listAgain(err)
+		}
+	}
+	if err != nil { // The listing was confirmed, but another layer could not be read.
+		return f.listAgain(err)
+	}
+	f.confirmed = v.digest
+	if err := f.update(v); err != nil || f.watch {
+		return err
+	}
+	return errWritten
+}
+
+// needsConfirmation reports whether v changes existing files, and may have been rolled back since it was written.
+func (f *follower) needsConfirmation(v version) bool {
+	if f.reads.Consistent || v.digest == f.confirmed || f.installer.hasRejected(v) || !f.watch && (f.installer == nil || f.reads.Stale) {
+		return false
+	}
+	return f.written || f.target.populated() && len(f.target.changes(v.records)) > 0
+}
+
+// listAgain handles a failure that may pass without a change of the keys.
+func (f *follower) listAgain(err error) error {
+	if !f.watch {
+		return err
+	}
+	if f.cmd.Context().Err() == nil {
+		f.warnings.Warn(err)
+	}
+	return client.ErrListAgain
+}
+
+// update writes v to the target if the guards allow it, and reports the result.
+//
+// Once a watch has begun, a failed write is only a warning, because the next change may correct it.
+func (f *follower) update(v version) error {
+	if err := f.checkUnhooked(); err != nil { // Another command may have added hooks since the start.
+		return err
+	}
+	partial := false
+	for _, l := range f.layers {
+		if err := f.checkAccess(l, v); err != nil {
+			return err
+		}
+		partial = partial || l.partial || l.gaps != nil
+	}
+	first := !f.started
+	f.started, v.meta.Filtered = true, v.meta.Filtered || partial
+	f.source = func(o origin.Record) origin.Record {
+		o.Cluster, o.Prefix, o.Revision, o.Partial = v.meta.ClusterID(), f.prefix, v.meta.Index, o.Partial || partial
+		o.EmptyLayers = f.emptyLayers()
+		return f.readOrigin(o)
+	}
+	f.installer.dropRolledBack(f.cmd.Context(), f.client, v)
+	if first && f.installer != nil && f.target.directory && !f.target.complete {
+		f.installer.inheritFiles(f.source(origin.Record{}))
+	}
+	err := f.checkCounts(v)
+	if err == nil && !f.written {
+		if err = f.reviewFirstWrite(v); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {
+			return f.listAgain(f.hold(v, err)) // The end of the copy may change no key.
+		}
+	}
+	outlasts := !errors.As(err, new(pruneError)) // A watch outlasts the error even at its start.
+	if f.hold(v, err) == nil {
+		outlasts, err = f.write(v)
+	}
+	switch {
+	case err == nil:
+		f.written, f.writtenAt = true, v.meta.Index
+		for _, l := range f.layers {
+			l.held = l.count()
+		}
+		f.warnings.Succeeded()
+	case !f.watch || first && !outlasts || f.cmd.Context().Err() != nil:
+		return err
+	default:
+		f.warnings.Warn(err)
+	}
+	return nil
+}
+
+// write stores v, through the hooks if there are any. The result outlasts is set if an error must not end a watch.
+func (f *follower) write(v version) (outlasts bool, err error) {
+	if f.target.prepare != nil {
+		if err := f.target.prepare(v.records); err != nil {
+			return false, f.hold(v, err)
+		}
+	}
+	write := func() error {
+		return f.target.write(v.records, v.meta, func(o origin.Record) {
+			o.Prefix = f.prefix
+			origin.Write(cliutil.DataOutput(f.cmd), cmp.Or(f.target.path, "-"), func() origin.Record { return f.source(o) })
+			warnOfDroppedAttributes(f.cmd, o, v.records, f.noted)
+		})
+	}
+	if f.installer != nil {
+		return true, f.installer.apply(f.cmd.Context(), v, write)
+	}
+	err = write()
+	if f.reporter.Set(v.indexes, err); errors.As(err, new(incompleteError)) {
+		return true, nil
+	}
+	return false, err
+}
+
+// hold reports that err, unless it is nil, keeps v from being applied. It returns err.
+func (f *follower) hold(v version, err error) error {
+	switch {
+	case err == nil || f.cmd.Context().Err() != nil:
+	case f.installer != nil:
+		f.installer.hold(f.cmd.Context(), v, err)
+	default:
+		f.reporter.Set(v.indexes, err)
+	}
+	return err
+}

@@ -1,0 +1,199 @@
+package filescmd
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// maxLayers limits the prefixes of kv render, each of which has its own blocking query and report.
+const maxLayers = 16
+
+// NewRenderCommand returns the command "holdfast kv render".
+func NewRenderCommand() *cobra.Command {
+	var (
+		flags                        followFlags
+		formatFlag, modeFlag, output string
+	)
+	cmd := &cobra.Command{
+		Use:   "render PREFIX...",
+		Short: "Print the keys under a prefix as YAML, JSON or .env",
+		Long: `Print the keys under PREFIX as one document. Keys from holdfast kv load get their
+original types back, and all other keys are strings. A file that --output names
+is replaced atomically, and only if its contents differ.
+
+Several prefixes are read at one revision, and a later one overrides an earlier
+one. Maps are merged, and lists are replaced.
+
+` + hooksHelp + "\n\n" + follow.Help + "\n\n" + newerFilesHelp,
+		Example: `  holdfast kv render app/
+  holdfast kv render --format env app/env/
+  holdfast kv render defaults/ app/
+  holdfast kv render --watch --output /etc/app/config.json app/`,
+		Args: cliutil.Args(1, maxLayers),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			prefixes, err := layerPrefixes(args)
+			if err != nil {
+				return err
+			}
+			format, err := formatOf(formatFlag, output)
+			switch {
+			case err != nil:
+				return err
+			case flags.conn.JSON && cmp.Or(format, document.JSON) != document.JSON:
+				return problem.New("remove --json", "--json cannot be used with the format %s", format)
+			case flags.conn.JSON:
+				format = document.JSON
+			}
+			if flags.watch && output == "-" {
+				return problem.New("name a file with --output", "--watch needs a file to keep current")
+			}
+			if flags.hooks.Any() && !isStorable(output) {
+				return problem.New("name a regular file with --output", "--check, --reload and --health need a file to install")
+			}
+			mode, err := parseFileMode(modeFlag)
+			if err != nil {
+				return err
+			}
+			if mode != 0 && output == "-" {
+				return problem.New("name a file with --output", "--mode does not apply to standard output")
+			}
+			return flags.run(cmd, prefixes, flags.renderTarget(cmd, cmp.Or(format, document.YAML), prefixes, output, mode))
+		},
+	}
+	flags.add(cmd, "file")
+	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
+	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
+	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
+	return cmd
+}
+
+// layerPrefixes returns the prefixes that the arguments of kv render stand for.
+func layerPrefixes(args []string) (prefixes []string, _ error) {
+	for i, arg := range args {
+		if i > 0 && !strings.HasSuffix(arg, "/") { // It may be meant as the output, as in kv pull PREFIX DIR.
+			return nil, problem.New("add a slash to a prefix, or name a file with --output", "the further prefix %q does not end with a slash", arg)
+		}
+		prefix, err := folderPrefix(arg)
+		if err != nil {
+			return nil, err
+		}
+		prefixes = append(prefixes, prefix)
+	}
+	return prefixes, nil
+}
+
+// isStorable reports whether output names a regular file or a new one, as opposed to a stream or a device.
+func isStorable(output string) bool {
+	if info, err := os.Stat(output); err == nil && !info.Mode().IsRegular() {
+		return false
+	}
+	return output != "-" && output != "" && !strings.HasPrefix(output, "/dev/std") && !strings.HasPrefix(output, "/dev/fd/")
+}
+
+// renderTarget returns the target that writes keys as one document to output.
+func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, prefixes []string, output string, mode os.FileMode) followTarget {
+	path, prefix := output, mergedPrefix(prefixes)
+	if output == "-" {
+		path = ""
+	}
+	differs := func(records []command.Record) bool {
+		if output == "-" || isEmptyFile(output) && !f.allowEmpty {
+			return false
+		}
+		text, err := document.Render(format, records, prefix)
+		current, _ := origin.CutComments(origin.RegularContents(output))
+		return err == nil && !cliutil.FileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(origin.PartialComment+"\n")), text)
+	}
+	render := func(records []command.Record, meta client.Meta) ([]byte, origin.Record, error) {
+		text, err := document.Render(format, records, prefix)
+		o := renderedOrigin(format, records, prefix)
+		if format != document.JSON && cliutil.Strict() {
+			text, o.Newest = f.source(origin.Record{Partial: meta.Filtered, Newest: origin.NewestRevision(records), Omitted: o.Omitted}).Commented(path, format, text)
+		}
+		return text, o, err
+	}
+	needsWrite := func(text []byte) bool {
+		return output == "-" || !cliutil.FileHolds(output, text) || mode != 0 && !hasMode(output, mode)
+	}
+	return followTarget{
+		path:  path,
+		typed: format != document.Env,
+		populated: func() bool {
+			_, err := os.Stat(path)
+			return !errors.Is(err, fs.ErrNotExist) && !isEmptyFile(path)
+		},
+		plan: func(records []command.Record, meta client.Meta) (filePlan, error) {
+			text, _, err := render(records, meta)
+			plan := filePlan{stage: func(staged string) error { return os.WriteFile(staged, text, cmp.Or(mode, 0o600)) }}
+			if needsWrite(text) {
+				plan.names = []string{filepath.Base(realPath(path))}
+			}
+			return plan, err
+		},
+		restored: func(savedFiles) { origin.At(path).WriteAt(path) }, // The directory has a copy of the origin.
+		write: func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
+			text, o, err := render(records, meta)
+			wasProtected := origin.At(path).Mode.Enforces()
+			if err == nil && needsWrite(text) {
+				err = cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
+					_, err := w.Write(text)
+					return err
+				})
+			}
+			if err == nil {
+				o.Digest = origin.ContentDigest(text)
+				wrote(o)
+				if cliutil.Strict() && mode == 0 && !wasProtected && origin.At(path).Mode.Enforces() {
+					cliutil.WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets")
+				}
+			}
+			return err
+		},
+		changes: func(records []command.Record) []fileChange {
+			if !differs(records) {
+				return nil
+			}
+			return []fileChange{{path: output}}
+		},
+		replaced: func(records []command.Record) []replacedFile {
+			if !differs(records) {
+				return nil
+			}
+			return []replacedFile{replacedDocument(output)}
+		},
+	}
+}
+
+// renderedOrigin describes a rendered file. A .env file omits the keys whose variables have other names,
+// because loading it does not bring those keys back.
+func renderedOrigin(format document.Format, records []command.Record, prefix string) origin.Record {
+	var o origin.Record
+	for _, r := range records {
+		if name := r.Key[len(prefix):]; format == document.Env && document.VariableName(name) != name {
+			o.Omit(name)
+		}
+	}
+	return o
+}
+
+// hasMode reports whether the file at path has the given permissions.
+func hasMode(path string, mode os.FileMode) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().Perm() == mode
+}

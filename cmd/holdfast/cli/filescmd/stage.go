@@ -1,0 +1,161 @@
+package filescmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
+)
+
+// filePlan describes the effect of a write.
+type filePlan struct {
+	// names holds the entries that may change, relative to the target or to the directory of a single file.
+	names []string
+	// all holds the entries of a directory that have keys, in order.
+	all []string
+	// owns, unless nil, reports whether a key has given the named file these contents.
+	owns func(name string, contents []byte) bool
+	// stage creates, at path, a copy of the target as it would be after the write.
+	stage func(path string) error
+}
+
+// plan implements followTarget.plan.
+func (p *puller) plan(records []command.Record, _ client.Meta) (filePlan, error) {
+	trial := p.writer.Clone()
+	trial.DryRun = true
+	r, err := trial.Write(records)
+	if err != nil {
+		return filePlan{}, err
+	}
+	names := slices.Concat(r.Created, r.Updated, r.Deleted)
+	var all []string
+	for _, record := range records {
+		entry := strings.TrimPrefix(record.Key, p.writer.Prefix)
+		name, folder := strings.CutSuffix(entry, "/")
+		if entry == "" || p.writer.Filter.Skips(name) {
+			continue
+		}
+		if all = append(all, entry); folder {
+			if _, err := os.Lstat(p.path(name)); err != nil {
+				names = append(names, name)
+			}
+		}
+	}
+	if len(names) > 0 {
+		names = append(names, ".", keydir.OriginFile)
+	}
+	stage := func(path string) error {
+		if err := copyTree(realPath(p.writer.Dir), path); err != nil {
+			return err
+		}
+		w := p.writer.Clone()
+		w.Dir, w.Protect, w.Confirm, w.Warn = path, nil, nil, nil
+		r, err := w.Write(records)
+		if err != nil {
+			return err
+		}
+		return firstFailure(r)
+	}
+	return filePlan{names: names, all: all, owns: p.writer.Holds, stage: stage}, p.shortfall(r)
+}
+
+// firstFailure returns an incompleteError if r lists a file that could not be updated.
+func firstFailure(r *keydir.Result) error {
+	if len(r.Failed) == 0 {
+		return nil
+	}
+	return incompleteError{fmt.Errorf("cannot update %s: %s", cliutil.Printable(r.Failed[0].Name), cliutil.Printable(r.Failed[0].Reason))}
+}
+
+// shortfall is like firstFailure, but also objects to a hidden key that was skipped although the user has not excluded it.
+func (p *puller) shortfall(r *keydir.Result) error {
+	withHidden := keydir.Filter{Hidden: true, Exclude: p.writer.Filter.Exclude}
+	for _, name := range r.Skipped {
+		if len(r.Failed) == 0 && !withHidden.Skips(name) && filepath.Base(name) != ".lock" { // A lock on a prefix creates that key.
+			return incompleteError{fmt.Errorf("the hidden key %s is not installed; delete it, add --hidden, or skip it with --exclude", cliutil.Printable(name))}
+		}
+	}
+	return firstFailure(r)
+}
+
+// restored implements followTarget.restored.
+func (p *puller) restored(files savedFiles) {
+	for name, file := range files {
+		p.writer.SetHolds(name, file.Contents, file.Owned)
+	}
+}
+
+// realPath returns path as an absolute path without symbolic links, as far as it exists.
+func realPath(path string) string {
+	path, _ = filepath.Abs(path)
+	if resolved, err := filepath.EvalSymlinks(path); err == nil || path == filepath.Dir(path) {
+		return resolved
+	}
+	return filepath.Join(realPath(filepath.Dir(path)), filepath.Base(path))
+}
+
+// copyTree copies the directory from, if it exists. It omits special files, and those that a hook could not read either.
+func copyTree(from, to string) error {
+	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
+		copied := filepath.Join(to, strings.TrimPrefix(path, from))
+		switch {
+		case err != nil:
+		case e.IsDir() && (e.Name() == ".git" || strings.HasPrefix(e.Name(), hooks.StatePrefix)):
+			return fs.SkipDir
+		case e.IsDir():
+			err = os.MkdirAll(copied, 0o700)
+		case e.Type() == fs.ModeSymlink:
+			err = copyLink(path, copied, from, to)
+		case e.Type().IsRegular():
+			err = copyFile(path, copied)
+		}
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+			return nil
+		}
+		return err
+	})
+}
+
+// copyLink copies a link in the tree from. It leads to the same place, or to that place's copy in the tree to.
+func copyLink(path, copied, from, to string) error {
+	target, err := os.Readlink(path)
+	if err != nil {
+		return err
+	}
+	if !filepath.IsAbs(target) {
+		target = filepath.Join(filepath.Dir(path), target)
+	}
+	if inside, err := filepath.Rel(from, filepath.Join(realPath(filepath.Dir(target)), filepath.Base(target))); err == nil && filepath.IsLocal(inside) {
+		target = filepath.Join(to, inside)
+	}
+	return os.Symlink(target, copied)
+}
+
+func copyFile(from, to string) error {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = in.Close() }()
+	info, err := in.Stat()
+	if err != nil {
+		return err
+	}
+	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm())
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return cmp.Or(err, out.Close())
+}

@@ -1,0 +1,96 @@
+package hooks
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/loop"
+)
+
+const (
+	// A rollout gives these reasons for its writes, followed by its ID.
+	rolloutReason, rollbackReason = "rollout ", "rollback of rollout "
+	// A search for rollbacks ends after maxSearched changes of a prefix, or after searchTimeout.
+	maxSearched, searchTimeout = 10_000, 5 * time.Second
+)
+
+// LayerDigest returns the element of loop.Version.Layers for the records of one prefix.
+func LayerDigest(records iter.Seq[command.Record]) string {
+	hash := sha256.New()
+	for r := range records {
+		fmt.Fprintf(hash, "%q %d %d %s", r.Key, r.Flags, len(r.Value), r.Value)
+	}
+	return fmt.Sprintf("%x", hash.Sum(nil))
+}
+
+// DropRolledBack rules out the versions with a write that a rollout has taken back by the given indexes, and reports
+// whether there were any. If it fails, the next call searches the same changes again.
+func DropRolledBack[T any](ctx context.Context, c *client.Client, y *loop.State[T], indexes loop.Indexes) (changed bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	oldest := y.Current.Index
+	for _, v := range slices.Backward(y.Earlier) {
+		oldest = cmp.Or(v.Index, oldest)
+	}
+	before := *y
+	for prefix, index := range indexes {
+		written := map[string]uint64{} // A write that is not found counts as older than all versions.
+		withdrawn := false             // whether the search has passed the rollback of the current version
+		err = cmp.Or(err, searchReasons(ctx, c, prefix, oldest, index, func(at uint64, reason string) {
+			if rest, ok := strings.CutPrefix(reason, rolloutReason); ok {
+				id, _, _ := strings.Cut(rest, ": ")
+				written[id] = cmp.Or(written[id], at)
+			} else if id, ok := strings.CutPrefix(reason, rollbackReason); ok {
+				hasWrite := func(v loop.Version[T]) bool { return written[id] <= v.Index && v.Index < at }
+				y.Earlier = slices.DeleteFunc(slices.Clone(y.Earlier), hasWrite)
+				withdrawn = withdrawn || hasWrite(y.Current)
+			}
+			if withdrawn {
+				y.Current.RolledBack, y.Current.LastResort = true, !strings.HasPrefix(reason, rollbackReason)
+			}
+		}))
+	}
+	if err != nil {
+		err = fmt.Errorf("cannot tell whether a saved version has been rolled back: %w", err)
+	}
+	return len(y.Earlier) != len(before.Earlier) || y.Current.RolledBack != before.Current.RolledBack, err
+}
+
+// EndsInRollback reports whether the last change under prefix between two revisions is known to be a rollout's rollback.
+func EndsInRollback(ctx context.Context, c *client.Client, prefix string, after, to uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	var last string
+	err := searchReasons(ctx, c, prefix, after, to, func(_ uint64, reason string) { last = reason })
+	return err == nil && strings.HasPrefix(last, rollbackReason)
+}
+
+// searchReasons visits the retained changes under prefix that follow the revision after, up to the revision to.
+// It visits none if after is zero.
+func searchReasons(ctx context.Context, c *client.Client, prefix string, after, to uint64, visit func(index uint64, reason string)) error {
+	for from := after + 1; after > 0 && from <= to; {
+		next, _, err := c.Changes(ctx, prefix, client.Span{From: from, To: to, Limit: maxSearched}, func(change client.Change) error {
+			visit(change.Index, cmp.Or(change.Author, &command.Author{}).Reason)
+			return nil
+		}, client.Stale())
+		var compacted *client.Error
+		switch {
+		case errors.Is(err, command.ErrCompacted) && errors.As(err, &compacted) && compacted.Oldest > from:
+			from = compacted.Oldest
+		case err == nil && next <= to:
+			return fmt.Errorf("the changes under %q from revision %d on were not searched", prefix, next)
+		default:
+			return err
+		}
+	}
+	return nil
+}

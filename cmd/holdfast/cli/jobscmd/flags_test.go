@@ -1,0 +1,59 @@
+package jobscmd
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+)
+
+func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
+	for args, want := range map[string]string{
+		"send a/ --to here/b --to-token x":                             "--to-token",
+		"send a/ --to http://a.invalid:1 --to-tls-server-name x":       "--to-tls-server-name",
+		"send a/ --to here/b --to-token x --to-token-file f":           "--to-token-file",
+		"send a/ --to here/b --dry-run --detach":                       "--dry-run",
+		"mirror a/ --to here/b --from-token x":                         "--from-token",
+		"mirror a/ --from here/b --to-token x":                         "--to-token",
+		"mirror a/ --to here/b --owner-ca-file f":                      "--forward",
+		"mirror a/ --to here/b --owner a.invalid:1/other/":             "--owner",
+		"mirror a/ --to here/b --owner here":                           "--owner",
+		"import --from backup.snap --from-token x":                     "--from-token",
+		"import --from here/a/ --from-prefix b/":                       "--from-prefix",
+		"import --from here/a/ --once --replace":                       "--replace",
+		"compare here/a/ here/b/ --prefix c/":                          "--prefix",
+		"compare here here/b/ --reason why":                            "--reason",
+		"compare here here/b/ --dry-run":                               "--dry-run",
+		"compare here b.snap --b-token x":                              "--b-token",
+		"compare a.snap b.snap --rate 1MiB":                            "--rate",
+		"compare a.snap b.snap --stale":                                "--stale",
+		"compare here etcd://a.invalid:1 --b-tls-server-name a.server": "--b-tls-server-name",
+	} {
+		t.Run(args, func(t *testing.T) { clitest.WithoutNode(t, strings.Fields(args)...).WantError(t, want) })
+	}
+}
+
+func TestTransferCommands_AcceptEmptyFlagsThatMeanTheDefault(t *testing.T) {
+	for _, line := range []string{
+		"send a/ --to here/b --first-rev 0 --last-rev 0 --id= --mode=",
+		"send a/ --to here/b --to-token= --to-token-file= --to-ca-file=",
+		"mirror a/ --to here/b --from-token= --owner= --owner-ca-file=",
+		"import --from here/a/ --prefix b/ --from-prefix= --once",
+		"export a/ --to here/b --to-client-cert= --to-client-key=",
+	} {
+		t.Run(line, func(t *testing.T) {
+			node := newJobStub(t, nil)
+			if r := clitest.Run(t, "", strings.Fields(line)...); r.Status != 0 || len(node.Take()) == 0 {
+				t.Errorf("%+v", r)
+			}
+		})
+	}
+}
+
+func TestRenamedPrefix_KeepsTheSlashOfAFolder(t *testing.T) {
+	for _, c := range [][3]string{{"shop/", "store", "store/"}, {"", "store", "store/"}, {"shop/", "", ""}, {"shop-", "store-", "store-"}} {
+		if got := renamedPrefix(c[0], c[1]); got != c[2] {
+			t.Errorf("%q renamed to %q is %q, want %q", c[0], c[1], got, c[2])
+		}
+	}
+}

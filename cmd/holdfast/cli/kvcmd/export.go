@@ -1,0 +1,224 @@
+package kvcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/keyfile"
+	"github.com/holdfast-db/holdfast/feature/delivery/kvexport"
+	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+func newKVExport() *cobra.Command {
+	var (
+		conn    cliutil.Conn
+		reads   consistency.ReadFlags
+		output  string
+		format  string
+		partial bool
+	)
+	cmd := &cobra.Command{
+		Use:   "export [PREFIX]",
+		Short: "Export keys as JSON",
+		Long: `Export the keys that start with PREFIX, or all keys, as of a single revision.
+The default format is a JSON array, as written by "consul kv export". --format
+ndjson writes one JSON object per line. "holdfast kv import" reads both.
+
+The --output file is created or replaced only when the export is complete. A
+device or named pipe is written directly. If the previous file has data that
+the new export lacks, the command shows that as an effect.
+
+The export fails if the token cannot read all of the keys. With --partial, it
+contains only the keys that the token can read, and is marked as partial.`,
+		Example: `  holdfast kv export app/ -o app.json
+  holdfast kv export app/ --rev 1200 --format ndjson`,
+		Args: cliutil.Args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if format != "json" && format != "ndjson" {
+				return problem.New("use json or ndjson", "unknown --format %q", format)
+			}
+			c, opts, err := reads.Open(cmd, &conn)
+			if err != nil {
+				return err
+			}
+			if partial {
+				opts = append(opts, client.Partial())
+			}
+			toFile := output != "" && output != "-"
+			if conn.JSON && !toFile {
+				return problem.New("remove --json, or specify a file with --output", "the --json summary and the export cannot both go to standard output")
+			}
+			prefix := strings.Join(args, "")
+			if err := checkEmptyPrefix(cmd, args); err != nil {
+				return err
+			}
+			if err := cliutil.CheckReplaceable(output); err != nil {
+				return err
+			}
+			incomplete, err := omitsKeys(cmd, c, reads, prefix)
+			if err != nil {
+				return err
+			}
+			incomplete = incomplete || consistency.WarnOfMirrorGaps(cmd, consistency.FindMirrorGaps(cmd.Context(), conn, c, prefix, ""), prefix)
+			mode := exportedMode(cmd, conn, c)
+			mark := markOf(cmd, c, prefix, mode)
+			p := cliutil.NewProgress(cmd.ErrOrStderr())
+			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
+				p = cliutil.NewProgress(io.Discard) // the records on the terminal show the progress
+			}
+			var (
+				seen cliutil.ProgressState
+				meta client.Meta
+			)
+			write := func(w io.Writer) error {
+				var contents kvexport.Contents
+				unwritten := mark
+				return kvexport.Write(w, format == "ndjson", cliutil.Strict(), func(each func(kvexport.Record) error) error {
+					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
+						if err := each(kvexport.Record{Pair: pair, Partial: incomplete, Mode: mode, Origin: unwritten}); err != nil {
+							return err
+						}
+						unwritten = nil
+						contents.Add(pair)
+						seen.Records++
+						seen.Bytes += uint64(len(pair.Key) + len(pair.Value))
+						p.Show(seen)
+						return nil
+					}, opts...)
+					if id := meta.ClusterID(); err == nil && mark != nil && id != "" && id != mark.Cluster {
+						err = problem.New("list the nodes of only one cluster in --http-addr", "nodes of both cluster %s and cluster %s have responded", command.ShortID(mark.Cluster), command.ShortID(id))
+					}
+					if err != nil || !cliutil.ReplacesContents(output) {
+						return err
+					}
+					p.Clear()
+					next := command.BulkSource{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete}
+					if !cmd.Flags().Changed("rev") {
+						next.Revision = max(meta.Index, meta.Applied)
+					}
+					return reviewReplacedExport(cmd, c, output, next, contents)
+				})
+			}
+			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
+			p.Clear()
+			if err != nil {
+				return err
+			}
+			reads.Report(cmd.ErrOrStderr(), meta)
+			if partial { // otherwise the node rejects an incomplete export
+				consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+			}
+			if !cmd.Flags().Changed("rev") { // only current locks can be listed
+				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
+			}
+			recordOrigin(cmd, conn, c, cmp.Or(output, "-"), origin.Record{
+				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete,
+			})
+			if seen.Records == 0 && prefix != "" {
+				cliutil.Warner(cmd)(fmt.Sprintf("found no key that begins with %q; check the prefix", prefix))
+			}
+			if !toFile {
+				return nil
+			}
+			report := importReport{Records: seen.Records, Bytes: seen.Bytes, Index: meta.Index, Seconds: p.Elapsed().Seconds()}
+			return conn.LineTo(messages, report, "exported %s (%s) at index %d to %s in %s",
+				units.Plural(seen.Records, "record"), units.Bytes(seen.Bytes), meta.Index, output, units.Span(p.Elapsed()))
+		},
+	}
+	conn.Add(cmd)
+	reads.Add(cmd)
+	reads.AddRev(cmd)
+	reads.AddHeld(cmd)
+	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
+	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
+	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
+	cmd.Flags().Bool("all", false, allKeysHelp)
+	review.AddFlags(cmd, review.Released{
+		"yes": {command.EffectMassDelete}, "force": {command.EffectMassDelete, command.EffectMismatch, command.EffectOverwrite},
+	})
+	return cmd
+}
+
+// markOf returns kvexport.Record.Origin, which is nil if any part of it cannot be read.
+func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.ACLMode) *kvexport.OriginMark {
+	if !cliutil.Strict() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
+	defer cancel()
+	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
+	mark := kvexport.OriginMark{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/")}
+	if err == nil && mode.Enforces() {
+		mark.Root, err = origin.TokenRoot(ctx, c)
+	}
+	if err != nil || mark.Cluster == "" {
+		return nil
+	}
+	return &mark
+}
+
+// exportedMode returns kvexport.Record.Mode. It is empty outside strict mode, where scripts rely on Consul's format.
+func exportedMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) command.ACLMode {
+	if !cliutil.Strict() {
+		return ""
+	}
+	mode := origin.SourceMode(cmd.Context(), c, conn.Authenticates(), "")
+	if !mode.Enforces() {
+		return ""
+	}
+	return mode
+}
+
+// omitsKeys reports whether an export of prefix succeeds only because of --partial or --held.
+func omitsKeys(cmd *cobra.Command, c *client.Client, reads consistency.ReadFlags, prefix string) (bool, error) {
+	if !reads.Held && !cliutil.AllSet(cmd, "partial") {
+		return false, nil
+	}
+	reads.Held = false
+	opts, err := reads.Options(cmd)
+	if err == nil {
+		_, err = c.Export(cmd.Context(), prefix, func(client.Pair) error { return keyfile.ErrEnough }, opts...)
+	}
+	if omits := errors.Is(err, command.ErrForbidden) || errors.Is(err, command.ErrOutsideSubset); omits || errors.Is(err, keyfile.ErrEnough) {
+		return omits, nil
+	}
+	return false, err
+}
+
+// reviewReplacedExport confirms the effects of replacing the file at path with an export of the given contents.
+func reviewReplacedExport(cmd *cobra.Command, c *client.Client, path string, next command.BulkSource, contents kvexport.Contents) error {
+	f, err := os.Open(path)
+	if err != nil {
+		_, err = review.Confirm(cmd, command.Plan{Unchecked: err.Error()}, "")
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	// A site that is cut off must be able to export, so these requests may fail.
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
+	defer cancel()
+	previous := origin.OfExport(f).Source()
+	if previous.Root != "" {
+		next.Root, _ = origin.TokenRoot(ctx, c)
+	}
+	plan := kvexport.PlanReplacement(f, *previous, next, contents)
+	if len(plan.Effects) > 0 {
+		setting, _ := c.PlanKeys(ctx, command.BulkChange{Prefix: next.Prefix})
+		plan.Enforced = setting.Enforced
+	}
+	_, err = review.Confirm(cmd, plan, "")
+	return err
+}

@@ -1,0 +1,253 @@
+package kvcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/undohint"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/keyfile"
+	"github.com/holdfast-db/holdfast/feature/delivery/kvexport"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// importReport is the JSON output of kv import and kv export.
+type importReport struct {
+	Records uint64
+	Bytes   uint64
+	Index   uint64
+	Retries int
+	Seconds float64
+}
+
+func newKVImport() *cobra.Command {
+	var (
+		conn       cliutil.Conn
+		waits      consistency.WaitFlags
+		prefix     string
+		allowEmpty bool
+		timeout    time.Duration
+		batch      cliutil.ByteSize = client.DefaultBatchBytes
+	)
+	cmd := &cobra.Command{
+		Use:   "import [FILE]",
+		Short: "Import keys from a JSON export",
+		Long: `Import keys from FILE, or from standard input if FILE is "-" or omitted. The
+input is a JSON array, as written by "holdfast kv export" or "consul kv export",
+or one JSON object per line:
+
+  {"key":"a/b","flags":0,"value":"aGVsbG8="}
+
+The value is base64, or null for an empty value. A record with no value and an
+unknown field stops the import, because the field may be a misspelling.
+
+If the leader or the connection is lost, unacknowledged records are retried
+until --timeout passes without progress. A retry leaves out a record if history
+shows that it was written, and that another client has changed its key since.
+Running the command again is a new import, which writes all records.
+
+A record that is marked as ephemeral is left out, because its key ends with a
+session.
+
+--prefix is added in front of each full key. To replace a prefix instead, use
+"holdfast copy send OLD/ --file FILE --to here/NEW/".`,
+		Example: `  holdfast kv import app.json
+  consul kv export app/ | holdfast kv import`,
+		Args: cliutil.Args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if timeout <= 0 {
+				return problem.New("use a duration such as 60s", "--timeout %v is not a positive duration", timeout)
+			}
+			if batch < 1 {
+				return problem.New("use a size such as 4MiB", "--batch must be positive, not %v", batch)
+			}
+			opts, err := waits.Options(cmd)
+			if err != nil {
+				return err
+			}
+			if prefix != "" && !strings.HasSuffix(prefix, "/") {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: --prefix does not end with a slash, so a key such as app/a becomes %q\n", prefix+"app/a")
+			}
+			path := cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-")
+			in, err := cliutil.OpenSource(cmd, path)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = in.Close() }()
+			c, err := conn.Open()
+			if err != nil {
+				return err
+			}
+			check := importCheck{cmd: cmd, c: c, prefix: prefix}
+			plan, err := check.plan(in)
+			if err != nil {
+				return err
+			}
+			ctx, err := review.Confirm(cmd, plan, "")
+			if err != nil {
+				return err
+			}
+			if isDryRun(cmd) {
+				return reportDryRun(cmd, conn, plan)
+			}
+			// Without a plan, the node checks TTLs and locks while it writes.
+			allowed := review.Allowed(cmd)
+			reviewed := !check.streams && plan.Unchecked == "" || allowed.Has(command.EffectLifetime) && allowed.Has(command.EffectBreakLock)
+			recorded := &keyfile.HeadRecorder{Reader: in}
+			counted := &countingReader{r: recorded}
+			p := cliutil.NewProgress(cmd.ErrOrStderr())
+			var last client.ImportResult
+			state := func(waiting string) cliutil.ProgressState {
+				return cliutil.ProgressState{Records: last.Records, Bytes: last.Bytes, Done: counted.n.Load(), Total: in.Size, Waiting: waiting}
+			}
+			p.Show(state(""))
+			warned := false
+			var undo undohint.Hint
+			if !conn.JSON && !check.skipped {
+				undo.Start(cmd.Context(), c, prefix)
+			}
+			done, err := c.Import(ctx, check.watch(undo.Watch(prefix, kvexport.ParsePairs(counted))), client.ImportOptions{
+				Prefix:     prefix,
+				KeepTTLs:   cliutil.MustConfirm(cmd, reviewed),
+				BatchBytes: int(batch),
+				WaitFor:    opts,
+				Patience:   timeout,
+				Progress:   func(r client.ImportResult) { last = r; p.Show(state("")) },
+				Retrying: func(err error, _ time.Duration) {
+					if errors.Is(err, command.ErrNotJournaled) && !warned {
+						warned = true
+						p.Clear()
+						cliutil.Warner(cmd)(fmt.Sprintf("retrying until --timeout has passed: %v", err))
+					}
+					p.Show(state(err.Error()))
+				},
+			})
+			p.Clear()
+			if check.skipped && done.Records > 0 {
+				cliutil.Warner(cmd)("could not check the effects of the import, because no node responded at its start")
+			}
+			printImportNotes(cmd, done.ImportNotes, reviewed && !check.skipped)
+			if _, malformed := errors.AsType[*kvexport.FormatError](err); malformed {
+				return keyfile.WrongFile(stoppedImport(err, done), path, recorded.Head, keyfile.Export)
+			}
+			if err != nil && !errors.Is(err, kvexport.ErrTruncated) { // which is an effect
+				return stoppedImport(err, done)
+			}
+			undo.Print(cmd, c, undo.Extent.Shared, done.Index)
+			if check.change.Source.Partial {
+				fmt.Fprintln(cmd.ErrOrStderr(), "note: the export is marked as partial, so its source has keys that were not imported")
+			}
+			if err := waits.Check(done.Awaited, done.Index); err != nil && done.Records > 0 {
+				return err
+			}
+			if done.Records == 0 && !allowEmpty { // The export of an empty prefix is valid, but a failed one looks the same.
+				mistake := problem.New("check the command that produced it, or add --allow-empty", "nothing was imported, because the input has no records")
+				if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake); err != nil {
+					return err
+				}
+			}
+			report := importReport{Records: done.Records - done.Ephemeral, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.Elapsed().Seconds()}
+			retries := ""
+			if done.Retries > 0 {
+				retries = ", with " + units.Plural(done.Retries, "retry")
+			}
+			return conn.Line(cmd, report, "imported %s (%s) in %s (%s/s), up to index %d%s",
+				units.Plural(report.Records, "record"), units.Bytes(done.Bytes), units.Span(p.Elapsed()),
+				units.Bytes(uint64(float64(done.Bytes)/max(report.Seconds, 0.001))), done.Index, retries)
+		},
+	}
+	conn.Add(cmd)
+	conn.AddReason(cmd)
+	waits.Add(cmd)
+	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
+	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records")
+	cmd.Flags().Bool("dry-run", false, dryRunHelp)
+	review.AddFlags(cmd, review.Released{
+		"force":         {command.EffectLifetime, command.EffectBreakLock},
+		"allow-wider":   {command.EffectExpose},
+		"allow-foreign": {command.EffectMismatch},
+	})
+	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
+	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
+	return cmd
+}
+
+// printImportNotes reports the keys that were left out and, unless they were confirmed, the changes of TTLs and locked keys.
+func printImportNotes(cmd *cobra.Command, notes command.ImportNotes, confirmed bool) {
+	if notes.Ephemeral > 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(notes.Ephemeral))
+	}
+	if notes.LostTTLs > 0 && !confirmed {
+		cliutil.Warner(cmd)(fmt.Sprintf("the import has removed TTLs, so %s will no longer expire, such as %q", units.Plural(notes.LostTTLs, "key"), notes.FirstLostTTL))
+	}
+	if notes.ChangedTTL != "" && !confirmed {
+		cliutil.Warner(cmd)(fmt.Sprintf("the import has given existing keys another TTL, which changes when they expire, such as %q", notes.ChangedTTL))
+	}
+	if notes.Unchecked && !confirmed {
+		cliutil.Warner(cmd)("the node could not read some of the keys, so the import may have changed TTLs or overwritten locked keys")
+	}
+	if notes.OverwrittenLock != "" && !confirmed {
+		cliutil.Warner(cmd)(fmt.Sprintf("the import has overwritten keys that a session holds, such as %q", notes.OverwrittenLock))
+	}
+	if notes.ExpiringLock != "" && !confirmed {
+		cliutil.Warner(cmd)(fmt.Sprintf("%q now has both a lock and a TTL, and its expiry will interrupt the lock's holder", notes.ExpiringLock))
+	}
+}
+
+// stoppedImport returns an error that says where an import stopped, which records are imported, and
+// how to continue.
+func stoppedImport(err error, done client.ImportResult) error {
+	there := "nothing was imported"
+	if done.Records > 0 {
+		there = fmt.Sprintf("imported %s before that", units.Plural(done.Records, "record"))
+	}
+	if at := new(client.ImportError); errors.As(err, &at) && at.Unsure > 0 { // sent but not acknowledged
+		there = fmt.Sprintf("%s records were imported, and up to %s more may have been", units.Count(done.Records), units.Count(at.Unsure))
+		if errors.Is(err, command.ErrNotJournaled) { // The node stops at the first such write, which may be only part of a batch.
+			more := "1 more is"
+			if at.Unsure > 1 {
+				more = fmt.Sprintf("some or all of the next %s are", units.Count(at.Unsure))
+			}
+			there = fmt.Sprintf("imported %s, and %s committed and visible to clients", units.Plural(done.Records, "record"), more)
+		}
+	}
+	return problem.New(there+"; "+remedyOf(err), "the import stopped at %w", err)
+}
+
+func remedyOf(err error) string {
+	if errors.Is(err, command.ErrKeyExists) {
+		return "correct or remove its record, or add --allow break-lock,lifetime, and import the file again"
+	}
+	if remedy := cliutil.Remedy(err); remedy != "" {
+		return remedy + ", and import the file again"
+	}
+	if _, ok := errors.AsType[*kvexport.FormatError](err); ok {
+		return "correct it, and import the file again"
+	}
+	return "import the file again"
+}
+
+// countingReader counts the bytes that are read through it.
+type countingReader struct {
+	r io.Reader
+	n atomic.Int64
+}
+
+func (c *countingReader) Read(b []byte) (int, error) {
+	n, err := c.r.Read(b)
+	c.n.Add(int64(n))
+	return n, err
+}

@@ -1,0 +1,386 @@
+// Package kvcmd implements holdfast kv and txn. The subcommands for configuration files are in package
+// filescmd.
+package kvcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// NewCommand returns the command "holdfast kv", with more subcommands from other packages.
+func NewCommand(more ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: "kv", Short: "Read and write keys"}
+	cmd.AddCommand(more...)
+	return cliutil.Group(cmd, newKVGet(), newKVPut(), newKVEdit(), newKVDelete(), newKVIncr(), newKVRenew(), newKVCopy(), newKVMove(),
+		newKVList(), newKVTree(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport())
+}
+
+func newKVGet() *cobra.Command {
+	var (
+		conn          cliutil.Conn
+		reads         consistency.ReadFlags
+		raw           bool
+		recurse, keys bool
+		separator     string
+	)
+	cmd := &cobra.Command{
+		Use:   "get KEY",
+		Short: "Print the value of a key",
+		Long: `Print the value of a key, followed by a newline. With --recurse, print
+"key:value" for every key that starts with KEY. With --keys, print only the key
+names. With --rev or --at, the keys are read from the backup if history is
+too short.`,
+		Example: `  holdfast kv get app/colour
+  holdfast kv get --recurse app/
+
+  # Read from the local replica if it is at most 5 seconds out of date
+  holdfast kv get --max-stale 5s app/colour`,
+		Args: cliutil.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if raw && (recurse || keys || conn.JSON) {
+				return problem.New("remove --raw or the other flag", "--raw prints one value, and cannot be used with --recurse, --keys or --json")
+			}
+			if separator != "" && !keys {
+				return problem.New("add --keys, or remove --separator", "--separator only applies to --keys")
+			}
+			c, opts, err := reads.Open(cmd, &conn)
+			if err != nil {
+				return err
+			}
+			if opts, err = reads.ResolveAt(cmd, c, opts); err != nil {
+				return err
+			}
+			if keys {
+				return printKeys(cmd, conn, c, reads, args[0], separator, false, opts)
+			}
+			if recurse {
+				return printRecords(cmd, conn, c, reads, args[0], opts, func(w io.Writer, records []command.Record) error {
+					for _, r := range records {
+						fmt.Fprintf(w, "%s:%s\n", r.Key, r.Value)
+					}
+					return nil
+				})
+			}
+			rec, meta, err := c.Get(cmd.Context(), args[0], opts...)
+			if errors.Is(err, command.ErrCompacted) {
+				if old, failed := getFromBackup(cmd.Context(), c, args[0], reads.Rev); failed == nil || errors.Is(failed, command.ErrKeyNotFound) {
+					rec, err = old, failed
+				} else {
+					err = cliutil.Reword(err.Error()+". "+whyNoBackup(cmd.Context(), c, failed), err)
+				}
+			}
+			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
+				return err
+			}
+			reads.Report(cmd.ErrOrStderr(), meta)
+			switch w := cliutil.DataOutput(cmd); {
+			case err != nil && reads.Rev > 0:
+				return problem.New("list its changes with holdfast kv history KEY", "%w", cliutil.Reword(fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.Rev), err))
+			case err != nil:
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(fmt.Sprintf("key %q does not exist", args[0]), err))
+			case conn.JSON:
+				return writeListing(cmd, conn, c, args[0], meta, display.EntryOf(rec))
+			case raw:
+				_, err = w.Write(rec.Value)
+				return err
+			default:
+				_, err = fmt.Fprintf(w, "%s\n", rec.Value)
+				return err
+			}
+		},
+	}
+	conn.Add(cmd)
+	reads.Add(cmd)
+	reads.AddRev(cmd)
+	reads.AddAt(cmd)
+	cmd.Flags().BoolVar(&raw, "raw", false, "print the exact bytes of the value, without a newline")
+	cmd.Flags().BoolVar(&recurse, "recurse", false, "print all keys that start with KEY, and their values")
+	cmd.Flags().BoolVar(&keys, "keys", false, "print only the names of the keys that start with KEY")
+	cmd.Flags().StringVar(&separator, "separator", "", "separator at which --keys truncates and groups names, such as /")
+	return cmd
+}
+
+func newKVList() *cobra.Command {
+	var (
+		conn      cliutil.Conn
+		reads     consistency.ReadFlags
+		long      bool
+		keys      bool
+		count     bool
+		separator string
+	)
+	cmd := &cobra.Command{
+		Use:   "list [PREFIX]",
+		Short: "List keys",
+		Long: `List the keys that start with PREFIX, or all keys, one per line in ascending
+order.`,
+		Example: `  holdfast kv list app/
+
+  # List only the top level
+  holdfast kv list --separator /`,
+		Args: cliutil.Args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if long && (keys || count || separator != "") {
+				return problem.New("remove one of them", "--long cannot be used with --keys, --count or --separator")
+			}
+			c, opts, err := reads.Open(cmd, &conn)
+			if err != nil {
+				return err
+			}
+			prefix := strings.Join(args, "")
+			if !long {
+				return printKeys(cmd, conn, c, reads, prefix, separator, count, opts)
+			}
+			return printRecords(cmd, conn, c, reads, prefix, opts, func(w io.Writer, records []command.Record) error {
+				return printRecordTable(w, records, display.TerminalWidth(cmd.OutOrStdout()))
+			})
+		},
+	}
+	conn.Add(cmd)
+	reads.Add(cmd)
+	reads.AddRev(cmd)
+	reads.AddHeld(cmd)
+	cmd.Flags().BoolVarP(&long, "long", "l", false, "print a table with flags, sizes and revisions, or full records with --json")
+	cmd.Flags().BoolVar(&keys, "keys", false, "print only key names (the default)")
+	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
+	cmd.Flags().StringVar(&separator, "separator", "", "separator at which names are truncated and grouped, such as /")
+	return cmd
+}
+
+// printRecordTable prints the table of kv list --long within width columns. See display.FitTable.
+func printRecordTable(w io.Writer, records []command.Record, width int) error {
+	rows := [][]string{{"KEY", "FLAGS", "SIZE", "CREATED", "MODIFIED", "SESSION"}}
+	expiring := slices.ContainsFunc(records, func(r command.Record) bool { return r.TTL != 0 })
+	if expiring {
+		rows[0] = append(rows[0], "TTL", "EXPIRES")
+	}
+	for _, r := range records {
+		row := []string{
+			r.Key, fmt.Sprint(r.Flags), units.Bytes(uint64(len(r.Value))),
+			fmt.Sprint(r.CreateRevision), fmt.Sprint(r.ModifyRevision), r.Session,
+		}
+		if expiring {
+			row = append(row, command.FormatTTL(r.TTL), formatExpiry(r.Expires))
+		}
+		rows = append(rows, row)
+	}
+	return display.FitTable(w, rows, 0, width)
+}
+
+func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads consistency.ReadFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
+	if count && separator == "" {
+		n, meta, err := c.Count(cmd.Context(), prefix, opts...)
+		if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
+			var keys []string
+			keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, "", reads.Rev, err)
+			n = uint64(len(keys))
+		}
+		if err != nil {
+			return err
+		}
+		reads.Report(cmd.ErrOrStderr(), meta)
+		consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
+		if n == 0 {
+			consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
+		return err
+	}
+	keys, meta, err := c.Keys(cmd.Context(), prefix, separator, opts...)
+	if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
+		keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, separator, reads.Rev, err)
+	}
+	if err != nil {
+		return err
+	}
+	reads.Report(cmd.ErrOrStderr(), meta)
+	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
+	if len(keys) == 0 {
+		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+	}
+	if count {
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), len(keys))
+		return err
+	}
+	if conn.JSON {
+		if keys == nil {
+			keys = []string{}
+		}
+		return cliutil.WriteJSON(cmd.OutOrStdout(), keys)
+	}
+	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error {
+		for _, k := range keys {
+			fmt.Fprintln(w, k)
+		}
+		return nil
+	})
+}
+
+func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads consistency.ReadFlags, prefix string, opts []client.ReadOption,
+	print func(io.Writer, []command.Record) error,
+) error {
+	records, meta, err := c.List(cmd.Context(), prefix, opts...)
+	if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
+		records, meta, err = listFromBackup(cmd.Context(), c, prefix, reads.Rev, err)
+	}
+	if err != nil {
+		return err
+	}
+	reads.Report(cmd.ErrOrStderr(), meta)
+	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
+	if len(records) == 0 {
+		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+	}
+	if conn.JSON {
+		return writeListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))
+	}
+	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error { return print(w, records) })
+}
+
+func newKVPut() *cobra.Command {
+	var (
+		conn       cliutil.Conn
+		waits      consistency.WaitFlags
+		cas, flags uint64
+		ttl        cliutil.TTLFlag
+	)
+	cmd := &cobra.Command{
+		Use:   "put KEY VALUE",
+		Short: "Set the value of a key",
+		Long: `Set the value of a key. VALUE is the value itself, @FILE to read it from a file,
+or "-" to read it from standard input. When the command succeeds, the write is
+on disk at a majority of the voters.
+
+With --ttl, the cluster deletes the key after that time, unless it is written
+again or renewed with "holdfast kv renew". A put replaces the TTL and the flags
+that the key had.`,
+		Example: `  holdfast kv put app/colour green
+  holdfast kv put app/config @config.json
+
+  # Create the key only if it does not exist
+  holdfast kv put --cas 0 app/owner team-a
+
+  # Write a key that expires
+  holdfast kv put --ttl 60s services/web-1 10.0.0.7`,
+		Args: cliutil.Args(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			opts, err := waits.Options(cmd)
+			if err != nil {
+				return err
+			}
+			value, err := valueOf(cmd, args[1])
+			if err != nil {
+				return err
+			}
+			c, err := conn.Open()
+			if err != nil {
+				return err
+			}
+			if siterules.HasSitePlaceholder(args[0]) {
+				cliutil.Warner(cmd)("{site} is stored literally in the name of a key; to reach a site, write its name instead")
+			}
+			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))
+			if cmd.Flags().Changed("cas") {
+				opts = append(opts, client.CAS(cas))
+			}
+			ok, meta, err := c.Put(cmd.Context(), args[0], value, opts...)
+			if err == nil && ok {
+				err = waits.CheckWrite(meta)
+			}
+			if err != nil {
+				return err
+			}
+			if !ok {
+				return reportMismatch(cmd, conn, c, args[0], cas, meta)
+			}
+			return reportWrite(cmd, conn, fmt.Sprintf("set %s", args[0]), meta)
+		},
+	}
+	conn.Add(cmd)
+	conn.AddReason(cmd)
+	waits.Add(cmd)
+	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
+	review.AddFlags(cmd, review.Released{"allow-wider": {command.EffectExpose}, "allow-empty": nil, "force": nil})
+	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
+	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
+	return cmd
+}
+
+// reportWrite prints the result of a successful write.
+func reportWrite(cmd *cobra.Command, conn cliutil.Conn, what string, meta client.Meta) error {
+	return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "%s at index %d", what, meta.Index)
+}
+
+// reportMismatch returns the error for a write whose --cas did not match. The response does not say
+// why, so it reads the key.
+func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key string, cas uint64, meta client.Meta) error {
+	if conn.JSON {
+		if err := cliutil.WriteJSON(cmd.OutOrStdout(), display.WriteReport{Index: meta.Index}); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
+	defer cancel()
+	why, remedy := "", "read the key again with holdfast kv get --json, and pass its ModifyIndex to --cas"
+	switch rec, _, err := c.Get(ctx, key, client.Consistent()); {
+	case errors.Is(err, command.ErrKeyNotFound) && cas != 0:
+		why, remedy = ": the key does not exist", "check its name, or create it with holdfast kv put --cas 0"
+	case err != nil || rec.ModifyRevision == cas: // the read does not explain the mismatch
+	case cas == 0:
+		why = fmt.Sprintf(": the key already exists, at revision %d", rec.ModifyRevision)
+	default:
+		why = fmt.Sprintf(": the key is at revision %d, not %d", rec.ModifyRevision, cas)
+	}
+	return problem.New(remedy, "%s was not changed, because %w%s", key, cliutil.ErrCondition, why)
+}
+
+// valueOf returns the value that an argument stands for: the argument itself, the contents of a
+// file for @FILE, or standard input for "-". Such input has an effect if it is a secret of the cluster.
+func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
+	path, isFile := strings.CutPrefix(arg, "@")
+	if !isFile && arg != "-" {
+		return []byte(arg), nil
+	}
+	value, err := cliutil.ReadInput(cmd, path)
+	if kind := cliutil.RevealingKind(path, value); kind != "" && err == nil {
+		exposed := command.Effect{Kind: command.EffectExpose, Summary: "the value looks like " + kind + ", which every reader of the key would get"}
+		_, err = review.Confirm(cmd, command.Plan{Effects: []command.Effect{exposed}}, "")
+	}
+	return value, err
+}
+
+const dryRunHelp = "show the effects without changing anything"
+
+func isDryRun(cmd *cobra.Command) bool { return cliutil.AllSet(cmd, "dry-run") }
+
+// reportDryRun prints the result of --dry-run, which is the plan with --json.
+func reportDryRun(cmd *cobra.Command, conn cliutil.Conn, plan command.Plan) error {
+	return conn.Line(cmd, plan, "dry run: found %s, and changed nothing", units.Plural(len(plan.Effects), "effect"))
+}
+
+const allKeysHelp = "allow an empty PREFIX, which selects all keys"
+
+// checkEmptyPrefix requires --all for a prefix that is given, but empty.
+func checkEmptyPrefix(cmd *cobra.Command, args []string) error {
+	if !slices.Contains(args, "") || cliutil.AllSet(cmd, "all") {
+		return nil
+	}
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
+}

@@ -1,0 +1,89 @@
+package kvcmd
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+)
+
+func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	t.Chdir(clitest.DirWith(t, map[string]string{"state.db": strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", "tls.key": "-----BEGIN EC PRIVATE KEY-----\n"}))
+	clitest.WantLine(t, "journal keygen age.key", 0, "")
+	writers := map[string]string{"snap": "snapshot save ", "export": "kv export -o ", "bundle": "support-bundle ", "yaml": "kv render app -o "}
+	for file, line := range writers {
+		clitest.WantLine(t, line+file, 0, "")
+		clitest.WantLine(t, line+file, 0, "")
+	}
+	keeps := func(line, file, text string) {
+		t.Helper()
+		before, _ := os.ReadFile(file)
+		if clitest.WantLine(t, line+file, 1, text); !clitest.FileEquals(file, before) {
+			t.Errorf("%s%s has replaced the file", line, file)
+		}
+	}
+	for own, line := range writers {
+		for _, file := range []string{"snap", "age.key", "tls.key", "state.db"} {
+			t.Setenv(cliutil.StrictVariable, map[string]string{"snap": "1"}[file]) // Other scripts may reuse a snapshot's name.
+			if file != own {
+				keeps(line, file, "name another file")
+			}
+		}
+	}
+	clitest.WantLine(t, "journal keygen -", 1, "name a file")
+}
+
+func TestOutput_IsPrivateOrWarns(t *testing.T) {
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	t.Chdir(t.TempDir())
+	defer syscall.Umask(syscall.Umask(0o022))
+	for _, c := range []struct {
+		strict, line, file string
+		mode               os.FileMode
+		warns              bool
+	}{
+		{"", "kv render app", "a", 0o644, true},
+		{"", "kv export", "a", 0o644, true},
+		{"1", "kv render app", "b", 0o600, false},
+		{"1", "kv render app --mode 0644", "b", 0o644, false},
+	} {
+		t.Setenv(cliutil.StrictVariable, c.strict)
+		r := clitest.WantLine(t, c.line+" -o "+c.file, 0, "")
+		if info, err := os.Stat(c.file); err != nil || info.Mode() != c.mode || strings.Contains(r.Err, "all users") != c.warns {
+			t.Errorf("%+v: got %v, %v and %q", c, info, err, r.Err)
+		}
+	}
+}
+
+func TestKVImport_NamesKeysThatLoseTheirTTL(t *testing.T) {
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/plain")
+	for _, key := range []string{"first", "kept", "last", "other"} {
+		clitest.Succeed(t, "kv", "put", "--ttl", "1h", "app/"+key, "1")
+	}
+	input := `{"key":"first"}{"key":"kept","ttl":"1h"}{"key":"new"}` + strings.Repeat(`{"key":"plain"}`, 200) + `{"key":"last"}`
+	clitest.Run(t, input, "kv", "import", "--prefix", "app/").WantResult(t, 0, `2 keys will no longer expire, such as "app/first"`)
+}
+
+func TestFlags_EmptyValuesThatSelectADefaultAreReported(t *testing.T) {
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	clitest.WantLine(t, "kv history app/a --since=", 0, "--since is empty")
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, line := range []string{
+		"kv history app/a --since", "kv history app/a --until", "backup set --to", "backup set --keep",
+		"kv export app/ --output", "kv import --prefix", "kv get app/a --http-addr",
+	} {
+		clitest.WantLine(t, line+"=", 1, line[strings.Index(line, "--"):]+" is empty")
+	}
+}
+
+func TestRepair_GuardsAddingATTLToAPermanentKey(t *testing.T) {
+	clitest.StartStrictWithKeys(t, "copy/a")
+	clitest.SucceedLines(t, "kv put app/a 1 --ttl 1h")
+	const repair = "send app/ --to here/copy/ --mode repair --yes"
+	clitest.WantLine(t, repair, 1, "lifetime")
+	clitest.SucceedLines(t, repair+" --force")
+}

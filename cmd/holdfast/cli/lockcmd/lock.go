@@ -1,0 +1,347 @@
+// Package lockcmd implements holdfast lock and session.
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/termsafe"
+)
+
+// lockKillAfter is how long the child command has to exit after the lock is lost, before it is
+// killed.
+const lockKillAfter = 5 * time.Second
+
+// leftoverGrace is how long processes such as a logger have to exit by themselves after the child command.
+const leftoverGrace = time.Second
+
+// NewCommand returns the command "holdfast lock".
+func NewCommand() *cobra.Command {
+	var (
+		conn  cliutil.Conn
+		opts  client.LockOptions
+		delay time.Duration
+	)
+	cmd := &cobra.Command{
+		Use:   "lock [flags] KEY -- COMMAND [ARG]...",
+		Short: "Run a command while holding a lock",
+		Long: `Acquire the lock on KEY, run COMMAND, and release the lock. The key keeps its
+value and flags. If the node is behind, COMMAND waits up to a minute for it, so
+that reads there show the previous holder's writes.
+
+If the lock is lost or holdfast receives a termination signal, COMMAND and its
+child processes get SIGTERM. Any that remain get SIGKILL 5 seconds after the
+lock is lost or COMMAND exits, or on a second signal.
+
+If COMMAND exits and leaves processes running, they continue without the lock,
+and holdfast warns. In strict mode, or if a signal has killed COMMAND, they are
+stopped in the same way before the lock is released.
+
+A job that stays suspended (Ctrl-Z) for two thirds of --ttl, or for --lock-delay
+(at least 1s), loses the lock, and COMMAND is killed before it can resume. On
+systems other than Linux, Ctrl-Z is ignored.
+
+If a node fails or is cut off, the command continues at the next address in
+--http-addr. It warns while no node can confirm the lock.
+
+COMMAND's environment has HOLDFAST_LOCK_KEY, HOLDFAST_LOCK_SESSION and
+HOLDFAST_LOCK_FENCE. The last is a fencing token, which increases with each
+holder even if the key is deleted. The protected resource can reject requests
+with a lower number than the highest that it has seen.
+
+Exit status: that of COMMAND, or 128 plus the signal number if a signal killed
+it; 3 if the lock was lost; 4 if --try finds the lock held; 2 if COMMAND
+succeeded but the cluster was unavailable for the release; 1 on other failures.`,
+		Example: `  holdfast lock locks/migrate -- ./migrate.sh
+  holdfast lock --try locks/report -- ./report.sh --daily`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
+				return problem.New("usage: "+cmd.UseLine(), "%s needs a key, --, and a command", cmd.CommandPath())
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if opts.TTL < 0 || delay < 0 {
+				return problem.New("use a duration such as 15s", "--ttl and --lock-delay must not be negative")
+			}
+			if opts.TTL == 0 { // the client would replace 0 with its default
+				return problem.New("use a duration such as 15s", "--ttl 0 is not supported, because the lock would outlive this process")
+			}
+			if cmd.Flags().Changed("lock-delay") {
+				opts.LockDelay = &delay
+			}
+			if delay < lockKillAfter {
+				if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use at least "+lockKillAfter.String(),
+					"with --lock-delay %v, the next holder of a lost lock can start before this command has been killed", delay)); err != nil {
+					return err
+				}
+			}
+			conn.OnHealth = follow.ReportLock(cmd.ErrOrStderr())
+			c, err := conn.Open()
+			if err != nil {
+				return err
+			}
+			defer trapSignals(cmd)()
+			if err := checkPermanent(cmd, c, args[0]); err != nil {
+				return cliutil.WithStatus(1, err)
+			}
+			host, _ := os.Hostname()
+			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
+			l, err := c.Lock(cmd.Context(), args[0], opts)
+			if errors.Is(err, client.ErrLockHeld) {
+				return cliutil.WithStatus(cliutil.ExitLockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s %s", args[0], whyUnavailable(cmd.Context(), c, args[0])))
+			}
+			if err != nil {
+				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
+			}
+			address, err := awaitReplica(cmd, c, l)
+			if err != nil {
+				_ = unlock(cmd, l) // otherwise the lock expires
+				return cliutil.WithStatus(1, fmt.Errorf("the command was not started: %w", err))
+			}
+			return runLocked(cmd, l, lockEnvironment(c, address), maxSuspension(opts.TTL, delay), args[1:])
+		},
+	}
+	conn.Add(cmd)
+	conn.AddReason(cmd)
+	cmd.Flags().DurationVar(&opts.TTL, "ttl", 15*time.Second, "session TTL: the minimum time that the lock stays held if this process dies")
+	cmd.Flags().DurationVar(&delay, "lock-delay", 15*time.Second, "time during which a lost lock cannot be acquired again")
+	cmd.Flags().BoolVar(&opts.Try, "try", false, "exit instead of waiting if the lock is held")
+	return cmd
+}
+
+// whyUnavailable completes the sentence "the lock on KEY ..." for a lock that was not granted.
+func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
+	const held = "is held by another session"
+	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
+	defer cancel()
+	rec, _, err := c.Get(ctx, key, client.Consistent())
+	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
+		return held
+	}
+	if rec.Session == "" {
+		if retained, _, _ := c.RetainedLocks(ctx, key, client.Consistent()); retained[key] != "" {
+			return display.Retention(retained[key])
+		}
+		return "has no holder now, but is in its lock delay, is kept for the session that held it when the key was deleted, or is passing to another session"
+	}
+	s, _, err := c.Session(ctx, rec.Session)
+	if err != nil || s.Name == "" {
+		return held
+	}
+	return fmt.Sprintf("%s (%q)", held, s.Name)
+}
+
+// trapSignals catches the signals that would otherwise terminate this process and leave the child
+// command running without the lock. The first signal cancels cmd's context, the second kills all
+// descendants, and a third has its default effect. The caller must call stop.
+func trapSignals(cmd *cobra.Command) (stop func()) {
+	proctree.Inherited() // A signal may arrive before the command is started.
+	ctx, end := context.WithCancel(cmd.Context())
+	cmd.SetContext(ctx)
+	signals, done := make(chan os.Signal, 1), make(chan struct{})
+	signal.Notify(signals, cliutil.StopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2)...)
+	go func() {
+		if awaitSecondSignal(signals, done, end) {
+			proctree.Signal(syscall.SIGKILL)
+			signal.Stop(signals)
+		}
+	}()
+	return func() {
+		signal.Stop(signals)
+		close(done)
+		end()
+	}
+}
+
+// awaitSecondSignal calls first when the first signal arrives, and returns true when a second one
+// does. It returns false when done is closed. Signals within cliutil.DuplicateSignalWindow of the first do
+// not count.
+func awaitSecondSignal(signals <-chan os.Signal, done <-chan struct{}, first func()) bool {
+	var at time.Time
+	for {
+		select {
+		case <-done:
+			return false
+		case <-signals:
+		}
+		switch {
+		case at.IsZero():
+			at = time.Now()
+			first()
+		case time.Since(at) > cliutil.DuplicateSignalWindow:
+			return true
+		}
+	}
+}
+
+// maxSuspension returns how long a command may stay suspended. After that, its lock counts as lost for lack
+// of renewals, or may have a new holder because the session was destroyed.
+func maxSuspension(ttl, lockDelay time.Duration) time.Duration {
+	return min(ttl*2/3, max(lockDelay, time.Second))
+}
+
+// handleLeftovers stops the processes that the named command has left running. It only warns outside strict
+// mode if the command was not killed, because a script may start a daemon on purpose.
+func handleLeftovers(cmd *cobra.Command, name string, killed bool) {
+	left := proctree.Descendants()
+	for end := time.Now().Add(leftoverGrace); len(left) > 0 && time.Now().Before(end); left = proctree.Descendants() {
+		time.Sleep(10 * time.Millisecond)
+	}
+	if len(left) == 0 {
+		return
+	}
+	found := fmt.Sprintf("%s has left processes running, such as pid %d", name, left[0])
+	if !killed && !cliutil.Strict() {
+		cliutil.Warner(cmd)(found + "; they continue without the lock, so make the command wait for them if they need it")
+		return
+	}
+	cliutil.Warner(cmd)(found + "; stopping them before the lock is released")
+	proctree.Stop(lockKillAfter)
+}
+
+// runLocked runs a child command while holding l, and then releases l. env has further variables for it.
+// The child is killed if it stays suspended for the given time.
+func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time.Duration, line []string) error {
+	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
+	// The child is the user's own program, and may use the terminal.
+	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
+	session := "HOLDFAST_LOCK_SESSION=" + l.Session
+	child.Env = append(os.Environ(), "HOLDFAST_LOCK_KEY="+l.Key, session, fmt.Sprint(consistency.FenceVariable+"=", l.Fence))
+	child.Env = append(child.Env, env...)
+	// Signal all descendants, not just the child. Otherwise the processes that a script started
+	// would keep running alongside the next lock holder.
+	child.Cancel = func() error { proctree.Signal(syscall.SIGTERM); return nil }
+	child.WaitDelay = lockKillAfter
+	// If this process is killed, the child must not keep running after the lock has expired.
+	child.SysProcAttr = proctree.KilledWithParent()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	proctree.Track()
+	dog := proctree.StartWatchdog(session, cmd.ErrOrStderr())
+	endLimit := proctree.LimitSuspension(suspension)
+	err := child.Start()
+	if err == nil {
+		dog.Watch(child.Process.Pid)
+		// Forward an interrupt of this process to the child command.
+		stop := context.AfterFunc(cmd.Context(), func() { proctree.Signal(syscall.SIGTERM) })
+		if err = child.Wait(); cmd.Context().Err() == nil && l.Context().Err() == nil {
+			handleLeftovers(cmd, line[0], child.ProcessState.ExitCode() < 0)
+		}
+		if !stop() || l.Context().Err() != nil {
+			proctree.Stop(lockKillAfter)
+		}
+	}
+	killed := endLimit()
+	if killed {
+		proctree.Await(0)
+	}
+	dog.Stop()
+	uerr := unlock(cmd, l)
+	var ended *exec.ExitError
+	switch {
+	case killed:
+		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("check the command's results, and run it again",
+			"%s was killed, because it was suspended for %v and the lock on %s could not be kept", line[0], suspension.Round(time.Second/10), l.Key))
+	case errors.Is(uerr, client.ErrLockLost):
+		why := strings.TrimPrefix(uerr.Error(), client.ErrLockLost.Error())
+		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("another holder may have run at the same time, so check the command's results", "the lock on %s was lost while the command was running%s", l.Key, why))
+	case errors.As(err, &ended):
+		status := ended.ExitCode()
+		if s, ok := ended.Sys().(syscall.WaitStatus); ok {
+			status = proctree.ShellStatus(s)
+		}
+		return cliutil.WithStatus(status, problem.New("see its output", "%s exited with status %d", line[0], status))
+	case errors.Is(err, os.ErrNotExist), errors.Is(err, exec.ErrNotFound):
+		return problem.New("check the name of the command", "cannot run the command: %s was not found", line[0])
+	case err != nil:
+		return problem.New("check the name of the command", "cannot run the command: %w", err)
+	case uerr != nil:
+		return fmt.Errorf("the command finished, but the lock could not be released and will expire instead: %w", uerr)
+	}
+	return nil
+}
+
+// unlock releases l, even if the command has been interrupted.
+func unlock(cmd *cobra.Command, l *client.Lock) error {
+	// Unlocking takes a read and two writes, each of which may cross a long link.
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 3*client.DefaultTimeout)
+	defer cancel()
+	return l.Unlock(bounded)
+}
+
+// replicaWait limits how long other clients wait for a lock whose holder's node is behind.
+const replicaWait = time.Minute
+
+// awaitReplica waits until c's node has applied the acquisition of l. Until then, the command's reads at
+// that node could miss the writes of the previous holder. It returns the node's address if it has caught up.
+func awaitReplica(cmd *cobra.Command, c *client.Client, l *client.Lock) (address string, err error) {
+	const hazard = "has not caught up with the lock, so reads there may miss the writes of the previous holder"
+	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
+	for began, noted := time.Now(), false; ; {
+		_, meta, err := c.Get(cmd.Context(), l.Key, client.Stale())
+		switch {
+		case cmd.Context().Err() != nil || l.Context().Err() != nil:
+			return "", errors.Join(context.Cause(cmd.Context()), context.Cause(l.Context()))
+		case err != nil && !errors.Is(err, command.ErrKeyNotFound):
+			if !cliutil.IsUnreadable(err) {
+				cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether the node has the writes of the previous holder, so read with --consistent: %v", err))
+			}
+			return "", nil
+		case max(meta.Index, meta.Applied) >= l.Fence:
+			return meta.Address, nil
+		case time.Since(began) > replicaWait:
+			return "", cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use another node, or read with --consistent", "%s %s", meta.Address, hazard))
+		case time.Since(began) > time.Second && !noted:
+			noted = true
+			fmt.Fprintf(cmd.ErrOrStderr(), "note: waiting, because %s %s\n", meta.Address, hazard)
+		}
+		backoff.Wait(cmd.Context())
+	}
+}
+
+// lockEnvironment returns the variables that make a lock's command use the keys of the same site as c, and
+// try the node at address first.
+func lockEnvironment(c *client.Client, address string) (env []string) {
+	if site := c.RootSite(); site != "" {
+		env = append(env, cliutil.EnvName("root-site")+"="+site)
+	}
+	name := cliutil.EnvName("http-addr")
+	all := strings.Split(os.Getenv(name), ",")
+	if i := slices.IndexFunc(all, func(a string) bool { return path.Base(strings.TrimSpace(a)) == path.Base(address) }); i > 0 && address != "" {
+		env = append(env, name+"="+strings.Join(slices.Concat(all[i:], all[:i]), ","))
+	}
+	return env
+}
+
+// checkPermanent objects to locking a key that has a TTL. It leaves reporting a failed request to the lock.
+func checkPermanent(cmd *cobra.Command, c *client.Client, key string) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
+	defer cancel()
+	if r, _, _ := c.Get(ctx, key, client.Consistent()); r.TTL == 0 {
+		return nil
+	}
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use separate keys for the lock and for the value that expires",
+		"%s would have both a lock and a TTL, and its expiry would interrupt the lock's holder", key))
+}

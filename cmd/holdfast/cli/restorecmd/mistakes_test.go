@@ -1,0 +1,112 @@
+package restorecmd
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
+)
+
+func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
+	dir := t.TempDir()
+	file, backup := filepath.Join(dir, "staging.snap"), filepath.Join(dir, "backup")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "new/a")
+	clitest.Succeed(t, "snapshot", "save", file)
+	clitest.Succeed(t, "backup", "set", "--to", backup)
+	clitest.Succeed(t, "kv", "put", "app/a", "2", "--reason", "deploy", "--journaled", "backup", "--wait", "1m")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	t.Setenv(cliutil.StrictVariable, "1")
+	clitest.Succeed(t, "restore", "--from", file, "--prefix", "new/", "--yes") // nothing is replaced
+	clitest.WantOnStderr(t, 1, "check the address", "journal", "recover", backup, "--yes")
+	for _, args := range [][]string{
+		{"undo", "app/", "--from", backup, "--author", "reason:deploy", "--force"},
+		{"undo", "app/", "--from", file, "--force"},
+		{"restore", "--from", backup, "--prefix", "app/"},
+		{"restore", "--from", backup},
+		{"snapshot", "restore", file},
+	} {
+		clitest.Succeed(t, "kv", "put", "app/a", "production")
+		clitest.WantOnStderr(t, 0, "mismatch", append(args, "--dry-run")...)
+		clitest.WantOnStderr(t, 1, "--allow mismatch", append(args, "--yes")...)
+		clitest.Succeed(t, "kv", "get", "app/a").WantOutput(t, "production\n")
+		clitest.Succeed(t, append(args, "--yes", "--allow-foreign")...)
+	}
+	t.Setenv(cliutil.StrictVariable, "")
+	clitest.WantOnStderr(t, 0, "mismatch", "snapshot", "restore", file)
+}
+
+func TestJournalRecover_RejectsTheSetAsideFileOfAnotherCluster(t *testing.T) {
+	l, file := clitest.NewNode(t), filepath.Join(t.TempDir(), "aside.jsonl")
+	clitest.StartNodeWithKeys(t, l)
+	clitest.Succeed(t, "kv", "put", "secret", "1")
+	if err := l.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	id, _, err := datadir.Inspect(l.Config.DataDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, err := datadir.Open(l.Config.DataDir, id, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = agent.WithReplayedState(dir, id, func(s *store.State) error {
+		_, err := s.SetAside(t.Context(), 1, file)
+		return err
+	})
+	if _ = dir.Close(); err != nil {
+		t.Fatal(err)
+	}
+	l.Start()
+	l.Request("PUT", "/v1/kv/other", "1")
+	clitest.Succeed(t, "journal", "recover", file, "--yes")
+
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
+	clitest.WantOnStderr(t, 1, "--allow mismatch", "journal", "recover", file, "--yes")
+	clitest.Succeed(t, "kv", "list").WantOutput(t, "")
+	clitest.Succeed(t, "journal", "recover", file, "--yes", "--allow-foreign")
+	clitest.Succeed(t, "kv", "list").WantOutput(t, "secret\n")
+	clitest.Succeed(t, "kv", "import", file)
+}
+
+func TestJournalRecover_RejectsAnEmptyFile(t *testing.T) {
+	clitest.NewFakeNode(t)
+	clitest.WantOnStderr(t, 1, "is empty", "journal", "recover", os.DevNull, "--yes")
+}
+
+func TestRestore_OutputKeepsAFileWithOtherData(t *testing.T) {
+	t.Chdir(t.TempDir())
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	clitest.Succeed(t, "snapshot", "save", "other.snap")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
+	clitest.Succeed(t, "snapshot", "save", "empty.snap")
+	clitest.Succeed(t, "kv", "put", "app/a", "1")
+	clitest.Succeed(t, "kv", "put", "db/a", "1")
+	clitest.Succeed(t, "snapshot", "save", "all.snap")
+	clitest.EditFile(t, "only-copy", `{"revision":7,"at":"2026-03-01T14:05:00Z","op":"put"}`)
+	clitest.WantOnStderr(t, 1, "a set-aside file", "restore", "--from", "all.snap", "-o", "only-copy")
+	clitest.EditFile(t, "reused", "age-encryption.org/v1\n") // Released scripts may encrypt their output in place.
+	clitest.WantOnStderr(t, 0, "an encrypted file", "restore", "--from", "all.snap", "-o", "reused")
+	t.Setenv(cliutil.StrictVariable, "1")
+	clitest.EditFile(t, "only-copy", "age-encryption.org/v1\n")
+	clitest.WantOnStderr(t, 1, "an encrypted file", "restore", "--from", "all.snap", "-o", "only-copy")
+	for range 2 {
+		clitest.Succeed(t, "restore", "--from", "all.snap", "--prefix", "app/", "-o", "app.snap")
+	}
+	clitest.WantOnStderr(t, 1, "snapshot of cluster", "restore", "--from", "all.snap", "-o", "other.snap")
+	clitest.WantOnStderr(t, 1, `"db/a"`, "restore", "--from", "all.snap", "--prefix", "app/", "-o", "all.snap")
+	clitest.WantOnStderr(t, 1, "mass-delete", "restore", "--from", "empty.snap", "-o", "all.snap")
+}
+
+func TestRestore_NamesTheBackupOfAForeignFile(t *testing.T) {
+	b := clitest.StartMirrorPair(t, "a")
+	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "snapshot save s.snap")
+	for _, restore := range []string{"restore --from", "snapshot restore"} {
+		clitest.WantLine(t, restore+" s.snap --yes --allow-foreign --http-addr "+b, 1, "later writes may be in the backup")
+	}
+}

@@ -1,0 +1,125 @@
+package sitescmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestSitesSet_NamesTheSitesThatAnotherPolicyKeepsFromTheChange(t *testing.T) {
+	clitest.StartBootstrapped(t)
+	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields(args)...) }
+	run("sites label shop-1 region=north")
+	run("sites label shop-2 region=south")
+	run("sites set shop-* --prefix config/")
+	run("sites set region=north --prefix config/ --prefix north/ --allow-wider")
+	t.Setenv("HOLDFAST_STRICT", "1")
+	clitest.WantParts(t, run("sites set * --no-keys"), 0, "!warning")
+	clitest.WantParts(t, run("sites set shop-* --prefix config/"), 0, "!warning")
+	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")
+	t.Setenv("HOLDFAST_STRICT", "")
+	for range 2 {
+		clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")
+	}
+	run("sites set region=north --read-only")
+	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "!warning")
+}
+
+func TestSitesLabel_ChecksTokens(t *testing.T) {
+	clitest.StartBootstrapped(t)
+	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields(args)...) }
+	run("sites label shop-1 ring=canary region=north")
+	clitest.TokenFrom(t, "acl", "token", "create", "--policy=global-management", "--site=ring=canary")
+	clitest.WantParts(t, run("sites label shop-1 region=south"), 0, "!warning")
+	for _, change := range []string{"ring=stable", "--remove ring"} {
+		clitest.WantParts(t, run("sites label shop-1 "+change), 1, "1 token", "--allow lock-out")
+	}
+	clitest.WantParts(t, run("sites label shop-1 ring=stable --allow-token-loss"), 0, "ring=stable")
+}
+
+func TestKVPut_ReportsAwaitedSitesThatDoNotHoldTheKey(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Consul-Index", "7")
+		if r.Method == http.MethodGet {
+			fmt.Fprint(w, `[{"Key":"confg/a"}]`)
+			return
+		}
+		w.Header().Set("X-Holdfast-Excluded-Sites", "shop-1")
+		fmt.Fprint(w, "true")
+	}))
+	defer node.Close()
+	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
+	for strict, fails := range map[string]bool{"": false, "1": true} {
+		t.Setenv("HOLDFAST_STRICT", strict)
+		if r := clitest.Run(t, "", "kv", "put", "confg/a", "1", "--await", "shop-*"); (r.Status != 0) != fails || !strings.Contains(r.Err, "shop-1 hold none") {
+			t.Errorf("strict %q: %+v", strict, r)
+		}
+	}
+}
+
+func TestOperatorReadmit_AcceptsSelectors(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			var asked command.ReadmissionRequest
+			if json.NewDecoder(r.Body).Decode(&asked) != nil {
+				fmt.Fprint(w, "true")
+				return
+			}
+			fmt.Fprintf(w, `{"Site":%q,"Until":"2100-01-01T00:00:00Z"}`, asked.Site)
+			return
+		}
+		fmt.Fprint(w, map[string]string{
+			"/v1/sites": `[]`, "/v1/site-labels": `{"shop-1":{"ring":"canary"}}`, "/v1/edges": `{"Edges":[{"Site":"shop-1"},{"Site":"depot"}]}`,
+			"/v1/operator/readmissions": `{"Waiting":[{"Name":"l1","Site":"shop-2"}],"Readmitted":[{"Site":"shop-1"},{"Site":"depot"}]}`,
+		}[r.URL.Path])
+	}))
+	defer node.Close()
+	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
+	run := func(args string) clitest.Result {
+		return clitest.Run(t, "", strings.Fields("operator readmit "+args)...)
+	}
+	clitest.WantParts(t, run("--site shop-*"), 0, "shop-1, shop-2 may renew", "l1", "!depot")
+	clitest.WantParts(t, run("--site ring=canary,depot"), 0, "depot, shop-1 may renew")
+	clitest.WantParts(t, run("--site shop-*,shpo-*"), 1, "shpo-*")
+	clitest.WantParts(t, run("cancel ring=canary"), 0, "of shop-1.")
+}
+
+func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
+	clitest.StartBootstrapped(t)
+	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields("sites "+args)...) }
+	run("set shop-* --prefix config/ --prefix shops/{site}/ --write-prefix shops/{site}/")
+	run("set * --no-keys")
+	for _, args := range []string{
+		"shop-9 --prefix shops/", "shop-8 --unrestricted", "shop-7 --write-prefix config/", "depot --unrestricted",
+		"*-berlin --replace --prefix shops/", "shop-* --prefix shops/", "kiosk-1 --prefix shops/", "kiosk-* --prefix shops/ --read-only",
+	} {
+		clitest.WantParts(t, run("set "+args), 1, "--allow expose")
+	}
+	clitest.WantParts(t, run("set frozen=yes --read-only"), 0, "frozen=yes holds only config/, shops/{site}/; read-only")
+	clitest.WantParts(t, run("set frozen=yes --read-only --replace --allow-wider"), 0, "frozen=yes holds all keys; read-only")
+	clitest.WantParts(t, run("set depot-* --prefix config/"), 0, "!warning")
+	clitest.WantParts(t, run("set plant-* --read-only"), 0, "edges hold no keys; read-only")
+	clitest.WantParts(t, run("set plant-1 --no-keys=false"), 1, "--allow expose")
+	clitest.WantParts(t, run("set plant-1 --no-keys=false --allow-wider"), 0, "plant-1 holds all keys; read-only")
+	run("label shop-1 a=b")
+	clitest.WantParts(t, run("label shop-22 a=b"), 0, "when such a site joins", "!did you mean")
+}
+
+func TestSitesLabel_GuardsALabelWhosePolicyWouldNotApply(t *testing.T) {
+	clitest.StartBootstrapped(t)
+	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields("sites "+args)...) }
+	run("label shop-1 region=north")
+	run("set region=north --prefix config/")
+	run("set state=frozen --prefix config/ --read-only")
+	clitest.WantParts(t, run("label shop-1 state=frozen"), 1, "state=frozen would not apply to shop-1", "region=north", "--yes")
+	clitest.WantParts(t, run("label shop-1 ring=canary"), 0, "!warning", "!frozen")
+	clitest.WantParts(t, run("label shop-1 state=frozen --yes"), 0, "would not apply")
+	run("set region=north+state=frozen --read-only")
+	clitest.WantParts(t, run("label shop-1 state=frozen"), 0, "!warning", "read-only")
+}

@@ -1,0 +1,372 @@
+package sitescmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// addAllow adds --allow to a command that changes the keys of sites.
+func addAllow(cmd *cobra.Command) {
+	review.AddFlags(cmd, review.Released{"allow-wider": {command.EffectExpose}, "allow-narrower": {command.EffectWithdraw}, "allow-empty": {command.EffectWithdraw}})
+}
+
+func newSitesSet() *cobra.Command {
+	var (
+		conn    cliutil.Conn
+		policy  command.SitePolicy
+		replace bool
+	)
+	cmd := &cobra.Command{
+		Use:   "set SITE",
+		Short: "Restrict what a remote site can change, and which keys its edges hold",
+		Long: `Set or change the policy of a remote site. SITE may be a pattern in which *
+matches any text, or a label such as region=north. The leader enforces the policy
+with or without ACLs. The home site is never restricted.
+
+The command changes only the settings whose flags you give, unless you use
+--replace. A new policy starts as a copy of the one that applied to its sites.
+
+With --prefix, the site's edges hold only the keys under those prefixes. The site
+can then change only those keys, unless --read-only or --write-prefix says
+otherwise. Such a site cannot have members. The prefixes replace the earlier ones.
+
+Only TLS between nodes proves which site a node is at. Without it, a policy
+prevents mistakes, but an intruder can claim to be at another site.
+
+One policy applies to each site: the one with its name, or else the one with the
+most labels, then the longest pattern, then the first in alphabetical order.
+A restricted site cannot change settings, tokens, jobs or members.
+
+The command reports the effect "expose" if a site would hold or could change more
+than before, and "withdraw" if edges would stop serving keys.`,
+		Example: `  holdfast sites set '*' --no-keys
+  holdfast sites set east --read-only
+  holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
+  holdfast sites set 'shop-*' --prefix config/ --prefix 'shops/{site}/'
+  holdfast sites set 'shop-*+ring=canary' --prefix config/ --prefix canary/`,
+		Args: cliutil.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if policy.HistoryAge != "" && policy.HistoryLimit() < siterules.MinHistoryAge {
+				return problem.New("use minutes or hours, such as 10m or 24h, or remove the limit with --history-age= --allow expose", "--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
+			}
+			given := cmd.Flags().Changed
+			change := &command.SitePolicyChange{
+				Site: args[0], Replace: replace, ReadOnly: pointerIf(given("read-only"), policy.ReadOnly),
+				Prefixes: pointerIf(given("prefix"), policy.Prefixes), WritePrefixes: pointerIf(given("write-prefix"), policy.WritePrefixes),
+				NoKeys: pointerIf(given("no-keys"), policy.NoKeys), Unrestricted: pointerIf(given("unrestricted"), policy.Unrestricted),
+				HistoryAge: pointerIf(given("history-age"), policy.HistoryAge),
+			}
+			policy.Site = args[0]
+			c, err := conn.Open()
+			if err != nil {
+				return err
+			}
+			if err := changeSitePolicy(cmd, &conn, c, policy.Site, change); err != nil {
+				return err
+			}
+			noteUnknownSite(cmd, c, policy.Site)
+			warnOfPrefixes(cmd, slices.Concat(policy.Prefixes, policy.WritePrefixes))
+			return printSitePolicies(cmd, &conn, c)
+		},
+	}
+	conn.Add(cmd)
+	conn.AddReason(cmd)
+	cmd.Flags().StringArrayVar(&policy.Prefixes, "prefix", nil, "key prefix that the site's edges hold; {site} stands for its name (repeatable)")
+	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "reject all writes through the site")
+	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
+	cmd.Flags().StringVar(&policy.HistoryAge, "history-age", "", "maximum age of the history that the site's edges hold, as a `duration` of at least 1m; by default they hold as much as the members")
+	cmd.Flags().BoolVar(&policy.NoKeys, "no-keys", false, "give the site's edges no keys; with the pattern *, this covers all edges that have no other policy")
+	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
+	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
+	addAllow(cmd)
+	cliutil.IgnoreFlags(cmd, "yes")
+	return cmd
+}
+
+func pointerIf[T any](given bool, value T) *T {
+	if given {
+		return &value
+	}
+	return nil
+}
+
+// checkNewPrefixes rejects the prefixes of p that misuse {site} or lack a slash. Nodes of earlier releases
+// accept most. So does this check if the stored policy has them, so that it can still be edited.
+func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
+	var kept []string
+	if old := stored.Named(p.Site); old != nil {
+		kept = slices.Concat(old.Prefixes, old.WritePrefixes)
+	}
+	for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
+		if slices.Contains(kept, prefix) {
+			continue
+		}
+		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
+			return err
+		}
+		if siterules.MatchesLongerSites(prefix) && !allowWider {
+			return problem.New(fmt.Sprintf("write %q, or give --allow expose if that is intended", prefix+"/"), overlappingPrefix, prefix)
+		}
+		if !allowWider {
+			if err := cliutil.CheckGrantedPrefix(cmd, c, prefix, "give --allow expose"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// overlappingPrefix is the format of the message about a prefix for which siterules.MatchesLongerSites is true.
+const overlappingPrefix = "the prefix %q also gives a site the keys of the sites whose names begin with its own"
+
+// warnOfPrefixes warns of the prefixes that are valid but probably mistaken.
+func warnOfPrefixes(cmd *cobra.Command, prefixes []string) {
+	for _, prefix := range prefixes {
+		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", err)
+		} else if siterules.MatchesLongerSites(prefix) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
+		}
+	}
+}
+
+// changeSitePolicy changes the named policy, or removes it if change is nil, and prints the revision
+// of the change. It starts again with a new preview if another change has outdated the last one.
+func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange) (err error) {
+	const attempts = 500 // scripts configure many sites in parallel
+	for range attempts {
+		err = trySitePolicyChange(cmd, conn, c, name, change)
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "changed" {
+			break
+		}
+	}
+	return err
+}
+
+// trySitePolicyChange makes one attempt of changeSitePolicy.
+func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange) error {
+	before, _, err := c.SitePolicies(cmd.Context())
+	if err != nil {
+		return err
+	}
+	if change != nil {
+		if err := checkNewPrefixes(cmd, c, change.Apply(nil), before, review.Allowed(cmd).Has(command.EffectExpose)); err != nil {
+			return err
+		}
+	}
+	var meta client.Meta
+	plan, err := c.PlanSitePolicy(cmd.Context(), name, change)
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && e.Reason == command.ReasonUnsupportedDryRun {
+		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change)
+	} else if err == nil {
+		meta, err = applySitePolicy(cmd, c, name, change, plan)
+	}
+	if err != nil {
+		return err
+	}
+	after := before.With(name, plan.Policy)
+	report := fmt.Sprintf("changed the site policies at revision %d", meta.Index)
+	// A policy without prefixes also changes a subset, if it overrides a pattern that has them.
+	if limitsKeys(policyOf(before, name)) || limitsKeys(policyOf(after, name)) {
+		report += fmt.Sprintf("; check that the edges have it with holdfast nodes --behind %d", meta.Index)
+	}
+	w := cmd.OutOrStdout()
+	if conn.JSON {
+		w = cmd.ErrOrStderr() // the JSON output is the list of policies
+	}
+	if plan.CopiedFrom != "" {
+		report += fmt.Sprintf("\nthe new policy %s has copied the rest from %s, and does not follow its later changes", name, plan.CopiedFrom)
+	}
+	_, err = fmt.Fprintln(w, report)
+	return err
+}
+
+// applySitePolicy makes a previewed change once its effects are accepted.
+func applySitePolicy(cmd *cobra.Command, c *client.Client, name string, change *command.SitePolicyChange, preview command.SitePolicyPlan) (meta client.Meta, err error) {
+	apply := func(ctx context.Context) (err error) {
+		meta, err = c.ChangeSitePolicy(ctx, name, change, preview)
+		return err
+	}
+	plan, err := client.DryRun(cmd.Context(), apply)
+	if err != nil {
+		return meta, err
+	}
+	if plan.Unchecked != "" { // ChangeSitePolicy overrides the refusals of an older node.
+		for _, site := range preview.Wider {
+			plan.Add(command.Effect{Kind: command.EffectExpose, Summary: site.Description, Required: preview.NeedsForce})
+		}
+		for _, site := range preview.Narrower {
+			plan.Add(command.Effect{Kind: command.EffectWithdraw, Summary: site.Description, Required: site.Empty})
+		}
+	}
+	var missed []string
+	for site, policy := range preview.Overridden {
+		missed = append(missed, fmt.Sprintf("%s (policy %s)", site, policy))
+	}
+	if slices.Sort(missed); len(missed) > 0 {
+		cliutil.Warner(cmd)("the change does not apply to " + cliutil.Some(missed, cliutil.SitesShown) + "; repeat it for each policy that takes precedence")
+	}
+	ctx, err := review.Confirm(cmd, plan, "")
+	if err == nil {
+		err = apply(ctx)
+	}
+	return meta, err
+}
+
+// noteUnknownSite says so if a policy names a site that has not joined.
+func noteUnknownSite(cmd *cobra.Command, c *client.Client, name string) {
+	if !siterules.IsSiteName(name) {
+		return
+	}
+	if sites, _, err := allSites(cmd, c); err == nil && !slices.ContainsFunc(sites, func(s listedSite) bool { return s.Name == name }) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: no site is named %s; the policy will apply when such a site joins\n", name)
+	}
+}
+
+// policyOf returns the policy that applies to a typical site among those that a selector matches, or nil.
+func policyOf(all command.SitePolicies, selector string) *command.SitePolicy {
+	return all.Select(siterules.SplitSiteSelector(selector))
+}
+
+// limitsKeys reports whether a policy, which may be nil, gives edges only some keys, or none.
+func limitsKeys(p *command.SitePolicy) bool { return !p.Subset("").Covers("") }
+
+// changeSitePolicyAtOlderNode makes a change through a node of an earlier release, which cannot preview
+// it, and replaces whole policies. It returns the new policy.
+func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before command.SitePolicies, name string, change *command.SitePolicyChange) (p *command.SitePolicy, meta client.Meta, err error) {
+	bases := before.Bases(name, nil)
+	if change != nil {
+		p = change.Apply(bases[0])
+	}
+	next := cmp.Or(p, policyOf(before.With(name, nil), name))
+	effects := command.Plan{Unchecked: "the node is too old to preview a site policy"}
+	if gain := siterules.SiteGain(name, bases[0], next); gain != "" {
+		effects.Add(command.Effect{Kind: command.EffectExpose, Summary: name + " would " + gain})
+	}
+	if !change.NamesKeys() && slices.ContainsFunc(bases, func(was *command.SitePolicy) bool { return !was.Subset(name).Includes(next.Subset(name)) }) {
+		effects.Add(command.Effect{Kind: command.EffectExpose, Summary: name + " would hold more keys", Required: true})
+	}
+	if p != nil && p.ReadOnly && len(p.WritePrefixes) > 0 {
+		cliutil.Warner(cmd)("this node is too old to keep the write prefixes of a read-only site: " + strings.Join(p.WritePrefixes, ", "))
+		p.WritePrefixes = nil
+	}
+	if _, err := review.Confirm(cmd, effects, ""); err != nil {
+		return nil, meta, err
+	}
+	if p == nil {
+		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
+	} else {
+		meta, err = c.SetSitePolicy(cmd.Context(), *p)
+	}
+	return p, meta, err
+}
+
+func newSitesUnset() *cobra.Command {
+	var conn cliutil.Conn
+	cmd := &cobra.Command{
+		Use:   "unset SITE",
+		Short: "Remove the policy of a site, pattern or label",
+		Long: `Remove the policy of a site, pattern or label. Its sites fall back to the next
+policy that selects them. A site without a policy holds and may change all keys.
+
+If a site would then hold more keys, the command asks, or needs --allow expose.`,
+		Example: "  holdfast sites unset east",
+		Args:    cliutil.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := conn.Open()
+			if err != nil {
+				return err
+			}
+			if err := changeSitePolicy(cmd, &conn, c, args[0], nil); err != nil {
+				return err
+			}
+			return printSitePolicies(cmd, &conn, c)
+		},
+	}
+	conn.Add(cmd)
+	conn.AddReason(cmd)
+	addAllow(cmd)
+	cliutil.IgnoreFlags(cmd, "yes")
+	return cmd
+}
+
+func newSitesPolicies() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "policies",
+		Short:   "List site policies and the sites that they apply to",
+		Example: `  holdfast sites policies`,
+	}
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+		return printSitePolicies(cmd, conn, c)
+	})
+}
+
+// sitesWithPolicies returns the sites of the members and of the edges. An edge knows only the policy
+// of its own site, so for an edge it returns only that site.
+func sitesWithPolicies(cmd *cobra.Command, c *client.Client) ([]listedSite, error) {
+	sites, meta, err := allSites(cmd, c)
+	if err != nil {
+		return nil, err
+	}
+	if meta.Edge {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this node is an edge, which knows only the policy of its own site")
+		own := listedSite{Site: command.Site{Name: meta.Site}}
+		if i := slices.IndexFunc(sites, func(s listedSite) bool { return s.Name == meta.Site }); i >= 0 {
+			own = sites[i]
+		}
+		return []listedSite{own}, nil
+	}
+	return sites, nil
+}
+
+// printSitePolicies prints the policies with their sites.
+func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client) error {
+	all, _, err := c.SitePolicies(cmd.Context(), client.Stale())
+	if err != nil {
+		return err
+	}
+	sites, err := sitesWithPolicies(cmd, c)
+	if err != nil {
+		return err
+	}
+	lost, _, _ := c.LostSecurity(cmd.Context(), client.Stale()) // edges and older nodes have no such list
+	every := "every site"
+	if limited := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lost.KeyLimited, lost.WriteLimited)))); len(limited) > 0 {
+		cliutil.Warner(cmd)("stricter limits from before a promotion or a disk revert still apply to " + cliutil.Some(limited, cliutil.SitesShown) + "; see holdfast doctor")
+		every = "every other site"
+	}
+	if len(all) == 0 {
+		return conn.Line(cmd, all, "no site policies: %s may write everything", every)
+	}
+	rows := [][]string{{"POLICY", "ALLOWS", "APPLIES TO"}}
+	someLimitKeys := slices.ContainsFunc(all, func(p command.SitePolicy) bool { return limitsKeys(&p) })
+	for i := range all {
+		allows := all[i].Describe("")
+		if someLimitKeys && !limitsKeys(&all[i]) && !all[i].Unrestricted {
+			allows = "holds all keys; " + allows
+		}
+		var names []string
+		for _, site := range sites {
+			if !site.Home && all.Select(site.Name, site.Labels) == &all[i] {
+				names = append(names, site.Name)
+			}
+		}
+		rows = append(rows, []string{all[i].Site, allows, cmp.Or(cliutil.Some(names, cliutil.SitesShown), "no current site")})
+	}
+	return display.WideTable(cmd, conn, all, rows, 0)
+}

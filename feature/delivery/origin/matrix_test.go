@@ -1,0 +1,138 @@
+package origin_test
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
+)
+
+// fileCommands are the columns of originMatrix. The prefix @ has the keys a, b, c and sub/a in two clusters.
+var fileCommands = [...]string{
+	"kv pull @ d", "kv pull --prune --yes @ d", "kv render @ -o f.yaml",
+	"kv sync d @", "kv sync --prune --yes d @", "kv load f.yaml @", "kv load --prune --yes f.yaml @",
+}
+
+// originMatrix has a row for each state of the files, with the steps that lead to it. A cell is the flag that the
+// command needs in strict mode, or "-" if it needs none.
+var originMatrix = []struct{ state, steps, cells string }{
+	{"current", "fetch @", "- - - - - - -"},
+	{"edited", "fetch @; edit 2", "force force force - - - -"},
+	{"edited and stored", "fetch @; edit 2; store; kv put @/b 2", "- - - force force force force"},
+	{"outdated", "fetch @; kv put @/a 2", "- - - force force force force"},
+	{"key added", "fetch @; kv put @/new 1", "- - - - force - force"},
+	{"key deleted", "fetch @; kv delete @/a", "- - - force force force force"},
+	{"key deleted, fetched again", "fetch @; kv delete @/a; fetch @", "- - - force force - -"},
+	{"rolled back", "fetch @; edit bad; store; kv put @/a 1", "- - - force force force force"},
+	{"rolled back and corrected", "fetch @; edit bad; store; kv put @/a 1; edit good", "force force force - - - -"},
+	{"other prefix", "kv cp --recurse @/ @x/; kv put @x/a 2; fetch @x", "force force force - - - -"},
+	{"other prefix, stored before", "kv cp --recurse @/ @x/; fetch @x; store; kv put @x/a 2; fetch @x", "force force force - - - -"},
+	{"left by other prefix", "kv put @x/only 1; kv pull @x d; fetch @", "- force - - - - -"},
+	{"shared with other prefix", "fetch @; kv put @x/only 1; kv pull @x d; kv put @/a 2", "- force - - - force force"},
+	{"nested other prefix", "fetch @; kv put @x/a 1; kv pull @x d/x", "- force - - - - -"},
+	{"nested same prefix", "fetch @; kv pull @/sub d/sub; kv put @/sub/a 2", "- - - force force force force"},
+	{"other cluster", "fetch @ OTHER; kv put @/a 2", "force force force allow-foreign allow-foreign allow-foreign allow-foreign"},
+	{"other cluster, copied", "fetch @ OTHER; copy; kv put @/a 2", "- - force allow-foreign allow-foreign allow-foreign allow-foreign"},
+	{"copied", "fetch @; copy; kv put @/a 2", "- - - force force force force"},
+}
+
+// prepareFiles runs the steps of a row of originMatrix for a command, in a new working directory.
+func prepareFiles(t *testing.T, steps, command, prefix, other string) {
+	t.Chdir(t.TempDir())
+	const document = "a: %q\nb: \"1\"\nc: \"1\"\nsub: {a: \"1\"}\n"
+	clitest.EditFile(t, "seed.yaml", fmt.Sprintf(document, "1"))
+	steps = strings.NewReplacer("@", prefix, "OTHER", "--http-addr "+other).Replace("kv load seed.yaml @; kv load seed.yaml @ OTHER; " + steps)
+	for step := range strings.SplitSeq(steps, "; ") {
+		switch verb, rest, _ := strings.Cut(step, " "); {
+		case verb == "fetch":
+			clitest.SucceedLines(t, "kv pull "+rest+" d", "kv render -o f.yaml "+rest)
+		case verb == "edit":
+			clitest.SaveByRename(t, "d/a", rest)
+			clitest.SaveByRename(t, "f.yaml", regexp.MustCompile(`(?m)^a: .*`).ReplaceAllString(string(clitest.ContentsOf("f.yaml")), fmt.Sprintf("a: %q", rest)))
+		case verb == "store" && strings.Contains(command, "f.yaml"):
+			clitest.SucceedLines(t, "kv load f.yaml "+prefix)
+		case verb == "store":
+			clitest.SucceedLines(t, "kv sync d "+prefix)
+		case verb == "copy":
+			dir := t.TempDir()
+			if err := os.CopyFS(dir, os.DirFS(".")); err != nil {
+				t.Fatal(err)
+			}
+			t.Chdir(dir)
+		default:
+			clitest.SucceedLines(t, step)
+		}
+	}
+}
+
+func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
+	long.Skip(t)
+	clitest.StartStrictWithKeys(t, "k")
+	other := os.Getenv("HOLDFAST_HTTP_ADDR")
+	clitest.StartStrictWithKeys(t, "k")
+	for i, row := range originMatrix {
+		for j, command := range fileCommands {
+			flag, prefix := strings.Fields(row.cells)[j], fmt.Sprintf("p%d-%d", i, j)
+			t.Run(row.state+"/"+command, func(t *testing.T) {
+				prepareFiles(t, row.steps, command, prefix, other)
+				line := strings.ReplaceAll(command, "@", prefix)
+				if flag != "-" {
+					clitest.SucceedLines(t, strings.Replace(line+" --dry-run", "-o f.yaml --dry-run", "", 1))
+					clitest.WantLine(t, line, 1, "--allow ")
+					line += " --" + flag
+				}
+				clitest.SucceedLines(t, line)
+			})
+			if flag == "-" || j > 2 {
+				continue
+			}
+			t.Run(row.state+"/"+command+" --watch", func(t *testing.T) {
+				prefix += "w"
+				prepareFiles(t, row.steps, command, prefix, other)
+				exists := func() bool {
+					return clitest.FileEquals("d/only", []byte("1")) || clitest.FileEquals("d/x/a", []byte("1"))
+				}
+				existed := exists()
+				clitest.StartProcess(t, strings.Fields(strings.ReplaceAll(command, "@", prefix)+" --watch")...).Await("warning")
+				clitest.SucceedLines(t, "kv put "+prefix+"/c followed")
+				clitest.Eventually(t, "the watch writes", func() bool {
+					return strings.Contains(string(cliutil.FileHead("d/c"))+string(cliutil.FileHead("f.yaml")), "followed")
+				})
+				if existed != exists() {
+					t.Error("the watch has deleted the file of another prefix")
+				}
+			})
+		}
+	}
+}
+
+func TestOrigin_ProtectsSecretsInPipesAndPublicFiles(t *testing.T) {
+	clitest.StartStrictWithKeys(t, "k")
+	open := "--http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
+	clitest.StartStrictWithACLs(t, "app/A")
+	for _, format := range []string{"--format=yaml", "--format=env"} {
+		text := clitest.SucceedLines(t, "kv render app/ "+format)
+		clitest.Run(t, text, "kv", "load", format, "-", "app/", open).WantResult(t, 1, "expose")
+		clitest.Run(t, text, "kv", "load", format, "-", "app/").WantResult(t, 0, "no changes")
+	}
+	clitest.RedirectLine(t, "kv list app/", "A")
+	clitest.SucceedLines(t, "kv put app/A secret")
+	clitest.WantLine(t, "kv pull app/ . --force", 0, "all users")
+	clitest.WantNoWarning(t, "kv put app/A rotated", "kv pull app/ .")
+}
+
+func TestKVFiles_ReportSessionsTypesAndLeftovers(t *testing.T) {
+	clitest.StartStrictWithKeys(t, "app/a")
+	clitest.AcquireKeyAt(t, os.Getenv("HOLDFAST_HTTP_ADDR"), clitest.SucceedLines(t, "session create --behavior delete"), "app/held", "1")
+	clitest.WantLine(t, "kv render app/", 0, "session")
+	clitest.WantLine(t, "kv pull app/ d", 0, "session")
+	clitest.SucceedLines(t, "kv delete app/a", "kv put --flags 72700001 app/n 1")
+	clitest.WantLine(t, "kv pull app/ d", 0, "--prune would delete: a")
+	clitest.WantLine(t, "kv pull app/ e", 0, "types of app/n")
+	clitest.WantLine(t, "kv render app/ -o f.env", 0, "types of app/n")
+}

@@ -1,0 +1,115 @@
+package upload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
+	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// Options control NewPlan.
+type Options struct {
+	// Prune deletes the keys that the source lacks.
+	Prune bool
+	// AllowEmpty lets a source without values, or an empty entry of a document, erase keys.
+	AllowEmpty bool
+	// AllowOtherRoot makes the exposure of files from another root prefix a warning.
+	AllowOtherRoot bool
+}
+
+// Plan holds the changes that store a Source.
+type Plan struct {
+	*keysync.Plan
+	client           *client.Client
+	source           Source
+	prune, otherRoot bool
+	stored           []command.Record
+	parts            []*part // the first one covers the whole prefix
+}
+
+// NewPlan compares a source with the keys that c has listed under its prefix, in the cluster with the given ID.
+func NewPlan(ctx context.Context, c *client.Client, source Source, cluster string, listed []command.Record, o Options) (_ *Plan, err error) {
+	p := &Plan{client: c, source: source, prune: o.Prune, otherRoot: o.AllowOtherRoot, stored: slices.DeleteFunc(slices.Clone(listed), source.ignores)}
+	rules := keysync.Options{KeepFlags: !source.IsDocument(), Delete: func(string) bool { return o.Prune }}
+	if source.IsDocument() {
+		rules.Conflicts = document.Superseded(source.Records, p.stored, source.Prefix)
+	}
+	if p.Plan, err = keysync.NewPlan(source.Records, p.stored, rules); err != nil {
+		return nil, err
+	}
+	p.parts = splitByOrigin(source, cluster, source.Prefix, p.Plan)
+	for _, part := range p.parts {
+		if part.Root != "" {
+			if part.root, err = origin.TokenRoot(ctx, c); err != nil && !errors.Is(err, command.ErrForbidden) {
+				return nil, err
+			}
+		}
+	}
+	return p, p.checkErasure(o.AllowEmpty)
+}
+
+// checkErasure rejects a source that erases keys without having values to put in their place.
+func (p *Plan) checkErasure(allowEmpty bool) error {
+	s := p.source
+	merges, hasValues := s.IsDocument() && !p.prune, slices.ContainsFunc(s.Records, document.HasValue)
+	if merges && hasValues && document.ReplacesAll(s.Records, p.stored, s.Prefix) {
+		return problem.New("check the file and the prefix, or add --prune", "nothing was changed, because %s would replace all keys under %q: one is a list, and the other a map", s.Name, cmp.Or(s.Prefix, "/"))
+	}
+	if allowEmpty {
+		return nil
+	}
+	if merges {
+		if emptied := document.Emptied(s.Records, p.stored, s.Prefix); len(emptied) > 0 {
+			return problem.New("remove the entry to keep those keys, or add --allow-empty to delete them", "nothing was changed, because an empty entry in %s would delete the keys under %q", s.Name, cmp.Or(emptied[0], "/"))
+		}
+	}
+	onlyValue := len(s.Records) == 1 && (!s.IsDocument() || len(p.stored) == 1) // such as a block list
+	for _, c := range p.Changes {
+		if !hasValues && document.HasValue(c.Old) && (c.Action == keysync.Update && !onlyValue || c.Action == keysync.Delete && p.prune) {
+			return problem.New("check its contents, or add --allow-empty", "nothing was changed, because %s has only empty values, and would erase %q", s.Name, c.Key)
+		}
+	}
+	return nil
+}
+
+// Validate checks the new values against the cluster's schemas, like [client.Client.ValidateValues].
+func (p *Plan) Validate(ctx context.Context) error {
+	return p.client.ValidateValues(ctx, p.source.Prefix, func(yield func(string, []byte) bool) {
+		for _, change := range p.Changes {
+			if change.Action != keysync.Delete && !yield(strings.TrimPrefix(change.Key, p.source.Prefix), change.New.Value) {
+				return
+			}
+		}
+	})
+}
+
+// Apply is like [keysync.Plan.Apply], and also updates the origin of the files.
+func (p *Plan) Apply(ctx context.Context, last ...client.WriteOption) (applied int, meta client.Meta, err error) {
+	applied, meta, err = p.Plan.Apply(ctx, p.client, last...)
+	for _, o := range p.parts {
+		if o.Revision != 0 && o.returns() {
+			o.advance(ctx, p.client, p.source, err == nil, p.prune && err == nil)
+		}
+	}
+	return applied, meta, err
+}
+
+// Await waits as opts demand for the state of a plan without changes. An upload may be repeated because the sites or
+// journals did not confirm the first time, and a transaction that only reads waits for the state that it has read.
+func (p *Plan) Await(ctx context.Context, opts ...client.WriteOption) (client.Meta, error) {
+	key := p.source.Prefix
+	if len(p.Unchanged) > 0 {
+		key = p.Unchanged[0].Key
+	}
+	_, meta, err := p.client.Txn(ctx, []client.TxnOp{{Verb: command.VerbGetOrEmpty, Key: key}}, opts...)
+	meta.Index = max(meta.Index, meta.Applied)
+	return meta, err
+}

@@ -1,0 +1,52 @@
+package tlsnet
+
+import (
+	"crypto/x509"
+	"errors"
+
+	"github.com/holdfast-db/holdfast/feature/security/pki"
+)
+
+// track identifies the peer of a connection after its handshake, and registers the connection for Recheck.
+func (n *Network) track(c *Conn) error {
+	c.out.established.Store(true)
+	chain := c.tls.ConnectionState().PeerCertificates
+	name, err := pki.NameOf(chain[0])
+	if err != nil {
+		_ = c.Close()
+		return err
+	}
+	c.net, c.credential, c.enrollment = n, name.Credential(), pki.EnrollmentOf(chain[0])
+	c.peer = pki.Peer{Chain: chain, Usage: x509.ExtKeyUsageAny}
+	n.open.Store(c, true)
+	return nil
+}
+
+// Recheck closes each connection whose peer's certificate has expired, was revoked, is from a CA
+// that is no longer trusted, or belongs to a node that was locked out. If this node's own
+// certificate has expired, Recheck closes all connections, because peers that run an earlier
+// version would leave them open. Calls must not overlap.
+func (n *Network) Recheck() {
+	own, now := n.cfg.Keeper.Current(), n.cfg.Keeper.Now()
+	n.open.Range(func(key, _ any) bool {
+		c := key.(*Conn)
+		err := c.peer.Check(own.Trust, now)
+		if err == nil && now.After(own.Expires()) {
+			err = errors.New("this node's certificate has expired")
+		}
+		if err == nil {
+			err = n.cfg.Admission.CheckNode(c.credential, c.enrollment)
+			// Keep a rejected peer's connection open until the next call, so that the peer can
+			// receive the reason.
+			if rejectedBefore := c.rejected; err != nil && !rejectedBefore {
+				c.rejected = true
+				return true
+			}
+		}
+		if c.rejected = false; err != nil {
+			n.cfg.Log.Warn("closing a peer connection", "peer", c.credential.Node, "address", c.RemoteAddr(), "reason", err)
+			_ = c.Close()
+		}
+		return true
+	})
+}
