@@ -1,0 +1,17 @@
+version: 2
+updates:
+  - package-ecosystem: gomod
+    directories: [/, /cluster-tests/page, /cluster-tests/peers/clients]
+    schedule:
+      interval: weekly
+    ignore:
+      - dependency-name: github.com/hashicorp/raft # the node relies on the behaviour of v1.7.3
+    groups:
+      libraries:
+        patterns: ["*"]
+        # Holdfast reads the private file formats of these; see CONTRIBUTING.md.
+        exclude-patterns: [go.etcd.io/bbolt, github.com/hashicorp/raft-*]
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: weekly
