@@ -11,6 +11,7 @@ SOURCE_VERSION := $(shell sed -n 's/^var version = "\(.*\)"/\1/p' cmd/holdfast/m
 VERSION     ?= $(SOURCE_VERSION)
 COMMIT      ?= $(shell git rev-parse HEAD 2>/dev/null)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 # All go commands get the same settings, so that builds, tests and tools share compiled packages. nomsgpack
 # leaves out gin's MessagePack codec, which Holdfast does not use, and cgo is off so that the binary runs on any
 # Linux. The Dockerfile and deploy/tools/release have these settings too.
@@ -47,6 +48,10 @@ lint: ## run gofmt, go vet and staticcheck
 	go vet -C cluster-tests/page .
 	go vet -C cluster-tests/peers/clients ./...
 	go run $(STATICCHECK) ./...
+
+.PHONY: vulncheck
+vulncheck: ## look for known vulnerabilities in the dependencies (needs the Go vulnerability database)
+	go run $(GOVULNCHECK) ./...
 
 bench: ## measure the throughput and latency of three voters
 	go test -run '^TestMeasure$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure
@@ -87,7 +92,7 @@ bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy 
 
 .PHONY: bench-login
 bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens
-	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./feature/edges/edge
+	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./feature/security
 
 bench-security: ## compare a cluster from holdfast init with one without TLS and ACLs; DOCS=docs updates the manual
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure $(MEASURED) $(SECURITY_FLAGS)

@@ -20,7 +20,7 @@ WAITERS := $(shell echo $$((2 * $(CPUS))))
 # that have their own targets. The slowest are listed first, so that they start first.
 LIST_TESTS = go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}'
 CLUSTERS   = $$($(LIST_TESTS) ./cluster-tests/... | awk '/cluster-tests\/harness[] ]/ && $$1 !~ /compat$$/ { print $$1 }')
-UNIT       = $$($(LIST_TESTS) ./feature/edges/edge ./store ./node ./cmd/holdfast/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
+UNIT       = $$($(LIST_TESTS) ./feature/edges/edge ./feature/recovery ./feature/security ./store ./node ./cmd/holdfast/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
 
 test: ## run the quick tests, in at most 8 minutes on two cores; LONG=1 runs all unit tests
 	$(LESS_GC) $(TEST) $(if $(LONG),,-short) -p $(WAITERS) $(UNIT)
@@ -88,7 +88,7 @@ race-clusters: bin/peers/etcd
 CONCURRENT = $$(git grep -lE '^\s*go [a-zA-Z]|"(golang.org/x/)?sync(/[a-z]+)?"' -- '*.go' ':!*_test.go' ':!cluster-tests' ':!deploy' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
 race-quick: ## run the quick tests of all concurrent packages with the race detector
 	concurrent=$(CONCURRENT); \
-	$(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./feature/edges/edge ./store ./node $$concurrent
+	$(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./feature/edges/edge ./feature/recovery ./feature/security ./store ./node $$concurrent
 
 # By default, Go spends up to a minute on minimizing each new input, which leaves no time to try others.
 FUZZ_TIME ?= 1m

@@ -28,7 +28,7 @@ type RolloutSpec struct {
 	Force bool `json:",omitempty"`
 }
 
-// LevelRolloutTolerance is the lowest command level that supports Exclude and MaxFailures.
+// LevelRolloutTolerance is the lowest protocol version that supports Exclude and MaxFailures.
 const LevelRolloutTolerance = 9
 
 // PinLabel is the label that pins a site. All rollouts skip the site, except the one whose ID is the label's value.

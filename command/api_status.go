@@ -96,7 +96,7 @@ type Server struct {
 	// or "never".
 	LastContact string
 	Version     string
-	// Level is the highest command level that the server's binary supports. The cluster uses only
+	// Level is the highest protocol version that the server's binary supports. The cluster uses only
 	// commands that all of its members support.
 	Level uint32
 }

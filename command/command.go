@@ -2,7 +2,7 @@ package command
 
 import "time"
 
-// Level is the highest command level that this build supports. The command level is the version of
+// Level is the highest protocol version that this build supports. That is the version of
 // the log's command set. It increases by one whenever a new kind of command is added, or a field
 // that changes what a command does.
 //
@@ -10,37 +10,37 @@ import "time"
 // with a lower level, and no node proposes a command that needs a higher one.
 const Level = 9
 
-// LevelLockRules is the lowest command level at which only the sessions that use [Lock] keep a lock whose key
+// LevelLockRules is the lowest protocol version at which only the sessions that use [Lock] keep a lock whose key
 // is deleted, and that supports SessionDestroy.OnlyQueued.
 const LevelLockRules = 9
 
-// LevelFleets is the lowest command level that supports the settings for large numbers of sites:
+// LevelFleets is the lowest protocol version that supports the settings for large numbers of sites:
 // labels, site patterns and placeholders in tokens and quotas, and limits on the history of edges.
 const LevelFleets = 8
 
-// LevelExpiry is the lowest command level that supports keys with a TTL, and counters.
+// LevelExpiry is the lowest protocol version that supports keys with a TTL, and counters.
 const LevelExpiry = 7
 
-// LevelLogins is the lowest command level that supports auth methods and the tokens that they create.
+// LevelLogins is the lowest protocol version that supports auth methods and the tokens that they create.
 const LevelLogins = 7
 
-// LevelQueues is the lowest command level that supports the queues of locks.
+// LevelQueues is the lowest protocol version that supports the queues of locks.
 const LevelQueues = 6
 
-// LevelEdges is the lowest command level that supports edges and the subsets of sites.
+// LevelEdges is the lowest protocol version that supports edges and the subsets of sites.
 const LevelEdges = 5
 
-// LevelSites is the lowest command level at which the leader enforces restrictions on remote sites.
+// LevelSites is the lowest protocol version at which the leader enforces restrictions on remote sites.
 const LevelSites = 4
 
-// LevelTokens is the lowest command level that supports SettingsChange and commands with an Author.
+// LevelTokens is the lowest protocol version that supports SettingsChange and commands with an Author.
 const LevelTokens = 3
 
-// LevelTraces is the lowest command level at which members accept trace contexts with forwarded
+// LevelTraces is the lowest protocol version at which members accept trace contexts with forwarded
 // writes.
 const LevelTraces = 3
 
-// LevelFirstRelease is the command level of the first release.
+// LevelFirstRelease is the protocol version of the first release.
 const LevelFirstRelease = LevelTokens - 1
 
 // Size limits that all nodes agree on. They are checked before a command is proposed, never in the
@@ -72,7 +72,7 @@ const (
 	KindDeleteTree   Kind = 7
 	KindPutMany      Kind = 8
 	KindCompact      Kind = 9
-	// KindSessionCreate and the following kinds were added in command level 2.
+	// KindSessionCreate and the following kinds were added in protocol version 2.
 	KindSessionCreate  Kind = 10
 	KindSessionDestroy Kind = 11
 	KindTxn            Kind = 12
@@ -80,18 +80,18 @@ const (
 	KindSetting        Kind = 14
 	KindStage          Kind = 15
 	KindRestore        Kind = 16
-	// KindSettings and the following kinds were added in command level 3, together with authors.
+	// KindSettings and the following kinds were added in protocol version 3, together with authors.
 	KindSettings   Kind = 17
 	KindRemoteCopy Kind = 18
 	KindMirrorSet  Kind = 19
-	// KindLock and the following kinds were added in command level 6.
+	// KindLock and the following kinds were added in protocol version 6.
 	KindLock         Kind = 20
 	KindUnlock       Kind = 21
 	KindAdvanceLocks Kind = 22
-	// KindExpire and the following kinds were added in command level 7.
+	// KindExpire and the following kinds were added in protocol version 7.
 	KindExpire   Kind = 23
 	KindQuotaSet Kind = 24
-	// KindSetSessionDeadlines and the following kinds were added in command level 8.
+	// KindSetSessionDeadlines and the following kinds were added in protocol version 8.
 	KindSetSessionDeadlines Kind = 25
 	KindAdvanceRevision     Kind = 26
 	KindWithdraw            Kind = 27
@@ -99,7 +99,7 @@ const (
 	KindSessionExpire       Kind = 29
 	KindPurge               Kind = 30
 	KindRolloutStep         Kind = 31
-	// KindSessionRevokeQueued was added in command level 9.
+	// KindSessionRevokeQueued was added in protocol version 9.
 	KindSessionRevokeQueued Kind = 32
 )
 

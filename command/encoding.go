@@ -22,10 +22,10 @@ import (
 // bytes. The bodies of rare commands are JSON.
 const (
 	kindHasID = 0x80
-	// kindHasAuthor was added in command level 3.
+	// kindHasAuthor was added in protocol version 3.
 	kindHasAuthor = 0x40
 	// hasTTL is set in the mode of a put, or in the verb of an operation, if a TTL follows its value.
-	// It was added in command level 7.
+	// It was added in protocol version 7.
 	hasTTL = 0x80
 )
 

@@ -273,7 +273,7 @@ var (
 	ErrNameInUse = sentinel("name_in_use", ClassMisconfigured, "node name is in use", "choose a different name with --node")
 	// ErrNotHome means that a voter was started outside the home site.
 	ErrNotHome = sentinel("not_home", ClassMisconfigured, "voters must be in the home site", "start the node with --role learner and without --home")
-	// ErrCommandLevel means that the node's command level is lower than the cluster needs. See
+	// ErrCommandLevel means that the node's protocol version is lower than the cluster needs. See
 	// Level.
 	ErrCommandLevel = sentinel("command_level", ClassExcluded, "node is too old for this cluster", "upgrade Holdfast on that node")
 	// ErrWentBack means that the node's data directory is older than the state that its peers have

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// LevelMirrors is the lowest command level that supports RemoteCopy and MirrorSet.
+// LevelMirrors is the lowest protocol version that supports RemoteCopy and MirrorSet.
 const LevelMirrors = 3
 
 // MaxMirrors is the maximum number of mirrors with the same target cluster. Each write is checked

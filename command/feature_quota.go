@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
-// LevelQuotas is the lowest command level that supports quotas, and the rate limits of tokens.
+// LevelQuotas is the lowest protocol version that supports quotas, and the rate limits of tokens.
 const LevelQuotas = 7
 
 // MaxQuotas is the maximum number of quotas. The state machine enforces it, so changing it needs a
-// new command level.
+// new protocol version.
 const MaxQuotas = 1000
 
 // QuotaLimits limits the keys under a prefix. A limit of 0 means that there is none.
@@ -57,7 +57,7 @@ func ValidatePerSiteQuota(prefix string) error {
 
 // AllowanceOf returns the prefix and the site of the allowance that a key counts toward, given the
 // prefix of a per-site quota. ok is false if the key is outside of that quota. The state machine
-// depends on the result, so changing it, or siterules.NamePattern, needs a new command level.
+// depends on the result, so changing it, or siterules.NamePattern, needs a new protocol version.
 func AllowanceOf(perSite, key string) (prefix, site string, ok bool) {
 	before, after, _ := strings.Cut(perSite, SitePlaceholder)
 	rest, ok := strings.CutPrefix(key, before)

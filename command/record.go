@@ -46,11 +46,11 @@ type Member struct {
 	RaftAddr string `json:"raft_addr"` // host:port that other nodes dial
 	HTTPAddr string `json:"http_addr"` // host:port that clients use
 	Version  string `json:"version"`
-	// Level is the highest command level that the node's build supports.
+	// Level is the highest protocol version that the node's build supports.
 	Level uint32 `json:"level"`
 }
 
-// AllSupport reports whether every one of the members supports a command level.
+// AllSupport reports whether every one of the members supports a protocol version.
 func AllSupport(members []Member, level uint32) bool {
 	return !slices.ContainsFunc(members, func(m Member) bool { return m.Level < level })
 }

@@ -43,7 +43,7 @@ const (
 )
 
 // LockPause is like a lock-delay for all keys. It follows a recovery that may have lost the records of
-// locks whose holders are still running. The leader enforces it, so it needs no command level. Once the cluster
+// locks whose holders are still running. The leader enforces it, so it needs no protocol version. Once the cluster
 // has used LevelFleets, the state machine does too.
 type LockPause struct {
 	// Cluster is the ID of the cluster to which the pause applies.

@@ -12,7 +12,7 @@ type Traits struct {
 	// FromLearner allows the leader to accept the command from a node that has only a learner's
 	// certificate.
 	FromLearner bool
-	// Level is the command level that every member must support before the leader accepts the
+	// Level is the protocol version that every member must support before the leader accepts the
 	// command, because an older member stops at an entry that it cannot decode. Every command whose
 	// Kind is above KindMirrorSet must set Level. Older commands leave it 0, and the code that
 	// proposes them checks the level itself.

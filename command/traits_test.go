@@ -122,7 +122,7 @@ func TestTraits_AreCompleteAndMatchTheKeys(t *testing.T) {
 			t.Errorf("%T must declare both a right and its growth: %+v", c, traits)
 		}
 		if c.Kind() > KindMirrorSet && (traits.Level <= LevelSites || traits.Level > Level) {
-			t.Errorf("%T is unknown to released versions, so it must declare a new command level: %+v", c, traits)
+			t.Errorf("%T is unknown to released versions, so it must declare a new protocol version: %+v", c, traits)
 		}
 		for op := range Ops(c) {
 			if op.Verb.Puts() && traits.Growth != GrowsData {

@@ -30,7 +30,7 @@ const (
 	VerbDelete
 	VerbDeleteCAS
 	VerbDeleteTree
-	// VerbIncr and the verbs after it were added in command level 7.
+	// VerbIncr and the verbs after it were added in protocol version 7.
 	VerbIncr
 	VerbRenew
 	// VerbCheckTree fails if a key under the prefix was created or changed after revision Index. Copies

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// At command level 8, Consul's locks and semaphores also wait for a holder whose key is deleted. Stored logs and
+// At protocol version 8, Consul's locks and semaphores also wait for a holder whose key is deleted. Stored logs and
 // rolling upgrades need these rules, which end with the first command of command.LevelLockRules.
 //
 // Such a lock gets a lock-delay whose value names the session. An empty record "s/" + session + "/" + key under

@@ -25,7 +25,7 @@ import (
 // Only command.Unlock hands a lock over by itself. Any other change of the holder sets a deadline,
 // and the leader then proposes command.AdvanceLocks. A delete thus never recreates its own key.
 //
-// These durations and limits decide the outcome of commands, so changing one needs a new command level.
+// These durations and limits decide the outcome of commands, so changing one needs a new protocol version.
 const (
 	// claimTimeout is how long a waiter has to claim the lock.
 	claimTimeout = 5 * time.Second

@@ -31,7 +31,7 @@ type fakeNode struct {
 
 	mu       sync.Mutex
 	setting  []byte                     // the autopilot setting; nil if never set
-	level    uint32                     // the member's command level
+	level    uint32                     // the member's protocol version
 	others   []command.Member           // further members
 	settings map[string]command.Setting // written by SettingsChange
 	changed  uint64                     // number of setting changes

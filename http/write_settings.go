@@ -88,7 +88,7 @@ func (x *Exchange) DecodeSetting(what string, decode func([]byte, any) error, in
 	return nil
 }
 
-// CheckSupport returns an error if any member is below the command level that a feature needs.
+// CheckSupport returns an error if any member is below the protocol version that a feature needs.
 func CheckSupport(v command.View, level uint32, feature string) error {
 	members, err := v.Members()
 	for i := range members {

@@ -780,7 +780,7 @@ func TestJoin_RejectsLowerCommandLevel(t *testing.T) {
 	})
 }
 
-// Members at an older command level cannot decode a write that has an author.
+// Members at an older protocol version cannot decode a write that has an author.
 func TestPropose_RecordsAuthorOnceAllMembersSupportIt(t *testing.T) {
 	for level, want := range map[uint32]string{command.LevelTokens - 1: "", command.LevelTokens: "ticket 42"} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {

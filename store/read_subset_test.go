@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 func noError(t testing.TB, err error) {
@@ -77,7 +77,7 @@ type edgePair struct {
 	rand    *rand.Rand
 	member  *State
 	dir     string
-	replica *subset.Replica
+	replica *edgedb.Replica
 	log     []command.Change // all changes of user keys
 	logged  uint64           // revision up to which log is complete
 }
@@ -99,7 +99,7 @@ func (p *edgePair) reopen() {
 	if p.replica != nil {
 		noError(p.t, p.replica.Close())
 	}
-	p.replica, err = subset.Open(p.dir, nil)
+	p.replica, err = edgedb.Open(p.dir, nil)
 	noError(p.t, err)
 }
 
@@ -147,11 +147,11 @@ func (p *edgePair) record() {
 	p.logged = v.Revision()
 }
 
-func catalogFor(v *View, held command.Subset) subset.CatalogDiff {
+func catalogFor(v *View, held command.Subset) edgedb.CatalogDiff {
 	members, _ := v.Members()
-	return subset.CatalogDiff{Put: []subset.Entry{
-		{Name: subset.EntryCluster, Value: bytesutil.MustJSON(subset.ClusterInfo{Cluster: v.Cluster(), Members: members, Forks: v.Forks()})},
-		{Name: subset.EntrySubset, Value: bytesutil.MustJSON(held)},
+	return edgedb.CatalogDiff{Put: []edgedb.Entry{
+		{Name: edgedb.EntryCluster, Value: bytesutil.MustJSON(edgedb.ClusterInfo{Cluster: v.Cluster(), Members: members, Forks: v.Forks()})},
+		{Name: edgedb.EntrySubset, Value: bytesutil.MustJSON(held)},
 	}}
 }
 
@@ -167,7 +167,7 @@ func (p *edgePair) follow() {
 		return
 	}
 	noError(p.t, err)
-	u := subset.Update{Head: v.Head(), Changes: changes}
+	u := edgedb.Update{Head: v.Head(), Changes: changes}
 	if v.Cluster().Epoch != state.Head.Epoch {
 		u.Catalog = catalogFor(v, state.Held)
 	}
@@ -179,7 +179,7 @@ func (p *edgePair) synchronize() {
 	v := mustView(p.t, p.member)
 	defer v.Close()
 	held := keyrecord.NewSubset(strings.ToValidUTF8(p.prefix(), "b"), strings.ToValidUTF8(p.prefix(), "k")) // the catalog is JSON
-	noError(p.t, p.replica.Apply(subset.Update{Head: p.replica.State().Head, Catalog: catalogFor(v, held)}))
+	noError(p.t, p.replica.Apply(edgedb.Update{Head: p.replica.State().Head, Catalog: catalogFor(v, held)}))
 	s, err := p.replica.BeginSync()
 	noError(p.t, err)
 	for _, prefix := range held {
@@ -481,7 +481,7 @@ func TestScanTouched_NamesWhatEdgesNeed(t *testing.T) {
 		b.SetCluster(command.Cluster{ID: "c"})
 	})
 	var got []string
-	noError(t, mustView(t, s).ScanTouched(1, func(c subset.Touched) bool {
+	noError(t, mustView(t, s).ScanTouched(1, func(c edgedb.Touched) bool {
 		got = append(got, fmt.Sprintf("%d %d %s %.3s %t", c.Revision, c.Kind, c.Name, c.Value, c.Deleted))
 		return true
 	}))
@@ -502,7 +502,7 @@ func TestScanTouched_DoesNotAllocateForEachChange(t *testing.T) {
 	v, seen := mustView(t, s), 0
 	allocs := testing.AllocsPerRun(1, func() {
 		seen = 0
-		noError(t, v.ScanTouched(0, func(subset.Touched) bool { seen++; return true }))
+		noError(t, v.ScanTouched(0, func(edgedb.Touched) bool { seen++; return true }))
 	})
 	if seen != 1000 || allocs > 20 {
 		t.Errorf("%v allocations for %d changes", allocs, seen)

@@ -536,7 +536,7 @@ func (s *State) HasLost(file *snapfile.Info) bool {
 	if file.Cluster != v.Cluster().ID {
 		return false
 	}
-	if h := recovery.HistoryOf(v); h.Compare(recovery.Position{Revision: file.Revision}).IsMissing() || h.Compare(recovery.Position{Revision: file.Reached()}).IsMissing() {
+	if h := recovery.HistoryOf(v); h.Compare(recovery.LastWrite{Revision: file.Revision}).IsMissing() || h.Compare(recovery.LastWrite{Revision: file.Reached()}).IsMissing() {
 		return true
 	}
 	own, err := v.pointOf(file.Revision)

@@ -172,7 +172,7 @@ func (v *View) exists(key string) (bool, error) {
 	return err == nil, err
 }
 
-// Level returns the lowest command level that any member supports, or 0 if there are no members.
+// Level returns the lowest protocol version that any member supports, or 0 if there are no members.
 func (s *State) Level() uint32 {
 	members := s.current.Load().members
 	if len(members) == 0 {
@@ -185,7 +185,7 @@ func (s *State) Level() uint32 {
 	return level
 }
 
-// LevelUsed returns the command level that the state's contents require. That is the level of the
+// LevelUsed returns the protocol version that the state's contents require. That is the level of the
 // first release unless Batch.UseLevel has recorded a higher one, the cluster has used lock queues, or
 // the state has changes with an author or a setting for which levelOfSetting returns a higher level.
 func (s *State) LevelUsed() (uint32, error) {
@@ -214,7 +214,7 @@ func (s *State) LevelUsed() (uint32, error) {
 	return used, err
 }
 
-// levelOfSetting returns the lowest command level at which members honor a setting.
+// levelOfSetting returns the lowest protocol version at which members honor a setting.
 func levelOfSetting(s command.Setting) uint32 {
 	return command.RulesOfSetting(s.Name).Level(s.Value)
 }

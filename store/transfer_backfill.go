@@ -152,10 +152,10 @@ func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) 
 	if b := s.transfers.past; b != nil && (revisionMark{b.From.Revision, b.From.Lineage}) != floor {
 		s.dropPast() // a full transfer has replaced the state
 	}
-	in, h, err := s.requestPast(ctx, floor, s.transfers.past, open)
+	in, h, err := s.requestEarlierHistory(ctx, floor, s.transfers.past, open)
 	if s.transfers.past != nil && errors.Is(err, command.ErrNotReady) {
 		// The peer may have compacted the part that is still missing, so start again.
-		if in, h, err = s.requestPast(ctx, floor, nil, open); err == nil {
+		if in, h, err = s.requestEarlierHistory(ctx, floor, nil, open); err == nil {
 			s.dropPast()
 		}
 	}
@@ -187,18 +187,18 @@ func (s *State) fetchPast(ctx context.Context, floor revisionMark, open opener) 
 	return nil, err
 }
 
-// pastReader reads the response to requestPast.
+// pastReader reads the response to requestEarlierHistory.
 type pastReader struct {
 	*transfer.Reader
 	stream io.Closer
 }
 
-// requestPast asks a peer for the history up to the floor, where the local history begins. If an
+// requestEarlierHistory asks a peer for the history up to the floor, where the local history begins. If an
 // earlier attempt left a partial file, it asks only for the rest. The request looks like the
 // resumption of an interrupted full transfer. Releases without backfill therefore serve it too,
-// although they go on to send data that this state already has. requestPast returns
+// although they go on to send data that this state already has. requestEarlierHistory returns
 // command.ErrNotReady if the peer cannot start at the requested position.
-func (s *State) requestPast(ctx context.Context, floor revisionMark, partial *statefile.Builder, open opener) (*pastReader, *transfer.Header, error) {
+func (s *State) requestEarlierHistory(ctx context.Context, floor revisionMark, partial *statefile.Builder, open opener) (*pastReader, *transfer.Header, error) {
 	// Nothing has been received yet, so the peer's compaction progress cannot conflict with earlier
 	// data.
 	rest := &transfer.Resume{Anchor: floor.rev, Lineage: floor.lineage, Reach: floor.rev, Compaction: schema.Local{NextRev: math.MaxUint64}}

@@ -342,7 +342,7 @@ func (r round) run(t, disks *testing.T) {
 		t.Fatal(err)
 	}
 	retry.Sleep(ctx, quietPeriod)
-	// Tolerate one extra leader change, because a busy machine can starve a leader and so cause an
+	// RetryWithoutCorruptFiles one extra leader change, because a busy machine can starve a leader and so cause an
 	// election without any fault. Also tolerate eight extra round trips: real TCP doubles its rate
 	// once per round trip, and needs eight to send the megabytes that a distant learner missed
 	// while it was connecting.

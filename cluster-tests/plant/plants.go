@@ -12,7 +12,7 @@ var plants = []plant{
 			if planted.Bug("proof-renewed-by-a-relay") && len(ss.source.Route().Path) > 1 {
 				proof = now
 			}`},
-	{"withdrawn-keys-stay", "store/subset/sync.go", `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held)`, `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held) && !planted.Bug("withdrawn-keys-stay")`},
+	{"withdrawn-keys-stay", "store/edgedb/sync.go", `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held)`, `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held) && !planted.Bug("withdrawn-keys-stay")`},
 	{"confirmed-by-a-relay", "feature/edges/upstream/server_calls.go", `	info, err := ss.backend.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })`, `	o := command.ReadOptions{Mode: command.ReadConsistent}
 	if planted.Bug("confirmed-by-a-relay") && len(ss.source.Route().Path) > 1 {
 		o.Mode = command.ReadStale

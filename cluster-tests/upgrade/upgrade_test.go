@@ -17,16 +17,16 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 )
 
-// firstRelease is the commit of the release at command level 2.
+// firstRelease is the commit of the release at protocol version 2.
 const firstRelease = "cfe687c"
 
 // secondRelease is the commit of the release that introduced ACLs.
 const secondRelease = "ca15011"
 
-// fourthRelease is the commit of the release at command level 8.
+// fourthRelease is the commit of the release at protocol version 8.
 const fourthRelease = "4fa03c2"
 
-// fifthRelease is the commit of the release at command level 9.
+// fifthRelease is the commit of the release at protocol version 9.
 const fifthRelease = "9e6862ff"
 
 // upgrade restarts a node with the given binary, which may be newer or older, and waits until the
@@ -40,7 +40,7 @@ func upgrade(c *harness.Cluster, n *harness.Node, program string) {
 	c.WaitHealthy(n)
 }
 
-// A running cluster of the release at command level 2 is upgraded node by node, with the leader last,
+// A running cluster of the release at protocol version 2 is upgraded node by node, with the leader last,
 // and single nodes are downgraded along the way. Clients of the other nodes notice nothing, and no
 // data is lost.
 func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {

@@ -74,7 +74,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	})
 	// The sort reads all files before it emits the first change, so it is safe to retry.
 	return use(p.Found, func(fn func(command.Change) error) error {
-		err := r.Tolerate(func() error { return past(fn) })
+		err := r.RetryWithoutCorruptFiles(func() error { return past(fn) })
 		if failed {
 			return wrapReadError(err)
 		}

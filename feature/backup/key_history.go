@@ -45,7 +45,7 @@ func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, thro
 			continue
 		}
 		var found []command.Change
-		if err := r.Tolerate(func() error {
+		if err := r.RetryWithoutCorruptFiles(func() error {
 			found = nil
 			_, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: base.To}, Span: &span}, through, &key, func(c *command.Change) error {
 				// The record in a later base is also in the preceding files, which have its time and author.

@@ -128,7 +128,7 @@ func laterRequirements(restored, latest SettingValues) (effects []command.Effect
 
 // settingsAt returns the restorable settings and the required journals at p.
 func settingsAt(ctx context.Context, r *journal.Reader, p journal.Point) (s SettingValues, err error) {
-	err = r.Tolerate(func() error {
+	err = r.RetryWithoutCorruptFiles(func() error {
 		s = SettingValues{}
 		_, err := r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
 			if s.Apply(c); c.Record.Key == store.SpaceSettings+command.SettingRequiredJournals {

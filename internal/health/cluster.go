@@ -36,7 +36,7 @@ func OfCluster(f Facts, self condition.Subject, own command.ReplicaStatus) []com
 		joined[e.Name] = e.Connected()
 	}
 	list = slices.DeleteFunc(list, func(c command.Condition) bool { return condition.JoinRejected.Is(c) && joined[c.Subject] })
-	return slices.Concat(list, ofLinks(f, own, list), ofFleet(f.Edges))
+	return slices.Concat(list, ofLinks(f, own, list), edgeConditions(f.Edges))
 }
 
 // find returns the first member that matches, and its subject.

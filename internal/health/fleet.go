@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// ofFleet returns the conditions of the edges and their sites.
-func ofFleet(all command.Edges) (list []command.Condition) {
+// edgeConditions returns the conditions of the edges and their sites.
+func edgeConditions(all command.Edges) (list []command.Condition) {
 	bySite, doubt := map[string][]command.Edge{}, ""
 	for _, e := range all.Edges {
 		bySite[e.Site] = append(bySite[e.Site], e)

@@ -58,7 +58,7 @@ func NewEntry(size int) []byte {
 	return b
 }
 
-// RequireLevel makes an encoded entry undecodable for versions below the given command level. Only
+// RequireLevel makes an encoded entry undecodable for versions below the given protocol version. Only
 // command.LevelFleets needs this. Its settings look like any other, so a member that was downgraded with such
 // an entry in its log would apply the entry and misread them.
 func RequireLevel(entry []byte, level uint32) {

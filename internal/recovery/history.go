@@ -9,23 +9,23 @@ import (
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
-// Position is the last write of a replica, a backup or a journal. It needs no epoch, because each epoch begins
+// LastWrite is the last write of a replica, a backup or a journal. It needs no epoch, because each epoch begins
 // with a jump of revisions.
-type Position struct {
+type LastWrite struct {
 	Revision uint64
 	Lineage  string // in hexadecimal, or empty if it is unknown
 	Wall     int64  // in Unix nanoseconds, or 0 if it is unknown
 }
 
-// PositionOf returns the position of a witness.
-func PositionOf(w command.Witness) Position {
+// LastWriteOf returns the position of a witness.
+func LastWriteOf(w command.Witness) LastWrite {
 	if !w.Time.IsZero() {
 		w.Wall = w.Time.UnixNano()
 	}
-	return Position{w.Revision, w.Lineage, w.Wall}
+	return LastWrite{w.Revision, w.Lineage, w.Wall}
 }
 
-// Hex formats a lineage for a Position. The zero lineage is unknown.
+// Hex formats a lineage for a LastWrite. The zero lineage is unknown.
 func Hex(l command.Lineage) string {
 	if l == (command.Lineage{}) {
 		return ""
@@ -76,7 +76,7 @@ func (c Comparison) IsMissing() bool { return c.Standing == Ahead || c.Standing 
 
 // Compare places p in the history. It is lost if a jump has skipped its revision, if its lineage differs or,
 // failing a lineage, if it was written while the cluster committed nothing.
-func (h History) Compare(p Position) Comparison {
+func (h History) Compare(p LastWrite) Comparison {
 	resumed := h.Outages.LostAfter(p.Revision, p.Wall)
 	for _, f := range h.Forks {
 		if f.Revision < p.Revision && p.Revision < f.Begins {

@@ -21,18 +21,18 @@ func TestHistory_PlacesAPosition(t *testing.T) {
 		},
 	}
 	for name, c := range map[string]struct {
-		at   Position
+		at   LastWrite
 		want Comparison
 	}{
-		"at the fork":            {Position{100, own, 0}, Comparison{Shared, 0}},
-		"beyond the fork":        {Position{101, "", 0}, Comparison{Lost, 98}},
-		"after the jump":         {Position{1000, own, 0}, Comparison{Shared, 0}},
-		"assigned twice":         {Position{60, other, 0}, Comparison{Lost, 0}},
-		"without a lineage":      {Position{60, "", 0}, Comparison{Unverified, 0}},
-		"compacted":              {Position{30, other, 10}, Comparison{Unverified, 0}},
-		"written in an outage":   {Position{30, other, 7}, Comparison{Lost, 20}},
-		"lineage outweighs time": {Position{60, own, 7}, Comparison{Shared, 0}},
-		"after the end":          {Position{1011, own, 0}, Comparison{Ahead, 0}},
+		"at the fork":            {LastWrite{100, own, 0}, Comparison{Shared, 0}},
+		"beyond the fork":        {LastWrite{101, "", 0}, Comparison{Lost, 98}},
+		"after the jump":         {LastWrite{1000, own, 0}, Comparison{Shared, 0}},
+		"assigned twice":         {LastWrite{60, other, 0}, Comparison{Lost, 0}},
+		"without a lineage":      {LastWrite{60, "", 0}, Comparison{Unverified, 0}},
+		"compacted":              {LastWrite{30, other, 10}, Comparison{Unverified, 0}},
+		"written in an outage":   {LastWrite{30, other, 7}, Comparison{Lost, 20}},
+		"lineage outweighs time": {LastWrite{60, own, 7}, Comparison{Shared, 0}},
+		"after the end":          {LastWrite{1011, own, 0}, Comparison{Ahead, 0}},
 	} {
 		if got := h.Compare(c.at); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)

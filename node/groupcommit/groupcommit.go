@@ -70,7 +70,7 @@ type Write struct {
 	Term    uint64 // the term for which the write is valid; 0 means any
 	ID      command.ID
 	Encoded []byte          // the encoded command, including its ID
-	Level   uint32          // the command level that all members need, or 0
+	Level   uint32          // the protocol version that all members need, or 0
 	Grows   bool            // the write may increase the size of the data
 	Adds    bool            // the write may use disk space
 	Deletes bool            // the write may delete keys

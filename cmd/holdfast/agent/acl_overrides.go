@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // overridesPeriod is how often a member that cannot apply entries asks the leader whether tokens have changed.
@@ -50,8 +50,8 @@ func checkTokens(v command.View, req []byte) ([]byte, error) {
 		return nil, err
 	}
 	changes, err := c.Respond(v, func(after uint64, fn func(uint64, string) bool) error {
-		return v.(upstream.MemberView).ScanTouched(after, func(t subset.Touched) bool {
-			if t.Kind != subset.TouchedSetting {
+		return v.(upstream.MemberView).ScanTouched(after, func(t edgedb.Touched) bool {
+			if t.Kind != edgedb.TouchedSetting {
 				t.Name = ""
 			}
 			return fn(t.Revision, t.Name)

@@ -23,14 +23,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/datadir"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // edgeRun is the run of an edge. It shares its identity, ports and certificates with the run of a
 // member, but has no Raft log, state or transport.
 type edgeRun struct {
 	*nodeRun
-	replica *subset.Replica
+	replica *edgedb.Replica
 	edge    *edge.Edge
 	// erase is set if the replica must be deleted when the run ends.
 	erase bool
@@ -63,7 +63,7 @@ func runEdge(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 func (r *edgeRun) identify() error {
 	path := r.cfg.DataDir
 	if err := r.startup.step("inspect the data directory", func() (err error) {
-		if datadir.LacksIdentity(path) && subset.Exists(path) {
+		if datadir.LacksIdentity(path) && edgedb.Exists(path) {
 			r.dir, err = datadir.OpenLostEdge(path, r.identityInReplica, r.log)
 		}
 		return err
@@ -83,7 +83,7 @@ func (r *edgeRun) identify() error {
 // identityInReplica returns the identity with which the replica lists this edge.
 func (r *edgeRun) identityInReplica() (id datadir.Identity, err error) {
 	cfg := r.cfg
-	replica, err := subset.Open(cfg.DataDir, r.log.Named("store"))
+	replica, err := edgedb.Open(cfg.DataDir, r.log.Named("store"))
 	if err != nil {
 		return id, fmt.Errorf("open the replica: %w", err)
 	}
@@ -127,7 +127,7 @@ func (r *edgeRun) keepFirst(err error) {
 
 func (r *edgeRun) openReplica() error {
 	if err := r.startup.step("open the replica", func() (err error) {
-		r.replica, err = subset.Open(r.dir.Path(), r.log.Named("store"))
+		r.replica, err = edgedb.Open(r.dir.Path(), r.log.Named("store"))
 		return err
 	}); err != nil {
 		return fmt.Errorf("open the replica: %w", err)

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 	"github.com/holdfast-db/holdfast/store/raftlog"
-	"github.com/holdfast-db/holdfast/store/subset"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -90,7 +90,7 @@ func nodeMetrics(n *node.Node) []http.Metric {
 }
 
 // edgeMetrics returns the metrics of an edge and its replica.
-func edgeMetrics(e *edge.Edge, replica *subset.Replica) []http.Metric {
+func edgeMetrics(e *edge.Edge, replica *edgedb.Replica) []http.Metric {
 	count := func(name, help string, value func(edge.Counts) uint64) http.Metric {
 		return http.Metric{Name: "holdfast_edge_" + name, Help: help, Counter: true, Value: func() float64 { return float64(value(e.Counts())) }}
 	}

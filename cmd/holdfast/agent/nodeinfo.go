@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 	"github.com/holdfast-db/holdfast/store/raftlog"
-	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // nodeInfo gives the transport information about the node. The transport starts first, so the
@@ -27,7 +27,7 @@ type nodeInfo struct {
 	disk      atomic.Pointer[openDisk]
 	node      atomic.Pointer[node.Node]
 	// replica is set on an edge, which has neither disk nor node.
-	replica atomic.Pointer[subset.Replica]
+	replica atomic.Pointer[edgedb.Replica]
 	// certificates is nil without TLS, and until the certificates are set up.
 	certificates atomic.Pointer[certificates]
 	// clock is nil on a voter or a spare, and until the identity is known.
@@ -64,7 +64,7 @@ func (a *nodeInfo) state() localState {
 	return nil
 }
 
-type edgeState struct{ *subset.Replica }
+type edgeState struct{ *edgedb.Replica }
 
 func (s edgeState) View() (command.View, error) {
 	v, err := s.Replica.View()

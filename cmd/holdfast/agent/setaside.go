@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 	"github.com/holdfast-db/holdfast/store/setaside"
-	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 const (
@@ -124,7 +124,7 @@ func logKept(log hclog.Logger, err error) {
 
 // setLossAside implements edge.Config.SetAside. The file is named after the replica's head, so that
 // repeated attempts to synchronize write it only once.
-func (r *nodeRun) setLossAside(head subset.Head, l *subset.Loss) error {
+func (r *nodeRun) setLossAside(head edgedb.Head, l *edgedb.Loss) error {
 	name := fmt.Sprint(asideName(time.Unix(0, head.Wall)), "-", head.Revision, changesSuffix)
 	out := filepath.Join(r.cfg.DataDir, name)
 	if _, err := os.Lstat(out); err == nil {

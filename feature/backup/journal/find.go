@@ -32,7 +32,7 @@ func (r *Reader) Newest() (Point, error) {
 	}
 	p := Point{command.Found{Moment: s.Last}, s}
 	var err *command.Error
-	if missing := r.missingEnd(); len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.orphaned, func(f File) bool {
+	if missing := r.describeMissingEnd(); len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.orphaned, func(f File) bool {
 		return f.compareEnd(&File{Timeline: s.Timeline, To: s.Last}) > 0 && (r.Timeline == 0 || f.Timeline == s.Timeline)
 	}) {
 		errors.As(r.Err(), &err)
@@ -53,7 +53,7 @@ func (r *Reader) EndUnknown() bool { return r.manifest == nil && r.manifestErr =
 
 // empty returns the error for a location that has no usable span.
 func (r *Reader) empty() error {
-	if missing := r.missingEnd(); missing != "" {
+	if missing := r.describeMissingEnd(); missing != "" {
 		return cmp.Or(r.Err(), error(command.ErrJournal.With("%s", missing)))
 	}
 	return cmp.Or(r.Err(), error(command.ErrNoPointInTime.With("%s contains no journal", r.store)))
@@ -84,7 +84,7 @@ func (r *Reader) AtTime(ctx context.Context, t time.Time) (Point, error) {
 // Find returns the point that want selects, by the rules of command.Coverage.Find. If the journal
 // does not cover the point and has missing files, the error names them.
 func (r *Reader) Find(ctx context.Context, want command.Selector) (p Point, err error) {
-	err = r.Tolerate(func() error {
+	err = r.RetryWithoutCorruptFiles(func() error {
 		if len(r.Spans) == 0 || len(r.foreign) > 0 {
 			return r.empty()
 		}

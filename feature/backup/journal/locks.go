@@ -133,7 +133,7 @@ func (r *Reader) ReplayLocks(ctx context.Context, p Point, through uint64, locks
 }
 
 func (r *Reader) locksAt(ctx context.Context, end Point) (locks *Locks, err error) {
-	err = r.Tolerate(func() error {
+	err = r.RetryWithoutCorruptFiles(func() error {
 		locks = NewLocks()
 		_, err := r.ReplayLocks(ctx, end, end.Revision, locks, func(*command.Change) error { return nil })
 		return err

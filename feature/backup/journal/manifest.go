@@ -166,9 +166,9 @@ func (v *locationState) unlisted(ctx context.Context, s Store, expected []string
 	return ""
 }
 
-// missingEnd returns a description of the loss if the journal ends before the point that the
+// describeMissingEnd returns a description of the loss if the journal ends before the point that the
 // manifest records, and "" otherwise.
-func (v *locationState) missingEnd() string {
+func (v *locationState) describeMissingEnd() string {
 	if v.manifest == nil || v.manifest.End == nil {
 		return ""
 	}

@@ -239,7 +239,7 @@ func (r *Reader) baseOf(p Point, through uint64) (*Span, *File, error) {
 // until all the required files have been verified.
 func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp disk.Scratch) (info snapfile.Info, err error) {
 	out := bufio.NewWriterSize(w, 256<<10)
-	err = r.Tolerate(func() error {
+	err = r.RetryWithoutCorruptFiles(func() error {
 		return snapfile.Write(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
 			write := snapfile.ForPrefix(prefix, func(c *command.Change) error {
 				if keep != nil && !keep(c.Record.Key) {
@@ -271,10 +271,10 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 	return info, cmp.Or(err, out.Flush())
 }
 
-// Tolerate calls read until it succeeds or fails permanently, so read must be safe to call again.
-// After a garbled download, Tolerate simply retries. If a file is corrupt, it retries without that
+// RetryWithoutCorruptFiles calls read until it succeeds or fails permanently, so read must be safe to call again.
+// After a garbled download, RetryWithoutCorruptFiles simply retries. If a file is corrupt, it retries without that
 // file, because an earlier base or a duplicate segment may lead to the same point.
-func (r *Reader) Tolerate(read func() error) error {
+func (r *Reader) RetryWithoutCorruptFiles(read func() error) error {
 	var corruption error
 	for misreads := 0; ; {
 		err := read()

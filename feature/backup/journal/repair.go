@@ -60,7 +60,7 @@ func (r *Reader) Repair(ctx context.Context, v VerifyResult) error {
 		}
 	}
 	m, err := readManifest(ctx, r.store)
-	if err != nil || m == nil || m.Format > manifestFormat || (&locationState{Catalog: v.Left, manifest: m}).missingEnd() == "" {
+	if err != nil || m == nil || m.Format > manifestFormat || (&locationState{Catalog: v.Left, manifest: m}).describeMissingEnd() == "" {
 		return err
 	}
 	if m.End = nil; v.Left.newest() != nil {

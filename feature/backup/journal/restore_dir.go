@@ -36,7 +36,7 @@ func (r *Reader) RestoreDir(ctx context.Context, p Point, to restore.Target) (re
 	err = attempt()
 	r.trusting = false
 	if err != nil && s.unreadable {
-		err = r.Tolerate(attempt)
+		err = r.RetryWithoutCorruptFiles(attempt)
 	}
 	return restored, err
 }
@@ -123,7 +123,7 @@ func (s *dirSource) replay(fn func(*command.Change) error) (snapfile.Info, error
 func (r *Reader) Members(ctx context.Context, p Point) ([]command.Member, error) {
 	var origin snapfile.Origin
 	skip := func(*command.Change) error { return nil }
-	err := r.Tolerate(func() error {
+	err := r.RetryWithoutCorruptFiles(func() error {
 		_, _, err := r.replay(ctx, p, p.Revision, skip, visitor{base: func(info snapfile.Info) { origin = info.Origin }, origin: &origin, unverified: skip})
 		return err
 	})

@@ -43,7 +43,7 @@ func (r *Reader) Verify(ctx context.Context) (VerifyResult, error) {
 	} else if r.manifestErr != nil {
 		return v, r.manifestErr
 	}
-	if missing := r.missingEnd(); missing != "" && len(r.orphaned) == 0 {
+	if missing := r.describeMissingEnd(); missing != "" && len(r.orphaned) == 0 {
 		v.Faults = append(v.Faults, missing)
 	}
 	for done, misreads := map[string]bool{}, 0; ; {

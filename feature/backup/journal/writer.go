@@ -279,7 +279,7 @@ func (w *Writer) beginTimeline(ctx context.Context, c *locationState) error {
 		}
 		if m := now.manifest; m != nil && m.Cluster != base.Cluster {
 			m.End = nil
-		} else if m != nil && m.End != nil && c.missingEnd() != "" { // never reuse a lost timeline's number
+		} else if m != nil && m.End != nil && c.describeMissingEnd() != "" { // never reuse a lost timeline's number
 			t.Number = max(t.Number, m.End.Timeline.Number+1)
 		}
 		return t, w.claim(ctx, &now, base.Cluster)

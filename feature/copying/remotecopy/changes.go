@@ -17,7 +17,7 @@ const (
 
 // ChangeQuery requests the changes after a position.
 type ChangeQuery struct {
-	After Position
+	After HistoryPoint
 	// Wait is how long to wait if there are no changes yet.
 	Wait time.Duration `json:",omitempty"`
 	// CountOnly requests only the number of changes, without the items.
@@ -32,7 +32,7 @@ type Changes struct {
 	First time.Time `json:",omitzero"`
 	// Reached is the position at which the range ends. More is true if history continues after that
 	// position.
-	Reached Position
+	Reached HistoryPoint
 	More    bool
 	// Unconfirmed means that the source could not confirm that it has no changes after Reached.
 	// AsOf is then the last time at which the source was known to have none, or zero.
@@ -57,7 +57,7 @@ func (c *Changes) Add(q *ChangeQuery, at command.Position, it Item) bool {
 		return false
 	}
 	c.Count++
-	c.Reached = Position{Position: at}
+	c.Reached = HistoryPoint{Position: at}
 	if !q.CountOnly {
 		c.Items, c.bytes = append(c.Items, it), c.bytes+it.bytes()
 	}

@@ -13,10 +13,10 @@ import (
 // covers.
 type Cursor struct {
 	// At is the source position that the target has reached. It is zero during a resync.
-	At Position `json:",omitzero"`
+	At HistoryPoint `json:",omitzero"`
 	// Reached is set during a resync, to the value that At had before. A run that takes over the
 	// resync needs it to notice that the source has gone back.
-	Reached Position `json:",omitzero"`
+	Reached HistoryPoint `json:",omitzero"`
 	// Incomplete is true if the target has rejected keys since the start of the last resync, or if the source is an unfinished mirror.
 	Incomplete bool `json:",omitempty"`
 	// TTLs is true if the last resync has copied TTLs.

@@ -24,7 +24,7 @@ func (d *deletionCheck) open(ctx context.Context, missing string) error {
 	if err != nil {
 		return err
 	}
-	d.second = keys.As(Position{}, nil)
+	d.second = keys.As(HistoryPoint{}, nil)
 	if d.unreliable, err = d.source.isEmpty(ctx); err != nil || !d.unreliable {
 		return err
 	}

@@ -27,7 +27,7 @@ func (n *testNode) wantContent(want command.Content) {
 	}
 }
 
-// setLevel gives the cluster a member with the given command level.
+// setLevel gives the cluster a member with the given protocol version.
 func (n *testNode) setLevel(level uint32) {
 	n.do(&command.MemberSet{Member: command.Member{ID: "n-1", Name: "n", Role: command.RoleVoter, Level: level}})
 }

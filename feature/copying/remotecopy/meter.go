@@ -21,10 +21,10 @@ const (
 // because the lag matters most when the mirror is stalled. It counts each change only once.
 type meter struct {
 	mu      sync.Mutex
-	applied Position // the target's position, or zero if unknown
+	applied HistoryPoint // the target's position, or zero if unknown
 	// pending holds the ranges of history between applied and counted.
 	pending []pendingRange
-	counted Position
+	counted HistoryPoint
 	// measured is the last time at which the meter had counted all changes in the source's history.
 	// caughtUp is the last time at which the target had applied all of them.
 	measured, caughtUp time.Time
@@ -50,7 +50,7 @@ type pendingRange struct {
 }
 
 // setApplied records the position that the target has reached.
-func (m *meter) setApplied(at Position) {
+func (m *meter) setApplied(at HistoryPoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if at.Before(m.applied.Position) {

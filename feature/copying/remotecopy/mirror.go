@@ -139,7 +139,7 @@ type Mirror struct {
 	stored      []byte                                   // the encoded cursor that the target stores
 	written     time.Time                                // when this run last stored the cursor
 	compared    time.Time                                // when this run last compared all keys
-	reached     Position                                 // the cursor's position before a resync cleared it
+	reached     HistoryPoint                             // the cursor's position before a resync cleared it
 	resyncTook  time.Duration                            // the duration of the last resync
 	needsResync bool                                     // the cursor cannot be trusted
 	onlyEnding  bool                                     // all keys of the last resync may end with their session

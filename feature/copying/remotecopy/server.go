@@ -221,7 +221,7 @@ func Mirrors(v command.View) (all []Owned, err error) {
 	return all, err
 }
 
-// CheckLevel returns an error if any member's command level is too low to apply the commands of
+// CheckLevel returns an error if any member's protocol version is too low to apply the commands of
 // jobs and mirrors.
 func CheckLevel(v command.View) error {
 	members, err := v.Members()

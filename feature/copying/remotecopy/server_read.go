@@ -27,7 +27,7 @@ const (
 // viewAt calls fn with a view whose history contains the given position. It returns
 // command.ErrCompacted if the position is not part of this cluster's history. If the position has
 // no lineage, only its revision is checked.
-func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, fn func(command.View) error) error {
+func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at HistoryPoint, fn func(command.View) error) error {
 	err := c.view(ctx, o, func(v command.View) error {
 		if at.Revision > v.Revision() {
 			return command.ErrCompacted.With("revision %d does not exist in this cluster, which is at revision %d", at.Revision, v.Revision())
@@ -49,18 +49,18 @@ func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, f
 
 // withLineage adds the lineage of its revision to a position. If all members are new enough, the
 // lineage is replaced by its hash; see blindLineage.
-func withLineage(v command.View, at command.Position) (Position, error) {
+func withLineage(v command.View, at command.Position) (HistoryPoint, error) {
 	lineage, err := v.LineageAt(at.Revision)
 	if err != nil {
-		return Position{}, err
+		return HistoryPoint{}, err
 	}
 	members, err := v.Members()
 	if !command.AllSupport(members, command.LevelSites) {
 		// An older member would not recognize the hashed lineage, and would conclude that the
 		// position belongs to a different history.
-		return Position{at, lineage[:]}, err
+		return HistoryPoint{at, lineage[:]}, err
 	}
-	return Position{at, blindLineage(lineage)}, err
+	return HistoryPoint{at, blindLineage(lineage)}, err
 }
 
 // blindLineage returns a hash of a lineage, which is given to clients in place of the lineage. A
@@ -72,7 +72,7 @@ func blindLineage(lineage command.Lineage) []byte {
 	return sum[:len(lineage)]
 }
 
-func (c *call) position(ctx context.Context, look SnapshotOptions) (at Position, err error) {
+func (c *call) position(ctx context.Context, look SnapshotOptions) (at HistoryPoint, err error) {
 	o := readConsistent
 	if look.Stale {
 		o = readStale
@@ -84,7 +84,7 @@ func (c *call) position(ctx context.Context, look SnapshotOptions) (at Position,
 	return at, err
 }
 
-func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err error) {
+func (c *call) query(ctx context.Context, at HistoryPoint, q *Query) (page Page, err error) {
 	// Wait for the replica to catch up before taking a slot, so that no slot is held while waiting.
 	o := readStale
 	if at.Revision == 0 {

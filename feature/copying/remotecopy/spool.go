@@ -203,7 +203,7 @@ func (s *Spool) read(ctx context.Context, q Query) (Page, error) {
 // As returns the spool as a snapshot of another store at the given position. Closing the snapshot
 // closes the spool. relist lists that store's keys a second time. It is called before a key is
 // deleted at a target because the spool lacks it.
-func (s *Spool) As(at Position, relist Relist) *Snapshot {
+func (s *Spool) As(at HistoryPoint, relist Relist) *Snapshot {
 	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist, ephemeral: s.ephemeral, lasting: s.lasting}
 }
 

@@ -107,15 +107,15 @@ func (it *Item) version() *command.KeyVersion {
 	return v
 }
 
-// Position is a position in a store's history. Lineage distinguishes histories that have the same
+// HistoryPoint is a position in a store's history. Lineage distinguishes histories that have the same
 // revision numbers, such as those before and after a restore.
-type Position struct {
+type HistoryPoint struct {
 	command.Position
 	Lineage []byte `json:",omitempty"`
 }
 
 // EndOf returns the position after all changes of a revision.
-func EndOf(revision uint64) Position { return Position{Position: command.EndOf(revision)} }
+func EndOf(revision uint64) HistoryPoint { return HistoryPoint{Position: command.EndOf(revision)} }
 
 // Info describes a store.
 type Info struct {
@@ -198,7 +198,7 @@ type SnapshotOptions struct {
 
 // Snapshot is a readable state of a store. It must be closed.
 type Snapshot struct {
-	At    Position
+	At    HistoryPoint
 	read  func(context.Context, Query) (Page, error)
 	close func()
 	// relist is set if the snapshot is a copy of a single listing.

@@ -56,7 +56,7 @@ type Request struct {
 	Snapshot *SnapshotOptions `json:",omitempty"`
 	// Query reads the state at the position At, or the newest state if At is zero.
 	Query   *Query          `json:",omitempty"`
-	At      Position        `json:",omitzero"`
+	At      HistoryPoint    `json:",omitzero"`
 	Changes *ChangeQuery    `json:",omitempty"`
 	Apply   *Batch          `json:",omitempty"`
 	Own     *command.Mirror `json:",omitempty"`
@@ -71,11 +71,11 @@ type Request struct {
 
 // Reply is the response to a Request.
 type Reply struct {
-	Info    Info     `json:",omitzero"`
-	At      Position `json:",omitzero"`
-	Page    Page     `json:",omitzero"`
-	Changes Changes  `json:",omitzero"`
-	Applied Applied  `json:",omitzero"`
+	Info    Info         `json:",omitzero"`
+	At      HistoryPoint `json:",omitzero"`
+	Page    Page         `json:",omitzero"`
+	Changes Changes      `json:",omitzero"`
+	Applied Applied      `json:",omitzero"`
 	// LockInUse is as in Snapshot.
 	LockInUse *string `json:",omitempty"`
 	// Fenced is true if the batch was not applied because the mirror's cursor was not the expected

@@ -7,21 +7,22 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 )
 
 func TestAwait_NamesTheSitesThatHoldNoneOfTheKeys(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		n1.limit("shop-*", "config/", "shops/{site}/")
-		w.startEdge("shop-1")
-		w.startEdge("shop-2")
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		n1.Limit("shop-*", "config/", "shops/{site}/")
+		w.StartEdge("shop-1")
+		w.StartEdge("shop-2")
 		for key, want := range map[string]string{"config/a": "", "confg/a": "shop-1,shop-2", "shops/shop-1/a": "shop-2"} {
-			_, body := n1.request(http.MethodPut, "/v1/bulk/?await=site:shop-*", `{"key":"`+key+`","value":""}`, "", "")
+			_, body := n1.Request(http.MethodPut, "/v1/bulk/?await=site:shop-*", `{"key":"`+key+`","value":""}`, "", "")
 			_, rest, _ := strings.Cut(body, `"ExcludedSites":"`)
 			if got, _, _ := strings.Cut(rest, `"`); got != want {
 				w.Errorf("an import of %s: %s", key, body)
 			}
-			if _, meta, err := n1.kv().Put(w.ctx, key, nil, client.Await("", 0)); err != nil || meta.ExcludedSites != want {
+			if _, meta, err := n1.KV().Put(w.Ctx, key, nil, client.Await("", 0)); err != nil || meta.ExcludedSites != want {
 				w.Errorf("a put of %s excludes %q: %v", key, meta.ExcludedSites, err)
 			}
 		}
@@ -29,19 +30,19 @@ func TestAwait_NamesTheSitesThatHoldNoneOfTheKeys(t *testing.T) {
 }
 
 func TestAwait_NamesTheKeysThatNoAwaitedSiteHolds(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		n1.limit("shop-*", "config/", "shops/{site}/")
-		w.startEdge("shop-1")
-		e := w.startEdge("shop-2")
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		n1.Limit("shop-*", "config/", "shops/{site}/")
+		w.StartEdge("shop-1")
+		e := w.StartEdge("shop-2")
 		ops := []client.TxnOp{{Verb: command.VerbSet, Key: "config/a"}, {Verb: command.VerbSet, Key: "shops/shop-2/a,b"}}
 		for sites, want := range map[string]string{"shop-1": "shops/shop-2/a%2Cb", "shop-*": "", "": ""} {
-			if _, meta, err := n1.kv().Txn(w.ctx, ops, client.Await(sites, 0)); err != nil || meta.ExcludedKeys != want || meta.UncheckedSites != "" {
+			if _, meta, err := n1.KV().Txn(w.Ctx, ops, client.Await(sites, 0)); err != nil || meta.ExcludedKeys != want || meta.UncheckedSites != "" {
 				w.Errorf("waiting for %q: %+v, %v", sites, meta, err)
 			}
 		}
 		for sites, want := range map[string]string{"shop-1": "shop-1", "shop-*": "shop-1", "shop-2": ""} {
-			if _, meta, err := e.kv().Txn(w.ctx, ops, client.Await(sites, 0)); err != nil || meta.UncheckedSites != want || meta.ExcludedKeys != "" {
+			if _, meta, err := e.KV().Txn(w.Ctx, ops, client.Await(sites, 0)); err != nil || meta.UncheckedSites != want || meta.ExcludedKeys != "" {
 				w.Errorf("waiting for %q at an edge: %+v, %v", sites, meta, err)
 			}
 		}
@@ -49,15 +50,15 @@ func TestAwait_NamesTheKeysThatNoAwaitedSiteHolds(t *testing.T) {
 }
 
 func TestAwait_NamesTheLabeledSitesWithoutNodes(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		w.startEdge("shop-1")
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		w.StartEdge("shop-1")
 		for _, site := range []string{"shop-1", "shop-9"} {
-			_, _, err := n1.kv().LabelSite(w.ctx, site, command.LabelChange{Set: command.Labels{"ring": "x"}})
-			w.must(err)
+			_, _, err := n1.KV().LabelSite(w.Ctx, site, command.LabelChange{Set: command.Labels{"ring": "x"}})
+			w.Must(err)
 		}
 		for sites, want := range map[string]string{"ring=x": "shop-9", "shop-1": ""} {
-			if _, meta, err := n1.kv().Put(w.ctx, "key", nil, client.Await(sites, 0)); err != nil || meta.EmptySites != want {
+			if _, meta, err := n1.KV().Put(w.Ctx, "key", nil, client.Await(sites, 0)); err != nil || meta.EmptySites != want {
 				w.Errorf("waiting for %s skips %q: %v", sites, meta.EmptySites, err)
 			}
 		}

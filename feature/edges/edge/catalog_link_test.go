@@ -7,46 +7,47 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // createSessions creates n sessions of an edge. Their names take size bytes even if they are compressed.
-func (h *host) createSessions(of *host, n, size int) {
-	h.w.Helper()
+func createSessions(h *agenttest.Host, of *agenttest.Host, n, size int) {
+	h.World.Helper()
 	for range n {
-		status, response := h.request("PUT", "/v1/session/create", `{"Node": "`+of.name+`", "Name": "`+hex.EncodeToString([]byte(h.w.noise(size)))+`"}`, "X-Consul-Token", h.w.token)
+		status, response := h.Request("PUT", "/v1/session/create", `{"Node": "`+of.Name+`", "Name": "`+hex.EncodeToString([]byte(h.World.Noise(size)))+`"}`, "X-Consul-Token", h.World.Token)
 		if status != 200 {
-			h.w.Fatal(status, response)
+			h.World.Fatal(status, response)
 		}
 	}
 }
 
-func (h *host) countSessions() int {
-	all, _, _ := h.kv().Sessions(h.w.ctx, client.Stale())
+func countSessions(h *agenttest.Host) int {
+	all, _, _ := h.KV().Sessions(h.World.Ctx, client.Stale())
 	return len(all)
 }
 
 func TestCatalog_IsNotSentAgainAfterRestarts(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHomeWithACLs()
-		n1.put("key", "value")
-		shop := w.startChain("shop", 2)
-		n1.createSessions(shop[0], 40, 10_000)
-		token := n1.createToken("till")
-		w.within(time.Second, "the token has arrived", func() bool {
-			_, _, err := shop[1].as(token.SecretID).Get(w.ctx, "key", client.Stale())
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHomeWithACLs()
+		n1.Put("key", "value")
+		shop := w.StartChain("shop", 2)
+		createSessions(n1, shop[0], 40, 10_000)
+		token := n1.CreateToken("till")
+		w.Within(time.Second, "the token has arrived", func() bool {
+			_, _, err := shop[1].As(token.SecretID).Get(w.Ctx, "key", client.Stale())
 			return err == nil
 		})
-		stop(w.hosts...)
-		w.start(n1)
-		_, err := n1.kv().DeleteToken(w.ctx, token.AccessorID)
-		w.must(err)
-		before := wanBytes(shop...)
-		w.start(shop...)
-		if _, _, err := shop[1].as(token.SecretID).Get(w.ctx, "key", client.Stale()); err == nil || shop[1].countSessions() != 40 {
-			w.Errorf("the deleted token gets %v, and the edge has %d sessions", err, shop[1].countSessions())
+		agenttest.Stop(w.Hosts...)
+		w.Start(n1)
+		_, err := n1.KV().DeleteToken(w.Ctx, token.AccessorID)
+		w.Must(err)
+		before := agenttest.WANBytes(shop...)
+		w.Start(shop...)
+		if _, _, err := shop[1].As(token.SecretID).Get(w.Ctx, "key", client.Stale()); err == nil || countSessions(shop[1]) != 40 {
+			w.Errorf("the deleted token gets %v, and the edge has %d sessions", err, countSessions(shop[1]))
 		}
-		if n := wanBytes(shop...) - before; n > 20_000 {
+		if n := agenttest.WANBytes(shop...) - before; n > 20_000 {
 			w.Errorf("the site has exchanged %d bytes for one deleted token", n)
 		}
 	})
@@ -54,40 +55,40 @@ func TestCatalog_IsNotSentAgainAfterRestarts(t *testing.T) {
 
 func TestCatalog_RevocationOvertakesSessionsOnASlowLink(t *testing.T) {
 	long.Skip(t)
-	simulate(t, func(w *world) {
-		n1 := w.startHomeWithACLs()
-		n1.put("key", "value")
-		early, late := n1.createToken("early"), n1.createToken("late")
-		e := w.startEdge("shop")
-		stop(e)
-		n1.createSessions(e, 50, 20_000)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHomeWithACLs()
+		n1.Put("key", "value")
+		early, late := n1.CreateToken("early"), n1.CreateToken("late")
+		e := w.StartEdge("shop")
+		agenttest.Stop(e)
+		createSessions(n1, e, 50, 20_000)
 		revoke := func(t client.Token) {
-			_, err := n1.kv().DeleteToken(w.ctx, t.AccessorID)
-			w.must(err)
+			_, err := n1.KV().DeleteToken(w.Ctx, t.AccessorID)
+			w.Must(err)
 		}
 		awaitRevoked := func(t client.Token) {
 			w.Helper()
 			time.Sleep(3 * time.Second)
-			if n := e.countSessions(); n == 0 || n == 50 {
+			if n := countSessions(e); n == 0 || n == 50 {
 				w.Fatalf("the edge has %d sessions, so it is not in the middle of fetching them", n)
 			}
 			// The edge asks the leader about a token that it does not have, which takes longer than this.
-			ctx, cancel := context.WithTimeout(w.ctx, 100*time.Millisecond)
+			ctx, cancel := context.WithTimeout(w.Ctx, 100*time.Millisecond)
 			defer cancel()
-			if _, _, err := e.as(t.SecretID).Get(ctx, "key", client.Stale()); err == nil {
+			if _, _, err := e.As(t.SecretID).Get(ctx, "key", client.Stale()); err == nil {
 				w.Errorf("the token %s is still valid", t.Description)
 			}
 		}
 		revoke(early)
-		w.throttle("shop", 50_000)
-		launch(e)
+		w.Throttle("shop", 50_000)
+		agenttest.Launch(e)
 		awaitRevoked(early)
-		_, _, err := e.as(late.SecretID).Get(w.ctx, "key", client.Stale())
-		w.must(err)
+		_, _, err := e.As(late.SecretID).Get(w.Ctx, "key", client.Stale())
+		w.Must(err)
 		revoke(late)
 		awaitRevoked(late)
-		w.within(time.Minute, "the edge has caught up", func() bool { return e.status().Status == "level" })
-		if n := e.countSessions(); n != 50 {
+		w.Within(time.Minute, "the edge has caught up", func() bool { return e.Status().Status == "level" })
+		if n := countSessions(e); n != 50 {
 			w.Errorf("the edge has caught up with %d sessions", n)
 		}
 	})

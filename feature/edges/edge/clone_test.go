@@ -8,21 +8,22 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-// clone adds a host with a copy of an edge's data directory, without starting it.
-func (w *world) clone(original *host, join ...*host) *host {
+// startClone adds a host with a copy of an edge's data directory, without starting it.
+func startClone(w *agenttest.World, original *agenttest.Host, join ...*agenttest.Host) *agenttest.Host {
 	w.Helper()
-	h := w.add("copy", original.Site, command.RoleEdge, join...)
-	h.cfg.Node = original.name
-	w.must(os.CopyFS(h.cfg.DataDir, os.DirFS(original.cfg.DataDir)))
+	h := w.Add("copy", original.Site, command.RoleEdge, join...)
+	h.Config.Node = original.Name
+	w.Must(os.CopyFS(h.Config.DataDir, os.DirFS(original.Config.DataDir)))
 	return h
 }
 
 // isConfirmed reports whether a write at this member is confirmed by a site.
-func (h *host) isConfirmed(site string) bool {
-	status, _ := h.request("GET", fmt.Sprintf("/v1/sites/%s/applied?wait=2s&index=%d", site, h.put("key", "value")), "", "", "")
+func isConfirmed(h *agenttest.Host, site string) bool {
+	status, _ := h.Request("GET", fmt.Sprintf("/v1/sites/%s/applied?wait=2s&index=%d", site, h.Put("key", "value")), "", "", "")
 	return status == 200
 }
 
@@ -30,41 +31,41 @@ func TestClone_IsReportedAndDoesNotSatisfyAwait(t *testing.T) {
 	long.Skip(t)
 	// Each case returns the original and its copy. Both hosts of a copy that was made of a running edge look
 	// like a restart until both have been heard from.
-	for name, start := range map[string]func(w *world) (original, twin *host){
-		"at one member": func(w *world) (*host, *host) {
-			e := w.startEdge("shop", w.voters[1])
-			return e, w.clone(e, w.voters[1])
+	for name, start := range map[string]func(w *agenttest.World) (original, twin *agenttest.Host){
+		"at one member": func(w *agenttest.World) (*agenttest.Host, *agenttest.Host) {
+			e := w.StartEdge("shop", w.Voters[1])
+			return e, startClone(w, e, w.Voters[1])
 		},
-		"at two members": func(w *world) (*host, *host) {
-			e := w.startEdge("shop", w.voters[1])
-			other := w.startLearner("east")
-			return e, w.clone(e, other)
+		"at two members": func(w *agenttest.World) (*agenttest.Host, *agenttest.Host) {
+			e := w.StartEdge("shop", w.Voters[1])
+			other := w.StartLearner("east")
+			return e, startClone(w, e, other)
 		},
-		"at one relay": func(w *world) (*host, *host) {
-			e := w.startSite("shop", 2)[1]
-			return e, w.clone(e)
+		"at one relay": func(w *agenttest.World) (*agenttest.Host, *agenttest.Host) {
+			e := w.StartSite("shop", 2)[1]
+			return e, startClone(w, e)
 		},
-		"at the end of a chain of relays, and at a member": func(w *world) (*host, *host) {
-			chain := w.startChain("shop", 3)
-			h := w.clone(chain[2])
-			w.cut([]*host{h}, chain)
+		"at the end of a chain of relays, and at a member": func(w *agenttest.World) (*agenttest.Host, *agenttest.Host) {
+			chain := w.StartChain("shop", 3)
+			h := startClone(w, chain[2])
+			w.Cut([]*agenttest.Host{h}, chain)
 			return chain[2], h
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(w *world) {
-				n1 := w.startHome(2)
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				n1 := w.StartHome(2)
 				original, twin := start(w)
-				w.start(twin)
-				cloned := func() bool { return n1.reports()[original.name].Cloned }
-				w.within(20*time.Second, "the clone is reported", cloned)
-				if p := w.voters[1].reports()[original.name].Problem; !strings.Contains(p, twin.cfg.Raft) || !strings.Contains(p, original.cfg.Raft) {
+				w.Start(twin)
+				cloned := func() bool { return n1.Reports()[original.Name].Cloned }
+				w.Within(20*time.Second, "the clone is reported", cloned)
+				if p := w.Voters[1].Reports()[original.Name].Problem; !strings.Contains(p, twin.Config.Raft) || !strings.Contains(p, original.Config.Raft) {
 					w.Errorf("the problem is %q", p)
 				}
-				twin.hang()
-				throughout(30*time.Second, 5*time.Second, func() {
-					if !cloned() || n1.isConfirmed("shop") {
-						w.Fatalf("with a frozen copy: %+v", n1.reports()[original.name])
+				twin.Hang()
+				agenttest.Throughout(30*time.Second, 5*time.Second, func() {
+					if !cloned() || isConfirmed(n1, "shop") {
+						w.Fatalf("with a frozen copy: %+v", n1.Reports()[original.Name])
 					}
 				})
 			})
@@ -72,81 +73,83 @@ func TestClone_IsReportedAndDoesNotSatisfyAwait(t *testing.T) {
 	}
 }
 
-// namesake adds a host with the name of an edge and an empty data directory, without starting it.
-func (w *world) namesake(original *host, join ...*host) *host {
-	h := w.addEdges(original.Site, 1, join...)[0]
-	h.cfg.Node = original.name
+// startNamesake adds a host with the name of an edge and an empty data directory, without starting it.
+func startNamesake(w *agenttest.World, original *agenttest.Host, join ...*agenttest.Host) *agenttest.Host {
+	h := w.AddEdges(original.Site, 1, join...)[0]
+	h.Config.Node = original.Name
 	return h
 }
 
 // awaitCloned waits until this member reports two hosts as one cloned edge.
-func (h *host) awaitCloned(a, b *host) {
-	h.w.Helper()
-	h.w.within(20*time.Second, "the clone is reported", func() bool { return h.reports()[a.cfg.Node].Cloned })
-	if p := h.reports()[a.cfg.Node].Problem; !strings.Contains(p, a.cfg.Raft) || !strings.Contains(p, b.cfg.Raft) {
-		h.w.Errorf("the problem is %q", p)
+func awaitCloned(h *agenttest.Host, a, b *agenttest.Host) {
+	h.World.Helper()
+	h.World.Within(20*time.Second, "the clone is reported", func() bool { return h.Reports()[a.Config.Node].Cloned })
+	if p := h.Reports()[a.Config.Node].Problem; !strings.Contains(p, a.Config.Raft) || !strings.Contains(p, b.Config.Raft) {
+		h.World.Errorf("the problem is %q", p)
 	}
-	if h.isConfirmed(a.Site) {
-		h.w.Error("a cloned edge has confirmed a write")
+	if isConfirmed(h, a.Site) {
+		h.World.Error("a cloned edge has confirmed a write")
 	}
 }
 
 func TestClone_IsASecondHostWithTheSameName(t *testing.T) {
 	// Each case returns the host that has the name, and the one that is rejected.
-	for name, start := range map[string]func(w *world) (holder, rejected *host){
-		"that is new": func(w *world) (*host, *host) {
-			e := w.startEdge("shop")
-			h := w.namesake(e)
-			launch(h)
+	for name, start := range map[string]func(w *agenttest.World) (holder, rejected *agenttest.Host){
+		"that is new": func(w *agenttest.World) (*agenttest.Host, *agenttest.Host) {
+			e := w.StartEdge("shop")
+			h := startNamesake(w, e)
+			agenttest.Launch(h)
 			return e, h
 		},
-		"that was displaced while it was cut off": func(w *world) (*host, *host) {
-			e := w.startSite("shop", 2)[1]
-			w.cut([]*host{e}, w.hosts)
-			h := w.namesake(e)
-			w.start(h)
-			w.heal()
+		"that was displaced while it was cut off": func(w *agenttest.World) (*agenttest.Host, *agenttest.Host) {
+			e := w.StartSite("shop", 2)[1]
+			w.Cut([]*agenttest.Host{e}, w.Hosts)
+			h := startNamesake(w, e)
+			w.Start(h)
+			w.Heal()
 			return h, e
 		},
-		"that can reach only an edge that the first one feeds": func(w *world) (*host, *host) {
-			chain := w.startChain("shop", 2)
-			h := w.namesake(chain[0], chain[1])
-			w.cut([]*host{h}, append(chain[:1:1], w.voters...))
-			launch(h)
+		"that can reach only an edge that the first one feeds": func(w *agenttest.World) (*agenttest.Host, *agenttest.Host) {
+			chain := w.StartChain("shop", 2)
+			h := startNamesake(w, chain[0], chain[1])
+			w.Cut([]*agenttest.Host{h}, append(chain[:1:1], w.Voters...))
+			agenttest.Launch(h)
 			return chain[0], h
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(w *world) {
+			agenttest.Simulate(t, func(w *agenttest.World) {
 				if name == "that is new" {
-					w.useTLS()
+					w.UseTLS()
 				}
-				w.startHome(2).awaitCloned(start(w))
+				n1 := w.StartHome(2)
+				holder, rejected := start(w)
+				awaitCloned(n1, holder, rejected)
 			})
 		})
 	}
 }
 
 func TestClone_IsNotTheReplacementOfADeadHost(t *testing.T) {
-	for name, replace := range map[string]func(*world, *host, ...*host) *host{"from its image": (*world).clone, "with an empty disk": (*world).namesake} {
+	for name, replace := range map[string]func(*agenttest.World, *agenttest.Host, ...*agenttest.Host) *agenttest.Host{"from its image": startClone, "with an empty disk": startNamesake} {
 		for edges := 1; edges <= 2; edges++ {
 			t.Run(fmt.Sprintf("%s, as one of %d edges", name, edges), func(t *testing.T) {
-				simulate(t, func(w *world) {
-					n1 := w.startHome(1)
-					old := w.startSite("shop", edges)[edges-1]
-					stop(old)
+				agenttest.Simulate(t, func(w *agenttest.World) {
+					n1 := w.StartHome(1)
+					old := w.StartSite("shop", edges)[edges-1]
+					agenttest.Stop(old)
 					successor := replace(w, old)
-					w.start(old)
+					w.Start(old)
 					time.Sleep(10 * time.Second)
-					old.losePower() // its link lingers
-					launch(successor)
-					throughout(20*time.Second, 500*time.Millisecond, func() {
-						if r := n1.reports()[old.name]; r.Cloned {
+					old.PowerOff() // its link lingers
+					agenttest.Launch(successor)
+					agenttest.Throughout(20*time.Second, 500*time.Millisecond, func() {
+						if r := n1.Reports()[old.Name]; r.Cloned {
 							w.Fatalf("%+v", r)
 						}
 					})
-					if !n1.isConfirmed("shop") {
-						w.Errorf("%+v", n1.reports())
+					if !isConfirmed(n1, "shop") {
+						w.Errorf("%+v", n1.Reports())
 					}
 				})
 			})
@@ -155,43 +158,43 @@ func TestClone_IsNotTheReplacementOfADeadHost(t *testing.T) {
 }
 
 func TestClone_IsReportedIfTheHostsTakeTurns(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		original := w.startEdge("shop")
-		twin := w.clone(original)
-		w.cut([]*host{original}, w.voters)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		original := w.StartEdge("shop")
+		twin := startClone(w, original)
+		w.Cut([]*agenttest.Host{original}, w.Voters)
 		time.Sleep(time.Minute)
-		w.start(twin)
+		w.Start(twin)
 		time.Sleep(10 * time.Second)
-		w.heal()
-		w.cut([]*host{twin}, w.voters)
-		n1.awaitCloned(original, twin)
+		w.Heal()
+		w.Cut([]*agenttest.Host{twin}, w.Voters)
+		awaitCloned(n1, original, twin)
 	})
 }
 
 func TestClone_OutlastsRestartsOfTheMembersUntilItIsForgotten(t *testing.T) {
 	long.Skip(t)
-	for name, add := range map[string]func(*world, *host, ...*host) *host{"a copy": (*world).clone, "the same name": (*world).namesake} {
+	for name, add := range map[string]func(*agenttest.World, *agenttest.Host, ...*agenttest.Host) *agenttest.Host{"a copy": startClone, "the same name": startNamesake} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(w *world) {
-				n1 := w.startHome(1)
-				original := w.startEdge("shop")
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				n1 := w.StartHome(1)
+				original := w.StartEdge("shop")
 				twin := add(w, original)
-				launch(twin)
-				n1.awaitCloned(original, twin)
+				agenttest.Launch(twin)
+				awaitCloned(n1, original, twin)
 				time.Sleep(3 * time.Minute)
-				n1.awaitCloned(original, twin)
-				original.hang()
-				stop(n1)
-				w.start(n1)
-				n1.awaitCloned(original, twin)
+				awaitCloned(n1, original, twin)
+				original.Hang()
+				agenttest.Stop(n1)
+				w.Start(n1)
+				awaitCloned(n1, original, twin)
 				time.Sleep(command.CloneMemory - 2*time.Minute)
-				if r := n1.reports()[original.name]; !r.Cloned || r.Address != twin.cfg.Raft {
+				if r := n1.Reports()[original.Name]; !r.Cloned || r.Address != twin.Config.Raft {
 					w.Errorf("%+v", r)
 				}
 				time.Sleep(2 * time.Minute)
-				if !n1.isConfirmed("shop") {
-					w.Errorf("long after the original was last heard from: %+v", n1.reports())
+				if !isConfirmed(n1, "shop") {
+					w.Errorf("long after the original was last heard from: %+v", n1.Reports())
 				}
 			})
 		})
@@ -199,72 +202,72 @@ func TestClone_OutlastsRestartsOfTheMembersUntilItIsForgotten(t *testing.T) {
 }
 
 func TestClone_IsNotARestartOrAChangeOfTheUpstream(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(2)
-		shop := w.startSite("shop", 3)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(2)
+		shop := w.StartSite("shop", 3)
 		check := func() {
-			throughout(12*time.Second, time.Second, func() {
-				for _, r := range n1.reports() {
+			agenttest.Throughout(12*time.Second, time.Second, func() {
+				for _, r := range n1.Reports() {
 					if r.Cloned {
 						w.Fatalf("%+v", r)
 					}
 				}
 			})
-			shop = w.awaitOneLink(settleTime, shop...)
+			shop = w.AwaitOneLink(agenttest.SettleTime, shop...)
 		}
 		for _, i := range []int{1, 0} { // a sibling, and then the relay
 			h := shop[i]
-			h.losePower() // its link lingers
-			<-h.exited
-			launch(h)
+			h.PowerOff() // its link lingers
+			<-h.Exited
+			agenttest.Launch(h)
 			check()
 
 			h = shop[i]
-			h.losePower()
-			<-h.exited
-			moved := w.addEdges("shop", 1)[0] // the disk moves to a host with another address
-			moved.cfg.Node, moved.cfg.DataDir, moved.name, shop[i] = h.cfg.Node, h.cfg.DataDir, h.cfg.Node, moved
-			launch(moved)
+			h.PowerOff()
+			<-h.Exited
+			moved := w.AddEdges("shop", 1)[0] // the disk moves to a host with another address
+			moved.Config.Node, moved.Config.DataDir, moved.Name, shop[i] = h.Config.Node, h.Config.DataDir, h.Config.Node, moved
+			agenttest.Launch(moved)
 			check()
 		}
 		relay := shop[0]
-		relay.hang() // it wakes up with an outdated report of its siblings
+		relay.Hang() // it wakes up with an outdated report of its siblings
 		time.Sleep(6 * time.Second)
-		relay.process.Resume()
+		relay.Process.Resume()
 		check()
-		if !n1.isConfirmed("shop") {
-			w.Errorf("%+v", n1.reports())
+		if !isConfirmed(n1, "shop") {
+			w.Errorf("%+v", n1.Reports())
 		}
 	})
 }
 
 func TestRemoveEdge_AlsoBarsTheHostThatItHasReplaced(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		n1.put("key", "CONFIDENTIAL")
-		old, successor := w.startEdge("shop"), w.addEdges("shop", 1)[0]
-		stop(old)
-		successor.cfg.Node = old.name
-		w.start(successor)
-		w.must(n1.kv().RemoveEdge(w.ctx, old.name))
-		launch(old)
-		old.expectRemoval(10*time.Second, "CONFIDENTIAL")
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		n1.Put("key", "CONFIDENTIAL")
+		old, successor := w.StartEdge("shop"), w.AddEdges("shop", 1)[0]
+		agenttest.Stop(old)
+		successor.Config.Node = old.Name
+		w.Start(successor)
+		w.Must(n1.KV().RemoveEdge(w.Ctx, old.Name))
+		agenttest.Launch(old)
+		old.ExpectRemoval(10*time.Second, "CONFIDENTIAL")
 	})
 }
 
 // A frozen host may still have its link when it wakes up. If that hid its successor, the leader would think
 // that the successor is gone, and give the name back.
 func TestReports_KeepTheSuccessorOfAFrozenHost(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		old, successor := w.startEdge("shop"), w.addEdges("shop", 1)[0]
-		old.hang()
-		successor.cfg.Node = old.name
-		w.start(successor)
-		want := n1.reports()[old.name].ID
-		old.process.Resume()
-		throughout(15*time.Second, time.Second, func() {
-			if r := n1.reports()[old.name]; r.ID != want || !r.Connected() {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		old, successor := w.StartEdge("shop"), w.AddEdges("shop", 1)[0]
+		old.Hang()
+		successor.Config.Node = old.Name
+		w.Start(successor)
+		want := n1.Reports()[old.Name].ID
+		old.Process.Resume()
+		agenttest.Throughout(15*time.Second, time.Second, func() {
+			if r := n1.Reports()[old.Name]; r.ID != want || !r.Connected() {
 				w.Fatalf("%+v", r)
 			}
 		})

@@ -12,266 +12,243 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
-// onDisk moves a host's data directory to a file system of its own, and returns the mount point.
-func onDisk(h *host, size string) string {
-	dir := h.w.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
-		h.w.Skipf("SKIPPED: cannot mount a file system: %v", err)
-	}
-	h.w.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
-	h.cfg.DataDir = filepath.Join(dir, "data")
-	return dir
-}
-
-// onSmallDisk is like onDisk, with a small file system. It returns functions that
-// fill that file system and free the space again.
-func onSmallDisk(h *host) (fill, free func()) {
-	dir := onDisk(h, "4m")
-	filler := filepath.Join(dir, "filler")
-	return func() { _ = os.WriteFile(filler, make([]byte, 4<<20), 0o600) }, func() { h.w.must(os.Remove(filler)) }
-}
-
 func TestEdge_WithFullDiskHandsOverAndDownloadsOnce(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		n1.put("small", "1")
-		edges := w.addEdges("shop-1", 2)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		n1.Put("small", "1")
+		edges := w.AddEdges("shop-1", 2)
 		full, other := edges[0], edges[1]
-		fill, free := onSmallDisk(full)
-		w.start(full)
-		w.start(other)
-		w.within(settleTime, "the first edge is the relay", func() bool { return other.upstream() == full.name })
+		fill, free := agenttest.OnSmallDisk(full)
+		w.Start(full)
+		w.Start(other)
+		w.Within(agenttest.SettleTime, "the first edge is the relay", func() bool { return other.Upstream() == full.Name })
 
 		fill()
 		const size = 400 << 10
-		value, before := w.noise(size), wanBytes(edges...)
-		n1.put("large", value)
-		w.awaitValue(5*time.Second, "large", value, other)
-		w.within(10*time.Second, "home knows the problem", func() bool {
-			r := n1.reports()[full.name]
+		value, before := w.Noise(size), agenttest.WANBytes(edges...)
+		n1.Put("large", value)
+		w.AwaitValue(5*time.Second, "large", value, other)
+		w.Within(10*time.Second, "home knows the problem", func() bool {
+			r := n1.Reports()[full.Name]
 			return r.State != command.EdgeUnreachable && strings.Contains(r.Problem, "cannot write")
 		})
-		throughout(time.Minute, time.Second, func() { full.expect("small", "1") })
-		if used := wanBytes(edges...) - before; used > 3*size {
+		agenttest.Throughout(time.Minute, time.Second, func() { full.Expect("small", "1") })
+		if used := agenttest.WANBytes(edges...) - before; used > 3*size {
 			w.Errorf("the site has used %d bytes of the WAN for a value of %d", used, size)
 		}
 
-		stop(full)
-		launch(full)
-		w.awaitValue(settleTime, "small", "1", full)
+		agenttest.Stop(full)
+		agenttest.Launch(full)
+		w.AwaitValue(agenttest.SettleTime, "small", "1", full)
 		free()
-		w.awaitValue(settleTime, "large", value, full)
-		w.within(settleTime, "the problem is gone", func() bool { return n1.reports()[full.name].Problem == "" })
+		w.AwaitValue(agenttest.SettleTime, "large", value, full)
+		w.Within(agenttest.SettleTime, "the problem is gone", func() bool { return n1.Reports()[full.Name].Problem == "" })
 	})
 }
 
 func TestEdge_SynchronizesOnceItsFullDiskHasRoom(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		n1.put("lost/key", "to be corrupted")
-		e := w.addEdges("shop-1", 1)[0]
-		fill, free := onSmallDisk(e)
-		w.start(e)
-		stop(e)
-		e.corrupt("lost/key") // a value could be repaired in place
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		n1.Put("lost/key", "to be corrupted")
+		e := w.AddEdges("shop-1", 1)[0]
+		fill, free := agenttest.OnSmallDisk(e)
+		w.Start(e)
+		agenttest.Stop(e)
+		e.Corrupt("lost/key") // a value could be repaired in place
 		fill()
-		launch(e)
-		w.within(time.Minute, "the repair lacks room", func() bool {
-			_, _, _ = e.kv().Get(w.ctx, "lost/key") // this finds the corruption
-			return strings.Contains(n1.reports()[e.name].Problem, "for a synchronization")
+		agenttest.Launch(e)
+		w.Within(time.Minute, "the repair lacks room", func() bool {
+			_, _, _ = e.KV().Get(w.Ctx, "lost/key") // this finds the corruption
+			return strings.Contains(n1.Reports()[e.Name].Problem, "for a synchronization")
 		})
 		free()
-		w.awaitValue(settleTime, "lost/key", "to be corrupted", e)
+		w.AwaitValue(agenttest.SettleTime, "lost/key", "to be corrupted", e)
 	})
-}
-
-// remount changes the flags of the file system that onSmallDisk has mounted.
-func (h *host) remount(flags uintptr) {
-	h.w.must(syscall.Mount("", filepath.Dir(h.cfg.DataDir), "", syscall.MS_REMOUNT|flags, ""))
 }
 
 func TestEdge_RestartsCutOffOnADiskThatItCannotWrite(t *testing.T) {
 	for state, metric := range map[command.DiskState]string{command.DiskFull: "holdfast_disk_full", command.DiskFailed: "holdfast_disk_failed"} {
 		t.Run(string(state), func(t *testing.T) {
-			simulate(t, func(w *world) {
-				w.useTLS()
-				n1 := w.startHomeWithACLs()
-				n1.put("k", "old")
-				e := w.addEdges("shop-1", 1)[0]
-				fail, mend := onSmallDisk(e)
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				w.UseTLS()
+				n1 := w.StartHomeWithACLs()
+				n1.Put("k", "old")
+				e := w.AddEdges("shop-1", 1)[0]
+				fail, mend := agenttest.OnSmallDisk(e)
 				if state == command.DiskFailed {
-					fail, mend = func() { e.remount(syscall.MS_RDONLY) }, func() { e.remount(0) }
+					fail, mend = func() { e.Remount(syscall.MS_RDONLY) }, func() { e.Remount(0) }
 				}
-				w.start(e)
-				w.cutOff("shop-1")
-				stop(e)
+				w.Start(e)
+				w.CutOff("shop-1")
+				agenttest.Stop(e)
 				fail()
-				launch(e)
-				w.awaitValue(settleTime, "k", "old", e)
-				e.expectMetric(metric, "1")
-				if s := e.status(); s.Disk != state || !strings.Contains(s.Degraded, "cannot write") || !e.isReady("") {
-					w.Errorf("ready: %v, status: %+v", e.isReady(""), s)
+				agenttest.Launch(e)
+				w.AwaitValue(agenttest.SettleTime, "k", "old", e)
+				expectMetric(e, metric, "1")
+				if s := e.Status(); s.Disk != state || !strings.Contains(s.Degraded, "cannot write") || !isReady(e, "") {
+					w.Errorf("ready: %v, status: %+v", isReady(e, ""), s)
 				}
 
-				w.heal()
-				w.within(settleTime, "home knows", func() bool { return strings.Contains(n1.reports()[e.name].Problem, "cannot write") })
+				w.Heal()
+				w.Within(agenttest.SettleTime, "home knows", func() bool { return strings.Contains(n1.Reports()[e.Name].Problem, "cannot write") })
 				mend()
-				w.within(settleTime, "the problem is gone", func() bool { return n1.reports()[e.name].Problem == "" })
-				e.expectMetric(metric, "0")
-				n1.put("k", "new")
-				w.awaitValue(settleTime, "k", "new", e)
+				w.Within(agenttest.SettleTime, "the problem is gone", func() bool { return n1.Reports()[e.Name].Problem == "" })
+				expectMetric(e, metric, "0")
+				n1.Put("k", "new")
+				w.AwaitValue(agenttest.SettleTime, "k", "new", e)
 			})
 		})
 	}
 }
 
 func TestEdge_WithFullDiskStillLearnsOfItsRemoval(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		e := w.addEdges("shop-1", 1)[0]
-		fill, _ := onSmallDisk(e)
-		w.start(e)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		e := w.AddEdges("shop-1", 1)[0]
+		fill, _ := agenttest.OnSmallDisk(e)
+		w.Start(e)
 		fill()
-		n1.put("large", w.noise(400<<10))
-		w.within(10*time.Second, "the write fails", func() bool { return strings.Contains(n1.reports()[e.name].Problem, command.EdgeCannotWrite) })
-		if status := e.status().Status; status == "level" {
+		n1.Put("large", w.Noise(400<<10))
+		w.Within(10*time.Second, "the write fails", func() bool { return strings.Contains(n1.Reports()[e.Name].Problem, command.EdgeCannotWrite) })
+		if status := e.Status().Status; status == "level" {
 			w.Errorf("the status is %s", status)
 		}
-		w.must(n1.kv().RemoveEdge(w.ctx, e.name))
-		w.within(10*time.Second, "the edge exits", e.hasExited)
+		w.Must(n1.KV().RemoveEdge(w.Ctx, e.Name))
+		w.Within(10*time.Second, "the edge exits", e.HasExited)
 	})
 }
 
 func TestEdge_AppliesRevocationsThatItCannotStore(t *testing.T) {
 	for _, fault := range []string{"full", "read-only"} {
 		t.Run(fault, func(t *testing.T) {
-			simulate(t, func(w *world) {
-				n1 := w.startHomeWithACLs()
-				n1.limit("shop", "kept/", "withdrawn/")
-				n1.put("kept/key", "value")
-				n1.put("withdrawn/key", "value")
-				token := n1.createToken("leaked", "shop")
-				e := w.addEdges("shop", 1)[0]
-				fail, mend := onSmallDisk(e)
-				w.start(e)
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				n1 := w.StartHomeWithACLs()
+				n1.Limit("shop", "kept/", "withdrawn/")
+				n1.Put("kept/key", "value")
+				n1.Put("withdrawn/key", "value")
+				token := n1.CreateToken("leaked", "shop")
+				e := w.AddEdges("shop", 1)[0]
+				fail, mend := agenttest.OnSmallDisk(e)
+				w.Start(e)
 				if fault == "read-only" {
-					stop(e)
-					e.remount(syscall.MS_RDONLY)
-					mend = func() { e.remount(0) }
-					launch(e)
+					agenttest.Stop(e)
+					e.Remount(syscall.MS_RDONLY)
+					mend = func() { e.Remount(0) }
+					agenttest.Launch(e)
 				} else {
 					fail()
 				}
-				value := w.noise(400 << 10)
-				n1.put("kept/large", value)
-				w.within(10*time.Second, "the write fails", func() bool { return strings.Contains(n1.reports()[e.name].Problem, command.EdgeCannotWrite) })
+				value := w.Noise(400 << 10)
+				n1.Put("kept/large", value)
+				w.Within(10*time.Second, "the write fails", func() bool { return strings.Contains(n1.Reports()[e.Name].Problem, command.EdgeCannotWrite) })
 				time.Sleep(10 * time.Second)
 
-				works := func() bool { _, _, err := e.as(token.SecretID).Get(w.ctx, "kept/key"); return err == nil }
+				works := func() bool { _, _, err := e.As(token.SecretID).Get(w.Ctx, "kept/key"); return err == nil }
 				if !works() {
 					w.Fatal("the token does not work before it is deleted")
 				}
-				_, err := n1.kv().DeleteToken(w.ctx, token.AccessorID)
-				w.must(err)
-				n1.limit("shop", "kept/")
+				_, err := n1.KV().DeleteToken(w.Ctx, token.AccessorID)
+				w.Must(err)
+				n1.Limit("shop", "kept/")
 				expectRevoked := func() {
 					w.Helper()
-					w.within(5*time.Second, "the prefix is withdrawn", func() bool { return slices.Equal(e.status().Edge.Subset, []string{"kept/"}) })
-					if e.expect("kept/key", "value"); works() {
+					w.Within(5*time.Second, "the prefix is withdrawn", func() bool { return slices.Equal(e.Status().Edge.Subset, []string{"kept/"}) })
+					if e.Expect("kept/key", "value"); works() {
 						w.Fatal("the deleted token works")
 					}
 				}
 				expectRevoked()
-				if problem := n1.reports()[e.name].Problem; strings.Contains(problem, "withdrawn prefix") != (fault == "read-only") {
+				if problem := n1.Reports()[e.Name].Problem; strings.Contains(problem, "withdrawn prefix") != (fault == "read-only") {
 					w.Errorf("the edge reports %q", problem)
 				}
-				w.cutOff("shop")
+				w.CutOff("shop")
 				if fault == "full" {
-					stop(e)
-					launch(e)
-					w.awaitValue(settleTime, "kept/key", "value", e)
+					agenttest.Stop(e)
+					agenttest.Launch(e)
+					w.AwaitValue(agenttest.SettleTime, "kept/key", "value", e)
 					expectRevoked()
 				}
-				if s := e.status(); strings.Contains(s.Degraded, "cannot record revocations") != (fault == "read-only") {
+				if s := e.Status(); strings.Contains(s.Degraded, "cannot record revocations") != (fault == "read-only") {
 					w.Errorf("the edge is degraded because %q", s.Degraded)
 				}
 				mend()
-				w.within(time.Minute, "the edge notices the repair", func() bool { return !strings.Contains(e.status().Degraded, "cannot write") })
-				stop(e)
-				launch(e)
+				w.Within(time.Minute, "the edge notices the repair", func() bool { return !strings.Contains(e.Status().Degraded, "cannot write") })
+				agenttest.Stop(e)
+				agenttest.Launch(e)
 				expectRevoked()
-				w.heal()
-				w.awaitValue(settleTime, "kept/large", value, e)
+				w.Heal()
+				w.AwaitValue(agenttest.SettleTime, "kept/large", value, e)
 			})
 		})
 	}
 }
 
 func TestEdge_RestartsCutOffWithALostIdentity(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		n1.put("key", "old")
-		e := w.startEdge("shop")
-		id := n1.reports()[e.name].ID
-		w.cutOff("shop")
-		for _, lose := range []func(string) error{tear, os.Remove} {
-			stop(e)
-			w.must(lose(filepath.Join(e.cfg.DataDir, "identity.json")))
-			launch(e)
-			w.awaitValue(settleTime, "key", "old", e)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		n1.Put("key", "old")
+		e := w.StartEdge("shop")
+		id := n1.Reports()[e.Name].ID
+		w.CutOff("shop")
+		for _, lose := range []func(string) error{agenttest.Tear, os.Remove} {
+			agenttest.Stop(e)
+			w.Must(lose(filepath.Join(e.Config.DataDir, "identity.json")))
+			agenttest.Launch(e)
+			w.AwaitValue(agenttest.SettleTime, "key", "old", e)
 		}
-		w.heal()
-		n1.put("key", "new")
-		w.awaitValue(settleTime, "key", "new", e)
-		if now := n1.reports()[e.name]; now.ID != id || now.Problem != "" {
+		w.Heal()
+		n1.Put("key", "new")
+		w.AwaitValue(agenttest.SettleTime, "key", "new", e)
+		if now := n1.Reports()[e.Name]; now.ID != id || now.Problem != "" {
 			w.Errorf("the edge %s has become %+v", id, now)
 		}
 	})
 }
 
 func TestSite_RestartsOnAReadOnlyDiskWithoutItsLockFile(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		n1.put("key", "value")
-		for _, h := range []*host{w.addEdges("shop", 1)[0], w.add("east-1", "east", command.RoleLearner, n1)} {
-			onDisk(h, "400m")
-			w.start(h)
-			w.awaitConnected(h)
-			stop(h)
-			w.must(os.Remove(filepath.Join(h.cfg.DataDir, datadir.LockFile)))
-			h.remount(syscall.MS_RDONLY)
-			launch(h)
-			w.awaitStaleRead(h)
-			h.remount(0)
-			_, shared := datadir.LockShared(h.cfg.DataDir)
-			if _, err := datadir.OpenReadOnly(h.cfg.DataDir, hclog.NewNullLogger()); err == nil || shared == nil {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		n1.Put("key", "value")
+		for _, h := range []*agenttest.Host{w.AddEdges("shop", 1)[0], w.Add("east-1", "east", command.RoleLearner, n1)} {
+			agenttest.OnDisk(h, "400m")
+			w.Start(h)
+			w.AwaitConnected(h)
+			agenttest.Stop(h)
+			w.Must(os.Remove(filepath.Join(h.Config.DataDir, datadir.LockFile)))
+			h.Remount(syscall.MS_RDONLY)
+			agenttest.Launch(h)
+			w.AwaitStaleRead(h)
+			h.Remount(0)
+			_, shared := datadir.LockShared(h.Config.DataDir)
+			if _, err := datadir.OpenReadOnly(h.Config.DataDir, hclog.NewNullLogger()); err == nil || shared == nil {
 				w.Fatalf("the directory of %s is not locked: %v, %v", h, err, shared)
 			}
-			n1.put("key", h.name)
-			w.awaitValue(time.Minute, "key", h.name, h)
+			n1.Put("key", h.Name)
+			w.AwaitValue(time.Minute, "key", h.Name, h)
 		}
 	})
 }
 
 func TestEdge_WithFullDiskAppliesRevocationsAtOnce(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHomeWithACLs()
-		n1.put("key", "value")
-		e := w.addEdges("shop", 1)[0]
-		fill, _ := onSmallDisk(e)
-		w.start(e)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHomeWithACLs()
+		n1.Put("key", "value")
+		e := w.AddEdges("shop", 1)[0]
+		fill, _ := agenttest.OnSmallDisk(e)
+		w.Start(e)
 		fill()
-		n1.put("large", w.noise(400<<10))
+		n1.Put("large", w.Noise(400<<10))
 		for _, name := range []string{"a", "b", "c"} {
-			token := n1.createToken(name, "shop")
-			works := func() bool { _, _, err := e.as(token.SecretID).Get(w.ctx, "key"); return err == nil }
+			token := n1.CreateToken(name, "shop")
+			works := func() bool { _, _, err := e.As(token.SecretID).Get(w.Ctx, "key"); return err == nil }
 			time.Sleep(10 * time.Second)
-			w.within(settleTime, "the token works", works)
-			_, err := n1.kv().DeleteToken(w.ctx, token.AccessorID)
-			w.must(err)
+			w.Within(agenttest.SettleTime, "the token works", works)
+			_, err := n1.KV().DeleteToken(w.Ctx, token.AccessorID)
+			w.Must(err)
 			if time.Sleep(time.Second); works() {
 				w.Fatal("the deleted token works")
 			}

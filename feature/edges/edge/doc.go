@@ -2,7 +2,7 @@
 // cluster, and that open all of their connections themselves. docs/contributing/edge-design.md explains the
 // design.
 //
-// An [Edge] follows one upstream at a time, stores what it receives in a subset.Replica, and serves
+// An [Edge] follows one upstream at a time, stores what it receives in a edgedb.Replica, and serves
 // the HTTP API from it. It also feeds the other edges of its site, with an upstream.Server.
 //
 //	parts         receiving large changes in parts

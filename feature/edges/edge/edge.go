@@ -23,7 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -37,7 +37,7 @@ type Config struct {
 	Datacenter string
 	// Join lists the peer addresses of the nodes that the edge should follow.
 	Join    []string
-	Replica *subset.Replica
+	Replica *edgedb.Replica
 	// Known is used while the replica lists no members.
 	Known KnownCluster
 
@@ -57,7 +57,7 @@ type Config struct {
 	Siblings     []command.EdgeRecord
 	SaveSiblings func([]command.EdgeRecord)
 	// SetAside, which may be nil, saves the changes that only the replica at head has, before it is replaced.
-	SetAside func(head subset.Head, l *subset.Loss) error
+	SetAside func(head edgedb.Head, l *edgedb.Loss) error
 	// KeepReplica, which may be nil, preserves the file of a corrupt replica that is about to be replaced.
 	KeepReplica func()
 	// SetAsideFiles serves an operator's request for the files of SetAside and KeepReplica.
@@ -109,7 +109,7 @@ type Edge struct {
 	// keepsLostPrefixes is set while the edge does not synchronize because of follower.losesPrefixes.
 	keepsLostPrefixes atomic.Bool
 	// roomForPrefixes delays fetching added prefixes, and roomForSync every other synchronization.
-	roomForPrefixes, roomForSync subset.RoomWait
+	roomForPrefixes, roomForSync edgedb.RoomWait
 	// historyWaits is set while older history is not fetched for lack of disk space.
 	historyWaits atomic.Bool
 	// rewritten is the replica's generation that has last replaced revisions, or is about to.
@@ -289,7 +289,7 @@ func (e *Edge) greeting() []byte {
 }
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.
-func (e *Edge) cluster() subset.ClusterInfo { return e.cfg.Replica.State().Cluster() }
+func (e *Edge) cluster() edgedb.ClusterInfo { return e.cfg.Replica.State().Cluster() }
 
 // Pause stops replication to this edge, also across restarts. The edges that it feeds move to
 // another upstream.
@@ -320,7 +320,7 @@ func (e *Edge) setPaused(paused bool) error {
 }
 
 // replicaState adapts a replica to readreplica.State.
-type replicaState struct{ *subset.Replica }
+type replicaState struct{ *edgedb.Replica }
 
 func (r replicaState) Revision() uint64       { return r.State().Head.Revision }
 func (r replicaState) OldestRevision() uint64 { return r.State().Head.Oldest }

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
@@ -28,9 +28,9 @@ const (
 // Read serves a read in the given consistency mode. See readreplica.Reader.Read.
 func (e *Edge) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	var history uint64
-	var deferred subset.Deferred
+	var deferred edgedb.Deferred
 	info, err := e.reader.Read(ctx, o, func(v command.View) error {
-		view := v.(*subset.View)
+		view := v.(*edgedb.View)
 		deferred = view.Deferred()
 		if history = min(e.rewritten.Load(), view.State().Generation); o.Held {
 			view.AllowPartial()

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // backfill fetches one page of the history that a shortcut or a synchronization has left out. It reports whether
@@ -27,7 +27,7 @@ func (f *follower) backfill(ctx context.Context) (fetched bool, err error) {
 	if len(ranges) == 0 || waits || !f.from.interleaves() {
 		return false, nil
 	}
-	older := subset.OlderVersions{Oldest: ranges[0].Oldest}
+	older := edgedb.OlderVersions{Oldest: ranges[0].Oldest}
 	p, err := f.nextPage(ctx, ranges, true)
 	if errors.Is(err, command.ErrHistoryAway) {
 		return false, nil
@@ -49,7 +49,7 @@ func (f *follower) backfill(ctx context.Context) (fetched bool, err error) {
 }
 
 // replay is like backfill, for the next page of deferred changes.
-func (f *follower) replay(ctx context.Context, d subset.Deferred) (fetched bool, err error) {
+func (f *follower) replay(ctx context.Context, d edgedb.Deferred) (fetched bool, err error) {
 	size, resume := f.pageBytes(), f.unfinished.pageAt
 	req := d.Append(binary.AppendUvarint(nil, uint64(size>>10)))
 	req = bytesutil.AppendText(binary.AppendUvarint(req, uint64(resume.Size)), resume.Hash)
@@ -60,7 +60,7 @@ func (f *follower) replay(ctx context.Context, d subset.Deferred) (fetched bool,
 		return false, err
 	}
 	fields := &bytesutil.Fields{Left: b}
-	reached := subset.DecodePosition(fields)
+	reached := edgedb.DecodePosition(fields)
 	if fields.Left, took, err = f.receiveParts(ctx, fields.Left, took); err != nil {
 		return false, err
 	}

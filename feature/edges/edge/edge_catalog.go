@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // closeGap reconciles the edge's catalog with the upstream's, if u has a gap. It stores its progress
@@ -47,7 +47,7 @@ func (f *follower) closeGap(ctx context.Context, u *protocol.Update) error {
 
 // storeProgress applies as much of an unfinished reconciliation as is safe. upstream is the head of
 // the upstream.
-func (f *follower) storeProgress(ctx context.Context, r *protocol.Reconciler, upstream subset.Head) error {
+func (f *follower) storeProgress(ctx context.Context, r *protocol.Reconciler, upstream edgedb.Head) error {
 	state := f.cfg.Replica.State()
 	head := state.Head
 	if r.OnlyAdditions {

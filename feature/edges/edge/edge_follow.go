@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
@@ -107,7 +107,7 @@ type follower struct {
 	// loss holds the Lost and LostAfter of the last plan.
 	loss protocol.Plan
 	// witnessed is the last head, without its catalog's revisions, whose lost locks were reported.
-	witnessed subset.Head
+	witnessed edgedb.Head
 	// offered holds the prefixes that the upstream feeds.
 	offered command.Subset
 	// syncing is the running synchronization, or nil. synced is set if one has just been completed.
@@ -188,7 +188,7 @@ func (f *follower) begin(ctx context.Context) error {
 // upstream's plan, and the update that brings the catalog up to date. wait is as in position.
 func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ protocol.Plan, u protocol.Update, _ error) {
 	state := f.cfg.Replica.State()
-	p := protocol.Position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Wait: wait, Report: f.report()}
+	p := protocol.FollowStart{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Wait: wait, Report: f.report()}
 	p.Restrictions = protocol.RestrictionsIn(state.Catalog)
 	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Corruptions() != nil, bytesutil.MustJSON(p.Report)
 	plan, err := protocol.FromJSON[protocol.Plan](f.from.link.Call(ctx, protocol.MethodBegin, bytesutil.MustJSON(p), wait))
@@ -392,7 +392,7 @@ func (f *follower) apply(ctx context.Context, u *protocol.Update) error {
 
 // wholeRevisions returns the head that follows from an update, and the changes up to it. It keeps the
 // others for the next call.
-func (f *follower) wholeRevisions(old subset.Head, u *protocol.Update) (head subset.Head, changes []command.Change) {
+func (f *follower) wholeRevisions(old edgedb.Head, u *protocol.Update) (head edgedb.Head, changes []command.Change) {
 	if head = old; u.Head != nil {
 		head = *u.Head
 		protocol.Compaction{Oldest: old.Oldest, Buried: old.Buried}.ApplyTo(&head)
@@ -409,16 +409,16 @@ func (f *follower) wholeRevisions(old subset.Head, u *protocol.Update) (head sub
 }
 
 // store writes a head, the changes up to it, and the catalog of an update to the replica.
-func (f *follower) store(ctx context.Context, head subset.Head, changes []command.Change, u *protocol.Update) error {
+func (f *follower) store(ctx context.Context, head edgedb.Head, changes []command.Change, u *protocol.Update) error {
 	state := f.cfg.Replica.State()
-	next := subset.Update{Head: head, Changes: changes, Catalog: u.Catalog}
+	next := edgedb.Update{Head: head, Changes: changes, Catalog: u.Catalog}
 	if len(changes) > 0 {
 		next.Deferred = u.Deferred
 	}
 	if u.NewCatalog {
 		next.Catalog = u.CatalogAfter(state.Catalog).DiffFrom(state.Catalog)
 	}
-	if i := slices.IndexFunc(next.Catalog.Put, func(e subset.Entry) bool { return e.Name == subset.EntrySubset }); i >= 0 && f.losesPrefixes(state.Catalog.With(next.Catalog)) {
+	if i := slices.IndexFunc(next.Catalog.Put, func(e edgedb.Entry) bool { return e.Name == edgedb.EntrySubset }); i >= 0 && f.losesPrefixes(state.Catalog.With(next.Catalog)) {
 		next.Catalog.Put = slices.Delete(slices.Clone(next.Catalog.Put), i, i+1)
 	}
 	if len(changes) > 0 {
@@ -438,7 +438,7 @@ func (f *follower) store(ctx context.Context, head subset.Head, changes []comman
 			f.cfg.Replica.DiscardWork() // an interrupted download must not keep updates out
 		}
 		// The replica has taken the catalog in any case, and may have a newer one at the next attempt.
-		next.Catalog = subset.CatalogDiff{}
+		next.Catalog = edgedb.CatalogDiff{}
 		return err
 	})
 	if u.ChangesCatalog() {

@@ -10,18 +10,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // A recovery may lose the change that gave a site some of its prefixes. The cluster cannot verify that, so it
 // does not feed them. Rather than delete them, the edge keeps serving its replica until an operator chooses
-// the site's keys. Meanwhile it applies all of the catalog except subset.EntrySubset, whose ModifyRevision is
+// the site's keys. Meanwhile it applies all of the catalog except edgedb.EntrySubset, whose ModifyRevision is
 // that of the last choice. The repair of a corrupt replica waits too, because it would delete the prefixes.
 
 // losesPrefixes reports whether the catalog next withdraws keys that the edge serves only because of a recovery.
-func (f *follower) losesPrefixes(next *subset.Catalog) bool {
+func (f *follower) losesPrefixes(next *edgedb.Catalog) bool {
 	state := f.cfg.Replica.State()
-	e, _ := next.Get(subset.EntrySubset)
+	e, _ := next.Get(edgedb.EntrySubset)
 	return e.ModifyRevision <= cmp.Or(f.loss.LostAfter, state.Head.Revision) && !next.Subset().Includes(state.Served()) &&
 		f.loss.Loses(state.Head.Revision, next) &&
 		f.knowsOutages() // older members record no choices

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
@@ -28,12 +28,12 @@ const (
 
 // abandon removes a working copy that has filled the disk, and delays the next attempt. problem names the
 // data that did not fit.
-func (f *follower) abandon(wait *subset.RoomWait, problem string, cause error) error {
+func (f *follower) abandon(wait *edgedb.RoomWait, problem string, cause error) error {
 	f.cfg.Replica.DiscardWork()
 	f.dropUnfinished()
 	err := fmt.Errorf("%s; free some space, or narrow the site policy: %w", problem, cause)
 	free := f.cfg.Replica.FreeSpace()
-	wait.Begin(f.cfg.Replica, err, subset.RoomRetry{FreeAbove: free + free/8 + minSpaceGain, MinPause: minNoRoomPause, MaxPause: maxNoRoomPause})
+	wait.Begin(f.cfg.Replica, err, edgedb.RoomRetry{FreeAbove: free + free/8 + minSpaceGain, MinPause: minNoRoomPause, MaxPause: maxNoRoomPause})
 	f.log.Error("removed a download that does not fit on the disk", "error", err)
 	if f.rerouted.Notify(); f.once {
 		return err
@@ -49,7 +49,7 @@ func (f *follower) dropUnfinished() {
 
 // makeRoom gives up the withdrawn prefixes and the history that a synchronization to target would drop at
 // its end, so that the replica can free their space first. It returns errRestart if there were any.
-func (f *follower) makeRoom(ctx context.Context, old *subset.State, target subset.Head) error {
+func (f *follower) makeRoom(ctx context.Context, old *edgedb.State, target edgedb.Head) error {
 	head := old.Head
 	if target.Revision > head.Revision && f.knowsOutages() { // otherwise the history may have to be set aside
 		protocol.Compaction{Oldest: target.Oldest, Buried: target.Buried}.ApplyTo(&head)
@@ -61,7 +61,7 @@ func (f *follower) makeRoom(ctx context.Context, old *subset.State, target subse
 }
 
 // patch tries to repair corrupt records without a copy of the replica, and reports whether it has.
-func (f *follower) patch(ctx context.Context, head subset.Head) bool {
+func (f *follower) patch(ctx context.Context, head edgedb.Head) bool {
 	f.patching = true
 	err := f.cfg.Replica.Patch(head, func(sel command.Versions) ([]command.Change, error) {
 		p, err := f.nextPage(ctx, []command.Versions{sel}, false)

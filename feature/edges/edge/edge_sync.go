@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/store/disk"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // syncer is one synchronization. It makes ranges of keys in a working copy equal to the upstream's,
@@ -17,9 +17,9 @@ import (
 // the revision that the copy has reached by then, and no revision has to be retained for long.
 type syncer struct {
 	*follower
-	work *subset.Sync
+	work *edgedb.Sync
 	// head is the position of the working copy in the upstream's history.
-	head subset.Head
+	head edgedb.Head
 	// newest is set if only the newest version of each key is fetched, and the others are backfilled.
 	newest bool
 	// base is the revision at which a repair began, or 0. The repair leaves the history of the ranges in
@@ -42,7 +42,7 @@ type syncer struct {
 	latest uint64
 	// skipped covers the keys of which the upstream has left out changes during this round of comparisons,
 	// and rounds counts the rounds before it.
-	skipped []subset.KeySpan
+	skipped []edgedb.KeySpan
 	rounds  int
 
 	records, bytes uint64 // fetched so far
@@ -109,7 +109,7 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 	// The updates omit withdrawn keys. If the replica advanced while it still holds them, and the prefix
 	// returned before the commit, their old values would pass for current.
 	s.advancesReplica = s.advancesReplica && keys.Includes(replica.State().Held)
-	begin := func() (*subset.Sync, error) {
+	begin := func() (*edgedb.Sync, error) {
 		if err := f.roomForSync.Check(replica); err != nil && !f.once {
 			return nil, err
 		}
@@ -149,7 +149,7 @@ func (f *follower) extend(ctx context.Context) error {
 }
 
 // run synchronizes some ranges, after which the replica holds the given keys.
-func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), keys command.Subset, ranges []command.Versions) error {
+func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), keys command.Subset, ranges []command.Versions) error {
 	old, began := s.cfg.Replica.State(), time.Now()
 	err := s.persist(ctx, func() (err error) { s.work, err = begin(); return err })
 	if s.work != nil { // persist also returns an error if a retry has succeeded
@@ -207,12 +207,12 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 // setAside saves the changes that the commit would destroy, because this edge may have their only copy.
 // An upstream may not recognize a lost history once it has compacted the edge's revision, so every
 // synchronization that leaves the replica's revision behind looks for one.
-func (s *syncer) setAside(old subset.Head, keys command.Subset) error {
+func (s *syncer) setAside(old edgedb.Head, keys command.Subset) error {
 	explained := s.advancesReplica || s.doubt.Load() || s.shared && s.cfg.Replica.Corruptions() != nil || s.head.Restored > old.Revision
 	if s.cfg.SetAside == nil || old.Revision == 0 || explained && !s.lost {
 		return nil
 	}
-	return s.work.FindLoss(s.head, keys, s.lostAfter, func(l *subset.Loss) error {
+	return s.work.FindLoss(s.head, keys, s.lostAfter, func(l *edgedb.Loss) error {
 		if s.lost = s.lost || l.Proven; !s.lost {
 			return nil
 		}
@@ -221,7 +221,7 @@ func (s *syncer) setAside(old subset.Head, keys command.Subset) error {
 }
 
 // commit completes a synchronization by calling save.
-func (f *follower) commit(ctx context.Context, old *subset.State, head subset.Head, save func() error) error {
+func (f *follower) commit(ctx context.Context, old *edgedb.State, head edgedb.Head, save func() error) error {
 	f.relay.lastChange.Store(head.Revision)
 	if err := f.persist(ctx, save); err != nil {
 		return err
@@ -268,7 +268,7 @@ func (s *syncer) apply(ctx context.Context, u *protocol.Update) error {
 	}
 	head, changes := s.wholeRevisions(s.head, u)
 	if s.base == 0 { // a repair covers only held keys, whose changes are never skipped
-		s.skipped = subset.Coalesce(append(s.skipped, u.Skipped...), protocol.MaxSpans)
+		s.skipped = edgedb.Coalesce(append(s.skipped, u.Skipped...), protocol.MaxSpans)
 	}
 	if err := s.persist(ctx, func() error { return s.addUpdates(changes) }); err != nil {
 		return err

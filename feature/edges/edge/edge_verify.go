@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // compare reports whether the replica and an upstream have the same versions of the given prefixes at
 // a head, or the same newest versions. It also returns the upstream's compaction point.
-func (e *Edge) compare(ctx context.Context, u *uplink, at subset.Head, prefixes command.Subset, newest bool) (equal bool, seen protocol.Compaction, err error) {
+func (e *Edge) compare(ctx context.Context, u *uplink, at edgedb.Head, prefixes command.Subset, newest bool) (equal bool, seen protocol.Compaction, err error) {
 	if len(prefixes) == 0 {
 		return true, seen, nil
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // reportLocks tells the leader of the locks in the replica, which is at head, if p says that they may be lost.
 // It returns an error if the report must be repeated.
-func (f *follower) reportLocks(ctx context.Context, p protocol.Plan, head subset.Head) error {
-	common, head := p.LostAfter, head.WithCatalogOf(subset.Head{})
+func (f *follower) reportLocks(ctx context.Context, p protocol.Plan, head edgedb.Head) error {
+	common, head := p.LostAfter, head.WithCatalogOf(edgedb.Head{})
 	if !p.Lost && common == 0 || head == f.witnessed {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (f *follower) reportLocks(ctx context.Context, p protocol.Plan, head subset
 
 // reportMissedLocks tells the leader if the cluster has lost revisions of which the edge has the catalog but
 // not the keys, as with a full disk. The edge's clients may have acquired locks in them, unless it is paused.
-func (f *follower) reportMissedLocks(ctx context.Context, p protocol.Plan, head subset.Head, next *subset.Catalog) error {
+func (f *follower) reportMissedLocks(ctx context.Context, p protocol.Plan, head edgedb.Head, next *edgedb.Catalog) error {
 	if f.paused || head.CatalogRevision <= head.Revision || !protocol.Skips(next, head.CatalogRevision) {
 		return nil
 	}
@@ -57,10 +57,10 @@ func (f *follower) reportMissedLocks(ctx context.Context, p protocol.Plan, head 
 
 // reportLostReplica tells the leader if the cluster has lost revisions that the edge had before it lost its
 // whole replica. It returns an error if the report must be repeated.
-func (f *follower) reportLostReplica(ctx context.Context, next *subset.Catalog) error {
+func (f *follower) reportLostReplica(ctx context.Context, next *edgedb.Catalog) error {
 	head := f.cfg.Replica.HeadAtOpen()
 	w := command.Witness{Epoch: head.Epoch, Revision: head.Revision, Lineage: recovery.Hex(head.Lineage), Wall: head.Wall, Unreadable: true}
-	if head == f.witnessed || protocol.HistoryIn(next).Compare(recovery.PositionOf(w)).Standing != recovery.Lost {
+	if head == f.witnessed || protocol.HistoryIn(next).Compare(recovery.LastWriteOf(w)).Standing != recovery.Lost {
 		return nil
 	}
 	err := w.Send(ctx, f.sendWitness)
@@ -98,7 +98,7 @@ func (f *follower) checkLocksReported(p protocol.Plan, err error) error {
 
 // reportRecords tells the leader of the security records that differ between two catalogs, if the cluster has
 // lost the old one, which belongs to head. It returns an error if the report must be repeated.
-func (f *follower) reportRecords(ctx context.Context, p protocol.Plan, head subset.Head, old, next *subset.Catalog) error {
+func (f *follower) reportRecords(ctx context.Context, p protocol.Plan, head edgedb.Head, old, next *edgedb.Catalog) error {
 	w := command.Witness{Epoch: head.Epoch, Revision: max(head.Revision, head.CatalogRevision)}
 	if !p.Loses(w.Revision, next) || hasRecoveredCatalog(p, head, next) {
 		return nil
@@ -114,7 +114,7 @@ func (f *follower) reportRecords(ctx context.Context, p protocol.Plan, head subs
 
 // hasRecoveredCatalog reports whether an edge at head has a catalog from after the last recovery, although its
 // keys are from before. Later changes of that catalog are no losses.
-func hasRecoveredCatalog(p protocol.Plan, head subset.Head, next *subset.Catalog) bool {
+func hasRecoveredCatalog(p protocol.Plan, head edgedb.Head, next *edgedb.Catalog) bool {
 	var jump uint64
 	for _, f := range next.Cluster().Forks {
 		jump = max(jump, f.Begins)
@@ -124,20 +124,20 @@ func hasRecoveredCatalog(p protocol.Plan, head subset.Head, next *subset.Catalog
 
 // replacedRecords returns the old versions of the security records that differ in next, and says if
 // corruption may hide a deletion.
-func replacedRecords(old, next *subset.Catalog) (reports []command.WitnessedRecords) {
+func replacedRecords(old, next *edgedb.Catalog) (reports []command.WitnessedRecords) {
 	diff := next.DiffFrom(old)
 	names := diff.Delete
 	for _, e := range diff.Put {
 		if _, had := old.Get(e.Name); had || !protocol.IsPartial(old) && !old.MayHaveLost(e.Name) {
 			names = append(names, e.Name)
-		} else if len(reports) == 0 && old.MayHaveLost(e.Name) && command.IsSecurityRecord(strings.TrimPrefix(e.Name, subset.EntryOfSetting)) {
+		} else if len(reports) == 0 && old.MayHaveLost(e.Name) && command.IsSecurityRecord(strings.TrimPrefix(e.Name, edgedb.EntryOfSetting)) {
 			reports = append(reports, command.WitnessedRecords{Incomplete: true})
 		}
 	}
 	for chunk := range slices.Chunk(names, lossreport.RecordsPerReport) {
 		r := command.WitnessedRecords{Versions: map[string]command.RecordVersion{}}
 		for _, entry := range chunk {
-			if name, ok := strings.CutPrefix(entry, subset.EntryOfSetting); ok && command.IsSecurityRecord(name) {
+			if name, ok := strings.CutPrefix(entry, edgedb.EntryOfSetting); ok && command.IsSecurityRecord(name) {
 				e, _ := old.Get(entry)
 				r.Versions[name] = e.Version()
 				r.AddValue(name, e.Value)

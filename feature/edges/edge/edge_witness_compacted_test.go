@@ -11,48 +11,49 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 func TestRollback_PausesLostLocksAfterCompaction(t *testing.T) {
 	for _, witness := range []string{"edge", "learner"} {
 		t.Run(witness, func(t *testing.T) {
-			simulate(t, func(w *world) {
-				w.keepHistory(10)
-				keep := w.configure
-				w.configure = func(cfg *agent.Config) { keep(cfg); cfg.LogStore = raftlog.Bolt } // its files are small
-				n1 := w.startHome(1)
-				var remote *host
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				w.KeepHistory(10)
+				keep := w.Configure
+				w.Configure = func(cfg *agent.Config) { keep(cfg); cfg.LogStore = raftlog.Bolt } // its files are small
+				n1 := w.StartHome(1)
+				var remote *agenttest.Host
 				if witness == "edge" {
-					remote = w.startEdge("shop", n1)
+					remote = w.StartEdge("shop", n1)
 				} else {
-					remote = w.startLearner("shop")
+					remote = w.StartLearner("shop")
 				}
-				stop(n1)
+				agenttest.Stop(n1)
 				backup := w.TempDir()
-				w.must(os.CopyFS(backup, os.DirFS(n1.cfg.DataDir)))
-				w.start(n1)
-				session, _, err := n1.kv().CreateSession(w.ctx, client.Session{})
-				w.must(err)
-				last := n1.put("lock", "held", client.Acquire(session))
-				w.awaitValue(settleTime, "lock", "held", remote)
+				w.Must(os.CopyFS(backup, os.DirFS(n1.Config.DataDir)))
+				w.Start(n1)
+				session, _, err := n1.KV().CreateSession(w.Ctx, client.Session{})
+				w.Must(err)
+				last := n1.Put("lock", "held", client.Acquire(session))
+				w.AwaitValue(agenttest.SettleTime, "lock", "held", remote)
 
-				w.cutOff("shop")
-				stop(n1)
+				w.CutOff("shop")
+				agenttest.Stop(n1)
 				time.Sleep(time.Minute)
-				n1.cfg.DataDir = backup
-				w.start(n1)
+				n1.Config.DataDir = backup
+				w.Start(n1)
 				for i := range 40 {
-					n1.put("new", strconv.Itoa(i))
+					n1.Put("new", strconv.Itoa(i))
 					time.Sleep(time.Second)
 				}
-				w.within(time.Minute, "history is compacted", func() bool {
-					_, _, err := n1.kv().Get(w.ctx, "new", client.AtRevision(last, time.Second))
+				w.Within(time.Minute, "history is compacted", func() bool {
+					_, _, err := n1.KV().Get(w.Ctx, "new", client.AtRevision(last, time.Second))
 					return errors.Is(err, command.ErrCompacted)
 				})
-				w.heal()
-				w.within(time.Minute, "the lock is withheld", func() bool {
-					s, _, _ := n1.kv().ReplicaStatus(w.ctx)
+				w.Heal()
+				w.Within(time.Minute, "the lock is withheld", func() bool {
+					s, _, _ := n1.KV().ReplicaStatus(w.Ctx)
 					return strings.Contains(s.WithheldKeys, `"lock"`)
 				})
 			})

@@ -5,7 +5,7 @@ import (
 	"os"
 	"sync/atomic"
 
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // heardSuffix is appended to the replica's path to name the file of heardLocks.
@@ -18,13 +18,13 @@ type heardLocks struct {
 	last atomic.Value // the file's text, in case the disk is full
 }
 
-func (h *heardLocks) note(r *subset.Replica, head subset.Head) {
+func (h *heardLocks) note(r *edgedb.Replica, head edgedb.Head) {
 	text := heardText(head)
 	h.last.Store(text)
 	_ = os.WriteFile(r.Path()+heardSuffix, []byte(text), 0o600) // without the file, a restart repeats the report
 }
 
-func (h *heardLocks) has(r *subset.Replica, head subset.Head) bool {
+func (h *heardLocks) has(r *edgedb.Replica, head edgedb.Head) bool {
 	text := heardText(head)
 	if h.last.Load() == text {
 		return true
@@ -33,6 +33,6 @@ func (h *heardLocks) has(r *subset.Replica, head subset.Head) bool {
 	return err == nil && string(stored) == text
 }
 
-func heardText(head subset.Head) string {
+func heardText(head edgedb.Head) string {
 	return fmt.Sprintf("%d %d %x\n", head.Epoch, head.Revision, head.Lineage[:])
 }

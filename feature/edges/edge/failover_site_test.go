@@ -12,20 +12,21 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // byAdvertisedAddress lets a client reach each host at the HTTP address that it advertises.
-type byAdvertisedAddress []*host
+type byAdvertisedAddress []*agenttest.Host
 
 func (hosts byAdvertisedAddress) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	for _, h := range hosts {
-		if h.cfg.AdvertiseHTTP == r.URL.Host {
-			r.URL.Host = h.cfg.HTTP
+		if h.Config.AdvertiseHTTP == r.URL.Host {
+			r.URL.Host = h.Config.HTTP
 		}
 	}
-	return hosts[0].w.http.Transport.RoundTrip(r)
+	return hosts[0].World.HTTP.Transport.RoundTrip(r)
 }
 
 // failoverOperations each call outage once, and then return nil if they can use the current keys under
@@ -68,36 +69,38 @@ var failoverOperations = map[string]func(ctx context.Context, c *client.Client, 
 
 func TestClient_FailsOverUnlessTheResultDependsOnTheSite(t *testing.T) {
 	long.Skip(t)
-	for state, fail := range map[string]func(*host){
-		"dead":    (*host).kill,
-		"cut off": func(h *host) { h.w.cut([]*host{h}, append(h.w.at("home"), h.w.at("shop")[1])) },
-		"paused":  func(h *host) { _, _, err := h.kv().PauseReplica(h.w.ctx); h.w.must(err) },
+	for state, fail := range map[string]func(*agenttest.Host){
+		"dead": (*agenttest.Host).KillProcess,
+		"cut off": func(h *agenttest.Host) {
+			h.World.Cut([]*agenttest.Host{h}, append(h.World.At("home"), h.World.At("shop")[1]))
+		},
+		"paused": func(h *agenttest.Host) { _, _, err := h.KV().PauseReplica(h.World.Ctx); h.World.Must(err) },
 	} {
-		t.Run(state, func(t *testing.T) { simulate(t, func(w *world) { w.checkSiteFailover(fail) }) })
+		t.Run(state, func(t *testing.T) { agenttest.Simulate(t, func(w *agenttest.World) { checkSiteFailover(w, fail) }) })
 	}
 }
 
-func (w *world) checkSiteFailover(fail func(*host)) {
-	n1 := w.startHomeWithACLs()
+func checkSiteFailover(w *agenttest.World, fail func(*agenttest.Host)) {
+	n1 := w.StartHomeWithACLs()
 	putAll := func(value string) {
 		for _, prefix := range []string{"config/", "shops/shop/", "shops/depot/", "shops/" + n1.Site + "/"} {
-			n1.put(prefix+"app/v", value)
+			n1.Put(prefix+"app/v", value)
 		}
 	}
 	putAll("old")
 	const shared = `key_prefix "config/" { policy = "write" } session_prefix "" { policy = "write" } `
 	token := func(name, root, rules string) client.Config {
-		_, _, err := n1.kv().PutPolicy(w.ctx, client.Policy{Name: name, Rules: shared + rules})
-		w.must(err)
-		t, _, err := n1.kv().PutToken(w.ctx, client.Token{Root: root, Policies: []client.Link{{Name: name}}})
-		w.must(err)
+		_, _, err := n1.KV().PutPolicy(w.Ctx, client.Policy{Name: name, Rules: shared + rules})
+		w.Must(err)
+		t, _, err := n1.KV().PutToken(w.Ctx, client.Token{Root: root, Policies: []client.Link{{Name: name}}})
+		w.Must(err)
 		return client.Config{Token: t.SecretID}
 	}
 	const own = `key_prefix "shops/{site}/" { policy = "write" }`
 	byPolicy := token("policy", "", own)
-	login := &client.Login{AuthMethod: "tills", BearerToken: bearer(n1.addAuthMethod(command.TokenScopeSite).JWT("till", nil))}
-	_, _, err := n1.kv().PutBindingRule(w.ctx, client.BindingRule{AuthMethod: "tills", BindType: "policy", BindName: "policy"})
-	w.must(err)
+	login := &client.Login{AuthMethod: "tills", BearerToken: agenttest.Bearer(n1.AddAuthMethod(command.TokenScopeSite).JWT("till", nil))}
+	_, _, err := n1.KV().PutBindingRule(w.Ctx, client.BindingRule{AuthMethod: "tills", BindType: "policy", BindName: "policy"})
+	w.Must(err)
 	kinds := map[string]struct {
 		cfg        client.Config
 		prefix     string
@@ -110,32 +113,32 @@ func (w *world) checkSiteFailover(fail func(*host)) {
 		"root":               {token("root", "shops/{site}/", own), "", false},
 		"site-bound login":   {client.Config{Login: login}, "config/", false},
 	}
-	hosts := append(w.addEdges("shop", 2), w.addEdges("depot", 1)...)
+	hosts := append(w.AddEdges("shop", 2), w.AddEdges("depot", 1)...)
 	for i, h := range hosts {
-		h.cfg.AdvertiseHTTP = fmt.Sprintf("10.0.1.%d:8500", i+1)
+		h.Config.AdvertiseHTTP = fmt.Sprintf("10.0.1.%d:8500", i+1)
 	}
-	w.start(hosts...)
+	w.Start(hosts...)
 	hosts = append(hosts, n1)
 	time.Sleep(time.Minute)
 
 	for _, h := range hosts[2:] {
-		c, err := client.New(client.Config{Addresses: []string{h.cfg.HTTP}, HTTP: w.http, Token: byPolicy.Token, RootSite: "shop"})
-		w.must(err)
-		if _, _, err := c.Put(w.ctx, "shops/"+h.Site+"/a", nil); !errors.Is(err, command.ErrForbidden) {
+		c, err := client.New(client.Config{Addresses: []string{h.Config.HTTP}, HTTP: w.HTTP, Token: byPolicy.Token, RootSite: "shop"})
+		w.Must(err)
+		if _, _, err := c.Put(w.Ctx, "shops/"+h.Site+"/a", nil); !errors.Is(err, command.ErrForbidden) {
 			w.Errorf("a write to the keys of %s: got %v", h.Site, err)
 		}
 	}
 	var clients sync.WaitGroup
-	ctx, cancel := context.WithTimeout(w.ctx, 3*time.Minute)
+	ctx, cancel := context.WithTimeout(w.Ctx, 3*time.Minute)
 	defer cancel()
 	failed := make(chan struct{})
 	for kind, k := range kinds {
 		for _, second := range hosts[1:] {
 			for operation, run := range failoverOperations {
-				k.cfg.Addresses = []string{hosts[0].cfg.AdvertiseHTTP, second.cfg.AdvertiseHTTP}
+				k.cfg.Addresses = []string{hosts[0].Config.AdvertiseHTTP, second.Config.AdvertiseHTTP}
 				k.cfg.HTTP = &http.Client{Transport: byAdvertisedAddress(hosts)}
 				c, err := client.New(k.cfg)
-				w.must(err)
+				w.Must(err)
 				clients.Go(func() {
 					id, began := strings.Join([]string{kind, second.Site, operation}, "/"), false
 					err := run(ctx, c, k.prefix, id, func() { began = true; <-failed })
@@ -157,15 +160,15 @@ func (w *world) checkSiteFailover(fail func(*host)) {
 	clients.Wait()
 
 	// Reading shared keys at home must not keep a client from following its own keys at an edge that is up.
-	if _, _, err := hosts[0].kv().Get(w.ctx, "config/app/v", client.Stale()); err == nil {
-		byPolicy.Addresses, byPolicy.HTTP = []string{hosts[0].cfg.HTTP, n1.cfg.HTTP}, w.http
+	if _, _, err := hosts[0].KV().Get(w.Ctx, "config/app/v", client.Stale()); err == nil {
+		byPolicy.Addresses, byPolicy.HTTP = []string{hosts[0].Config.HTTP, n1.Config.HTTP}, w.HTTP
 		c, err := client.New(byPolicy)
-		w.must(err)
-		ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
+		w.Must(err)
+		ctx, cancel := context.WithTimeout(w.Ctx, time.Minute)
 		defer cancel()
 		for _, prefix := range []string{"config/", "shops/shop/"} {
 			cache, err := c.Cache(ctx, prefix, client.CacheOptions{})
-			w.must(err)
+			w.Must(err)
 			cache.Close()
 		}
 	}

@@ -10,55 +10,58 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 )
 
 func TestConditions_ReachEachLeaderWithoutIdleTraffic(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		east := w.startLearner("east")
-		shop := w.startSite("shop", 2)
-		w.awaitOneLink(settleTime, shop...)
-		remote := append([]*host{east}, shop...)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		east := w.StartLearner("east")
+		shop := w.StartSite("shop", 2)
+		w.AwaitOneLink(agenttest.SettleTime, shop...)
+		remote := append([]*agenttest.Host{east}, shop...)
 		traffic := func() int64 {
 			time.Sleep(15 * time.Second)
-			before := wanBytes(remote...)
+			before := agenttest.WANBytes(remote...)
 			time.Sleep(30 * time.Second)
-			return wanBytes(remote...) - before
+			return agenttest.WANBytes(remote...) - before
 		}
 		await := func(want int) {
-			w.within(time.Minute, "home lists the nodes", func() bool {
-				all, _, err := n1.kv().Conditions(w.ctx)
+			w.Within(time.Minute, "home lists the nodes", func() bool {
+				all, _, err := n1.KV().Conditions(w.Ctx)
 				// The cause of a translated sentence would not name the file.
 				return err == nil && !all.Partial && want == len(slices.DeleteFunc(all.Conditions, func(c command.Condition) bool {
 					return !condition.ChangesSetAside.Is(c) || !strings.Contains(c.Cause, "set-aside-of-another-past-1")
 				}))
 			})
 		}
-		file := func(h *host) string { return filepath.Join(h.cfg.DataDir, "set-aside-of-another-past-1.jsonl") }
+		file := func(h *agenttest.Host) string {
+			return filepath.Join(h.Config.DataDir, "set-aside-of-another-past-1.jsonl")
+		}
 		healthy := traffic()
 		for _, h := range remote {
-			w.must(os.WriteFile(file(h), []byte("{}"), 0o600))
+			w.Must(os.WriteFile(file(h), []byte("{}"), 0o600))
 		}
 		await(len(remote))
 		if lasting := traffic(); lasting > healthy*11/10 {
 			w.Errorf("the sites use %d bytes, and %d without a condition", lasting, healthy)
 		}
-		if h := n1.reports()[shop[0].name].Health; h != nil || east.status().Health != nil {
+		if h := n1.Reports()[shop[0].Name].Health; h != nil || east.Status().Health != nil {
 			w.Error("an older route shows a node's report")
 		}
 		for _, pause := range []bool{false, true} {
 			if pause {
 				for _, h := range remote[:2] {
-					_, _, err := h.kv().PauseReplica(w.ctx)
-					w.must(err)
+					_, _, err := h.KV().PauseReplica(w.Ctx)
+					w.Must(err)
 				}
 			}
-			stop(n1)
-			launch(n1)
+			agenttest.Stop(n1)
+			agenttest.Launch(n1)
 			await(len(remote))
 		}
 		for _, h := range remote {
-			w.must(os.Remove(file(h)))
+			w.Must(os.Remove(file(h)))
 		}
 		await(0)
 	})

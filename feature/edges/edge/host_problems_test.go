@@ -7,34 +7,36 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 )
 
 func TestDegraded_NamesAnExpiredCertificateFirst(t *testing.T) {
-	simulate(t, func(w *world) {
-		w.useTLS()
-		w.startHome(1).put("key", "value")
-		remote := []*host{w.startEdge("shop"), w.startLearner("east")}
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		w.UseTLS()
+		w.StartHome(1).Put("key", "value")
+		remote := []*agenttest.Host{w.StartEdge("shop"), w.StartLearner("east")}
 		time.Sleep(5 * time.Second)
-		stop(w.hosts...)
-		restartWithSkew(40*day, 0, remote...)
+		agenttest.Stop(w.Hosts...)
+		agenttest.RestartWithSkew(40*agenttest.Day, 0, remote...)
 		time.Sleep(time.Minute)
 		for _, h := range remote {
 			const want = "this node's certificate has expired"
-			if _, body := h.request(http.MethodGet, "/readyz?strict", "", "", ""); !strings.Contains(body, want) || !strings.HasPrefix(h.status().Degraded, want) {
-				w.Errorf("%s reports %q and %q", h, body, h.status().Degraded)
+			if _, body := h.Request(http.MethodGet, "/readyz?strict", "", "", ""); !strings.Contains(body, want) || !strings.HasPrefix(h.Status().Degraded, want) {
+				w.Errorf("%s reports %q and %q", h, body, h.Status().Degraded)
 			}
 		}
 	})
 }
 
 func TestEdges_ReportsASetAsideFileDespiteAWrongClock(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHome(1)
-		shop := w.startEdge("shop")
-		w.must(os.WriteFile(filepath.Join(shop.cfg.DataDir, "set-aside-of-another-past-20000101T000000Z.jsonl"), []byte("{}\n"), 0o600))
-		restartWithSkew(0, to1970, shop)
-		w.within(3*time.Minute, "both problems are reported", func() bool {
-			_, body := n1.request(http.MethodGet, "/v1/edges", "", "", "")
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		shop := w.StartEdge("shop")
+		w.Must(os.WriteFile(filepath.Join(shop.Config.DataDir, "set-aside-of-another-past-20000101T000000Z.jsonl"), []byte("{}\n"), 0o600))
+		agenttest.RestartWithSkew(0, agenttest.To1970, shop)
+		w.Within(3*time.Minute, "both problems are reported", func() bool {
+			_, body := n1.Request(http.MethodGet, "/v1/edges", "", "", "")
 			return strings.Contains(body, "set-aside-") && strings.Contains(body, "clock")
 		})
 	})

@@ -7,64 +7,65 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestCertificateDirectory_MayBeLostWhenASiteRestarts(t *testing.T) {
-	simulate(t, func(w *world) {
-		w.useTLS()
-		n1 := w.startHome(1)
-		n1.put("key", "value")
-		w.within(settleTime, "the cluster requires TLS", func() bool { return strings.Contains(w.log.String(), "TLS between nodes is now required") })
-		for _, h := range []*host{w.startEdge("shop"), w.startLearner("east")} {
-			w.awaitConnected(h)
-			stop(h)
-			w.must(os.RemoveAll(filepath.Join(h.cfg.DataDir, datadir.CertificatesName)))
-			token := h.cfg.TLS.JoinToken
-			h.cfg.TLS.JoinToken = ""
-			launch(h)
-			w.awaitStaleRead(h)
-			if s := h.status().TLS; s.Name != "" || !strings.Contains(s.Problem, "--join-token") {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		w.UseTLS()
+		n1 := w.StartHome(1)
+		n1.Put("key", "value")
+		w.Within(agenttest.SettleTime, "the cluster requires TLS", func() bool { return strings.Contains(w.Logs.String(), "TLS between nodes is now required") })
+		for _, h := range []*agenttest.Host{w.StartEdge("shop"), w.StartLearner("east")} {
+			w.AwaitConnected(h)
+			agenttest.Stop(h)
+			w.Must(os.RemoveAll(filepath.Join(h.Config.DataDir, datadir.CertificatesName)))
+			token := h.Config.TLS.JoinToken
+			h.Config.TLS.JoinToken = ""
+			agenttest.Launch(h)
+			w.AwaitStaleRead(h)
+			if s := h.Status().TLS; s.Name != "" || !strings.Contains(s.Problem, "--join-token") {
 				w.Errorf("%s reports %+v", h, s)
 			}
-			stop(h)
-			h.cfg.TLS.JoinToken = token
-			launch(h)
-			n1.put("other", h.name)
-			w.awaitValue(time.Minute, "other", h.name, h)
+			agenttest.Stop(h)
+			h.Config.TLS.JoinToken = token
+			agenttest.Launch(h)
+			n1.Put("other", h.Name)
+			w.AwaitValue(time.Minute, "other", h.Name, h)
 		}
 	})
 }
 
 func TestEdge_RecoversItsIdentityFromItsReplica(t *testing.T) {
-	for name, lose := range map[string]func(string) error{"corrupt": tear, "missing": os.Remove} {
+	for name, lose := range map[string]func(string) error{"corrupt": agenttest.Tear, "missing": os.Remove} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(w *world) {
-				w.useTLS()
-				n1 := w.startHome(1)
-				n1.put("key", "old")
-				e := w.startEdge("shop")
-				id := n1.reports()[e.name].ID
-				w.cutOff("shop")
-				stop(e)
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				w.UseTLS()
+				n1 := w.StartHome(1)
+				n1.Put("key", "old")
+				e := w.StartEdge("shop")
+				id := n1.Reports()[e.Name].ID
+				w.CutOff("shop")
+				agenttest.Stop(e)
 				for _, file := range []string{"identity.json", "identity.spare"} {
-					w.must(lose(filepath.Join(e.cfg.DataDir, file)))
+					w.Must(lose(filepath.Join(e.Config.DataDir, file)))
 				}
-				right := e.cfg
-				e.cfg.Node = "other"
-				w.expectExit(e, "check --node and --site")
-				e.cfg.Node, e.cfg.Site = right.Node, "other"
-				w.expectExit(e, "check --node and --site")
-				e.cfg = right
-				launch(e)
-				w.awaitValue(settleTime, "key", "old", e)
-				if stored, err := datadir.ReadIdentity(e.cfg.DataDir); err != nil || stored.ID != id || !stored.Edge {
+				right := e.Config
+				e.Config.Node = "other"
+				expectExit(w, e, "check --node and --site")
+				e.Config.Node, e.Config.Site = right.Node, "other"
+				expectExit(w, e, "check --node and --site")
+				e.Config = right
+				agenttest.Launch(e)
+				w.AwaitValue(agenttest.SettleTime, "key", "old", e)
+				if stored, err := datadir.ReadIdentity(e.Config.DataDir); err != nil || stored.ID != id || !stored.Edge {
 					w.Errorf("the stored identity is %+v, %v", stored, err)
 				}
-				w.heal()
-				n1.put("key", "new")
-				w.awaitValue(time.Minute, "key", "new", e)
-				if now := n1.reports()[e.name]; now.ID != id || now.Problem != "" {
+				w.Heal()
+				n1.Put("key", "new")
+				w.AwaitValue(time.Minute, "key", "new", e)
+				if now := n1.Reports()[e.Name]; now.ID != id || now.Problem != "" {
 					w.Errorf("the edge %s has become %+v", id, now)
 				}
 			})

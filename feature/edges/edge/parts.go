@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // unfinished holds what an edge has received but cannot store yet. It outlasts a link. Only the goroutine
@@ -31,7 +31,7 @@ func (r *unfinished) isEmpty() bool { return len(r.changes)+len(r.parts)+len(r.p
 func (r *unfinished) feedPoint() protocol.ResumePoint {
 	var received []byte
 	for i := range r.changes {
-		received = subset.AppendChange(received, &r.changes[i])
+		received = edgedb.AppendChange(received, &r.changes[i])
 	}
 	return protocol.ResumePointOf(append(received, r.parts...))
 }

@@ -18,25 +18,25 @@ import (
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
 var (
-	exampleHead   = subset.Head{Revision: 7, Epoch: 1, KVRevision: 7, Oldest: 1, CatalogRevision: 7}
+	exampleHead   = edgedb.Head{Revision: 7, Epoch: 1, KVRevision: 7, Oldest: 1, CatalogRevision: 7}
 	exampleChange = command.Change{At: command.Position{Revision: 7}, Record: command.Record{Key: "in/key", Value: []byte("value"), CreateRevision: 7, ModifyRevision: 7}}
 	exampleUpdate = protocol.Update{
 		More: true, Head: &exampleHead, NewCatalog: true, Proof: -time.Second, HasProof: true, Route: []byte(`{"Path":["n1"],"Home":true}`),
-		Catalog: subset.CatalogDiff{Put: []subset.Entry{{Name: subset.EntrySubset, Value: []byte(`["in/"]`)}}, Delete: []string{"gone"}},
-		Encoded: subset.AppendChange(nil, &exampleChange),
+		Catalog: edgedb.CatalogDiff{Put: []edgedb.Entry{{Name: edgedb.EntrySubset, Value: []byte(`["in/"]`)}}, Delete: []string{"gone"}},
+		Encoded: edgedb.AppendChange(nil, &exampleChange),
 	}
 	exampleRanges = protocol.RangeRequest{MaxBytes: protocol.MinPage, Older: true, Resume: protocol.ResumePointOf([]byte("part")), Ranges: []command.Versions{{Oldest: 1, Revision: 7, Prefix: "in/", From: "in/a", To: "in/z", Below: command.Position{Revision: 3, K: 1}}}}
 )
 
 func TestUpdate_DecodesToWhatWasEncoded(t *testing.T) {
 	want := exampleUpdate
-	want.Skipped, want.Continued = []subset.KeySpan{{First: "a", Last: "b"}}, true
-	want.Deferred = subset.Deferred{After: command.EndOf(1), Until: 3, Keys: want.Skipped}
+	want.Skipped, want.Continued = []edgedb.KeySpan{{First: "a", Last: "b"}}, true
+	want.Deferred = edgedb.Deferred{After: command.EndOf(1), Until: 3, Keys: want.Skipped}
 	encoded := want.Encode()
 	want.Proof -= time.Microsecond
 	if got, err := protocol.DecodeUpdate(encoded, nil); err != nil || !reflect.DeepEqual(got, want) {
@@ -103,11 +103,11 @@ func withLoneEdge(t *testing.T, test func(t *testing.T, e *Edge, peer *simnet.Pr
 				t.Fatal(err)
 			}
 		}
-		replica, err := subset.Open(t.TempDir(), nil)
+		replica, err := edgedb.Open(t.TempDir(), nil)
 		check(err)
 		defer replica.Close()
-		check(replica.Adopt(subset.Head{}, command.Subset{"in/"}))
-		check(replica.Apply(subset.Update{Head: exampleHead, Changes: []command.Change{exampleChange}, Catalog: exampleUpdate.Catalog}))
+		check(replica.Adopt(edgedb.Head{}, command.Subset{"in/"}))
+		check(replica.Apply(edgedb.Update{Head: exampleHead, Changes: []command.Change{exampleChange}, Catalog: exampleUpdate.Catalog}))
 		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: time.Millisecond} })
 		own, peer := network.AddHost("relay", "shop").Begin(), network.AddHost("peer", "shop").Begin()
 		listener, err := own.Listen("relay:1")
@@ -133,7 +133,7 @@ var peerHello = command.Hello{ID: "peer-1", Name: "peer", Site: "shop"}
 
 func FuzzServer(f *testing.F) {
 	greeting := bytesutil.MustJSON(command.EdgeRecord{ID: peerHello.ID, Name: peerHello.Name, Site: peerHello.Site})
-	position := bytesutil.MustJSON(protocol.Position{Head: exampleHead, Held: command.Subset{"in/"}})
+	position := bytesutil.MustJSON(protocol.FollowStart{Head: exampleHead, Held: command.Subset{"in/"}})
 	valid := map[uint8][]byte{
 		protocol.MethodGreet: greeting, protocol.MethodBegin: position, protocol.MethodFetch: (&protocol.FetchRequest{Wait: time.Second, MaxBytes: protocol.MinPage, Report: []byte(`{"Fed":[{"Name":"x"}]}`)}).Encode(),
 		protocol.MethodHashes: exampleRanges.Encode(), protocol.MethodVersions: exampleRanges.Encode(), protocol.MethodQuery: bytesutil.MustJSON(protocol.Query{Kind: protocol.QuerySites}),
@@ -195,7 +195,7 @@ func TestEdge_LeavesAnUpstreamThatSendsInvalidMessages(t *testing.T) {
 		"a welcome without a path":   {protocol.MethodGreet: bytesutil.MustJSON(protocol.Welcome{Route: protocol.Route{Home: true}, Head: exampleHead})},
 		"a plan without a head":      {protocol.MethodBegin: bytesutil.MustJSON(protocol.Plan{Catalog: fetched(protocol.Update{})}), protocol.MethodFetch: fetched(protocol.Update{Restart: true})},
 		"a truncated update":         {protocol.MethodFetch: exampleUpdate.Encode()[:20]},
-		"an earlier head":            {protocol.MethodFetch: fetched(protocol.Update{Head: &subset.Head{Revision: 1}})},
+		"an earlier head":            {protocol.MethodFetch: fetched(protocol.Update{Head: &edgedb.Head{Revision: 1}})},
 		"a repeated change":          {protocol.MethodFetch: fetched(protocol.Update{Head: &later, Encoded: exampleUpdate.Encoded})},
 		"a route without a path":     {protocol.MethodFetch: fetched(protocol.Update{Route: []byte(`{"Home":true}`)})},
 		"too few hashes":             {protocol.MethodBegin: bytesutil.MustJSON(protocol.Plan{Catalog: fetched(protocol.Update{Head: &later}), Target: &later}), protocol.MethodHashes: {1, 1}},

@@ -25,7 +25,7 @@ type relay struct {
 	older sync.Map
 }
 
-// NoteLevel records the command level of a sibling.
+// NoteLevel records the protocol version of a sibling.
 func (r *relay) NoteLevel(id string, level uint32) {
 	if level < command.LevelFleets {
 		r.older.Store(id, true)

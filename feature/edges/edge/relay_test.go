@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -19,8 +19,8 @@ func TestRelay_AsksForNoShortcutsUntilItsSiblingIsUpgraded(t *testing.T) {
 			}
 		}
 		record := command.EdgeRecord{ID: peerHello.ID, Name: peerHello.Name, Site: peerHello.Site}
-		entry := subset.Entry{Name: subset.EntryOfSetting + command.SettingsOfEdges + record.Name, Value: bytesutil.MustJSON(record)}
-		check(e.cfg.Replica.Apply(subset.Update{Head: exampleHead, Catalog: subset.CatalogDiff{Put: []subset.Entry{entry}}}))
+		entry := edgedb.Entry{Name: edgedb.EntryOfSetting + command.SettingsOfEdges + record.Name, Value: bytesutil.MustJSON(record)}
+		check(e.cfg.Replica.Apply(edgedb.Update{Head: exampleHead, Catalog: edgedb.CatalogDiff{Put: []edgedb.Entry{entry}}}))
 		conn, err := peer.Dial(t.Context(), "relay:1")
 		check(err)
 		link, err := transport.DialEdge(t.Context(), conn, peerHello)

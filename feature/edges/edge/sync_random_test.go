@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
@@ -22,35 +23,35 @@ func TestSynchronize_ConvergesAfterRandomIncidents(t *testing.T) {
 	subsets := [][]string{{"a/"}, {"a/", "b/"}, {"a/1", "c/"}, {"a/", "b/", "c/"}, {"b/2", "c/"}}
 	for seed := range seed.Series(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simulate(t, func(w *world) {
+			agenttest.Simulate(t, func(w *agenttest.World) {
 				r := rand.New(rand.NewPCG(seed, 0))
 				if seed%2 == 1 {
-					w.keepHistory(1 + r.Uint64N(200))
+					w.KeepHistory(1 + r.Uint64N(200))
 				}
-				n1 := w.startHome(1)
+				n1 := w.StartHome(1)
 				var writes []client.Change
 				write := func() {
 					c := client.Change{Record: command.Record{Key: fmt.Sprintf("%c/%d", 'a'+r.IntN(3), r.IntN(40))}}
 					if r.IntN(4) == 0 {
-						_, meta, err := n1.kv().Delete(w.ctx, c.Record.Key)
-						w.must(err)
+						_, meta, err := n1.KV().Delete(w.Ctx, c.Record.Key)
+						w.Must(err)
 						c.Index = meta.Index
 					} else {
 						size := 2000
 						if r.IntN(40) == 0 {
 							size = 80_000 // is skipped under an added prefix, and is otherwise sent in parts
 						}
-						c.Record.Value = []byte(w.noise(1 + r.IntN(size)))
-						c.Index = n1.put(c.Record.Key, string(c.Record.Value))
+						c.Record.Value = []byte(w.Noise(1 + r.IntN(size)))
+						c.Index = n1.Put(c.Record.Key, string(c.Record.Value))
 					}
 					writes = append(writes, c)
 				}
-				check := func(h *host, prefix string) {
-					records, meta, err := h.kv().List(w.ctx, prefix, client.Stale())
+				check := func(h *agenttest.Host, prefix string) {
+					records, meta, err := h.KV().List(w.Ctx, prefix, client.Stale())
 					if errors.Is(err, command.ErrOutsideSubset) || errors.Is(err, command.ErrNotReady) {
 						return
 					}
-					w.must(err)
+					w.Must(err)
 					got, want := map[string]string{}, map[string]string{}
 					for _, rec := range records {
 						got[rec.Key] = string(rec.Value)
@@ -68,24 +69,24 @@ func TestSynchronize_ConvergesAfterRandomIncidents(t *testing.T) {
 					write()
 				}
 				held := subsets[r.IntN(len(subsets))]
-				n1.limit("shop", held...)
-				shop := w.addEdges("shop", 2)
-				w.throttle("shop", 20_000)
-				launch(shop...)
+				n1.Limit("shop", held...)
+				shop := w.AddEdges("shop", 2)
+				w.Throttle("shop", 20_000)
+				agenttest.Launch(shop...)
 				for range 150 {
 					switch h := shop[r.IntN(2)]; r.IntN(40) {
 					case 0, 1, 2:
 						held = subsets[r.IntN(len(subsets))]
-						n1.limit("shop", held...)
+						n1.Limit("shop", held...)
 					case 3:
-						w.cutOff("shop")
+						w.CutOff("shop")
 					case 4, 5, 6:
-						w.heal()
+						w.Heal()
 					case 7:
-						stop(h)
-						launch(h)
+						agenttest.Stop(h)
+						agenttest.Launch(h)
 					case 8, 9, 10, 11:
-						for _, prefix := range h.status().Edge.Subset {
+						for _, prefix := range h.Status().Edge.Subset {
 							check(h, prefix)
 						}
 					default:
@@ -93,13 +94,13 @@ func TestSynchronize_ConvergesAfterRandomIncidents(t *testing.T) {
 					}
 					time.Sleep(time.Duration(r.IntN(400)) * time.Millisecond)
 				}
-				w.heal()
+				w.Heal()
 				time.Sleep(5 * time.Second) // the last compaction
 				for _, prefix := range held {
-					w.awaitEqual(settleTime, prefix, n1, shop...)
+					w.AwaitEqual(agenttest.SettleTime, prefix, n1, shop...)
 				}
 				for _, prefix := range held {
-					w.awaitHistory(settleTime, prefix, n1, shop...)
+					awaitHistory(w, agenttest.SettleTime, prefix, n1, shop...)
 				}
 			})
 		})

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // FetchRequest asks for the next update, and acknowledges the previous one.
@@ -46,9 +46,9 @@ type Update struct {
 	More bool
 	// Head is nil if it has not changed. Changes above Head.Revision are the beginning of a revision
 	// that the next update continues.
-	Head *subset.Head
+	Head *edgedb.Head
 	// Catalog is the difference to the edge's catalog, or to an empty one if NewCatalog is set.
-	Catalog    subset.CatalogDiff
+	Catalog    edgedb.CatalogDiff
 	NewCatalog bool
 	// Gap says what Catalog leaves out. The edge must close it before it applies the update.
 	Gap CatalogGap
@@ -59,9 +59,9 @@ type Update struct {
 	Route    []byte // JSON; empty if it has not changed
 
 	// Skipped covers the keys whose changes were left out. See batch in package upstream.
-	Skipped []subset.KeySpan
+	Skipped []edgedb.KeySpan
 	// Deferred describes the overwritten changes up to Head that were left out. See shortcut in package upstream.
-	Deferred subset.Deferred
+	Deferred edgedb.Deferred
 	// Encoded holds the changes. If Continued is set, it is only a part of them, and the next update
 	// has the next part. The edge decodes them into Changes.
 	Encoded   []byte
@@ -91,7 +91,7 @@ func (u *Update) ChangesCatalog() bool {
 }
 
 // CatalogAfter returns the catalog of an edge that had old and has applied u.
-func (u *Update) CatalogAfter(old *subset.Catalog) *subset.Catalog {
+func (u *Update) CatalogAfter(old *edgedb.Catalog) *edgedb.Catalog {
 	if u.NewCatalog {
 		old = nil
 	}
@@ -128,7 +128,7 @@ func (u *Update) Encode() []byte {
 		b = bytesutil.AppendText(b, u.Route)
 	}
 	if len(u.Skipped) > 0 {
-		b = subset.AppendSpans(b, u.Skipped)
+		b = edgedb.AppendSpans(b, u.Skipped)
 	}
 	if u.Deferred.Until > 0 {
 		b = u.Deferred.Append(b)
@@ -145,7 +145,7 @@ func DecodeUpdate(b []byte, err error) (u Update, _ error) {
 	has := f.Uvarint()
 	u.Restart, u.More, u.NewCatalog = has&updateRestart != 0, has&updateMore != 0, has&updateNewCatalog != 0
 	if has&updateHead != 0 {
-		u.Head = new(subset.DecodeHead(f))
+		u.Head = new(edgedb.DecodeHead(f))
 	}
 	if has&updateCatalog != 0 {
 		u.Catalog = decodeDiff(f)
@@ -160,10 +160,10 @@ func DecodeUpdate(b []byte, err error) (u Update, _ error) {
 		u.Route = f.Bytes()
 	}
 	if has&updateSkipped != 0 {
-		u.Skipped = subset.DecodeSpans(f)
+		u.Skipped = edgedb.DecodeSpans(f)
 	}
 	if has&updateDeferred != 0 {
-		u.Deferred = subset.DecodeDeferred(f)
+		u.Deferred = edgedb.DecodeDeferred(f)
 	}
 	u.Encoded, u.Continued = f.Left, has&updateContinued != 0
 	return u, f.Err()
@@ -193,7 +193,7 @@ func (r *RangeRequest) Encode() []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, r.Ranges[0].Oldest), r.Ranges[0].Revision)
 	b = binary.AppendUvarint(b, uint64(len(r.Ranges)))
 	for _, s := range r.Ranges {
-		b = subset.AppendRange(b, s)
+		b = edgedb.AppendRange(b, s)
 	}
 	if has := Flags(r.Ranges[0].Newest, r.Older, r.Resume.Size > 0); has != 0 {
 		b = append(b, has)
@@ -209,7 +209,7 @@ func DecodeRangeRequest(b []byte) (RangeRequest, error) {
 	f := &bytesutil.Fields{Left: b}
 	r := RangeRequest{MaxBytes: DecodePageSize(f)}
 	oldest, revision := f.Uvarint(), f.Uvarint()
-	r.Ranges = decodeList(f, subset.DecodeRange)
+	r.Ranges = decodeList(f, edgedb.DecodeRange)
 	if len(r.Ranges) == 0 || len(r.Ranges) > MaxRanges {
 		f.Fail("the expected number of ranges")
 	}
@@ -242,7 +242,7 @@ func DecodeHashes(b []byte, n int, err error) ([]RangeHash, Compaction, error) {
 	return hashes, seen, f.Err()
 }
 
-// Compaction is an upstream's compaction point, with the matching subset.Head.Buried. Every
+// Compaction is an upstream's compaction point, with the matching edgedb.Head.Buried. Every
 // response about ranges begins with it, because it may advance during a synchronization.
 type Compaction struct{ Oldest, Buried uint64 }
 
@@ -255,7 +255,7 @@ func (c Compaction) Append(b []byte) []byte {
 func DecodeCompaction(f *bytesutil.Fields) Compaction { return Compaction{f.Uvarint(), f.Uvarint()} }
 
 // ApplyTo raises the compaction point of h to c, but not above h's revision.
-func (c Compaction) ApplyTo(h *subset.Head) {
+func (c Compaction) ApplyTo(h *edgedb.Head) {
 	h.Oldest, h.Buried = min(max(h.Oldest, c.Oldest), h.Revision), min(max(h.Buried, c.Buried), h.Revision)
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // An upstream normally sends the difference between the edge's catalog and its own with each plan and
@@ -37,29 +37,29 @@ func decodeGap(f *bytesutil.Fields) CatalogGap {
 // an entry, so an edge can delete it ahead of other changes. All other entries must change together:
 // without one of its policies, for example, a token may have more rights.
 func standsAlone(name string) bool {
-	setting, isSetting := strings.CutPrefix(name, subset.EntryOfSetting)
-	return isSetting && command.IsSettingOfOneToken(setting) || strings.HasPrefix(name, subset.EntryOfSession)
+	setting, isSetting := strings.CutPrefix(name, edgedb.EntryOfSetting)
+	return isSetting && command.IsSettingOfOneToken(setting) || strings.HasPrefix(name, edgedb.EntryOfSession)
 }
 
 // MayWait reports whether an edge can get a new entry after the other changes of its catalog. That
 // excludes the token of a client certificate, whose client would be anonymous without it.
-func MayWait(e subset.Entry) bool {
+func MayWait(e edgedb.Entry) bool {
 	return standsAlone(e.Name) && !acl.MayHaveCertificates(e.Value)
 }
 
 // IsPartial reports whether a catalog still lacks entries that may wait.
-func IsPartial(c *subset.Catalog) bool {
-	_, partial := c.Get(subset.EntryPartial)
+func IsPartial(c *edgedb.Catalog) bool {
+	_, partial := c.Get(edgedb.EntryPartial)
 	return partial
 }
 
 // EntrySize returns the number of bytes that an entry adds to a page.
-func EntrySize(e subset.Entry) int { return len(e.Name) + len(e.Value) }
+func EntrySize(e edgedb.Entry) int { return len(e.Name) + len(e.Value) }
 
-func appendDiff(b []byte, d subset.CatalogDiff) []byte {
+func appendDiff(b []byte, d edgedb.CatalogDiff) []byte {
 	b = binary.AppendUvarint(b, uint64(len(d.Put)))
 	for _, e := range d.Put {
-		b = subset.AppendEntry(b, e)
+		b = edgedb.AppendEntry(b, e)
 	}
 	b = binary.AppendUvarint(b, uint64(len(d.Delete)))
 	for _, name := range d.Delete {
@@ -68,8 +68,8 @@ func appendDiff(b []byte, d subset.CatalogDiff) []byte {
 	return b
 }
 
-func decodeDiff(f *bytesutil.Fields) subset.CatalogDiff {
-	return subset.CatalogDiff{Put: decodeList(f, subset.DecodeEntry), Delete: decodeList(f, decodeString)}
+func decodeDiff(f *bytesutil.Fields) edgedb.CatalogDiff {
+	return edgedb.CatalogDiff{Put: decodeList(f, edgedb.DecodeEntry), Delete: decodeList(f, decodeString)}
 }
 
 const (
@@ -90,7 +90,7 @@ type CatalogRequest struct {
 
 // Probe describes what an edge has in a range of its catalog: either each entry, or only their digest.
 type Probe struct {
-	subset.NameRange
+	edgedb.NameRange
 	Lists   bool
 	Entries []Fingerprint // if lists is set
 	Digest  uint64        // otherwise
@@ -118,7 +118,7 @@ func (p *Probe) append(b []byte) []byte {
 }
 
 func decodeProbe(f *bytesutil.Fields) Probe {
-	p := Probe{NameRange: subset.NameRange{From: decodeString(f), To: decodeString(f)}, Lists: f.Byte() != 0}
+	p := Probe{NameRange: edgedb.NameRange{From: decodeString(f), To: decodeString(f)}, Lists: f.Byte() != 0}
 	if p.Lists {
 		p.Entries = decodeList(f, func(f *bytesutil.Fields) Fingerprint { return Fingerprint{decodeDigest(f), decodeDigest(f)} })
 	} else {
@@ -166,11 +166,11 @@ func DecodeCatalogRequest(b []byte) (CatalogRequest, error) {
 // CatalogPage is the response to a CatalogRequest.
 type CatalogPage struct {
 	// Head and Digest describe the upstream's catalog, to which the rest of the page refers.
-	Head   subset.Head
+	Head   edgedb.Head
 	Digest uint64
 	// Diff has the changes of that catalog since the last plan, update or page, apart from gap, so that
 	// no revocation waits for the reconciliation. It also has the entries that the probes lack.
-	Diff subset.CatalogDiff
+	Diff edgedb.CatalogDiff
 	Gap  CatalogGap
 	// Findings has one element for each probe.
 	Findings []Finding
@@ -204,7 +204,7 @@ func DecodeCatalogPage(b []byte, err error) (CatalogPage, error) {
 		return CatalogPage{}, err
 	}
 	f := &bytesutil.Fields{Left: b}
-	p := CatalogPage{Head: subset.DecodeHead(f), Digest: decodeDigest(f), Diff: decodeDiff(f), Gap: decodeGap(f)}
+	p := CatalogPage{Head: edgedb.DecodeHead(f), Digest: decodeDigest(f), Diff: decodeDiff(f), Gap: decodeGap(f)}
 	p.Findings = decodeList(f, func(f *bytesutil.Fields) Finding { return Finding{f.Byte() != 0, f.Uvarint(), decodeString(f)} })
 	return p, f.Err()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // These are the calls that an edge makes to its upstream. The numbers are part of the protocol.
@@ -18,7 +18,7 @@ import (
 // encodings, and the others are JSON.
 const (
 	MethodGreet    uint8 = 1  // Greeting -> Welcome
-	MethodBegin    uint8 = 2  // Position -> Plan
+	MethodBegin    uint8 = 2  // FollowStart -> Plan
 	MethodFetch    uint8 = 3  // FetchRequest -> Update
 	MethodHashes   uint8 = 4  // RangeRequest -> compaction point, one hash per range
 	MethodVersions uint8 = 5  // RangeRequest -> versionsPage
@@ -68,7 +68,7 @@ func (r *Route) UnmarshalJSON(b []byte) error {
 type Greeting struct {
 	command.EdgeRecord
 	Datacenter string
-	// Level is the sender's command level. Edges below command.LevelExpiry do not send it.
+	// Level is the sender's protocol version. Edges below command.LevelExpiry do not send it.
 	Level uint32 `json:",omitempty"`
 	// Process is as in edgeinfo.EdgeHost.
 	Process string `json:",omitempty"`
@@ -80,7 +80,7 @@ type Welcome struct {
 	Cluster command.Cluster
 	// HasData is false for a relay that is still fetching its first copy.
 	HasData bool
-	Head    subset.Head
+	Head    edgedb.Head
 	// Copying is set if such a relay has begun to fetch that copy.
 	Copying bool `json:",omitempty"`
 	// Lacks holds the prefixes of the site that a relay has yet to fetch.
@@ -89,7 +89,7 @@ type Welcome struct {
 	Interrupted bool `json:",omitempty"`
 	// Backfilling is set if a member is still fetching history. No edge can synchronize with it until then.
 	Backfilling bool `json:",omitempty"`
-	// Level is the upstream's command level. Nodes below command.LevelFleets do not send it.
+	// Level is the upstream's protocol version. Nodes below command.LevelFleets do not send it.
 	Level uint32 `json:",omitempty"`
 	// Feeds is set if the upstream is a relay that other edges follow.
 	Feeds bool `json:",omitempty"`
@@ -99,9 +99,9 @@ type Welcome struct {
 	Siblings []command.EdgeRecord
 }
 
-// Position is where an edge stands when it begins to follow an upstream.
-type Position struct {
-	Head    subset.Head
+// FollowStart is where an edge stands when it begins to follow an upstream.
+type FollowStart struct {
+	Head    edgedb.Head
 	Held    command.Subset
 	Catalog uint64 // digest
 	// Restrictions are those in the edge's catalog. Edges below command.LevelFleets do not send them.
@@ -125,7 +125,7 @@ type Plan struct {
 	// Catalog is an encoded update with the catalog, and no changes.
 	Catalog []byte
 	// Target, if it is set, is the head to which the edge must synchronize before it can fetch.
-	Target *subset.Head `json:",omitempty"`
+	Target *edgedb.Head `json:",omitempty"`
 	// Lost is set if the edge has revisions that are not in the cluster's history.
 	Lost bool `json:",omitempty"`
 	// LostAfter, if it is set, is the last revision that the edge shares with the cluster. It can be set
@@ -138,7 +138,7 @@ type Plan struct {
 	// Later is set by a relay that has a newer catalog than the edge, but cannot feed it keys. The edge
 	// applies the catalog, and sends its position again.
 	Later bool `json:",omitempty"`
-	// Resumes is set if the next update continues at Position.Resume.
+	// Resumes is set if the next update continues at FollowStart.Resume.
 	Resumes bool `json:",omitempty"`
 }
 
@@ -242,7 +242,7 @@ func decodeString(f *bytesutil.Fields) string { return string(f.Bytes()) }
 // DecodeChanges reads changes until the end of f.
 func DecodeChanges(f *bytesutil.Fields) (changes []command.Change) {
 	for len(f.Left) > 0 && !f.Failed() {
-		changes = append(changes, subset.DecodeChange(f))
+		changes = append(changes, edgedb.DecodeChange(f))
 	}
 	return changes
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
@@ -78,7 +78,7 @@ func (h *Hasher) Add(c *command.Change) int {
 	if h.anonymous {
 		stable.Author = nil
 	}
-	h.scratch = subset.AppendChange(h.scratch[:0], &stable)
+	h.scratch = edgedb.AppendChange(h.scratch[:0], &stable)
 	h.sum.Write(h.scratch)
 	return len(h.scratch)
 }

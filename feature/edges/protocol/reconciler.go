@@ -6,40 +6,40 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // Reconciler makes a catalog equal to an upstream's, which may change meanwhile. It works in two
 // passes. The first finds the entries that were changed or withdrawn, and the new ones that cannot
 // wait. The second fetches the new tokens and sessions, however many there are.
 type Reconciler struct {
-	Catalog *subset.Catalog
+	Catalog *edgedb.Catalog
 	// OnlyAdditions is set in the second pass, when the catalog lacks only entries that may wait.
 	OnlyAdditions bool
 	// Differing lists the ranges that this pass has yet to compare, in ascending order. postponed
 	// lists those that it leaves to the next.
-	Differing, postponed []subset.NameRange
+	Differing, postponed []edgedb.NameRange
 	// repeat is set if the upstream has left out further additions since the second pass was planned.
 	repeat bool
 }
 
 // NewReconciler returns a Reconciler that closes a gap in c.
-func NewReconciler(c *subset.Catalog, gap CatalogGap) *Reconciler {
-	return &Reconciler{Catalog: c, OnlyAdditions: gap == GapAdditions, Differing: []subset.NameRange{{}}}
+func NewReconciler(c *edgedb.Catalog, gap CatalogGap) *Reconciler {
+	return &Reconciler{Catalog: c, OnlyAdditions: gap == GapAdditions, Differing: []edgedb.NameRange{{}}}
 }
 
 // Done reports whether the catalog equals the upstream's.
 func (r *Reconciler) Done() bool { return len(r.Differing) == 0 }
 
 // SafeDiff returns the changes that an edge with the stored catalog can apply before r is done.
-func (r *Reconciler) SafeDiff(stored *subset.Catalog) subset.CatalogDiff {
+func (r *Reconciler) SafeDiff(stored *edgedb.Catalog) edgedb.CatalogDiff {
 	d := r.Catalog.DiffFrom(stored)
 	if !r.OnlyAdditions {
-		return subset.CatalogDiff{Delete: slices.DeleteFunc(d.Delete, func(name string) bool { return !standsAlone(name) })}
+		return edgedb.CatalogDiff{Delete: slices.DeleteFunc(d.Delete, func(name string) bool { return !standsAlone(name) })}
 	}
-	d.Delete = slices.DeleteFunc(d.Delete, func(name string) bool { return name == subset.EntryLost || name == subset.EntryPartial })
+	d.Delete = slices.DeleteFunc(d.Delete, func(name string) bool { return name == edgedb.EntryLost || name == edgedb.EntryPartial })
 	if !IsPartial(stored) {
-		d.Put = append(d.Put, subset.Entry{Name: subset.EntryPartial})
+		d.Put = append(d.Put, edgedb.Entry{Name: edgedb.EntryPartial})
 	}
 	return d
 }
@@ -59,7 +59,7 @@ func (r *Reconciler) Request(maxBytes int) CatalogRequest {
 			continue
 		}
 		p := Probe{NameRange: names, Lists: true}
-		r.Catalog.ScanRange(names, func(e subset.Entry, digest uint64) bool {
+		r.Catalog.ScanRange(names, func(e edgedb.Entry, digest uint64) bool {
 			p.Entries = append(p.Entries, Fingerprint{HashName(e.Name), digest})
 			return true
 		})
@@ -73,7 +73,7 @@ func (r *Reconciler) Receive(req CatalogRequest, page CatalogPage) error {
 	if len(page.Findings) != len(req.Probes) {
 		return fmt.Errorf("it has responded to %d of %d probes", len(page.Findings), len(req.Probes))
 	}
-	var differing []subset.NameRange
+	var differing []edgedb.NameRange
 	for i, p := range req.Probes {
 		found, compared := page.Findings[i], p.NameRange
 		if !p.Lists {
@@ -86,12 +86,12 @@ func (r *Reconciler) Receive(req CatalogRequest, page CatalogPage) error {
 			if found.Rest < p.From || p.To != "" && found.Rest >= p.To {
 				return fmt.Errorf("it has continued the range from %q to %q at %q", p.From, p.To, found.Rest)
 			}
-			differing, compared.To = append(differing, subset.NameRange{From: found.Rest, To: p.To}), found.Rest
+			differing, compared.To = append(differing, edgedb.NameRange{From: found.Rest, To: p.To}), found.Rest
 		}
 		if found.Differs {
 			r.postponed = append(r.postponed, compared)
 		}
-		r.Catalog.ScanRange(compared, func(e subset.Entry, _ uint64) bool {
+		r.Catalog.ScanRange(compared, func(e edgedb.Entry, _ uint64) bool {
 			if found.Current&1 == 0 {
 				page.Diff.Delete = append(page.Diff.Delete, e.Name) // a changed entry is put again
 			}
@@ -117,7 +117,7 @@ func (r *Reconciler) planNext(gap CatalogGap) {
 	case r.repeat:
 		*r = *NewReconciler(r.Catalog, GapAdditions)
 	default:
-		slices.SortFunc(r.postponed, func(a, b subset.NameRange) int { return strings.Compare(a.From, b.From) })
+		slices.SortFunc(r.postponed, func(a, b edgedb.NameRange) int { return strings.Compare(a.From, b.From) })
 		r.OnlyAdditions, r.Differing, r.postponed = true, r.postponed, nil
 	}
 }

@@ -14,18 +14,18 @@ import (
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
-	tokenEntries  = subset.EntryOfSetting + command.SettingsOfSecrets
-	policyEntries = subset.EntryOfSetting + command.SettingsOfTokens + "policy/"
+	tokenEntries  = edgedb.EntryOfSetting + command.SettingsOfSecrets
+	policyEntries = edgedb.EntryOfSetting + command.SettingsOfTokens + "policy/"
 )
 
 // catalogLink carries a catalog from an upstream to an edge, through the encodings of the protocol.
 type catalogLink struct {
 	*testing.T
-	upstream, stored *subset.Catalog
+	upstream, stored *edgedb.Catalog
 	feed             catalogFeed
 	// reconciler is nil while there is no gap.
 	reconciler     *protocol.Reconciler
@@ -47,7 +47,7 @@ func (l *catalogLink) must(err error) {
 // connect begins a new link.
 func (l *catalogLink) connect() {
 	l.feed = catalogFeed{}
-	l.receive(l.feed.begin(&protocol.Position{Catalog: l.stored.Digest(), Reconciles: true}, &Offer{Catalog: l.upstream}))
+	l.receive(l.feed.begin(&protocol.FollowStart{Catalog: l.stored.Digest(), Reconciles: true}, &Offer{Catalog: l.upstream}))
 }
 
 func (l *catalogLink) receive(sent protocol.Update) {
@@ -100,10 +100,10 @@ func (l *catalogLink) has(name string) bool {
 }
 
 // entries returns n entries with random names under a prefix, and values of the given size.
-func entries(r *rand.Rand, prefix string, n, size int) (d subset.CatalogDiff) {
+func entries(r *rand.Rand, prefix string, n, size int) (d edgedb.CatalogDiff) {
 	value := make([]byte, size)
 	for range n {
-		d.Put = append(d.Put, subset.Entry{Name: fmt.Sprintf("%s%016x", prefix, r.Uint64()), Value: value, ModifyRevision: 1})
+		d.Put = append(d.Put, edgedb.Entry{Name: fmt.Sprintf("%s%016x", prefix, r.Uint64()), Value: value, ModifyRevision: 1})
 	}
 	return d
 }
@@ -111,7 +111,7 @@ func entries(r *rand.Rand, prefix string, n, size int) (d subset.CatalogDiff) {
 func TestReconciler_FetchesOnlyWhatDiffersInBoundedPages(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	tokens := entries(r, tokenEntries, 10_000, 200)
-	l := &catalogLink{T: t, upstream: (*subset.Catalog)(nil).With(tokens)}
+	l := &catalogLink{T: t, upstream: (*edgedb.Catalog)(nil).With(tokens)}
 	l.connect()
 	for range 100 {
 		l.step()
@@ -121,8 +121,8 @@ func TestReconciler_FetchesOnlyWhatDiffersInBoundedPages(t *testing.T) {
 	if size := 10_000 * protocol.EntrySize(tokens.Put[0]); l.bytes > size*11/10 || l.largest > 2*protocol.InitialPage {
 		t.Errorf("a first catalog of %d bytes took %d, in messages of up to %d", size, l.bytes, l.largest)
 	}
-	for name, d := range map[string]subset.CatalogDiff{
-		"new": entries(r, tokenEntries, 1, 200), "changed": {Put: []subset.Entry{{Name: tokens.Put[0].Name}}}, "deleted": {Delete: []string{tokens.Put[1].Name}},
+	for name, d := range map[string]edgedb.CatalogDiff{
+		"new": entries(r, tokenEntries, 1, 200), "changed": {Put: []edgedb.Entry{{Name: tokens.Put[0].Name}}}, "deleted": {Delete: []string{tokens.Put[1].Name}},
 	} {
 		l.upstream, l.bytes = l.upstream.With(d), 0
 		l.connect()
@@ -134,12 +134,12 @@ func TestReconciler_FetchesOnlyWhatDiffersInBoundedPages(t *testing.T) {
 
 func TestReconciler_RevocationsOvertakeAdditions(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 2))
-	tokens, policy := entries(r, tokenEntries, 100, 200), subset.Entry{Name: policyEntries + "p"}
+	tokens, policy := entries(r, tokenEntries, 100, 200), edgedb.Entry{Name: policyEntries + "p"}
 	for _, reconnects := range []bool{false, true} {
-		l := &catalogLink{T: t, upstream: (*subset.Catalog)(nil).With(tokens).With(subset.CatalogDiff{Put: []subset.Entry{policy}})}
+		l := &catalogLink{T: t, upstream: (*edgedb.Catalog)(nil).With(tokens).With(edgedb.CatalogDiff{Put: []edgedb.Entry{policy}})}
 		l.connect()
 		l.finish()
-		l.upstream = l.upstream.With(entries(r, tokenEntries, 5000, 200)).With(subset.CatalogDiff{Delete: []string{tokens.Put[0].Name, policy.Name}})
+		l.upstream = l.upstream.With(entries(r, tokenEntries, 5000, 200)).With(edgedb.CatalogDiff{Delete: []string{tokens.Put[0].Name, policy.Name}})
 		if l.bytes = 0; reconnects {
 			l.connect()
 		}
@@ -149,7 +149,7 @@ func TestReconciler_RevocationsOvertakeAdditions(t *testing.T) {
 		if l.bytes > 2*protocol.MinPage {
 			t.Errorf("reconnects=%v: the revocations waited for %d bytes", reconnects, l.bytes)
 		}
-		l.upstream = l.upstream.With(subset.CatalogDiff{Delete: []string{tokens.Put[1].Name}})
+		l.upstream = l.upstream.With(edgedb.CatalogDiff{Delete: []string{tokens.Put[1].Name}})
 		if l.step(); l.has(tokens.Put[1].Name) || l.reconciler == nil {
 			t.Errorf("reconnects=%v: a revocation did not arrive with the next of many pages", reconnects)
 		}
@@ -165,25 +165,25 @@ func TestReconciler_StoresOnlySafeStatesWhileTheCatalogChanges(t *testing.T) {
 	const clock = policyEntries + "clock"
 	for seed := range seed.Series(8) {
 		r, l := rand.New(rand.NewPCG(seed, 3)), &catalogLink{T: t}
-		states := []*subset.Catalog{nil}
+		states := []*edgedb.Catalog{nil}
 		for l.connect(); len(states) < 40; {
-			var d subset.CatalogDiff
+			var d edgedb.CatalogDiff
 			switch kind := r.IntN(8); kind {
 			case 0, 1, 2, 3:
-				d = entries(r, []string{tokenEntries, tokenEntries, subset.EntryOfSession, policyEntries}[kind], r.IntN(150), 300)
+				d = entries(r, []string{tokenEntries, tokenEntries, edgedb.EntryOfSession, policyEntries}[kind], r.IntN(150), 300)
 			case 4:
 				d = entries(r, policyEntries, 3, maxUrgent/2)
 			}
-			l.upstream.Scan("", "", func(e subset.Entry) bool {
+			l.upstream.Scan("", "", func(e edgedb.Entry) bool {
 				switch r.IntN(30) {
 				case 0:
 					d.Delete = append(d.Delete, e.Name)
 				case 1:
-					d.Put = append(d.Put, subset.Entry{Name: e.Name, ModifyRevision: e.ModifyRevision + 1})
+					d.Put = append(d.Put, edgedb.Entry{Name: e.Name, ModifyRevision: e.ModifyRevision + 1})
 				}
 				return true
 			})
-			d.Put = append(d.Put, subset.Entry{Name: clock, ModifyRevision: uint64(len(states))})
+			d.Put = append(d.Put, edgedb.Entry{Name: clock, ModifyRevision: uint64(len(states))})
 			l.upstream = l.upstream.With(d)
 			states = append(states, l.upstream)
 			for range r.IntN(6) {
@@ -199,7 +199,7 @@ func TestReconciler_StoresOnlySafeStatesWhileTheCatalogChanges(t *testing.T) {
 						t.Fatalf("seed %d: the edge is in state %d, but does not have its version of %s", seed, at.ModifyRevision, e.Name)
 					}
 				}
-				if len(lacks.Delete) > 0 && !slices.Equal(lacks.Delete, []string{subset.EntryPartial}) {
+				if len(lacks.Delete) > 0 && !slices.Equal(lacks.Delete, []string{edgedb.EntryPartial}) {
 					t.Fatalf("seed %d: the edge is in state %d, but has %q", seed, at.ModifyRevision, lacks.Delete)
 				}
 			}
@@ -211,19 +211,19 @@ func TestReconciler_StoresOnlySafeStatesWhileTheCatalogChanges(t *testing.T) {
 func TestCatalogFeed_SendsAnOlderEdgeEverythingAtOnce(t *testing.T) {
 	var feed catalogFeed
 	r := rand.New(rand.NewPCG(4, 4))
-	old := (*subset.Catalog)(nil).With(entries(r, tokenEntries, 1, 1))
-	o := &Offer{Catalog: (*subset.Catalog)(nil).With(entries(r, tokenEntries, 10, protocol.InitialPage))}
-	if u := feed.begin(&protocol.Position{Catalog: old.Digest()}, o); u.Gap != protocol.GapNone || u.CatalogAfter(old).Digest() != o.Catalog.Digest() {
+	old := (*edgedb.Catalog)(nil).With(entries(r, tokenEntries, 1, 1))
+	o := &Offer{Catalog: (*edgedb.Catalog)(nil).With(entries(r, tokenEntries, 10, protocol.InitialPage))}
+	if u := feed.begin(&protocol.FollowStart{Catalog: old.Digest()}, o); u.Gap != protocol.GapNone || u.CatalogAfter(old).Digest() != o.Catalog.Digest() {
 		t.Errorf("the plan has %d entries and the gap %d", len(u.Catalog.Put), u.Gap)
 	}
 }
 
 func TestCatalogFeed_WithdrawsNothingThatARelayHasYetToFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		relay := &catalogLink{T: t, upstream: (*subset.Catalog)(nil).With(entries(rand.New(rand.NewPCG(5, 5)), tokenEntries, 500, 200))}
+		relay := &catalogLink{T: t, upstream: (*edgedb.Catalog)(nil).With(entries(rand.New(rand.NewPCG(5, 5)), tokenEntries, 500, 200))}
 		relay.connect()
 		var feed catalogFeed
-		sibling := &protocol.Position{Catalog: relay.upstream.Digest()}
+		sibling := &protocol.FollowStart{Catalog: relay.upstream.Digest()}
 		if err := feed.check(sibling, &Offer{Catalog: relay.stored}); !errors.Is(err, command.ErrNotReady) {
 			t.Errorf("at first, a sibling with all tokens gets %v", err)
 		}
@@ -231,7 +231,7 @@ func TestCatalogFeed_WithdrawsNothingThatARelayHasYetToFetch(t *testing.T) {
 		if err := feed.check(sibling, &Offer{Catalog: relay.stored}); err == nil || errors.Is(err, command.ErrNotReady) {
 			t.Errorf("after a while, it gets %v", err)
 		}
-		if relay.finish(); feed.check(&protocol.Position{Catalog: 1}, &Offer{Catalog: relay.stored}) != nil {
+		if relay.finish(); feed.check(&protocol.FollowStart{Catalog: 1}, &Offer{Catalog: relay.stored}) != nil {
 			t.Error("a relay with a complete catalog rejects a sibling")
 		}
 	})
@@ -243,7 +243,7 @@ func TestReconciler_RejectsInvalidPages(t *testing.T) {
 		"a wrong digest":         {Findings: []protocol.Finding{{}}, Digest: 1},
 		"a rest after its range": {Findings: []protocol.Finding{{Rest: "n"}}},
 	} {
-		r := &protocol.Reconciler{Differing: []subset.NameRange{{From: "a", To: "m"}}}
+		r := &protocol.Reconciler{Differing: []edgedb.NameRange{{From: "a", To: "m"}}}
 		if err := r.Receive(r.Request(protocol.MinPage), page); err == nil {
 			t.Errorf("a page with %s was accepted", name)
 		}
@@ -252,7 +252,7 @@ func TestReconciler_RejectsInvalidPages(t *testing.T) {
 
 func TestDecodeCatalogRequest_RejectsCostlyProbes(t *testing.T) {
 	names := func(from, to string) protocol.Probe {
-		return protocol.Probe{NameRange: subset.NameRange{From: from, To: to}}
+		return protocol.Probe{NameRange: edgedb.NameRange{From: from, To: to}}
 	}
 	for name, probes := range map[string][]protocol.Probe{
 		"overlapping": {names("a", "c"), names("b", "d")}, "repeated": {{}, {}}, "reversed": {names("b", "a")},

@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // Member is the voter or learner on which a Server runs.
@@ -56,12 +56,12 @@ type Registry interface {
 // MemberView is a view of a member's state. *store.View implements it.
 type MemberView interface {
 	View
-	Head() subset.Head
+	Head() edgedb.Head
 	LacksHistory() bool
 	Forks() []epochs.Fork
 	Outages() command.Outages
 	RevisionAt(t time.Time) (uint64, error)
-	ScanTouched(after uint64, fn func(subset.Touched) bool) error
+	ScanTouched(after uint64, fn func(edgedb.Touched) bool) error
 }
 
 // MemberServer is the Server of a member.

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // This file decides which settings and sessions a site gets. Whatever it does not name never leaves
@@ -30,7 +30,7 @@ type catalogs struct {
 	tokens   *acl.Distribution
 
 	// shared holds the entries that all sites get.
-	shared *subset.Catalog
+	shared *edgedb.Catalog
 	sites  map[string]*site
 	// siteOfSetting holds the site of each edge's record and join token, by the name of the setting.
 	// It includes removed edges, so that they can be told of their removal.
@@ -42,14 +42,14 @@ type catalogs struct {
 
 	// pending holds the changes of entries during an update, by site or acl.Everywhere, and by name.
 	// A nil entry is a delete.
-	pending map[string]map[string]*subset.Entry
+	pending map[string]map[string]*edgedb.Entry
 }
 
 // site is a member's record of a site that has edges.
 type site struct {
 	subset command.Subset
 	// catalog consists of the site's own entries and catalogs.shared.
-	catalog, own *subset.Catalog
+	catalog, own *edgedb.Catalog
 	edges        int
 	changed      wake.Signal
 }
@@ -61,13 +61,13 @@ type touched struct {
 }
 
 // add notes a change, if it may concern any catalog.
-func (t *touched) add(c subset.Touched) {
+func (t *touched) add(c edgedb.Touched) {
 	switch {
-	case c.Kind == subset.TouchedMember:
+	case c.Kind == edgedb.TouchedMember:
 		t.members = true
-	case c.Kind == subset.TouchedSession:
+	case c.Kind == edgedb.TouchedSession:
 		t.sessions = withName(t.sessions, c.Name)
-	case c.Kind == subset.TouchedSetting && command.RulesOfSetting(c.Name).Edges != command.ToNoEdges:
+	case c.Kind == edgedb.TouchedSetting && command.RulesOfSetting(c.Name).Edges != command.ToNoEdges:
 		t.settings = withName(t.settings, c.Name)
 	}
 }
@@ -110,7 +110,7 @@ func readCatalogs(v MemberView) (*catalogs, error) {
 		if acl.IsDistributed(s.Name) {
 			invalid = c.tokens.Put(s) // there may be too many to look each up again
 		} else {
-			t.add(subset.Touched{Kind: subset.TouchedSetting, Name: s.Name})
+			t.add(edgedb.Touched{Kind: edgedb.TouchedSetting, Name: s.Name})
 		}
 		return invalid == nil
 	})
@@ -191,7 +191,7 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 	}
 	c.tokens.Changes(func(p acl.Placement) {
 		if p.Withdrawn {
-			c.place(p.Site, subset.EntryOfSetting+p.Name, nil)
+			c.place(p.Site, edgedb.EntryOfSetting+p.Name, nil)
 		} else {
 			c.placeSetting(p.Site, p.Name, &p.Setting)
 		}
@@ -217,8 +217,8 @@ func readSetting(v MemberView, name string) (found *command.Setting, err error) 
 func (c *catalogs) updateCluster(v MemberView) (err error) {
 	c.home, c.outages = v.Cluster().HomeSite, v.Outages()
 	c.members, err = v.Members()
-	info := subset.ClusterInfo{Cluster: v.Cluster(), Members: c.members, Forks: v.Forks(), Outages: c.outages}
-	c.place(acl.Everywhere, subset.EntryCluster, &subset.Entry{Value: bytesutil.MustJSON(info)})
+	info := edgedb.ClusterInfo{Cluster: v.Cluster(), Members: c.members, Forks: v.Forks(), Outages: c.outages}
+	c.place(acl.Everywhere, edgedb.EntryCluster, &edgedb.Entry{Value: bytesutil.MustJSON(info)})
 	return err
 }
 
@@ -259,7 +259,7 @@ func (c *catalogs) updateSettingOfSite(v MemberView, name string, s *command.Set
 		c.sites[from].edges--
 		regrouped[from] = true
 		for id := range c.sessions[edge] {
-			c.place(from, subset.EntryOfSession+id, nil)
+			c.place(from, edgedb.EntryOfSession+id, nil)
 		}
 	}
 	if to == "" {
@@ -299,11 +299,11 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 			}
 		}
 	}
-	const policies = subset.EntryOfSetting + command.SettingsOfSitePolicies
-	s.own.Scan(policies, "", func(e subset.Entry) bool { c.place(name, e.Name, nil); return true })
+	const policies = edgedb.EntryOfSetting + command.SettingsOfSitePolicies
+	s.own.Scan(policies, "", func(e edgedb.Entry) bool { c.place(name, e.Name, nil); return true })
 	policy := c.policyOf(name)
 	if policy != nil {
-		c.place(name, policies+policy.Site, &subset.Entry{Value: bytesutil.MustJSON(policy), ModifyRevision: 1})
+		c.place(name, policies+policy.Site, &edgedb.Entry{Value: bytesutil.MustJSON(policy), ModifyRevision: 1})
 	}
 	old := s.subset
 	if s.subset, err = command.WithKeptSubset(v, name, policy.Subset(name)); err != nil {
@@ -319,7 +319,7 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 	if err != nil {
 		return false, err
 	}
-	c.place(name, subset.EntrySubset, &subset.Entry{Value: bytesutil.MustJSON(s.subset), ModifyRevision: chosen})
+	c.place(name, edgedb.EntrySubset, &edgedb.Entry{Value: bytesutil.MustJSON(s.subset), ModifyRevision: chosen})
 	c.tokens.PutSite(name, c.labels[name])
 	return !slices.Equal(old, s.subset), c.copySetting(v, name, command.SettingsOfSiteLabels+name)
 }
@@ -335,11 +335,11 @@ func (c *catalogs) placeMirrors(v MemberView, site string, held command.Subset) 
 			}
 		}
 	}
-	var entry *subset.Entry
+	var entry *edgedb.Entry
 	if len(own) > 0 {
-		entry = &subset.Entry{Value: bytesutil.MustJSON(own), ModifyRevision: 1}
+		entry = &edgedb.Entry{Value: bytesutil.MustJSON(own), ModifyRevision: 1}
 	}
-	c.place(site, subset.EntryOfSetting+command.SettingMirrors, entry)
+	c.place(site, edgedb.EntryOfSetting+command.SettingMirrors, entry)
 	return err
 }
 
@@ -355,7 +355,7 @@ func (c *catalogs) updateSession(v MemberView, id string) error {
 			delete(c.sessions, node)
 		}
 		if site := c.siteOfSetting[command.SettingsOfEdges+node]; site != "" {
-			c.place(site, subset.EntryOfSession+id, nil)
+			c.place(site, edgedb.EntryOfSession+id, nil)
 		}
 	}
 	if err == nil {
@@ -367,7 +367,7 @@ func (c *catalogs) updateSession(v MemberView, id string) error {
 func (c *catalogs) putSession(s *command.Session) {
 	c.nodeOfSession[s.ID], c.sessions[s.Node] = s.Node, withName(c.sessions[s.Node], s.ID)
 	if site := c.siteOfSetting[command.SettingsOfEdges+s.Node]; site != "" {
-		c.place(site, subset.EntryOfSession+s.ID, &subset.Entry{Value: bytesutil.MustJSON(s), CreateRevision: s.CreateRevision, ModifyRevision: s.CreateRevision})
+		c.place(site, edgedb.EntryOfSession+s.ID, &edgedb.Entry{Value: bytesutil.MustJSON(s), CreateRevision: s.CreateRevision, ModifyRevision: s.CreateRevision})
 	}
 }
 
@@ -380,16 +380,16 @@ func (c *catalogs) copySetting(v MemberView, site, name string) error {
 
 // placeSetting is like place, for the entry of a setting.
 func (c *catalogs) placeSetting(site, name string, s *command.Setting) {
-	c.place(site, subset.EntryOfSetting+name, s)
+	c.place(site, edgedb.EntryOfSetting+name, s)
 }
 
 // place notes that a site gets the entry e under a name, or loses that entry if e is nil.
-func (c *catalogs) place(site, name string, e *subset.Entry) {
+func (c *catalogs) place(site, name string, e *edgedb.Entry) {
 	if c.pending == nil {
-		c.pending = map[string]map[string]*subset.Entry{}
+		c.pending = map[string]map[string]*edgedb.Entry{}
 	}
 	if c.pending[site] == nil {
-		c.pending[site] = map[string]*subset.Entry{}
+		c.pending[site] = map[string]*edgedb.Entry{}
 	}
 	c.pending[site][name] = e
 }
@@ -414,16 +414,16 @@ func (c *catalogs) commit() {
 
 // applyEntries puts the entries into a catalog, and deletes those that are nil. It reports whether
 // the catalog has changed.
-func applyEntries(catalog **subset.Catalog, entries map[string]*subset.Entry) bool {
+func applyEntries(catalog **edgedb.Catalog, entries map[string]*edgedb.Entry) bool {
 	if len(entries) == 0 {
 		return false
 	}
-	var d subset.CatalogDiff
+	var d edgedb.CatalogDiff
 	for name, e := range entries {
 		if e == nil {
 			d.Delete = append(d.Delete, name)
 		} else {
-			d.Put = append(d.Put, subset.Entry{Name: name, Value: e.Value, CreateRevision: e.CreateRevision, ModifyRevision: e.ModifyRevision})
+			d.Put = append(d.Put, edgedb.Entry{Name: name, Value: e.Value, CreateRevision: e.CreateRevision, ModifyRevision: e.ModifyRevision})
 		}
 	}
 	old := *catalog

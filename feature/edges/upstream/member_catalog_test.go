@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // fakeState is the part of a member's state that catalogs are made from. It records its changes.
@@ -80,7 +80,7 @@ func (f *fakeState) Sessions(fn func(command.Session) bool) error {
 func (f *fakeState) apply(c *command.SettingsChange) {
 	f.revision++
 	for _, s := range c.Changes {
-		f.touched.add(subset.Touched{Kind: subset.TouchedSetting, Name: s.Name})
+		f.touched.add(edgedb.Touched{Kind: edgedb.TouchedSetting, Name: s.Name})
 		if f.settings[s.Name] = (command.Setting{Name: s.Name, Value: s.Value, ModifyRevision: f.revision}); s.Delete {
 			delete(f.settings, s.Name)
 		}
@@ -153,7 +153,7 @@ func (f *fakeState) changeAtRandom(r *rand.Rand) {
 	case 9:
 		f.set(pick(command.SettingTLS, command.SettingsOfLockouts+id, "acl/bootstrap", command.SettingBackup, command.SettingsOfUses+"t1"), id, keep)
 	case 10:
-		f.touched.add(subset.Touched{Kind: subset.TouchedSession, Name: id})
+		f.touched.add(edgedb.Touched{Kind: edgedb.TouchedSession, Name: id})
 		if f.sessions[id] = (command.Session{ID: id, Node: pick(append(edges, "n1")...)}); !keep {
 			delete(f.sessions, id)
 		}
@@ -168,7 +168,7 @@ func (f *fakeState) wantedBy(site string) map[string]string {
 	want, edges := map[string]string{}, map[string]bool{}
 	add := func(name string) {
 		if s, ok := f.settings[name]; ok {
-			want[subset.EntryOfSetting+name] = string(acl.SettingAt(s, site).Value)
+			want[edgedb.EntryOfSetting+name] = string(acl.SettingAt(s, site).Value)
 		}
 	}
 	addPolicies := func(ids []string) {
@@ -222,7 +222,7 @@ func (f *fakeState) wantedBy(site string) map[string]string {
 	add(command.SettingsOfSiteLabels + site)
 	for id, s := range f.sessions {
 		if edges[s.Node] {
-			want[subset.EntryOfSession+id] = string(bytesutil.MustJSON(&s))
+			want[edgedb.EntryOfSession+id] = string(bytesutil.MustJSON(&s))
 		}
 	}
 	policies, _ := command.ReadSitePolicies(f)
@@ -232,8 +232,8 @@ func (f *fakeState) wantedBy(site string) map[string]string {
 	} else if policy != nil {
 		add(command.SettingsOfSitePolicies + policy.Site)
 	}
-	want[subset.EntrySubset] = string(bytesutil.MustJSON(policy.Subset(site)))
-	want[subset.EntryCluster] = string(bytesutil.MustJSON(subset.ClusterInfo{Cluster: f.Cluster()}))
+	want[edgedb.EntrySubset] = string(bytesutil.MustJSON(policy.Subset(site)))
+	want[edgedb.EntryCluster] = string(bytesutil.MustJSON(edgedb.ClusterInfo{Cluster: f.Cluster()}))
 	if len(edges) == 0 {
 		return nil
 	}
@@ -241,7 +241,7 @@ func (f *fakeState) wantedBy(site string) map[string]string {
 }
 
 // catalogOf returns the catalog of a site, or nil if it has no edges.
-func catalogOf(c *catalogs, site string) *subset.Catalog {
+func catalogOf(c *catalogs, site string) *edgedb.Catalog {
 	if s := c.sites[site]; s != nil {
 		return s.catalog
 	}
@@ -280,7 +280,7 @@ func TestCatalogs_UpdatesAgreeWithAFullRebuild(t *testing.T) {
 			}
 			for _, site := range fakeSites {
 				catalog, got := catalogOf(c, site), map[string]string{}
-				catalog.Scan("", "", func(e subset.Entry) bool { got[e.Name] += string(e.Value); return true })
+				catalog.Scan("", "", func(e edgedb.Entry) bool { got[e.Name] += string(e.Value); return true })
 				if want := state.wantedBy(site); !maps.Equal(got, want) {
 					t.Fatalf("seed %d, step %d: %s has\n%q, want\n%q", seed, step, site, got, want)
 				}
@@ -339,7 +339,7 @@ func TestCatalogs_GiveASiteOnlyTheMirrorsOfItsKeys(t *testing.T) {
 	if err := c.placeMirrors(f, "shop", keyrecord.NewSubset("a/shop/")); err != nil {
 		t.Fatal(err)
 	}
-	if got := c.pending["shop"][subset.EntryOfSetting+command.SettingMirrors].Value; string(got) != `[{"Prefix":"a/shop/","Copy":{"Unfinished":true}}]` {
+	if got := c.pending["shop"][edgedb.EntryOfSetting+command.SettingMirrors].Value; string(got) != `[{"Prefix":"a/shop/","Copy":{"Unfinished":true}}]` {
 		t.Errorf("the site gets %s", got)
 	}
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // historySteps is the number of steps in which a site's compaction point moves during its HistoryAge.
@@ -25,7 +25,7 @@ type historyPoint struct {
 }
 
 // headFor returns the head of the index for a site with the given policy, which may be nil.
-func (h *historyLimits) headFor(x *index, v MemberView, policy *command.SitePolicy, now time.Time) subset.Head {
+func (h *historyLimits) headFor(x *index, v MemberView, policy *command.SitePolicy, now time.Time) edgedb.Head {
 	head, age := x.head, policy.HistoryLimit()
 	if age == 0 {
 		return head

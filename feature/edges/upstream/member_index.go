@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 // index follows a member's state on behalf of all its edges. It reads each change once, so that
 // the cost of a write depends on the sites that it concerns, and not on all sites.
 type index struct {
-	head subset.Head
+	head edgedb.Head
 	// generation increases whenever the state does not continue the one that the index has read.
 	generation uint64
 	catalogs
@@ -56,7 +56,7 @@ func (x *index) advance(v MemberView) (err error) {
 		}
 	}
 	if err != nil {
-		x.head = subset.Head{Revision: head.Revision + 1} // the next call starts again
+		x.head = edgedb.Head{Revision: head.Revision + 1} // the next call starts again
 		return err
 	}
 	x.head = head
@@ -65,7 +65,7 @@ func (x *index) advance(v MemberView) (err error) {
 
 // restart rebuilds the index from v. It includes recent history, so that edges that reconnect after
 // this node's restart do not each have to search it.
-func (x *index) restart(v MemberView, head subset.Head) error {
+func (x *index) restart(v MemberView, head edgedb.Head) error {
 	for _, s := range x.sites {
 		s.changed.Notify()
 	}
@@ -81,8 +81,8 @@ func (x *index) restart(v MemberView, head subset.Head) error {
 	}
 	x.catalogs = *all
 	x.trackPrefixes(from)
-	err = v.ScanTouched(from, func(t subset.Touched) bool {
-		if t.Kind == subset.TouchedKey {
+	err = v.ScanTouched(from, func(t edgedb.Touched) bool {
+		if t.Kind == edgedb.TouchedKey {
 			x.noteKey(t.Name, t.Revision)
 		}
 		return true
@@ -98,8 +98,8 @@ func (x *index) restart(v MemberView, head subset.Head) error {
 // read adds the changes of v after the given revision to the index.
 func (x *index) read(v MemberView, after uint64) error {
 	var others touched
-	if err := v.ScanTouched(after, func(t subset.Touched) bool {
-		if t.Kind == subset.TouchedKey {
+	if err := v.ScanTouched(after, func(t edgedb.Touched) bool {
+		if t.Kind == edgedb.TouchedKey {
 			x.noteKey(t.Name, t.Revision)
 		} else {
 			others.add(t)

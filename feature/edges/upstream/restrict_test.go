@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 func TestSession_RejectsAnEdgeThatIgnoresAChosenACLMode(t *testing.T) {
@@ -20,8 +20,8 @@ func TestSession_RejectsAnEdgeThatIgnoresAChosenACLMode(t *testing.T) {
 		{command.ACLSetting{Mode: command.ACLAllow, SinceBootstrap: true}, true, false},
 		{command.ACLSetting{Mode: command.ACLDeny}, true, false}, // an upgrade alone cuts off no edge
 	} {
-		entry := subset.Entry{Name: subset.EntryOfSetting + command.SettingACLMode, Value: bytesutil.MustJSON(c.setting)}
-		o := &Offer{Catalog: (*subset.Catalog)(nil).With(subset.CatalogDiff{Put: []subset.Entry{entry}})}
+		entry := edgedb.Entry{Name: edgedb.EntryOfSetting + command.SettingACLMode, Value: bytesutil.MustJSON(c.setting)}
+		o := &Offer{Catalog: (*edgedb.Catalog)(nil).With(edgedb.CatalogDiff{Put: []edgedb.Entry{entry}})}
 		var ss session
 		ss.ignoresACLs.Store(c.ignores)
 		if err := ss.checkEnforces(o); (err != nil) != c.rejected {

@@ -67,7 +67,7 @@ type session struct {
 	// hurry wakes a waiting fetch when wanted has been raised or nudged has been set.
 	hurry  wake.Signal
 	nudged atomic.Bool
-	// level is the edge's command level, or 0 if that is below command.LevelExpiry.
+	// level is the edge's protocol version, or 0 if that is below command.LevelExpiry.
 	level atomic.Uint32
 	// ignoresACLs is set once the edge has reported command.IgnoresACLs, and probed once it has had the chance to.
 	ignoresACLs, probed atomic.Bool

@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // batch collects the changes for one update.
@@ -23,7 +23,7 @@ type batch struct {
 	encoded []byte
 	// extra is the part of encoded that is for keys outside held, in bytes.
 	extra   int
-	skipped []subset.KeySpan
+	skipped []edgedb.KeySpan
 }
 
 // collector receives changes until it is full.
@@ -39,14 +39,14 @@ func (b *batch) add(c *command.Change) {
 	switch {
 	case b.omits != nil && b.omits(c):
 	case b.held.Covers(key):
-		b.encoded = subset.AppendChange(b.encoded, c)
+		b.encoded = edgedb.AppendChange(b.encoded, c)
 	case b.extra+min(len(key)+len(c.Record.Value), protocol.MaxPage) <= b.maxBytes: // any value fits the largest page
-		b.encoded = subset.AppendChange(b.encoded, c)
+		b.encoded = edgedb.AppendChange(b.encoded, c)
 		b.extra += len(b.encoded) - before
 	default:
 		key = strings.Clone(key) // it outlasts the view
-		if b.skipped = append(b.skipped, subset.KeySpan{First: key, Last: key}); len(b.skipped) >= searchStep {
-			b.skipped = subset.Coalesce(b.skipped, protocol.MaxSpans)
+		if b.skipped = append(b.skipped, edgedb.KeySpan{First: key, Last: key}); len(b.skipped) >= searchStep {
+			b.skipped = edgedb.Coalesce(b.skipped, protocol.MaxSpans)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // errUnconfirmed means that an edge may know more than its upstream, and that only the leader can
@@ -27,7 +27,7 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) > maxReport+siterules.MaxSubsetPrefixes*2*command.MaxKey {
 		return nil, fmt.Errorf("a position of %d bytes is too long", len(req))
 	}
-	p, err := protocol.FromJSON[protocol.Position](req, nil)
+	p, err := protocol.FromJSON[protocol.FollowStart](req, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 }
 
 // awaitCatalogChange waits for up to p.Wait until the site's catalog differs from the edge's.
-func (ss *session) awaitCatalogChange(ctx context.Context, p *protocol.Position) {
+func (ss *session) awaitCatalogChange(ctx context.Context, p *protocol.FollowStart) {
 	for end := time.Now().Add(min(p.Wait, protocol.RemoteWait)); time.Now().Before(end); {
 		o, err := ss.open()
 		if err != nil {
@@ -78,7 +78,7 @@ func (ss *session) awaitCatalogChange(ctx context.Context, p *protocol.Position)
 }
 
 // reportWitness tells the leader of an edge's position, which a rollback may have lost.
-func (ss *session) reportWitness(ctx context.Context, h subset.Head, locksUnknown bool) error {
+func (ss *session) reportWitness(ctx context.Context, h edgedb.Head, locksUnknown bool) error {
 	w := command.Witness{Epoch: h.Epoch, Revision: h.Revision, Lineage: recovery.Hex(h.Lineage), Unreadable: locksUnknown}
 	// A catalog that is very far ahead may be from a later epoch than h.Epoch.
 	if h.CatalogRevision > h.Revision && h.CatalogRevision-h.Revision < 1<<31 {
@@ -93,7 +93,7 @@ func (ss *session) reportWitness(ctx context.Context, h subset.Head, locksUnknow
 
 // plan compares an edge's position with the current state, and resets the feed accordingly.
 // confirmed is true if a consistent read has succeeded since the position arrived.
-func (ss *session) plan(ctx context.Context, p *protocol.Position, confirmed bool) (result protocol.Plan, err error) {
+func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed bool) (result protocol.Plan, err error) {
 	o, err := ss.open()
 	if err != nil {
 		return result, err
@@ -149,7 +149,7 @@ func (ss *session) plan(ctx context.Context, p *protocol.Position, confirmed boo
 
 // canFeed reports whether o has enough to feed an edge at p. A relay that is still fetching prefixes or
 // history can feed the edges that hold no other prefixes, if they know how to add the rest later.
-func (ss *session) canFeed(o *Offer, p *protocol.Position) bool {
+func (ss *session) canFeed(o *Offer, p *protocol.FollowStart) bool {
 	switch {
 	case o.Head.Revision == 0 || o.Partial && len(o.Subset) == 0:
 		return false
@@ -160,21 +160,21 @@ func (ss *session) canFeed(o *Offer, p *protocol.Position) bool {
 }
 
 // canFollow reports whether the prefixes that an edge holds allow it to follow o.
-func (ss *session) canFollow(o *Offer, p *protocol.Position) bool {
+func (ss *session) canFollow(o *Offer, p *protocol.FollowStart) bool {
 	return slices.Equal(p.Held, o.Subset) || ss.interleaves() && o.Subset.Includes(p.Held)
 }
 
 // isAheadOf reports whether the edge knows of a revision whose keys o lacks.
-func isAheadOf(p *protocol.Position, o *Offer) bool {
+func isAheadOf(p *protocol.FollowStart, o *Offer) bool {
 	return max(p.Head.Revision, p.Head.CatalogRevision) > o.Head.Revision
 }
 
 // planFor decides whether an edge at p must synchronize, and to which head. canFollow is false if it
 // must do so because of the prefixes that it holds.
-func planFor(p *protocol.Position, o *Offer, confirmed, canFollow bool) (protocol.Plan, error) {
+func planFor(p *protocol.FollowStart, o *Offer, confirmed, canFollow bool) (protocol.Plan, error) {
 	at := p.Head.Revision
 	history := recovery.History{Revision: o.Head.Revision, Forks: o.Catalog.Cluster().Forks, LineageAt: o.View.LineageAt}
-	found := history.Compare(recovery.Position{Revision: at, Lineage: recovery.Hex(p.Head.Lineage)})
+	found := history.Compare(recovery.LastWrite{Revision: at, Lineage: recovery.Hex(p.Head.Lineage)})
 	comparable, lost := found.Standing == recovery.Shared, found.Standing == recovery.Lost || isAheadOf(p, o) || o.View.Given(at) != nil
 	if fork, _ := epochs.ForkAfter(history.Forks, p.Head.Epoch); at > 0 && fork.Succeeds > p.Head.Epoch {
 		lost = true // the backup did not record where the edge's epoch ended, so the edge compares its keys

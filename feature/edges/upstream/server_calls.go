@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/provenance"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // readConsistently returns a revision of this node that has every write that was acknowledged
@@ -142,7 +142,7 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 			}
 			// A large value begins a page, so that the same page can be resumed on another link.
 			if full = len(page) >= req.MaxBytes || len(page) > 0 && len(c.Record.Value) > req.MaxBytes; !full {
-				page = subset.AppendChange(page, c)
+				page = edgedb.AppendChange(page, c)
 			}
 			return !full
 		})

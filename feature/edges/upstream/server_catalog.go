@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
@@ -24,8 +24,8 @@ const (
 type catalogFeed struct {
 	// sent is the catalog that the edge has once it has applied all that it was sent, and has closed
 	// any gaps. head is the upstream's head at that time.
-	sent *subset.Catalog
-	head subset.Head
+	sent *edgedb.Catalog
+	head edgedb.Head
 	// reconciles is false for an older edge, which needs each difference in one piece.
 	reconciles bool
 	// waitingSince is the time at which check first made the edge wait.
@@ -35,7 +35,7 @@ type catalogFeed struct {
 // check returns an error if o has a partial catalog, and the edge at p may have tokens that this lacks.
 // The edge would take them to be revoked. It gets no revocations while it waits, so after partialWait
 // the error makes it look for another upstream.
-func (c *catalogFeed) check(p *protocol.Position, o *Offer) error {
+func (c *catalogFeed) check(p *protocol.FollowStart, o *Offer) error {
 	if !protocol.IsPartial(o.Catalog) || p.Catalog == 0 || p.Catalog == c.sent.Digest() || p.Catalog == o.Catalog.Digest() {
 		c.waitingSince = time.Time{}
 		return nil
@@ -50,7 +50,7 @@ func (c *catalogFeed) check(p *protocol.Position, o *Offer) error {
 }
 
 // begin returns the part of a plan that takes an edge at p to the catalog of o.
-func (c *catalogFeed) begin(p *protocol.Position, o *Offer) protocol.Update {
+func (c *catalogFeed) begin(p *protocol.FollowStart, o *Offer) protocol.Update {
 	u := protocol.Update{Head: &o.Head}
 	c.reconciles = p.Reconciles
 	switch {
@@ -70,7 +70,7 @@ func (c *catalogFeed) begin(p *protocol.Position, o *Offer) protocol.Update {
 
 // advance returns the changes of the catalog since the last call. It leaves out the new entries that
 // may wait and exceed maxBytes, and everything if the other changes exceed maxUrgent.
-func (c *catalogFeed) advance(o *Offer, maxBytes int) (d subset.CatalogDiff, gap protocol.CatalogGap) {
+func (c *catalogFeed) advance(o *Offer, maxBytes int) (d edgedb.CatalogDiff, gap protocol.CatalogGap) {
 	old := c.sent
 	c.sent, c.head = o.Catalog, o.Head
 	if d = o.Catalog.DiffFrom(old); !c.reconciles {
@@ -80,7 +80,7 @@ func (c *catalogFeed) advance(o *Offer, maxBytes int) (d subset.CatalogDiff, gap
 	for _, name := range d.Delete {
 		urgent += len(name)
 	}
-	d.Put = slices.DeleteFunc(d.Put, func(e subset.Entry) (leaveOut bool) {
+	d.Put = slices.DeleteFunc(d.Put, func(e edgedb.Entry) (leaveOut bool) {
 		switch _, had := old.Get(e.Name); {
 		case had || !protocol.MayWait(e):
 			urgent += protocol.EntrySize(e)
@@ -92,7 +92,7 @@ func (c *catalogFeed) advance(o *Offer, maxBytes int) (d subset.CatalogDiff, gap
 		return leaveOut
 	})
 	if urgent > maxUrgent {
-		return subset.CatalogDiff{}, protocol.GapAny
+		return edgedb.CatalogDiff{}, protocol.GapAny
 	}
 	return d, gap
 }
@@ -109,7 +109,7 @@ func (c *catalogFeed) page(o *Offer, req protocol.CatalogRequest) protocol.Catal
 			found.Differs = digest != p.Digest
 			continue
 		}
-		o.Catalog.ScanRange(p.NameRange, func(e subset.Entry, digest uint64) bool {
+		o.Catalog.ScanRange(p.NameRange, func(e edgedb.Entry, digest uint64) bool {
 			switch at := slices.IndexFunc(p.Entries, func(f protocol.Fingerprint) bool { return f.Digest == digest }); {
 			case at >= 0:
 				found.Current |= 1 << at

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // feed is what an upstream has sent to an edge. An edge that fails to apply an update sends its
@@ -21,7 +21,7 @@ type feed struct {
 	subset command.Subset
 	// held is as in batch.
 	held  command.Subset
-	head  subset.Head
+	head  edgedb.Head
 	route []byte
 	// sent is the position up to which all changes were sent, or are in unsent. It is after head.Revision
 	// while a revision or a change is sent in parts.
@@ -172,7 +172,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	} else if err != nil {
 		return nil, nil, err
 	}
-	u, head := &protocol.Update{Encoded: b.encoded, Skipped: subset.Coalesce(b.skipped, protocol.MaxSpans)}, o.Head
+	u, head := &protocol.Update{Encoded: b.encoded, Skipped: edgedb.Coalesce(b.skipped, protocol.MaxSpans)}, o.Head
 	if ss.interleaves() {
 		u.Encoded, f.unsent = cutPart(b.encoded, maxBytes)
 	}
@@ -260,7 +260,7 @@ func collect(o *Offer, after command.Position, b collector) (reached command.Pos
 
 // headWithin returns the head for an edge that had the head old, and now gets the changes up to
 // reached, which is before the end of o.
-func headWithin(o *Offer, old subset.Head, reached command.Position) subset.Head {
+func headWithin(o *Offer, old edgedb.Head, reached command.Position) edgedb.Head {
 	whole := reached.WholeRevision()
 	if whole <= old.Revision {
 		return old.WithCatalogOf(o.Head)

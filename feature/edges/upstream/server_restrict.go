@@ -18,7 +18,7 @@ func (ss *session) checkEnforces(o *Offer) error {
 }
 
 // restrict replaces a plan that would expose keys at the edge at p.
-func (ss *session) restrict(ctx context.Context, p *protocol.Position, planned protocol.Plan) (protocol.Plan, error) {
+func (ss *session) restrict(ctx context.Context, p *protocol.FollowStart, planned protocol.Plan) (protocol.Plan, error) {
 	o, err := ss.open()
 	if err != nil {
 		return planned, err

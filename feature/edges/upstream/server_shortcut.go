@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 // then. The edge gets no head in between, so it applies the other changes together, and its clients see only
 // states that the cluster has had. It replays the deferred changes afterwards. The zero value omits nothing.
 type shortcut struct {
-	subset.Deferred
+	edgedb.Deferred
 	// first is a revision that is sent whole, because the edge may have its beginning already.
 	first uint64
 	// last holds the revision of the last change of each key that has deferred ones.
@@ -72,11 +72,11 @@ func (f *feed) findShortcut(o *Offer, page int) shortcut {
 	if _, err := collect(o, f.sent, &s); err != nil || s.saved < max(s.kept, minSavedPages*page) {
 		return shortcut{} // the next update reports the error
 	}
-	found, d := shortcut{first: s.first, last: map[string]uint64{}}, subset.Deferred{After: command.EndOf(s.first)}
+	found, d := shortcut{first: s.first, last: map[string]uint64{}}, edgedb.Deferred{After: command.EndOf(s.first)}
 	for key, k := range s.keys {
 		if k.overwritten {
 			found.last[key], d.Until = k.revision, max(d.Until, k.revision)
-			d.Keys = append(d.Keys, subset.KeySpan{First: key, Last: key})
+			d.Keys = append(d.Keys, edgedb.KeySpan{First: key, Last: key})
 		}
 	}
 	found.Deferred = found.Join(d)
@@ -123,11 +123,11 @@ func (s *survey) add(c *command.Change) {
 
 // replay serves protocol.MethodReplay. The request and the response, whose changes unsentParts may divide, are
 //
-//	page size in KiB | subset.Deferred | size and hash of a protocol.ResumePoint
+//	page size in KiB | edgedb.Deferred | size and hash of a protocol.ResumePoint
 //	position that the changes reach | the first changes of the deferred keys
 func (ss *session) replay(ctx context.Context, encoded []byte) ([]byte, error) {
 	f := &bytesutil.Fields{Left: encoded}
-	req, d := protocol.RangeRequest{MaxBytes: protocol.DecodePageSize(f)}, subset.DecodeDeferred(f)
+	req, d := protocol.RangeRequest{MaxBytes: protocol.DecodePageSize(f)}, edgedb.DecodeDeferred(f)
 	if req.Resume = (protocol.ResumePoint{Size: int(min(f.Uvarint(), protocol.MaxParted)), Hash: f.Bytes()}); f.Failed() {
 		return nil, f.Err()
 	}
@@ -154,5 +154,5 @@ func (ss *session) replay(ctx context.Context, encoded []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ss.unsent.appendFirst(subset.AppendPosition(nil, reached), b.encoded, &req), nil
+	return ss.unsent.appendFirst(edgedb.AppendPosition(nil, reached), b.encoded, &req), nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/edgeinfo"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 const (
@@ -77,7 +77,7 @@ func currentOf(links []tracked) *tracked {
 // track records the progress that a session's edge has acknowledged. r is the edge's new report, or
 // nil if that has not changed. catalog is the site's current one, and is needed only with a new
 // report. The caller must hold ss.turn.
-func (s *Server) track(ss *session, r *protocol.Report, catalog *subset.Catalog) {
+func (s *Server) track(ss *session, r *protocol.Report, catalog *edgedb.Catalog) {
 	defer s.acked.Notify()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +117,7 @@ func (ss *session) own(r *protocol.Report) protocol.FedEdge {
 }
 
 // regroupLocked replaces the edges on which a session reports.
-func (s *Server) regroupLocked(ss *session, r *protocol.Report, catalog *subset.Catalog) {
+func (s *Server) regroupLocked(ss *session, r *protocol.Report, catalog *edgedb.Catalog) {
 	before := ss.reported
 	s.releaseLocked(ss)
 	for i, e := range slices.Concat([]protocol.FedEdge{ss.own(r)}, r.Fed[:min(len(r.Fed), maxFed)]) {

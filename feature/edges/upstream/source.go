@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/subset"
+	"github.com/holdfast-db/holdfast/store/edgedb"
 )
 
 // Backend is the member or edge that carries out the requests of the edges that it feeds.
@@ -34,7 +34,7 @@ type Source interface {
 	// Applied returns the revision up to which an edge that has reached p has every change that
 	// concerns it, and whether it lacks nothing.
 	Applied(site string, p Progress) (revision uint64, level bool)
-	// NoteLevel is told the command level of each edge that greets the upstream.
+	// NoteLevel is told the protocol version of each edge that greets the upstream.
 	NoteLevel(id string, level uint32)
 	Datacenter() string
 	// Transfer returns a relay's Edge.copying and Edge.interrupted.
@@ -52,15 +52,15 @@ type Source interface {
 // Offer is one revision of an upstream's state. The caller must close its view.
 type Offer struct {
 	View    View
-	Head    subset.Head
-	Catalog *subset.Catalog
+	Head    edgedb.Head
+	Catalog *edgedb.Catalog
 	// Subset holds the site's prefixes, or those that a relay has so far. Partial is set in that case.
 	Subset  command.Subset
 	Partial bool
-	// HistoryFrom is nil on a member. On a relay it is subset.View.HistoryFrom.
+	// HistoryFrom is nil on a member. On a relay it is edgedb.View.HistoryFrom.
 	HistoryFrom func(command.Subset) uint64
 	// Deferred describes the changes that a relay has yet to replay.
-	Deferred subset.Deferred
+	Deferred edgedb.Deferred
 	// Generation changes when the state is replaced, after which the positions of edges must be
 	// checked again.
 	Generation uint64

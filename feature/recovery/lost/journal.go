@@ -108,7 +108,7 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 		keptLongest            time.Duration
 		keptRequired, required []command.JournalRequirement
 	)
-	err = r.Tolerate(func() error {
+	err = r.RetryWithoutCorruptFiles(func() error {
 		kept, latest = backup.SettingValues{}, backup.SettingValues{}
 		locks, keptRequired, required = journal.NewLocks(), nil, nil
 		collect := snapfile.MarkEphemeral(func(c *command.Change) error {

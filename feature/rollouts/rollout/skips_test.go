@@ -130,7 +130,7 @@ func TestEngine_KeepsARolloutWhileAPinNamesIt(t *testing.T) {
 	})
 }
 
-// viewAtLevel shows a cluster with one member, which has the given command level.
+// viewAtLevel shows a cluster with one member, which has the given protocol version.
 type viewAtLevel struct {
 	command.View
 	level uint32

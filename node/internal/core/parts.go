@@ -104,9 +104,9 @@ type StateReader interface {
 	Members() []command.Member
 	// Configuration returns the last applied Raft configuration and the index of its entry.
 	Configuration() (raft.Configuration, uint64)
-	// Level returns the lowest command level among the members.
+	// Level returns the lowest protocol version among the members.
 	Level() uint32
-	// LevelUsed returns the command level that the state's contents require.
+	// LevelUsed returns the protocol version that the state's contents require.
 	LevelUsed() (uint32, error)
 	// Forks returns, in order, where each epoch after the first one began.
 	Forks() []epochs.Fork

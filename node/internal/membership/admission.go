@@ -164,7 +164,7 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	return former, nil
 }
 
-// checkLevel rejects a node whose command level is lower than the cluster's. As an exception, an
+// checkLevel rejects a node whose protocol version is lower than the cluster's. As an exception, an
 // existing member may be downgraded as long as the cluster has not written anything that needs the
 // higher level.
 func (ro *Roster) checkLevel(m command.Member, members []command.Member) error {

@@ -148,7 +148,7 @@ func (vf *Verifier) compare(r core.Report) core.Comparison {
 	if index, revision := view.Applied(), view.Revision(); r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
 		return core.Differs // the same entries must produce the same revisions
 	}
-	switch recovery.HistoryOf(view).Compare(recovery.Position{Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}).Standing {
+	switch recovery.HistoryOf(view).Compare(recovery.LastWrite{Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}).Standing {
 	case recovery.Shared:
 		return core.Equal
 	case recovery.Lost:

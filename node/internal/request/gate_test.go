@@ -92,7 +92,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 	}
 }
 
-// atLevel is the state of a cluster whose oldest member has the given command level.
+// atLevel is the state of a cluster whose oldest member has the given protocol version.
 type atLevel struct {
 	core.State
 	level uint32

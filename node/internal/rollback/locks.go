@@ -39,7 +39,7 @@ func (rb *Detector) CoverLocks(w command.Witness) error {
 		if slices.Contains(p.Heard, id) {
 			return false
 		}
-		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump(), resumed: rb.state.Outages().LostAfter(w.Revision, recovery.PositionOf(w).Wall)}
+		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump(), resumed: rb.state.Outages().LostAfter(w.Revision, recovery.LastWriteOf(w).Wall)}
 		if common, lost := rb.divergence(view, w); lost {
 			c.addWitness(w, common)
 		}
@@ -126,7 +126,7 @@ func (rb *Detector) noteUnreached(revision uint64) error {
 // whether w has lost writes. A journal also reports after a restore or a compaction, which lose no locks.
 func (rb *Detector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
 	w.Wall = 0 // a replica has already chosen the locks to report
-	c := recovery.HistoryOf(view).Compare(recovery.PositionOf(w))
+	c := recovery.HistoryOf(view).Compare(recovery.LastWriteOf(w))
 	if _, err := view.LineageAt(w.Revision); err == nil && c.Standing == recovery.Unverified {
 		return 0, true // a retained revision counts as shared only if its lineage matches
 	}

@@ -146,7 +146,7 @@ func (rb *Detector) lacks(w command.Witness) bool {
 		return false
 	}
 	history := recovery.History{Revision: rb.state.Revision(), Outages: rb.state.Outages(), LineageAt: rb.state.LineageAt}
-	return history.Compare(recovery.PositionOf(w)).IsMissing()
+	return history.Compare(recovery.LastWriteOf(w)).IsMissing()
 }
 
 // jumpPast commits the jump. The caller must hold witnesses.Turn.

@@ -62,7 +62,7 @@ type Meta struct {
 	ChangeBytes uint64 `json:"change_bytes"`
 	// Authored is set if any change may have an author.
 	Authored bool `json:"authored,omitempty"`
-	// Level is the highest command level that the state has used, if that is command.LevelExpiry or
+	// Level is the highest protocol version that the state has used, if that is command.LevelExpiry or
 	// higher. Otherwise it is 0, or command.LevelQueues if a restore has dropped the record of their use.
 	Level uint32 `json:"level,omitempty"`
 

@@ -123,7 +123,7 @@ func serverState(s command.Server) string {
 	return display.State(s.State)
 }
 
-// protocolVersion formats a server's command level, which older nodes do not report.
+// protocolVersion formats a server's protocol version, which older nodes do not report.
 func protocolVersion(s command.Server) string {
 	if s.Level == 0 {
 		return "unknown"

@@ -32,7 +32,7 @@ type nodeReport struct {
 	Ready              bool
 	NotReadyBecause    string `json:",omitempty"`
 	Version            string
-	// Level is the cluster's command level. If some nodes support a higher level, HeldBackBy lists
+	// Level is the cluster's protocol version. If some nodes support a higher level, HeldBackBy lists
 	// the nodes that do not.
 	Level      uint32
 	HeldBackBy []string `json:",omitempty"`
@@ -156,7 +156,7 @@ func fetchNodeReport(cmd *cobra.Command, c *client.Client, conn cliutil.Conn) (n
 }
 
 // versionLine returns the node's version, and names the nodes that keep the cluster at a lower
-// command level.
+// protocol version.
 func (r nodeReport) versionLine() string {
 	if len(r.HeldBackBy) == 0 {
 		return r.Version
@@ -164,7 +164,7 @@ func (r nodeReport) versionLine() string {
 	return fmt.Sprintf("%s (the cluster uses protocol version %d until these nodes are upgraded: %s)", r.Version, r.Level, strings.Join(r.HeldBackBy, ", "))
 }
 
-// levelOf returns the highest command level that all members support. If some members support a
+// levelOf returns the highest protocol version that all members support. If some members support a
 // higher one, it also returns the names of those that do not.
 func levelOf(sites []command.Site) (lowest uint32, by []string) {
 	highest := uint32(0)

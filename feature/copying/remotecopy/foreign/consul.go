@@ -132,7 +132,7 @@ func isFiltered(res *http.Response) bool {
 
 // read makes a consistent read of a key or prefix. If there are results and use is not nil, it
 // calls use to decode them.
-func (c *consul) read(ctx context.Context, key, query string, use func(*json.Decoder) error) (at remotecopy.Position, h http.Header, err error) {
+func (c *consul) read(ctx context.Context, key, query string, use func(*json.Decoder) error) (at remotecopy.HistoryPoint, h http.Header, err error) {
 	res, err := c.do(ctx, http.MethodGet, escapedPath("/v1/kv/"+key)+"?consistent"+query, nil)
 	if err != nil {
 		return at, nil, err
@@ -214,7 +214,7 @@ func (c *consul) Info(ctx context.Context) (remotecopy.Info, error) {
 // consistent state.
 func (c *consul) Snapshot(ctx context.Context, _ remotecopy.SnapshotOptions) (*remotecopy.Snapshot, error) {
 	var (
-		at       remotecopy.Position
+		at       remotecopy.HistoryPoint
 		keys     uint64
 		pause    time.Duration
 		sessions map[string]consulSession // read at the first locked key

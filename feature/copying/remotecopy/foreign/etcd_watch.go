@@ -387,7 +387,7 @@ func (w *etcdWatch) indexAfter(at command.Position) int {
 }
 
 // hasChangesAfter reports whether any change follows a position. The lock must be held.
-func (w *etcdWatch) hasChangesAfter(at remotecopy.Position) bool {
+func (w *etcdWatch) hasChangesAfter(at remotecopy.HistoryPoint) bool {
 	return w.indexAfter(at.Position) < len(w.events)
 }
 
