@@ -21,7 +21,7 @@ const (
 // submit takes a client's write through the leader's steps, in order, and returns its result. A step stops the
 // write by returning an error. Nothing was written after any error but command.ErrOutcomeUnknown.
 //
-// Three places can repeat a write, each only if the earlier attempt had no effect:
+// Four places can repeat a write, each only if the earlier attempt had no effect:
 //
 //   - This function repeats steps on the same leader; see retryFrom. Senders treat its reasons
 //     as final, and a write that was sent again would be charged to its team again.
@@ -29,6 +29,8 @@ const (
 //     its own replica whether a write without a response was applied.
 //   - The HTTP API repeats a request for a lock while locks are paused. That can take minutes, far longer than
 //     a call between nodes may last, and other callers of Propose must learn of the pause at once.
+//   - The HTTP API also repeats a write that the leader holds back for exceeding a team's share, for up to a
+//     minute; see proposeShared in package http.
 func (wg *WriteGate) submit(ctx context.Context, w groupcommit.Write) (res command.Result, err error) {
 	if span := wg.tracer.beginCommit(ctx); span != nil {
 		defer func() { wg.tracer.endCommit(span, w.Term, res, err) }()
