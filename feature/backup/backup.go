@@ -22,7 +22,7 @@ import (
 // Add adds the feature to the member n, whose reads go through front. The caller runs the resulting tasks.
 func Add(n *node.Node, front Node, state *store.State, s *http.Server, monitor *health.Monitor, log hclog.Logger) []func(context.Context) {
 	service, self := New(front, state, n.Clock().Wall, log), n.AsCaller().ID
-	service.address = n.AsCaller().RaftAddr
+	service.self = n.AsCaller()
 	n.OnJournalAck(service.Acknowledged)
 	s.SetBackup(service)
 	AddRoutes(s, service)

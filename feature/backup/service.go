@@ -37,7 +37,7 @@ type Service struct {
 	// once.
 	sorting chan struct{}
 	sharing sharingReport
-	address string      // the peer address at which the node runs
+	self    command.Hello
 	isCopy  atomic.Bool // see journal.Home
 }
 
@@ -109,10 +109,11 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 
 // home implements journal.Config.Home.
 func (s *Service) home() journal.Home {
-	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Self: s.address, IsCopy: &s.isCopy}
+	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Members: map[string]string{}, IsCopy: &s.isCopy}
 	for _, m := range s.state.Members() {
-		h.Members = append(h.Members, m.RaftAddr)
+		h.Members[m.ID] = m.RaftAddr
 	}
+	h.Members[s.self.ID] = s.self.RaftAddr // the table has a new address only later
 	return h
 }
 

@@ -14,11 +14,20 @@ import (
 // Home describes the cluster of a member that writes the backup.
 type Home struct {
 	Epoch uint64
-	// Self and Members are peer addresses. Self is the one at which the writer runs, which Members may not list yet.
-	Self    string
-	Members []string
+	// Members holds the peer address of each member, by ID. The writer's own is the one at which it runs.
+	Members map[string]string
 	// IsCopy is set once the original has answered. It outlasts a writer, so that a copy does not wait for the original to fail.
 	IsCopy *atomic.Bool
+}
+
+// hasMovedSince reports whether m records another address for any member. Members that are new do not count.
+func (h Home) hasMovedSince(m *Manifest) bool {
+	for id, address := range h.Members {
+		if was := m.Members[id]; was != "" && was != address {
+			return true
+		}
+	}
+	return false
 }
 
 var errOriginalWrites = errors.New("another cluster with the same ID writes this backup, so this one runs from copies of its disks; stop it, or give it a location of its own")
@@ -32,8 +41,8 @@ func (w *Writer) checkTwins(ctx context.Context, v *locationState) error {
 	switch home, m := w.cfg.Home(), v.manifest; {
 	case m.End.Timeline.Epoch > home.Epoch && w.mayOverride(m) && !IsBeingWritten(ctx, w.cfg.Store):
 		return w.evictSuccessor(ctx, v, home.Epoch)
-	case m.End.Timeline.Epoch != home.Epoch || len(m.Members) == 0 || slices.Contains(m.Members, home.Self):
-	case home.IsCopy.Load() || IsBeingWritten(ctx, w.cfg.Store): // otherwise the member is new, or has moved
+	case m.End.Timeline.Epoch != home.Epoch || !home.hasMovedSince(m):
+	case home.IsCopy.Load() || IsBeingWritten(ctx, w.cfg.Store): // otherwise the member has really moved
 		home.IsCopy.Store(true)
 		return errOriginalWrites
 	}
