@@ -95,6 +95,10 @@ func TestInit_FollowsTheGuide(t *testing.T) {
 	runInitScript(t, create+"start n1 n2 n3\n"+verify+add+renew+`
 start e1
 eventually holdfast status --ready --http-addr $e1
+# The learner takes the backup over, and its progress is unknown for a second.
+taken_over() { local status; status=$(holdfast backup status --strict) && grep 'Written by  *e1' <<<"$status"; }
+eventually taken_over
+eventually holdfast kv put handed-over yes --journaled backup
 `+connect+maintain+`
 test "$(holdfast kv get --consistent app/colour)" = blue
 fails denied holdfast kv get --token "$APP_TOKEN" config/greeting
