@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -73,3 +74,8 @@ func (p *PromotionPlan) ConfirmText() string {
 
 // PauseIndefinite is a value of PromotionPlan.LockPause.
 const PauseIndefinite = "indefinite"
+
+// CompareLogs orders members by the completeness of their logs.
+func CompareLogs(a, b Standing) int {
+	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
+}

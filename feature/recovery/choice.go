@@ -120,11 +120,6 @@ func (s *Situation) UnseenVoters() (names []string) {
 	return distinct(names)
 }
 
-// CompareLogs orders members by the completeness of their logs.
-func CompareLogs(a, b command.Standing) int {
-	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
-}
-
 // ChooseLearner plans a promotion of the given site, or of the best one if site is empty. obstacle returns
 // the reason why the operator cannot make a healthy learner the seed, or nil.
 //
@@ -153,13 +148,13 @@ func (s *Situation) ChooseLearner(site string, obstacle func(command.Standing) e
 	if ready := slices.DeleteFunc(slices.Clone(seeds), func(m command.Standing) bool { return m.MayOnlyLearn }); len(ready) > 0 {
 		seeds = ready
 	}
-	seed := slices.MaxFunc(seeds, CompareLogs)
-	source := slices.MaxFunc(slices.Insert(sources, 0, seed), CompareLogs)
+	seed := slices.MaxFunc(seeds, command.CompareLogs)
+	source := slices.MaxFunc(slices.Insert(sources, 0, seed), command.CompareLogs)
 	c := Choice{Seed: &seed, Source: source.Name, Revision: source.Revision, Until: source.Certified}
 	for _, m := range seeds {
 		c.Sites = distinct(append(c.Sites, m.Site))
 	}
-	s.findLater(&c, func(m command.Standing) bool { return CompareLogs(m, source) > 0 })
+	s.findLater(&c, func(m command.Standing) bool { return command.CompareLogs(m, source) > 0 })
 	return c, nil
 }
 

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -371,7 +370,7 @@ func checkHomeLost(p *command.PromotionPlan, force bool) error {
 // own source.
 func chooseSeed(p *command.PromotionPlan) (request epochs.Promotion, err error) {
 	further := func(a, b *command.Standing) bool {
-		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex)) > 0
+		return command.CompareLogs(*a, *b) > 0
 	}
 	var source, seed *command.Standing
 	var unfit, mayOnlyLearn []string

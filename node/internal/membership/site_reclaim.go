@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -35,9 +34,7 @@ func (pm *Promotion) Reclaim(ctx context.Context) error {
 		return command.ErrHomeReachable.With("the cluster that has fenced %s still has a leader", own.Name)
 	case len(standings) <= len(voters)/2:
 		return command.ErrNoTarget.With("only %d of the %d voters respond as fenced, so the others may have acknowledged writes that these lack; start a majority, with this release", len(standings), len(voters))
-	case slices.ContainsFunc(standings, func(s command.Standing) bool {
-		return cmp.Or(cmp.Compare(s.LastTerm, own.LastTerm), cmp.Compare(s.LastIndex, own.LastIndex)) > 0
-	}):
+	case slices.ContainsFunc(standings, func(s command.Standing) bool { return command.CompareLogs(s, own) > 0 }):
 		return command.ErrPlanChanged.With("another voter has a more complete log than %s", own.Name)
 	}
 	if err := pm.verifySeed(); err != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -74,7 +73,7 @@ func (r *run) promoteSeed(seed *command.Standing, source command.Standing) error
 func awaitPlan(ctx context.Context, c *client.Client, site string, source command.Standing) (command.PromotionPlan, error) {
 	for began := time.Now(); ; {
 		plan, _, err := c.PromoteSite(ctx, site, "", true)
-		if err == nil && recovery.CompareLogs(standingOf(plan.Members, plan.Source), source) < 0 {
+		if err == nil && command.CompareLogs(standingOf(plan.Members, plan.Source), source) < 0 {
 			err = command.ErrPlanChanged.With("the data of %s is not available at site %s", source.Name, site)
 		}
 		final := err == nil || errors.Is(err, command.ErrHomeReachable) || errors.Is(err, command.ErrFenced)

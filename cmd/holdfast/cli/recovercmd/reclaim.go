@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -89,7 +88,7 @@ func (r *run) reclaimBackup() error {
 	if err := c.SetBackup(ctx, b.Settings); err != nil {
 		return err
 	}
-	revision := slices.MaxFunc(r.result.Members, recovery.CompareLogs).Revision
+	revision := slices.MaxFunc(r.result.Members, command.CompareLogs).Revision
 	for began := time.Now(); !r.result.Done; {
 		if time.Since(began) > promotionTimeout || !retry.Sleep(ctx, pollInterval) {
 			return problem.New("check holdfast backup status; if the other cluster still runs, stop it and run the command again",
