@@ -27,8 +27,8 @@ type EdgeSelfReport struct {
 
 // EdgeReach is the response of /v1/edges/NAME/reach.
 type EdgeReach struct {
-	// Follows tells for the name of each learner whether the edge could follow it after a promotion. The edge must
-	// be able to connect to that learner, or to another one that is in its join list.
+	// Follows is keyed by learner name. It is true if the edge could follow that learner after its promotion, which
+	// requires a connection to that learner or to any learner in the edge's join list.
 	Follows map[string]bool
 }
 

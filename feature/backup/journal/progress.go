@@ -63,7 +63,7 @@ const (
 	snapshotting activity = "taking a base snapshot for"
 )
 
-// step records that the writer that runs in ctx has made progress, and what it does next. It returns an error if the
+// step resets the watchdog in ctx, and records what the writer does next. It returns an error if the
 // writer has been stopped, because another one may own the location by now. It does nothing outside a writer.
 func step(ctx context.Context, next activity) error {
 	d, ok := ctx.Value(watchdogKey{}).(*watchdog)

@@ -24,7 +24,7 @@ func (pe *Peers) checkNotCopy() error {
 	if original == "" {
 		return nil
 	}
-	err := command.ErrNameInUse.With("%s is already running at %s, and this data directory is a copy of its own", self.Name, original)
+	err := command.ErrNameInUse.With("%s is already running at %s, and this data directory is a copy of the one in use there", self.Name, original)
 	err.Hint = "to move the node, stop it first; to test a backup or fill a staging cluster, see docs/recover/drill.md"
 	return CopyError{err}
 }

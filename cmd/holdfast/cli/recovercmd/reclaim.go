@@ -16,7 +16,7 @@ import (
 
 const stopSuccessor = "if that is the cluster in use, there is nothing to reclaim; if it was only a test, stop it and run the command again"
 
-// reclaimCluster undoes what an unwanted successor has done: it has fenced the voters, or else taken the backup.
+// reclaimCluster undoes an unwanted rebuild. The rebuilt cluster has either fenced the voters or taken over their backup.
 func (r *run) reclaimCluster() error {
 	if err := r.findArchives(); err != nil {
 		return err

@@ -100,7 +100,7 @@ wanted has fenced the voters or taken their backup, --reclaim undoes that.`,
 	fs.StringVar(&r.secretFile, "tls-secret-file", "", "`file` with the cluster secret for the promoted learner (default: tls-secret beside --ca-file)")
 	fs.BoolVar(&r.dryRun, "dry-run", false, "show the plan without changing anything")
 	fs.BoolVar(&r.drill, "drill", false, "test the backup in --from by restoring it into a temporary cluster")
-	fs.BoolVar(&r.reclaim, "reclaim", false, "take the cluster or its backup back from an unwanted successor")
+	fs.BoolVar(&r.reclaim, "reclaim", false, "undo an unwanted rebuild that has fenced the voters or taken over their backup")
 	fs.Bool("yes", false, cliutil.YesHelp)
 	fs.BoolVar(&r.force, "force", false, "recover lost writes even if their keys have changed since")
 	fs.BoolVar(&r.dismiss, "dismiss", false, "give up the lost writes that remain")

@@ -45,7 +45,7 @@ func (r *run) rehearse() error {
 		r.missing(wrongSecret.Error())
 	}
 	if r.result.Rebuild = r.rehearsed(choice, cmp.Or(err, wrongSecret)); r.result.Rebuild == nil && r.result.Promotion == nil {
-		return problem.New("provide what is missing for at least one case", "this host could not recover the cluster")
+		return problem.New("fix what is listed as missing, either for the promotion of a learner or for the rebuild from the backup", "this host could not recover the cluster")
 	}
 	return nil
 }
