@@ -342,10 +342,12 @@ func putRequest(path string, q query) request {
 type headerField struct{ name, value string }
 
 // headerOf returns the header of r, for both plain and multiplexed connections.
-func (c *Client) headerOf(ctx context.Context, s *server, r *request) [8]headerField {
+func (c *Client) headerOf(ctx context.Context, s *server, r *request) [9]headerField {
 	var reason, keepTTLs string
+	var purpose command.Purpose
 	if !r.reads {
 		reason = c.reasonIn(ctx)
+		purpose, _ = ctx.Value(purposeKey{}).(command.Purpose)
 	}
 	if r.keepTTLs {
 		keepTTLs = "true"
@@ -358,6 +360,7 @@ func (c *Client) headerOf(ctx context.Context, s *server, r *request) [8]headerF
 		{"Last-Event-Id", r.lastEventID},
 		{"X-Consul-Token", c.tokenFor(r)},
 		{headerRootSite, c.expectedRootSite(s)},
+		{command.HeaderPurpose, string(purpose)},
 		{"X-Holdfast-Reason", reason},
 	}
 }

@@ -8,7 +8,15 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-type reasonKey struct{}
+type (
+	reasonKey  struct{}
+	purposeKey struct{}
+)
+
+// WithPurpose returns a context whose writes record p. It is meant for the commands of Holdfast.
+func WithPurpose(ctx context.Context, p command.Purpose) context.Context {
+	return context.WithValue(ctx, purposeKey{}, p)
+}
 
 // AddReason returns a context whose writes record note after [Config.Reason], which is shortened if both do not fit.
 func AddReason(ctx context.Context, note string) context.Context {

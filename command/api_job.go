@@ -281,13 +281,20 @@ type JobResults struct {
 	Omitted uint64 `json:",omitempty"`
 }
 
-// MoveReasonSuffix ends the default reason of a job that deletes its source, so that the target's history shows
+func (s *JobSpec) title() string { return strings.TrimSpace(string(s.Kind) + " " + s.ID) }
+
+// WritePurpose returns the purpose that the job's writes get. With it, the history of a move's target shows
 // which keys have no other copy.
-const MoveReasonSuffix = " (move)"
+func (s *JobSpec) WritePurpose() Purpose {
+	if s.Mode != ModeMove {
+		return ""
+	}
+	return PurposeMove.Of(s.title())
+}
 
 // WriteReason returns the reason that the job's writes get.
 func (s *JobSpec) WriteReason() string {
-	reason := strings.TrimSpace(string(s.Kind) + " " + s.ID)
+	reason := s.title()
 	if s.Mode == ModeMove {
 		reason += MoveReasonSuffix
 	}

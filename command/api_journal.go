@@ -101,6 +101,8 @@ type JournalAck struct {
 	Oldest       time.Time `json:",omitzero"`
 	Files, Bytes uint64
 	Problem      string `json:",omitempty"`
+	// Hung is set if the problem is that the location does not respond. Only members report it.
+	Hung bool `json:",omitempty"`
 	// Coverage lists the intervals that the journal's files can restore, or only the newest ones if
 	// there are very many. The journal promises to keep everything from RetainedFrom on, or forever
 	// if RetainedFrom is zero.

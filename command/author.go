@@ -27,6 +27,8 @@ type Author struct {
 	Address netip.Addr `json:",omitzero"`
 	// Reason is the client's explanation of the change, at most MaxReason bytes long.
 	Reason string `json:",omitempty"`
+	// Purpose is set if a procedure of Holdfast made the change. Read it with MadeFor.
+	Purpose Purpose `json:",omitempty"`
 	// Written is the time of the original write if a job copied the change from another cluster.
 	Written time.Time `json:",omitzero"`
 	// Node and Site name the node that received the request. The leader has verified them.
@@ -66,8 +68,8 @@ const (
 //
 // The encoding consists of the accessor, the token's description, the address (0, 4 or 16 bytes)
 // and the reason, each as a uvarint length followed by the bytes. Written may follow as a varint,
-// and after it the node and the site, and then the byte 1 for Expired. Older versions ignore the
-// fields that they do not know.
+// and after it the node and the site, then a byte that is 1 for Expired, and then the purpose.
+// Older versions ignore the fields that they do not know.
 func (a *Author) Encode() []byte {
 	if a == nil {
 		return nil
@@ -86,16 +88,22 @@ func (a *Author) Encode() []byte {
 	b = bytesutil.AppendText(b, token)
 	b = bytesutil.AppendText(b, a.Address.AsSlice())
 	b = bytesutil.AppendText(b, a.Reason)
+	hasOrigin := a.Node != "" || a.Expired || a.Purpose != ""
 	if !a.Written.IsZero() {
 		b = binary.AppendVarint(b, a.Written.UnixNano())
-	} else if a.Node != "" || a.Expired {
+	} else if hasOrigin {
 		b = binary.AppendVarint(b, 0)
 	}
-	if a.Node != "" || a.Expired {
+	if hasOrigin {
 		b = bytesutil.AppendText(bytesutil.AppendText(b, a.Node), a.Site)
 	}
 	if a.Expired {
 		b = append(b, 1)
+	} else if a.Purpose != "" {
+		b = append(b, 0)
+	}
+	if a.Purpose != "" {
+		b = bytesutil.AppendText(b, string(a.Purpose))
 	}
 	return b
 }
@@ -126,6 +134,7 @@ func DecodeAuthor(b []byte) *Author {
 		a.Written = time.Unix(0, written).UTC()
 	}
 	a.Node, a.Site, a.Expired = f.string(), f.string(), f.Byte() == 1
+	a.Purpose = Purpose(f.string())
 	return a
 }
 

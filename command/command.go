@@ -8,7 +8,10 @@ import "time"
 //
 // The level of a cluster is the lowest level of its members. The cluster rejects a joining node
 // with a lower level, and no node proposes a command that needs a higher one.
-const Level = 9
+const Level = 10
+
+// LevelPurposes is the lowest protocol version at which the changes of a RemoteCopy keep their Author.Purpose.
+const LevelPurposes = 10
 
 // LevelLockRules is the lowest protocol version at which only the sessions that use [Lock] keep a lock whose key
 // is deleted, and that supports SessionDestroy.OnlyQueued.

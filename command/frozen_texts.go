@@ -137,6 +137,34 @@ func (e TxnError) Reason() Reason {
 	return ""
 }
 
+// Releases below LevelPurposes state the purpose of a change only in its reason, with these texts.
+const (
+	// MoveReasonSuffix ends the default reason of a job that deletes its source.
+	MoveReasonSuffix = " (move)"
+	// RecoveryReason precedes the lost revision in the reason of a recovered write.
+	RecoveryReason = "lost writes up to revision "
+	// RolloutReason and RollbackReason begin the reasons of a rollout's writes, and are followed by its ID.
+	RolloutReason, RollbackReason = "rollout ", "rollback of rollout "
+)
+
+// releasedPurpose returns the purpose that a reason states, or "".
+func releasedPurpose(reason string) Purpose {
+	if id, ok := strings.CutPrefix(reason, RollbackReason); ok {
+		return PurposeRollback.Of(id)
+	}
+	if _, revision, ok := strings.Cut(reason, RecoveryReason); ok {
+		return PurposeRecovery.Of(revision)
+	}
+	if rest, ok := strings.CutPrefix(reason, RolloutReason); ok {
+		id, _, _ := strings.Cut(rest, ": ")
+		return PurposeRollout.Of(id)
+	}
+	if job, ok := strings.CutSuffix(reason, MoveReasonSuffix); ok {
+		return PurposeMove.Of(job)
+	}
+	return ""
+}
+
 // releasedErrors lists the errors that releases send without their reason. An empty code matches any.
 var releasedErrors = []struct {
 	reason Reason

@@ -324,7 +324,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		Handlers: handlers,
 		Prepare:  s.joinBarrier,
 		Prefix:   keyPath,
-		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, ifUnmodifiedSince, headerIdempotencyKey, "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", HeaderReason, headerRequestID, headerMinIndex, headerRootSite, "Forwarded", "Via"},
+		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, ifUnmodifiedSince, headerIdempotencyKey, "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", HeaderReason, command.HeaderPurpose, headerRequestID, headerMinIndex, headerRootSite, "Forwarded", "Via"},
 
 		ReadHeaderTimeout: s.cfg.ReadHeaderTimeout, WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout,
 		BaseContext: s.requests, ConnContext: withConn, Foreign: otherProtocol,

@@ -18,6 +18,10 @@ func (x *Exchange) Author(who *acl.Identity) (command.Author, error) {
 	if err := command.CheckReason(a.Reason); err != nil {
 		return a, BadRequest("Invalid " + HeaderReason + ": " + err.Error()).Advise("use a short single-line reason, such as a ticket number")
 	}
+	a.Purpose = command.Purpose(headerValue(x.Request.Header, command.HeaderPurpose))
+	if err := command.CheckReason(string(a.Purpose)); err != nil {
+		return a, BadRequest("Invalid " + command.HeaderPurpose + ": " + err.Error())
+	}
 	a.Address, _ = x.s.cfg.Access().clientAddress(x.Request)
 	if who != nil {
 		who.Sign(&a)

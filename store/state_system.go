@@ -191,7 +191,7 @@ func (s *State) Level() uint32 {
 func (s *State) LevelUsed() (uint32, error) {
 	// This fails to compile when command.Level is raised. Add the new level to the table of settings, or a
 	// member could be downgraded to a version that cannot read the state.
-	const _ = uint(command.LevelLockRules - command.Level)
+	const _ = uint(command.LevelPurposes - command.Level)
 	meta := s.current.Load().meta
 	used := max(meta.Level, command.LevelFirstRelease)
 	if meta.Authored {

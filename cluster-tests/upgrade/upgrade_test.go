@@ -249,3 +249,24 @@ func resetExpires(now, was any) {
 		}
 	}
 }
+
+// A move records its purpose, which a member of protocol version 9 does not know.
+func TestUpgrade_MovesKeepMixedReplicasEqual(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, harness.Voters, harness.WithBinary(harness.Release(t, fifthRelease)))
+	now, err := harness.Binary()
+	c.Must(err)
+	c.Bin = now
+	for _, n := range c.Nodes {
+		upgrade(c, n, now)
+		c.Wait(time.Minute, n.Name+" leads", func() bool {
+			_, _, _, _ = harness.Call(t.Context(), n, http.MethodPost, "/v1/operator/raft/transfer-leader?id="+n.Name, nil)
+			return c.WaitLeader() == n
+		})
+		c.Expect(n, true, "", "kv", "put", n.Name+"/k", "1")
+		c.Expect(n, true, "", "send", n.Name+"/", "--to", "here/moved/"+n.Name+"/", "--mode", "move", "--yes", "--reason", "ticket 42")
+		c.WaitInSync(30 * time.Second)
+		c.ExpectSoon(n, true, "", "operator", "autopilot", "health") // fails if a replica has diverged
+	}
+	c.Expect(c.Nodes[0], true, `"Purpose"`, "kv", "history", "--json", "moved/"+c.Nodes[2].Name+"/k")
+}

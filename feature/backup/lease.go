@@ -72,8 +72,8 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 	if p.Cluster = s.cluster(); settings.Override {
 		p.Override = settings.Updated.Format(time.RFC3339Nano)
 	}
-	if problem := s.reportFor(ctx, p.Store).Problem; journal.IsHang(problem) {
-		p.Hang = problem // the location may hang for every member
+	if last := s.reportFor(ctx, p.Store); last.Hung {
+		p.Hang = last.Problem // the location may hang for every member
 	}
 	s.log.Info("this node is now writing the backup", "to", settings.To)
 	var w *journal.Writer

@@ -99,7 +99,7 @@ func TestServiceRun_PassesTheBackupOnUntilAMemberDoesNotHang(t *testing.T) {
 				all, _ := fakeMember{fakeLeader: leader}.Journals(ctx)
 				switch ack, at := all[0].JournalAck, time.Since(began); {
 				case c.works > 0 && at >= c.works && (ack.Problem != "" || ack.Durable.Revision != cluster.Revision()),
-					at >= time.Minute && ack.Durable.Revision == 0 && !journal.IsHang(ack.Problem):
+					at >= time.Minute && ack.Durable.Revision == 0 && !ack.Hung:
 					t.Fatalf("%v hang, after %v: %+v", c.hanging, at, ack)
 				}
 			}

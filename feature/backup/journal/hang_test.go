@@ -68,7 +68,7 @@ func TestWriter_ReportsAHangWithinAMinuteAndRecovers(t *testing.T) {
 			hangs.Store(true)
 			w.Rebase()
 			s.write(3, 20*time.Second)
-			if ack, _ := w.Status(); !journal.IsHang(ack.Problem) || !w.Hung() {
+			if ack, _ := w.Status(); !ack.Hung || !w.Hung() {
 				t.Errorf("%+v: the problem is %q", c, ack.Problem)
 			}
 			close(wake)

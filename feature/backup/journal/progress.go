@@ -2,10 +2,10 @@ package journal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -15,18 +15,16 @@ const (
 	hangTimeout = 50 * time.Second
 	// stopGrace is how long a stopping writer may take to store its last changes, and then to update the manifest.
 	stopGrace = 2 * time.Second
-	// hangPrefix begins the description of a hang.
-	hangPrefix = "no progress for "
 )
 
-// IsHang reports whether the Problem in a writer's status is a hang.
-func IsHang(problem string) bool { return strings.HasPrefix(problem, hangPrefix) }
+// errHung is the cause of a problem that the watchdog has found.
+var errHung = errors.New("no progress")
 
 // Hung reports whether a part of this writer has hung, and has not succeeded since.
 func (w *Writer) Hung() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.ContainsFunc(w.problems[:partInherited], IsHang)
+	return slices.ContainsFunc(w.problems[:partInherited], func(p problem) bool { return p.hang })
 }
 
 // watchdog makes a long pause between two steps of a writer a problem. It needs no help from the blocked
@@ -44,7 +42,7 @@ func (w *Writer) watch(ctx context.Context, p part) context.Context {
 	d.doing.Store(idle)
 	d.timer = time.AfterFunc(hangTimeout, func() {
 		if doing := d.doing.Load(); doing != idle {
-			w.recordResult(ctx, p, fmt.Errorf(hangPrefix+"%v while %s %s", hangTimeout, doing, w.cfg.Store))
+			w.recordResult(ctx, p, fmt.Errorf("%w for %v while %s %s", errHung, hangTimeout, doing, w.cfg.Store))
 		}
 	})
 	return context.WithValue(ctx, watchdogKey{}, d)

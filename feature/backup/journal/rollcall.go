@@ -46,7 +46,7 @@ func IsBeingWritten(ctx context.Context, s Store) bool {
 func (w *Writer) answerRollCalls(ctx context.Context) {
 	for answered := ""; step(ctx, idle) == nil && retry.Sleep(ctx, rollCallPeriod); {
 		w.mu.Lock()
-		follows := w.problems[partSource] == ""
+		follows := w.problems[partSource].text == ""
 		w.mu.Unlock()
 		name, _ := readShort(ctx, w.cfg.Store, rollCallName)
 		if follows && name != answered && leftover.MatchString(name) && putBytes(ctx, w.cfg.Store, name, nil) == nil {

@@ -20,7 +20,8 @@ func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
 	defer w.mu.Unlock()
 	ack = w.ack
 	ack.Level = command.Level
-	ack.Problem, ack.Coverage = cmp.Or(w.problems[:partAck]...), slices.Clone(ack.Coverage)
+	first := cmp.Or(w.problems[:partAck]...)
+	ack.Problem, ack.Hung, ack.Coverage = first.text, first.hang, slices.Clone(ack.Coverage)
 	if last := len(ack.Coverage) - 1; last >= 0 && w.growing && ack.Durable.Revision > ack.Coverage[last].Last.Revision {
 		ack.Coverage[last].Last, ack.Coverage[last].Until = ack.Durable.Brief(), ack.Durable.Time
 	}
@@ -32,7 +33,7 @@ func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
 			ack.RetainedFrom = ack.Coverage[0].First.Time.Add(1)
 		}
 	}
-	return ack, w.problems[partStore] != ""
+	return ack, w.problems[partStore].text != ""
 }
 
 // updateStatus updates the writer's status from a catalog, which must have at least one span. The
@@ -120,16 +121,16 @@ func (w *Writer) recordResult(ctx context.Context, p part, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case ctx.Err() != nil || text == w.problems[p]:
+	case ctx.Err() != nil || text == w.problems[p].text:
 		return
 	case err != nil && p == partPlacement:
 		w.cfg.Log.Warn("move the backup or journal to another location", "because", err)
 	case err != nil:
 		w.cfg.Log.Warn("cannot update the backup or journal; retrying", "error", err)
 	default:
-		w.cfg.Log.Info("journal recovered", "was", w.problems[p])
+		w.cfg.Log.Info("journal recovered", "was", w.problems[p].text)
 	}
-	w.problems[p] = text
+	w.problems[p] = problem{text, errors.Is(err, errHung)}
 }
 
 func (w *Writer) update(change func(*command.JournalAck)) {

@@ -122,7 +122,7 @@ type Writer struct {
 	corrupt  []string             // guarded by mu: files that are excluded from the coverage
 	checked  bool                 // guarded by mu: the list w.corrupt comes from a check, not from the manifest
 	states   map[string]fileState // guarded by mu: by file name
-	problems [parts]string        // guarded by mu
+	problems [parts]problem       // guarded by mu
 }
 
 // part identifies one of the writer's activities. Each part fails and recovers independently, and
@@ -139,6 +139,12 @@ const (
 	parts
 )
 
+// problem is the latest failure of a part. The zero value means that the part works.
+type problem struct {
+	text string
+	hang bool
+}
+
 // NewWriter returns a Writer for cfg. The Writer does nothing until Run is called.
 func NewWriter(cfg Config) *Writer {
 	cfg.Interval, cfg.BaseEvery = cmp.Or(cfg.Interval, DefaultInterval), cmp.Or(cfg.BaseEvery, DefaultBaseEvery)
@@ -151,7 +157,7 @@ func NewWriter(cfg Config) *Writer {
 	if cfg.Log == nil {
 		cfg.Log = hclog.NewNullLogger()
 	}
-	return &Writer{cfg: cfg, states: map[string]fileState{}, ack: command.JournalAck{Location: cfg.Store.String()}, problems: [parts]string{partInherited: cfg.Hang}}
+	return &Writer{cfg: cfg, states: map[string]fileState{}, ack: command.JournalAck{Location: cfg.Store.String()}, problems: [parts]problem{partInherited: {cfg.Hang, cfg.Hang != ""}}}
 }
 
 // Rebase asks the writer to add a base soon, so that the newest points in time no longer depend on

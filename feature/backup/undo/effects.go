@@ -20,7 +20,7 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 	var (
 		revisions []uint64
 		recreates = r.To < oldest
-		sent      = map[string]*command.Plan{} // by the reason of the job that moved the keys
+		sent      = map[string]*command.Plan{} // by the job that moved the keys
 		covered   = map[string]bool{}          // the jobs whose source is under the prefix too
 	)
 	err := HistoryLog(ctx, c, r.Prefix, max(r.To, oldest), min(cmp.Or(r.Last, r.Index), r.Index), ChangesOnly)(func(ch *command.Change) error {
@@ -29,14 +29,15 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 			return nil
 		}
 		recreates = recreates || ch.Deleted
-		switch byJob := author != nil && strings.HasSuffix(author.Reason, command.MoveReasonSuffix); {
+		kind, job := author.MadeFor()
+		switch byJob := kind == command.PurposeMove; {
 		case byJob && ch.Deleted:
-			covered[author.Reason] = true
+			covered[job] = true
 		case byJob:
-			sent[author.Reason] = cmp.Or(sent[author.Reason], new(command.Plan))
+			sent[job] = cmp.Or(sent[job], new(command.Plan))
 			_, err := c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 				if isCurrent(v, ch) {
-					sent[author.Reason].Note(command.EffectOverwrite, onlyCopy, ch.Record.Key)
+					sent[job].Note(command.EffectOverwrite, onlyCopy, ch.Record.Key)
 				}
 				return nil
 			})
@@ -49,9 +50,9 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 	if maybeEphemeral && (recreates || err != nil) {
 		p.Add(command.Effect{Kind: command.EffectLifetime, Summary: "keys that may have ended with a session at the source of their former mirror come back as permanent keys"})
 	}
-	for _, reason := range slices.Sorted(maps.Keys(sent)) {
-		if !covered[reason] {
-			p.Merge(*sent[reason])
+	for _, job := range slices.Sorted(maps.Keys(sent)) {
+		if !covered[job] {
+			p.Merge(*sent[job])
 		}
 	}
 	for i := 0; i < len(revisions) && err == nil; i++ {

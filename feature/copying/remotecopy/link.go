@@ -44,17 +44,19 @@ type Network struct {
 	Limits []*rate.Limiter
 	// Count, if set, is called with the number of bytes of each read and write.
 	Count func(bytes int)
-	// Reason is recorded with each change in the other cluster's history.
-	Reason string
+	// Reason and Purpose are recorded with each change in the other cluster's history.
+	Reason  string
+	Purpose command.Purpose
 }
 
 // Link is an HTTP client for the servers of an endpoint. It keeps using one server until that
 // server fails.
 type Link struct {
 	command.Endpoint
-	reason string
-	client *http.Client
-	at     atomic.Int64 // index of the current server in Addresses
+	reason  string
+	purpose command.Purpose
+	client  *http.Client
+	at      atomic.Int64 // index of the current server in Addresses
 
 	interruptions atomic.Uint64
 }
@@ -75,7 +77,7 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 	if e.System != "" {
 		stall = foreignStallTimeout
 	}
-	l := &Link{Endpoint: e, reason: n.Reason}
+	l := &Link{Endpoint: e, reason: n.Reason, purpose: n.Purpose}
 	l.client = &http.Client{
 		Transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -235,7 +237,8 @@ func setHeaders(req *http.Request, header map[string]string) {
 // Call sends a transfer request to a Holdfast cluster, and returns its reply.
 func (l *Link) Call(ctx context.Context, r *Request) (*Reply, error) {
 	res, err := l.Do(ctx, http.MethodPost, Path, map[string]string{
-		"Content-Type": ContentType, "Accept": "application/json", "X-Consul-Token": l.Credentials.Token, "X-Holdfast-Reason": l.reason,
+		"Content-Type": ContentType, "Accept": "application/json", "X-Consul-Token": l.Credentials.Token,
+		"X-Holdfast-Reason": l.reason, command.HeaderPurpose: string(l.purpose),
 	}, Encode(r, r.Items))
 	if err != nil {
 		return nil, err

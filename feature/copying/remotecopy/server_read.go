@@ -158,7 +158,8 @@ func (t *viewTable) item(ch *command.Change) Item {
 		t.author, t.decoded = ch.Author, *cmp.Or(command.DecodeAuthor(ch.Author), &command.Author{})
 	}
 	it.Copied = !t.decoded.Written.IsZero()
-	it.Moved = strings.HasSuffix(t.decoded.Reason, command.MoveReasonSuffix)
+	kind, _ := t.decoded.MadeFor()
+	it.Moved = kind == command.PurposeMove
 	if written := cmp.Or(t.decoded.Written, ch.Wall); !written.IsZero() {
 		it.Written = written.UnixNano()
 	}

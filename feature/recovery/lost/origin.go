@@ -3,28 +3,24 @@ package lost
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
+	"strconv"
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// originNote precedes the lost revision in the reason of a recovered write. Values alone cannot tell such a write,
+// withOrigin returns the context in which the key is recovered. Values alone cannot tell such a write,
 // which a later lost change may replace, from a client's.
-const originNote = "lost writes up to revision "
-
-// withOrigin returns the context in which the key is recovered.
 func (k *Key) withOrigin(ctx context.Context) context.Context {
-	return client.AddReason(ctx, fmt.Sprint(originNote, k.Revision))
+	revision := strconv.FormatUint(k.Revision, 10)
+	return client.WithPurpose(client.AddReason(ctx, command.RecoveryReason+revision), command.PurposeRecovery.Of(revision))
 }
 
 // originOf returns the lost revision that a change has recovered, or 0.
 func originOf(ch client.Change) (revision uint64) {
-	if ch.Author != nil {
-		_, text, _ := strings.Cut(ch.Author.Reason, originNote)
-		_, _ = fmt.Sscanf(text, "%d", &revision)
+	if kind, id := ch.Author.MadeFor(); kind == command.PurposeRecovery {
+		revision, _ = strconv.ParseUint(id, 10, 64)
 	}
 	return revision
 }

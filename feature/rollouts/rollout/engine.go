@@ -284,9 +284,10 @@ func (e *Engine) execute(ctx context.Context, decide func(*round) ([]*step, erro
 var errOutdated = command.ErrRolloutConflict.With("the rollout has changed concurrently")
 
 func (e *Engine) commit(ctx context.Context, st *step) error {
-	author, reason := st.rollout.Author.author(), "rollout "+st.rollout.ID
+	author, reason := st.rollout.Author.author(), command.RolloutReason+st.rollout.ID
+	author.Purpose = command.PurposeRollout.Of(st.rollout.ID)
 	if st.Restores {
-		reason = "rollback of " + reason
+		reason, author.Purpose = command.RollbackReason+st.rollout.ID, command.PurposeRollback.Of(st.rollout.ID)
 	} else if author.Reason != "" {
 		reason += ": " + author.Reason
 	}

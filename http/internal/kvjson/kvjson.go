@@ -71,7 +71,7 @@ func AppendAuthor(b []byte, a *command.Author) []byte {
 	start := len(b)
 	for _, field := range [...]struct{ name, value string }{
 		{"AccessorID", a.Accessor.String()}, {"Token", a.Token}, {"Address", AddressText(a.Address)}, {"Reason", a.Reason},
-		{"Node", a.Node}, {"Site", a.Site},
+		{"Purpose", string(a.Purpose)}, {"Node", a.Node}, {"Site", a.Site},
 	} {
 		if field.value != "" {
 			b = append(b, `,"`...)

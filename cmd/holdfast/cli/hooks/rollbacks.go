@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
@@ -16,12 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 )
 
-const (
-	// A rollout gives these reasons for its writes, followed by its ID.
-	rolloutReason, rollbackReason = "rollout ", "rollback of rollout "
-	// A search for rollbacks ends after maxSearched changes of a prefix, or after searchTimeout.
-	maxSearched, searchTimeout = 10_000, 5 * time.Second
-)
+// A search for rollbacks ends after maxSearched changes of a prefix, or after searchTimeout.
+const maxSearched, searchTimeout = 10_000, 5 * time.Second
 
 // LayerDigest returns the element of loop.Version.Layers for the records of one prefix.
 func LayerDigest(records iter.Seq[command.Record]) string {
@@ -45,17 +40,17 @@ func DropRolledBack[T any](ctx context.Context, c *client.Client, y *loop.State[
 	for prefix, index := range indexes {
 		written := map[string]uint64{} // A write that is not found counts as older than all versions.
 		withdrawn := false             // whether the search has passed the rollback of the current version
-		err = cmp.Or(err, searchReasons(ctx, c, prefix, oldest, index, func(at uint64, reason string) {
-			if rest, ok := strings.CutPrefix(reason, rolloutReason); ok {
-				id, _, _ := strings.Cut(rest, ": ")
+		err = cmp.Or(err, searchPurposes(ctx, c, prefix, oldest, index, func(at uint64, kind command.PurposeKind, id string) {
+			switch kind {
+			case command.PurposeRollout:
 				written[id] = cmp.Or(written[id], at)
-			} else if id, ok := strings.CutPrefix(reason, rollbackReason); ok {
+			case command.PurposeRollback:
 				hasWrite := func(v loop.Version[T]) bool { return written[id] <= v.Index && v.Index < at }
 				y.Earlier = slices.DeleteFunc(slices.Clone(y.Earlier), hasWrite)
 				withdrawn = withdrawn || hasWrite(y.Current)
 			}
 			if withdrawn {
-				y.Current.RolledBack, y.Current.LastResort = true, !strings.HasPrefix(reason, rollbackReason)
+				y.Current.RolledBack, y.Current.LastResort = true, kind != command.PurposeRollback
 			}
 		}))
 	}
@@ -69,17 +64,18 @@ func DropRolledBack[T any](ctx context.Context, c *client.Client, y *loop.State[
 func EndsInRollback(ctx context.Context, c *client.Client, prefix string, after, to uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
-	var last string
-	err := searchReasons(ctx, c, prefix, after, to, func(_ uint64, reason string) { last = reason })
-	return err == nil && strings.HasPrefix(last, rollbackReason)
+	var last command.PurposeKind
+	err := searchPurposes(ctx, c, prefix, after, to, func(_ uint64, kind command.PurposeKind, _ string) { last = kind })
+	return err == nil && last == command.PurposeRollback
 }
 
-// searchReasons visits the retained changes under prefix that follow the revision after, up to the revision to.
+// searchPurposes visits the retained changes under prefix that follow the revision after, up to the revision to.
 // It visits none if after is zero.
-func searchReasons(ctx context.Context, c *client.Client, prefix string, after, to uint64, visit func(index uint64, reason string)) error {
+func searchPurposes(ctx context.Context, c *client.Client, prefix string, after, to uint64, visit func(index uint64, kind command.PurposeKind, id string)) error {
 	for from := after + 1; after > 0 && from <= to; {
 		next, _, err := c.Changes(ctx, prefix, client.Span{From: from, To: to, Limit: maxSearched}, func(change client.Change) error {
-			visit(change.Index, cmp.Or(change.Author, &command.Author{}).Reason)
+			kind, id := change.Author.MadeFor()
+			visit(change.Index, kind, id)
 			return nil
 		}, client.Stale())
 		var compacted *client.Error

@@ -55,7 +55,7 @@ func (f *jobFlags) newDirectTask(cmd *cobra.Command) *directTask {
 	d.Counter.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
 	d.network = remotecopy.Network{Limits: remotecopy.NewLimit(f.spec.Rate), Count: d.Counter.Wire, Reason: f.spec.Reason}
 	if f.spec.Mode == command.ModeMove {
-		d.network.Reason = f.spec.WriteReason()
+		d.network.Reason, d.network.Purpose = f.spec.WriteReason(), f.spec.WritePurpose()
 	}
 	return d
 }

@@ -15,7 +15,7 @@ func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
 	clitest.SucceedLines(t, "snapshot save s.snap")
 	var moved display.WriteReport
 	_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv mv --recurse app/a/ app/b/ --json")), &moved)
-	clitest.SucceedLines(t, "send app/c/ --to here/app/d/ --mode move --yes")
+	clitest.SucceedLines(t, "send app/c/ --to here/app/d/ --mode move --yes --reason tidying")
 	undo := fmt.Sprintf("undo --yes --first-rev %d ", moved.Index)
 	clitest.WantLine(t, undo+"app/b/", 1, "only copy")
 	clitest.WantLine(t, undo+"app/d/", 1, "only copy")
@@ -37,7 +37,7 @@ func TestUndo_KeepsKeysThatAnotherClusterHasMovedHere(t *testing.T) {
 	b := "http://" + clitest.StartMirrorPair(t, "m/a c/a")
 	var before display.WriteReport
 	_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv put other 1 --json --http-addr "+b)), &before)
-	clitest.SucceedLines(t, "send m/ --mode move --yes --to "+b, "send c/ --to "+b)
+	clitest.SucceedLines(t, "send m/ --mode move --yes --reason tidying --to "+b, "send c/ --to "+b)
 	undo := fmt.Sprintf("undo --yes --http-addr %s --first-rev %d ", b, before.Index)
 	clitest.WantLine(t, undo+"m/", 1, "only copy")
 	clitest.SucceedLines(t, undo+"c/")

@@ -52,7 +52,7 @@ func (m *Manager) unmatchedExcepts(ctx context.Context, r *record, credentials [
 // openWith is like open, given the credentials of each endpoint.
 func (m *Manager) openWith(r *record, credentials []command.Credentials, tally *remotecopy.Counter) (*task, error) {
 	t, author, ownLimit := &task{Task: remotecopy.Task{Spec: r.Spec, Counter: tally, Known: r.Stores}}, r.Author, remotecopy.NewLimit(r.Spec.Rate)
-	author.Reason = r.Spec.WriteReason()
+	author.Reason, author.Purpose = r.Spec.WriteReason(), r.Spec.WritePurpose()
 	var stores []remotecopy.Store
 	for i, e := range endpoints(&r.Spec) {
 		e, scope := *e, command.Scope{Prefix: e.Prefix, Except: r.Spec.Except}
@@ -65,7 +65,7 @@ func (m *Manager) openWith(r *record, credentials []command.Credentials, tally *
 			continue
 		}
 		e.Credentials = credentials[i]
-		link, err := remotecopy.NewLink(e, remotecopy.Network{Dial: m.Dial, Limits: slices.Concat(ownLimit, m.wanLimit(&e)), Count: tally.Wire, Reason: author.Reason})
+		link, err := remotecopy.NewLink(e, remotecopy.Network{Dial: m.Dial, Limits: slices.Concat(ownLimit, m.wanLimit(&e)), Count: tally.Wire, Reason: author.Reason, Purpose: author.Purpose})
 		if err != nil {
 			return nil, err
 		}
