@@ -1,4 +1,4 @@
-package jobscmd
+package keyfile_test
 
 import (
 	"os"

@@ -1,4 +1,4 @@
-package jobscmd
+package copying_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package kvcmd
+package copying_test
 
 import (
 	"net/http/httptest"

@@ -1,4 +1,4 @@
-package filescmd
+package origin_test
 
 import (
 	"fmt"
