@@ -1,4 +1,4 @@
-package schemacmd
+package schemas_test
 
 import (
 	"errors"
