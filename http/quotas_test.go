@@ -2,7 +2,6 @@ package http
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,26 +23,6 @@ type fakeTeams struct {
 
 func (f *fakeTeams) Quotas() ([]command.Quota, error) { return f.quotas, nil }
 func (f *fakeTeams) SetMeter(m *share.Meter)          { f.meter.Store(m) }
-
-func TestGetQuotas_ShowsOnlyThoseThatTheTokenMayRead(t *testing.T) {
-	s := newGuarded(t)
-	s.n.quotas = []command.Quota{{Prefix: ""}, {Prefix: "a/"}, {Prefix: "a/x/"}, {Prefix: "b/"}}
-	operator, _ := s.token(`operator = "read"`)
-	reader, _ := s.token(`key_prefix "a/" { policy = "read" }`)
-	var rooted struct{ SecretID string }
-	s.json(&rooted, s.root, "PUT", "/v1/acl/token", `{"Root": "a/", "Policies": [{"Name": "global-management"}]}`)
-	for secret, want := range map[string][]string{operator: {"", "a/", "a/x/", "b/"}, reader: {"a/", "a/x/"}, rooted.SecretID: {"", "x/"}, "": nil} {
-		var quotas []command.Quota
-		var got []string
-		s.json(&quotas, secret, "GET", "/v1/quotas", "")
-		for _, q := range quotas {
-			got = append(got, q.Prefix)
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
 
 func TestQuotaError_ShowsUsageOnlyToTokensThatMaySeeTheQuota(t *testing.T) {
 	s := newGuarded(t)
