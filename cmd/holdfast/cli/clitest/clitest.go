@@ -29,6 +29,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/devcluster"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // FakeAgents names the variable that makes this test binary act as holdfast, with fakeAgent in
@@ -125,9 +126,9 @@ func Main(m *testing.M, program Program) {
 			os.Exit(0)
 		}
 	}
-	// Keep the developer's own settings out of the tests.
+	// Keep the developer's own settings out of the tests, except the seed of their random choices.
 	for _, e := range os.Environ() {
-		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, cliutil.EnvPrefix+"_") {
+		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, cliutil.EnvPrefix+"_") && name != seed.Variable {
 			_ = os.Unsetenv(name)
 		}
 	}
