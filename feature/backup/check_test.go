@@ -1,4 +1,4 @@
-package backupcmd
+package backup_test
 
 import (
 	"path/filepath"

@@ -1,4 +1,4 @@
-package restorecmd
+package backup_test
 
 import (
 	"errors"
