@@ -1,4 +1,4 @@
-package backupcmd
+package recovery_test
 
 import (
 	"errors"
