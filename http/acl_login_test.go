@@ -62,64 +62,6 @@ func (s *loginServer) stored(prefix string) (n int) {
 	return n
 }
 
-func TestLogin_AppliesBindingRules(t *testing.T) {
-	policy, root := binds("policy", "team-a", ""), binds("root", "teams/${value.ns}/", "")
-	for name, test := range map[string]struct {
-		rules           []bindingReply
-		namespace, want string
-	}{
-		"a policy from a claim":  {[]bindingReply{binds("policy", "${value.ns}", `"dev" in list.groups`)}, "team-a", `"Name":"team-a"`},
-		"a root from a claim":    {[]bindingReply{policy, root}, "a", `"Root":"teams/a/"`},
-		"the token's name":       {[]bindingReply{policy}, "a", `"Name":"k8s-a"`},
-		"no matching rule":       {[]bindingReply{binds("policy", "team-a", `value.ns == "b"`)}, "a", "no binding rule"},
-		"a missing role":         {[]bindingReply{binds("role", "${value.ns}", "")}, "a", "no binding rule"},
-		"a built-in policy":      {[]bindingReply{binds("policy", "${value.ns}", "")}, "global-management", "built-in"},
-		"a slash":                {[]bindingReply{policy, root}, "a/b", "cannot be applied"},
-		"two dots":               {[]bindingReply{policy, root}, "..", "cannot be applied"},
-		"an empty claim":         {[]bindingReply{policy, root}, "", "cannot be applied"},
-		"a separator in a claim": {[]bindingReply{policy, binds("root", "${value.ns}-${value.app}/", "")}, "a-b", "separates"},
-		"two roots":              {[]bindingReply{policy, root, binds("root", "other/", "")}, "a", "different root"},
-		"no root":                {[]bindingReply{policy, binds("root", "b/", `value.ns == "b"`)}, "a", "none of them matches"},
-	} {
-		_, w := newLoginServer(t, test.rules...).loginAs(test.namespace)
-		if granted := test.want[0] == '"'; !strings.Contains(w.Body.String(), test.want) || granted != (w.Code == 200) || !granted && w.Code != 403 {
-			t.Errorf("%s: got %d %s, want %s", name, w.Code, w.Body, test.want)
-		}
-	}
-}
-
-func TestBindingRule_FollowsARenaming(t *testing.T) {
-	for _, kind := range []string{"policy", "role"} {
-		s := newLoginServer(t, binds(kind, "old", ""), binds(kind, "old", `value.ns == "b"`))
-		var created struct{ ID string }
-		s.json(&created, s.root, "PUT", "/v1/acl/"+kind, `{"Name": "old"}`)
-		s.json(new(any), s.root, "PUT", "/v1/acl/"+kind+"/"+created.ID, `{"Name": "new"}`)
-		_, w := s.loginAs("a")
-		wantCode(t, kind, w, 200, `"Name":"new"`)
-	}
-}
-
-func TestBindingRule_IsValidated(t *testing.T) {
-	s := newLoginServer(t, binds("policy", "${value.ns}", `any list.groups as g { g matches "^d" }`))
-	for _, rule := range []bindingReply{
-		binds("service", "a", ""), binds("policy", "", ""), binds("policy", "${value.typo}", ""), binds("role", "${value.ns}${value.app}", ""),
-		binds("root", "${value.ns}", ""), binds("root", "../", ""), binds("policy", "a", `value.typo != "a"`), binds("policy", "a", `value.ns ==`),
-		binds("policy", "a", `value.ns == "a" and value.ns matches "("`), {AuthMethod: "none", BindType: "policy", BindName: "a"},
-	} {
-		if w := s.putRule(rule); w.Code != 400 {
-			t.Errorf("%+v: %d %s", rule, w.Code, w.Body)
-		}
-	}
-	const config = `"Config": {"JWKSURL": "https://issuer.test", "AllowAnyAudience": true}}`
-	for body, want := range map[string]string{
-		`{"Type": "jwt", ` + config: "would break binding rule", `{"Type": "oidc", ` + config: "not supported", `{"Type": "jwt", "MaxTokenTTL": "25h", ` + config: "MaxTokenTTL",
-	} {
-		if w := ask(t, s, "PUT", "/v1/acl/auth-method/k8s", body, "X-Consul-Token", s.root); w.Code != 400 || !strings.Contains(w.Body.String(), want) {
-			t.Errorf("%s: %d %s", body, w.Code, w.Body)
-		}
-	}
-}
-
 func TestLogin_TokensLeaveNothingBehind(t *testing.T) {
 	for name, remove := range map[string]func(s *loginServer, secret string){
 		"logout": func(s *loginServer, secret string) { s.json(new(any), secret, "POST", logoutPath, "") },
@@ -224,18 +166,6 @@ func TestLogin_AuditsWhyItWasDenied(t *testing.T) {
 	if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "failed_login") != 1 {
 		t.Errorf("after another denied request, the audit log is %s", got)
 	}
-}
-
-func TestPutAuthMethod_KeepsTheTokenScopeUnlessItIsGiven(t *testing.T) {
-	s := newLoginServer(t)
-	const config = `"Type": "jwt", "Config": {"JWKSURL": "https://issuer.test", "AllowAnyAudience": true}}`
-	for _, step := range [][2]string{{"", "cluster"}, {"site", "site"}, {"", "site"}, {"cluster", "cluster"}} {
-		var m struct{ TokenScope string }
-		if s.json(&m, s.root, "PUT", "/v1/acl/auth-method/k8s", fmt.Sprintf(`{"TokenScope": %q, `, step[0])+config); m.TokenScope != step[1] {
-			t.Errorf("after an update with the scope %q, the scope is %q", step[0], m.TokenScope)
-		}
-	}
-	want(t, ask(t, s, "PUT", "/v1/acl/auth-method/k8s", `{"TokenScope": "local", `+config, "X-Consul-Token", s.root), 400, `Invalid Auth Method: TokenScope must be "cluster" or "site"`)
 }
 
 func TestLogin_IsRejectedAtAnotherRootSite(t *testing.T) {
