@@ -132,21 +132,16 @@ func (r *Reader) walk(ctx context.Context, s *Span, at command.PointInTime, thro
 
 // eachBlock calls step for each block that holds revisions in the range (at.Revision, through].
 func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.PointInTime, through uint64, step func(*File, *block, command.PointInTime) (command.PointInTime, error)) (command.PointInTime, error) {
-	ahead := newReadAhead(ctx, r.store, r.trusting)
+	ahead := newReadAhead(ctx, r.store, r.trusting, through)
 	defer ahead.close()
 	for files, gone := s.Segments, ""; at.Revision < through; {
-		i := slices.IndexFunc(files, func(f File) bool {
-			return f.Kind == kindSegment && f.Timeline == s.Timeline && f.From <= at.Revision && at.Revision < f.To.Revision
-		})
+		i := slices.IndexFunc(files, func(f File) bool { return f.continues(s.Timeline, at.Revision) })
 		if i < 0 || files[i].Name == gone {
 			return at, command.ErrJournal.With("the file that contains revision %d no longer exists", at.Revision+1)
 		}
 		f := &files[i]
 		files = files[i+1:]
-		blocks, err := ahead.blocks(f)
-		if err == nil && f.To.Revision < through && len(files) > 0 && files[0].Kind == kindSegment {
-			ahead.begin(&files[0])
-		}
+		blocks, err := ahead.blocks(f, files)
 		if errors.Is(err, fs.ErrNotExist) { // a writer has merged the segment into another
 			now, err := List(ctx, r.store)
 			if err != nil {

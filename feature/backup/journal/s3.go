@@ -83,6 +83,7 @@ func locateBucket(location string) (Store, error) {
 		credentials: credentials.New(provider), profile: q.Get("profile"),
 	}
 	transport.DialContext = b.dial
+	transport.MaxIdleConnsPerHost = aheadFiles // so that a readAhead reuses its connections
 	b.client, err = minio.New(endpoint.Host, &minio.Options{
 		Creds: b.credentials, Secure: secure, Transport: transport, MaxRetries: 3,
 		Region: cmp.Or(q.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
