@@ -13,7 +13,7 @@ type (
 	purposeKey struct{}
 )
 
-// WithPurpose returns a context whose writes record p. It is meant for the commands of Holdfast.
+// WithPurpose returns a context whose writes record p, if they also have a reason. It is meant for the commands of Holdfast.
 func WithPurpose(ctx context.Context, p command.Purpose) context.Context {
 	return context.WithValue(ctx, purposeKey{}, p)
 }

@@ -281,20 +281,18 @@ type JobResults struct {
 	Omitted uint64 `json:",omitempty"`
 }
 
-func (s *JobSpec) title() string { return strings.TrimSpace(string(s.Kind) + " " + s.ID) }
-
 // WritePurpose returns the purpose that the job's writes get. With it, the history of a move's target shows
 // which keys have no other copy.
 func (s *JobSpec) WritePurpose() Purpose {
 	if s.Mode != ModeMove {
 		return ""
 	}
-	return PurposeMove.Of(s.title())
+	return PurposeMove.Of(s.ID)
 }
 
 // WriteReason returns the reason that the job's writes get.
 func (s *JobSpec) WriteReason() string {
-	reason := s.title()
+	reason := strings.TrimSpace(string(s.Kind) + " " + s.ID)
 	if s.Mode == ModeMove {
 		reason += MoveReasonSuffix
 	}

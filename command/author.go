@@ -110,12 +110,15 @@ func (a *Author) Encode() []byte {
 
 // WithWritten sets the Written field in an encoded author, which may be nil, and returns the new
 // encoding. The time is in nanoseconds since 1970. If it is zero, the author is returned unchanged.
-func WithWritten(author []byte, written int64) []byte {
+// Otherwise it loses its purpose, as it does below LevelPurposes, unless keepPurpose is set.
+func WithWritten(author []byte, written int64, keepPurpose bool) []byte {
 	if written == 0 {
 		return author
 	}
 	a := cmp.Or(DecodeAuthor(author), &Author{})
-	a.Written = time.Unix(0, written)
+	if a.Written = time.Unix(0, written); !keepPurpose {
+		a.Purpose = ""
+	}
 	return a.Encode()
 }
 

@@ -10,7 +10,7 @@ import "time"
 // with a lower level, and no node proposes a command that needs a higher one.
 const Level = 10
 
-// LevelPurposes is the lowest protocol version at which the changes of a RemoteCopy keep their Author.Purpose.
+// LevelPurposes is the lowest protocol version that supports RemoteCopy.KeepsPurpose.
 const LevelPurposes = 10
 
 // LevelLockRules is the lowest protocol version at which only the sessions that use [Lock] keep a lock whose key

@@ -66,6 +66,7 @@ var everyCommand = []Command{
 		{KV: KV{Key: "c", Value: []byte{}}, Touch: true, Revision: 3},
 	}},
 	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{KV: KV{Key: "a", Value: []byte("v")}, Revision: 1}}},
+	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{KV: KV{Key: "a", Value: []byte("v")}, Revision: 1, Written: 5}}, KeepsPurpose: true},
 	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{KV: KV{Key: "a", Value: []byte{}}, TTL: time.Hour, Touch: true}}},
 	&MirrorSet{Mirror: Mirror{ID: "m", Scope: Scope{Prefix: "a/", Except: []string{"b/"}}, Forward: true}, Release: true},
 	&Stage{ID: "a", Piece: 7, Data: []byte("piece")},

@@ -21,6 +21,9 @@ type RemoteCopy struct {
 	Mirror         string
 	Expect, Cursor []byte
 	Writes         []CopiedWrite
+	// KeepsPurpose records the author's purpose also with the writes that have a Written time. It needs
+	// LevelPurposes, and earlier versions cannot decode it.
+	KeepsPurpose bool
 }
 
 // CopiedWrite sets, deletes or touches one key.
@@ -99,6 +102,9 @@ func (c *RemoteCopy) append(b []byte) []byte {
 		b = binary.AppendUvarint(b, w.Flags)
 		b = bytesutil.AppendText(bytesutil.AppendText(b, w.Key), w.Value)
 	}
+	if c.KeepsPurpose {
+		b = append(b, 1)
+	}
 	return b
 }
 
@@ -119,6 +125,9 @@ func decodeRemoteCopy(body *reader) *RemoteCopy {
 			TTL: ttl, Delete: action == copyDelete, Touch: action == copyTouch, Revision: body.Uvarint(), Written: body.Varint(),
 			KV: KV{Flags: body.Uvarint(), Key: body.string(), Value: body.Bytes()},
 		})
+	}
+	if c.KeepsPurpose = len(body.Left) > 0; c.KeepsPurpose && body.Byte() != 1 {
+		body.Fail("the end of the writes")
 	}
 	return c
 }

@@ -160,7 +160,8 @@ func releasedPurpose(reason string) Purpose {
 		return PurposeRollout.Of(id)
 	}
 	if job, ok := strings.CutSuffix(reason, MoveReasonSuffix); ok {
-		return PurposeMove.Of(job)
+		_, id, _ := strings.Cut(job, " ")
+		return PurposeMove.Of(id)
 	}
 	return ""
 }

@@ -17,7 +17,7 @@ type PurposeKind string
 
 // The kinds of purposes.
 const (
-	PurposeMove     PurposeKind = "move"     // a job that deletes its source; the ID names the job
+	PurposeMove     PurposeKind = "move"     // a job that deletes its source; the ID is the job's, if it has one
 	PurposeRecovery PurposeKind = "recovery" // a recovered write; the ID is its lost revision
 	PurposeRollout  PurposeKind = "rollout"  // a rollout's write; the ID is the rollout's
 	PurposeRollback PurposeKind = "rollback" // a write that takes a rollout back; the ID is the rollout's

@@ -10,10 +10,10 @@ func TestAuthor_MadeFor(t *testing.T) {
 	}{
 		{nil, "", ""},
 		{&Author{Reason: "ticket 42"}, "", ""},
-		{&Author{Reason: "rollout of ticket 42", Purpose: PurposeMove.Of("send j")}, PurposeMove, "send j"},
+		{&Author{Reason: "rollout of ticket 42", Purpose: PurposeMove.Of("j")}, PurposeMove, "j"},
 		{&Author{Expired: true, Purpose: PurposeRecovery.Of("7")}, PurposeRecovery, "7"},
 		// Releases stored these.
-		{&Author{Reason: "send j (move)"}, PurposeMove, "send j"},
+		{&Author{Reason: "send j (move)"}, PurposeMove, "j"},
 		{&Author{Reason: "ticket 42, lost writes up to revision 7"}, PurposeRecovery, "7"},
 		{&Author{Reason: "rollout r: ticket 42"}, PurposeRollout, "r"},
 		{&Author{Reason: "rollback of rollout r"}, PurposeRollback, "r"},

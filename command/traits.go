@@ -145,6 +145,9 @@ func (c *RemoteCopy) traits() Traits {
 	if slices.ContainsFunc(c.Writes, func(w CopiedWrite) bool { return w.TTL != 0 }) {
 		t.Level = LevelFleets
 	}
+	if c.KeepsPurpose {
+		t.Level = LevelPurposes
+	}
 	return t
 }
 

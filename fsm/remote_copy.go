@@ -14,7 +14,7 @@ func remoteCopy(b *store.Batch, c *command.RemoteCopy) (command.Result, error) {
 	if c.Mirror != "" {
 		return copyMirrored(b, c)
 	}
-	res, to := command.Result{OK: true, Txn: &command.TxnResult{}}, newCopyWriter(b)
+	res, to := command.Result{OK: true, Txn: &command.TxnResult{}}, copyWriter{b: b, sender: b.Author(), keepsPurpose: c.KeepsPurpose}
 	for i := range c.Writes {
 		w := &c.Writes[i]
 		ok, err := mayWrite(b, w)
@@ -64,7 +64,7 @@ func copyMirrored(b *store.Batch, c *command.RemoteCopy) (command.Result, error)
 	if cursor, _, err := b.Get(name); err != nil || !bytes.Equal(cursor.Value, c.Expect) {
 		return command.Result{}, err
 	}
-	to := newCopyWriter(b)
+	to := copyWriter{b: b, sender: b.Author(), keepsPurpose: c.KeepsPurpose}
 	for i := range c.Writes {
 		if i > 0 && c.Writes[i].Revision != c.Writes[i-1].Revision {
 			b.Step()
@@ -84,31 +84,15 @@ func copyMirrored(b *store.Batch, c *command.RemoteCopy) (command.Result, error)
 type copyWriter struct {
 	b       *store.Batch
 	sender  []byte // the command's author
-	base    []byte // the author to which a time is added
 	written int64  // the Written time of the batch's current author
-}
 
-func newCopyWriter(b *store.Batch) copyWriter {
-	t := copyWriter{b: b, sender: b.Author(), base: b.Author()}
-	switch a := command.DecodeAuthor(t.sender); {
-	case a == nil || a.Purpose == "":
-	case slices.ContainsFunc(b.Members(), func(m command.Member) bool { return m.Level < command.LevelPurposes }):
-		a.Purpose = "" // such a member loses the purpose when it adds the time, and all must agree
-		t.base = a.Encode()
-	default:
-		b.UseLevel(command.LevelPurposes)
-	}
-	return t
+	keepsPurpose bool
 }
 
 func (t *copyWriter) write(w *command.CopiedWrite) error {
 	if w.Written != t.written {
 		t.written = w.Written
-		if w.Written == 0 {
-			t.b.By(t.sender)
-		} else {
-			t.b.By(command.WithWritten(t.base, w.Written))
-		}
+		t.b.By(command.WithWritten(t.sender, w.Written, t.keepsPurpose))
 	}
 	if w.Delete {
 		return erase(t.b, w.Key, deletedIndirectly)

@@ -27,7 +27,7 @@ func TestArchive_KeepsOriginalWriteTimes(t *testing.T) {
 		}
 	}
 	write(1000, nil, "replaced", "old", "also old")
-	write(2000, command.WithWritten(nil, time.Unix(500, 0).UnixNano()), "mirrored")
+	write(2000, command.WithWritten(nil, time.Unix(500, 0).UnixNano(), false), "mirrored")
 	write(3000, nil, "replaced")
 
 	got := map[string]int64{}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -49,6 +50,9 @@ func TestJournalRecover_KeepsNewerValuesThanThoseOfASetAsideFile(t *testing.T) {
 			clitest.Succeed(t, "kv", "list").WantOutput(t, "changed\nlost\nshared\n")
 			clitest.Succeed(t, "kv", "get", "changed").WantOutput(t, "newer\n")
 			clitest.Succeed(t, "kv", "get", "lost").WantOutput(t, "x\n")
+			if r := clitest.Succeed(t, "kv", "history", "lost", "--json"); !strings.Contains(r.Out, string(command.PurposeRecovery.Of(fmt.Sprint(revision-3)))) {
+				t.Errorf("the history lacks the lost revision: %s", r.Out)
+			}
 
 			if err := os.WriteFile(file, fmt.Appendf(nil, `{"revision":%d,"op":"put","key":"intact","value":"eA==","incomplete":true}`, revision), 0o600); err != nil {
 				t.Fatal(err)

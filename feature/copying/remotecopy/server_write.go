@@ -84,6 +84,15 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item, invalid []Reje
 	} else if len(t.Writes) == 0 {
 		return a, false, nil
 	}
+	if c.Author.Purpose != "" && slices.ContainsFunc(t.Writes, func(w command.CopiedWrite) bool { return w.Written != 0 }) {
+		if err := c.view(ctx, readStale, func(v command.View) error {
+			members, err := v.Members()
+			t.KeepsPurpose = command.AllSupport(members, command.LevelPurposes)
+			return err
+		}); err != nil {
+			return Applied{}, false, err
+		}
+	}
 	res, err := c.propose(ctx, t)
 	if err != nil || !res.OK {
 		return Applied{}, err == nil, err
