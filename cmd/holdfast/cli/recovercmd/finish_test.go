@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // deployWithoutBackup starts a cluster with the voter n1, which is quicker than waiting for a backup.
@@ -98,6 +99,7 @@ func (d *deployment) rebuildFrom(file string) {
 }
 
 func TestRecover_NamesAnOldVoterUntilItIsSettled(t *testing.T) {
+	long.Skip(t)
 	for _, how := range []string{"dismiss", "rejoin"} {
 		t.Run(how, func(t *testing.T) {
 			d := deployWithoutBackup(t)
@@ -134,6 +136,7 @@ func TestRecover_NamesAnOldVoterUntilItIsSettled(t *testing.T) {
 }
 
 func TestRecover_EndsThePauseOfLocksAlthoughASiteIsOff(t *testing.T) {
+	long.Skip(t)
 	d := deployWithoutBackup(t)
 	d.addRemote("edge", "s1", "shop")
 	early := d.saveSnapshot()
@@ -153,6 +156,7 @@ func TestRecover_EndsThePauseOfLocksAlthoughASiteIsOff(t *testing.T) {
 }
 
 func TestRehearsal_NamesTheSitesThatCouldNotFollow(t *testing.T) {
+	long.Skip(t)
 	d := deployWithoutBackup(t)
 	_, seed := d.addRemote("learner", "e1", "east")
 	d.addRemote("edge", "s1", "open-shop")
@@ -172,6 +176,7 @@ func TestRehearsal_NamesTheSitesThatCouldNotFollow(t *testing.T) {
 }
 
 func TestRecover_LearnerRefusesNoReadWhileItIsPromoted(t *testing.T) {
+	long.Skip(t)
 	d := deployWithoutBackup(t)
 	url, _ := d.addRemote("learner", "e1", "east")
 	conf, _, err := (&cliutil.Conn{Addresses: []string{url}, TLS: client.TLS{CAFile: d.path("ca.pem")}}).Secure()
@@ -211,6 +216,7 @@ func TestRecover_LearnerRefusesNoReadWhileItIsPromoted(t *testing.T) {
 }
 
 func TestRecover_MovesTheHomeSiteBack(t *testing.T) {
+	long.Skip(t)
 	d := deployWithoutBackup(t)
 	n1 := fmt.Sprintf("127.0.0.1:%d", d.port-2)
 	place := fmt.Sprintf("n1=%s:%d", n1, d.port-1)

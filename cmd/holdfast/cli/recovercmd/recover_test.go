@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -111,6 +112,7 @@ func (d *deployment) recover(status int, flags string) (r result) {
 }
 
 func TestRecover_PromotesALearnerThatHasOnlyAJoinToken(t *testing.T) {
+	long.Skip(t)
 	d := deploy(t, "n1")
 	if r := d.recover(0, "--dry-run"); r.Promotion != nil || r.Rebuild == nil || len(r.Missing) != 1 {
 		t.Errorf("without a learner: %+v", r)
@@ -169,6 +171,7 @@ func TestRecover_PromotesALearnerThatHasOnlyAJoinToken(t *testing.T) {
 }
 
 func TestRecover_RebuildsWithOnlyAVotersFiles(t *testing.T) {
+	long.Skip(t)
 	d := deploy(t, "n1", "n2", "n3")
 	d.stop["n1"]()
 	d.await("backup off --yes --allow weaken-backup")
@@ -211,6 +214,7 @@ func (d *deployment) unloadEnv() {
 }
 
 func TestRecover_TakesAccountOfAllSites(t *testing.T) {
+	long.Skip(t)
 	d := deploy(t, "n1")
 	var address string
 	for _, name := range []string{"west", "east"} {
@@ -249,6 +253,7 @@ func TestRecover_TakesAccountOfAllSites(t *testing.T) {
 }
 
 func TestRecover_RebuildsFromASnapshotFile(t *testing.T) {
+	long.Skip(t)
 	d := deploy(t, "n1")
 	clitest.Succeed(t, "snapshot", "save", "--stale", d.path("rescue.snap"))
 	d.stop["n1"]()

@@ -15,6 +15,7 @@ import (
 )
 
 func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "other")
 	must := func(err error) {

@@ -14,6 +14,7 @@ import (
 )
 
 func TestRestore_ProtectsTheLocksAndLifetimesOfALostTimeline(t *testing.T) {
+	long.Skip(t)
 	l, dir, file := clitest.NewNode(t), t.TempDir(), filepath.Join(t.TempDir(), "file")
 	clitest.StartNodeWithKeys(t, l, "k", "l/a", "l/member")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
