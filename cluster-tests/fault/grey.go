@@ -28,6 +28,8 @@ type Grey struct {
 	Kind ConnKind
 	// Rate limits the direction to this many bytes per second, for all connections together.
 	Rate int
+	// Loss is the percentage of packets that are dropped.
+	Loss int
 }
 
 // ConnKind is the purpose of a connection between nodes, numbered as package transport does.
@@ -114,6 +116,7 @@ func greyFailures() []greyFailure {
 		{name: "established", what: "established connections are silently dead; new ones work", draw: always(Grey{OldConnsDead: true})},
 		{name: "port", what: "connections to the peer port are blocked; those dialled the other way work", draw: always(Grey{PortBlocked: true})},
 		{name: "trickle", what: "the link carries 300 to 3,000 bytes per second", draw: func(r *rand.Rand) Grey { return Grey{Rate: 300 + r.IntN(2700)} }},
+		{name: "loss", what: "10 to 60 % of the packets are lost", draw: func(r *rand.Rand) Grey { return Grey{Loss: 10 + r.IntN(51)} }},
 	}
 	for _, k := range ConnKinds {
 		failures = append(failures, greyFailure{k.String(), k.String() + " connections are blocked", true, always(Grey{Kind: k})})
@@ -168,14 +171,16 @@ func greyCell(role greyRole, direction string, failure greyFailure) Fault {
 	return f
 }
 
-// amount describes the packet size limit or rate limit of g for a log message. It returns "" if g
-// has neither.
+// amount describes the packet size limit, rate limit or loss of g for a log message. It returns "" if g
+// has none.
 func (g Grey) amount() string {
 	switch {
 	case g.MaxPacket > 0:
 		return fmt.Sprintf(" (%d bytes)", g.MaxPacket)
 	case g.Rate > 0:
 		return fmt.Sprintf(" (%d bytes/s)", g.Rate)
+	case g.Loss > 0:
+		return fmt.Sprintf(" (%d %%)", g.Loss)
 	}
 	return ""
 }

@@ -84,6 +84,8 @@ func (g *GreyHosts) SetGrey(_ context.Context, pairs []fault.Pair, grey fault.Gr
 			// The burst allowance lets one full-size packet through. Larger, unsegmented packets
 			// are dropped, and TCP resends their data in smaller segments.
 			add(p.To, p.From, "limit rate over %d bytes/second burst 1500 bytes drop", grey.Rate)
+		case grey.Loss > 0:
+			add(p.To, p.From, "numgen random mod 100 < %d drop", grey.Loss)
 		}
 	}
 	// All hosts change at once, so that the fault has a single start time to measure from.

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -24,9 +25,23 @@ func TestProgress_UnderEachFault(t *testing.T) {
 				t.Errorf("progress was not checked: %s", out)
 			}
 			if len(out.failures) > 0 {
-				t.Errorf("%s\nhistory and logs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run 'TestProgress/^%s$' -workloads %q", out, out.dir, base, f.Name, *loads)
+				t.Errorf("%s\nhistory and logs: %s%s", out, out.dir, again(t.Name(), base))
 			}
 		})
+	}
+}
+
+// TestSimGreyFaults is like TestProgress_UnderEachFault, but each seed chooses one fault.
+func TestSimGreyFaults(t *testing.T) {
+	all, _ := fault.Named(*faults)
+	all = slices.DeleteFunc(all, func(f fault.Fault) bool { return !f.Checkable() })
+	if len(all) == 0 {
+		t.Skip("-faults names no fault that the progress checker covers")
+	}
+	for seed := range seed.Series(uint64(*seeds+59) / 60) {
+		if out := simulate(t, progressScenario(seed, all[rand.New(rand.NewPCG(seed, 1)).IntN(len(all))])); len(out.failures) > 0 {
+			t.Errorf("%s\nhistory and logs: %s%s", out, out.dir, again("TestSimGreyFaults", seed))
+		}
 	}
 }
 

@@ -38,7 +38,7 @@ func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log("logs:", dir)
-		} else {
+		} else if !replaying {
 			_ = os.RemoveAll(dir)
 		}
 	})

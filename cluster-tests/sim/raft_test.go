@@ -25,7 +25,7 @@ func TestSimRaftFaults(t *testing.T) {
 			t.Run(fmt.Sprint(f.Name, "/", seed), func(t *testing.T) {
 				t.Parallel()
 				if out := simulate(t, raftScenario(seed, f)); len(out.failures) > 0 {
-					t.Errorf("%s\nhistory and logs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run TestSimRaftFaults/%s -seeds 1", out, out.dir, seed, f.Name)
+					t.Errorf("%s\nhistory and logs: %s%s", out, out.dir, again("TestSimRaftFaults", seed))
 				}
 			})
 		}

@@ -28,7 +28,7 @@ func TestSimRecoveries(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			if out := simulate(t, recoveryScenario(t, seed)); len(out.failures) > 0 {
-				t.Errorf("%s\nhistory and logs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run TestSimRecoveries -seeds 1", out, out.dir, seed)
+				t.Errorf("%s\nhistory and logs: %s%s", out, out.dir, again("TestSimRecoveries", seed))
 			}
 		})
 	}

@@ -38,6 +38,10 @@ const (
 	stuckAfter = 5 * time.Minute
 )
 
+// replaying is set in the processes of cluster-tests/replay, which provides the directory for files, and
+// compares and removes them.
+var replaying = os.Getenv("HOLDFAST_REPLAY") != ""
+
 // outcome is the result of simulating one seed.
 type outcome struct {
 	seed     uint64
@@ -217,7 +221,9 @@ func simulate(t *testing.T, s *scenario) *outcome {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.plan.dir = dir
+	if s.plan.dir = dir; replaying {
+		s.plan.level = hclog.Debug // always, because a change of the level would change the run
+	}
 	if s.ownDisks {
 		var names []string
 		for _, m := range s.plan.members() {
@@ -235,12 +241,10 @@ func simulate(t *testing.T, s *scenario) *outcome {
 			o.failures = append(o.failures, err.Error())
 		}
 	})
-	if len(o.failures) == 0 {
+	if len(o.failures) == 0 && !replaying {
 		o.discard()
-		return o
-	}
-	if o.history != nil {
-		o.write(o.history)
+	} else {
+		o.write()
 	}
 	return o
 }
@@ -265,7 +269,7 @@ func (o *outcome) discard() { _ = os.RemoveAll(o.dir) }
 // tempRoot returns a memory-backed directory for test data if there is one, and otherwise "" for
 // the default temporary directory.
 func tempRoot() string {
-	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() {
+	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() && !replaying {
 		return "/dev/shm"
 	}
 	return ""
@@ -390,12 +394,19 @@ func (c *Cluster) tolerance() (t progress.Tolerance) {
 	return t
 }
 
-// write saves the history and timeline of a failed run in its directory.
-func (o *outcome) write(h *history.History) {
-	for name, write := range map[string]func(*os.File) error{
-		"history.json":  func(f *os.File) error { return h.Write(f) },
-		"timeline.html": func(f *os.File) error { return h.WriteTimeline(f, fmt.Sprintf("seed %d", o.seed), nil) },
-	} {
+// write saves the history of a run in its directory. For a failed run, it adds the failures and a timeline.
+func (o *outcome) write() {
+	files, h := map[string]func(*os.File) error{}, o.history
+	if h != nil {
+		files["history.json"] = func(f *os.File) error { return h.Write(f) }
+	}
+	if len(o.failures) > 0 {
+		files["failures.txt"] = func(f *os.File) error { _, err := f.WriteString(o.String()); return err }
+		if h != nil {
+			files["timeline.html"] = func(f *os.File) error { return h.WriteTimeline(f, fmt.Sprintf("seed %d", o.seed), nil) }
+		}
+	}
+	for name, write := range files {
 		f, err := os.Create(filepath.Join(o.dir, name))
 		if err == nil {
 			err = errors.Join(write(f), f.Close())

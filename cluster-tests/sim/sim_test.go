@@ -87,7 +87,7 @@ func runSeeds(t *testing.T, seeds int, o options) {
 					}
 				}
 				if len(out.failures) > 0 {
-					t.Errorf("%s\nhistory and logs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run ^%s$ -seeds 1 -length %v -edges %d -faults %s -workloads %q", out, out.dir, seed, name, *length, *edgesEvery, *faults, *loads)
+					t.Errorf("%s\nhistory and logs: %s%s", out, out.dir, again(name, seed))
 				}
 			})
 		}
@@ -102,6 +102,17 @@ func runSeeds(t *testing.T, seeds int, o options) {
 	}
 	t.Logf("%d seeds, %v of virtual time in %v: %.0f virtual seconds a second; %d faults, %d requests",
 		seeds, time.Duration(virtual.Load()).Round(time.Second), took.Round(time.Millisecond), float64(virtual.Load())/float64(took), all, requests.Load())
+}
+
+// again returns the commands that repeat a failed test, as further lines of its message. An ordinary run has a
+// schedule that no seed determines, so the replay tries several.
+func again(test string, seed uint64) string {
+	if replaying {
+		return "" // cluster-tests/replay prints the exact command
+	}
+	flags := fmt.Sprintf("-length %v -edges %d -faults %s -workloads=%s", *length, *edgesEvery, *faults, *loads)
+	return fmt.Sprintf("\nagain: HOLDFAST_SEED=%[1]d go test ./cluster-tests/sim -run '^%[2]s$' -seeds 1 %[3]s"+
+		"\nfind a schedule that replays it: make replay HOLDFAST_SEED=%[1]d RUN=%[2]s ORDERS=20 SIM_FLAGS='%[3]s'", seed, test, flags)
 }
 
 // In this seed, all nodes restart just before the final check, and a journal never reports again.

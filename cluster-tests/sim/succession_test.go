@@ -34,7 +34,7 @@ func TestSimSuccession(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			if out := simulate(t, successionScenario(t, seed)); len(out.failures) > 0 {
-				t.Errorf("%s\nlogs: %s\nagain: HOLDFAST_SEED=%d go test ./cluster-tests/sim -run TestSimSuccession -seeds 1", out, out.dir, seed)
+				t.Errorf("%s\nlogs: %s%s", out, out.dir, again("TestSimSuccession", seed))
 			}
 		})
 	}

@@ -168,7 +168,7 @@ func (c *Cluster) Encrypted() bool { return c.encrypted }
 
 // SetGrey implements fault.GreyLinks.
 func (c *Cluster) SetGrey(_ context.Context, pairs []fault.Pair, g fault.Grey) error {
-	grey := simnet.Grey{MaxPacket: g.MaxPacket, NewConnsBlocked: g.NewConnsBlocked, OldConnsDead: g.OldConnsDead, PortBlocked: g.PortBlocked, Rate: g.Rate}
+	grey := simnet.Grey{MaxPacket: g.MaxPacket, NewConnsBlocked: g.NewConnsBlocked, OldConnsDead: g.OldConnsDead, PortBlocked: g.PortBlocked, Rate: g.Rate, Loss: float64(g.Loss) / 100}
 	if g.Kind != 0 {
 		grey.Preface = g.Kind.Preface()
 	}

@@ -22,9 +22,9 @@ type watchdog struct {
 // with the stacks of all goroutines. The returned function stops it.
 func (w *watchdog) watch() (stop func()) {
 	w.beats = make(chan string)
-	done := make(chan struct{})
+	// The first timer of a process initializes shared state. In a replay, that must not race with the bubble.
+	done, late := make(chan struct{}), time.NewTimer(stuckAfter)
 	go func() {
-		late := time.NewTimer(stuckAfter)
 		last := "the beginning"
 		for {
 			select {

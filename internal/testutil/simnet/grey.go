@@ -37,6 +37,8 @@ type Grey struct {
 	// Rate, if positive, limits the direction to this many bytes per second, packet headers
 	// included. The connections take turns, one packet each.
 	Rate int
+	// Loss is the probability that a segment is lost and retransmitted.
+	Loss float64
 }
 
 func (g Grey) admitsNew() bool { return !g.NewConnsBlocked && !g.PortBlocked }

@@ -305,7 +305,7 @@ func (n *Network) delay(from, to *Host, bytes int) time.Duration {
 	if from == to {
 		return 0
 	}
-	l := n.lines(from, to)
+	l := n.lines(from, to).And(Link{Loss: n.greyOf(from, to).Loss})
 	if from.Site != to.Site {
 		l = l.And(n.bad[from.Site]).And(n.bad[to.Site])
 	}

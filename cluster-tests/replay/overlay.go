@@ -1,0 +1,121 @@
+package main
+
+import (
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+)
+
+//go:embed runtime.go.txt
+var runtimeSource string
+
+// edit replaces text in Go's source. In new, @ stands for old. old must occur exactly once, unless
+// file is a pattern.
+type edit struct{ file, old, new string }
+
+const hashDeclaration = "\n//go:linkname replayHash\nfunc replayHash(t *abi.MapType, key unsafe.Pointer, seed uintptr) uintptr\n"
+
+var edits = []edit{
+	// The seed chooses among the runnable goroutines.
+	{"runtime/synctest.go", "\tgp.bubble = bubble\n\tdefer func() {\n", "\treplayBegin(gp, bubble)\n@\t\treplayEnd(bubble)\n"},
+	{"runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {\n", "@\tif replayHolds(gp) {\n\t\treturn\n\t}\n"},
+	{"runtime/proc.go", "\t// Try to schedule the trace reader.\n", "\treplayChoose(pp)\n@"},
+	{"runtime/proc.go", "\tif bubble != nil {\n\t\tbubble.decActive()\n\t}\n\n\tschedule()\n", "\treplayPark(gp)\n@"},
+	{"runtime/proc.go", "func gosched_m(gp *g) {\n", "@\tif replayYield(gp) {\n\t\tgoyield_m(gp)\n\t}\n"},
+	{"runtime/proc.go", "func goexit0(gp *g) {\n", "@\treplayYield(gp)\n"},
+	{"runtime/coro.go", "\tsetGNoWB(&mp.curg, gnext)\n", "\tif bubble != nil {\n\t\treplay.turn.set(gnext)\n\t}\n@"},
+	{"runtime/sema.go", "func internal_sync_nanotime() int64 {\n", "@\tif b := getg().bubble; b != nil {\n\t\treturn b.now\n\t}\n"},
+
+	// The seed supplies all random numbers.
+	{"runtime/rand.go", "\tglobalRand.state.Init(*seed)\n", "\t*seed = [32]byte{1}\n@"},
+	{"runtime/rand.go", "\tmp.cheaprand = rand()\n", "\tmp.cheaprand = bootstrapRand()\n"},
+	{"runtime/rand.go", "func rand() uint64 {\n", "@\treturn replayCurrent().next()\n"},
+	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"},
+	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(replay.inside.next())"},
+	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {\n", "@\tfor i := range b {\n\t\tb[i] = byte(replayRand())\n\t}\n\treturn\n"},
+	{"crypto/internal/sysrand/rand.go", "var firstUse atomic.Bool\n", "@\n//go:linkname replayRand runtime.rand\nfunc replayRand() uint64\n"},
+
+	// The order of a map does not depend on addresses.
+	{"internal/runtime/maps/*.go", "typ.Hasher(", "replayHash(typ, "},
+	{"internal/runtime/maps/runtime.go", "func rand() uint64\n", "@" + hashDeclaration},
+	{"internal/sync/hashtriemap.go", "ht.keyHash = mapType.Hasher", "ht.keyHash = func(key unsafe.Pointer, seed uintptr) uintptr { return replayHash(mapType, key, seed) }"},
+	{"internal/sync/hashtriemap.go", "func runtime_rand() uint64\n", "@" + hashDeclaration},
+
+	// Nor does the order in which a select starts the timers of its channels.
+	{"runtime/chan.go", "\tlock mutex\n", "@\tnumber uintptr\n"},
+	{"runtime/chan.go", "\tlockInit(&c.lock, lockRankHchan)\n", "@\treplay.channels++\n\tc.number = replay.channels\n"},
+	{"runtime/select.go", "\treturn uintptr(unsafe.Pointer(c))\n", "\treturn c.number\n"},
+
+	// Garbage collection empties no cache.
+	{"runtime/mgc.go", "if poolcleanup != nil {", "if false {"},
+	{"runtime/mheap.go", "func internal_weak_runtime_registerWeakPointer(p unsafe.Pointer) unsafe.Pointer {\n", "@\treplayID(p)\n"},
+
+	// Files have no times, and only the simulated disks (FUSE) have a real amount of free space.
+	{"os/stat_linux.go", "time.Unix(fs.sys.Mtim.Unix())", "time.Unix(0, 0)"},
+	{"syscall/syscall_linux.go", "\tr1, r2, err = RawSyscall6(trap, a1, a2, a3, 0, 0, 0)\n", `@	if trap == SYS_STATFS && err == 0 {
+		if s := (*Statfs_t)(unsafe.Pointer(a2)); s.Type != 0x65735546 {
+			s.Blocks, s.Bfree, s.Bavail = 1<<24, 1<<24, 1<<24
+		}
+	}
+`},
+}
+
+// errMisfit means that the edits need an update for this version of Go.
+var errMisfit = errors.New("the source of this Go version does not fit the edits in cluster-tests/replay/overlay.go; " +
+	"update them, or use make sim, which needs none")
+
+// applyEdits returns the changed files of the source tree src, by their paths.
+func applyEdits(src string, edits []edit) (map[string]string, error) {
+	changed := map[string]string{filepath.Join(src, "runtime", "replay.go"): runtimeSource}
+	for _, e := range edits {
+		paths, _ := filepath.Glob(filepath.Join(src, e.file))
+		found := 0
+		for _, path := range paths {
+			text, ok := changed[path]
+			if !ok {
+				b, err := os.ReadFile(path)
+				if err != nil {
+					return nil, err
+				}
+				text = string(b)
+			}
+			if n := strings.Count(text, e.old); n > 0 {
+				found += n
+				changed[path] = strings.ReplaceAll(text, e.old, strings.ReplaceAll(e.new, "@", e.old))
+			}
+		}
+		if found == 0 || found > 1 && !strings.Contains(e.file, "*") {
+			return nil, fmt.Errorf("%s has %q %d times: %w", e.file, e.old, found, errMisfit)
+		}
+	}
+	return changed, nil
+}
+
+// overlay is the file that go build -overlay reads.
+type overlay struct{ Replace map[string]string }
+
+// writeOverlay writes the edited files of the Go installation goroot to dir, and returns the path of an overlay
+// with them and with those of base.
+func writeOverlay(goroot, dir string, base overlay) (string, error) {
+	changed, err := applyEdits(filepath.Join(goroot, "src"), edits)
+	o := overlay{map[string]string{}}
+	maps.Copy(o.Replace, base.Replace)
+	put := func(name string, data []byte) string {
+		path := filepath.Join(dir, name)
+		err = errors.Join(err, atomicfile.Write(path, fmt.Sprint(path, ".", os.Getpid()), data, 0o644))
+		return path
+	}
+	for path, text := range changed {
+		// The suffix hides the copies from gofmt.
+		o.Replace[path] = put(strings.ReplaceAll(strings.TrimPrefix(path, goroot), "/", "_")+".txt", []byte(text))
+	}
+	b, _ := json.Marshal(o)
+	return put(fmt.Sprintf("overlay-%d.json", len(base.Replace)), b), err
+}
