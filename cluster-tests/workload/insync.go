@@ -26,6 +26,7 @@ type Status struct {
 	HistoryFrom uint64
 	// Diverged is the first revision at which the node knows its data to be wrong, or 0.
 	Diverged uint64
+	Disk     command.DiskState
 	// Edge is set only on an edge.
 	Edge command.EdgeState
 
@@ -99,17 +100,20 @@ func AwaitInSync(ctx context.Context, nodes []*Node) (Status, error) {
 	}
 }
 
-// AwaitLeaderContact waits until each node has served a consistent read. If all voters were rolled
-// back, a learner rightly holds the abandoned history until then, so its lineage cannot be compared yet.
+// AwaitLeaderContact waits until each node has served a consistent read, and is not replacing its copy of the
+// data. If all voters were rolled back, a learner rightly holds the abandoned history until then, so its lineage
+// cannot be compared yet.
 func AwaitLeaderContact(ctx context.Context, nodes []*Node) error {
 	for _, n := range nodes {
 		for {
 			a, err := n.DoContext(ctx, http.MethodGet, "/v1/kv/?count&consistent", nil)
 			if err == nil && (a.Status == http.StatusOK || a.Status == http.StatusNotFound) {
-				break
+				if s, err := n.Status(ctx); err == nil && s.Disk != command.DiskFailed { // such a learner forwards reads
+					break
+				}
 			}
 			if !retry.Sleep(ctx, 20*time.Millisecond) {
-				return fmt.Errorf("%s serves no consistent read: status %d, %.200s, error %v", n, a.Status, a.Body, err)
+				return fmt.Errorf("%s serves no consistent read from a working replica: status %d, %.200s, error %v", n, a.Status, a.Body, err)
 			}
 		}
 	}
