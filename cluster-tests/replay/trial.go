@@ -127,10 +127,11 @@ func (t trial) run(ctx context.Context, program string) (r result) {
 	return r
 }
 
-// digestFiles adds the digest of each file under dir, except the lock files, which hold a process ID.
+// digestFiles adds the digest of each file under dir, except lock files and stack traces, which hold
+// process IDs and addresses.
 func digestFiles(dir string, digests map[string]string) error {
 	return fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() || d.Name() == datadir.LockFile {
+		if err != nil || !d.Type().IsRegular() || d.Name() == datadir.LockFile || d.Name() == "stacks" {
 			return err
 		}
 		f, err := os.Open(filepath.Join(dir, name))
