@@ -3,6 +3,8 @@
 // These directories run clusters of real processes, through the package harness:
 //
 //	api         the HTTP API, Consul's client, the Go client, the CLI, bad input
+//	ceph        backups and recoveries with Ceph's S3 server
+//	consulapi   the tests of Consul's own Go client
 //	deploy      Docker Compose, Kubernetes, systemd, arm64, resource limits
 //	disks       disks that fail, hang, fill up, lose power or corrupt data
 //	failover    lost leaders, transfers, partitions, pauses and wrong clocks, under load
@@ -19,9 +21,11 @@
 // These test in other ways:
 //
 //	compat      the public interfaces, compared with those of the releases
+//	core        the core without any feature, in one process
 //	imports     the rules for which package may import which
 //	models      Spin models of Holdfast's own protocols
 //	page        the web UI, in Chromium
+//	replay      the simulation, with a runtime in which a seed determines everything
 //	sim         whole clusters in virtual time
 //
 // Real and simulated clusters share the packages fault, history, plant, progress and workload.

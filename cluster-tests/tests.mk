@@ -1,6 +1,6 @@
 # Targets that run tests. The Makefile includes this file, and .ci/run arranges the targets in stages.
 
-.PHONY: test soak compat-test sim-test sim model-check cluster-test compose-test page-test page-test-all pictures jepsen race race-units race-sim race-clusters race-quick fuzz
+.PHONY: test soak compat-test sim-test sim replay replay-test model-check cluster-test compose-test page-test page-test-all pictures jepsen race race-units race-sim race-clusters race-quick fuzz
 
 # Tests sync thousands of small files, which is slow on a busy disk. So they use /dev/shm if it has 4 GB free,
 # unless TMPDIR is set.
@@ -10,7 +10,10 @@ test sim-test sim cluster-test page-test page-test-all pictures race race-units 
 
 # .ci/run replaces GO_TEST. vet is off because lint runs it.
 GO_TEST ?= go test
-TEST     = $(GO_TEST) -vet=off -count 1 -timeout $(if $(HOLDFAST_SOAK),4h,40m)
+TEST     = $(GO_TEST) -vet=off -count 1 -timeout $(if $(HOLDFAST_SOAK),1h,40m)
+# The soak sets HOLDFAST_PART, and runs only the tests of that part.
+IN_PART  = $(if $(HOLDFAST_PART),$$($(CURDIR)/.ci/part $(HOLDFAST_PART)),.*)
+PART     = $(if $(HOLDFAST_PART),-run "^($(IN_PART))\$$")
 
 # Many tests mostly wait, so more of them run at once than there are CPUs.
 CPUS    := $(shell getconf _NPROCESSORS_ONLN)
@@ -20,31 +23,44 @@ WAITERS := $(shell echo $$((2 * $(CPUS))))
 # that have their own targets. The slowest are listed first, so that they start first.
 LIST_TESTS = go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}'
 CLUSTERS   = $$($(LIST_TESTS) ./cluster-tests/... | awk '/cluster-tests\/harness[] ]/ && $$1 !~ /compat$$/ { print $$1 }')
-UNIT       = $$($(LIST_TESTS) ./feature/edges/edge ./feature/recovery ./feature/security ./store ./node ./cmd/holdfast/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
+UNIT       = $$($(LIST_TESTS) ./feature/edges/edge ./feature/recovery ./feature/backup ./feature/security ./feature/copying ./store ./node ./cmd/holdfast/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
 
 test: ## run the quick tests, in at most 8 minutes on two cores; LONG=1 runs all unit tests
-	$(LESS_GC) $(TEST) $(if $(LONG),,-short) -p $(WAITERS) $(UNIT)
+	$(LESS_GC) $(TEST) $(if $(LONG),,-short) -p $(WAITERS) $(PART) $(UNIT)
 	$(if $(LONG),,$(LESS_GC) $(TEST) -short -run '^TestSim$$' ./cluster-tests/sim)
 
-soak: ## run everything that is too long for CI, with a new seed; STAGES selects some stages
-	.ci/run --soak $(STAGES)
+soak: ## run a seventh of what is too long for CI, with a new seed; HOURS=n lengthens it, and STAGES selects some stages
+	HOURS=$(HOURS) .ci/run --soak $(STAGES)
 
 compat-test: ## compare the Go packages, routes, flags, error codes and metrics with the releases
 	$(LESS_GC) $(TEST) ./cluster-tests/compat
 
 sim-test: ## run simulated clusters under faults, and search them for planted bugs
-	$(LESS_GC) $(TEST) ./cluster-tests/sim
-	$(LESS_GC) $(TEST) -overlay "$$(go run ./cluster-tests/plant)" -tags $(GO_TAGS),planted -run TestPlanted ./cluster-tests/sim
+	$(LESS_GC) $(TEST) $(PART) ./cluster-tests/sim
+	$(if $(HOLDFAST_PART),,$(LESS_GC) $(TEST) -overlay "$$(go run ./cluster-tests/plant)" -tags $(GO_TAGS),planted -run TestPlanted ./cluster-tests/sim)
 
 SEEDS ?= 1000
 sim: ## run SEEDS longer simulations, starting at HOLDFAST_SEED or else at a new seed
 	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(LESS_GC) $(TEST) -timeout 24h -run '^TestSim' ./cluster-tests/sim -seeds $(SEEDS) -length 60s
 
+REPLAY = $(LESS_GC) go run ./cluster-tests/replay
+replay: SEEDS = 1
+replay: ## run simulations that replay exactly; a failure prints the variables that repeat it
+	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(REPLAY) -seeds $(SEEDS) -for $(or $(FOR),0) -run '$(RUN)' \
+		-order $(or $(ORDER),0) -orders $(or $(ORDERS),1) -planted '$(PLANTED)' -- $(SIM_FLAGS)
+
+replay-test: SEEDS = 20
+replay-test: ## check that SEEDS simulations are identical twice, and that a planted bug fails identically ten times
+	$(REPLAY) -seeds $(SEEDS) -times 2
+	HOLDFAST_SEED=1 $(REPLAY) -times 10 -must-fail -planted clock-in-apply -run TestSim -- -faults cut-site -workloads set
+
 model-check: ## verify the models of site promotion, freshness proofs and the lock queue (needs spin and gcc)
 	$(TEST) ./cluster-tests/models -spin
 
 cluster-test: bin/peers/etcd ## run clusters of real processes under faults, with the alerts and a real etcd
-	$(TEST) -p 3 -parallel $(CPUS) $(CLUSTERS)
+	$(TEST) -p 3 -parallel $(CPUS) $(PART) $(CLUSTERS)
+
+include cluster-tests/ceph/ceph.mk cluster-tests/consulapi/consulapi.mk
 
 compose-test: image-context ## test the Compose files, including a site that is cut off and edges behind a firewall
 	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image
@@ -76,13 +92,13 @@ race: race-units race-sim race-clusters ## run all tests with the race detector,
 
 # The scenarios that HOLDFAST_SOAK adds would take hours under the detector, so only the other stages run them.
 race-units:
-	HOLDFAST_SOAK= $(RACE) -timeout 4h $(UNIT)
+	HOLDFAST_SOAK= $(RACE) -timeout 4h $(PART) $(UNIT)
 
 race-sim:
-	$(RACE) -timeout 4h ./cluster-tests/sim -seeds 20
+	$(RACE) -timeout 4h $(PART) ./cluster-tests/sim -seeds 20
 
 race-clusters: bin/peers/etcd
-	CGO_ENABLED=1 HOLDFAST_SOAK= $(TEST) -race -short -timeout 4h -p 1 $(CLUSTERS)
+	CGO_ENABLED=1 HOLDFAST_SOAK= $(TEST) -race -short -timeout 4h -p 1 $(PART) $(CLUSTERS)
 
 # A package is concurrent if its code starts a goroutine or imports a package for synchronization.
 CONCURRENT = $$(git grep -lE '^\s*go [a-zA-Z]|"(golang.org/x/)?sync(/[a-z]+)?"' -- '*.go' ':!*_test.go' ':!cluster-tests' ':!deploy' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
@@ -93,7 +109,7 @@ race-quick: ## run the quick tests of all concurrent packages with the race dete
 # By default, Go spends up to a minute on minimizing each new input, which leaves no time to try others.
 FUZZ_TIME ?= 1m
 fuzz: ## run each fuzz test for FUZZ_TIME
-	git grep -oE '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | { failed=0; while read -r file name; do \
+	git grep -oE '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | grep -E " ($(IN_PART))\$$" | { failed=0; while read -r file name; do \
 		go test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZ_TIME) -fuzzminimizetime 10x "./$${file%/*}" || failed=1; \
 	done; exit $$failed; }
 

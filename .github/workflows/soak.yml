@@ -12,25 +12,8 @@ permissions:
   contents: read
 
 jobs:
-  list:
-    runs-on: ubuntu-24.04
-    outputs:
-      stages: ${{ steps.list.outputs.stages }}
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          persist-credentials: false
-      - id: list
-        run: echo "stages=$(.ci/run --soak --list | jq -cnR '[inputs | split(" ")[0]]')" >>"$GITHUB_OUTPUT"
-
-  # Each stage is a job, because a job may take only six hours.
   soak:
-    needs: list
     runs-on: ubuntu-24.04
-    strategy:
-      fail-fast: false
-      matrix:
-        stage: ${{ fromJSON(needs.list.outputs.stages) }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -41,24 +24,23 @@ jobs:
           go-version: "1.26"
           check-latest: true
       - name: Install Consul, Terraform and Vault
-        if: matrix.stage == 'cluster' || matrix.stage == 'examples'
         run: |
           sudo curl -fsSL -o /usr/share/keyrings/hashicorp.asc https://apt.releases.hashicorp.com/gpg
           echo "deb [signed-by=/usr/share/keyrings/hashicorp.asc] https://apt.releases.hashicorp.com noble main" |
             sudo tee /etc/apt/sources.list.d/hashicorp.list
           sudo .ci/install consul terraform vault
       - name: Run make soak
-        timeout-minutes: 340
+        timeout-minutes: 180
         run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          sudo env "PATH=$PATH" "HOLDFAST_SEED=$SEED" EXAMPLES="terraform vault" make soak STAGES=${{ matrix.stage }}
+          sudo env "PATH=$PATH" "HOLDFAST_SEED=$SEED" EXAMPLES="terraform vault" make soak
         env:
-          SEED: ${{ inputs.seed || github.run_id }}
+          SEED: ${{ inputs.seed }}
       - name: Collect the logs and histories
         if: failure()
         run: sudo tar czf evidence.tar.gz --ignore-failed-read --exclude '*.db' --exclude '*.wal' bin/ci bin/jepsen.* $(git ls-files --others --exclude-standard) {/dev/shm,/tmp}/{hf,holdfast}-*
       - uses: actions/upload-artifact@v6
         if: failure()
         with:
-          name: soak-${{ matrix.stage }}
+          name: soak
           path: evidence.tar.gz

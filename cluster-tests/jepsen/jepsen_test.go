@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/progress"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -42,6 +43,9 @@ func TestJepsen(t *testing.T) {
 	faults, err := fault.Named(*faultsFlag)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if *faultsFlag == "" {
+		faults = slices.DeleteFunc(faults, func(f fault.Fault) bool { return !long.InPart(f.Name) })
 	}
 	loads := workloads(t)
 	seed := seed.Value()

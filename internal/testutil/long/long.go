@@ -1,8 +1,10 @@
 // Package long sorts tests by their cost: make test runs the quick ones, CI adds the long ones, and
-// make soak runs all of them.
+// a week of make soak runs all of them.
 package long
 
 import (
+	"fmt"
+	"hash/crc32"
 	"os"
 	"testing"
 )
@@ -21,6 +23,13 @@ func Skip(t testing.TB) {
 
 // Soaking reports whether HOLDFAST_SOAK is set, which asks for the cases that are too long for CI.
 func Soaking() bool { return os.Getenv("HOLDFAST_SOAK") != "" }
+
+// InPart reports whether the named case of a long matrix belongs to the part that this soak runs. Each case is
+// in one of seven parts. Outside the soak, all cases run.
+func InPart(name string) bool {
+	part := os.Getenv("HOLDFAST_PART")
+	return part == "" || part == fmt.Sprint(crc32.ChecksumIEEE([]byte(name))%7)
+}
 
 // SoakOnly skips the test unless HOLDFAST_SOAK is set.
 func SoakOnly(t testing.TB) {
