@@ -39,19 +39,16 @@ sim-test: ## run simulated clusters under faults, and search them for planted bu
 	$(LESS_GC) $(TEST) $(PART) ./cluster-tests/sim
 	$(if $(HOLDFAST_PART),,$(LESS_GC) $(TEST) -overlay "$$(go run ./cluster-tests/plant)" -tags $(GO_TAGS),planted -run TestPlanted ./cluster-tests/sim)
 
-SEEDS ?= 1000
-sim: ## run SEEDS longer simulations, starting at HOLDFAST_SEED or else at a new seed
-	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(LESS_GC) $(TEST) -timeout 24h -run '^TestSim' ./cluster-tests/sim -seeds $(SEEDS) -length 60s
+sim: ## run SEEDS (1,000) longer simulations, starting at HOLDFAST_SEED or else at a new seed
+	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(LESS_GC) $(TEST) -timeout 24h -run '^TestSim' ./cluster-tests/sim -seeds $(or $(SEEDS),1000) -length 60s
 
 REPLAY = $(LESS_GC) go run ./cluster-tests/replay
-replay: SEEDS = 1
 replay: ## run simulations that replay exactly; a failure prints the variables that repeat it
-	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(REPLAY) -seeds $(SEEDS) -for $(or $(FOR),0) -run '$(RUN)' \
+	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(REPLAY) -seeds $(or $(SEEDS),1) -for $(or $(FOR),0) -run '$(RUN)' \
 		-order $(or $(ORDER),0) -orders $(or $(ORDERS),1) -planted '$(PLANTED)' -- $(SIM_FLAGS)
 
-replay-test: SEEDS = 20
 replay-test: ## check that SEEDS simulations are identical twice, and that a planted bug fails identically ten times
-	$(REPLAY) -seeds $(SEEDS) -times 2
+	$(REPLAY) -seeds $(or $(SEEDS),20) -times 2
 	HOLDFAST_SEED=1 $(REPLAY) -times 10 -must-fail -planted clock-in-apply -run TestSim -- -faults cut-site -workloads set
 
 model-check: ## verify the models of site promotion, freshness proofs and the lock queue (needs spin and gcc)
@@ -88,17 +85,19 @@ jepsen: image-context ## run every workload under every fault on real processes 
 # a small heap, so only the compiler gets LESS_GC.
 RACE = CGO_ENABLED=1 $(LESS_GC) $(TEST) -exec 'env GOGC=100 GORACE=atexit_sleep_ms=0' -race -cpu 1 -parallel 2
 
+PART_OR_LONG = $(or $(PART),-timeout 4h)
+
 race: race-units race-sim race-clusters ## run all tests with the race detector, including the clusters' processes
 
 # The scenarios that HOLDFAST_SOAK adds would take hours under the detector, so only the other stages run them.
 race-units:
-	HOLDFAST_SOAK= $(RACE) -timeout 4h $(PART) $(UNIT)
+	HOLDFAST_SOAK= $(RACE) $(PART_OR_LONG) $(UNIT)
 
 race-sim:
-	$(RACE) -timeout 4h $(PART) ./cluster-tests/sim -seeds 20
+	$(RACE) $(PART_OR_LONG) ./cluster-tests/sim -seeds 20
 
 race-clusters: bin/peers/etcd
-	CGO_ENABLED=1 HOLDFAST_SOAK= $(TEST) -race -short -timeout 4h -p 1 $(PART) $(CLUSTERS)
+	CGO_ENABLED=1 HOLDFAST_SOAK= $(TEST) -race -short -p 1 $(PART_OR_LONG) $(CLUSTERS)
 
 # A package is concurrent if its code starts a goroutine or imports a package for synchronization.
 CONCURRENT = $$(git grep -lE '^\s*go [a-zA-Z]|"(golang.org/x/)?sync(/[a-z]+)?"' -- '*.go' ':!*_test.go' ':!cluster-tests' ':!deploy' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)

@@ -44,7 +44,7 @@ func TestJepsen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if *faultsFlag == "" {
+	if *faultsFlag == "" && *jepsenRounds == 0 {
 		faults = slices.DeleteFunc(faults, func(f fault.Fault) bool { return !long.InPart(f.Name) })
 	}
 	loads := workloads(t)

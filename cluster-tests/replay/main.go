@@ -29,7 +29,7 @@ var (
 	orders  = flag.Uint64("orders", 1, "number of schedules to try for each seed")
 	times   = flag.Int("times", 1, "number of runs of each seed, which must be identical")
 	planted = flag.String("planted", "", "planted bug to activate")
-	mustErr = flag.Bool("must-fail", false, "expect at least one seed to fail")
+	mustErr = flag.Bool("must-fail", false, "expect a checker to fail at least one seed")
 )
 
 func main() {
@@ -40,6 +40,7 @@ func main() {
 	if err == nil {
 		err = search(ctx, program)
 	}
+	_ = os.Remove(program)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "replay:", err)
 		os.Exit(1)
@@ -64,14 +65,14 @@ func build(ctx context.Context) (string, error) {
 	if err := errors.Join(err, absErr, os.MkdirAll(dir, 0o755)); err != nil {
 		return "", err
 	}
-	program, bugs := filepath.Join(dir, "sim.test"), overlay{}
+	// Each search has its own binary, so that a replay of changed code does not affect it.
+	program, bugs := filepath.Join(dir, fmt.Sprintf("sim-%d.test", os.Getpid())), overlay{}
 	if *planted != "" {
 		path, err := goCommand(ctx, "run", "./cluster-tests/plant")
 		b, readErr := os.ReadFile(path)
 		if err := errors.Join(err, readErr, json.Unmarshal(b, &bugs)); err != nil {
 			return "", err
 		}
-		program += ".planted"
 	}
 	path, err := writeOverlay(goroot, dir, bugs)
 	if err != nil {
@@ -84,8 +85,13 @@ func build(ctx context.Context) (string, error) {
 	return program, err
 }
 
+// maxFailures ends a search, because the files of each failure stay in memory.
+const maxFailures = 50
+
 // search runs all seeds, one process for each CPU, and prints the failures and the totals.
 func search(ctx context.Context, program string) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 	var (
 		queue, began = make(chan trial), time.Now()
 		workers      sync.WaitGroup
@@ -99,6 +105,9 @@ func search(ctx context.Context, program string) error {
 				mu.Lock()
 				if ctx.Err() == nil {
 					sum.add(t, results)
+				}
+				if sum.failed+sum.varied >= maxFailures {
+					stop()
 				}
 				mu.Unlock()
 			}
@@ -119,8 +128,8 @@ func search(ctx context.Context, program string) error {
 	switch {
 	case sum.varied > 0:
 		return errors.New("some runs cannot be replayed exactly")
-	case *mustErr && sum.failed == 0:
-		return errors.New("no run has failed")
+	case *mustErr && sum.found == 0:
+		return errors.New("no checker has found the bug")
 	case !*mustErr && sum.failed > 0:
 		return errors.New("some runs have failed")
 	}
@@ -129,6 +138,7 @@ func search(ctx context.Context, program string) error {
 
 type totals struct {
 	trials, failed, varied int
+	found                  int // the failures that a checker has reported
 	virtual                time.Duration
 }
 
@@ -140,6 +150,9 @@ func (s *totals) add(t trial, results []result) {
 	differences := first.differences(last)
 	if last.err != nil {
 		s.failed++
+		if reports, _ := filepath.Glob(t.dir() + "/*/failures.txt"); len(reports) > 0 {
+			s.found++
+		}
 		fmt.Printf("%s\n%v: %v\n", last.output, t, last.err)
 	}
 	if len(differences) > 0 {

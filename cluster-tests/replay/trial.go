@@ -106,8 +106,11 @@ func (t trial) run(ctx context.Context, program string) (r result) {
 	if r.err = errors.Join(os.RemoveAll(t.dir()), os.Mkdir(t.dir(), 0o700)); r.err != nil {
 		return r
 	}
-	args := append([]string{"-test.run", "^" + t.test + "$", "-test.parallel", "1", "-test.timeout", "30m", "-seeds", "1"}, flag.Args()...)
-	cmd := exec.CommandContext(ctx, program, args...)
+	args := []string{"-test.run", "^" + t.test + "$", "-test.parallel", "1", "-test.timeout", "30m", "-seeds", "1"}
+	if t.seed%10 == 0 {
+		args = append(args, "-length", "60s")
+	}
+	cmd := exec.CommandContext(ctx, program, append(args, flag.Args()...)...)
 	cmd.Dir = "cluster-tests/sim"
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "TMPDIR="+t.dir(), "HOLDFAST_PLANTED="+*planted,
 		fmt.Sprint("HOLDFAST_SEED=", t.seed), fmt.Sprintf("HOLDFAST_REPLAY=%d.%d", t.seed, t.order))

@@ -169,6 +169,9 @@ func (p *plan) members() []*member {
 }
 
 func newCluster(p plan) (*Cluster, error) {
+	if replaying {
+		p.level = hclog.Debug // always, because a change of the level would change the run
+	}
 	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, encrypted: p.tls, died: make(chan string, 64), invariants: newInvariants()}
 	if c.net == nil {
 		c.net = simnet.New(p.seed, p.links)

@@ -41,7 +41,7 @@ func promoteUnderEdges(t *testing.T, seed uint64) {
 	}
 	ctx, r := t.Context(), rand.New(rand.NewPCG(seed, 3))
 	c, err := newCluster(plan{
-		dir: t.TempDir(), seed: seed, voters: 3, logStore: raftlog.WAL, tls: seed%2 == 0, sites: map[string]int{"east": 1}, edges: drawEdges(r),
+		dir: runDir(t), seed: seed, voters: 3, logStore: raftlog.WAL, tls: seed%2 == 0, sites: map[string]int{"east": 1}, edges: drawEdges(r),
 		links:    func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: 5 * time.Millisecond} },
 		hardware: func(string) hardware { return hardware{} },
 	})

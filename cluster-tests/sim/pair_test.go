@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -31,17 +30,7 @@ type side struct {
 // withPair runs a test with two clusters, "a" and "b", that are a round trip of 20 ms apart. A plan
 // that specifies no voters gets one.
 func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
-	dir, err := os.MkdirTemp(tempRoot(), "holdfast-pair-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log("logs:", dir)
-		} else if !replaying {
-			_ = os.RemoveAll(dir)
-		}
-	})
+	dir := runDir(t)
 	synctest.Test(t, func(t *testing.T) {
 		network := simnet.New(a.seed, func(x, y *simnet.Host) simnet.Link {
 			if x.Site != y.Site && x.Site != "" && y.Site != "" {
@@ -55,6 +44,7 @@ func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
 			p.dir, p.net, p.prefix, p.voters, p.logStore, p.level = dir, network, []string{"a-", "b-"}[i], max(p.voters, 1), "wal", hclog.Info
 			p.hardware = func(string) hardware { return hardware{} }
 			s := &side{t: t, ctx: t.Context()}
+			var err error
 			s.Cluster, err = newCluster(p)
 			s.must(err)
 			defer func() { s.must(s.close()) }()

@@ -134,7 +134,7 @@ func (c *shopCluster) eventually(try func() error) {
 func withShops(t *testing.T, seed uint64, acl agent.ACL, test func(*shopCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, err := newCluster(plan{
-			dir: t.TempDir(), seed: seed, voters: 3, logStore: raftlog.WAL, edges: edgePlan{shops: shops},
+			dir: runDir(t), seed: seed, voters: 3, logStore: raftlog.WAL, edges: edgePlan{shops: shops},
 			links:    func(_, _ *simnet.Host) simnet.Link { return simnet.Link{Latency: 5 * time.Millisecond} },
 			hardware: func(string) hardware { return hardware{} },
 		})

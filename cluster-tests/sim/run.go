@@ -221,9 +221,7 @@ func simulate(t *testing.T, s *scenario) *outcome {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.plan.dir = dir; replaying {
-		s.plan.level = hclog.Debug // always, because a change of the level would change the run
-	}
+	s.plan.dir = dir
 	if s.ownDisks {
 		var names []string
 		for _, m := range s.plan.members() {
@@ -265,6 +263,22 @@ func (o *outcome) inBubble(t *testing.T, f func(*testing.T)) {
 
 // discard removes the run's files.
 func (o *outcome) discard() { _ = os.RemoveAll(o.dir) }
+
+// runDir returns a directory for a cluster's files. They are kept if the test fails or is replayed.
+func runDir(t *testing.T) string {
+	dir, err := os.MkdirTemp(tempRoot(), "holdfast-sim-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log("logs:", dir)
+		} else if !replaying {
+			_ = os.RemoveAll(dir)
+		}
+	})
+	return dir
+}
 
 // tempRoot returns a memory-backed directory for test data if there is one, and otherwise "" for
 // the default temporary directory.

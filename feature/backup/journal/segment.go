@@ -122,7 +122,10 @@ func (f *File) blocks(ctx context.Context, from Store) ([]block, error) {
 // trusting is set, it does not verify the checksum.
 func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer, trusting bool) (all []block, err error) {
 	if size := int(min(f.Size, 2*segmentSize)) + bytes.MinRead; size > data.Cap() {
-		*data = *bytes.NewBuffer(make([]byte, 0, 2*size)) // the next segment may be larger
+		if f.Size > aheadBytes {
+			size *= 2 // the buffer is reused, and the next segment may be larger
+		}
+		*data = *bytes.NewBuffer(make([]byte, 0, size))
 	}
 	read := f.readRepeatably
 	if trusting {
