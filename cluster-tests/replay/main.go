@@ -73,6 +73,9 @@ func build(ctx context.Context) (string, error) {
 		if err := errors.Join(err, readErr, json.Unmarshal(b, &bugs)); err != nil {
 			return "", err
 		}
+		if !bugs.contains(fmt.Sprintf("Bug(%q)", *planted)) {
+			return "", fmt.Errorf("no planted bug is called %q; docs/contributing/testing.md lists them", *planted)
+		}
 	}
 	path, err := writeOverlay(goroot, dir, bugs)
 	if err != nil {
@@ -120,7 +123,7 @@ func search(ctx context.Context, program string) error {
 	}
 	close(queue)
 	workers.Wait()
-	fmt.Printf("%d runs from seed %d simulated %.1f hours in %v: %d failed", sum.trials, seed.Value(), sum.virtual.Hours(), time.Since(began).Round(time.Second), sum.failed)
+	fmt.Printf("%d runs from seed %d simulated %v in %v: %d failed", sum.trials, seed.Value(), sum.virtual.Round(time.Second), time.Since(began).Round(time.Second), sum.failed)
 	if *times > 1 {
 		fmt.Printf(", and %d were identical %d times", sum.trials-sum.varied, *times)
 	}
@@ -151,7 +154,11 @@ func (s *totals) add(t trial, results []result) {
 	if last.err != nil {
 		s.failed++
 		if reports, _ := filepath.Glob(t.dir() + "/*/failures.txt"); len(reports) > 0 {
-			s.found++
+			if s.found++; *mustErr && len(differences) == 0 {
+				fmt.Printf("%v: a checker has found the bug, as it should\n", t)
+				_ = os.RemoveAll(t.dir())
+				return
+			}
 		}
 		fmt.Printf("%s\n%v: %v\n", last.output, t, last.err)
 	}

@@ -101,6 +101,16 @@ func applyEdits(src string, edits []edit) (map[string]string, error) {
 // overlay is the file that go build -overlay reads.
 type overlay struct{ Replace map[string]string }
 
+// contains reports whether one of the overlay's files contains text.
+func (o overlay) contains(text string) bool {
+	for _, path := range o.Replace {
+		if b, _ := os.ReadFile(path); strings.Contains(string(b), text) {
+			return true
+		}
+	}
+	return false
+}
+
 // writeOverlay writes the edited files of the Go installation goroot to dir, and returns the path of an overlay
 // with them and with those of base.
 func writeOverlay(goroot, dir string, base overlay) (string, error) {
