@@ -141,8 +141,12 @@ func greyCell(role greyRole, direction string, failure greyFailure) Fault {
 	f := Fault{
 		Name:  fmt.Sprintf("grey-%s-%s-%s", role.name, direction, failure.name),
 		What:  fmt.Sprintf("%sbound between %s, %s", direction, role.what, failure.what),
-		Group: GreyGroup, Needs: []*Ability{greyLinks}, Wants: role.wants, MinDuration: greyTime, MaxDuration: greyTime, Static: true,
+		Group: GreyGroup, Needs: []*Ability{greyLinks}, Wants: role.wants, MinDuration: greyTime, MaxDuration: greyTime,
 	}
+	// Over a link with random loss, TCP's backoff delays some requests by any time: five losses in a row take 6.2 s.
+	// Progress is therefore checked only if the other voters do not depend on such a link, and only for their writes.
+	random := failure.name == "loss"
+	f.Static = !random || role.name == "follower" || role.name == "learner"
 	if failure.plaintext {
 		f.Needs = append(f.Needs, plaintext)
 	}
@@ -160,7 +164,7 @@ func greyCell(role greyRole, direction string, failure greyFailure) Fault {
 		}
 		g := failure.draw(s.Rand)
 		s.Logf("%s on %s%s", failure.name, describe(pairs), g.amount())
-		s.impact = &Impact{Grey: true, Member: member}
+		s.impact = &Impact{Grey: !random, Member: member}
 		if !g.OldConnsDead { // with OldConnsDead, every link works again once it is redialed
 			s.impact.Impaired = pairs
 		}

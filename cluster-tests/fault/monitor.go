@@ -9,7 +9,7 @@ import (
 type Impact struct {
 	// Impaired are the directions that cannot be relied on.
 	Impaired []Pair
-	// Grey is true for a grey fault and false for a clean partition.
+	// Grey adds the checks of leadership and readiness. It is false for a clean partition and for random loss.
 	Grey bool
 	// Member is the member that a grey fault hits.
 	Member string
