@@ -109,6 +109,8 @@ type Cluster struct {
 	encrypted bool
 	// rolledBack is set once a fault has rolled any disk back to a backup.
 	rolledBack bool
+	// voterRejoined is set once a voter has lost its data. It has no vote until it has caught up.
+	voterRejoined bool
 	// copies counts the results of copyMembers.
 	copies int
 	// zombies are runs that were killed but whose goroutines have not exited yet.

@@ -233,6 +233,10 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 // Admit implements fault.Memberships.
 func (c *Cluster) Admit(ctx context.Context, name string) error {
 	m := c.member(name)
+	if m.Voter && c.voterRejoined && c.isOneOfTwoVoters(ctx, m) {
+		return fmt.Errorf("%w: without the disk of %s, the cluster would have no majority for good", fault.ErrMissed, name)
+	}
+	c.voterRejoined = c.voterRejoined || m.Voter
 	if err := c.stop(m); err != nil {
 		return err
 	}
@@ -244,6 +248,28 @@ func (c *Cluster) Admit(ctx context.Context, name string) error {
 	}
 	m.cfg.BootstrapExpect = 0
 	return c.Start(ctx, name)
+}
+
+// isOneOfTwoVoters reports whether any other member has a Raft configuration in which m and just one more vote.
+func (c *Cluster) isOneOfTwoVoters(ctx context.Context, m *member) bool {
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
+	defer cancel()
+	return slices.ContainsFunc(c.members, func(o *member) bool {
+		if o == m || !o.Voter || !o.running() {
+			return false
+		}
+		type server struct {
+			Node  string
+			Voter bool
+		}
+		var config struct{ Servers []server }
+		body, err := c.do(ctx, o, http.MethodGet, "/v1/operator/raft/configuration?stale", nil)
+		if err != nil || json.Unmarshal(body, &config) != nil {
+			return false
+		}
+		voters := slices.DeleteFunc(config.Servers, func(s server) bool { return !s.Voter })
+		return len(voters) == 2 && slices.Contains(voters, server{m.Name, true})
+	})
 }
 
 // backup returns the path of a member's disk backup.
