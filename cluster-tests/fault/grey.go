@@ -143,7 +143,7 @@ func greyCell(role greyRole, direction string, failure greyFailure) Fault {
 		What:  fmt.Sprintf("%sbound between %s, %s", direction, role.what, failure.what),
 		Group: GreyGroup, Needs: []*Ability{greyLinks}, Wants: role.wants, MinDuration: greyTime, MaxDuration: greyTime,
 	}
-	// Over a link with random loss, TCP's backoff delays some requests by any time: five losses in a row take 6.2 s.
+	// Over a link with random loss, TCP's backoff can delay a request without limit: five losses in a row take 6.2 s.
 	// Progress is therefore checked only if the other voters do not depend on such a link, and only for their writes.
 	random := failure.name == "loss"
 	f.Static = !random || role.name == "follower" || role.name == "learner"

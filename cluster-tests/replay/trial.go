@@ -65,7 +65,7 @@ func (t trial) dir() string {
 	return fmt.Sprintf("/dev/shm/holdfast-replay-%d-%d-%08x", t.seed, t.order, crc32.ChecksumIEEE([]byte(t.command())))
 }
 
-// result is what one run of a trial has left.
+// result holds the outcome, the output and the digests of one run of a trial.
 type result struct {
 	err     error
 	output  string
@@ -99,7 +99,7 @@ func (t trial) repeat(ctx context.Context, program string) []result {
 	return results
 }
 
-// scheduleLine matches what the edited runtime prints at the end of each bubble.
+// scheduleLine matches the summary that the edited runtime prints when a synctest bubble ends.
 var scheduleLine = regexp.MustCompile(`schedule: (\d+)ns, .*`)
 
 func (t trial) run(ctx context.Context, program string) (r result) {

@@ -33,7 +33,10 @@ func TestProgress_UnderEachFault(t *testing.T) {
 
 // TestSimGreyFaults is like TestProgress_UnderEachFault, but each seed chooses one fault.
 func TestSimGreyFaults(t *testing.T) {
-	all, _ := fault.Named(*faults)
+	all, err := fault.Named(*faults)
+	if err != nil {
+		t.Fatal(err)
+	}
 	all = slices.DeleteFunc(all, func(f fault.Fault) bool { return !f.Checkable() })
 	if len(all) == 0 {
 		t.Skip("-faults names no fault that the progress checker covers")

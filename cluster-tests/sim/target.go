@@ -250,7 +250,7 @@ func (c *Cluster) Admit(ctx context.Context, name string) error {
 	return c.Start(ctx, name)
 }
 
-// isOneOfTwoVoters reports whether any other member has a Raft configuration in which m and just one more vote.
+// isOneOfTwoVoters reports whether any other member has a Raft configuration with only two voters, of which m is one.
 func (c *Cluster) isOneOfTwoVoters(ctx context.Context, m *member) bool {
 	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()

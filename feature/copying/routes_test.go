@@ -21,7 +21,7 @@ func TestMove_RequiresBothPrefixes(t *testing.T) {
 	})
 }
 
-// A mirror that is ended releases its target, and one that is abandoned leaves it read-only.
+// Deleting a mirror makes its target writable, unless the mirror is abandoned with force.
 func TestDeleteJob_ParsesForceAsABoolean(t *testing.T) {
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		h := w.StartHome(1)

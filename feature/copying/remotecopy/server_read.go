@@ -142,6 +142,7 @@ type viewTable struct {
 	// These fields cache the last author that was decoded: its encoded form, and the result.
 	author  []byte
 	decoded command.Author
+	moved   bool
 }
 
 func (t *viewTable) item(ch *command.Change) Item {
@@ -156,10 +157,10 @@ func (t *viewTable) item(ch *command.Change) Item {
 	}
 	if !bytes.Equal(ch.Author, t.author) {
 		t.author, t.decoded = ch.Author, *cmp.Or(command.DecodeAuthor(ch.Author), &command.Author{})
+		kind, _ := t.decoded.MadeFor()
+		t.moved = kind == command.PurposeMove
 	}
-	it.Copied = !t.decoded.Written.IsZero()
-	kind, _ := t.decoded.MadeFor()
-	it.Moved = kind == command.PurposeMove
+	it.Copied, it.Moved = !t.decoded.Written.IsZero(), t.moved
 	if written := cmp.Or(t.decoded.Written, ch.Wall); !written.IsZero() {
 		it.Written = written.UnixNano()
 	}
