@@ -598,7 +598,7 @@ func (v fakeView) ChangeAt(at command.Position) (command.Change, error) {
 
 // newTestServer returns a server for n that writes its log to the test.
 func newTestServer(t testing.TB, n Node, change ...func(*Config)) *Server {
-	cfg := Config{Log: hclog.New(&hclog.LoggerOptions{Output: testWriter{t}, Level: hclog.Warn}), Linger: 1}
+	cfg := Config{Log: hclog.New(&hclog.LoggerOptions{Output: testWriter{t}, Level: hclog.Warn}), Linger: 1, HTTP2: true}
 	for _, c := range change {
 		c(&cfg)
 	}

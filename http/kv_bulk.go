@@ -86,7 +86,7 @@ func (s *Server) putBulk(x *Exchange) error {
 		cancel()
 		close(up.ended)
 		<-read
-		if !whole {
+		if !whole && x.Request.ProtoMajor == 1 {
 			// Close the connection without waiting for the rest of the body, which must not be
 			// parsed as the next request.
 			x.extendReadDeadline(time.Nanosecond)

@@ -208,7 +208,12 @@ func (x *Exchange) serve(rt *route) error {
 }
 
 // closeConnAfter sets "Connection: close", so that the connection is closed after this response.
-func (x *Exchange) closeConnAfter() { x.SetHeader("Connection", "close") }
+// With HTTP/2, the trouble of one request leaves the connection usable, so only a shutdown closes it.
+func (x *Exchange) closeConnAfter() {
+	if x.Request.ProtoMajor == 1 || x.s.stopping.Err() != nil {
+		x.SetHeader("Connection", "close")
+	}
+}
 
 // recoverPanic sends an error response for a handler that has panicked, and reports whether that
 // was possible. A response that has already started must be aborted instead, so that the client

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
+	"github.com/holdfast-db/holdfast/http/internal/batchconn"
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
@@ -56,6 +57,9 @@ type Config struct {
 	// MaxHeaderBytes limits the request line and headers, and therefore also the escaped length of
 	// a key. The default is 64 KiB.
 	MaxHeaderBytes int
+
+	// HTTP2 makes the server speak HTTP/2 with the clients that ask for it.
+	HTTP2 bool
 
 	// ReadHeaderTimeout is how long a client may take to send its headers;
 	// 10 s by default.
@@ -254,7 +258,7 @@ type Server struct {
 // New returns a Server for the node n. It panics if two of cfg.Metrics have the same name.
 func New(cfg Config, n Node) *Server {
 	cfg.fill()
-	s := &Server{cfg: cfg, unguarded: n, status: n, operator: n, log: cfg.Log, limiter: connlimit.New(headerError + ": " + codeTooManyConns), clients: clients{of: map[netip.Addr]*client{}}}
+	s := &Server{cfg: cfg, unguarded: n, status: n, operator: n, log: cfg.Log, limiter: connlimit.New(nethttp.Header{headerError: {codeTooManyConns}}), clients: clients{of: map[netip.Addr]*client{}}}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.requests, s.abandon = context.WithCancel(context.Background())
 	s.connections, s.disconnect = context.WithCancel(context.Background())
@@ -281,6 +285,9 @@ func New(cfg Config, n Node) *Server {
 		ErrorLog:          log.New(s.log.StandardWriter(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}), "", 0),
 		BaseContext:       func(net.Listener) context.Context { return s.requests },
 		ConnContext:       withConn,
+	}
+	if cfg.HTTP2 {
+		s.enableHTTP2()
 	}
 	return s
 }
@@ -333,6 +340,9 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 				s.limiter.Reject(c, connlimit.Rejection{Status: nethttp.StatusBadRequest, Text: "this is the client port, which serves plain HTTP: nodes must connect to the peer port (--raft), and TLS clients to --https"})
 				return
 			}
+			if s.cfg.HTTP2 && bytes.HasPrefix(read, []byte(http2Preface)) {
+				c = batchconn.New(c, s.cfg.WriteTimeout)
+			}
 			select {
 			case s.toNetHTTP.conns <- &unreadConn{Conn: c, unread: read}:
 			case <-s.toNetHTTP.over.Done():
@@ -378,7 +388,8 @@ func (l fastListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		admitted, why := conn, l.s.limiter.Check(conn)
+		var admitted *countedConn
+		why := l.s.limiter.Check(conn)
 		if why == nil {
 			admitted, why = l.s.admit(conn)
 		}
@@ -386,6 +397,9 @@ func (l fastListener) Accept() (net.Conn, error) {
 			l.s.metrics.refused.Add(1)
 			l.s.limiter.Reject(conn, *why)
 			continue
+		}
+		if c, ok := conn.(HTTP2Conn); ok && l.s.cfg.HTTP2 {
+			c.OfferHTTP2()
 		}
 		l.s.fast.Serve(admitted)
 	}

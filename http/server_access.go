@@ -35,7 +35,7 @@ type Access struct {
 	// that the node has anyway. Both are accepted in the Origin header of a write.
 	Names, OwnNames []string
 	// Connections limits the total number of open connections, and PerAddress the number from one
-	// address. Zero means no limit. Each stream and each blocking query uses one connection.
+	// address. Zero means no limit. Each stream and each blocking query counts as one connection, also with HTTP/2.
 	Connections, PerAddress int
 	// Rate limits the requests per second from one address. Zero means no limit.
 	Rate float64
@@ -89,7 +89,7 @@ type client struct {
 
 // admit applies the address and connection limits to a new connection. It returns either a
 // rejection or the connection to use, which releases its count when it is closed.
-func (s *Server) admit(conn net.Conn) (net.Conn, *connlimit.Rejection) {
+func (s *Server) admit(conn net.Conn) (*countedConn, *connlimit.Rejection) {
 	access := s.cfg.Access()
 	address, local := access.addressOf(conn.RemoteAddr().String())
 	if local {
@@ -181,11 +181,16 @@ type countedConn struct {
 	place   *list.Element // in connectionPool.unclaimed
 	claimed atomic.Bool   // set once the owner is final
 	owner   command.Owner // guarded by connectionPool.mu
+
+	hasStream atomic.Bool // an HTTP/2 request uses the connection's own place; see serveStream
 }
+
+// release stops counting the connection.
+func (c *countedConn) release() { c.once.Do(c.closed) }
 
 // Close implements net.Conn.
 func (c *countedConn) Close() error {
-	c.once.Do(c.closed)
+	c.release()
 	return c.Conn.Close()
 }
 

@@ -56,7 +56,7 @@ func TestOversizedBody_GetsResponseInsteadOfReset(t *testing.T) {
 	body := strings.Repeat("v", 5<<20)
 	for name, r := range map[string]io.Reader{"declared": strings.NewReader(body), "chunked": unsized(body)} {
 		req, _ := nethttp.NewRequest("PUT", base+"/v1/kv/a", r)
-		res, err := nethttp.DefaultClient.Do(req)
+		res, err := clientFor(t).Do(req)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -182,7 +182,7 @@ func TestShutdown_ReportsStoppingToCanceledReads(t *testing.T) {
 	var all sync.WaitGroup
 	for _, target := range []string{"/v1/kv/k", "/v1/kv/k?index=1", "/v1/session/list"} {
 		all.Go(func() {
-			res, err := nethttp.Get("http://" + address + target)
+			res, err := clientFor(t).Get("http://" + address + target)
 			if err != nil {
 				t.Errorf("%s: %v", target, err)
 				return
@@ -191,7 +191,7 @@ func TestShutdown_ReportsStoppingToCanceledReads(t *testing.T) {
 			if body, err := io.ReadAll(res.Body); string(body) != command.ErrStopping.Message {
 				t.Errorf("%s: %d %q, %v", target, res.StatusCode, body, err)
 			}
-			if !res.Close { // otherwise the client's next request would have an unknown outcome
+			if !res.Close && res.ProtoMajor == 1 { // otherwise the client's next request would have an unknown outcome
 				t.Errorf("%s: the answer does not say that the connection ends", target)
 			}
 		})

@@ -79,7 +79,7 @@ func (p *connectionPool) evict() {
 			return
 		}
 		c := oldest.Value.(*countedConn)
-		c.once.Do(c.closed)
+		c.release()
 		go func() { _ = c.Close() }() // closing TLS may block
 	}
 }

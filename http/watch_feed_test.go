@@ -797,9 +797,8 @@ func TestFeed_ReconnectingClientsMissNothing(t *testing.T) {
 	n := newFakeNode()
 	n.waits = true
 	s := newTestServer(t, n)
-	server := httptest.NewServer(s)
-	defer server.Close()
-	defer s.stop()
+	_, base := listen(t, s)
+	client := clientFor(t)
 	const writes, clients = 800, 20
 	var wg sync.WaitGroup
 	var resumed atomic.Int64
@@ -810,13 +809,13 @@ func TestFeed_ReconnectingClientsMissNothing(t *testing.T) {
 		wg.Go(func() {
 			id, got := "0", []string{}
 			for done := false; !done; resumed.Add(1) {
-				req, err := nethttp.NewRequestWithContext(t.Context(), "GET", server.URL+"/v1/changes/"+prefix+"?stream", nil)
+				req, err := nethttp.NewRequestWithContext(t.Context(), "GET", base+"/v1/changes/"+prefix+"?stream", nil)
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				req.Header.Set("Last-Event-ID", id)
-				res, err := server.Client().Do(req)
+				res, err := client.Do(req)
 				if err != nil {
 					t.Error(err)
 					return

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // soon fails the test unless the given function returns true within 30 seconds.
@@ -221,7 +223,7 @@ func TestTLS_NodeRunsWithoutPlaintextPort(t *testing.T) {
 	}
 	ca := file("ca.pem", []byte(c.Operator("ca", "--tls-secret-file", secret)))
 	cmd := exec.Command(c.Bin, "agent", "--node", "n1", "--site", "home", "--home", "--data-dir", n.Data, "--raft", n.Raft, "--bootstrap-expect", "1", "--acl", "--acl-default", "allow",
-		"--http", "unix://"+socket, "--https", https, "--tls", "auto", "--tls-secret-file", secret, "--client-ca", ca)
+		"--http", "unix://"+socket, "--https", https, "--tls", "auto", "--tls-secret-file", secret, "--client-ca", ca, "--http2")
 	log, err := os.Create(n.Log)
 	if err != nil {
 		t.Fatal(err)
@@ -314,6 +316,24 @@ func TestTLS_NodeRunsWithoutPlaintextPort(t *testing.T) {
 	}
 	if out := self(); !strings.Contains(out, "by certificate") {
 		t.Errorf("a certificate that stands for a token is of %s", out)
+	}
+
+	// The same holds with HTTP/2.
+	for _, files := range []client.TLS{{CAFile: ca, CertFile: crt, KeyFile: keyFile}, {CAFile: ca}} {
+		conf, err := files.Config()
+		c.Must(err)
+		transport := &http.Transport{TLSClientConfig: conf, ForceAttemptHTTP2: true}
+		res, err := (&http.Client{Transport: transport}).Get("https://" + https + "/v1/acl/token/self")
+		if (err == nil) != (files.CertFile != "") {
+			t.Fatalf("with HTTP/2 and %+v: %v", files, err)
+		} else if err == nil {
+			var token struct{ AccessorID string }
+			c.Must(json.NewDecoder(res.Body).Decode(&token))
+			if _ = res.Body.Close(); res.ProtoMajor != 2 || token.AccessorID == acl.Anonymous || !strings.Contains(self(), token.AccessorID) {
+				t.Errorf("with %s, the certificate stands for %+v", res.Proto, token)
+			}
+		}
+		transport.CloseIdleConnections()
 	}
 }
 

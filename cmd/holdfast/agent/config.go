@@ -31,6 +31,8 @@ type Config struct {
 	// between nodes. All three must differ. One of HTTP and HTTPS may be empty, and either may be a
 	// Unix socket such as unix:///run/holdfast.sock.
 	HTTP, HTTPS, Raft string
+	// HTTP2 offers HTTP/2 to the clients of HTTPS.
+	HTTP2 bool
 	// TLS configures the encryption of connections.
 	TLS TLS
 	// Access restricts which clients and nodes can connect.

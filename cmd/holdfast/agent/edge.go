@@ -182,6 +182,7 @@ func (r *edgeRun) newEdge() error {
 		Datacenter:    cfg.Datacenter,
 		Version:       cfg.Version,
 		MaxValue:      int64(cfg.MaxValue),
+		HTTP2:         cfg.HTTP2,
 		Tracer:        r.host.Tracer,
 		SessionTTLMin: cfg.SessionTTLMin,
 		OnceRetention: cfg.OnceRetention,

@@ -32,8 +32,8 @@ func listenUnix(path string) (net.Listener, error) {
 // tlsListener wraps accepted connections in TLS. The handshake happens on the first read.
 type tlsListener struct {
 	net.Listener
-	conf    *tls.Config
-	clients *tlsnet.ClientCAs
+	conf, http2 *tls.Config
+	clients     *tlsnet.ClientCAs
 }
 
 // Accept implements net.Listener.
@@ -42,14 +42,34 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &clientConn{tls.Server(raw, l.conf), l.clients}, nil
+	return &clientConn{Conn: tls.Server(raw, l.conf), clients: l.clients, http2: l.http2}, nil
+}
+
+// withHTTP2 returns a copy of conf that prefers HTTP/2.
+func withHTTP2(conf *tls.Config) *tls.Config {
+	conf = conf.Clone()
+	conf.NextProtos = append([]string{"h2"}, conf.NextProtos...)
+	if forClient := conf.GetConfigForClient; forClient != nil {
+		conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			next, err := forClient(hello)
+			if err != nil {
+				return nil, err
+			}
+			return withHTTP2(next), nil
+		}
+	}
+	return conf
 }
 
 // clientConn is a TLS connection from a client that also gives access to its underlying socket.
 type clientConn struct {
 	*tls.Conn
 	clients *tlsnet.ClientCAs
+	http2   *tls.Config
 }
+
+// OfferHTTP2 implements http.HTTP2Conn.
+func (c *clientConn) OfferHTTP2() { c.Conn = tls.Server(c.NetConn(), c.http2) }
 
 // plainRequestResponse is sent to a client that speaks plain HTTP to the HTTPS port.
 const plainRequestResponse = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +

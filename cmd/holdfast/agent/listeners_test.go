@@ -59,7 +59,7 @@ func TestClientConn_ClosesWhenTheCertificateBecomesInvalid(t *testing.T) {
 			clients.Require(t.Context(), conf, file, func(*x509.Certificate) error { return nil }, hclog.NewNullLogger())
 			near, far := net.Pipe()
 			defer near.Close()
-			go func() { _, _ = io.Copy(io.Discard, &clientConn{tls.Server(far, conf), &clients}) }()
+			go func() { _, _ = io.Copy(io.Discard, &clientConn{Conn: tls.Server(far, conf), clients: &clients}) }()
 			client := tls.Client(near, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{own}})
 			if _, err := client.Write([]byte("x")); err != nil {
 				t.Fatal(err)
@@ -90,7 +90,7 @@ func TestClientConn_ExplainsPlainHTTP(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
 	go func() {
-		_, _ = io.Copy(io.Discard, &clientConn{tls.Server(far, &tls.Config{}), &tlsnet.ClientCAs{}})
+		_, _ = io.Copy(io.Discard, &clientConn{Conn: tls.Server(far, &tls.Config{}), clients: &tlsnet.ClientCAs{}})
 		_ = far.Close()
 	}()
 	go func() { _, _ = io.WriteString(near, "GET / HTTP/1.1\r\nHost: n1\r\n\r\n") }()

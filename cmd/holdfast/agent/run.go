@@ -249,7 +249,7 @@ func (r *nodeRun) listenForClients() error {
 		if err != nil {
 			return addressProblem("--https", r.cfg.HTTPS, err)
 		}
-		listeners = append(listeners, &tlsListener{l, conf, &r.recovery.clientCA})
+		listeners = append(listeners, &tlsListener{l, conf, withHTTP2(conf), &r.recovery.clientCA})
 	}
 	r.clients = &standIn{StandIn: http.NewStandIn(merge(listeners)), waiting: r.host.Waiting}
 	r.clients.Node, r.clients.Site = r.cfg.Node, r.cfg.Site
@@ -489,6 +489,7 @@ func (r *nodeRun) newNode() (err error) {
 		Datacenter:    cfg.Datacenter,
 		Version:       cfg.Version,
 		MaxValue:      int64(cfg.MaxValue),
+		HTTP2:         cfg.HTTP2,
 		Tracer:        r.host.Tracer,
 		SessionTTLMin: cfg.SessionTTLMin,
 		OnceRetention: cfg.OnceRetention,

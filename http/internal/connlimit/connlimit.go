@@ -7,11 +7,14 @@
 package connlimit
 
 import (
+	"bytes"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net"
 	"net/http"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -37,14 +40,14 @@ type Limiter struct {
 	// Limit returns how many descriptors may be open when a client connects. Tests may replace it.
 	Limit func() uint64
 
-	codeHeader string
-	graceful   chan struct{} // semaphore of size MaxGraceful
+	code     http.Header
+	graceful chan struct{} // semaphore of size MaxGraceful
 }
 
-// New returns a Limiter that follows the descriptor limit of the process. codeHeader is a header line,
-// without the line break, that is added to rejections with the status 429 or 503.
-func New(codeHeader string) *Limiter {
-	return &Limiter{Limit: clientLimit, codeHeader: codeHeader + "\r\n", graceful: make(chan struct{}, MaxGraceful)}
+// New returns a Limiter that follows the descriptor limit of the process. It adds the fields in code to
+// rejections with the status 429 or 503.
+func New(code http.Header) *Limiter {
+	return &Limiter{Limit: clientLimit, code: code, graceful: make(chan struct{}, MaxGraceful)}
 }
 
 // reserved returns the number of file descriptors that clients may not use, given the descriptor
@@ -98,10 +101,26 @@ func (l *Limiter) Reject(conn net.Conn, r Rejection) {
 
 func (l *Limiter) respond(conn net.Conn, r Rejection) {
 	_ = conn.SetDeadline(time.Now().Add(rejectTimeout))
-	code := ""
-	if r.Status == http.StatusServiceUnavailable || r.Status == http.StatusTooManyRequests {
-		code = l.codeHeader
+	res := http.Response{
+		StatusCode: r.Status, ProtoMajor: 1, ProtoMinor: 1, Header: l.header(r), Close: true,
+		ContentLength: int64(len(r.Text) + 1), Body: io.NopCloser(strings.NewReader(r.Text + "\n")),
 	}
-	_, _ = fmt.Fprintf(conn, "HTTP/1.1 %d %s\r\n%sContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nRetry-After: 1\r\nConnection: close\r\n\r\n%s\n",
-		r.Status, http.StatusText(r.Status), code, len(r.Text)+1, r.Text)
+	var b bytes.Buffer
+	_ = res.Write(&b) // a bytes.Buffer does not fail
+	_, _ = b.WriteTo(conn)
+}
+
+// RejectRequest sends r in response to a request that counts as a connection.
+func (l *Limiter) RejectRequest(w http.ResponseWriter, r Rejection) {
+	maps.Copy(w.Header(), l.header(r))
+	w.WriteHeader(r.Status)
+	_, _ = fmt.Fprintln(w, r.Text)
+}
+
+func (l *Limiter) header(r Rejection) http.Header {
+	h := http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "Retry-After": {"1"}}
+	if r.Status == http.StatusServiceUnavailable || r.Status == http.StatusTooManyRequests {
+		maps.Copy(h, l.code)
+	}
+	return h
 }

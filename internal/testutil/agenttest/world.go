@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -70,7 +71,7 @@ func Simulate(t *testing.T, test func(w *World)) {
 		clients := w.Net.AddHost("clients", "").Begin()
 		w.HTTP = &http.Client{Transport: &http.Transport{
 			DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return clients.Dial(ctx, address) },
-			DisableKeepAlives: true, DisableCompression: true,
+			DisableKeepAlives: true, DisableCompression: true, Protocols: protocolOf(t),
 		}}
 		defer func() {
 			if t.Failed() {
@@ -82,6 +83,14 @@ func Simulate(t *testing.T, test func(w *World)) {
 		}()
 		test(w)
 	})
+}
+
+// protocolOf gives half of the tests HTTP/2 and the others HTTP/1.1. The next seed swaps them.
+func protocolOf(t *testing.T) *http.Protocols {
+	p := new(http.Protocols)
+	p.SetHTTP1((uint64(crc32.ChecksumIEEE([]byte(t.Name())))+seed.Value())%2 == 0)
+	p.SetUnencryptedHTTP2(!p.HTTP1())
+	return p
 }
 
 type logBuffer struct {
@@ -127,7 +136,7 @@ func (w *World) Add(name, site string, role command.Role, join ...*Host) *Host {
 	h.Config = agent.Config{
 		Node: name, Site: site, Home: site == Home, Role: role, DataDir: filepath.Join(w.TempDir(), name),
 		HTTP: name + ":8500", AdvertiseHTTP: name + ":8500", Raft: name + ":8300", AdvertiseRaft: name + ":8300",
-		Datacenter: "dc1", LogStore: raftlog.WAL, RaftMultiplier: 1, LeaderHoldOff: 30 * time.Second,
+		HTTP2: true, Datacenter: "dc1", LogStore: raftlog.WAL, RaftMultiplier: 1, LeaderHoldOff: 30 * time.Second,
 		MaxValue: command.DefaultMaxValue, History: command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30},
 		SessionTTLMin: time.Second, OnceRetention: 15 * time.Minute, OnceBytes: 64 << 20, LogRetention: 512 << 20, LogOutage: time.Hour,
 		Disk:     disk.Limits{Stall: disk.DefaultLimits.Stall, Slow: disk.DefaultLimits.Slow, Reserve: 2 << 20},

@@ -40,6 +40,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 	cliutil.InSection(flags, "Network flags", func(fs *pflag.FlagSet) {
 		fs.StringVar(&f.HTTP, "http", "127.0.0.1:8500", "listen `address` of the client port")
 		fs.StringVar(&f.HTTPS, "https", "", "listen `address` of the client port for HTTPS; needs --tls")
+		fs.BoolVar(&f.HTTP2, "http2", false, "offer HTTP/2 on the HTTPS port, which is much faster for clients that share connections; header names are then in lower case")
 		fs.StringVar(&f.Raft, "raft", "127.0.0.1:8300", "listen `address` of the peer port, for traffic between nodes")
 		fs.StringVar(&f.AdvertiseHTTP, "advertise-http", "", "`address` at which clients reach this node (default: --http, or the host of --advertise-raft)")
 		fs.StringVar(&f.AdvertiseRaft, "advertise-raft", "", "`address` at which other nodes reach this node (default: --raft)")

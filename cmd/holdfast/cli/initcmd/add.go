@@ -138,7 +138,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	}
 	voters := c.voters()
 	next := config{
-		node: n, Site: f.site, Home: c.site(f.site).Home, Role: role, Join: voters, JoinToken: secret,
+		node: n, Site: f.site, Home: c.site(f.site).Home, Role: role, Join: voters, JoinToken: secret, HTTP2: c.firstVoter().HTTP2,
 		DataDir: n.dataDir(cmp.Or(f.dataDir, c.firstVoter().dataDirFlag()), voters),
 	}
 	text, err := next.render()

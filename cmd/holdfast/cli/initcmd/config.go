@@ -26,6 +26,8 @@ type config struct {
 	Role    command.Role
 	DataDir string
 	Join    []node
+	// HTTP2 is set in a new cluster. Added nodes follow the first voter, so that all nodes respond alike.
+	HTTP2 bool
 
 	// JoinToken is set for a learner or an edge, and the remaining fields for a voter.
 	JoinToken string
@@ -92,6 +94,7 @@ func withSettings(text, from string, keys []string) string {
 func parseConfig(text []byte) (c config, err error) {
 	var f struct {
 		Node, Site, Role, HTTPS, Raft string
+		HTTP2                         bool
 		Advertised                    string   `yaml:"advertise-raft"`
 		DataDir                       string   `yaml:"data-dir"`
 		Voters                        int      `yaml:"bootstrap-expect"`
@@ -100,7 +103,7 @@ func parseConfig(text []byte) (c config, err error) {
 		Recipients                    []string `yaml:"initial-backup-recipient"`
 	}
 	yamlErr := yaml.Unmarshal(text, &f)
-	c = config{Site: f.Site, Role: command.Role(f.Role), DataDir: f.DataDir, Voters: f.Voters, TokenHash: f.TokenHash}
+	c = config{Site: f.Site, Role: command.Role(f.Role), DataDir: f.DataDir, HTTP2: f.HTTP2, Voters: f.Voters, TokenHash: f.TokenHash}
 	if f.Backup != "" {
 		c.Backup = &command.BackupSettings{To: f.Backup, Recipients: f.Recipients}
 	}

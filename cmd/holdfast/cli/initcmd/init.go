@@ -120,7 +120,7 @@ func (f *initFlags) generate(dir string, voters []node, settings *command.Backup
 	}
 	ca := string(pki.EncodeCertificates(authorities.Roots()))
 	files := []file{{".gitignore", "*\n"}, {adminFile, adminEnv(dir, token, voters)}, {secretFile, secret}, {caFile, ca}}
-	c := config{Site: f.site, Home: true, Role: command.RoleVoter, Voters: len(voters), TokenHash: acl.Hash(token), Backup: settings}
+	c := config{Site: f.site, Home: true, Role: command.RoleVoter, HTTP2: true, Voters: len(voters), TokenHash: acl.Hash(token), Backup: settings}
 	if len(voters) > 1 {
 		c.Join = voters
 	}

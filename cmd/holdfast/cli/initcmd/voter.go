@@ -35,7 +35,7 @@ func (f *addFlags) addVoter(cmd *cobra.Command) error {
 	others := slices.DeleteFunc(c.voters(), func(v node) bool { return v.Name == n.Name })
 	first := c.firstVoter()
 	next := config{
-		node: n, Site: c.home(), Home: true, Role: command.RoleVoter, Join: append(others, n),
+		node: n, Site: c.home(), Home: true, Role: command.RoleVoter, Join: append(others, n), HTTP2: first.HTTP2,
 		DataDir: n.dataDir(cmp.Or(f.dataDir, first.dataDirFlag()), c.voters()), TokenHash: first.TokenHash, Backup: first.Backup,
 	}
 	dir := filepath.Join(f.out, n.Name)
