@@ -94,7 +94,7 @@ bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy 
 bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens
 	go test -run '^$$' -bench '^BenchmarkLogin$$' -benchtime 1000x -timeout 30m ./feature/security
 
-bench-security: ## compare a cluster from holdfast init with one without TLS and ACLs; DOCS=docs updates the manual
+bench-security: bin/peers/etcd bin/peers/etcdclient ## measure a cluster from holdfast init with Consul's client, beside etcd with TLS; DOCS=docs updates the manual
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure $(MEASURED) $(SECURITY_FLAGS)
 
 bench-idle: ## measure the WAN traffic and the disk writes of idle nodes (needs root)

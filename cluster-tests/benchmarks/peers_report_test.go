@@ -79,11 +79,6 @@ func (c *comparison) with(m metric) (rows []*measurement) {
 	return rows
 }
 
-// loadMetrics returns the metrics for which a load has values.
-func (c *comparison) loadMetrics() []metric {
-	return slices.DeleteFunc(slices.Clone(metrics), func(m metric) bool { return m.name == interruption || len(c.with(m)) == 0 })
-}
-
 // markdown formats the tables and the links to the charts.
 func (c *comparison) markdown() string {
 	var b strings.Builder
@@ -95,21 +90,9 @@ func (c *comparison) markdown() string {
 	for _, a := range c.Absent {
 		fmt.Fprintf(&b, "Not measured: %s.\n", a)
 	}
-	names = nil
-	for _, s := range c.Systems {
-		names = append(names, s.Name)
-	}
-	fmt.Fprintf(&b, "Each cell lists the systems that ran the load, in the order %s. The number in brackets is %s's result divided by the best other result.\n", strings.Join(names, " · "), harness.OwnName)
-	loads := c.loadMetrics()
-	c.table(&b, loads)
-	for _, m := range loads {
-		if m.picture {
-			fmt.Fprintf(&b, "\n![%s](%s)\n", m.title, pictureLink+m.file())
-		}
-	}
 	for _, m := range metrics {
-		if m.name == interruption && len(c.with(m)) > 0 {
-			c.table(&b, []metric{m})
+		if c.table(&b, m); m.picture && len(c.with(m)) > 0 {
+			fmt.Fprintf(&b, "\n![%s](%s)\n", m.title, pictureLink+m.file())
 		}
 	}
 	if len(c.Failures) > 0 {
@@ -121,29 +104,43 @@ func (c *comparison) markdown() string {
 	return b.String()
 }
 
-// table writes a table with a column for each metric. It omits rows without values.
-func (c *comparison) table(b *strings.Builder, of []metric) {
-	b.WriteString("\n| |")
-	for _, m := range of {
-		fmt.Fprintf(b, " %s |", m.title)
+// table writes the values of a metric, with a column for each system that has any. The last columns divide the first
+// system's value by that of each system in against or, without any, by the best other value.
+func (c *comparison) table(b *strings.Builder, m metric, against ...string) {
+	rows := c.with(m)
+	if len(rows) == 0 {
+		return
 	}
-	fmt.Fprintf(b, "\n|---|%s\n", strings.Repeat("--:|", len(of)))
-	for _, r := range c.Rows {
-		if !slices.ContainsFunc(of, func(m metric) bool { return slices.Contains(c.with(m), r) }) {
-			continue
-		}
+	type column struct {
+		title string
+		value func(*measurement) (float64, bool)
+	}
+	var columns []column
+	for _, s := range c.Systems {
+		columns = append(columns, column{s.Name, func(r *measurement) (float64, bool) { return r.figure(s.Name, m) }})
+	}
+	for _, name := range against {
+		columns = append(columns, column{"Ratio to " + name, func(r *measurement) (float64, bool) {
+			ours, ok := r.figure(c.Systems[0].Name, m)
+			theirs, _ := r.figure(name, m)
+			return ours / theirs, ok && theirs > 0
+		}})
+	}
+	if len(against) == 0 {
+		columns = append(columns, column{"Ratio to the best other", func(r *measurement) (float64, bool) { return c.toBest(r, m) }})
+	}
+	columns = slices.DeleteFunc(columns, func(col column) bool {
+		return !slices.ContainsFunc(rows, func(r *measurement) bool { _, ok := col.value(r); return ok })
+	})
+	fmt.Fprintf(b, "\n| %s |", m.title)
+	for _, col := range columns {
+		fmt.Fprintf(b, " %s |", col.title)
+	}
+	fmt.Fprintf(b, "\n|---|%s\n", strings.Repeat("--:|", len(columns)))
+	for _, r := range rows {
 		fmt.Fprintf(b, "| %s |", r.Name)
-		for _, m := range of {
-			var cell []string
-			for _, s := range c.Systems {
-				if f, ok := r.figure(s.Name, m); ok {
-					cell = append(cell, formatValue(f, ok))
-				}
-			}
-			if f, ok := c.toBest(r, m); ok {
-				cell[len(cell)-1] += fmt.Sprintf(" (%.2f)", f)
-			}
-			fmt.Fprintf(b, " %s |", strings.Join(cell, " · "))
+		for _, col := range columns {
+			fmt.Fprintf(b, " %s |", formatValue(col.value(r)))
 		}
 		b.WriteString("\n")
 	}
@@ -236,11 +233,11 @@ func TestComparison_ShowsMediansAndRatiosToBestPeer(t *testing.T) {
 	text := c.markdown()
 	for _, want := range []string{
 		"Holdfast, fast v1, a<b. how.\nNot measured: gone: why.\n",
-		"Each cell lists the systems that ran the load, in the order Holdfast · fast · a<b. The number in brackets is Holdfast's result divided by the best other result.\n",
-		"| | Operations per second | 99th percentile of latency, ms |\n|---|--:|--:|\n",
-		"| writes | 2,000 · 4,000 · 1,000 (0.50) | 3.00 · 12.0 · 6.00 (0.50) |\n", // best means highest throughput or lowest latency
-		"| reads at a learner | 12,345,678 |  |\n",                                // no other system to compare with
-		"](../images/peers-throughput.svg)\n", "](../images/peers-p99.svg)\n",     // only metrics with values have charts
+		"| Operations per second | Holdfast | fast | a<b | Ratio to the best other |\n|---|--:|--:|--:|--:|\n",
+		"| writes | 2,000 | 4,000 | 1,000 | 0.50 |\n",                         // best means highest throughput
+		"| writes | 3.00 | 12.0 | 6.00 | 0.50 |\n",                            // or lowest latency
+		"| reads at a learner | 12,345,678 |  |  |  |\n",                      // no other system to compare with
+		"](../images/peers-throughput.svg)\n", "](../images/peers-p99.svg)\n", // only metrics with values have charts
 		"not included in the results:\n\n- fast failed\n",
 	} {
 		if !strings.Contains(text, want) {

@@ -20,6 +20,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// The Holdfast clusters of TestMeasureSecurity.
+const (
+	withHTTP2  = "HTTP/2"
+	withHTTP1  = "HTTP/1.1"
+	withoutTLS = "plain"
+)
+
 var (
 	securityPlan = planFlags("security", 2*time.Second, "")
 
@@ -39,8 +46,8 @@ var (
 	}
 )
 
-// TestMeasureSecurity compares a cluster from holdfast init with one that has neither TLS nor ACLs,
-// through Consul's Go client. Run it with make bench-security.
+// TestMeasureSecurity compares a cluster from holdfast init with one without HTTP/2 and one that has neither TLS nor
+// ACLs, through Consul's Go client, and with etcd, TLS and etcd's client. Run it with make bench-security.
 //
 // The clusters run side by side and take turns at each load, so that changes in the machine's
 // performance affect both alike.
@@ -48,11 +55,22 @@ func TestMeasureSecurity(t *testing.T) {
 	requireMeasureFlag(t, "make bench-security")
 	result := &comparison{Method: securityPlan.method()}
 	var clusters []appCluster
-	if securityPlan.wants("secure") {
-		clusters = append(clusters, startSecure(t))
+	if securityPlan.wants(withHTTP2) {
+		clusters = append(clusters, startSecure(t, withHTTP2))
 	}
-	if securityPlan.wants("plain") {
+	if securityPlan.wants(withHTTP1) {
+		clusters = append(clusters, startSecure(t, withHTTP1))
+	}
+	if securityPlan.wants(withoutTLS) {
 		clusters = append(clusters, startPlain(t))
+	}
+	products, absent := harness.Products(nil)
+	if i := slices.IndexFunc(products, func(p harness.Product) bool { return p.Name == "etcd" }); i < 0 {
+		t.Logf("not measured: %v", absent)
+	} else if securityPlan.wants("etcd") {
+		s := products[i].StartTLS(t).(harness.Etcd)
+		clusters = append(clusters, appCluster{"etcd", s.Grpc[:], s.PIDs(), s.Leader, runIn("etcdclient", "app")})
+		result.Method += ", and etcd " + products[i].Version
 	}
 	for _, c := range clusters {
 		c.warmUp(t, securityPlan)
@@ -64,7 +82,9 @@ func TestMeasureSecurity(t *testing.T) {
 		}
 		for range securityPlan.rounds {
 			for _, c := range clusters {
-				c.measure(t, securityPlan, l, result)
+				if l.at != edgePlace || len(c.addresses) > len(harness.Voters) {
+					c.measure(t, securityPlan, l, result)
+				}
 			}
 		}
 	}
@@ -73,17 +93,22 @@ func TestMeasureSecurity(t *testing.T) {
 	}
 	var text strings.Builder
 	text.WriteString(result.Method + ".\n")
-	result.table(&text, result.loadMetrics())
+	for _, m := range metrics {
+		result.table(&text, m, withHTTP1, "etcd")
+	}
 	publication{name: "security", text: text.String(), figures: result}.publish(t)
 }
 
 // startSecure sets up three voters, an edge and an application's token as the guides do.
-func startSecure(t *testing.T) appCluster {
+func startSecure(t *testing.T, series string) appCluster {
 	c := harness.NewCluster(t, securityNodes)
 	dir, edge := filepath.Join(c.Dir, "cluster"), c.Node("till")
 	host := func(n *harness.Node) string { return n.Name + "=" + n.HTTP + n.Raft[strings.LastIndex(n.Raft, ":"):] }
 	start := func(n *harness.Node) {
 		n.Args = []string{"agent", "--config", filepath.Join(dir, n.Name, "holdfast.yaml")}
+		if series == withHTTP1 {
+			n.Args = append(n.Args, "--http2=false")
+		}
 		c.Start(n)
 	}
 	admin := func(args ...string) *exec.Cmd {
@@ -105,7 +130,7 @@ func startSecure(t *testing.T) appCluster {
 	var token struct{ SecretID string }
 	c.Must(json.Unmarshal(output(admin("acl", "token", "create", "--json", "--write-prefix", appload.Root)), &token))
 	start(edge)
-	return throughConsul(c, "secure", consul.Config{Scheme: "https", Token: token.SecretID, TLSConfig: consul.TLSConfig{CAFile: filepath.Join(dir, "ca.pem")}})
+	return throughConsul(c, series, consul.Config{Scheme: "https", Token: token.SecretID, TLSConfig: consul.TLSConfig{CAFile: filepath.Join(dir, "ca.pem")}})
 }
 
 // startPlain starts the same nodes with the same site policy, but without TLS and ACLs.
@@ -121,7 +146,7 @@ func startPlain(t *testing.T) appCluster {
 	edge := c.Node("till")
 	c.ExpectSoon(c.WaitLeader(c.Voters()...), true, "", "sites", "set", edge.Site, "--prefix", appload.Root, "--write-prefix", appload.Root)
 	c.Start(edge)
-	return throughConsul(c, "plain", consul.Config{})
+	return throughConsul(c, withoutTLS, consul.Config{})
 }
 
 // throughConsul returns c as an appCluster whose loads use Consul's client with the given settings.

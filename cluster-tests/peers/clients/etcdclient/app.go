@@ -2,20 +2,29 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/peers/appload"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
 )
 
 // appStore adapts etcd's client to package appload.
 type appStore struct{ *etcd }
 
 func dialApp(address string) (appload.Store, error) {
-	e, err := connect(clientv3.Config{Endpoints: []string{address}, DialTimeout: 5 * time.Second})
+	conf := clientv3.Config{Endpoints: []string{address}, DialTimeout: 5 * time.Second}
+	if strings.HasPrefix(address, "https://") { // a node of the benchmarks, with a self-signed certificate
+		conf.TLS = &tls.Config{InsecureSkipVerify: true}
+	}
+	e, err := connect(conf)
 	return appStore{e}, err
 }
+
+func (s appStore) Get(ctx context.Context, key string) error { return s.etcd.Get(ctx, bench.Get, key) }
 
 func (s appStore) List(ctx context.Context, prefix string) (int, error) {
 	return s.etcd.List(ctx, prefix, true)
