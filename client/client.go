@@ -75,8 +75,8 @@ type Config struct {
 	// A server holds requests for up to 7 seconds during an election, so a shorter timeout abandons
 	// requests that would succeed. A longer timeout delays failover from a server that hangs.
 	Timeout time.Duration
-	// DialTimeout limits the time to establish a connection, and therefore the delay that an
-	// unreachable server causes before the next one is tried. Zero means DefaultDialTimeout.
+	// DialTimeout limits the time to establish a connection. Zero means DefaultDialTimeout. If a server has not
+	// accepted a connection within 0.65 seconds and a later one has, the request tries that one first.
 	// It starts after the lookup of the server's name, which may take up to 8 seconds.
 	DialTimeout time.Duration
 	// HTTP, if not nil, is used for all requests. DialTimeout is then ignored, TLS only selects the
@@ -520,6 +520,9 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	u.RawQuery = string(r.query)
 	// A server cannot have acted on a request whose headers were not written completely.
 	var wrote atomic.Bool
+	if len(s.rivals) > 0 && !isProxied(&s) {
+		ctx = s.rivals.In(ctx)
+	}
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
 	req, err := http.NewRequestWithContext(ctx, r.method, u.String(), nil)
 	if err != nil {

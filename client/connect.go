@@ -20,6 +20,8 @@ import (
 type server struct {
 	address string
 	base    url.URL
+	// rivals is set during an attempt, to the servers that the request may go to instead.
+	rivals netdial.Rivals
 }
 
 func parseServer(given route.Given, address string) (server, error) {
@@ -29,6 +31,12 @@ func parseServer(given route.Given, address string) (server, error) {
 
 // proxyFor returns the proxy for a request, or nil if there is none.
 var proxyFor = route.Proxy(http.ProxyFromEnvironment)
+
+// isProxied reports whether the client may not connect to s directly.
+func isProxied(s *server) bool {
+	proxy, err := proxyFor(&http.Request{URL: new(s.base)})
+	return err != nil || proxy != nil
+}
 
 // checkTunnel reports a proxy that refuses a tunnel in the same way as net/http reports one that is down.
 func checkTunnel(_ context.Context, proxy *url.URL, _ *http.Request, res *http.Response) error {
@@ -45,11 +53,13 @@ func (cfg *Config) httpClient(servers []server) *http.Client {
 			Transport: &http.Transport{
 				Proxy:                  proxyFor,
 				OnProxyConnectResponse: checkTunnel,
-				DialContext:            cfg.dial,
-				TLSClientConfig:        cfg.TLS,
-				TLSHandshakeTimeout:    cfg.DialTimeout,
-				MaxIdleConnsPerHost:    256,
-				IdleConnTimeout:        90 * time.Second,
+				DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+					return netdial.Race(ctx, address, cfg.dial)
+				},
+				TLSClientConfig:     cfg.TLS,
+				TLSHandshakeTimeout: cfg.DialTimeout,
+				MaxIdleConnsPerHost: 256,
+				IdleConnTimeout:     90 * time.Second,
 			},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
@@ -65,7 +75,7 @@ func (cfg *Config) httpClient(servers []server) *http.Client {
 }
 
 // dial connects to the host and port of a server's base URL, or of a proxy.
-func (cfg *Config) dial(ctx context.Context, _, address string) (net.Conn, error) {
+func (cfg *Config) dial(ctx context.Context, address string) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(address) // Dial reports an invalid address.
 	path, secure := route.Socket(host)
 	if path == "" {

@@ -80,6 +80,9 @@
 // Most calls try each server once before they give up. [Client.Discover] extends the list of
 // servers to the whole cluster.
 //
+// A server that has not accepted a connection within 0.65 seconds gives way to the first later one that
+// has, so any number of dead hosts cost less than a second. It is tried again if the others fail.
+//
 // A read fails over whenever another server might succeed. A write fails over only if it certainly
 // had no effect. If a write may have been applied, for example because the connection broke before
 // the response arrived, the method returns [ErrOutcomeUnknown] or, rarely, a server-side

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -111,15 +112,21 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		servers = []server{*r.only}
 	}
 	var (
-		first     = int(c.current.Load())
+		queue     = netdial.NewQueue(len(servers), int(c.current.Load()), func(i int) string { return netdial.HostPort(&servers[i].base) })
 		unreached []Try
 		rejection error // the last error response of a node
 	)
 	for i := range servers {
-		s := servers[(first+i)%len(servers)]
-		sent, err := false, errOtherCluster
-		if r.scope == firstSeed || !c.cluster.skips(s) {
-			sent, err = c.tryLearningSite(s, try)
+		at, sent, err := queue.Try(func(at int, rivals netdial.Rivals) (bool, error) {
+			s := servers[at]
+			if s.rivals = rivals; r.scope != firstSeed && c.cluster.skips(s) {
+				return false, errOtherCluster
+			}
+			return c.tryLearningSite(s, try)
+		})
+		s := servers[at]
+		if queue.HasReordered() && err == nil {
+			c.startAt(at)
 		}
 		if err == nil {
 			return nil

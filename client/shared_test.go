@@ -277,6 +277,7 @@ func TestMultiplexing_SendsTheSameRequestAsPlainHTTP(t *testing.T) {
 		"other token":     {ctx, request{token: "other"}, false},
 		"stream":          {ctx, request{stream: bytes.NewReader([]byte("v"))}, false},
 		"added reason":    {AddReason(ctx, "note"), request{}, false},
+		"purpose":         {context.WithValue(ctx, purposeKey{}, command.Purpose("undo")), request{}, false},
 		"allowed effects": {AllowEffects(ctx, command.EffectOverwrite), request{}, false},
 	} {
 		tc.r.method, tc.r.path = http.MethodPut, "/v1/kv/a b"

@@ -134,6 +134,7 @@ func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.R
 // wait for minutes on a server that hangs nor upload a snapshot file to a server that is not
 // Holdfast.
 func (c *Client) ping(ctx context.Context, s server) error {
+	s.rivals = nil // only this server's response counts
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	res, _, err := c.send(ctx, s, getRequest("/healthz"), nil)

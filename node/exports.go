@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"iter"
 
 	"github.com/hashicorp/raft"
 
@@ -111,6 +112,11 @@ func FindClone(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 // FindForks asks the member at addr for its current epoch, and for the point at which each epoch began.
 func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []epochs.Fork, epoch uint64, err error) {
 	return membership.FindForks(ctx, t, addr, clusterID)
+}
+
+// LiveFirst yields the addresses in their order, except that those of dead or slow hosts give way to the others.
+func LiveFirst(ctx context.Context, t Caller, addresses []string) iter.Seq[string] {
+	return core.LiveFirst(ctx, t, addresses)
 }
 
 // FindOutages asks the member at addr for the outages that it knows.

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 // The dialing side starts the handshake by sending
@@ -420,8 +421,9 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 func (t *Transport) dialPeer(ctx context.Context, p purpose, id string) (c *conn, err error) {
 	peer := t.peer(id)
 	err = fmt.Errorf("the address of %s is unknown", id)
-	for _, addr := range t.addresses(id) {
-		if c, err = t.dial(ctx, p, id, addr); err == nil || ctx.Err() != nil {
+	dial := func(ctx context.Context, addr string) (*conn, error) { return t.dial(ctx, p, id, addr) }
+	for a := range netdial.InTurn(ctx, t.addresses(id), netdial.Preference, dial, func(c *conn) { _ = c.Close() }) {
+		if c, err = a.Result, a.Err; err == nil || ctx.Err() != nil {
 			break
 		}
 	}

@@ -68,10 +68,7 @@ func (s *startup) discard(old datadir.Identity, cfg node.Config, t node.Transpor
 // directory. shared is the last revision that a promotion is known to have kept, or 0.
 func (s *startup) saveUnreplicated(state *store.State, shared uint64, cfg node.Config, t node.Transport) error {
 	problem := errors.New("no --join address is given")
-	for _, addr := range cfg.Join {
-		if addr == cfg.Self.RaftAddr {
-			continue
-		}
+	for addr := range node.LiveFirst(s.ctx, t, cfg.OtherAddresses()) {
 		own := state.Revision()
 		common, err := node.LastCommon(s.ctx, t, addr, epochs.Fork{Revision: own}, own, state.LineageAsOf)
 		if err == nil && common == 0 { // the shared history is compacted

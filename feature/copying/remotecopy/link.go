@@ -21,6 +21,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 const (
@@ -56,6 +57,7 @@ type Link struct {
 	reason  string
 	purpose command.Purpose
 	client  *http.Client
+	hosts   []string     // the host and port of each address
 	at      atomic.Int64 // index of the current server in Addresses
 
 	interruptions atomic.Uint64
@@ -64,10 +66,13 @@ type Link struct {
 // NewLink returns a Link to the endpoint, or an error if the endpoint's settings are invalid. It
 // does not connect.
 func NewLink(e command.Endpoint, n Network) (*Link, error) {
+	var hosts []string
 	for _, a := range e.Addresses {
-		if u, err := url.Parse(a); err != nil || u.Hostname() == "" || a != "http://"+u.Host && a != "https://"+u.Host {
+		u, err := url.Parse(a)
+		if err != nil || u.Hostname() == "" || a != "http://"+u.Host && a != "https://"+u.Host {
 			return nil, command.ErrInvalidJob.With("an address must be http://host:port or https://host:port, without a path, query or credentials")
 		}
+		hosts = append(hosts, netdial.HostPort(u))
 	}
 	conf, err := tlsConfig(&e, n.TLS)
 	if err != nil {
@@ -77,11 +82,12 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 	if e.System != "" {
 		stall = foreignStallTimeout
 	}
-	l := &Link{Endpoint: e, reason: n.Reason, purpose: n.Purpose}
+	l := &Link{Endpoint: e, hosts: hosts, reason: n.Reason, purpose: n.Purpose}
+	dial := func(ctx context.Context, address string) (net.Conn, error) { return n.dial(ctx, address, stall) }
 	l.client = &http.Client{
 		Transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-				conn, err := n.dial(ctx, address, stall)
+				conn, err := netdial.Race(ctx, address, dial)
 				if err != nil {
 					return nil, err
 				}
@@ -172,34 +178,37 @@ func (l *Link) Failed(err error) error { return command.ErrRemote.With("%v: %v",
 // 429, or until all have been tried. The request must therefore be safe to repeat. Headers with an
 // empty value are omitted.
 func (l *Link) Do(ctx context.Context, method, path string, header map[string]string, body []byte) (res *http.Response, err error) {
-	first, n := l.at.Load(), int64(len(l.Addresses))
+	first, n := l.at.Load(), len(l.Addresses)
+	queue := netdial.NewQueue(n, int(first), func(i int) string { return l.hosts[i] })
 	for i := range n {
-		at := (first + i) % n
-		req, bad := http.NewRequestWithContext(ctx, method, l.Addresses[at]+path, bytes.NewReader(body))
-		if bad != nil {
-			return nil, l.Failed(bad)
-		}
-		setHeaders(req, header)
-		answer, failed := l.client.Do(req)
+		var answer *http.Response
+		at, _, failed := queue.Try(func(at int, rivals netdial.Rivals) (bool, error) {
+			req, err := http.NewRequestWithContext(rivals.In(ctx), method, l.Addresses[at]+path, bytes.NewReader(body))
+			if err == nil {
+				setHeaders(req, header)
+				answer, err = l.client.Do(req)
+			}
+			return false, cmp.Or(errors.Unwrap(err), err) // without the URL
+		})
 		if ctx.Err() == nil && (failed != nil || answer.StatusCode >= http.StatusInternalServerError) {
 			l.Interrupt()
 		}
 		if failed != nil {
 			if ctx.Err() != nil {
 				if i == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-					l.at.CompareAndSwap(at, (at+1)%n) // the server may hang, so start the next request elsewhere
+					l.at.CompareAndSwap(first, int64((at+1)%n)) // the server may hang, so start the next request elsewhere
 				}
 				err = ctx.Err()
 				break
 			}
-			err = l.Failed(errors.Unwrap(failed))
+			err = l.Failed(failed)
 			continue
 		}
 		if res != nil {
 			_ = res.Body.Close()
 		}
 		if res = answer; res.StatusCode < http.StatusInternalServerError && res.StatusCode != http.StatusTooManyRequests {
-			l.at.Store(at)
+			l.at.Store(int64(at))
 			break
 		}
 	}

@@ -279,7 +279,7 @@ func (f *finder) survey(ctx context.Context, except []protocol.FedEdge) (links [
 		}
 		asked++
 		go func() {
-			u, err := f.connect(ctx, r.Address)
+			u, err := f.connect(ctx, r.Address, new(atomic.Int32))
 			if err == nil && !u.link.PeerIsEdge { // the address now belongs to a member
 				u.close()
 				u = nil
@@ -298,13 +298,16 @@ func (f *finder) survey(ctx context.Context, except []protocol.FedEdge) (links [
 	return links
 }
 
-// connect opens a link to the node at an address, and introduces this edge.
-func (f *finder) connect(ctx context.Context, address string) (*uplink, error) {
+// connect opens a link to the node at an address, and introduces this edge. It counts in accepted while it waits for the
+// node on an open connection.
+func (f *finder) connect(ctx context.Context, address string, accepted *atomic.Int32) (*uplink, error) {
 	e := f.edge
 	conn, err := e.cfg.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
+	accepted.Add(1)
+	defer accepted.Add(-1)
 	u := &uplink{address: address}
 	hello := f.helloTo(address)
 	if u.link, err = transport.DialEdge(ctx, conn, hello); err != nil {

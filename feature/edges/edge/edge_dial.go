@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -15,7 +16,8 @@ import (
 )
 
 const (
-	// dialStagger is how long an edge waits for one member before it also dials the next.
+	// dialStagger is how long an edge waits for one member before it also dials the next. If no member has
+	// even accepted a connection, the edge dials all others, because they may be down too.
 	dialStagger = 500 * time.Millisecond
 	// settleAfter is how long an edge that has a usable link waits for a better one.
 	settleAfter = 1500 * time.Millisecond
@@ -124,13 +126,23 @@ func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplin
 	}()
 	var failures []attempt
 	var settle <-chan time.Time
+	var accepted atomic.Int32 // the running attempts that have a connection
+	silent := false           // a dialStagger has ended without one
 	for bestRank := -1; bestRank < rankGood && len(waiting)+running > 0; {
-		var next <-chan time.Time
-		if len(waiting) > 0 {
-			address := waiting[0]
-			waiting, running, next = waiting[1:], running+1, time.After(dialStagger)
-			go func() { attempts <- f.dialMember(ctx, address) }()
-		} else if best != nil && settle == nil {
+		next := time.After(dialStagger)
+		switch {
+		case len(waiting) > 0:
+			batch := 1
+			if silent {
+				batch, next = len(waiting), time.After(dialStagger/2)
+			}
+			for _, address := range waiting[:batch] {
+				go func() { attempts <- f.dialMember(ctx, address, &accepted) }()
+			}
+			waiting, running = waiting[batch:], running+batch
+		case best != nil && silent && accepted.Load() == 0:
+			return best, nil
+		case best != nil && settle == nil:
 			settle = time.After(settleAfter)
 		}
 		select {
@@ -148,6 +160,7 @@ func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplin
 				a.link.close()
 			}
 		case <-next:
+			silent = accepted.Load() == 0
 		case <-settle:
 			return best, nil
 		}
@@ -165,9 +178,9 @@ func (f *finder) rank(a attempt) int {
 	return rankOfWelcome(&a.link.welcome)
 }
 
-// dialMember connects to a candidate, and checks that this edge may follow it.
-func (f *finder) dialMember(ctx context.Context, address string) attempt {
-	u, err := f.connect(ctx, address)
+// dialMember connects to a candidate, and checks that this edge may follow it. accepted is as for connect.
+func (f *finder) dialMember(ctx context.Context, address string, accepted *atomic.Int32) attempt {
+	u, err := f.connect(ctx, address, accepted)
 	if err != nil {
 		return attempt{address: address, err: err}
 	}

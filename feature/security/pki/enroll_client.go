@@ -23,6 +23,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 // enrollProtocol is the ALPN protocol of connections to the node port that request a certificate.
@@ -224,8 +225,15 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 	var best *Credentials
 	var rejection error
 	last := errors.New("no member address is known: set one with --join")
-	for _, address := range s.cfg.Members() {
-		next, err := s.ask(ctx, address, now)
+	members := s.cfg.Members()
+	queue := netdial.NewQueue(len(members), 0, func(i int) string { return members[i] })
+	for range members {
+		var next *Credentials
+		i, _, err := queue.Try(func(i int, rivals netdial.Rivals) (_ bool, err error) {
+			next, err = s.ask(rivals.In(ctx), members[i], now)
+			return false, err
+		})
+		address := members[i]
 		if err != nil {
 			if errors.Is(err, errNotReadmitted) {
 				return nil, errNotReadmitted
@@ -275,7 +283,7 @@ func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time)
 	}
 	own := s.have.Name.Node == s.cfg.ID && !s.tokenAllowsMore()
 	next, err := s.enroll(ctx, address, now, own)
-	if err == nil || ctx.Err() != nil {
+	if err == nil || ctx.Err() != nil || netdial.HasLostRace(err) {
 		return next, err
 	}
 	next, other := s.enroll(ctx, address, now, !own)
@@ -309,7 +317,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 			return verifyByFingerprint(token.Authority, cs.PeerCertificates, now)
 		}
 	}
-	raw, err := s.cfg.Dial(ctx, address)
+	raw, err := netdial.Race(ctx, address, s.cfg.Dial)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -101,11 +102,18 @@ func (k *Keeper) correctClock(ctx context.Context) {
 		return
 	}
 	var fitting, others []homeclock.Reading
-	for _, address := range k.cfg.Members() {
-		reading, signed, err := k.askTime(ctx, address, own)
+	members := k.cfg.Members()
+	queue := netdial.NewQueue(len(members), 0, func(i int) string { return members[i] })
+	for range members {
+		var reading homeclock.Reading
+		var signed bool
+		i, _, err := queue.Try(func(i int, rivals netdial.Rivals) (_ bool, err error) {
+			reading, signed, err = k.askTime(rivals.In(ctx), members[i], own)
+			return false, err
+		})
 		switch {
 		case err != nil:
-			k.cfg.Log.Debug("cannot get the time", "from", address, "error", err)
+			k.cfg.Log.Debug("cannot get the time", "from", members[i], "error", err)
 		case clock.Agrees(reading):
 			clock.Claim(reading)
 			return
@@ -141,7 +149,7 @@ func (c *Credentials) believes(t time.Time, clock *homeclock.Clock) bool {
 func (k *Keeper) askTime(ctx context.Context, address string, own *Credentials) (r homeclock.Reading, signed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
-	raw, err := k.cfg.Dial(ctx, address)
+	raw, err := netdial.Race(ctx, address, k.cfg.Dial)
 	if err != nil {
 		return r, false, err
 	}

@@ -1,4 +1,4 @@
-// Package netdial opens TCP connections without waiting for a name server that is down.
+// Package netdial opens TCP connections without waiting for a host or a name server that is down.
 //
 // The system's resolver gives each name server 5 s, which is longer than most timeouts of a failover. When a lookup is
 // slow, this package uses the previous result, or else asks all name servers at once.
@@ -10,16 +10,13 @@ import (
 	"math"
 	"net"
 	"net/netip"
+	"net/url"
 	"time"
 )
 
-const (
-	// recent is how long the result of a lookup may stand in for a slow one. It is short, because the address may by now
-	// belong to another server.
-	recent = 30 * time.Second
-	// nextAddressAfter is the head start of each of a host's IP addresses over the next, as in package net.
-	nextAddressAfter = 300 * time.Millisecond
-)
+// recent is how long the result of a lookup may stand in for a slow one. It is short, because the address may by now
+// belong to another server.
+const recent = 30 * time.Second
 
 // Dial connects to host:port. The timeout starts after the lookup of the host.
 func Dial(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
@@ -51,33 +48,27 @@ func dial(ctx context.Context, address string, timeout, maxAge time.Duration) (n
 
 // dialAny returns the first connection to any of the IP addresses, or else the first error.
 func dialAny(ctx context.Context, d *net.Dialer, ips []net.IPAddr, port string) (_ net.Conn, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	conns, errs := make(chan net.Conn), make(chan error, len(ips))
-	attempt := func(ip net.IPAddr) {
-		conn, err := d.DialContext(ctx, "tcp", net.JoinHostPort(ip.String(), port))
-		if err != nil {
-			errs <- err
-			return
-		}
-		select {
-		case conns <- conn:
-		case <-ctx.Done():
-			_ = conn.Close()
-			errs <- ctx.Err()
-		}
+	var addresses []string
+	for _, ip := range ips {
+		addresses = append(addresses, net.JoinHostPort(ip.String(), port))
 	}
-	for next, failed := 0, 0; failed < len(ips); next++ {
-		if next < len(ips) {
-			go attempt(ips[next])
+	connect := func(ctx context.Context, address string) (net.Conn, error) { return d.DialContext(ctx, "tcp", address) }
+	for a := range InTurn(ctx, addresses, 0, connect, closeConn) {
+		if a.Err == nil {
+			return a.Result, nil
 		}
-		select {
-		case conn := <-conns:
-			return conn, nil
-		case failure := <-errs:
-			err, failed = cmp.Or(err, failure), failed+1
-		case <-time.After(nextAddressAfter):
-		}
+		err = cmp.Or(err, a.Err)
 	}
 	return nil, err
+}
+
+// HostPort returns the address to dial for an HTTP or HTTPS URL.
+func HostPort(u *url.URL) string {
+	switch {
+	case u.Port() != "":
+		return u.Host
+	case u.Scheme == "https":
+		return net.JoinHostPort(u.Hostname(), "443")
+	}
+	return net.JoinHostPort(u.Hostname(), "80")
 }

@@ -5,8 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
+	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 // handler serves one method of the node protocol.
@@ -94,4 +99,23 @@ func FanOut[I, R any](items []I, fn func(I) R) <-chan R {
 		go func() { results <- fn(item) }()
 	}
 	return results
+}
+
+// LiveFirst yields the addresses in their order, except that those of dead or slow hosts give way to the others.
+func LiveFirst(ctx context.Context, t Caller, addresses []string) iter.Seq[string] {
+	if len(addresses) < 2 {
+		return slices.Values(addresses)
+	}
+	ping := func(ctx context.Context, addr string) (Pong, error) {
+		ctx, cancel := context.WithTimeout(ctx, AnySiteTimeout(t, time.Second))
+		defer cancel()
+		return Ask[Pong](ctx, t, addr, peerproto.MethodPing, Inquiry{})
+	}
+	return func(yield func(string) bool) {
+		for a := range netdial.InTurn(ctx, addresses, netdial.Preference, ping, nil) {
+			if !yield(a.Address) {
+				return
+			}
+		}
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -117,7 +119,7 @@ func (jn *Joiner) initCluster(ctx context.Context) error {
 	return jn.roster.setMember(ctx, jn.Cfg.Self)
 }
 
-// greetTimeout is how long one address in Config.Join may delay the greetings to the others. The
+// greetTimeout is how long one address in Config.Join may delay a round of greetings. The
 // connection attempt continues after the timeout, so a distant node can respond to a later
 // greeting.
 const greetTimeout = 2 * time.Second
@@ -129,23 +131,26 @@ func greet(ctx context.Context, t core.Caller, addr string, me Candidate) (Candi
 	return core.Ask[Candidate](ctx, t, addr, peerproto.MethodHello, me)
 }
 
+// greetInTurn greets the nodes at the addresses. Dead hosts do not delay the others.
+func greetInTurn(ctx context.Context, t core.Caller, addresses []string, me Candidate) iter.Seq[netdial.Attempt[Candidate]] {
+	return netdial.InTurn(ctx, addresses, netdial.Preference, func(ctx context.Context, addr string) (Candidate, error) { return greet(ctx, t, addr, me) }, nil)
+}
+
 // discover finds a cluster to join, or forms one with the other candidates.
 func (jn *Joiner) discover(ctx context.Context) error {
 	candidates := map[string]command.Member{jn.ID: jn.Cfg.Self}
 	promised, _ := jn.identity.Cluster() // the cluster that this node or a candidate has promised to join
 	var problems []string                // why the nodes at the configured addresses cannot be used
 	me, formed := jn.self(), false
-	for i, addr := range slices.Concat(jn.Cfg.Join, me.Met) {
-		given := i < len(jn.Cfg.Join)
-		if addr == jn.Cfg.Self.RaftAddr || !given && slices.Contains(jn.Cfg.Join, addr) {
-			continue
-		}
-		peer, err := greet(ctx, jn.transport, addr, me)
+	isGiven := func(addr string) bool { return slices.Contains(jn.Cfg.Join, addr) }
+	addresses := slices.Concat(jn.Cfg.Join, slices.DeleteFunc(slices.Clone(me.Met), isGiven))
+	for a := range greetInTurn(ctx, jn.transport, slices.DeleteFunc(addresses, func(addr string) bool { return addr == jn.Cfg.Self.RaftAddr }), me) {
+		addr, peer, err := a.Address, a.Result, a.Err
 		if err != nil {
 			if jn.mustExit(err) {
 				return err
 			}
-			if !given {
+			if !isGiven(addr) {
 				jn.firstVoters.remove(addr) // the node greets this one again when it is back
 				continue
 			}

@@ -245,7 +245,7 @@ func (jn *Joiner) announce(ctx context.Context) error {
 // fails with a final error. It returns the result of the last attempt.
 func (jn *Joiner) askKnownAddresses(ctx context.Context, final func(error) bool) error {
 	var err error = command.ErrNoLeader
-	for _, addr := range jn.KnownAddresses() {
+	for addr := range core.LiveFirst(ctx, jn.transport, jn.KnownAddresses()) {
 		short, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(jn.transport, time.Second)) // the address may be at a home site that is lost
 		_, err = jn.askToJoin(short, addr)
 		cancel()

@@ -74,9 +74,8 @@ func FindClone(ctx context.Context, cfg core.Config, clusterID string, t core.Ca
 	me := Candidate{Member: cfg.Self, ClusterID: clusterID}
 	problem := errors.New("no --join address is given")
 	for {
-		for _, addr := range cfg.OtherAddresses() {
-			peer, err := greet(ctx, t, addr, me)
-			switch {
+		for a := range greetInTurn(ctx, t, cfg.OtherAddresses(), me) {
+			switch addr, peer, err := a.Address, a.Result, a.Err; {
 			case err != nil:
 				problem = err
 			case peer.formed() && peer.ClusterID == clusterID && peer.Member.ID != cfg.Self.ID:

@@ -26,7 +26,7 @@ func (tr *StateTransfer) repairAtStart(ctx context.Context, cause error, repaire
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")
 		repairFailed := false
-		for _, addr := range tr.Cfg.OtherAddresses() {
+		for addr := range core.LiveFirst(ctx, tr.transport, tr.Cfg.OtherAddresses()) {
 			problem = tr.RepairFrom(ctx, addr, full)
 			repairFailed = repairFailed || tr.repairFailed(problem)
 			if problem != nil {

@@ -39,7 +39,7 @@ func (fc *Fence) reportLoss() {
 			}
 		}
 		var failures error
-		for _, addr := range fc.reportAddresses(newest) {
+		for addr := range core.LiveFirst(fc.Ctx, fc.transport, fc.reportAddresses(newest)) {
 			if last, err := fc.lastEntry(); err == nil && fc.ReadOnly == nil && fc.mayFollow(fc.knownForks(), epoch, last) {
 				return // the last attempt has shown that the cluster was reclaimed, so nothing is lost
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net/http/httptrace"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 // The thief of a remote node gets the tokens that clients send to it. The CLI therefore sends a management token
@@ -50,18 +52,25 @@ func findHome(ctx context.Context, cfg client.Config) *Home {
 		return nil
 	}
 	h := &Home{cfg: cfg}
-	responses := make([]chan bool, len(cfg.Addresses))
-	for i, address := range cfg.Addresses {
-		responses[i] = make(chan bool, 1)
-		go func() { responses[i] <- h.glance(ctx, address).Err == nil }()
+	// connect returns as soon as the host has accepted a connection, so that a busy node keeps its place in the order.
+	connect := func(ctx context.Context, address string) (chan bool, error) {
+		responds := make(chan bool, 1)
+		dialing, end := context.WithCancel(ctx)
+		trace := &httptrace.ClientTrace{TLSHandshakeStart: end, GotConn: func(httptrace.GotConnInfo) { end() }}
+		go func() {
+			defer end()
+			responds <- h.glance(httptrace.WithClientTrace(ctx, trace), address).Err == nil
+		}()
+		<-dialing.Done()
+		return responds, nil
 	}
-	for i := range responses {
-		one := cfg
-		one.Addresses = cfg.Addresses[i : i+1]
-		c, _ := client.New(one) // a node has responded only at a valid address
-		if !<-responses[i] {
+	for a := range netdial.InTurn(ctx, cfg.Addresses, netdial.Preference, connect, nil) {
+		if !<-a.Result {
 			continue
 		}
+		one := cfg
+		one.Addresses = []string{a.Address}
+		c, _ := client.New(one) // a node has responded only at a valid address
 		defer c.Close()
 		token, _, err := c.Token(ctx, "self", client.Stale())
 		if err != nil {
