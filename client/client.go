@@ -75,9 +75,9 @@ type Config struct {
 	// A server holds requests for up to 7 seconds during an election, so a shorter timeout abandons
 	// requests that would succeed. A longer timeout delays failover from a server that hangs.
 	Timeout time.Duration
-	// DialTimeout limits the time to establish a connection. Zero means DefaultDialTimeout. If a server has not
-	// accepted a connection within 0.65 seconds and a later one has, the request tries that one first.
-	// It starts after the lookup of the server's name, which may take up to 8 seconds.
+	// DialTimeout limits the time to establish a connection. Zero means DefaultDialTimeout. It starts after
+	// the lookup of the server's name, which may take up to 8 seconds. A request does not wait that long
+	// if a later server accepts a connection; see the package's documentation.
 	DialTimeout time.Duration
 	// HTTP, if not nil, is used for all requests. DialTimeout is then ignored, TLS only selects the
 	// scheme, and requests are not multiplexed. The HTTP client must not follow redirects, because
@@ -175,7 +175,7 @@ func New(cfg Config) (*Client, error) {
 		c.seeds = append(c.seeds, s)
 	}
 	c.servers.Store(&c.seeds)
-	if c.http = cfg.httpClient(c.seeds); cfg.HTTP == nil {
+	if c.http = cfg.httpClient(&c.servers); cfg.HTTP == nil {
 		c.shared = &sharedConns{cfg: cfg, token: cfg.Token, pools: map[string]*multiplex.Pool{}}
 	}
 	return c, nil
@@ -470,8 +470,8 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 			}
 		}
 		if r.retriesFrom > 0 {
-			if c.hasLeftHistory(ctx, s, r) {
-				return false, errOtherCluster
+			if err := c.checkHistory(ctx, s, r); err != nil {
+				return false, err
 			} else if ctx.Err() != nil {
 				return true, ctx.Err() // The outcome is still unknown, so the retries continue.
 			}
@@ -520,10 +520,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	u.RawQuery = string(r.query)
 	// A server cannot have acted on a request whose headers were not written completely.
 	var wrote atomic.Bool
-	if len(s.rivals) > 0 && !isProxied(&s) {
-		ctx = s.rivals.In(ctx)
-	}
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
+	ctx = httptrace.WithClientTrace(s.rivals.In(ctx), &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
 	req, err := http.NewRequestWithContext(ctx, r.method, u.String(), nil)
 	if err != nil {
 		return nil, false, err

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
@@ -33,8 +34,8 @@ func parseServer(given route.Given, address string) (server, error) {
 var proxyFor = route.Proxy(http.ProxyFromEnvironment)
 
 // isProxied reports whether the client may not connect to s directly.
-func isProxied(s *server) bool {
-	proxy, err := proxyFor(&http.Request{URL: new(s.base)})
+func isProxied(s server) bool {
+	proxy, err := proxyFor(&http.Request{URL: &s.base})
 	return err != nil || proxy != nil
 }
 
@@ -47,13 +48,16 @@ func checkTunnel(_ context.Context, proxy *url.URL, _ *http.Request, res *http.R
 }
 
 // httpClient returns the HTTP client for requests to the given servers.
-func (cfg *Config) httpClient(servers []server) *http.Client {
+func (cfg *Config) httpClient(servers *atomic.Pointer[[]server]) *http.Client {
 	if cfg.HTTP == nil {
 		return &http.Client{
 			Transport: &http.Transport{
 				Proxy:                  proxyFor,
 				OnProxyConnectResponse: checkTunnel,
 				DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+					if slices.ContainsFunc(*servers.Load(), isProxied) {
+						return cfg.dial(ctx, address) // a direct connection would say nothing about such a server
+					}
 					return netdial.Race(ctx, address, cfg.dial)
 				},
 				TLSClientConfig:     cfg.TLS,
@@ -66,7 +70,7 @@ func (cfg *Config) httpClient(servers []server) *http.Client {
 	}
 	isSocket := func(s server) bool { path, _ := route.Socket(s.base.Host); return path != "" }
 	t, ok := cmp.Or(cfg.HTTP.Transport, http.DefaultTransport).(*http.Transport)
-	if !ok || t.Proxy == nil || !slices.ContainsFunc(servers, isSocket) {
+	if !ok || t.Proxy == nil || !slices.ContainsFunc(*servers.Load(), isSocket) {
 		return cfg.HTTP
 	}
 	own, t := *cfg.HTTP, t.Clone()

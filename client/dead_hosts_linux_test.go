@@ -1,10 +1,15 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -49,5 +54,28 @@ func TestWrite_PassesDeadHostsAndIsSentOnce(t *testing.T) {
 	}
 	if at := c.current.Load(); at != 3 {
 		t.Errorf("the next request begins at server %d", at)
+	}
+}
+
+func TestWatch_GoesStraightToTheLiveHost(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var dials atomic.Int64
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GetConn: func(string) { dials.Add(1) }})
+	live := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/v1/changes/") {
+			cancel()
+		}
+	})
+	addresses := []string{live}
+	for range 20 {
+		addresses = slices.Insert(addresses, 0, poweredOff(t))
+	}
+	c, err := New(Config{Addresses: addresses, DialTimeout: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.Watch(ctx, "a", Start{}, func(Event) error { return nil }); !errors.Is(err, context.Canceled) || dials.Load() > 10 {
+		t.Errorf("the watch has made %d requests: %v", dials.Load(), err)
 	}
 }

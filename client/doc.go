@@ -82,6 +82,7 @@
 //
 // A server that has not accepted a connection within 0.65 seconds gives way to the first later one that
 // has, so any number of dead hosts cost less than a second. It is tried again if the others fail.
+// With a proxy or Config.HTTP, each server gets the whole timeout instead.
 //
 // A read fails over whenever another server might succeed. A write fails over only if it certainly
 // had no effect. If a write may have been applied, for example because the connection broke before

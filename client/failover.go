@@ -117,17 +117,18 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		rejection error // the last error response of a node
 	)
 	for i := range servers {
-		at, sent, err := queue.Try(func(at int, rivals netdial.Rivals) (bool, error) {
+		at, wrote, err := queue.Try(func(at int, rivals netdial.Rivals) (bool, error) {
+			if queue.HasReordered() {
+				c.startAt(at)
+			}
 			s := servers[at]
 			if s.rivals = rivals; r.scope != firstSeed && c.cluster.skips(s) {
 				return false, errOtherCluster
 			}
-			return c.tryLearningSite(s, try)
+			sent, err := c.tryLearningSite(s, try)
+			return r.write && sent, err
 		})
 		s := servers[at]
-		if queue.HasReordered() && err == nil {
-			c.startAt(at)
-		}
 		if err == nil {
 			return nil
 		}
@@ -138,7 +139,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 				c.skipServer(s)
 			}
 			// Report the context's cause instead of the error that the cancellation produced.
-			if r.write && sent {
+			if wrote {
 				return outcomeUnknownError(s, context.Cause(ctx))
 			}
 			return context.Cause(ctx)
@@ -158,7 +159,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			continue
 		}
 		c.skipServer(s)
-		switch unsafe := r.write && sent && failed == uncertain; {
+		switch unsafe := wrote && failed == uncertain; {
 		case unsafe && fromNode:
 			return err
 		case unsafe:

@@ -191,6 +191,7 @@ func (p *pinger) otherResponds(ctx context.Context, limit time.Duration) bool {
 // pingSince pings s, unless a ping after since has succeeded, so that the followers of a client share
 // their pings. It returns the time at which the ping began.
 func (c *Client) pingSince(ctx context.Context, s server, since time.Time, limit time.Duration) (time.Time, error) {
+	s.rivals = nil // only this server's response counts
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

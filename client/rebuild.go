@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
 // errReplaced is the error of a read at a node that is left over from before a rebuild.
@@ -72,9 +74,14 @@ func revisionProbe(r request) request {
 // rebuildGap is half of the number of revisions that a rebuild or a promotion skips at least.
 const rebuildGap = 1 << 31
 
-// hasLeftHistory reports whether the revision at s has jumped since the first attempt of the write r. A
+// checkHistory returns errOtherCluster if the revision at s has jumped since the first attempt of the write r. A
 // rebuilt cluster may have that write without its idempotency key, and would apply it again.
-func (c *Client) hasLeftHistory(ctx context.Context, s server, r request) bool {
-	meta, err := c.readHeaders(ctx, s, revisionProbe(r))
-	return err == nil && meta.Applied > r.retriesFrom+rebuildGap
+func (c *Client) checkHistory(ctx context.Context, s server, r request) error {
+	switch meta, err := c.readHeaders(ctx, s, revisionProbe(r)); {
+	case netdial.HasLostRace(err):
+		return err
+	case err == nil && meta.Applied > r.retriesFrom+rebuildGap:
+		return errOtherCluster
+	}
+	return nil
 }

@@ -51,13 +51,13 @@ func (c *sharedConns) pool(s *server, token, rootSite string) *multiplex.Pool {
 		if known {
 			pool.Close()
 		}
-		c.pools[s.address] = c.newPool(*s, rootSite)
+		c.pools[s.address] = c.newPool(s.base, rootSite)
 	}
 	return c.pools[s.address]
 }
 
-func (c *sharedConns) newPool(s server, rootSite string) *multiplex.Pool {
-	if isProxied(&s) {
+func (c *sharedConns) newPool(base url.URL, rootSite string) *multiplex.Pool {
+	if isProxied(server{base: base}) {
 		return nil
 	}
 	h := http.Header{"Accept": {acceptResponse}, headerRootSite: {rootSite}}
@@ -68,19 +68,19 @@ func (c *sharedConns) newPool(s server, rootSite string) *multiplex.Pool {
 		h.Set("X-Holdfast-Reason", c.cfg.Reason)
 	}
 	return &multiplex.Pool{
-		Dial: func(ctx context.Context) (net.Conn, error) { return c.connect(ctx, &s) },
-		Host: s.base.Host, Header: h, DialTimeout: c.cfg.DialTimeout, WriteTimeout: c.cfg.Timeout,
+		Dial: func(ctx context.Context) (net.Conn, error) { return c.connect(ctx, &base) },
+		Host: base.Host, Header: h, DialTimeout: c.cfg.DialTimeout, WriteTimeout: c.cfg.Timeout,
 	}
 }
 
 // connect dials a server. For HTTPS, the TLS handshake happens when the connection is first used.
-func (c *sharedConns) connect(ctx context.Context, s *server) (net.Conn, error) {
-	conn, err := c.cfg.dial(ctx, netdial.HostPort(&s.base))
-	if err != nil || s.base.Scheme != "https" {
+func (c *sharedConns) connect(ctx context.Context, base *url.URL) (net.Conn, error) {
+	conn, err := c.cfg.dial(ctx, netdial.HostPort(base))
+	if err != nil || base.Scheme != "https" {
 		return conn, err
 	}
 	conf := cmp.Or(c.cfg.TLS, &tls.Config{}).Clone()
-	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, s.base.Hostname()), []string{"http/1.1"}
+	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, base.Hostname()), []string{"http/1.1"}
 	return tls.Client(conn, conf), nil
 }
 

@@ -104,6 +104,7 @@ func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.R
 		if err := c.ping(ctx, s); err != nil {
 			return false, err
 		}
+		s.rivals = nil // the server has responded
 		ctx, dog := newWatchdog(ctx, 2*c.timeout)
 		defer dog.stop()
 		go func() {
@@ -134,7 +135,6 @@ func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.R
 // wait for minutes on a server that hangs nor upload a snapshot file to a server that is not
 // Holdfast.
 func (c *Client) ping(ctx context.Context, s server) error {
-	s.rivals = nil // only this server's response counts
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	res, _, err := c.send(ctx, s, getRequest("/healthz"), nil)

@@ -613,7 +613,9 @@ func (up *upload) finish(failure error) {
 	if failure != nil && (up.done == 0 || up.dryRun) {
 		up.x.closeConnAfter() // the body may not be read to its end
 		up.x.fail(failure)
-		_ = nethttp.NewResponseController(up.x.Writer).Flush()
+		if up.x.Request.ProtoMajor == 1 { // with HTTP/2, Go's client would stop sending without ending the body
+			_ = nethttp.NewResponseController(up.x.Writer).Flush()
+		}
 		return
 	}
 	if !up.waits.sites.none {

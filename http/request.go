@@ -149,6 +149,9 @@ func (s *Server) responder(rt route) responder {
 		if err := x.serve(&rt); err != nil {
 			x.fail(err)
 		}
+		if st, ok := r.Body.(*stream); ok && st.unread != 0 {
+			x.drain() // net/http would reset the stream, and curl would then drop the response
+		}
 		return true
 	}
 }

@@ -48,15 +48,15 @@ func (s *Server) serveStream(w nethttp.ResponseWriter, r *nethttp.Request) {
 	conn := r.Context().Value(connectionKey{}).(*countedConn)
 	if conn.hasStream.CompareAndSwap(false, true) {
 		defer conn.hasStream.Store(false)
-	} else if place, why := s.admit(conn); why != nil {
+	} else if place, why := s.admit(conn); why == nil {
+		defer place.release()
+		r = r.WithContext(context.WithValue(r.Context(), connectionKey{}, place))
+	} else if !mayBeRenewal(r) {
 		s.metrics.refused.Add(1)
 		s.limiter.RejectRequest(w, *why)
 		return
-	} else {
-		defer place.release()
-		r = r.WithContext(context.WithValue(r.Context(), connectionKey{}, place))
 	}
-	st := &stream{ResponseWriter: w, ReadCloser: r.Body, own: w.(streamControl), timeout: s.cfg.WriteTimeout}
+	st := &stream{ResponseWriter: w, ReadCloser: r.Body, own: w.(streamControl), timeout: s.cfg.WriteTimeout, unread: r.ContentLength}
 	r.Body = st
 	_ = st.own.SetWriteDeadline(time.Time{})
 	s.ServeHTTP(st, r)
@@ -88,6 +88,7 @@ type stream struct {
 	own     streamControl
 	timeout time.Duration // of each write
 	written int
+	unread  int64 // bytes of the body that may still be read; negative if their number is unknown
 
 	mu      sync.Mutex
 	readBy  time.Time // guarded by mu
@@ -107,7 +108,11 @@ func (st *stream) SetReadDeadline(t time.Time) error {
 func (st *stream) Read(b []byte) (int, error) {
 	st.setReading(true)
 	defer st.setReading(false)
-	return st.ReadCloser.Read(b)
+	n, err := st.ReadCloser.Read(b)
+	if st.unread -= int64(n); err != nil {
+		st.unread = 0
+	}
+	return n, err
 }
 
 func (st *stream) setReading(reading bool) {

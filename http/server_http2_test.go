@@ -56,39 +56,41 @@ type remote struct {
 // inBothProtocols runs a test against a server with ACLs and the default timeouts, once with each protocol.
 func inBothProtocols(t *testing.T, test func(t *testing.T, r *remote)) {
 	for _, protocol := range []string{"HTTP1", "HTTP2"} {
-		t.Run(protocol, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := &remote{guarded: newGuarded(t)}
-				r.n.waits = true
-				network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{} })
-				node, app := network.AddHost("node", "").Begin(), network.AddHost("app", "").Begin()
-				l, err := node.Listen("node:8500")
-				if err != nil {
-					t.Fatal(err)
-				}
-				go func() { _ = r.Serve(fromAfar{l}) }()
-				transport := transportFor(t)
-				transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
-					r.dials.Add(1)
-					return app.Dial(ctx, address)
-				}
-				r.client = &nethttp.Client{Transport: transport}
-				defer func() {
-					if err := r.Shutdown(context.Background()); err != nil {
-						t.Error(err)
-					}
-					app.Kill()
-					node.Kill()
-					time.Sleep(time.Minute) // virtual
-					if held, _ := r.openConns.InUse(); held.Total() != 0 {
-						t.Errorf("%d connections are still counted", held.Total())
-					}
-				}()
-				r.expect(r.root, "PUT", "/v1/kv/a", strings.NewReader("v"), 200)
-				test(t, r)
-			})
-		})
+		t.Run(protocol, func(t *testing.T) { withRemote(t, test) })
 	}
+}
+
+func withRemote(t *testing.T, test func(t *testing.T, r *remote)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &remote{guarded: newGuarded(t)}
+		r.n.waits = true
+		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Link { return simnet.Link{} })
+		node, app := network.AddHost("node", "").Begin(), network.AddHost("app", "").Begin()
+		l, err := node.Listen("node:8500")
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() { _ = r.Serve(fromAfar{l}) }()
+		transport := transportFor(t)
+		transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
+			r.dials.Add(1)
+			return app.Dial(ctx, address)
+		}
+		r.client = &nethttp.Client{Transport: transport}
+		defer func() {
+			if err := r.Shutdown(context.Background()); err != nil {
+				t.Error(err)
+			}
+			app.Kill()
+			node.Kill()
+			time.Sleep(time.Minute) // virtual
+			if held, _ := r.openConns.InUse(); held.Total() != 0 {
+				t.Errorf("%d connections are still counted", held.Total())
+			}
+		}()
+		r.expect(r.root, "PUT", "/v1/kv/a", strings.NewReader("v"), 200)
+		test(t, r)
+	})
 }
 
 // fromAfar gives its connections an address to which the limits apply.
@@ -192,6 +194,9 @@ func TestBothProtocols_CountRequestsTowardTheLimitOfTheirAddress(t *testing.T) {
 		statuses := r.block(ctx, r.root, 5)
 		if h, _ := r.expect(r.root, "GET", "/v1/kv/a", nil, 429); h.Get(headerError) != codeTooManyConns {
 			t.Errorf("the rejection has the header %v", h)
+		}
+		if strings.HasSuffix(t.Name(), "HTTP2") { // with HTTP/1.1, a lock's holder keeps a second connection
+			r.expect(r.root, "PUT", "/v1/kv/released", nil, 200)
 		}
 		cancel()
 		if got := statuses(); got[0] != 5 {
@@ -316,6 +321,19 @@ func TestBothProtocols_RespondToWaitingRequestsAtAShutdown(t *testing.T) {
 		}
 		if got := statuses(); got[200] != 10 {
 			t.Errorf("statuses: %v", got)
+		}
+	})
+}
+
+// curl 7 drops a response if the stream is reset while it is still sending.
+func TestHTTP2_ReadsTheBodyOfARejectedRequest(t *testing.T) {
+	withRemote(t, func(t *testing.T, r *remote) {
+		for token, target := range map[string]string{"unknown": "/v1/kv/a", r.root: "/v1/bulk/"} {
+			began, body := time.Now(), strings.NewReader(strings.Repeat("v", 4*streamWindow))
+			res := r.open(token, "PUT", target, body)
+			if _, err := io.ReadAll(res.Body); err != nil || res.StatusCode < 400 || time.Since(began) > time.Second || body.Len() > 0 {
+				t.Errorf("%s: %s after %v, with %d bytes unsent: %v", target, res.Status, time.Since(began), body.Len(), err)
+			}
 		}
 	})
 }

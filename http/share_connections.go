@@ -104,13 +104,12 @@ func (p *connectionPool) claim(c *countedConn, u fair.User) bool {
 // claimConnection rejects the first request on a connection if its token has too many others. A small write may be a
 // renewal or a release, so it is served before the connection is closed.
 func (x *Exchange) claimConnection() error {
-	const largestRenewal = 32 << 10
 	c, _ := x.Context().Value(connectionKey{}).(*countedConn)
 	if c == nil || c.claimed.Load() || x.s.openConns.claim(c, x.user) {
 		return nil
 	}
 	x.closeConnAfter()
-	if size := x.Request.ContentLength; x.Request.Method == nethttp.MethodPut && size >= 0 && size <= largestRenewal && !x.Query.Has(ParamWait) && !x.Query.Has(ParamAwait) {
+	if mayBeRenewal(x.Request) {
 		return nil
 	}
 	x.SetHeader("Retry-After", "1")
@@ -118,4 +117,11 @@ func (x *Exchange) claimConnection() error {
 		Status: nethttp.StatusTooManyRequests, Code: codeTooManyConns,
 		Text: "too many connections: " + command.OverShare + " at this node", Hint: "close or reuse connections, or use another node",
 	}
+}
+
+// mayBeRenewal reports whether r is a small write that does not wait, as the renewal or the release of a lock is.
+func mayBeRenewal(r *nethttp.Request) bool {
+	const largest = 32 << 10
+	q := r.URL.Query()
+	return r.Method == nethttp.MethodPut && r.ContentLength >= 0 && r.ContentLength <= largest && !q.Has(paramNames[ParamWait]) && !q.Has(paramNames[ParamAwait])
 }

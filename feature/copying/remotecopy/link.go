@@ -190,7 +190,7 @@ func (l *Link) Do(ctx context.Context, method, path string, header map[string]st
 			}
 			return false, cmp.Or(errors.Unwrap(err), err) // without the URL
 		})
-		if ctx.Err() == nil && (failed != nil || answer.StatusCode >= http.StatusInternalServerError) {
+		if ctx.Err() == nil && (failed != nil || queue.HasReordered() || answer.StatusCode >= http.StatusInternalServerError) {
 			l.Interrupt()
 		}
 		if failed != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/transport"
@@ -302,12 +303,13 @@ func (f *finder) survey(ctx context.Context, except []protocol.FedEdge) (links [
 // node on an open connection.
 func (f *finder) connect(ctx context.Context, address string, accepted *atomic.Int32) (*uplink, error) {
 	e := f.edge
-	conn, err := e.cfg.Dial(ctx, address)
+	count := sync.OnceFunc(func() { accepted.Add(1) })
+	defer func() { count(); accepted.Add(-1) }()
+	conn, err := e.cfg.Dial(netdial.OnAccepted(ctx, count), address)
 	if err != nil {
 		return nil, err
 	}
-	accepted.Add(1)
-	defer accepted.Add(-1)
+	count()
 	u := &uplink{address: address}
 	hello := f.helloTo(address)
 	if u.link, err = transport.DialEdge(ctx, conn, hello); err != nil {

@@ -140,7 +140,7 @@ func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplin
 				go func() { attempts <- f.dialMember(ctx, address, &accepted) }()
 			}
 			waiting, running = waiting[batch:], running+batch
-		case best != nil && silent && accepted.Load() == 0:
+		case bestRank == rankLeader && silent && accepted.Load() == 0:
 			return best, nil
 		case best != nil && settle == nil:
 			settle = time.After(settleAfter)

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -82,6 +83,7 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	netdial.NoteAccepted(ctx)
 	c := newConn(raw, tls.Client, n.cfg.Keeper.ForPeers())
 	err = c.tls.HandshakeContext(ctx)
 	if err == nil {

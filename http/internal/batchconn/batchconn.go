@@ -10,8 +10,12 @@ import (
 	"time"
 )
 
-// maxQueued is the number of bytes at which Write waits.
-const maxQueued = 32 << 10
+const (
+	// maxQueued is the number of bytes at which Write waits.
+	maxQueued = 32 << 10
+	// maxKept is the size of the largest buffer that is used again.
+	maxKept = 32 << 10
+)
 
 // Conn is a connection that writes in the background. A failed write closes it.
 type Conn struct {
@@ -54,6 +58,9 @@ func (c *Conn) send() {
 		if _, err := c.Conn.Write(batch); err != nil {
 			c.stop(err)
 			return
+		}
+		if cap(batch) > maxKept {
+			batch = nil
 		}
 	}
 }

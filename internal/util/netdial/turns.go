@@ -10,8 +10,8 @@ import (
 const (
 	// headStart is how long an address is tried alone. All others are then tried at once.
 	headStart = 250 * time.Millisecond
-	// Preference is how much longer the order of addresses is kept. Together with headStart it exceeds the round trip of
-	// a satellite link, and leaves time to connect elsewhere within a second.
+	// Preference is how much longer the order of addresses is kept. Together with headStart it lets the first address be
+	// behind a satellite link, and leaves time to connect elsewhere within a second.
 	Preference = 400 * time.Millisecond
 )
 
@@ -73,5 +73,19 @@ func InTurn[T any](
 				}
 			}
 		}
+	}
+}
+
+type acceptedKey struct{}
+
+// OnAccepted returns a context with which a dialer that adds a handshake, such as that of TLS, calls fn before the handshake.
+func OnAccepted(ctx context.Context, fn func()) context.Context {
+	return context.WithValue(ctx, acceptedKey{}, fn)
+}
+
+// NoteAccepted calls the function that OnAccepted has put into ctx, if any.
+func NoteAccepted(ctx context.Context) {
+	if fn, ok := ctx.Value(acceptedKey{}).(func()); ok {
+		fn()
 	}
 }

@@ -44,29 +44,34 @@ type Remote struct {
 func (f *Conn) FindHome(ctx context.Context, timeout time.Duration) *Home {
 	conf, addresses, _ := f.Secure() // Open reports the errors
 	token, _ := f.Secret()
-	return findHome(ctx, client.Config{Addresses: addresses, Token: token, TLS: conf, DialTimeout: timeout})
+	return findHome(ctx, client.Config{Addresses: addresses, Token: token, TLS: conf, DialTimeout: timeout}, netdial.Preference)
 }
 
-func findHome(ctx context.Context, cfg client.Config) *Home {
+// inOrder is a preference with which no address gives way to a later one.
+const inOrder = time.Hour
+
+func findHome(ctx context.Context, cfg client.Config, preference time.Duration) *Home {
 	if cfg.Token == "" {
 		return nil
 	}
 	h := &Home{cfg: cfg}
 	// connect returns as soon as the host has accepted a connection, so that a busy node keeps its place in the order.
-	connect := func(ctx context.Context, address string) (chan bool, error) {
-		responds := make(chan bool, 1)
+	connect := func(ctx context.Context, address string) (chan Remote, error) {
+		responds := make(chan Remote, 1)
 		dialing, end := context.WithCancel(ctx)
 		trace := &httptrace.ClientTrace{TLSHandshakeStart: end, GotConn: func(httptrace.GotConnInfo) { end() }}
 		go func() {
 			defer end()
-			responds <- h.glance(httptrace.WithClientTrace(ctx, trace), address).Err == nil
+			responds <- h.glance(httptrace.WithClientTrace(ctx, trace), address)
 		}()
 		<-dialing.Done()
 		return responds, nil
 	}
-	for a := range netdial.InTurn(ctx, cfg.Addresses, netdial.Preference, connect, nil) {
-		if !<-a.Result {
+	for a := range netdial.InTurn(ctx, cfg.Addresses, preference, connect, nil) {
+		if r := <-a.Result; r.Err != nil {
 			continue
+		} else if r.ID != "" && r.Follows != "" && preference != inOrder {
+			return findHome(ctx, cfg, inOrder) // the voters are alive, so an earlier address may only be slow
 		}
 		one := cfg
 		one.Addresses = []string{a.Address}
@@ -155,16 +160,35 @@ func keepTokenHome(cfg client.Config) *tls.Config {
 		return cfg.TLS
 	}
 	cfg.DialTimeout = AdviceTimeout // the handshake is waiting
-	var metVoter, lifted atomic.Bool
+	var metAny, metVoter, lifted atomic.Bool
+	created := time.Now()
 	return onHandshake(cfg.TLS, func(name pki.Name, remote bool) error {
-		if !remote {
+		// A late first handshake may be with a node that has only been quicker than the voters.
+		if late := !metAny.Swap(true) && time.Since(created) > netdial.Preference; !remote || late && cfg.Token != "" && hasLeader(cfg) {
 			metVoter.Store(true)
-		} else if metVoter.Load() && !lifted.Load() {
-			h := findHome(context.Background(), cfg)
+		}
+		if remote && metVoter.Load() && !lifted.Load() {
+			h := findHome(context.Background(), cfg, netdial.Preference)
 			if lifted.Store(h == nil); h != nil && h.Site != name.Site {
 				return errWithheld
 			}
 		}
 		return nil
 	})
+}
+
+// hasLeader reports whether the last address that responds knows of a leader.
+func hasLeader(cfg client.Config) bool {
+	glance := func(ctx context.Context, address string) (Remote, error) {
+		r := (&Home{cfg: cfg}).glance(ctx, address)
+		return r, r.Err
+	}
+	addresses := slices.Clone(cfg.Addresses)
+	slices.Reverse(addresses)
+	for a := range netdial.InTurn(context.Background(), addresses, 0, glance, nil) {
+		if a.Err == nil {
+			return a.Result.Follows != ""
+		}
+	}
+	return false
 }

@@ -7,12 +7,16 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"encoding/pem"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -30,6 +34,7 @@ type twoSites struct {
 	plain, unlisted    bool // no TLS; --http-addr lacks e1
 	noLeader, voterOff bool
 	promoted           bool
+	voterSlow          bool   // it accepts no connection before e1 has had a request
 	degraded           string // e1's reason
 	listed             []command.Condition
 }
@@ -39,6 +44,7 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 	var leaked atomic.Bool
 	var sites []command.Site
 	var addresses []string
+	unblock := func() {}
 	authorities, _ := pki.ParseSecrets([]byte(pki.NewSecret()))
 	for _, m := range []pki.Name{{Site: "home", Role: command.RoleVoter, Node: "n1"}, {Site: "east", Role: command.RoleLearner, Node: "e1"}} {
 		home, leader := m.Node == "n1", "n1:8300"
@@ -46,6 +52,7 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 			m.Role, leader = command.RoleVoter, "e1:8300"
 		}
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			unblock()
 			token, path := r.Header.Get("X-Consul-Token"), r.URL.Path
 			leaked.CompareAndSwap(false, !home && token != "")
 			w.Header().Set("X-Holdfast-Node", m.Node)
@@ -95,6 +102,9 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 		switch {
 		case home && s.voterOff:
 			server.Close()
+		case home && s.voterSlow:
+			fillBacklog(t, server.Listener)
+			unblock = sync.OnceFunc(server.StartTLS)
 		case s.plain:
 			defer server.Start()
 		default:
@@ -107,6 +117,20 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 		t.Setenv("HOLDFAST_CA_FILE", ca)
 	}
 	return &leaked
+}
+
+// fillBacklog makes l ignore new connections until it accepts one. Their clients try again after a second.
+func fillBacklog(t *testing.T, l net.Listener) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the size of a backlog is exact only on Linux")
+	}
+	raw, _ := l.(*net.TCPListener).SyscallConn()
+	_ = raw.Control(func(fd uintptr) { _ = syscall.Listen(int(fd), 0) })
+	filler, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = filler.Close() })
 }
 
 func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) {
@@ -123,6 +147,8 @@ func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) 
 		"two homes":               {twoSites{promoted: true}, "doctor", management, false},
 		"support bundle":          {twoSites{}, "support-bundle " + filepath.Join(t.TempDir(), "b.zip"), management, false},
 		"failover":                {twoSites{noLeader: true}, "kv get a", management, false},
+		"a slow voter":            {twoSites{voterSlow: true}, "doctor", management, false},
+		"a slow voter, failover":  {twoSites{voterSlow: true}, "kv get a", management, false},
 		"another token":           {twoSites{}, "doctor", "reader", true},
 		"another token, failover": {twoSites{noLeader: true}, "kv get a", "reader", true},
 		"no voter":                {twoSites{voterOff: true}, "doctor", management, true},
