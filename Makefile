@@ -1,4 +1,4 @@
-# Targets for developers and CI. They need Go, and compose-test also needs Docker. Nothing is installed: tools
+# Targets for developers and CI. They need Go, and the compose targets also need Docker. Nothing is installed: tools
 # run through `go run` at a pinned version.
 
 SHELL       := /bin/bash
@@ -32,6 +32,28 @@ build: ## build bin/holdfast
 
 dev: build ## run a three-site cluster on this machine until Ctrl-C; EDGES=n adds edges
 	bin/holdfast dev $(if $(EDGES),--edges $(EDGES))
+
+COMPOSE = $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
+PREFIX  = $(or $(HOLDFAST_PREFIX),holdfast)
+.PHONY: compose compose-down
+compose: image-context ## run a three-site cluster with Docker Compose, without a registry
+	docker build -q --target prebuilt -t $(or $(HOLDFAST_IMAGE),holdfast:local) -f Dockerfile bin/image
+	$(COMPOSE) up -d --no-build
+	@for node in n1 n2 n3 e1 w1; do \
+		until why=$$(docker exec $(PREFIX)-$$node /bin/holdfast status --ready 2>&1); do \
+			[ $$SECONDS -lt 60 ] || { echo "$$node is not ready: $$why" >&2; exit 1; }; sleep 0.5; \
+		done; \
+	done
+	@docker exec $(PREFIX)-n1 /bin/holdfast nodes
+	@home=http://$$(docker port $(PREFIX)-n1 8500) east=http://$$(docker port $(PREFIX)-e1 8500); printf '\n%s\n\n' "The web UI is at $$home/ui/"; \
+	printf '  %-14s %s\n' 'Write at home' "curl -X PUT -d hello $$home/v1/kv/greeting" \
+		'Cut east off' 'docker network disconnect $(PREFIX)-wan $(PREFIX)-e1' \
+		'Read at east' "curl -i '$$east/v1/kv/greeting?raw'" \
+		'Heal the link' 'docker network connect $(PREFIX)-wan $(PREFIX)-e1' \
+		'Stop' 'make compose-down'
+
+compose-down: ## stop that cluster, and delete its data
+	$(COMPOSE) down --volumes
 
 include cluster-tests/tests.mk
 
@@ -105,6 +127,10 @@ bench-edges: ## measure 1,000 edge sites, rollouts to them, a rebuild of their h
 
 bench-leader: peers ## measure the pause in writes when the leader fails, beside etcd and Consul
 	go test -run '^TestMeasureLeader$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure
+
+.PHONY: bench-datacentres
+bench-datacentres: ## measure writes and failover with the voters in three data centres (needs root)
+	go test -run '^TestMeasureDataCentres$$' -count 1 -timeout 15m -v ./cluster-tests/benchmarks -measure
 
 # DOCS names the directory whose pages get the results. The _FLAGS variables pass extra flags to the benchmarks.
 DOCS         ?=

@@ -1,7 +1,7 @@
 # Three sites on one machine: home has three voters, and east and west have one learner each. Every site has
 # its own network, and the network `wan` connects them.
 #
-#   docker compose up -d --build          (or docker-compose, v1)
+#   make compose                          (or, without Go: docker compose up -d --build)
 #   curl -X PUT -d hello http://127.0.0.1:8500/v1/kv/greeting      write at home
 #   curl http://127.0.0.1:8503/v1/kv/greeting?raw                  read in the east
 #
