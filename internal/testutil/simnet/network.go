@@ -94,6 +94,9 @@ type Host struct {
 	process   *Process // nil if no process is running
 }
 
+// Name returns the name with which the host was added.
+func (h *Host) Name() string { return h.name }
+
 // WANTraffic returns the number of writes between this host and other sites so far, in both
 // directions, and the bytes that they carried. Hosts without a site do not count.
 func (h *Host) WANTraffic() (writes, bytes int64) { return h.wanWrites.Load(), h.wanBytes.Load() }
