@@ -1,6 +1,6 @@
 # Targets that run tests. The Makefile includes this file, and .ci/run arranges the targets in stages.
 
-.PHONY: test soak compat-test sim-test sim replay replay-test model-check cluster-test compose-test page-test page-test-all pictures jepsen race race-units race-sim race-clusters race-quick fuzz
+.PHONY: test soak compat-test sim-test sim replay replay-test model-check cluster-test compose-test page-test page-test-all pictures partition-test jepsen race race-units race-sim race-clusters race-quick fuzz
 
 # Tests sync thousands of small files, which is slow on a busy disk. So they use /dev/shm if it has 4 GB free,
 # unless TMPDIR is set.
@@ -73,6 +73,10 @@ page-test-all: ## also test every view, failures, operator actions and a million
 
 pictures: ## take the screenshots in docs/images/ui
 	$(PAGE_TEST) -run '^(TestEveryView|TestAdmin_EveryView|TestWebUI_Edges)$$' -all -pictures $(CURDIR)/docs/images/ui
+
+partition-test: build ## kill the leader and cut sites off under load for two minutes, and write a report; PLANTED=read-without-round adds a bug
+	go test -vet=off -c -o bin/partition.test ./cluster-tests/jepsen
+	@cd cluster-tests/jepsen && HOLDFAST_BINARY=$(CURDIR)/bin/holdfast $(CURDIR)/bin/partition.test -test.run '^TestPartition$$' -partition $(CURDIR)/bin/partition-test -planted '$(PLANTED)'
 
 HOURS ?= 0
 jepsen: image-context ## run every workload under every fault on real processes (about an hour); HOURS=n continues with further seeds

@@ -127,6 +127,7 @@ func NewCluster(t testing.TB, specs []Spec, opts ...Option) *Cluster {
 		n.Args = c.AgentArgs(n)
 	}
 	t.Cleanup(c.close)
+	OnInterrupt(t, c.abandon)
 	return c
 }
 
@@ -221,6 +222,20 @@ func (c *Cluster) close() {
 	if !c.SkipFinalCheck {
 		c.FinalCheck()
 	}
+}
+
+// abandon kills all processes and removes the cluster's directory, while the test may still be using them.
+func (c *Cluster) abandon() {
+	for _, n := range c.Nodes {
+		n.Mu.Lock()
+		proc, ended := n.Proc, n.ended
+		n.Mu.Unlock()
+		if proc != nil {
+			_ = proc.Kill() // it may have ended
+			<-ended
+		}
+	}
+	_ = os.RemoveAll(c.Dir)
 }
 
 // FinalCheck heals all partitions, starts all stopped nodes, and requires all nodes to reach the

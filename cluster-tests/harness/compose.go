@@ -114,6 +114,7 @@ func ComposedOf(t testing.TB, prefix string, specs []Spec, files ...string) *Com
 	}
 	d.Run(d.down()...) // clean up after an interrupted run
 	t.Cleanup(d.close)
+	OnInterrupt(t, func() { _, _ = d.Run(d.down()...) })
 	return d
 }
 

@@ -75,6 +75,7 @@ func NewLab(t testing.TB, nodes []Spec) *Lab {
 		t.Skipf("SKIPPED: no network namespaces here: %v: %s", err, out)
 	}
 	t.Cleanup(l.remove)
+	OnInterrupt(t, l.remove)
 	l.inHub("ip", "link", "add", clientBridge, "type", "bridge")
 	l.inHub("ip", "link", "set", clientBridge, "up")
 	for i, s := range nodes {

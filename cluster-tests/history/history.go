@@ -102,10 +102,11 @@ type History struct {
 
 	began time.Time
 
-	mu     sync.Mutex
-	ops    []*Op
-	faults []Fault
-	forgot map[string]int // number of state losses, by node
+	mu       sync.Mutex
+	ops      []*Op
+	faults   []Fault
+	requests []Request
+	forgot   map[string]int // number of state losses, by node
 }
 
 // New returns an empty history whose clock starts now.

@@ -3,7 +3,6 @@ package history_test
 import (
 	"bytes"
 	"encoding/json"
-	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -72,32 +71,4 @@ func TestWrite_OneJSONObjectPerLine(t *testing.T) {
 			t.Errorf("%s: %+v, %v", lines[1], op, err)
 		}
 	})
-}
-
-// The test checks the data embedded in the page. Its appearance has to be checked in a browser.
-func TestWriteTimeline_IsCompleteAndSelfContained(t *testing.T) {
-	var page bytes.Buffer
-	marks := []history.Mark{{Title: "set: lost", Text: "7 is gone", Ops: []int{0, 3}}}
-	if err := short().WriteTimeline(&page, "seed 7", marks); err != nil {
-		t.Fatal(err)
-	}
-	text := page.String()
-	for _, want := range []string{"isolate the leader n1", "client 2 at n3: read", "7 is gone", "cut off"} {
-		if !strings.Contains(text, want) {
-			t.Errorf("the page lacks %q", want)
-		}
-	}
-	if strings.Count(text, "</script>") != 1 {
-		t.Error("what a client wrote ends the page's script")
-	}
-	for _, elsewhere := range []string{"src=", "href=", "@import"} {
-		if strings.Contains(text, elsewhere) {
-			t.Errorf("the page needs another file: %s", elsewhere)
-		}
-	}
-	if path := os.Getenv("HOLDFAST_TEST_TIMELINE"); path != "" { // for viewing in a browser
-		if err := os.WriteFile(path, page.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
 }

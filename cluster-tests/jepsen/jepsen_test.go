@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/progress"
+	"github.com/holdfast-db/holdfast/cluster-tests/report"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
@@ -31,7 +33,7 @@ var (
 	durationFlag  = flag.Duration("duration", 0, "TestJepsen: how long faults act in one round; 0 until each of the round's has acted once")
 	jepsenRounds  = flag.Int("rounds", 2, "TestJepsen: clusters on each runtime; 0 for as many as it takes until each fault has acted")
 	hoursFlag     = flag.Float64("hours", 0, "TestJepsen: go on with new seeds for so many hours (make jepsen HOURS=n)")
-	reportFlag    = flag.String("report", "", "TestJepsen: write the report to `file`.md and file.json")
+	reportFlag    = flag.String("report", "", "TestJepsen: write the report to `file`.html, file.md and file.json")
 )
 
 // TestJepsen injects faults into clusters while the clients of all workloads run, and then has each
@@ -49,15 +51,17 @@ func TestJepsen(t *testing.T) {
 	}
 	loads := workloads(t)
 	seed := seed.Value()
-	results := newJepsenReport()
-	defer func() {
+	results := newJepsenReport("Holdfast under faults")
+	finish := func() {
 		fmt.Print(results)
 		if *reportFlag != "" {
-			if err := results.write(*reportFlag); err != nil {
+			if err := errors.Join(results.write(*reportFlag), results.writePage(*reportFlag)); err != nil {
 				t.Error(err)
 			}
 		}
-	}()
+	}
+	harness.OnInterrupt(t, finish)
+	defer finish()
 	began := time.Now()
 	for again := true; again; again = *hoursFlag > 0 && time.Since(began).Hours() < *hoursFlag {
 		for _, rt := range runtimesAsked(t) {
@@ -206,6 +210,7 @@ type round struct {
 	faults    []fault.Fault
 	workloads []string
 	results   *jepsenReport
+	script    *script // nil if the seed chooses the faults
 }
 
 // generateSetup derives the cluster's configuration from the round's seed.
@@ -246,6 +251,9 @@ func (r round) generateSetup() setup {
 	if rng.IntN(4) == 0 && !slices.ContainsFunc(r.faults, fault.IsGrey) || slices.ContainsFunc(r.faults, fault.NeedsEdges) {
 		s.nodes, s.trips[workload.LimitedSite] = append(s.nodes, kiosk...), time.Duration(rng.IntN(60))*time.Millisecond
 	}
+	if rng.IntN(4) == 0 && r.runtime.grey && !slices.ContainsFunc(r.faults, fault.IsGrey) {
+		s.spread = time.Duration(2+rng.IntN(9)) * time.Millisecond
+	}
 	return s
 }
 
@@ -253,6 +261,9 @@ var spares = []harness.Spec{{Name: "s1", Site: "home", Home: true, Role: command
 
 // command returns the command line that repeats the round.
 func (r round) command() string {
+	if r.script != nil {
+		return r.script.repeat
+	}
 	args := []string{fmt.Sprint(seed.Variable, "=", r.seed), "go test ./cluster-tests/jepsen -run '^TestJepsen$' -count 1 -v -timeout 1h", "-runtime " + r.runtime.name, "-rounds 1"}
 	if *durationFlag > 0 {
 		args = append(args, fmt.Sprint("-duration ", *durationFlag))
@@ -313,14 +324,33 @@ func (r round) run(t, disks *testing.T) {
 	var run *workload.Run
 	var found []workload.Anomaly
 	h := history.New()
+	page := &roundPage{Run: report.Run{Name: fmt.Sprintf("%s, seed %d", r.runtime.name, r.seed), Setup: drawn.String(), Repeat: r.command(), History: h}}
+	fail := func(err any) {
+		t.Helper()
+		t.Error(err)
+		page.edit(func() { page.Problems = append(page.Problems, fmt.Sprint(err)) })
+	}
 	// This runs after the cluster's cleanup, which may find further failures.
 	t.Cleanup(func() {
-		if t.Failed() && s != nil {
-			if found == nil && run != nil { // the round failed before the check
-				found = run.Check()
-			}
-			r.keep(t, s.directory(), drawn, h, found)
+		if t.Failed() && found == nil && run != nil { // the round failed before the check
+			found = run.Check()
 		}
+		page.edit(func() {
+			if page.Anomalies = found; t.Failed() && len(found)+len(page.Problems) == 0 {
+				page.Problems = []string{"The run has failed outside the checkers. The test's output says why."}
+			}
+			page.Interrupted = t.Skipped()
+			section := r.results.recordSection(page.Run)
+			if t.Failed() && s != nil {
+				r.keep(t, s.directory(), h, section)
+			}
+		})
+	})
+	harness.OnInterrupt(t, func() {
+		page.edit(func() {
+			page.Interrupted, page.Problems = true, nil // the nodes get the signal too
+			r.results.recordSection(page.Run)
+		})
 	})
 	s = r.runtime.start(t, disks, drawn)
 	s.setOnStateLoss(h.RecordStateLoss)
@@ -341,12 +371,18 @@ func (r round) run(t, disks *testing.T) {
 	if drawn.hasEdges() {
 		all = append(all, workload.NewSubsets())
 	}
+	plan, calm := r.plan(faults), quietPeriod
+	if r.script != nil {
+		all, plan, calm, env.Think = append(all, workload.NewSites()), r.script.announced(h), r.script.calm, r.script.think
+	}
 	var err error
 	if run, err = workload.Start(ctx, env, all...); err != nil {
 		t.Fatal(err)
 	}
-	retry.Sleep(ctx, quietPeriod)
-	// RetryWithoutCorruptFiles one extra leader change, because a busy machine can starve a leader and so cause an
+	page.edit(func() { page.Nodes, page.Workloads = env.Nodes, run.Names() })
+	r.script.say(h, "The clients of %d workloads are reading and writing at all sites.", len(all))
+	retry.Sleep(ctx, calm)
+	// Tolerate one extra leader change, because a busy machine can starve a leader and so cause an
 	// election without any fault. Also tolerate eight extra round trips: real TCP doubles its rate
 	// once per round trip, and needs eight to send the megabytes that a distant learner missed
 	// while it was connecting.
@@ -355,17 +391,21 @@ func (r round) run(t, disks *testing.T) {
 		tolerance.Delay = 2 * time.Second // the two probes that find a faulty link take twice as long
 	}
 	monitor := progress.NewMonitor(workload.Members(s.clients()), r.seed, tolerance)
-	err = fault.Run(ctx, s, fault.Monitored(r.plan(faults), monitor), func(f fault.Record) {
+	err = fault.Run(ctx, s, fault.Monitored(plan, monitor), func(f fault.Record) {
 		h.RecordFault(f.Fault, describeFault(f), f.From, f.To)
 		r.results.recordFault(r.runtime.name, f)
+		r.script.say(h, "Healed.")
 		t.Logf("%s for %v: %s", f.Fault, f.To.Sub(f.From).Round(time.Millisecond), describeFault(f))
 	})
 	if err != nil {
-		t.Error(err)
+		fail(err)
 	}
-	retry.Sleep(ctx, quietPeriod)
+	retry.Sleep(ctx, calm)
+	r.script.say(h, "Stopping the clients, and waiting until all nodes have the same data.")
 	run.Stop()
 	s.recover(recoveryTimeout)
+	page.edit(func() { page.InSync = true })
+	r.script.say(h, "Checking the history of %d operations.", len(h.Ops("")))
 	// If a fault has returned the cluster to an earlier state, the nodes must still end up with
 	// equal data, but most guarantees of the workloads no longer hold.
 	if rewinds {
@@ -374,13 +414,20 @@ func (r round) run(t, disks *testing.T) {
 	ending, cancel := context.WithTimeout(ctx, finalReadTimeout)
 	defer cancel()
 	if found, err = run.Verify(ending); err != nil {
-		t.Error(err)
+		fail(err)
+	} else {
+		page.edit(func() { page.Checked = run.Names() })
+	}
+	if r.script != nil {
+		if err := checkCut(h); err != nil {
+			fail(err)
+		}
 	}
 	if drawn.hasEdges() {
 		comparing, cancel := context.WithTimeout(ctx, finalReadTimeout)
 		defer cancel()
 		if err := workload.CheckEdges(comparing, s.clients(), rewinds, s.(edgeTestbed).dataDirOf); err != nil {
-			t.Error(err)
+			fail(err)
 		}
 	}
 	found = append(found, monitor.Anomalies...)
@@ -388,11 +435,15 @@ func (r round) run(t, disks *testing.T) {
 		if slices.ContainsFunc(faults, func(f fault.Fault) bool { return !fault.IsGrey(f) }) {
 			fmt.Printf("SKIPPED: %v\n", skipped)
 		} else { // only the network was broken, and it has been healed
-			t.Error(skipped)
+			fail(skipped)
 		}
 	}
 	for _, a := range found {
-		t.Errorf("ANOMALY %v", a)
+		if r.script == nil {
+			t.Errorf("ANOMALY %v", a)
+		} else { // the report has the details
+			t.Errorf("ANOMALY %s: %s", a.Workload, a.Kind)
+		}
 	}
 	r.results.recordRound(all, h, found)
 	t.Logf("%v: %d operations of %d workloads, %d faults, %d anomalies in %v", drawn, len(h.Ops("")), len(all), len(h.Faults()), len(found), time.Since(began).Round(time.Second))
@@ -414,32 +465,27 @@ func describeFault(f fault.Record) string {
 	return f.What
 }
 
-// keep writes the history, a timeline and a README for a failed round into dir.
-func (r round) keep(t *testing.T, dir string, drawn setup, h *history.History, found []workload.Anomaly) {
+// roundPage collects what a round's report needs. An interrupt may read it at any time.
+type roundPage struct {
+	mu sync.Mutex
+	report.Run
+}
+
+func (p *roundPage) edit(change func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	change()
+}
+
+// keep writes the history and the report of a failed round into dir.
+func (r round) keep(t *testing.T, dir string, h *history.History, section report.Section) {
 	t.Helper()
-	marks := make([]history.Mark, len(found))
-	var told strings.Builder
-	fmt.Fprintf(&told, "Repeat:\n\n  %s\n\nCluster: %v\n\n", r.command(), drawn)
-	for i, a := range found {
-		marks[i] = history.Mark{Title: a.Workload + ": " + a.Kind, Text: a.Text, Ops: a.Ops}
-		fmt.Fprintf(&told, "%v\n\n", a)
+	f, err := os.Create(filepath.Join(dir, "history.jsonl"))
+	if err == nil {
+		err = errors.Join(h.Write(f), f.Close(), report.Write(filepath.Join(dir, "report.html"), section.Name, section))
 	}
-	write := func(name string, content func(*os.File) error) {
-		f, err := os.Create(filepath.Join(dir, name))
-		if err == nil {
-			err = content(f)
-		}
-		if err == nil {
-			err = f.Close()
-		}
-		if err != nil {
-			t.Errorf("%s is not whole: %v", name, err)
-		}
+	if err != nil {
+		t.Error(err)
 	}
-	write("history.jsonl", func(f *os.File) error { return h.Write(f) })
-	write("timeline.html", func(f *os.File) error {
-		return h.WriteTimeline(f, fmt.Sprintf("%s, seed %d", r.runtime.name, r.seed), marks)
-	})
-	write("README", func(f *os.File) error { _, err := f.WriteString(told.String()); return err })
-	t.Logf("history, timeline, logs and data are in %s; repeat with\n  %s", dir, r.command())
+	t.Logf("the report, history, logs and data are in %s; repeat with\n  %s", dir, r.command())
 }

@@ -13,12 +13,15 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/cluster-tests/report"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
 // jepsenReport accumulates the results of all rounds of TestJepsen.
 type jepsenReport struct {
 	mu        sync.Mutex
+	title     string
+	sections  []report.Section // of the HTML page
 	began     time.Time
 	rounds    int
 	workloads []string // in order of first appearance
@@ -41,9 +44,9 @@ type faultStats struct {
 	Anomalies  map[string]int
 }
 
-func newJepsenReport() *jepsenReport {
+func newJepsenReport(title string) *jepsenReport {
 	return &jepsenReport{
-		began: time.Now(), faults: map[string]*faultStats{}, without: map[string]int{}, anomalies: map[string]int{}, lost: map[string]int{},
+		title: title, began: time.Now(), faults: map[string]*faultStats{}, without: map[string]int{}, anomalies: map[string]int{}, lost: map[string]int{},
 		outcomes: map[history.Outcome]int{}, skipped: map[string][]string{},
 	}
 }
@@ -199,4 +202,23 @@ func (y *jepsenReport) write(path string) error {
 		return err
 	}
 	return os.WriteFile(path+".json", b, 0o644)
+}
+
+// recordSection adds a round to the HTML page.
+func (y *jepsenReport) recordSection(r report.Run) report.Section {
+	section := report.Summarize(r)
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	y.sections = append(y.sections, section)
+	return section
+}
+
+// writePage writes the report to path.html.
+func (y *jepsenReport) writePage(path string) error {
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	if len(y.sections) == 0 {
+		return errors.New("there is no report, because no round has run")
+	}
+	return report.Write(path+".html", y.title, y.sections...)
 }

@@ -3,6 +3,7 @@ package jepsen
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
@@ -31,9 +32,13 @@ var netnsRuntime = platform{
 		return ""
 	},
 	start: func(t, volumes testing.TB, s setup) testbed {
-		l := harness.NewLab(t, s.nodes)
+		placed, trips := slices.Clone(s.nodes), map[string]time.Duration{"dc2": s.spread, "dc3": s.spread}
+		if maps.Copy(trips, s.trips); s.spread > 0 {
+			placed[1].Site, placed[2].Site = "dc2", "dc3"
+		}
+		l := harness.NewLab(t, placed)
 		for _, site := range l.Sites[1:] {
-			l.Join(l.Sites[0], site, s.trips[site], 0)
+			l.Join(l.Sites[0], site, trips[site], 0)
 		}
 		grey := harness.NewGreyHosts(l, s.tls)
 		if !s.disks || unix.Access("/dev/fuse", unix.R_OK|unix.W_OK) != nil {

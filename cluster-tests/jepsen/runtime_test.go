@@ -58,6 +58,10 @@ type setup struct {
 	// trips holds the round-trip time between the home site and each other site. It applies only to
 	// runtimes with emulated links.
 	trips map[string]time.Duration
+	// spread, if not 0, puts the second and the third voter in data centres of their own, at this round-trip time from the
+	// first. It too needs emulated links.
+	spread  time.Duration
+	options []harness.Option
 }
 
 func (s setup) String() string {
@@ -68,6 +72,9 @@ func (s setup) String() string {
 	about := slices.Concat([]string{strings.Join(names, " "), "log store " + s.logStore}, s.flags)
 	if s.tls {
 		about = append(about, "TLS")
+	}
+	if s.spread > 0 {
+		about = append(about, fmt.Sprintf("n2 and n3 are %v from n1", s.spread))
 	}
 	return strings.Join(about, ", ")
 }
@@ -98,6 +105,7 @@ var loopbackRuntime = platform{
 
 // processes starts the cluster as processes.
 func (s setup) processes(t testing.TB, more ...harness.Option) *processTarget {
+	more = append(more, s.options...)
 	if s.tls {
 		more = append(more, harness.WithTLSOn)
 	}

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/progress"
+	"github.com/holdfast-db/holdfast/cluster-tests/report"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
@@ -51,6 +53,7 @@ type outcome struct {
 	checked  []string // faults during which progress was checked
 	failures []string
 	history  *history.History // nil if the run failed before the workloads started
+	page     report.Run       // what the report needs besides the history and the failures
 	dir      string           // holds the history and logs of a failed run
 }
 
@@ -60,6 +63,7 @@ type scenario struct {
 	plan           plan
 	ownDisks       bool          // members use faultfs disks, which can fail and lose power
 	deadServerTime time.Duration // how long a voter must be dead before the spare replaces it
+	spread         time.Duration // the round trip between the voters if they are in three data centres, or 0
 	think          time.Duration
 	clients        int
 	workloads      []workload.Workload
@@ -83,6 +87,8 @@ type options struct {
 	// edgesEvery gives edges to one seed in so many. With 0, a cluster has edges only if all faults
 	// need them.
 	edgesEvery int
+	// spreadEvery puts the voters in three data centres for one seed in so many. With 0, they are always in one.
+	spreadEvery int
 }
 
 // newScenario generates a scenario. The same seed and options always give the same scenario.
@@ -128,7 +134,13 @@ func newScenario(seed uint64, o options) *scenario {
 	for _, site := range []string{workload.LimitedSite, openSite} {
 		wan[site] = simnet.Link{Latency: between(forEdges, time.Millisecond, 80*time.Millisecond), Jitter: between(forEdges, 0, 10*time.Millisecond)}
 	}
+	if o.spreadEvery > 0 && seed%uint64(o.spreadEvery) == 0 {
+		s.spread = between(rand.New(rand.NewPCG(seed, 0x6463)), 2*time.Millisecond, maxSpread).Round(time.Millisecond)
+	}
 	s.plan.links = func(a, b *simnet.Host) simnet.Link {
+		if isBetweenDataCentres(a, b) {
+			return lan.And(simnet.Link{Latency: s.spread / 2})
+		}
 		if a.Site == b.Site || a.Site == "" || b.Site == "" {
 			return lan
 		}
@@ -180,6 +192,27 @@ func newScenario(seed uint64, o options) *scenario {
 	return s
 }
 
+func (s *scenario) describe() string {
+	var names []string
+	for _, m := range s.plan.members() {
+		names = append(names, m.Name+"/"+m.Site)
+	}
+	text := fmt.Sprintf("%s, log store %s", strings.Join(names, " "), s.plan.logStore)
+	if s.spread > 0 {
+		text += fmt.Sprintf(", a round trip of %v between the voters", s.spread)
+	}
+	return text
+}
+
+// maxSpread is the longest supported round trip between voters.
+const maxSpread = 30 * time.Millisecond
+
+// isBetweenDataCentres reports whether two hosts of the home site are apart if that site has three data centres.
+func isBetweenDataCentres(a, b *simnet.Host) bool {
+	place := func(h *simnet.Host) byte { return h.Name()[len(h.Name())-1] % 3 } // by the number in its name
+	return a.Site == "home" && b.Site == "home" && place(a) != place(b)
+}
+
 // supports reports whether a fault can be injected into a cluster with this plan.
 func (p *plan) supports(f fault.Fault) bool {
 	return f.CheckTarget(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.reaches(f.Interrupts) && !(f.NeedsLog && p.shortLog)
@@ -229,7 +262,7 @@ func simulate(t *testing.T, s *scenario) *outcome {
 		}
 		s.plan.disks = mountDisks(t, names)
 	}
-	o := &outcome{seed: s.seed, dir: dir}
+	o := &outcome{seed: s.seed, dir: dir, page: report.Run{Name: fmt.Sprint("seed ", s.seed), Setup: s.describe()}}
 	h := &watchdog{test: t.Name(), seed: s.seed}
 	defer h.watch()()
 	o.inBubble(t, func(t *testing.T) {
@@ -341,6 +374,7 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	if err != nil {
 		return err
 	}
+	o.page.Nodes, o.page.Workloads = env.Nodes, run.Names()
 	monitor := progress.NewMonitor(env.Members(), s.seed, c.tolerance())
 	err = fault.Run(ctx, c, fault.Monitored(s.steps, monitor), func(r fault.Record) {
 		w.alive(fmt.Sprintf("after fault %s", r.Fault))
@@ -349,9 +383,7 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	})
 	w.alive("healed")
 	o.checked = monitor.Checked
-	for _, a := range monitor.Anomalies {
-		o.failures = append(o.failures, a.String())
-	}
+	o.addAnomalies(monitor.Anomalies)
 	if s.mustRecover {
 		err = errors.Join(err, errors.Join(monitor.Skipped...), monitor.Recovered(ctx))
 	}
@@ -372,16 +404,15 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	if err != nil {
 		return errors.Join(err, os.WriteFile(filepath.Join(o.dir, "stacks"), stacks(), 0o600))
 	}
-	if !checked {
+	if o.page.InSync = true; !checked {
 		run.Rewound()
 	}
 	found, err := run.Verify(ctx)
 	if err != nil {
 		return err
 	}
-	for _, a := range found {
-		o.failures = append(o.failures, a.String())
-	}
+	o.page.Checked = run.Names()
+	o.addAnomalies(found)
 	if err := c.checkEdges(env.Nodes, s.rewinds); err != nil {
 		return err
 	}
@@ -408,7 +439,25 @@ func (c *Cluster) tolerance() (t progress.Tolerance) {
 	return t
 }
 
-// write saves the history of a run in its directory. For a failed run, it adds the failures and a timeline.
+func (o *outcome) addAnomalies(found []workload.Anomaly) {
+	for _, a := range found {
+		o.failures, o.page.Anomalies = append(o.failures, a.String()), append(o.page.Anomalies, a)
+	}
+}
+
+const simulationTitle = "Holdfast in virtual time"
+
+// section returns the run's part of a report.
+func (o *outcome) section() report.Section {
+	page := o.page
+	page.History = cmp.Or(o.history, history.New())
+	page.Problems = slices.DeleteFunc(slices.Clone(o.failures), func(failure string) bool {
+		return slices.ContainsFunc(page.Anomalies, func(a workload.Anomaly) bool { return a.String() == failure })
+	})
+	return report.Summarize(page)
+}
+
+// write saves the history of a run in its directory. For a failed run, it adds the failures and a report.
 func (o *outcome) write() {
 	files, h := map[string]func(*os.File) error{}, o.history
 	if h != nil {
@@ -416,9 +465,7 @@ func (o *outcome) write() {
 	}
 	if len(o.failures) > 0 {
 		files["failures.txt"] = func(f *os.File) error { _, err := f.WriteString(o.String()); return err }
-		if h != nil {
-			files["timeline.html"] = func(f *os.File) error { return h.WriteTimeline(f, fmt.Sprintf("seed %d", o.seed), nil) }
-		}
+		files["report.html"] = func(f *os.File) error { return report.Write(f.Name(), simulationTitle, o.section()) }
 	}
 	for name, write := range files {
 		f, err := os.Create(filepath.Join(o.dir, name))

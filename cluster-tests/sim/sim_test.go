@@ -15,15 +15,18 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/cluster-tests/report"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 var (
-	seeds      = flag.Int("seeds", 60, "how many clusters to simulate")
-	length     = flag.Duration("length", 15*time.Second, "how long faults act on each, in virtual time")
-	faults     = flag.String("faults", "all", "names of faults, or of groups of them, divided by commas")
-	edgesEvery = flag.Int("edges", 5, "one cluster in so many has edges; 0: only if the faults need them")
-	loads      = flag.String("workloads", "", "names of workloads, divided by commas; without it all")
+	seeds       = flag.Int("seeds", 60, "how many clusters to simulate")
+	length      = flag.Duration("length", 15*time.Second, "how long faults act on each, in virtual time")
+	faults      = flag.String("faults", "all", "names of faults, or of groups of them, divided by commas")
+	edgesEvery  = flag.Int("edges", 5, "one cluster in so many has edges; 0: only if the faults need them")
+	spreadEvery = flag.Int("spread", 4, "one cluster in so many has its voters in three data centres; 0: none")
+	reportFile  = flag.String("report", "", "TestSim: write the HTML report of all seeds to this `file`")
+	loads       = flag.String("workloads", "", "names of workloads, divided by commas; without it all")
 )
 
 // Simulated clusters produce much garbage and have a small live heap, so the garbage collector can
@@ -42,7 +45,7 @@ func TestSim(t *testing.T) {
 	if testing.Short() {
 		n = min(n, 10)
 	}
-	runSeeds(t, n, options{faults: chosen})
+	runSeeds(t, n, options{faults: chosen, spreadEvery: *spreadEvery})
 }
 
 // TestSimOnDisks runs fewer seeds than TestSim, because its disks are served by another process,
@@ -68,6 +71,7 @@ func runSeeds(t *testing.T, seeds int, o options) {
 	var mu sync.Mutex
 	acted, missed := map[string]int{}, map[string]int{} // counts by fault name
 	began, name := time.Now(), t.Name()
+	var sections []report.Section
 	t.Run("seeds", func(t *testing.T) {
 		for i := range seeds {
 			seed := seed.Value() + uint64(i)
@@ -78,6 +82,9 @@ func runSeeds(t *testing.T, seeds int, o options) {
 				requests.Add(int64(out.requests))
 				mu.Lock()
 				defer mu.Unlock()
+				if *reportFile != "" && name == "TestSim" {
+					sections = append(sections, out.section())
+				}
 				for _, r := range out.faults {
 					for _, name := range fault.Split(r.Fault) {
 						acted[name]++
@@ -93,6 +100,11 @@ func runSeeds(t *testing.T, seeds int, o options) {
 		}
 	})
 	took := time.Since(began)
+	if len(sections) > 0 {
+		if err := report.Write(*reportFile, simulationTitle, sections...); err != nil {
+			t.Error(err)
+		}
+	}
 	all := 0
 	for name, n := range acted {
 		all += n
@@ -110,7 +122,7 @@ func again(test string, seed uint64) string {
 	if replaying {
 		return "" // cluster-tests/replay prints the exact command
 	}
-	flags := fmt.Sprintf("-length %v -edges %d -faults %s -workloads=%s", *length, *edgesEvery, *faults, *loads)
+	flags := fmt.Sprintf("-length %v -edges %d -spread %d -faults %s -workloads=%s", *length, *edgesEvery, *spreadEvery, *faults, *loads)
 	return fmt.Sprintf("\nagain: HOLDFAST_SEED=%[1]d go test ./cluster-tests/sim -run '^%[2]s$' -seeds 1 %[3]s"+
 		"\nfind a schedule that replays it: make replay HOLDFAST_SEED=%[1]d RUN=%[2]s ORDERS=20 SIM_FLAGS='%[3]s'", seed, test, flags)
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
@@ -32,6 +33,9 @@ type Node struct {
 	// Client sends requests to the node. It must report dial failures as a *net.OpError with Op
 	// "dial", which proves that the request was not sent.
 	Client *http.Client
+
+	// history is set by Start, and gets a summary of each request.
+	history atomic.Pointer[history.History]
 }
 
 func (n *Node) String() string { return n.Name }
@@ -58,13 +62,16 @@ func (n *Node) Do(ctx context.Context, method, path string, body []byte, headers
 }
 
 // DoContext is like Do, but is limited only by ctx.
-func (n *Node) DoContext(ctx context.Context, method, path string, body []byte, headers ...string) (Response, error) {
+func (n *Node) DoContext(ctx context.Context, method, path string, body []byte, headers ...string) (a Response, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, n.URL+path, bytes.NewReader(body))
 	if err != nil {
 		return Response{}, err
 	}
 	for i := 0; i+1 < len(headers); i += 2 {
 		req.Header.Set(headers[i], headers[i+1])
+	}
+	if h := n.history.Load(); h != nil {
+		defer func(sent time.Duration) { n.record(h, req, sent, a, err) }(h.Now())
 	}
 	resp, err := n.Client.Do(req)
 	if err != nil {
@@ -73,6 +80,29 @@ func (n *Node) DoContext(ctx context.Context, method, path string, body []byte, 
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	return Response{resp.StatusCode, data, resp.Header}, err
+}
+
+// record adds a request to the history's plots, unless it has waited on purpose or its client has abandoned it.
+func (n *Node) record(h *history.History, req *http.Request, sent time.Duration, a Response, err error) {
+	q := req.URL.Query()
+	if q.Has("index") || q.Has("wait") || errors.Is(err, context.Canceled) {
+		return
+	}
+	r := history.Request{Site: n.Site, At: sent, Took: h.Now() - sent, Failed: err != nil || a.Status >= 500, Staleness: -1}
+	if dial, ok := errors.AsType[*net.OpError](err); ok {
+		r.Down = dial.Op == "dial"
+	}
+	switch {
+	case req.Method != http.MethodGet:
+	case q.Has("consistent") || q.Has("max_stale") || q.Has("min_index") || n.Voter && !q.Has("stale"):
+		r.Kind = history.LeaderRead
+	default:
+		r.Kind = history.LocalRead
+		if staleness, known, _ := a.Staleness(); known {
+			r.Staleness = staleness
+		}
+	}
+	h.RecordRequest(r)
 }
 
 // Key returns the URL path of a key in the KV API, with each segment escaped.

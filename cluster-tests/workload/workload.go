@@ -273,6 +273,9 @@ func Start(ctx context.Context, e *Env, workloads ...Workload) (*Run, error) {
 			return nil, fmt.Errorf("set up %s: %w", w.Name(), err)
 		}
 	}
+	for _, n := range e.Nodes {
+		n.history.Store(e.History)
+	}
 	r := &Run{env: e, workloads: workloads}
 	ctx, r.end = context.WithCancel(ctx)
 	for _, w := range workloads {
@@ -285,6 +288,17 @@ func Start(ctx context.Context, e *Env, workloads ...Workload) (*Run, error) {
 func (r *Run) Stop() {
 	r.end()
 	r.running.Wait()
+	for _, n := range r.env.Nodes {
+		n.history.Store(nil)
+	}
+}
+
+// Names returns the names of the workloads that Verify checks.
+func (r *Run) Names() (names []string) {
+	for _, w := range r.workloads {
+		names = append(names, w.Name())
+	}
+	return names
 }
 
 // Verify calls Finish on each workload and returns all anomalies. The cluster must be healed and in
