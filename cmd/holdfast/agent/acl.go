@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"sync"
 	"syscall"
 
 	"gopkg.in/natefinch/lumberjack.v2"
@@ -62,16 +63,27 @@ func auditLog(path string) io.Writer {
 	if path == "" {
 		return nil
 	}
-	return auditFile{&lumberjack.Logger{Filename: path, MaxBackups: 10}}
+	return &auditFile{rotated: &lumberjack.Logger{Filename: path, MaxBackups: 10}}
 }
 
 // auditFile writes the audit log, and rotates it only if it is a regular file. Other kinds of files
 // bypass the lumberjack library, which would rename any path that it cannot open for writing, even
 // a directory.
-type auditFile struct{ rotated *lumberjack.Logger }
+type auditFile struct {
+	rotated *lumberjack.Logger
+	mu      sync.Mutex
+	last    os.FileInfo // of the path, before the previous write
+}
 
-func (a auditFile) Write(line []byte) (int, error) {
+// Write reopens the file if a program such as logrotate has moved, deleted or truncated it.
+func (a *auditFile) Write(line []byte) (int, error) {
 	if info, err := os.Stat(a.rotated.Filename); err != nil || info.Mode().IsRegular() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if !os.SameFile(info, a.last) || info.Size() < a.last.Size() {
+			_ = a.rotated.Close()
+		}
+		a.last = info
 		return a.rotated.Write(line)
 	}
 	// This fails for a directory, and for a named pipe without a reader.
