@@ -71,7 +71,7 @@ func (w *Writer) maintainOnce(ctx context.Context, t Timeline) error {
 	// must still run to free space.
 	err = cmp.Or(err, w.merge(ctx, c), w.expire(ctx, c), w.sweep(ctx))
 	w.abortUploads(ctx)
-	return cmp.Or(c.Err(), err, w.cfg.checkLifecycle())
+	return cmp.Or(c.Err(), err, w.cfg.checkLifecycle(ctx))
 }
 
 func (w *Writer) baseDue(s *Span) bool {

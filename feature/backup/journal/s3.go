@@ -36,8 +36,9 @@ type bucket struct {
 	sending                sync.Map // the names of the files that Put is uploading
 	credentials            *credentials.Credentials
 	profile                string
-	reached                atomic.Bool  // a connection has been made
-	lifetime               atomic.Int64 // see expirer
+	reached                atomic.Bool                      // a connection has been made
+	written                atomic.Pointer[minio.ObjectInfo] // the object that was written last
+	bundleErr              error                            // why the CA bundle is not in use
 }
 
 // locateBucket parses a location of the form
@@ -81,6 +82,9 @@ func locateBucket(location string) (Store, error) {
 	b := &bucket{
 		location: location, name: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/"),
 		credentials: credentials.New(provider), profile: q.Get("profile"),
+	}
+	if secure {
+		b.bundleErr = trustBundle(transport.TLSClientConfig, b.profile)
 	}
 	transport.DialContext = b.dial
 	transport.MaxIdleConnsPerHost = aheadFiles // so that a readAhead reuses its connections
@@ -150,7 +154,7 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 	_ = step(ctx, writing)
 	info, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 	if err == nil {
-		b.noteExpiry(info)
+		b.written.Store(&info)
 	}
 	if err == nil && info.Size != contents.Size() {
 		err = errors.New("the stored object has the wrong size")

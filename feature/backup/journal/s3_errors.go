@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -51,6 +52,10 @@ func (b *bucket) wrapError(what string, err error) error {
 		err = ofURL.Err // omit the object's name, so that a recurring error has the same text
 	}
 	switch response := minio.ToErrorResponse(err); {
+	case errors.As(err, new(*tls.CertificateVerificationError)) && b.bundleErr != nil:
+		err = fmt.Errorf("%w (the CA bundle cannot be used: %v)", err, b.bundleErr)
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		err = fmt.Errorf("%w (AWS_CA_BUNDLE must name a file with the certificate of the store's CA)", err)
 	case response.Code == minio.NoSuchKey:
 		err = fs.ErrNotExist
 	case response.StatusCode == http.StatusForbidden, response.StatusCode == http.StatusUnauthorized:

@@ -1,42 +1,61 @@
 package journal
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"strings"
 	"time"
-
-	"github.com/minio/minio-go/v7"
 )
 
 // expirer is a Store that may delete files by itself.
 type expirer interface {
 	// expiresAfter returns how long the store will keep the file that was written last, or 0 if it has
 	// announced no limit.
-	expiresAfter() time.Duration
+	expiresAfter(context.Context) time.Duration
 }
 
-// noteExpiry records the expiry that S3 reports for a new object if a lifecycle rule applies to it.
-// Reading the rules themselves would need another permission.
-func (b *bucket) noteExpiry(info minio.ObjectInfo) {
-	var lifetime time.Duration
-	if !info.Expiration.IsZero() {
-		lifetime = max(info.Expiration.Sub(info.LastModified), time.Second)
+// expiresAfter prefers the bucket's rules to the expiry that S3 reports for an object, because with versioning
+// Ceph reports that of noncurrent versions instead. Reading the rules needs a permission that is optional.
+func (b *bucket) expiresAfter(ctx context.Context) (lifetime time.Duration) {
+	last := b.written.Load()
+	if last == nil || last.Expiration.IsZero() && last.VersionID == "" {
+		return 0
 	}
-	b.lifetime.Store(int64(lifetime))
+	expires := func(at time.Time) {
+		if after := max(at.Sub(last.LastModified), time.Second); !at.IsZero() {
+			lifetime = min(cmp.Or(lifetime, after), after)
+		}
+	}
+	config, err := b.client.GetBucketLifecycle(ctx, b.name)
+	if err != nil {
+		expires(last.Expiration)
+		return lifetime
+	}
+	for _, r := range config.Rules {
+		f := r.RuleFilter
+		if r.Status != "Enabled" || !f.Tag.IsEmpty() || len(f.And.Tags) > 0 || !strings.HasPrefix(last.Key, cmp.Or(f.And.Prefix, f.Prefix, r.Prefix)) {
+			continue
+		}
+		expires(r.Expiration.Date.Time)
+		if days := cmp.Or(int(r.Expiration.Days), r.AllVersionsExpiration.Days); days > 0 {
+			expires(last.LastModified.AddDate(0, 0, days))
+		}
+	}
+	return lifetime
 }
-
-func (b *bucket) expiresAfter() time.Duration { return time.Duration(b.lifetime.Load()) }
 
 // checkLifecycle returns an error if the store will delete files that are still needed. The oldest
 // point in time that is kept needs the base before it, which is up to BaseEvery older.
-func (c *Config) checkLifecycle() error {
+func (c *Config) checkLifecycle(ctx context.Context) error {
 	store, ok := c.Store.(expirer)
 	if !ok {
 		return nil
 	}
-	lifetime := store.expiresAfter()
-	if lifetime == 0 || c.Keep > 0 && lifetime > c.Keep+c.BaseEvery {
+	lifetime := store.expiresAfter(ctx)
+	if lifetime == 0 || c.Keep > 0 && lifetime >= c.Keep+c.BaseEvery {
 		return nil
 	}
-	return fmt.Errorf("a lifecycle rule of %s deletes files after %.1f days, while restores still need them; let the rule expire only noncurrent versions",
-		c.Store, lifetime.Hours()/24)
+	return fmt.Errorf("a lifecycle rule of %s deletes files after %.1f days, while restores still need them; "+
+		"let the rule expire only noncurrent versions, or allow s3:GetLifecycleConfiguration if it already does", c.Store, lifetime.Hours()/24)
 }

@@ -2,9 +2,12 @@ package journal
 
 import (
 	"cmp"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,8 +63,36 @@ func (p *awsProfile) RetrieveWithCredContext(cc *credentials.CredContext) (crede
 }
 
 // process returns the profile's credential_process, or "" if it has none or another source takes precedence.
-func (p *awsProfile) process() (line string) {
-	name := cmp.Or(p.Profile, os.Getenv("AWS_PROFILE"), "default")
+func (p *awsProfile) process() string {
+	settings := profileSettings(p.Profile)
+	for key, value := range settings {
+		if value != "" && (key == "aws_access_key_id" || key == "aws_secret_access_key" || strings.HasPrefix(key, "sso_")) {
+			return ""
+		}
+	}
+	return settings["credential_process"]
+}
+
+// trustBundle adds the CA certificates that AWS_CA_BUNDLE or the profile's ca_bundle names to those of the host.
+func trustBundle(config *tls.Config, profile string) error {
+	path := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), profileSettings(profile)["ca_bundle"])
+	if path == "" {
+		return nil
+	}
+	bundle, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	system, _ := x509.SystemCertPool()
+	if config.RootCAs = cmp.Or(config.RootCAs, system, x509.NewCertPool()); !config.RootCAs.AppendCertsFromPEM(bundle) {
+		return fmt.Errorf("%s contains no certificate in PEM format", path)
+	}
+	return nil
+}
+
+// profileSettings returns the settings of a profile in the AWS files.
+func profileSettings(profile string) map[string]string {
+	name, settings := cmp.Or(profile, os.Getenv("AWS_PROFILE"), "default"), map[string]string{}
 	configSections := []string{"profile " + name}
 	if name == "default" {
 		configSections = []string{name, "profile " + name}
@@ -78,16 +109,10 @@ func (p *awsProfile) process() (line string) {
 			continue // minio-go reports a file that matters.
 		}
 		for _, section := range source.sections {
-			for key, value := range file.Section(section).KeysHash() {
-				if key == "credential_process" {
-					line = value
-				} else if value != "" && (key == "aws_access_key_id" || key == "aws_secret_access_key" || strings.HasPrefix(key, "sso_")) {
-					return ""
-				}
-			}
+			maps.Copy(settings, file.Section(section).KeysHash())
 		}
 	}
-	return line
+	return settings
 }
 
 // awsFile returns the path that a variable names, or else that of a file in ~/.aws. It is "" without either.

@@ -2,7 +2,12 @@ package journal
 
 import (
 	"cmp"
+	"crypto/tls"
+	"encoding/pem"
+	"errors"
+	"io/fs"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
@@ -60,6 +65,35 @@ func TestAWSProfile_KeepsCredentialsUntilExpiredOrRejected(t *testing.T) {
 		}
 		if runs, _ := os.ReadFile("runs"); len(runs) != c.runs {
 			t.Errorf("%+v: the process ran %d times for 3 requests", c, len(runs))
+		}
+	}
+}
+
+func TestBucket_TrustsTheAWSCABundle(t *testing.T) {
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+	t.Chdir(t.TempDir())
+	t.Setenv("AWS_CONFIG_FILE", "config")
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", "absent")
+	if err := cmp.Or(
+		os.WriteFile("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600),
+		os.WriteFile("config", []byte("[profile p]\nca_bundle = ca.pem\n"), 0o600),
+	); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		bundle, profile string
+		trusted         bool
+	}{{"ca.pem", "", true}, {"", "p", true}, {"", "", false}, {"absent", "p", false}, {"config", "", false}} {
+		t.Setenv("AWS_CA_BUNDLE", c.bundle)
+		t.Setenv("AWS_PROFILE", c.profile)
+		store, err := Locate("s3://backups/j?region=here&endpoint=" + server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = store.Get(t.Context(), "file")
+		if errors.Is(err, fs.ErrNotExist) != c.trusted || errors.As(err, new(*tls.CertificateVerificationError)) == c.trusted {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

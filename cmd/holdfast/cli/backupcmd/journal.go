@@ -136,7 +136,11 @@ func (f *JournalFlags) Open(ctx context.Context) (*journal.Reader, error) {
 	}
 	r, err := open(ctx, s, ids)
 	if err != nil {
-		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("check the location, and its permissions or credentials", "cannot read the backup or journal: %w", err))
+		remedy := "check the location"
+		if errors.Is(err, os.ErrPermission) {
+			remedy += ", and its permissions or credentials"
+		}
+		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New(remedy, "cannot read the backup or journal: %w", err))
 	}
 	r.Timeline = f.Timeline
 	return r, nil
