@@ -17,7 +17,8 @@ type AuthMethod struct {
 	// TokenRateLimit is the number of requests per second that each node serves for all tokens with
 	// the same issuer and subject. In an update, nil keeps the limit and 0 removes it.
 	TokenRateLimit *float64 `json:",omitempty"`
-	// Warnings names the grants with {site} that need the scope "site". Only [Client.AuthMethods] sets it.
+	// Warnings names the rules that admit every repository of GitHub or GitLab. [Client.AuthMethods] adds the
+	// grants with {site} that need the scope "site", and [Client.AuthMethod] leaves it empty.
 	Warnings []string `json:",omitempty"`
 	// Config has the fields of Consul's jwt method, such as JWKSURL and BoundAudiences.
 	Config                   map[string]any `json:",omitempty"`
@@ -34,6 +35,8 @@ type BindingRule struct {
 	// claims as ${value.NAME}.
 	BindType, BindName       string
 	CreateIndex, ModifyIndex uint64 `json:",omitempty"`
+	// Warning is set by [Client.PutBindingRule] if the rule admits every repository of GitHub or GitLab.
+	Warning string `json:",omitempty"`
 }
 
 const (

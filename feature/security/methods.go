@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -37,7 +38,7 @@ type methodReply struct {
 	TokenNameFormat          string          `json:",omitempty"`
 	TokenRateLimit           *float64        `json:",omitempty"` // nil keeps the value, too
 	Config                   json.RawMessage `json:",omitempty"`
-	Warnings                 []string        `json:",omitempty"` // only in the list
+	Warnings                 []string        `json:",omitempty"` // in the list, and in the response to a write
 	CreateIndex, ModifyIndex uint64
 	Namespace, Partition     string `json:",omitempty"`
 }
@@ -125,13 +126,18 @@ func (s *Service) getAuthMethods(x *http.Exchange) error {
 		all, err := acl.AuthMethods(v)
 		replies, unscoped := make([]*methodReply, 0, len(all)), acl.UnscopedLogins(v)
 		for _, m := range all {
-			m.Config = nil
 			r := methodReplyOf(m)
-			r.Warnings = unscoped[m.Name]
+			r.Config, r.Warnings = nil, append(unscoped[m.Name], openRules(v, m)...)
 			replies = append(replies, r)
 		}
 		return replies, err
 	})
+}
+
+// openRules returns the warnings of login.OpenRules for the stored rules of m.
+func openRules(v command.View, m *acl.AuthMethod) []string {
+	rules, _ := acl.BindingRules(v, m.Name)
+	return slices.Sorted(maps.Values(login.OpenRules(m, rules)))
 }
 
 // putAuthMethod serves PUT /v1/acl/auth-method, which creates an auth method, and PUT
@@ -150,6 +156,7 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 		return err
 	}
 	x.NoteObject(m.Name, m.DisplayName)
+	var warnings []string
 	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {
 		if err := http.CheckSupport(v, command.LevelLogins, "auth methods"); err != nil {
 			return nil, err
@@ -184,6 +191,7 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 				return nil, http.BadRequest(fmt.Sprintf("Invalid Auth Method: it would break binding rule %s: %v", b.ID, err)).Advise("change or delete that rule first")
 			}
 		}
+		warnings = openRules(v, m)
 		return acl.PutAuthMethod(v, m)
 	})
 	if err != nil {
@@ -191,7 +199,9 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 	}
 	m.Modify = at
 	m.Create = cmp.Or(m.Create, at)
-	return x.ReplyValue(methodReplyOf(m))
+	reply := methodReplyOf(m)
+	reply.Warnings = warnings
+	return x.ReplyValue(reply)
 }
 
 // deleteAuthMethod serves DELETE /v1/acl/auth-method/NAME. It deletes the method's tokens in
@@ -251,6 +261,7 @@ func unlessEmpty(c *command.SettingsChange) *command.SettingsChange {
 // bindingReply is the JSON form of a binding rule in requests and responses.
 type bindingReply struct {
 	ID, Description, AuthMethod, Selector, BindType, BindName string
+	Warning                                                   string `json:",omitempty"` // only in the response to a write
 	CreateIndex, ModifyIndex                                  uint64
 	Namespace, Partition                                      string `json:",omitempty"`
 }
@@ -301,6 +312,7 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 	b.PerSite = siterules.HasSitePlaceholder(b.BindName)
 	b.ID = cmp.Or(b.ID, http.NewUUID())
 	x.NoteObject(b.ID, b.BindName)
+	var warning string
 	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {
 		if id != "" {
 			old, err := acl.BindingRuleByID(v, id)
@@ -315,7 +327,7 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 		if err := x.CheckCAS(b.Modify); err != nil {
 			return nil, err
 		}
-		if err := checkBindingRule(v, b); err != nil {
+		if warning, err = checkBindingRule(v, b); err != nil {
 			return nil, err
 		}
 		if err := checkPerSiteSupport(v, b.PerSite); err != nil {
@@ -328,16 +340,20 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 	}
 	b.Modify = at
 	b.Create = cmp.Or(b.Create, at)
-	return x.ReplyValue(bindingReplyOf(b))
+	reply := bindingReplyOf(b)
+	if reply.Warning = warning; warning != "" { // Consul's clients do not show it.
+		x.Log().Warn(warning)
+	}
+	return x.ReplyValue(reply)
 }
 
-// checkBindingRule returns an error unless b fits its auth method.
-func checkBindingRule(v command.View, b *acl.BindingRule) error {
+// checkBindingRule returns an error unless b fits its auth method, and a warning if it admits strangers.
+func checkBindingRule(v command.View, b *acl.BindingRule) (warning string, _ error) {
 	m, err := acl.AuthMethodByName(v, b.AuthMethod)
 	if errors.Is(err, acl.ErrNotFound) {
-		return http.BadRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
+		return "", http.BadRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
 	} else if err != nil {
-		return err
+		return "", err
 	}
 	config, err := login.ParseConfig(m.Config)
 	if err == nil {
@@ -347,13 +363,17 @@ func checkBindingRule(v command.View, b *acl.BindingRule) error {
 		err = config.CheckRule(b)
 	}
 	if err != nil {
-		return http.BadRequest("Invalid Binding Rule: " + err.Error())
+		return "", http.BadRequest("Invalid Binding Rule: " + err.Error())
 	}
 	others, err := acl.BindingRules(v, m.Name)
 	if b.Modify == 0 && len(others) >= maxBindingRules {
-		return http.BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).Advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
+		return "", http.BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).Advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
 	}
-	return err
+	open := login.OpenRules(m, append(slices.DeleteFunc(others, func(o *acl.BindingRule) bool { return o.ID == b.ID }), b))
+	if b.BindType == "root" { // It can let strangers in through the other rules.
+		return strings.Join(slices.Sorted(maps.Values(open)), "; "), err
+	}
+	return open[b.ID], err
 }
 
 // renameInRules adds to c the changes with which the binding rules follow the renaming of a role or a

@@ -34,10 +34,11 @@ export async function editRule(given) {
     fields: [method, description, type, target, selector],
     content: [sideBySide(method, description), sideBySide(type, target), selector.node],
     async save(json, signal) {
-      await send("PUT", `acl/binding-rule/${rule.ID ?? ""}`, { json, query: { cas: json.ModifyIndex }, signal });
+      const saved = await (await send("PUT", `acl/binding-rule/${rule.ID ?? ""}`, { json, query: { cas: json.ModifyIndex }, signal })).json();
       const known = { policy, role }[json.BindType];
       const missing = known && !known.includes(json.BindName) && !json.BindName.includes("${");
-      toast(missing ? notice("warn", `Saved the ${noun}.`, `Logins skip it until the ${json.BindType} ${json.BindName} exists.`) : `Saved the ${noun}`);
+      const warning = missing ? `Logins skip it until the ${json.BindType} ${json.BindName} exists.` : saved.Warning;
+      toast(warning ? notice("warn", `Saved the ${noun}.`, warning) : `Saved the ${noun}`);
     },
   });
 }

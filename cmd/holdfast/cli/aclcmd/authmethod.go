@@ -35,7 +35,9 @@ its configuration in JSON, with the same fields as in Consul:
     "ClaimMappings": {"repository": "repository"}
   }
 
-No login succeeds until you add a rule with "holdfast acl binding-rule create".`,
+No login succeeds until you add a rule with "holdfast acl binding-rule create".
+GitHub and GitLab sign JWTs for everyone's repositories, so name yours in the
+rule, as in --selector 'value.repository == "acme/shop"'.`,
 		Example: `  holdfast acl auth-method create ci ci.json --max-token-ttl 15m
   holdfast acl auth-method create tills tills.json --token-scope site`,
 		Args: cliutil.Args(2, 2),
@@ -101,6 +103,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 		if m, _, err = putChecked(cmd, write, m); err != nil {
 			return err
 		}
+		cliutil.PrintWarnings(cmd, m.Warnings)
 		if oldScope != "" && m.TokenScope != oldScope {
 			cliutil.Warner(cmd)(fmt.Sprintf("the tokens of earlier logins keep the scope %q until they expire; to revoke one, run holdfast acl token delete", oldScope))
 		}

@@ -77,3 +77,18 @@ func TestLogin_RenewWaitsForTheLeaderAtItsStart(t *testing.T) {
 		t.Error("the earlier token is gone")
 	}
 }
+
+func TestBindingRule_WarnsIfItAdmitsEveryRepository(t *testing.T) {
+	clitest.StartBootstrapped(t)
+	t.Setenv("HOLDFAST_STRICT", "1")
+	run := func(input, args string) clitest.Result { return clitest.Run(t, input, strings.Fields(args)...) }
+	config := fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "BoundIssuer": "https://gitlab.com", "BoundAudiences": ["holdfast"], "ClaimMappings": {"project_path": "project"}}`,
+		logintest.New("").PublicKey())
+	clitest.WantParts(t, run(`key_prefix "a/" {policy = "write"}`, "acl policy put deploy -"), 0)
+	clitest.WantParts(t, run(config, "acl auth-method create ci -"), 0, "!warning")
+	const create = "acl binding-rule create --method ci --bind-type policy --bind-name deploy"
+	clitest.WantParts(t, run("", create), 0, "warning")
+	clitest.WantParts(t, run("", create+` --selector value.project=="acme/shop"`), 0, "!warning")
+	clitest.WantParts(t, run("", "acl auth-method update ci --description new"), 0, "warning")
+	clitest.WantParts(t, run("", "acl auth-method list --json"), 0, "Warnings")
+}

@@ -25,7 +25,9 @@ method has a rule of type root, it denies the logins that get no root prefix.`,
 		Example: `  holdfast acl binding-rule create --method k8s \
     --bind-type root --bind-name '${value.namespace}/'
   holdfast acl binding-rule create --method k8s --bind-type policy \
-    --bind-name team-a --selector 'value.namespace == "team-a"'`,
+    --bind-name team-a --selector 'value.namespace == "team-a"'
+  holdfast acl binding-rule create --method ci --bind-type policy \
+    --bind-name deploy --selector 'value.repository == "acme/shop"'`,
 	}
 	method := create.Flags().String("method", "", "`name` of the auth method that the rule belongs to")
 	update := &cobra.Command{
@@ -74,6 +76,9 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		}
 		if b, _, err = putChecked(cmd, c.PutBindingRule, b); err != nil {
 			return err
+		}
+		if b.Warning != "" {
+			cliutil.Warner(cmd)(b.Warning)
 		}
 		return conn.Line(cmd, b, "%s binding rule %s", done, b.ID)
 	})
