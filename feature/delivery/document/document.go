@@ -1,4 +1,4 @@
-// Package document converts YAML, JSON and .env files to keys, and keys back to such files.
+// Package document converts YAML, JSON, .env and .properties files to keys, and keys back to such files.
 //
 // Each scalar becomes one key, whose name is its path in the document and whose value is its text
 // as it was typed. The key's flags record what the text alone does not say, such as the difference
@@ -23,7 +23,27 @@ const (
 	YAML Format = "yaml"
 	JSON Format = "json"
 	Env  Format = "env"
+	// Properties is the format of java.util.Properties.
+	Properties Format = "properties"
 )
+
+// IsFlat reports whether the format has neither nesting nor types.
+func (f Format) IsFlat() bool { return f == Env || f == Properties }
+
+// Reloaded returns the name that a key has after it is rendered and loaded again. Both names are without the prefix.
+func (f Format) Reloaded(name string) string {
+	switch f {
+	case Env:
+		return VariableName(name)
+	case Properties:
+		segments := strings.Split(name, "/")
+		for i, segment := range segments {
+			segments[i] = unescapeName(segment)
+		}
+		return escapeName(strings.Join(segments, "."))
+	}
+	return name
+}
 
 // FormatOf returns the format that a file's name indicates, or "" if it indicates none.
 func FormatOf(path string) Format {
@@ -35,13 +55,16 @@ func FormatOf(path string) Format {
 		return JSON
 	case ext == ".env", strings.HasPrefix(name, ".env."):
 		return Env
+	case ext == ".properties":
+		return Properties
 	}
 	return ""
 }
 
 // Parse returns the keys of a document in UTF-8, with names that begin with prefix. The prefix is
 // empty or ends in a slash. Only Key, Value and Flags are set. An empty document has no keys.
-func Parse(format Format, text []byte, prefix string) ([]command.Record, error) {
+// It calls warn for each value that a later one replaces.
+func Parse(format Format, text []byte, prefix string, warn func(string)) ([]command.Record, error) {
 	lineEndings := []string{"\r\n", "\n", "\r", "\n"}
 	if format == Env {
 		lineEndings = append([]string{envCarriageReturn, envCarriageReturn}, lineEndings...)
@@ -65,6 +88,8 @@ func Parse(format Format, text []byte, prefix string) ([]command.Record, error) 
 		root, err = parseJSON(source)
 	case Env:
 		root, err = parseEnv(source)
+	case Properties:
+		root, err = parseProperties(source, warn)
 	default:
 		err = fmt.Errorf("unknown format %q", format)
 	}
@@ -94,8 +119,10 @@ func Render(format Format, records []command.Record, prefix string) ([]byte, err
 		return renderYAML(root)
 	case JSON:
 		return renderJSON(root)
-	case Env:
-		return renderEnv(root)
+	case Env, Properties:
+		w := flatWriter{format: format, keys: map[string]string{}}
+		err := w.write(root, "")
+		return w.out.Bytes(), err
 	}
 	return nil, fmt.Errorf("unknown format %q", format)
 }

@@ -15,7 +15,7 @@ import (
 
 func parse(t *testing.T, format Format, text string) []command.Record {
 	t.Helper()
-	records, err := Parse(format, []byte(text), "p/")
+	records, err := Parse(format, []byte(text), "p/", func(string) {})
 	if err != nil {
 		t.Fatalf("%q: %v", text, err)
 	}
@@ -113,7 +113,7 @@ func TestParse_NamesTheCauseAndTheLine(t *testing.T) {
 		{Env, "A=“x”", "typographic"},
 		{Env, "A=1\n\x00", "line 2 contains a zero byte"},
 	} {
-		if _, err := Parse(c.format, []byte(c.text), ""); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Parse(c.format, []byte(c.text), "", nil); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.40q: got %v, want %q", c.text, err, c.want)
 		}
 	}

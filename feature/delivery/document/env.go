@@ -104,35 +104,38 @@ func VariableCollision(first, second, name string) error {
 	return problem.New("rename or delete one of them", "the keys %q and %q both become the variable %s", first, second, name)
 }
 
-func renderEnv(root *node) ([]byte, error) {
-	w := envWriter{keys: map[string]string{}}
-	err := w.write(root, "")
-	return w.out.Bytes(), err
+// flatWriter writes the scalars of a document in a flat format. It joins nested names with dots, which
+// become underscores in a variable.
+type flatWriter struct {
+	format Format
+	out    bytes.Buffer
+	keys   map[string]string // the key of each name so far
 }
 
-// envWriter writes the scalars of a document as variables. It joins nested names with underscores.
-type envWriter struct {
-	out  bytes.Buffer
-	keys map[string]string // the key of each variable so far
-}
-
-func (w *envWriter) write(n *node, path string) error {
+func (w *flatWriter) write(n *node, path string) error {
+	env := w.format == Env
 	for _, m := range n.members {
-		name := VariableName(path + m.name)
+		name := path + m.name
+		if env {
+			name = VariableName(name)
+		}
 		switch other, taken := w.keys[name]; {
 		case m.kind.isContainer():
-			if err := w.write(m.node, name+"_"); err != nil {
+			if err := w.write(m.node, name+"."); err != nil {
 				return err
 			}
-		case name == "":
+		case env && name == "":
 			return problem.New("rename the key", "the key %q stands for an empty name, which a variable cannot have", m.key)
 		case taken:
 			return VariableCollision(other, m.key, name)
-		case !utf8.ValidString(m.text) || strings.Contains(m.text, "\x00"):
-			return problem.New("use --format yaml, or holdfast kv pull", "the value of %q is binary, which a .env file cannot hold", m.key)
-		default:
+		case !utf8.ValidString(m.text) || env && strings.Contains(m.text, "\x00"):
+			return problem.New("use --format yaml, or holdfast kv pull", "the value of %q is binary, which a .%s file cannot hold", m.key, w.format)
+		case env:
 			w.keys[name] = m.key
 			fmt.Fprintf(&w.out, "%s=%s\n", name, quoteEnv(m.text))
+		default:
+			w.keys[name] = m.key
+			writeProperty(&w.out, name, m.text)
 		}
 	}
 	return nil

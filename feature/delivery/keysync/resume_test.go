@@ -14,7 +14,7 @@ import (
 // has finished.
 func load(t *testing.T, keys map[string]command.Record, yaml string, limit int) bool {
 	t.Helper()
-	desired, err := document.Parse(document.YAML, []byte(yaml), "p/")
+	desired, err := document.Parse(document.YAML, []byte(yaml), "p/", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

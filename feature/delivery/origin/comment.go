@@ -10,12 +10,12 @@ import (
 	"github.com/holdfast-db/holdfast/feature/delivery/document"
 )
 
-// In strict mode, a YAML or .env document has its origin in comments too, which survive a pipe or a copy.
+// In strict mode, a document other than JSON has its origin in comments too, which survive a pipe or a copy.
 const (
 	PartialComment = "# holdfast: partial, because not all keys could be read"
 	// originComment is followed by JSON.
 	originComment = "# holdfast: origin "
-	// EndComment is the last line of a YAML document, and shows that it is not truncated.
+	// EndComment is the last line of a YAML or .properties document, and shows that it is not truncated.
 	EndComment = "# holdfast: end"
 )
 
@@ -51,14 +51,14 @@ func (o Record) Commented(path string, format document.Format, text []byte) ([]b
 	return o.withComments(format, text), o.Newest
 }
 
-// LacksEndComment reports whether a rendered YAML document has lost its last line.
+// LacksEndComment reports whether a rendered document has lost its last line.
 func LacksEndComment(text []byte) bool {
 	_, origins := CutComments(text)
 	origins = slices.DeleteFunc(origins, func(o Record) bool { return o.Newest == 0 })
 	return bytes.Count(text, []byte(EndComment)) < len(origins)
 }
 
-// withComments returns a YAML or .env document with the comments that describe o.
+// withComments returns a document with the comments that describe o.
 func (o Record) withComments(format document.Format, text []byte) []byte {
 	stable := o.portable()
 	stable.Check = uint16(crc32.ChecksumIEEE(text))

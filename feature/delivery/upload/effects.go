@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 )
@@ -123,17 +122,17 @@ func (p *Plan) pastOf(ctx context.Context, prefix string) pastReader {
 }
 
 // addRenamedValues adds the exposure of values that had another key than the origin of o implies. A file in a directory
-// may have an origin of its own, and a .env file turns secret/pw into secret_pw.
+// may have an origin of its own, and a flat format turns secret/pw into secret_pw or secret.pw.
 func (p *Plan) addRenamedValues(ctx context.Context, o *part, all *command.Plan) error {
 	variables := map[string]string{}
-	if p.source.Format == document.Env && o.Cluster == o.cluster {
+	if format := p.source.Format; format.IsFlat() && o.Cluster == o.cluster {
 		keys, _, err := p.client.Keys(ctx, o.Prefix, "", client.Stale())
 		if err != nil && !errors.Is(err, command.ErrForbidden) && !errors.Is(err, command.ErrNotOnEdge) {
 			return err
 		}
 		for _, key := range keys {
-			if name := strings.TrimPrefix(key, o.Prefix); document.VariableName(name) != name {
-				variables[document.VariableName(name)] = key
+			if name := strings.TrimPrefix(key, o.Prefix); format.Reloaded(name) != name {
+				variables[format.Reloaded(name)] = key
 			}
 		}
 	}

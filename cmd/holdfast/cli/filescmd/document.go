@@ -1,10 +1,17 @@
 package filescmd
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
+	"fmt"
 	"io"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/charmap"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
@@ -24,7 +31,7 @@ func NewLoadCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "load FILE PREFIX",
-		Short: "Store a YAML, JSON or .env file as keys",
+		Short: "Store a YAML, JSON, .env or .properties file as keys",
 		Long: `Store each value in FILE as a key under PREFIX, exactly as it is typed. FILE is
 "-" for standard input. Nested names are joined with slashes, and the flags of
 each key record its type, so that holdfast kv render can restore the document.
@@ -58,19 +65,19 @@ holdfast kv sync.`,
 		},
 	}
 	flags.add(cmd, "file")
-	cmd.Flags().StringVar(&format, "format", "", "format of FILE: yaml, json or env (default: from its name)")
+	cmd.Flags().StringVar(&format, "format", "", "format of FILE: "+formatNames+" (default: from its name)")
 	cmd.Flags().IntVar(&number, "document", 0, "`number` of the document to load from a YAML file that has several, counted from 1")
 	return cmd
 }
 
 // readDocument returns the contents of in, which was opened from path. Messages refer to the file by name.
 func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag, prefix string, number int, effects *command.Plan) (*upload.Source, error) {
-	format, err := formatOf(formatFlag, path)
+	format, err := formatOf(cmd, formatFlag, path, "")
 	if err != nil {
 		return nil, err
 	}
 	if format == "" {
-		return nil, problem.New("set --format to yaml, json or env", "cannot tell the format of %s from its name", name)
+		return nil, problem.New("set --format to "+formatNames, "cannot tell the format of %s from its name", name)
 	}
 	selects := cmd.Flags().Changed("document")
 	if selects && format != document.YAML {
@@ -84,6 +91,9 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		return nil, problem.New("split the file, or use holdfast kv import for bulk data", "%s is larger than %s", name, units.Bytes(origin.MaxDocument))
 	}
 	text, err := cliutil.WholeText(file)
+	if err != nil && format == document.Properties && isLatin1(file) {
+		text, err = charmap.ISO8859_1.NewDecoder().Bytes(file)
+	}
 	if err != nil {
 		return nil, problem.New(cliutil.SaveAsUTF8, "%s: %w", name, err)
 	}
@@ -97,20 +107,33 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 			return nil, err
 		}
 	}
-	source.Records, err = document.Parse(format, text, prefix)
+	source.Records, err = document.Parse(format, text, prefix, func(warning string) { cliutil.Warner(cmd)(name + ": " + warning) })
 	if p, ok := errors.AsType[*problem.Problem](err); ok {
 		return nil, problem.New(p.Remedy, "%s: %s", name, p.Cause)
 	}
 	return source, err
 }
 
-// formatOf returns the format that --format names, or else the one that path indicates, if any.
-func formatOf(flag, path string) (document.Format, error) {
-	switch format := document.Format(flag); format {
-	case "":
-		return document.FormatOf(path), nil
-	case document.YAML, document.JSON, document.Env:
-		return format, nil
+// isLatin1 reports whether file can be text in ISO 8859-1, which has no byte order mark and no characters from 0x80 to 0x9f.
+func isLatin1(file []byte) bool {
+	return !bytes.HasPrefix(file, []byte("\ufeff")) && !slices.ContainsFunc(file, func(b byte) bool { return 0x80 <= b && b <= 0x9f })
+}
+
+const formatNames = "yaml, json, env or properties"
+
+// formatOf returns the format that --format names, or else the one that path indicates, or else fallback.
+// It warns if path indicates another one.
+func formatOf(cmd *cobra.Command, flag, path string, fallback document.Format) (document.Format, error) {
+	named := document.FormatOf(path)
+	format := cmp.Or(document.Format(flag), named, fallback)
+	if !slices.Contains([]document.Format{"", document.YAML, document.JSON, document.Env, document.Properties}, format) {
+		return "", problem.New("use "+formatNames, "unknown --format %q", flag)
 	}
-	return "", problem.New("use yaml, json or env", "unknown --format %q", flag)
+	if ext := strings.ToLower(filepath.Ext(path)); slices.Contains([]string{".toml", ".ini", ".xml", ".hcl"}, ext) {
+		named = document.Format(ext[1:])
+	}
+	if format != "" && named != "" && named != format {
+		cliutil.Warner(cmd)(fmt.Sprintf("using the format %s for %s, although its name indicates %s; check --format", format, path, named))
+	}
+	return format, nil
 }

@@ -32,7 +32,7 @@ func NewRenderCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "render PREFIX...",
-		Short: "Print the keys under a prefix as YAML, JSON or .env",
+		Short: "Print the keys under a prefix as YAML, JSON, .env or .properties",
 		Long: `Print the keys under PREFIX as one document. Keys from holdfast kv load get their
 original types back, and all other keys are strings. A file that --output names
 is replaced atomically, and only if its contents differ.
@@ -51,14 +51,18 @@ one. Maps are merged, and lists are replaced.
 			if err != nil {
 				return err
 			}
-			format, err := formatOf(formatFlag, output)
-			switch {
-			case err != nil:
+			fallback := document.YAML
+			if flags.conn.JSON {
+				if fallback = document.JSON; formatFlag == "" && document.FormatOf(output) == document.Properties {
+					formatFlag = string(document.JSON) // Scripts may rely on it, so this only gets a warning.
+				}
+			}
+			format, err := formatOf(cmd, formatFlag, output, fallback)
+			if err != nil {
 				return err
-			case flags.conn.JSON && cmp.Or(format, document.JSON) != document.JSON:
+			}
+			if flags.conn.JSON && format != document.JSON {
 				return problem.New("remove --json", "--json cannot be used with the format %s", format)
-			case flags.conn.JSON:
-				format = document.JSON
 			}
 			if flags.watch && output == "-" {
 				return problem.New("name a file with --output", "--watch needs a file to keep current")
@@ -73,11 +77,11 @@ one. Maps are merged, and lists are replaced.
 			if mode != 0 && output == "-" {
 				return problem.New("name a file with --output", "--mode does not apply to standard output")
 			}
-			return flags.run(cmd, prefixes, flags.renderTarget(cmd, cmp.Or(format, document.YAML), prefixes, output, mode))
+			return flags.run(cmd, prefixes, flags.renderTarget(cmd, format, prefixes, output, mode))
 		},
 	}
 	flags.add(cmd, "file")
-	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
+	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: "+formatNames+" (default: from the name of --output, or else yaml)")
 	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
@@ -133,7 +137,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 	}
 	return followTarget{
 		path:  path,
-		typed: format != document.Env,
+		typed: !format.IsFlat(),
 		populated: func() bool {
 			_, err := os.Stat(path)
 			return !errors.Is(err, fs.ErrNotExist) && !isEmptyFile(path)
@@ -180,12 +184,12 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 	}
 }
 
-// renderedOrigin describes a rendered file. A .env file omits the keys whose variables have other names,
+// renderedOrigin describes a rendered file. A flat format omits the keys that it renames,
 // because loading it does not bring those keys back.
 func renderedOrigin(format document.Format, records []command.Record, prefix string) origin.Record {
 	var o origin.Record
 	for _, r := range records {
-		if name := r.Key[len(prefix):]; format == document.Env && document.VariableName(name) != name {
+		if name := r.Key[len(prefix):]; format.Reloaded(name) != name {
 			o.Omit(name)
 		}
 	}
