@@ -10,7 +10,15 @@ func TestRolloutsView(t *testing.T) {
 	c := startCluster(t, "--acl")
 	t.Run("controls a rollout", func(t *testing.T) { controlRollout(c.in(t)) })
 	t.Run("shows a thousand sites", func(t *testing.T) { largeRollout(c.in(t)) })
-	c.as("developer", writeAll).reader().opens("rollouts/").sees("no permission to view rollouts")
+	t.Run("shows a token its own rollouts", func(t *testing.T) { ownRollout(c.in(t)) })
+	c.as("reader", `key_prefix "" { policy = "read" }`).reader().opens("rollouts/").sees("no permission to view rollouts")
+}
+
+func ownRollout(c cluster) {
+	c.put("ci/release/k", "new")
+	ci := c.as("ci", `key_prefix "ci/" { policy = "write" }`)
+	ci.ask("POST", "rollouts", `{"ID":"own","From":"ci/release/","To":"ci/at/{site}/","Sites":["east"],"Waves":["100%"],"Bake":"1h"}`)
+	ci.reader().clicks("Rollouts", "own").sees("running").misses("Pause…").edits().clicks("Pause own").saves("Pause").sees("paused")
 }
 
 func controlRollout(c cluster) {

@@ -1,13 +1,13 @@
 // The list of rollouts, and at #/rollouts/ID the waves and the sites of one.
 
 import { isOver, rolloutActions } from "../actions/rollouts.js";
-import { by, denied, loadStyles, obstacle, recordTable } from "../kit/admin.js";
+import { by, denied, loadStyles, notAtEdge, recordTable } from "../kit/admin.js";
 import { get, path } from "../kit/api.js";
 import { fill, h, render } from "../kit/dom.js";
 import { moment, name, number, plural, size } from "../kit/format.js";
 import { badge, button, empty, facts, heading, icon, input, notice } from "../kit/parts.js";
 import { link } from "../kit/route.js";
-import { mayWrite, state } from "../kit/state.js";
+import { mayRead, mayWrite, state } from "../kit/state.js";
 import { showConditions } from "./conditions.js";
 
 const page = 50; // sites
@@ -81,15 +81,21 @@ function siteList() {
   }];
 }
 
+/** mayControl reports whether to offer actions: to an operator, or to a token that writes the targets, like that of a CI job. */
+async function mayControl({ To, Targets }) {
+  const site = Targets?.find((t) => t.State !== "skipped")?.Site ?? "";
+  return (await mayWrite(["operator"], ["key_prefix", To.replaceAll("{site}", site)])).includes(true);
+}
+
 export default async function showRollouts({ root, key: id, signal, live }) {
   const title = (actions) => heading(id ? [h("a", { href: link("rollouts") }, "Rollouts"), icon("chevron"), name(id)] : "Rollouts", "", actions);
-  const [blocked] = await Promise.all([obstacle("rollouts", "operator"), loadStyles()]);
-  if (blocked) return fill(root, title(), blocked);
-  if (!id) showConditions({ root, signal, live }, /^rollout_/);
-  const [writable] = await mayWrite(["operator"]);
+  const [operator] = await Promise.all([mayRead("operator"), loadStyles()]);
+  if (state.edge) return fill(root, title(), notAtEdge("rollouts"));
+  if (!id && operator) showConditions({ root, signal, live }, /^rollout_/);
   const top = h("div.stack.spaced", title(), h("p.muted", "Loading from the leader…"));
   const [sites, setSites] = siteList();
   let forbidden = false;
+  let writable;
   fill(root, top, sites);
   live("pulse", async () => {
     if (forbidden) return; // Each denied request would be logged.
@@ -97,11 +103,12 @@ export default async function showRollouts({ root, key: id, signal, live }) {
       if (state.cutOff) throw new Error("This information comes from the leader, which this node cannot reach.");
       const result = await get(id ? path("rollouts", id) : "rollouts", { stale: false }, signal);
       if (!id) return render(top, title(), list(result));
+      writable ??= await mayControl(result);
       render(top, title(writable && rolloutActions(result)), summary(result));
       setSites(result.Targets);
     } catch (error) {
       forbidden = error.status === 403;
-      render(top, title(), forbidden ? denied("rollouts") : empty("Unavailable", error.message));
+      render(top, title(), forbidden ? denied("rollouts", 'operator = "read"') : empty("Unavailable", error.message));
       setSites();
     }
   });

@@ -1,6 +1,8 @@
 package loop
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"testing"
@@ -169,6 +171,17 @@ func TestNext_BlamesTheSecondAttemptAtAFirstVersion(t *testing.T) {
 		s.pass(time.Second, fails)
 		if r := s.Report(watch); r.Failure == nil || r.Excused {
 			t.Errorf("got %+v", r)
+		}
+	}
+}
+
+func TestReport_TellsAFailingProgramFromOneThatOnlyLacksKeys(t *testing.T) {
+	for _, health := range []error{nil, io.EOF} {
+		s := newSite()
+		s.handle(Event[int]{Kind: Held, Err: io.ErrNoProgress})
+		s.handle(Event[int]{Kind: Probed, Err: health})
+		if r := s.Report(watch); r.Excused != (health != nil) || !errors.Is(r.Failure, cmp.Or(health, io.ErrNoProgress)) {
+			t.Errorf("with the health %v: %+v", health, r)
 		}
 	}
 }

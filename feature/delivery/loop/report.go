@@ -20,6 +20,16 @@ func (x Indexes) withoutVersion() Indexes {
 	return x
 }
 
+// Unexcused returns the indexes at which to report a failure that is not excused. They differ from x only
+// in a cluster that has never had a key, whose prefixes are all read at NoVersion.
+func (x Indexes) Unexcused() Indexes {
+	x = maps.Clone(x)
+	for prefix, index := range x {
+		x[prefix] = max(index, NoVersion+1)
+	}
+	return x
+}
+
 // Report is the result for the newest version. It is zero while there is nothing to tell.
 type Report struct {
 	// Applied is set if the program works with the version. With a health check, that has only just succeeded.
@@ -32,6 +42,8 @@ type Report struct {
 // Report returns the result to tell the cluster after Next has returned Wait or Restore.
 func (s State[T]) Report(p Policy) Report {
 	switch r := s.run; {
+	case r.offer.Kind == Held && r.unhealthy != nil:
+		return Report{Failure: fmt.Errorf("%w; %w", r.unhealthy, r.offer.Err), Excused: true}
 	case r.offer.Err != nil:
 		return Report{Failure: r.offer.Err}
 	case r.refusal != nil:

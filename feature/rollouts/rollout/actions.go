@@ -44,6 +44,7 @@ func (d *round) act(q Request) ([]*step, error) {
 		return d.remove(r)
 	case q.Action == command.RolloutRollBack:
 		return d.beginRollback(r, q)
+	case q.Action == command.RolloutApprove && r.Unchanged && r.Proven && r.Cause == "": // it has needed no approval
 	case !r.advancing():
 		return nil, conflict(r, "it is too late to %s it", q.Action)
 	case q.Action == command.RolloutApprove:

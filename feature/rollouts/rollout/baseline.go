@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 )
 
 // maxPrograms limits each list of a baseline.
@@ -93,14 +94,37 @@ func (b baseline) isLeftOver(rep command.SiteReport, reports []command.SiteRepor
 	})
 }
 
-// healthReports returns the reports that show how a site's programs fare with their present keys. A failure at an empty
-// target is left out, and a program that has rejected a version is healthy again once that has been rolled back.
+// keyless says how the programs of a fleet fare while their target is empty. The numbers are stored.
+type keyless int
+
+const (
+	waitsForKeys    keyless = iota // they report the lack of keys as a failure, and a failed health check at loop.NoVersion
+	runsWithoutKeys                // some site is healthy without keys, so the lack of keys explains no failure
+	needsKeys                      // no site is known to work, so the first wave must blame its failures on the version
+)
+
+// findKeyless returns the Keyless of the new rollout r.
+func (d *round) findKeyless(r *record) keyless {
+	found, rank := needsKeys, d.rank(r)
+	for _, site := range d.unwritten(r) {
+		if n := rank(site); n == rankHealthy && d.isEmpty(r.prefix(site)) && !slices.ContainsFunc(d.reports(site), isFailing) {
+			return runsWithoutKeys
+		} else if n <= rankWaiting {
+			found = waitsForKeys
+		}
+	}
+	return found
+}
+
+// healthReports returns the reports that show how a site's programs fare with their present keys. A failure that the lack
+// of keys explains is left out, and a program that has rejected a version is healthy again once that has been rolled back.
 func (d *round) healthReports(r *record, site string) (reports []command.SiteReport) {
 	for _, rep := range d.reportsFor(r, site) {
-		if !overlap(rep.Prefix, r.prefix(site)) || isFailing(rep) && d.isEmpty(r.prefix(site)) {
+		empty := isFailing(rep) && r.Keyless != runsWithoutKeys && d.isEmpty(r.prefix(site))
+		if !overlap(rep.Prefix, r.prefix(site)) || empty && (rep.Index != loop.NoVersion || rep.State == command.SiteSilent && r.Keyless == needsKeys) {
 			continue
 		}
-		if d.failureIsUndone(site, rep) {
+		if empty && r.Keyless == needsKeys && r.Passed == 0 || d.failureIsUndone(site, rep) {
 			rep.State = command.SiteApplied
 		}
 		reports = append(reports, rep)
@@ -156,8 +180,14 @@ func (d *round) takeBaseline(r *record, site string, have version) (b baseline) 
 	return b
 }
 
+// alreadyFailing reports whether rep, which is one of a site's reports, is the failure of a program that was not healthy
+// at the write. Such a failure is listed, but counts in no wave, completed rollout or rollback.
+func (b siteRecord) alreadyFailing(rep command.SiteReport, reports []command.SiteReport) bool {
+	return isFailing(rep) && !b.wasHealthy(rep, reports)
+}
+
 // wasHealthy reports whether the sender of rep, which is one of a site's reports, was healthy at the write.
-func (b baseline) wasHealthy(rep command.SiteReport, reports []command.SiteReport) bool {
+func (b siteRecord) wasHealthy(rep command.SiteReport, reports []command.SiteReport) bool {
 	sender := instanceOf(rep)
 	exactly := func(i instance) instance { return i }
 	for _, identity := range []func(instance) instance{exactly, instance.atAnyNode} {
@@ -167,7 +197,8 @@ func (b baseline) wasHealthy(rep command.SiteReport, reports []command.SiteRepor
 		}
 	}
 	if !slices.ContainsFunc(b.Failing, sender.sameProgram) {
-		return !b.Unknown
+		// The program itself may know better than the presumption, unless it has also blamed the version.
+		return !b.Unknown && (rep.Index != loop.NoVersion || rep.FailedIndex >= b.Index)
 	}
 	// A new host is the one that was failing, unless a healthy one is missing.
 	return slices.ContainsFunc(b.Programs, func(i instance) bool { return sender.sameProgram(i) && !slices.ContainsFunc(reports, i.isHeardIn) })

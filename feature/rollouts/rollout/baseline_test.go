@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 )
 
 // tills reports the instances of one program at a site, such as "a/n1=applied b/n2=failed" for the hosts a and b.
+// The state "down" is a failure that the program does not attribute to its keys.
 func (f *fleet) tills(site, instances string) {
 	var reports []command.SiteReport
 	for text := range strings.FieldsSeq(instances) {
@@ -16,8 +18,11 @@ func (f *fleet) tills(site, instances string) {
 		host, node, _ := strings.Cut(sender, "/")
 		r := f.live(site)
 		r.Name, r.Node, r.State = "till"+command.InstanceSeparator+host, node, command.SiteState(state)
+		if state == "down" {
+			r.State, r.Index = command.SiteFailed, loop.NoVersion
+		}
 		if r.State == command.SiteFailed {
-			r.FailedIndex = r.Index
+			r.FailedIndex, r.Reason = r.Index, "out of paper"
 		}
 		reports = append(reports, r)
 	}
@@ -204,6 +209,83 @@ func TestEngine_DoesNotAwaitTheFormerNameOfAnUpgradedCommand(t *testing.T) {
 			f.report("s1", old, upgraded)
 			f.apply()
 			f.wantKeys("s1/a=1 s2/a=" + want)
+		})
+	}
+}
+
+func TestBaseline_DecidesWhichFailuresCountInAFirstRelease(t *testing.T) {
+	const passes, halts = command.RolloutComplete, command.RolloutRolledBack
+	for name, c := range map[string]struct {
+		waves, others, before, after string // others is the earlier state of the sites at which the release works
+		want                         command.RolloutState
+	}{
+		"down":                        {"1", "failed", "down", "failed", passes},
+		"down, in a single wave":      {"100%", "failed", "down", "failed", passes},
+		"stays down":                  {"1", "failed", "down", "down", passes},
+		"found to be down":            {"100%", "failed", "failed", "down", passes},
+		"only lacked keys":            {"100%", "failed", "failed", "failed", halts},
+		"fails, unlike the others":    {"100%", "applied", "failed", "failed", passes},
+		"worked without keys":         {"100%", "applied", "applied", "failed", halts},
+		"all need keys, a first wave": {"100%", "down", "down", "failed", halts},
+		"all need keys, a later wave": {"1", "down", "down", "failed", passes},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, 2, func(f *fleet) {
+				f.commit(&command.DeleteTree{Prefix: "shops/"})
+				f.tills("s1", "a="+c.others)
+				f.tills("s2", "a="+c.before)
+				f.start(spec("r", c.waves))
+				f.tills("s1", "a=applied")
+				if c.waves == "1" {
+					f.apply()
+				}
+				f.tills("s2", "a="+c.after)
+				for range 5 {
+					f.tills("s1", "a=applied")
+					f.apply()
+				}
+				r := f.wantState("r", c.want, "s2")
+				if s2 := r.Targets[1]; c.want == passes && (s2.State != command.SiteAlreadyFailing || !strings.Contains(s2.Reason, "out of paper") || f.engine.Metrics() != Metrics{}) {
+					f.t.Errorf("got %+v and %+v", s2, f.engine.Metrics())
+				}
+			})
+		})
+	}
+}
+
+func TestEngine_GivesAProgramTimeToStartWithItsFirstKeys(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.commit(&command.DeleteTree{Prefix: "shops/"})
+		f.tills("s2", "a=down")
+		f.start(spec("r", "100%"))
+		f.apply("s1")
+		f.apply()
+		f.wantState("r", command.RolloutRunning, "")
+	})
+}
+
+func TestRollback_AwaitsOnlyTheProgramsThatWereHealthy(t *testing.T) {
+	for _, c := range []struct {
+		before, after string
+		counts        bool
+	}{
+		{"a=failed", "a=failed", false},
+		{"a=failed", "a=down", false},
+		{"a=failed b=applied", "a=down b=applied", false},
+		{"a=failed b=applied", "a=down b=failed", true},
+		{"a=applied", "a=failed", true},
+		{"a=applied", "a=down", true},
+	} {
+		withFleet(t, 1, func(f *fleet) {
+			f.tills("s1", c.before)
+			f.complete("r", "a=1", "s*")
+			f.must(f.act("r", command.RolloutRollBack, false))
+			f.tills("s1", c.after)
+			time.Sleep(settleTime)
+			r := f.wantState("r", command.RolloutRolledBack, "s1")
+			if (r.Inexact || r.Unconfirmed > 0) != c.counts || !c.counts && !strings.Contains(r.Targets[0].Reason, "out of paper") {
+				f.t.Errorf("%+v: %+v", c, r)
+			}
 		})
 	}
 }

@@ -33,8 +33,9 @@ func (d *round) currentHealth(r *record) (failing sample, healthy int, _ error) 
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
 		var failed, applied bool
 		var since uint64 // the highest index of a failure
-		for _, rep := range d.reports(site) {
-			if overlap(rep.Prefix, r.prefix(site)) && rep.Index >= r.sites[site].Index {
+		rec, reports := r.sites[site], d.reports(site)
+		for _, rep := range reports {
+			if overlap(rep.Prefix, r.prefix(site)) && rep.Index >= rec.Index && !rec.alreadyFailing(rep, reports) {
 				if applied = applied || rep.State == command.SiteApplied; rep.State == command.SiteFailed {
 					since = max(since, rep.Index)
 				}

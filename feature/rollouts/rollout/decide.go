@@ -138,6 +138,9 @@ func (st *step) size() (bytes int) {
 
 // bake passes the current wave if its reports suffice. All of its online sites must have been written.
 func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
+	if r.Unchanged {
+		return d.pass(*r, !r.Manual)
+	}
 	t, err := d.tally(r, forecast)
 	if err != nil {
 		return nil, err
@@ -181,7 +184,7 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 		}
 		if v.state == command.SiteAlreadyFailing {
 			// It has the bake time to recover, and its healthy programs have that time to fail.
-			if t.alreadyFailing++; d.now.Sub(d.memory[r.ID].site(site).written) < bake {
+			if t.alreadyFailing++; v.checking || d.now.Sub(d.memory[r.ID].site(site).written) < bake {
 				t.checking++
 			}
 			continue

@@ -16,6 +16,8 @@ const (
 	checkTimeout = 2 * time.Minute
 	// firstReportTimeout is the same for an online site that has no reports at all. It may just have reconnected.
 	firstReportTimeout = 5 * time.Second
+	// startTimeout is the same for a failing program that has had no keys before, and may only have lacked them.
+	startTimeout = 20 * time.Second
 )
 
 // round holds all inputs of one decision.
@@ -125,6 +127,9 @@ func (d *round) untestedKey(r *record, site string) (string, error) {
 	}
 	return d.findChanged(r, site, untested)
 }
+
+// emptyVersion is the hash of a version without keys.
+var _, emptyVersion = version{}.encode()
 
 const noReason = "no reason was given"
 
@@ -247,8 +252,9 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 		case err != nil:
 			return v, err
 		case first == 0, rec.isLeftOver(rep, reports):
-		case isFailing(rep) && !rec.wasHealthy(rep, reports):
+		case rec.alreadyFailing(rep, reports):
 			prior = describePriorFailure(rep)
+			v.checking = v.checking || rec.Previous == emptyVersion && rep.Index < first && d.now.Sub(p.written) < startTimeout
 		case rep.State == command.SiteApplied && rep.Index >= first:
 			if applied = true; heard.Before(v.heard) {
 				v.heard = heard
@@ -270,7 +276,7 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 	switch {
 	case v.reason != "":
 	case prior != "", !applied && rec.onlyFailing():
-		v.state, v.caveat, v.reason = command.SiteAlreadyFailing, alreadyFailing, prior
+		v.state, v.caveat, v.reason = command.SiteAlreadyFailing, alreadyFailing, cmp.Or(prior, "its failing programs no longer report")
 	case applied && skipped != "":
 		v.state, v.caveat, v.reason = command.SiteApplied, partlyTested, skipped+" has not run since the write"
 	case once != "":

@@ -172,8 +172,9 @@ func (s *state) plan(q Request) (*plan, error) {
 			return nil, err
 		}
 	}
-	if !slices.ContainsFunc(sites, p.alters) {
-		p.Unchanged, p.Proven, p.Passed = true, true, 1
+	// A manual rollout still stops after each wave, because its script waits for that.
+	if p.Unchanged = !slices.ContainsFunc(sites, p.alters); p.Unchanged && !p.Manual {
+		p.Proven, p.Passed = true, 1
 	}
 	if fixed, err := s.findHotFixes(p, sites); err != nil {
 		return nil, err

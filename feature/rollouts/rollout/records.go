@@ -45,6 +45,8 @@ type record struct {
 	Replaces string `json:",omitempty"`
 	// Unchanged is set if all sites had the version at the start. The rollout then has nothing to test or to take back.
 	Unchanged bool `json:",omitempty"`
+	// Keyless was determined at the start.
+	Keyless keyless `json:",omitempty"`
 	// Recovery is the value of state.recovery when an operator last started or resumed the rollout.
 	Recovery uint64 `json:",omitempty"`
 	// Cause is the reason for a rollback, and Overwrite is set if it was forced.

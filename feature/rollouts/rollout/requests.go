@@ -170,7 +170,7 @@ func (e *Engine) plan(ctx context.Context, q Request) (p *plan, status command.R
 	if err := d.checkCanReport(&p.record); err != nil {
 		return nil, status, err
 	}
-	d.memory = map[string]*progress{p.ID: {}}
+	d.memory, p.Keyless = map[string]*progress{p.ID: {}}, d.findKeyless(&p.record)
 	status, err = d.status(&p.record)
 	if d.missesPrograms(p) {
 		addReason(&status, fmt.Sprintf("the target %q may be mistyped: no selected site has keys there or reports on it, but some report on other prefixes; see holdfast sites reports", p.To))

@@ -45,7 +45,7 @@ func (d *round) findSilence(r *record) (s silence, _ error) {
 
 // blocks reports whether the version may be silencing sites after their bake time. One site may just have closed.
 func (s silence) blocks(r *record) bool {
-	return !r.Proven && s.lost.count > 1 && s.earlier-s.lost.count < max(1, s.earlier*r.MinReports/100)
+	return !r.Proven && !r.Unchanged && s.lost.count > 1 && s.earlier-s.lost.count < max(1, s.earlier*r.MinReports/100)
 }
 
 func (s silence) reason(r *record) string {

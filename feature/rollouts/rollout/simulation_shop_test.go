@@ -19,6 +19,8 @@ const (
 var (
 	pullPolicy = loop.Policy{Watches: true, Reloads: true, Monitors: true, Probation: time.Hour}
 	errHook    = errors.New("the hook has failed")
+	// noKeys stands for the empty prefix of a shop that has had no release.
+	noKeys = &release{id: "no keys"}
 )
 
 type shopEvent = loop.Event[*release]
@@ -99,7 +101,7 @@ func (s *shop) advance() {
 	if s.connected() {
 		s.seenAt = s.now
 	}
-	if s.lag += tick; s.broken || !s.connected() || s.keys.defect != none || s.upToDate() {
+	if s.lag += tick; s.broken || !s.connected() || s.keys == noKeys || s.keys.defect != none || s.upToDate() {
 		s.lag = 0
 	}
 }
@@ -121,6 +123,10 @@ func (s *shop) pull() {
 	case s.connected() && s.offerIndex != s.keysIndex, s.offer != nil && !s.upToDate() && s.now-s.offeredAt >= offerInterval:
 		if s.offeredAt = s.now; s.connected() {
 			s.offer, s.offerIndex = s.keys, s.keysIndex
+		}
+		if s.offer == noKeys {
+			s.handle(shopEvent{Kind: loop.Held, Err: errors.New(noKeys.id)})
+			return
 		}
 		id := s.offer.id
 		v := loop.Version[*release]{ID: id, Digest: id, Layers: []string{id}, Index: s.offerIndex, Saved: s.offer}

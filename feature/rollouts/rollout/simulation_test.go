@@ -36,7 +36,8 @@ type release struct {
 	delay  time.Duration // for which the program runs before the defect shows
 }
 
-// Each fleet gets good and bad releases in turn, and so meets whatever the earlier ones have left behind.
+// Each fleet gets good and bad releases in turn, and so meets whatever the earlier ones have left behind. It begins
+// with the first release of its application, and ends with the rollback of a completed one.
 func TestSimulation_CompletesGoodReleasesAndStopsBadOnes(t *testing.T) {
 	long.Skip(t)
 	const fleets, pairs = 20, 5
@@ -52,7 +53,12 @@ func TestSimulation_CompletesGoodReleasesAndStopsBadOnes(t *testing.T) {
 			t.Parallel()
 			withFleet(t, 0, func(f *fleet) {
 				w := newSimulation(f)
-				current := w.shops[0].keys
+				current := w.shops[0].files
+				if n%2 == 1 { // The first release differs from the files that the shops have.
+					current = &release{id: "new"}
+				}
+				w.wantBrokenShopsIgnored(settings, current)
+				w.calm = false
 				for i := range pairs {
 					if good := (&release{id: fmt.Sprint("good-", i)}); w.completes(settings, good) {
 						current = good
@@ -62,6 +68,7 @@ func TestSimulation_CompletesGoodReleasesAndStopsBadOnes(t *testing.T) {
 					w.wantStopped(settings, &release{id: fmt.Sprint("bad-", i), defect: failsCheck + defect(n*pairs+i)%killsPull})
 				}
 				w.wantConvergence(current)
+				w.wantRollback(settings, current)
 			})
 		})
 	}
@@ -140,6 +147,50 @@ func (w *simulation) wantStopped(s command.RolloutSpec, r *release) {
 	if w.giveUp(); r.defect >= cutsOff {
 		r.defect = none // Someone visits the silenced shops.
 	}
+}
+
+// wantBrokenShopsIgnored expects a good release to complete in a calm fleet, although it tolerates no failure and the
+// programs of some shops are down. One of those shops would otherwise be a canary.
+func (w *simulation) wantBrokenShopsIgnored(s command.RolloutSpec, r *release) {
+	w.calm, w.shops[0].broken, s.MaxFailures = true, true, ""
+	w.run(time.Minute, never)
+	if !w.completes(s, r) {
+		w.t.Fatalf("%s has not completed", r.id)
+	}
+	w.wantBrokenShopsListed(command.SiteAlreadyFailing)
+	if m := w.engine.Metrics(); m != (Metrics{}) {
+		w.t.Errorf("after %s: %+v", r.id, m)
+	}
+	w.shops[0].broken = false
+}
+
+func (w *simulation) wantBrokenShopsListed(state command.SiteState) command.Rollout {
+	w.decide()
+	all, err := w.engine.Serve(w.t.Context(), Request{Action: Get, Spec: w.latest.RolloutSpec})
+	w.must(err)
+	for _, s := range w.shops {
+		t := all[0].Targets[slices.IndexFunc(all[0].Targets, func(t command.RolloutTarget) bool { return t.Site == s.name })]
+		if s.broken && s.connected() && (t.State != state || !strings.Contains(t.Reason, errHook.Error())) {
+			w.t.Errorf("%s lists %+v\n%s", w.latest.ID, t, w.history(s))
+		}
+	}
+	return all[0]
+}
+
+// wantRollback expects the rollback of a completed release to be confirmed within a minute, although some shops are broken.
+func (w *simulation) wantRollback(s command.RolloutSpec, previous *release) {
+	w.outOfOrder = nil
+	for range brokenShops {
+		w.breakProgram()
+	}
+	w.wantBrokenShopsIgnored(s, &release{id: "last"})
+	w.run(time.Minute, never)
+	w.request(Request{Action: command.RolloutRollBack, Spec: w.latest.RolloutSpec})
+	w.run(time.Minute, never)
+	if r := w.wantBrokenShopsListed(command.SiteRolledBack); r.Unconfirmed > 0 || r.Inexact {
+		w.t.Errorf("the rollback is not confirmed: %s", r.Reason)
+	}
+	w.wantConvergence(previous)
 }
 
 // wantConvergence switches all shops on, repairs their programs, and expects them to run the current release.

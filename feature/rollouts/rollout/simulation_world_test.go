@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/feature/rollouts/sitereport"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
@@ -48,13 +49,11 @@ func newSimulation(f *fleet) *simulation {
 	first := &release{id: "first"}
 	w := &simulation{fleet: f, random: seed.Rand(f.t), releases: map[string]*release{first.id: first}}
 	for i := range allShops {
-		s := &shop{simulation: w, name: fmt.Sprintf("shop-%03d", i), files: first, signals: w.random.IntN(2) == 0}
+		s := &shop{simulation: w, name: fmt.Sprintf("shop-%03d", i), files: first, keys: noKeys, keysIndex: loop.NoVersion + 1, signals: w.random.IntN(2) == 0}
 		s.state.Current.Saved = first
 		f.label(s.name, "main")
-		f.put(s.prefix(), "conf="+first.id)
 		w.shops = append(w.shops, s)
 	}
-	w.replicate()
 	w.changeLeader()
 	for range offShops {
 		w.switchOff()
@@ -219,6 +218,9 @@ func (w *simulation) replicate() {
 	defer v.Close()
 	rest := w.shops
 	w.must(v.Scan("shops/", "", func(r command.Record) bool {
+		for r.Key != rest[0].prefix()+"conf" {
+			rest = rest[1:]
+		}
 		if s := rest[0]; s.keysIndex != r.ModifyRevision {
 			s.keys, s.keysIndex = w.releases[string(r.Value)], r.ModifyRevision
 			w.record("%s is given %s at index %d", s.name, s.keys.id, s.keysIndex)

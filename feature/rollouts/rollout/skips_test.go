@@ -101,6 +101,22 @@ func TestEngine_CompletesAnUnchangedReleaseAtOnce(t *testing.T) {
 		f.setOnline("s2", false)
 		f.start(spec("again", "1"))
 		f.wantState("again", command.RolloutComplete, "")
+		f.must(f.act("again", command.RolloutApprove, true))
+	})
+}
+
+func TestEngine_AwaitsEachApprovalOfAnUnchangedRelease(t *testing.T) {
+	withFleet(t, 4, func(f *fleet) {
+		f.complete("first", "a=1", "s*")
+		f.fail("s1")
+		s := spec("again", "2", "3")
+		s.Manual, s.Bake = true, "1h"
+		f.start(s)
+		for range 2 {
+			f.wantState("again", command.RolloutAwaitingApproval, "")
+			f.must(f.act("again", command.RolloutApprove, false))
+		}
+		f.wantState("again", command.RolloutComplete, "")
 	})
 }
 

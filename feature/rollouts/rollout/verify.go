@@ -11,10 +11,10 @@ import (
 const settleTime = 10 * time.Second
 
 // verifyRollback returns the most serious doubt that a site runs its restored keys, and the reason for it.
-// It returns none if the site had no previous version, or if a later rollout has written it.
+// It verifies nothing if the site had no previous version, or if a later rollout has written it.
 func (d *round) verifyRollback(r *record, site string) (worst caveat, reason string, _ error) {
 	rec, reports := r.sites[site], d.reportsFor(r, site)
-	if later, err := d.writers(r, site, d.after(r)); err != nil || len(later) > 0 || rec.Emptied {
+	if later, err := d.writers(r, site, d.after(r)); err != nil || len(later) > 0 {
 		return 0, "", err
 	}
 	note := func(c caveat, text string) {
@@ -22,11 +22,18 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 			worst, reason = c, text
 		}
 	}
+	prior := d.priorFailure(r, site)
+	if prior != "" {
+		note(alreadyFailing, prior)
+	}
+	if rec.Emptied {
+		return worst, reason, nil
+	}
 	offline, confirmed := d.fresh && !d.online[site], false
 	for _, rep := range reports {
 		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
 			return 0, "", err
-		} else if first == 0 || rec.isLeftOver(rep, reports) && !isFailing(rep) {
+		} else if first == 0 || rec.alreadyFailing(rep, reports) || rec.isLeftOver(rep, reports) && !isFailing(rep) {
 			continue
 		}
 		switch restored, err := lastChange(d.view, max(rep.Prefix, r.prefix(site))); {
@@ -41,6 +48,8 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 		case rep.State == command.SiteSilent && rep.Index < rec.Index: // it has never reported the version
 		case rep.State == command.SiteSilent || rep.TTL == "" || offline:
 			note(unverifiable, reporter(rep)+" has no current report on the restored keys")
+		case rep.State == command.SiteFailed:
+			note(unconfirmed, reporter(rep)+" is still failing: "+cmp.Or(rep.Reason, noReason))
 		default:
 			note(unconfirmed, reporter(rep)+" has not reported the restored keys yet")
 		}
@@ -48,7 +57,7 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 	for _, p := range rec.stopped(reports) {
 		note(unverifiable, p.Name+" has stopped reporting")
 	}
-	if !confirmed {
+	if !confirmed && prior == "" {
 		note(unverifiable, "no program reports on the restored keys")
 	}
 	if worst == unverifiable && !offline && d.held(r) {

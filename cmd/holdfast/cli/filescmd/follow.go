@@ -398,7 +398,7 @@ func (f *follower) write(v version) (outlasts bool, err error) {
 
 // hold reports that err, unless it is nil, keeps v from being applied. It returns err.
 func (f *follower) hold(v version, err error) error {
-	switch {
+	switch v.indexes = v.indexes.Unexcused(); {
 	case err == nil || f.cmd.Context().Err() != nil:
 	case f.installer != nil:
 		f.installer.hold(f.cmd.Context(), v, err)

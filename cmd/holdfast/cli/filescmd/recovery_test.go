@@ -1,7 +1,9 @@
 package filescmd
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"testing"
@@ -125,4 +127,19 @@ func TestKVPull_WatchNoticesHooksThatAreAddedLater(t *testing.T) {
 	s.Put("app/v", "2")
 	p.WantExit(1, "bypasses")
 	wantFile(t, work+"/conf/v", "1")
+}
+
+func TestKVPull_DoesNotWarnOfTheHistoryThatARestoreLacks(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	pull := "kv pull app/ " + work + "/conf --check=true"
+	clitest.SucceedLines(t, "kv put app/v 1", pull)
+	snapshot, _, err := s.Client.Snapshot(t.Context())
+	must(t, err)
+	saved, err := io.ReadAll(snapshot)
+	must(t, err, snapshot.Close())
+	s.Put("app/v", "2")
+	_, err = s.Client.Restore(t.Context(), bytes.NewReader(saved))
+	must(t, err)
+	s.Put("app/v", "3")
+	clitest.WantNoWarning(t, pull)
 }

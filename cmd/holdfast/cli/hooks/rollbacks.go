@@ -70,7 +70,7 @@ func EndsInRollback(ctx context.Context, c *client.Client, prefix string, after,
 }
 
 // searchPurposes visits the retained changes under prefix that follow the revision after, up to the revision to.
-// It visits none if after is zero.
+// It visits none if after is zero. A gap in history, such as a restore leaves, is visited as a change without a purpose.
 func searchPurposes(ctx context.Context, c *client.Client, prefix string, after, to uint64, visit func(index uint64, kind command.PurposeKind, id string)) error {
 	for from := after + 1; after > 0 && from <= to; {
 		next, _, err := c.Changes(ctx, prefix, client.Span{From: from, To: to, Limit: maxSearched}, func(change client.Change) error {
@@ -82,6 +82,9 @@ func searchPurposes(ctx context.Context, c *client.Client, prefix string, after,
 		switch {
 		case errors.Is(err, command.ErrCompacted) && errors.As(err, &compacted) && compacted.Oldest > from:
 			from = compacted.Oldest
+		case errors.Is(err, command.ErrCompacted):
+			visit(next, "", "")
+			from = afterGaps(ctx, c, prefix, next, to)
 		case err == nil && next <= to:
 			return fmt.Errorf("the changes under %q from revision %d on were not searched", prefix, next)
 		default:
@@ -89,4 +92,19 @@ func searchPurposes(ctx context.Context, c *client.Client, prefix string, after,
 		}
 	}
 	return nil
+}
+
+// afterGaps returns the first revision after from whose history continues up to the revision to, or to+1 if there is
+// none. It bisects, because a node does not say where a gap ends.
+func afterGaps(ctx context.Context, c *client.Client, prefix string, from, to uint64) uint64 {
+	first := to + 1
+	for from+1 < first {
+		span := client.Span{From: from + (first-from)/2, To: to, Limit: maxSearched}
+		if _, _, err := c.Changes(ctx, prefix, span, func(client.Change) error { return nil }, client.Stale()); errors.Is(err, command.ErrCompacted) {
+			from = span.From
+		} else {
+			first = span.From
+		}
+	}
+	return first
 }
