@@ -23,6 +23,8 @@ type EdgeRecord struct {
 	// host:port for clients. Neither has to be reachable from outside the site.
 	Address string `json:",omitempty"`
 	HTTP    string `json:",omitempty"`
+	// Version ends with the protocol version if that is 10 or higher, as in "1.0.0+protocol.10". Older relays
+	// and leaders would drop a separate field.
 	Version string `json:",omitempty"`
 	// Barred holds the IDs of the removed edges that had this name. They cannot connect again.
 	Barred []string `json:",omitempty"`
@@ -107,6 +109,9 @@ type EdgeReport struct {
 	// Cloned is set if two hosts have used the edge's name or ID during the last CloneMemory. Problem then
 	// names them, and Applied and Staleness are unknown.
 	Cloned bool `json:",omitempty"`
+	// Level is the edge's protocol version. It is 0 for an edge below version 10 that only older nodes
+	// have seen, or that no member has heard from since its own start.
+	Level uint32 `json:",omitempty"`
 	// Older is set if the edge, or a relay that feeds it, was below LevelFleets when it was last connected.
 	Older bool `json:",omitempty"`
 	// TLS is set if the edge's last link is known to have used TLS.
@@ -123,8 +128,10 @@ type Edge struct {
 	Name, Site string
 	// Labels are those of the edge's site.
 	Labels Labels `json:",omitempty"`
-	// Address, HTTP and Version are those of the edge's EdgeRecord.
+	// Address, HTTP and Version are those of the edge's EdgeRecord. Version omits the protocol version.
 	Address, HTTP, Version string
+	// Outdated is set if a member runs a newer release than the edge.
+	Outdated bool `json:",omitempty"`
 	EdgeReport
 }
 

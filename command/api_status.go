@@ -210,6 +210,8 @@ type EdgeState struct {
 	// Path names the nodes through which changes arrive, from the edge's upstream to a member. It is
 	// empty while the edge has no connection to a member.
 	Path []string
+	// ConnectError is the error of the last attempt to reach a member, while Path is empty.
+	ConnectError string `json:",omitempty"`
 	// Feeds names the edges that are connected to this one.
 	Feeds []string `json:",omitempty"`
 	// Verified is when the data was last found equal to the upstream's. It is zero if the data has

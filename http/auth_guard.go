@@ -67,6 +67,7 @@ const (
 	RuleToken                // any token except the anonymous one
 	RuleData                 // the guard checks each key and session
 	RuleEdgeRead             // agent read for the edge that the path names
+	ruleStatus               // agent read; at an edge, any token except the anonymous one, unless a rule denies it
 	RuleAgentRead
 	RuleAgentWrite
 	RuleOperatorRead
@@ -125,6 +126,11 @@ func (tok *requestToken) satisfies(r Rule) error {
 		return nil
 	case RuleEdgeRead:
 		return tok.guard.Need(acl.Read, acl.Agent, tok.x.EdgeName())
+	case ruleStatus: // a new token cannot reach a site that is cut off
+		if tok.x.s.IsEdge() && tok.guard.Identity().Decide(acl.Read, acl.Agent, tok.x.s.status.Status().Name).Rule == nil {
+			return tok.satisfies(RuleToken)
+		}
+		return tok.satisfies(RuleAgentRead)
 	case RuleToken:
 		if tok.guard.Identity().Accessor != acl.Anonymous {
 			return nil

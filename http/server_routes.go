@@ -126,7 +126,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/conditions", s.getConditions, RuleToken, Options{Edge: true}},
 		{"GET", "/v1/status/leader", s.getLeader, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
 		{"GET", "/v1/status/peers", s.getPeers, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
-		{"GET", "/v1/agent/self", s.getSelf, RuleAgentRead, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
+		{"GET", "/v1/agent/self", s.getSelf, ruleStatus, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
 		{"GET", "/v1/agent/traffic", s.getTraffic, RuleAgentRead, Options{Edge: true}},
 		{"GET", "/v1/agent/members", s.getMembers, RuleToken, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
 		{"GET", "/v1/catalog/datacenters", s.getDatacenters, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
@@ -146,7 +146,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/sites", s.getSites, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamIndex, ParamWait), ReadBarrier: true, Edge: true}},
 		{"GET", "/v1/sites/:name/applied", s.getApplied, RuleToken, Options{Params: ParamSet(ParamIndex, ParamWait), Edge: true}},
 		{"GET", "/v1/lag", s.getLag, RuleToken, Options{Edge: true}},
-		{"GET", "/v1/replica/status", s.getReplicaStatus, RuleAgentRead, Options{Edge: true}},
+		{"GET", "/v1/replica/status", s.getReplicaStatus, ruleStatus, Options{Edge: true}},
 		{"PUT", "/v1/replica/pause", s.pauseReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}}, // naturally idempotent, as is resume
 		{"PUT", "/v1/replica/resume", s.resumeReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}},
 		{"GET", "/v1/replicas", s.getReplicas, RuleToken, Options{Params: ParamsOfConsistency, ReadBarrier: true, Edge: true}},

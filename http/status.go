@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // consulVersion is the Consul version that the API reports. Clients parse it to decide which
@@ -181,6 +182,12 @@ func (s *Server) getReplicaStatus(x *Exchange) error {
 	x.statusHeaders(&st)
 	rs := s.status.ReplicaStatus()
 	rs.Damaged = OrNone(rs.Damaged)
+	if x.guard != nil && !x.guard.Identity().May(acl.Read, acl.Agent, st.Name) { // see ruleStatus
+		rs.Problem = ""
+		if t := rs.TLS; t != nil {
+			rs.TLS = &command.TLSState{Name: t.Name, Expires: t.Expires, Invalid: t.Invalid, Problem: t.Problem}
+		}
+	}
 	return x.ReplyValue(x.VisibleReplicaStatus(rs))
 }
 

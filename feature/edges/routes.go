@@ -30,7 +30,7 @@ const edgesPath = "/v1/edges"
 // AddRoutes serves the routes and metrics of edges and sites. An edge needs no registry, because it only lists edges.
 func AddRoutes(s *http.Server, survey http.EdgeSurvey, registry Registry) {
 	a := api{survey, registry}
-	s.Handle("GET", edgesPath, a.getEdges, http.RuleToken, http.Options{Params: http.ParamsOfConsistency | http.ParamSet(http.ParamSite, http.ParamBehind), ReadBarrier: true, Edge: true})
+	s.Handle("GET", edgesPath, a.getEdges, http.RuleToken, http.Options{Params: http.ParamsOfConsistency | http.ParamSet(http.ParamSite, http.ParamBehind, http.ParamMatch), ReadBarrier: true, Edge: true})
 	s.Handle("GET", "/v1/edges/:name/status", a.getEdgeStatus, http.RuleEdgeRead, http.Options{})
 	s.Handle("GET", "/v1/edges/:name/reach", a.getEdgeReach, http.RuleOperatorWrite, http.Options{})
 	s.Handle("GET", "/v1/edges/:name/log", a.getEdgeLog, http.RuleEdgeRead, http.Options{Params: http.ParamSet(http.ParamLimit)})
@@ -60,11 +60,17 @@ func (a api) getEdges(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+	match := x.Query.Get(http.ParamMatch)
+	if match != "" && match != "outdated" {
+		return http.BadRequest("Invalid match").Advise("use match=outdated")
+	}
 	all, err := a.survey.Edges(x.Context(), sites)
 	if err != nil {
 		return err
 	}
-	all.Edges = http.OrNone(slices.DeleteFunc(condition.EdgesWithoutHealth(all).Edges, func(e command.Edge) bool { return behind > 0 && e.Applied >= behind }))
+	all.Edges = http.OrNone(slices.DeleteFunc(condition.EdgesWithoutHealth(all).Edges, func(e command.Edge) bool {
+		return behind > 0 && e.Applied >= behind || match != "" && !e.Outdated && e.Level > 0
+	}))
 	if !x.SeesEverything() {
 		for i := range all.Edges {
 			http.RedactProblem(&all.Edges[i].Problem)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -19,7 +20,8 @@ func OfCluster(f Facts, self condition.Subject, own command.ReplicaStatus) []com
 	versions, joined := map[string][]string{}, map[string]bool{}
 	for _, site := range f.Sites {
 		for _, s := range site.Servers {
-			versions[s.Version], joined[s.Name] = append(versions[s.Version], s.Name), s.State != "unreachable"
+			build := nodestatus.Build{Version: s.Version, Level: s.Level}.String()
+			versions[build], joined[s.Name] = append(versions[build], s.Name), s.State != "unreachable"
 			if s.Name != self.Name || s.State == "unreachable" || s.Lag.Stalled > 0 {
 				list = append(list, ofMember(f, condition.Node(s.Name, site.Name), s)...)
 			}
@@ -90,6 +92,9 @@ func ofContact(f Facts, self condition.Subject, own command.ReplicaStatus) []com
 	case own.Status != "cut-off" && (own.Edge != nil || len(f.Sites) == 0 || f.knownLeader().Leader):
 		return nil
 	case own.Edge != nil:
+		if own.Edge.ConnectError != "" {
+			reason += ": " + own.Edge.ConnectError
+		}
 		c = condition.SiteUnreachable.At(condition.Site(self.Site), "%s", reason)
 		if path := own.Edge.Path; len(path) > 0 {
 			if feeder, _ := f.named(path[len(path)-1]); feeder.Voter {

@@ -135,7 +135,7 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
   return table("Members",
     ["Node", "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
     servers.map((s) => [
-      h("strong", { title: `Version ${s.Version}` }, s.Name), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
+      h("strong", { title: `Version ${s.Version}, protocol ${s.Level}` }, s.Name), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
       chart(times, ages(s)),
       [s.Disk || "unknown", s.DiskFree && h("span.muted", ` · ${size(s.DiskFree)} free`)], address(s), orders(s),
     ]));

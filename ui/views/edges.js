@@ -79,7 +79,8 @@ const edgeTable = (edges) => table("Edges", ["Site", "Path to the edge", "State"
     [e.Site, siteLabels(e)],
     h("div.path", e.path.slice(0, -1).map((node) => [h("span.muted", `${node} →`), " "]), h("strong", e.Name)),
     [badge(e.status, tones[e.status]), e.Problem && h("div", h("small", e.Problem))],
-    e.Applied ? number(e.Applied) : "unknown", ageOf(e.Staleness), e.Version,
+    e.Applied ? number(e.Applied) : "unknown", ageOf(e.Staleness),
+    [e.Version, e.Outdated && [" ", badge("outdated", "warn")], h("div", h("small.muted", `protocol ${e.Level ?? "unknown"}`))],
   ]));
 
 function policyTable(policies) {
@@ -125,14 +126,15 @@ export function edgeSection(root, { filter = "", via = "" }) {
   function draw() {
     const { edges = [], edgesFailure, policies = [] } = known;
     const has = (...texts) => texts.some((text) => text.toLowerCase().includes(filter.trim().toLowerCase()));
+    const outdated = edges.filter((e) => e.Outdated).length;
     const member = edges.some((e) => e.member === via) && via; // A member without edges has no button to clear the choice.
-    const matching = edges.filter((e) => (!member || e.member === member) && has(e.Site, e.Name, e.status, ...labelsOf(e)));
+    const matching = edges.filter((e) => (!member || e.member === member) && has(e.Site, e.Name, e.status, e.Outdated ? "outdated" : "", ...labelsOf(e)));
     const sites = sitesOf(matching);
     const applying = policies.filter((p) => has(p.Site) || (/[*=]/.test(p.Site) ? matching.some((e) => selects(p.Site, e)) : sites.includes(p.Site)));
     if (first >= matching.length) first = 0;
     bar.hidden = edges.length === 0 && policies.length <= policiesShown && !filter;
     render(top, edgesFailure && !state.cutOff && notice("warn", "The list of edges is unavailable.", edgesFailure.message), edges.length > 0 && [
-      h("h2", "Edges ", h("small", `${plural(edges.length, "edge")} at ${plural(sitesOf(edges).length, "site")}`)),
+      h("h2", "Edges ", h("small", `${plural(edges.length, "edge")} at ${plural(sitesOf(edges).length, "site")}`, outdated > 0 && `, ${number(outdated)} outdated`)),
       upstreams(edges, member, (chosen) => choose(filter, chosen)),
     ]);
     render(list,

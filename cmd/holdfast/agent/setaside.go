@@ -34,6 +34,11 @@ const (
 // asideName returns the name of a set-aside file, without its suffix.
 func asideName(at time.Time) string { return lostPrefix + at.UTC().Format("20060102T150405Z") }
 
+// describeAside names a set-aside file for people, with a pattern that a shell expands.
+func describeAside(name string) string {
+	return "the file " + strings.Replace(name, lostPrefix, datadir.AsidePrefix+"*-", 1)
+}
+
 // asideNames lists the complete files that a node has set aside by itself.
 func asideNames(dir string) []string {
 	kept, _ := fs.Glob(os.DirFS(dir), lostPrefix+"*"+datadir.KeptSuffix) // the pattern is valid
@@ -133,7 +138,7 @@ func (r *nodeRun) setLossAside(head edgedb.Head, l *edgedb.Loss) error {
 	aside, err := l.SetAside(out)
 	if err == nil && aside.HasFile() {
 		r.log.Warn("saved changes that the cluster does not have to a file", "keys", aside.Keys, "file", out)
-		r.dirFaults.add(r.setAsideAtEdge(name + " " + command.MayHaveLostChanges)) // before the edge can report that it is in sync
+		r.dirFaults.add(r.setAsideAtEdge(describeAside(name) + " " + command.MayHaveLostChanges)) // before the edge can report that it is in sync
 	}
 	return err
 }
@@ -147,9 +152,9 @@ func (r *nodeRun) setAsideProblem() string {
 	case 0:
 		return ""
 	case 1:
-		return names[0] + " " + command.MayHaveLostChanges
+		return describeAside(names[0]) + " " + command.MayHaveLostChanges
 	default:
-		return fmt.Sprintf("%s and %d more %s", names[0], len(names)-1, command.MayHaveLostChanges)
+		return fmt.Sprintf("%s and %d more %s", describeAside(names[0]), len(names)-1, command.MayHaveLostChanges)
 	}
 }
 

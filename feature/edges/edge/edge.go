@@ -285,7 +285,7 @@ func (e *Edge) hello() command.Hello {
 
 // greeting returns the request of protocol.MethodGreet.
 func (e *Edge) greeting() []byte {
-	return bytesutil.MustJSON(protocol.Greeting{EdgeRecord: e.cfg.Self, Datacenter: e.cfg.Datacenter, Level: command.Level, Process: e.process})
+	return bytesutil.MustJSON(protocol.Greeting{EdgeRecord: e.record(), Datacenter: e.cfg.Datacenter, Level: command.Level, Process: e.process})
 }
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.

@@ -233,5 +233,9 @@ func (s *statusLog) fill(status *command.ReplicaStatus) (level bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status.FailedRequests, status.Refused, status.LastCatchUp, status.Edge.Verified = s.failures, refusalIn(s.failure), s.lastCatchUp, s.compared
+	// Degraded describes a refusal.
+	if _, refused := errors.AsType[*transport.RefusedError](s.failure); s.failure != nil && !refused && s.path == "" {
+		status.Edge.ConnectError = linkCause(s.failure)
+	}
 	return s.level
 }

@@ -71,7 +71,7 @@ func (e *Edge) untilBetter(
 // keepRegistered repeats this edge's registration if it could not reach the leader at first.
 func (e *Edge) keepRegistered(ctx context.Context, u *uplink) {
 	for retry.Sleep(ctx, registerEvery) {
-		if u.currentRoute().Fresh && !protocol.RecordIn(e.cfg.Replica.State().Catalog, e.cfg.Self.Name).SameAs(e.cfg.Self) {
+		if u.currentRoute().Fresh && !protocol.RecordIn(e.cfg.Replica.State().Catalog, e.cfg.Self.Name).SameAs(e.record()) {
 			if _, err := u.link.Call(ctx, protocol.MethodGreet, e.greeting(), 0); isRefusal(err) {
 				e.status.failed(fmt.Errorf("register this edge: %w", err))
 			}

@@ -45,6 +45,13 @@ func (e *Edge) Self() command.Member {
 	return command.Member{ID: s.ID, Name: s.Name, Site: s.Site, Role: command.RoleEdge, RaftAddr: s.Address, HTTPAddr: s.HTTP, Version: s.Version, Level: command.Level}
 }
 
+// record returns the record under which the edge registers.
+func (e *Edge) record() command.EdgeRecord {
+	r := e.cfg.Self
+	r.Version = nodestatus.Build{Version: r.Version, Level: command.Level}.String()
+	return r
+}
+
 // Learner returns true, because an edge serves default reads as a learner does.
 func (e *Edge) Learner() bool { return true }
 

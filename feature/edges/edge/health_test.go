@@ -31,7 +31,7 @@ func TestConditions_ReachEachLeaderWithoutIdleTraffic(t *testing.T) {
 				all, _, err := n1.KV().Conditions(w.Ctx)
 				// The cause of a translated sentence would not name the file.
 				return err == nil && !all.Partial && want == len(slices.DeleteFunc(all.Conditions, func(c command.Condition) bool {
-					return !condition.ChangesSetAside.Is(c) || !strings.Contains(c.Cause, "set-aside-of-another-past-1")
+					return !condition.ChangesSetAside.Is(c) || !strings.Contains(c.Cause, "-1.jsonl")
 				}))
 			})
 		}

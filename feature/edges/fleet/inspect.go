@@ -64,7 +64,7 @@ func (er *Registry) InspectEdge(ctx context.Context, inquiry edgeinfo.EdgeInquir
 	}
 	inquiry.ID = stored.ID
 	result, err = er.send(ctx, memberInquiry{inquiry, reports.ByID[stored.ID].Member})
-	result.Status.Edge = edgeOf(stored.EdgeRecord, report)
+	result.Status.Edge = er.edgeOf(stored.EdgeRecord, report)
 	return result, err
 }
 

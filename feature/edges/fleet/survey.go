@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/edgeinfo"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
@@ -65,7 +66,7 @@ func (es *Survey) Edges(ctx context.Context, sites string) (command.Edges, error
 	}
 	all.Edges, all.Silent = make([]command.Edge, len(records)), slices.Clone(reports.Silent)
 	for i, r := range records {
-		all.Edges[i] = edgeOf(r.EdgeRecord, reports.Of(r.EdgeRecord))
+		all.Edges[i] = es.edgeOf(r.EdgeRecord, reports.Of(r.EdgeRecord))
 		if e := &all.Edges[i]; !e.Connected() && !e.Cloned && es.awaitsReadmission(r.ID) {
 			e.Problem = "its certificate has expired: run 'holdfast operator readmit'"
 		}
@@ -78,9 +79,18 @@ func (es *Survey) awaitsReadmission(id string) bool {
 	return slices.ContainsFunc(es.registry.Last().readmissions.Waiting, func(n command.ExpiredNode) bool { return n.ID == id })
 }
 
-func edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
+// edgeOf combines the record of an edge with its report.
+func (es *Survey) edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
 	report.Health = condition.Accept(report.Health, condition.Node(r.Name, r.Site), false, time.Now())
-	return command.Edge{Name: r.Name, Site: r.Site, Address: r.Address, HTTP: r.HTTP, Version: r.Version, EdgeReport: report}
+	build := nodestatus.ParseBuild(r.Version)
+	if build.Level == 0 && report.Level < command.LevelPurposes { // a higher one is from before a downgrade
+		build.Level = report.Level
+	}
+	report.Level = build.Level
+	outdated := slices.ContainsFunc(es.host.State.Members(), func(m command.Member) bool {
+		return build.Compare(nodestatus.Build{Version: m.Version, Level: m.Level}) < 0
+	})
+	return command.Edge{Name: r.Name, Site: r.Site, Address: r.Address, HTTP: r.HTTP, Version: build.Version, Outdated: outdated, EdgeReport: report}
 }
 
 // Registered returns the records of the edges whose site matches a name or a pattern, ordered by

@@ -195,7 +195,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 		ss.level.Store(g.Level)
 		ss.source.NoteLevel(r.ID, g.Level)
 		ss.Server.mu.Lock()
-		ss.host = edgeinfo.EdgeHost{Address: r.Address, Process: g.Process}
+		ss.host = edgeinfo.EdgeHost{Address: r.Address, Process: g.Process, Level: g.Level}
 		ss.Server.mu.Unlock()
 	}
 	w.ProofAge = -1

@@ -254,7 +254,7 @@ func (d *round) rollBack(r *record) ([]*step, error) {
 		} else if rec.Remains != "" {
 			inexact.add(site)
 			example = cmp.Or(example, site+": "+rec.Remains)
-		} else if rec.Emptied {
+		} else if rec.Emptied && !d.removed(site) {
 			emptied.add(site)
 		}
 	}

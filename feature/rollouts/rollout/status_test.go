@@ -73,6 +73,19 @@ func TestEngine_ReplacesARemovedCanary(t *testing.T) {
 	})
 }
 
+func TestRollback_LeavesARetiredSiteEmpty(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.start(spec("r", "2"))
+		f.commit(&command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingsOfSiteLabels + "s2", Delete: true}}})
+		f.commit(&command.Delete{Key: "shops/s2/a"})
+		f.fail("s1")
+		f.wantKeys("s1/a=0")
+		if r := f.wantState("r", command.RolloutRolledBack, ""); strings.Contains(r.Reason, "s2") {
+			f.t.Errorf("the rollback names the retired site: %s", r.Reason)
+		}
+	})
+}
+
 func TestStatus_NumbersWavesWithoutGaps(t *testing.T) {
 	withFleet(t, 3, func(f *fleet) {
 		f.start(spec("r", "1", "10%", "2", "50%"))

@@ -193,6 +193,9 @@ func (s *state) restore(r *record, site string) (*step, error) {
 	}); err != nil {
 		return nil, err
 	}
+	if len(have) == 0 && s.removed(site) { // the keys of a retired site stay deleted
+		previous = nil
+	}
 	var ops []command.TxnOp
 	for _, name := range differences(have, previous) {
 		if r.Overwrite || keyplan.Same(have[name], given[name]) {
@@ -204,7 +207,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 	rec.Restored, rec.Forced, rec.Remains, rec.Emptied = true, r.Overwrite, "", len(previous) == 0
 	if kept.count > 0 {
 		rec.Remains = "kept the keys that others have changed since: " + kept.String()
-	} else if rec.Previous == r.Version {
+	} else if rec.Previous == r.Version && len(have) > 0 {
 		rec.Remains = "it had this version before the rollout, and still has it"
 	}
 	st := s.newStep(r, r.putSite(site, rec))

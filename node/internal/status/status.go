@@ -252,7 +252,7 @@ type memberView struct {
 	since    time.Duration // age of the report
 	silent   bool
 	detached bool   // whether the report is from a detached learner, and so has no revision
-	fresh    bool   // whether this leader is too new to have heard from all members
+	fresh    bool   // whether this leader is too new to have heard from the member
 	applied  uint64 // the last index that the member is known to have applied
 	target   uint64 // the index against which its lag is measured
 	lag      command.Lag
@@ -271,7 +271,11 @@ func (re *Reporter) viewOf(id string, held uint64) memberView {
 	silentAfter := nodestatus.SilentAfter + 2*re.transport.RoundTrip(id)
 	v.silent = !v.heard || v.since > silentAfter
 	led := re.cluster.Tenure()
-	v.fresh = led == nil || now-led.Since <= silentAfter
+	grace := silentAfter
+	if !v.link.Connected && slices.Contains(re.cluster.AllVoters(), id) { // the leader has been dialing it since the election
+		grace -= nodestatus.SilentAfter - time.Second
+	}
+	v.fresh = led == nil || now-led.Since <= grace
 	v.target, _ = re.state.Applied()
 	if v.heard {
 		v.applied = max(v.report.Applied, held)

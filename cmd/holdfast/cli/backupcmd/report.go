@@ -37,7 +37,7 @@ func backupProblem(b *command.Backup) error {
 	case j.Lag < 0:
 		return problem.New(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
 	case j.State != "level":
-		return problem.New(retries, "the backup is behind by %s revisions", journalLag(j))
+		return problem.New(retries, "the backup is behind by %s (%s)", units.Plural(uint64(j.Lag), "revision"), display.Seconds(j.LagSeconds))
 	case len(b.Unshared) > 0:
 		return problem.New(command.UnsharedRemedy, "%s", backupcoverage.DescribeUnshared(b.Unshared))
 	}

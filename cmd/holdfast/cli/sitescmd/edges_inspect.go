@@ -51,7 +51,7 @@ func remoteStatusRows(s command.EdgeStatus) [][]string {
 		roleRows(s.Replica, command.RoleEdge),
 		[][]string{{"Ready", ready}, {"Uptime", (time.Duration(s.Uptime) * time.Second).String()}},
 		replicaRows(s.Replica),
-		[][]string{{"Version", s.Edge.Version}},
+		[][]string{{"Version", describeVersion(s.Edge.Version, s.Edge.Level, s.Edge.Outdated)}},
 		tlsRows(s.Replica.TLS),
 	)
 	if s.Edge.Problem != "" {

@@ -2,6 +2,7 @@ package sitescmd
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -20,10 +21,10 @@ var Roles = []string{"voter", "spare", "learner", "edge"}
 
 // nodesFlags are the flags of "holdfast nodes".
 type nodesFlags struct {
-	sites     string
-	roles     []string
-	behind    uint64
-	all, wide bool
+	sites               string
+	roles               []string
+	behind              uint64
+	all, wide, outdated bool
 }
 
 // NewNodesCommand returns the command "holdfast nodes".
@@ -68,8 +69,8 @@ a learner, ENTRIES and SENT count the log entries and bytes sent to it, FULL and
 DELTAS count its full and incremental state transfers, and LOG USED says how
 much of the Raft log retained for it is used.
 
-With --behind, the exit status is 1 if a node has not confirmed that revision or
-no node matches, and otherwise 2 if the list is partial.`,
+With --behind or --outdated, the exit status is 1 if a node is listed or no node
+matches, and otherwise 2 if the list is partial.`,
 		Example: `  holdfast nodes
   holdfast nodes --role learner --wide
   holdfast nodes --site 'shop-*' --behind 1200`,
@@ -78,6 +79,7 @@ no node matches, and otherwise 2 if the list is partial.`,
 	fs.StringVar(&f.sites, "site", "", "sites whose nodes are listed: names, patterns such as 'shop-*' or labels such as region=north, separated by commas")
 	fs.StringSliceVar(&f.roles, "role", nil, "`roles` to list: voter, spare, learner or edge, separated by commas")
 	fs.Uint64Var(&f.behind, "behind", 0, "list only the nodes that lack this `revision`, and fail if there are any")
+	fs.BoolVar(&f.outdated, "outdated", false, "list only the nodes that run an older release than the newest member, and fail if there are any")
 	fs.BoolVar(&f.all, "all", false, "list every node, however many sites there are")
 	fs.BoolVar(&f.wide, "wide", false, "also show addresses, disks and the details of replication")
 	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error { return f.run(cmd, conn, c) })
@@ -88,7 +90,7 @@ func (f *nodesFlags) run(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if err := f.validate(cmd); err != nil {
 		return err
 	}
-	list, err := f.survey(cmd, c, conn.JSON || f.behind == 0)
+	list, err := f.survey(cmd, c, conn.JSON || !f.checks())
 	if err != nil {
 		return err
 	}
@@ -96,7 +98,7 @@ func (f *nodesFlags) run(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if err := f.filter(list); err != nil {
 		return err
 	}
-	if f.behind > 0 {
+	if f.checks() {
 		return f.printBehind(cmd, conn, list)
 	}
 	if conn.JSON || len(list.Nodes) == 0 {
@@ -160,17 +162,30 @@ func (f *nodesFlags) filter(list *nodeList) error {
 var errPartial = cliutil.WithStatus(cliutil.ExitUnavailable,
 	problem.New("connect to a voter with --http-addr, or try again", "the result is unknown, because the list may be incomplete"))
 
-// printBehind prints the nodes that lack the revision of --behind, and returns cliutil.ErrNo if there are any.
+// checks reports whether the command lists only the nodes that fail a check.
+func (f *nodesFlags) checks() bool { return f.behind > 0 || f.outdated }
+
+// printBehind prints the nodes that --behind or --outdated selects, and returns cliutil.ErrNo if there are any.
 func (f *nodesFlags) printBehind(cmd *cobra.Command, conn *cliutil.Conn, list *nodeList) error {
 	total := len(list.Nodes)
-	list.Nodes = slices.DeleteFunc(list.Nodes, func(n listedNode) bool { return n.Revision >= f.behind && n.State != "diverged" })
+	var goals []string
+	if f.behind > 0 {
+		goals = append(goals, fmt.Sprint("revision ", f.behind))
+	}
+	if f.outdated {
+		goals = append(goals, "version "+list.newest.String())
+	}
+	goal := strings.Join(goals, " or ")
+	list.Nodes = slices.DeleteFunc(list.Nodes, func(n listedNode) bool {
+		return !(f.behind > 0 && (n.Revision < f.behind || n.State == "diverged") || f.outdated && (n.Outdated || n.Level == 0))
+	})
 	switch {
 	case len(list.Nodes) > 0:
 		return cmp.Or(display.WideTable(cmd, conn, list, nodeRows(list.Nodes, f.wide), 1), cliutil.ErrNo)
 	case list.Partial:
 		return errPartial
 	case total == 0:
-		return problem.New("holdfast nodes --all lists the roles", "found no %s to check for revision %d", f.kind(), f.behind)
+		return problem.New("holdfast nodes --all lists the roles", "found no %s to check for %s", f.kind(), goal)
 	}
-	return conn.Line(cmd, list, "no node is behind revision %d (checked %s)", f.behind, units.Plural(total, "node"))
+	return conn.Line(cmd, list, "no node is behind %s (checked %s)", goal, units.Plural(total, "node"))
 }

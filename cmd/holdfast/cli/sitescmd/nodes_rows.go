@@ -61,7 +61,8 @@ func nodeRows(nodes []listedNode, wide bool) [][]string {
 	rows := [][]string{slices.Concat(nodeHeadings, optional)}
 	for _, n := range nodes {
 		row := []string{
-			n.Site, n.Name, display.Role(n.Role, n.Voter, n.Leader), n.State, describeRevision(n.Revision), secondsOrUnknown(n.Staleness), n.Upstream, n.Version,
+			n.Site, n.Name, display.Role(n.Role, n.Voter, n.Leader), n.State, describeRevision(n.Revision), secondsOrUnknown(n.Staleness), n.Upstream,
+			describeVersion(n.Version, n.Level, n.Outdated),
 		}
 		if wide {
 			row = append(row, n.wideCells()...)
@@ -74,17 +75,27 @@ func nodeRows(nodes []listedNode, wide bool) [][]string {
 	return rows
 }
 
+// describeVersion marks the version of a node that needs an upgrade, because the number alone may not show that.
+func describeVersion(version string, level uint32, outdated bool) string {
+	if !outdated {
+		return version
+	}
+	return fmt.Sprintf("%s (outdated, protocol %s)", version, protocolVersion(level))
+}
+
 // wideCells returns a cell for each of wideHeadings.
 func (n listedNode) wideCells() []string {
 	cells := []string{n.lastContact, n.HTTP, n.Address}
 	if s := n.Member; s != nil {
-		cells = append(cells, serverLag(*s), string(s.Disk), shortLineage(s.Lineage), protocolVersion(*s))
+		cells = append(cells, serverLag(*s), string(s.Disk), shortLineage(s.Lineage), protocolVersion(s.Level))
 		if r := n.Replication; r != nil {
 			cells = append(cells, transferCells(*r)...)
 			if r.HistoryFrom > 0 {
 				cells = append(cells, "fetching")
 			}
 		}
+	} else if n.Role == command.RoleEdge {
+		cells = append(cells, "", "", "", protocolVersion(n.Level))
 	}
 	return append(cells, make([]string, len(wideHeadings)-len(cells))...)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
 // nodeList is the output of "holdfast nodes".
@@ -28,7 +29,8 @@ type nodeList struct {
 	// Conditions lists the problems of the whole cluster, even if the nodes are filtered.
 	Conditions []command.Condition
 
-	paused bool // replication is paused at the responding node, so it contacts no other node
+	newest nodestatus.Build // among the members
+	paused bool             // replication is paused at the responding node, so it contacts no other node
 }
 
 // listedNode describes a member or an edge.
@@ -42,6 +44,8 @@ type listedNode struct {
 	Upstream      string  `json:",omitempty"`
 	HTTP, Address string
 	Version       string
+	Level         uint32         // the protocol version, or 0 if it is unknown
+	Outdated      bool           // a member runs a newer release
 	Labels        command.Labels `json:",omitempty"`
 	Problem       string         `json:",omitempty"`
 	// Member and Replication are the API's records of a member and a learner. Only --wide sets them.
@@ -49,6 +53,10 @@ type listedNode struct {
 	Replication *command.Replica `json:",omitempty"`
 
 	lastContact string
+}
+
+func (n listedNode) build() nodestatus.Build {
+	return nodestatus.Build{Version: n.Version, Level: n.Level}
 }
 
 func (n listedNode) isAt(selector string) bool {
@@ -84,7 +92,7 @@ func (f *nodesFlags) survey(cmd *cobra.Command, c *client.Client, withConditions
 	}
 	list.addOwnView(ownMeta.Node, own)
 	list.addOwnVersion(cmd.Context(), c, meta.Node)
-	if f.sites == "" && len(f.roles) == 0 && f.behind == 0 && !list.Partial {
+	if f.sites == "" && len(f.roles) == 0 && !f.checks() && !list.Partial {
 		list.EmptySites = fetchLabels(cmd, c, sites)
 		for _, n := range list.Nodes {
 			delete(list.EmptySites, n.Site)
@@ -138,17 +146,23 @@ func (l *nodeList) addMembers(sites []command.Site, leader string, faulty []comm
 		for _, s := range site.Servers {
 			n := listedNode{
 				Site: site.Name, Name: s.Name, Role: s.Role, Voter: s.Voter, Leader: s.Name == leader, State: display.MemberState(s),
-				Revision: s.Applied, Staleness: s.Lag.Seconds, HTTP: s.HTTP, Address: s.Address, Version: s.Version,
+				Revision: s.Applied, Staleness: s.Lag.Seconds, HTTP: s.HTTP, Address: s.Address, Version: s.Version, Level: s.Level,
 				Labels: site.Labels, Problem: memberProblem(s), lastContact: s.LastContact,
 			}
 			if !n.Leader {
 				n.Upstream = leader
 			}
+			if n.State == "unknown" && leader != "" {
+				n.Problem = cmp.Or(n.Problem, "has not reported to the leader yet")
+			}
 			if wide {
 				n.Member = &s
 			}
-			l.Nodes = append(l.Nodes, n)
+			l.Nodes, l.newest = append(l.Nodes, n), l.newest.Newer(n.build())
 		}
+	}
+	for i, n := range l.Nodes {
+		l.Nodes[i].Outdated = n.build().Compare(l.newest) < 0
 	}
 }
 
@@ -192,7 +206,7 @@ func (l *nodeList) addEdges(ctx context.Context, c *client.Client, selectors []s
 			l.Nodes = append(l.Nodes, listedNode{
 				Site: e.Site, Name: e.Name, Role: command.RoleEdge, State: state, Revision: e.Applied, Staleness: e.Staleness,
 				Upstream: e.Upstream, HTTP: e.HTTP, Address: e.Address, Version: e.Version, Labels: e.Labels, Problem: e.Problem,
-				lastContact: secondsOrUnknown(e.LastContact),
+				Level: e.Level, Outdated: e.Outdated, lastContact: secondsOrUnknown(e.LastContact),
 			})
 		})
 	}

@@ -64,6 +64,17 @@ func TestNodes_ListsAndFiltersAllRoles(t *testing.T) {
 	wantNodes(t, "--role follower", 1, "is not a role")
 }
 
+func TestNodes_ListsThoseThatNeedAnUpgrade(t *testing.T) {
+	responses := serveFleet(t, 3)
+	sites, edges := responses["/v1/sites"].([]command.Site), responses["/v1/edges"].(command.Edges).Edges
+	sites[0].Servers[0].Level, sites[1].Servers[0].Level = 10, 9
+	edges[0].Level, edges[1].Level, edges[1].Outdated = 10, 8, true // s2 has no known protocol version
+	wantNodes(t, "--outdated", 1, "east e1", "s1", "s2", "!s0", "!home")
+	wantNodes(t, "--outdated --site home,shop-0", 0)
+	delete(responses, "/v1/edges")
+	wantNodes(t, "--outdated --site home", 2)
+}
+
 func TestNodes_CountsTheHealthyEdgesOfALargeFleet(t *testing.T) {
 	serveFleet(t, 21)
 	wantNodes(t, "", 0, "home n1", "s0 edge faulty", "21 edges at 21 sites: 20 in sync", "!s20")

@@ -107,7 +107,7 @@ func siteRows(sites []listedSite) [][]string {
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{
-				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s), site.Labels.String(), s.Problem,
+				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s.Level), site.Labels.String(), s.Problem,
 			})
 		}
 	}
@@ -124,11 +124,11 @@ func serverState(s command.Server) string {
 }
 
 // protocolVersion formats a server's protocol version, which older nodes do not report.
-func protocolVersion(s command.Server) string {
-	if s.Level == 0 {
+func protocolVersion(level uint32) string {
+	if level == 0 {
 		return "unknown"
 	}
-	return fmt.Sprint(s.Level)
+	return fmt.Sprint(level)
 }
 
 // shortLineage returns a prefix of a lineage that is long enough to tell two lineages apart.
