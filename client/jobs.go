@@ -22,7 +22,7 @@ const (
 	followTimeout  = time.Minute
 )
 
-// Copies returns the jobs that have copied keys to or from a prefix. Only nodes with protocol version 8 list any.
+// Copies returns the jobs that copy keys to or from a prefix. It needs only the right to read the prefix.
 func (c *Client) Copies(ctx context.Context, prefix string) (command.CopyHistory, error) {
 	path, err := keyPath("/v1/copies/", "prefix", prefix)
 	if err != nil {

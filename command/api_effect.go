@@ -111,6 +111,8 @@ func (e Effect) String() string {
 // Plan is the result of a dry run.
 type Plan struct {
 	Effects []Effect
+	// Notes describes consequences that need no acceptance, such as the sites that lose deleted keys.
+	Notes []string `json:",omitzero"`
 	// Enforced is set if the cluster refuses effects that a request does not accept.
 	Enforced bool
 	// Unchecked says why the list of effects may be incomplete, or is empty.
@@ -138,6 +140,11 @@ func (p *Plan) Note(kind EffectKind, summary, name string) {
 // Merge adds the plan for another part of the same change.
 func (p *Plan) Merge(part Plan) {
 	p.Add(part.Effects...)
+	for _, note := range part.Notes {
+		if !slices.Contains(p.Notes, note) {
+			p.Notes = append(p.Notes, note)
+		}
+	}
 	p.Enforced = p.Enforced || part.Enforced
 	if p.Unchecked == "" {
 		p.Unchecked = part.Unchecked
@@ -158,7 +165,8 @@ type BulkChange struct {
 	Prefix string
 	// Keys lists the keys that change. It omits those that already have the desired contents.
 	Keys []BulkKey
-	// Pruned is the number of keys that the whole change deletes because the source lacks them.
+	// Pruned is the number of keys that the whole change deletes because the source lacks them, apart from those
+	// whose values get new names.
 	Pruned int `json:",omitzero"`
 	// Source is the origin of the new values, or nil if it is unknown.
 	Source *BulkSource `json:",omitzero"`

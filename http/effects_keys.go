@@ -37,7 +37,41 @@ func (s *Server) planKeys(x *Exchange) error {
 			return err
 		}
 	}
-	return x.Review(func(p *command.Plan) error { return x.BulkEffects(p, c) })
+	return x.Review(func(p *command.Plan) error {
+		var deletes []command.TxnOp
+		for _, k := range c.Keys {
+			if k.Delete {
+				deletes = append(deletes, command.TxnOp{Verb: command.VerbDelete, Key: k.Key})
+			}
+		}
+		err := x.BulkEffects(p, c)
+		x.noteSiteLosses(p, deletes)
+		return err
+	})
+}
+
+// noteSiteLosses names the sites that lose keys in the plan of a dry run. That is only information, so it ignores errors.
+func (x *Exchange) noteSiteLosses(p *command.Plan, ops []command.TxnOp) {
+	if x.effects != onlyChecked || !slices.ContainsFunc(ops, func(op command.TxnOp) bool { return op.Verb.Deletes() }) {
+		return
+	}
+	var sites map[string]command.Subset
+	edgeSite := x.s.edgeSite()
+	_, _ = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
+		sites, err = effect.ReadSites(v, edgeSite)
+		return err
+	})
+	_ = x.findInView(p, command.ReadStale, func(v command.View) (command.Plan, error) {
+		return command.Plan{Notes: effect.Caller{Token: x.Identity()}.SiteLosses(v, sites, ops)}, nil
+	})
+}
+
+// edgeSite returns the node's site if it is an edge.
+func (s *Server) edgeSite() string {
+	if !s.IsEdge() {
+		return ""
+	}
+	return s.status.Status().Site
 }
 
 // BulkEffects adds the effects of a change to p. It must be called outside any view, like the functions below.
@@ -81,13 +115,15 @@ func (x *Exchange) reviewWrite(c command.Command) error {
 		if err := x.MayPropose(c); err != nil || x.isRepeated(c) {
 			return err
 		}
-		caller := effect.Caller{Token: x.Identity()}
-		return x.findInView(p, command.ReadConsistent, func(v command.View) (command.Plan, error) {
+		caller, ops := effect.Caller{Token: x.Identity()}, slices.Collect(command.Ops(c))
+		err := x.findInView(p, command.ReadConsistent, func(v command.View) (command.Plan, error) {
 			if tree, ok := c.(*command.DeleteTree); ok {
 				return effect.DeleteTree(v, tree.Prefix)
 			}
-			return caller.Txn(v, slices.Collect(command.Ops(c)))
+			return caller.Txn(v, ops)
 		})
+		x.noteSiteLosses(p, ops)
+		return err
 	})
 }
 
@@ -133,16 +169,14 @@ func (x *Exchange) caller() (c effect.Caller, err error) {
 
 // renaming returns the rules for two full prefixes.
 func (x *Exchange) renaming(mode command.ReadMode, from, to string, move bool) (r *effect.Renaming, err error) {
-	r = &effect.Renaming{From: from, To: to, Move: move}
+	r = &effect.Renaming{From: from, To: to, Move: move, EdgeSite: x.s.edgeSite()}
 	hasJobs := false // Listing them takes a round trip to the leader.
 	if _, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
 		return v.Settings(command.SettingsOfJobs, "", func(command.Setting) bool { hasJobs = true; return false })
 	}); err != nil {
 		return nil, err
 	}
-	if x.s.IsEdge() {
-		r.EdgeSite = x.s.status.Status().Site
-	} else if hasJobs {
+	if hasJobs && !x.s.IsEdge() {
 		if r.Mirrors, err = x.s.Jobs(x.Context()); err != nil {
 			return nil, err
 		}

@@ -42,3 +42,15 @@ func TestUndo_KeepsKeysThatAnotherClusterHasMovedHere(t *testing.T) {
 	clitest.WantLine(t, undo+"m/", 1, "only copy")
 	clitest.SucceedLines(t, undo+"c/")
 }
+
+func TestUndo_OfAMovesSourceAndThenItsTargetLosesNothing(t *testing.T) {
+	clitest.StartStrictWithKeys(t, "k")
+	for _, move := range []string{"kv mv --recurse from/ to/", "send from/ --to here/to/ --mode move --yes"} {
+		var before display.WriteReport
+		_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv put from/a 1 --json")), &before)
+		clitest.SucceedLines(t, move)
+		undo := fmt.Sprintf("undo --yes --first-rev %d ", before.Index+1)
+		clitest.WantLine(t, undo+"to/", 1, "--allow overwrite")
+		clitest.WantNoWarning(t, undo+"from/", undo+"to/")
+	}
+}

@@ -1,6 +1,7 @@
 package effect
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -19,6 +20,7 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 		return p, err
 	}
 	renamed := r.tally(&p)
+	var value []byte
 	add := func(rec command.Record) bool {
 		key := strings.Clone(rec.Key)
 		mayEnd := mirrored.MayEnd(r.root() + key)
@@ -36,11 +38,19 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 		if r.Move && req.From != "" && !strings.HasSuffix(req.From, "/") && name != "" && name[0] != '/' {
 			p.Note(command.EffectMassDelete, fmt.Sprintf("the prefix %q also matches keys outside %q, which are moved", req.From, req.From+"/"), key)
 		}
-		renamed.add(name)
+		var old command.Record
 		if movedAway := r.Move && req.Recurse && strings.HasPrefix(req.To+name, req.From); req.Overwrite && !movedAway {
-			var old command.Record
+			value = append(value[:0], rec.Value...) // The next read invalidates it.
 			old, err = r.get(v, req.To+name)
 			setTTL(&p, &old, rec.TTL)
+		}
+		switch {
+		case old.ModifyRevision == 0:
+			renamed.add(name, created)
+		case bytes.Equal(old.Value, value):
+			renamed.add(name, unchanged)
+		default:
+			renamed.add(name, replaced)
 		}
 		return err == nil
 	}
@@ -65,7 +75,7 @@ func (r *Renaming) AllKeys(except []string) (p command.Plan) {
 	for _, boundary := range slices.Sorted(maps.Keys(r.boundaries)) {
 		for _, name := range []string{boundary, boundary + acl.ExampleKey} {
 			if scope.Contains(name) {
-				renamed.add(name)
+				renamed.add(name, created)
 			}
 		}
 	}

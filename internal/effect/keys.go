@@ -132,7 +132,11 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 		if !c.may(acl.Read, c.root()+k.Key) {
 			continue
 		}
-		if err := b.change(k); err != nil {
+		old, err := b.get(v, k.Key)
+		if err == nil {
+			err = b.change(k, old)
+		}
+		if err != nil {
 			return p, err
 		}
 		if k.Delete {
@@ -142,8 +146,10 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 		if name := strings.TrimPrefix(k.Key, change.Prefix); renaming != nil {
 			if here, err := b.isFromHere(from + name); err != nil {
 				return p, err
+			} else if here && old.ModifyRevision == 0 {
+				renamed.add(name, created)
 			} else if here {
-				renamed.add(name)
+				renamed.add(name, replaced)
 			}
 		}
 	}
@@ -175,12 +181,9 @@ func (b *bulk) prune(prefix string, pruned int) error {
 }
 
 // change adds the effects on what a key holds now.
-func (b *bulk) change(k command.BulkKey) error {
-	old, err := b.get(b.view, k.Key)
+func (b *bulk) change(k command.BulkKey, old command.Record) error {
 	samePlace := b.local && !b.renamed && b.source.Revision != 0
 	switch {
-	case err != nil:
-		return err
 	case old.ModifyRevision == 0 && samePlace && !k.Delete:
 		return unlessUnknown(b.view.KeyHistory(k.Key, func(last command.Change) bool {
 			if last.Deleted && last.Record.ModifyRevision > b.source.Revision {

@@ -49,25 +49,29 @@ func (r *Renaming) ReadRules(v command.View) error {
 	}
 	r.journaled = keyrecord.NewSubset(prefixes...)
 	r.addBoundaries(prefixes...)
-	return cmp.Or(err, r.readSites(v), r.readACLs(v))
+	var sitesErr error
+	r.sites, sitesErr = ReadSites(v, r.EdgeSite)
+	for _, held := range r.sites {
+		r.addBoundaries(held...)
+	}
+	return cmp.Or(err, sitesErr, r.readACLs(v))
 }
 
-func (r *Renaming) readSites(v command.View) error {
-	r.sites = map[string]command.Subset{}
+// ReadSites returns the keys that the edges of each site hold. edgeSite is as in Renaming.
+func ReadSites(v command.View, edgeSite string) (map[string]command.Subset, error) {
 	policies, err := command.ReadSitePolicies(v)
-	if err != nil || len(policies) == 0 {
-		return err
+	if err != nil {
+		return nil, err
 	}
-	edges := []command.EdgeRecord{{Site: r.EdgeSite}}
-	if r.EdgeSite == "" {
+	sites, edges := map[string]command.Subset{}, []command.EdgeRecord{{Site: edgeSite}}
+	if edgeSite == "" {
 		edges, err = edgeinfo.ReadEdges(v)
 	}
 	labels, labelsErr := command.ReadSiteLabels(v)
 	for _, e := range edges {
-		r.sites[e.Site] = policies.Select(e.Site, labels[e.Site]).Subset(e.Site)
-		r.addBoundaries(r.sites[e.Site]...)
+		sites[e.Site] = policies.Select(e.Site, labels[e.Site]).Subset(e.Site)
 	}
-	return cmp.Or(err, labelsErr)
+	return sites, cmp.Or(err, labelsErr)
 }
 
 func (r *Renaming) readACLs(v command.View) (err error) {
@@ -111,7 +115,17 @@ type class struct {
 	exact    bool
 	// entitled is set if the caller may read the rules or make the copy. Others learn only what any token can look up.
 	entitled bool
+	target   target
 }
+
+// target says what a renaming does to the key with the new name.
+type target uint8
+
+const (
+	created target = iota
+	replaced
+	unchanged
+)
 
 func (r *Renaming) classOf(name string) class {
 	for _, n := range slices.Backward(r.lengths) {
@@ -152,12 +166,13 @@ func (r *Renaming) tally(p *command.Plan) *tally {
 }
 
 // add counts one renamed key.
-func (t *tally) add(name string) {
+func (t *tally) add(name string, target target) {
 	key, copied, c := t.From+name, t.To+name, t.classOf(name)
+	c.target = target
 	c.entitled = t.seesRules() || t.may(acl.Read, key) && t.may(acl.Write, copied)
 	findings, known := t.classes[c]
 	if !known {
-		findings = t.compare(key, copied, c.entitled)
+		findings = t.compare(key, copied, c.entitled, target)
 		t.classes[c] = findings
 	}
 	for _, f := range findings {
@@ -173,13 +188,21 @@ func (c Caller) seesRules() bool {
 	return c.Token == nil || c.Token.Root == "" && c.Token.May(acl.Read, acl.ACL, "")
 }
 
+// someSites replaces the names of sites for a caller without a token.
+const someSites = "some sites"
+
+func (c Caller) isAnonymous() bool { return c.Token != nil && c.Token.Accessor == acl.Anonymous }
+
 // compare returns the findings for one key, and records their subjects.
-func (t *tally) compare(key, copied string, entitled bool) (findings []finding) {
+func (t *tally) compare(key, copied string, entitled bool, target target) (findings []finding) {
 	note := func(applies bool, f finding, subject string) {
-		if applies && !slices.Contains(findings, f) {
+		if !applies || f.kind == command.EffectExpose && target == unchanged {
+			return
+		}
+		if !slices.Contains(findings, f) {
 			findings = append(findings, f)
 		}
-		if applies && subject != "" {
+		if subject != "" {
 			if t.subjects[f.summary] == nil {
 				t.subjects[f.summary] = map[string]bool{}
 			}
@@ -195,13 +218,13 @@ func (t *tally) compare(key, copied string, entitled bool) (findings []finding) 
 		note(entitled, undenied, reader)
 	}
 	for site, held := range t.sites {
-		if t.Token != nil && t.Token.Accessor == acl.Anonymous {
-			if site = "some sites"; !entitled {
+		if t.isAnonymous() {
+			if site = someSites; !entitled {
 				break
 			}
 		}
 		before, after := held.Covers(key), held.Covers(copied)
-		note(after && !before, reachesSites, site)
+		note(after && !before && target == created, reachesSites, site)
 		note(t.Move && before && !after, leavesSites, site)
 	}
 	if !entitled {
@@ -221,22 +244,25 @@ func (t *tally) compare(key, copied string, entitled bool) (findings []finding) 
 
 // staysInPrefix reports whether both keys are under the same prefix of the edge's site.
 func (r *Renaming) staysInPrefix(key, copied string) bool {
-	held, limited := r.sites[r.EdgeSite]
-	return !limited || slices.ContainsFunc(held, func(p string) bool { return strings.HasPrefix(key, p) && strings.HasPrefix(copied, p) })
+	return slices.ContainsFunc(r.sites[r.EdgeSite], func(p string) bool { return strings.HasPrefix(key, p) && strings.HasPrefix(copied, p) })
 }
 
 // finish adds the effects to the plan.
 func (t *tally) finish() {
 	slices.SortStableFunc(t.found.Effects, func(a, b command.Effect) int { return cmp.Compare(a.Kind, b.Kind) })
 	for _, e := range t.found.Effects {
-		if all := slices.Sorted(maps.Keys(t.subjects[e.Summary])); len(all) > 0 {
-			shown := min(len(all), command.MaxEffectExamples)
-			list := strings.Join(all[:shown], ", ")
-			if shown < len(all) {
-				list += fmt.Sprintf(" and %d more", len(all)-shown)
-			}
-			e.Summary = fmt.Sprintf(e.Summary, list)
+		if subjects := t.subjects[e.Summary]; len(subjects) > 0 {
+			e.Summary = fmt.Sprintf(e.Summary, list(subjects))
 		}
 		t.plan.Add(e)
 	}
+}
+
+// list names the first few subjects, and counts the others.
+func list(subjects map[string]bool) string {
+	all := slices.Sorted(maps.Keys(subjects))
+	if more := len(all) - command.MaxEffectExamples; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(all[:command.MaxEffectExamples], ", "), more)
+	}
+	return strings.Join(all, ", ")
 }

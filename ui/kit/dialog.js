@@ -27,7 +27,7 @@ export function dialog({ title, content, plan, choices = [], cancel = "Cancel", 
   const dismiss = button(cancel, () => box.close());
   const box = h(`dialog.${wide ? "wide" : ""}`, { "aria-label": title }, h("form", { onsubmit, onkeypress, oninput },
     h("h2", title),
-    h("div.content", writes && state.cutOff && cutOffWarning(), content),
+    h("div.content", writes && state.cutOff && cutOffWarning(), content, plan?.Notes?.map((note) => h("p", `Note: ${note}.`))),
     effects,
     trouble,
     h("footer", progress, buttons, dismiss)));

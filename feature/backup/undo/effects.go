@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -22,6 +23,7 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 		recreates = r.To < oldest
 		sent      = map[string]*command.Plan{} // by the job that moved the keys
 		covered   = map[string]bool{}          // the jobs whose source is under the prefix too
+		returned  = sync.OnceValues(func() (map[movedValue]bool, error) { return returnedValues(ctx, c, max(r.To, oldest), r.Index) })
 	)
 	err := HistoryLog(ctx, c, r.Prefix, max(r.To, oldest), min(cmp.Or(r.Last, r.Index), r.Index), ChangesOnly)(func(ch *command.Change) error {
 		author := command.DecodeAuthor(ch.Author)
@@ -35,8 +37,12 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 			covered[job] = true
 		case byJob:
 			sent[job] = cmp.Or(sent[job], new(command.Plan))
-			_, err := c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-				if isCurrent(v, ch) {
+			atSource, err := returned()
+			if err != nil {
+				return err
+			}
+			_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+				if now, ok := current(v, ch); ok && !atSource[movedValue{job, sha256.Sum256(now.Value)}] {
 					sent[job].Note(command.EffectOverwrite, onlyCopy, ch.Record.Key)
 				}
 				return nil
@@ -61,9 +67,32 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 	return err
 }
 
-func isCurrent(v command.View, ch *command.Change) bool {
+// movedValue identifies a value that a job has moved.
+type movedValue struct {
+	job string
+	sum [sha256.Size]byte
+}
+
+// returnedValues returns the present values of the keys that jobs have moved away in a range of revisions.
+func returnedValues(ctx context.Context, c Reader, after, through uint64) (map[movedValue]bool, error) {
+	values := map[movedValue]bool{}
+	return values, HistoryLog(ctx, c, "", after, through, ChangesOnly)(func(ch *command.Change) (err error) {
+		if kind, job := command.DecodeAuthor(ch.Author).MadeFor(); kind == command.PurposeMove && ch.Deleted {
+			_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+				if now, err := v.Get(ch.Record.Key); err == nil {
+					values[movedValue{job, sha256.Sum256(now.Value)}] = true
+				}
+				return nil
+			})
+		}
+		return err
+	})
+}
+
+// current returns the record of a change's key, and reports whether the change has written it.
+func current(v command.View, ch *command.Change) (command.Record, bool) {
 	now, err := v.Get(ch.Record.Key)
-	return err == nil && now.ModifyRevision == ch.At.Revision
+	return now, err == nil && now.ModifyRevision == ch.At.Revision
 }
 
 // noteMoved notes the keys under prefix that got their value from a key outside it, which the same revision deleted
@@ -85,7 +114,7 @@ func noteMoved(v command.View, prefix string, revision uint64, p *command.Plan) 
 		return err
 	}
 	return v.ChangesAfter(prefix, command.EndOf(revision-1), revision, func(ch command.Change) bool {
-		if !ch.Deleted && gone[sha256.Sum256(ch.Record.Value)] && isCurrent(v, &ch) {
+		if now, ok := current(v, &ch); ok && gone[sha256.Sum256(now.Value)] {
 			p.Note(command.EffectOverwrite, onlyCopy, strings.Clone(ch.Record.Key))
 		}
 		return true

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/effect"
 )
 
 // KeyPlanner returns the effects of a change of keys in the local cluster. The change of a mirror
@@ -162,10 +163,18 @@ func (e *targetEffects) ofPreview(ctx context.Context, from *Snapshot) (err erro
 	}
 	preview := e.task
 	preview.Spec, preview.Counter = PreviewOf(&e.task.Spec), &Counter{Each: e.ofResult}
+	var balance effect.Balance
+	preview.previewed = func(p pair) {
+		if p.from == nil {
+			balance.Delete(p.to.Sum[:])
+		} else if p.to == nil {
+			balance.Create(p.from.Sum[:])
+		}
+	}
 	if err := preview.preview(ctx, from, e.from, []Info{e.to}); err != nil || e.clears || len(e.deleted.Effects) == 0 {
 		return err
 	}
-	most, err := hasFewerKeys(ctx, e.task.To[0], 2*e.deleted.Effects[0].Count)
+	most, err := hasFewerKeys(ctx, e.task.To[0], 2*balance.Lost)
 	if most {
 		e.plan.Merge(e.deleted)
 	}
@@ -211,8 +220,8 @@ func (e *targetEffects) ofResult(k command.KeyResult) {
 		return
 	}
 	stated := len(spec.Keys) > 0 && k.Is(command.ReasonWouldDeleteMoved) || e.clears && k.Is(command.ReasonWouldDropUndelivered)
-	if effect, ok := effectOfReason[k.Reason]; ok && !stated {
-		e.plan.Note(effect.Kind, effect.Summary, name)
+	if found, ok := effectOfReason[k.Reason]; ok && !stated {
+		e.plan.Note(found.Kind, found.Summary, name)
 	}
 	if e.file != nil {
 		e.ofReplacementFromFile(k)

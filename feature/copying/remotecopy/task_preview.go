@@ -88,6 +88,9 @@ func (t *Task) previewPair(rules equality, target int, p pair, doubt command.Rea
 	if violation != "" && r.Outcome == command.OutcomeDifferent {
 		r.Outcome, r.Detail, r.Reason = command.OutcomeRefused, violation, ""
 	}
+	if t.previewed != nil && r.Outcome == command.OutcomeDifferent {
+		t.previewed(p)
+	}
 	t.Counter.add(r, 0)
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/internal/effect"
 )
 
 // historyWait limits the wait for a past revision.
@@ -25,21 +26,36 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 	if len(p.Changes) == 0 {
 		return all, nil, nil
 	}
+	var balance effect.Balance
+	for _, c := range p.Changes {
+		switch c.Action {
+		case keysync.Create:
+			balance.Create(c.New.Value)
+		case keysync.Delete:
+			balance.Delete(c.Old.Value)
+		}
+	}
+	// Some of the files are in the target already, under their present names or others.
+	overlaps := len(p.Unchanged)+p.Count(keysync.Update) > 0 || 2*balance.Lost <= p.Count(keysync.Delete) && p.Count(keysync.Delete) > 0
 	for i, o := range p.parts {
 		change := command.BulkChange{Prefix: o.target, Source: p.sourceOf(ctx, o, &all)}
 		for _, c := range o.changes {
 			change.Keys = append(change.Keys, command.BulkKey{Key: c.Key, Delete: c.Action == keysync.Delete})
 		}
 		if i == 0 && p.prune {
-			change.Pruned = p.Count(keysync.Delete)
+			change.Pruned = balance.Lost
 		}
 		found, err := p.ask(ctx, change)
 		if err != nil {
 			return all, nil, err
 		}
-		// Released versions let a strict script promote files from one prefix to another again and again.
+		// Released versions let a strict script promote files from one prefix to another again and again. Without
+		// ACLs, they asked about the sites only the first time.
 		if !found.Enforced && change.Source != nil && o.Cluster == o.cluster && o.Prefix+o.folder != o.target {
 			warnings = append(warnings, take(&found, command.EffectMismatch)...)
+			if overlaps && !o.Mode.Enforces() {
+				warnings = append(warnings, take(&found, command.EffectExpose)...)
+			}
 		}
 		if p.otherRoot && o.root != "" && o.root != o.Root {
 			warnings = append(warnings, take(&found, command.EffectExpose)...)
@@ -49,7 +65,7 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 			return all, nil, err
 		}
 	}
-	if n := p.Count(keysync.Delete); p.prune && n > 0 && len(p.source.Records) > 0 && len(p.Unchanged)+p.Count(keysync.Update) == 0 {
+	if n := p.Count(keysync.Delete); p.prune && n > 0 && len(p.source.Records) > 0 && !overlaps {
 		take(&all, command.EffectMassDelete)
 		summary := fmt.Sprintf("none of the keys under %q is in %s, so all of them are deleted", cmp.Or(p.source.Prefix, "/"), p.source.Name)
 		all.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: n, Required: true})

@@ -225,7 +225,7 @@ func TestStart_RejectsMistakes(t *testing.T) {
 		"also writes":         func(f *fleet, _ *sp) { f.start(spec("other", "1")) },
 		"wrong prefix":        func(f *fleet, _ *sp) { f.put("shops/s2/", "b=0 c=0") },
 		"incomplete":          func(f *fleet, s *sp) { f.complete("all", "b=1 c/a=1", "s*"); s.From = "release/c/" },
-		"delete most":         func(f *fleet, s *sp) { f.complete("all", "a=1", "s*"); f.put("other/", "b=1"); s.From = "other/" },
+		"delete most":         func(f *fleet, s *sp) { f.complete("all", "a=1", "s*"); f.put("other/", "b=2"); s.From = "other/" },
 		"has a TTL":           func(f *fleet, _ *sp) { f.commit(&command.Put{Key: "release/b", TTL: time.Hour}) },
 		"limit of a version":  func(f *fleet, _ *sp) { f.commit(&command.Put{Key: "release/b", Value: make([]byte, maxVersionBytes)}) },
 		"a mirror writes": func(f *fleet, _ *sp) {
@@ -243,6 +243,19 @@ func TestStart_RejectsMistakes(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPlan_RenamedValuesAreNoHazard(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.complete("all", "a=1", "s*")
+		f.put("other/", "b=1")
+		s := spec("r", "1")
+		s.From = "other/"
+		p, _, err := f.engine.plan(f.t.Context(), Request{Spec: s})
+		if f.must(err); len(p.Hazards) > 0 {
+			f.t.Error(p.Hazards)
+		}
+	})
 }
 
 func TestPlan_NamesTheOwnKeysAndEditsThatItDiscards(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/effect"
 )
 
 const (
@@ -294,8 +295,24 @@ func (s *state) noteOwnKeys(p *plan, site string, have, want version) error {
 		}
 	}
 	repeats := slices.ContainsFunc(earlier, func(o *record) bool { return o.From == p.From && o.To == p.To })
-	if all := len(have) > 0 && p.changes[site].Deletes == len(have); 2*deleted > len(have) || all && (deleted > 0 || !repeats) {
+	if all := len(have) > 0 && p.changes[site].Deletes == len(have); (2*deleted > len(have) || all && (deleted > 0 || !repeats)) && 2*lostValues(have, want) > len(have) {
 		p.mostlyDeleted.add(site)
 	}
 	return err
+}
+
+// lostValues counts the keys of have that want lacks, apart from those that it renames.
+func lostValues(have, want version) int {
+	var balance effect.Balance
+	for name, rec := range have {
+		if want[name] == nil {
+			balance.Delete(rec.Value)
+		}
+	}
+	for name, rec := range want {
+		if have[name] == nil {
+			balance.Create(rec.Value)
+		}
+	}
+	return balance.Lost
 }

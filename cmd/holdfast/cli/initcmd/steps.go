@@ -65,6 +65,7 @@ the cluster:
   . %s
   holdfast operator safeguards enforce
   holdfast doctor
+Consul's routes are exempt from safeguards.
 
 Keep a private copy of admin.env and tls-secret outside the cluster. Each gives
 full access, and no backup contains them.

@@ -36,6 +36,9 @@ func Confirm(cmd *cobra.Command, plan command.Plan, action string) (context.Cont
 	if plan.Unchecked != "" {
 		cliutil.Warner(cmd)("could not check all effects: " + plan.Unchecked)
 	}
+	for _, note := range plan.Notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(note))
+	}
 	allowed := Allowed(cmd)
 	open := plan
 	open.Effects = slices.DeleteFunc(slices.Clone(plan.Effects), func(e command.Effect) bool { return allowed.Has(e.Kind) })

@@ -1,0 +1,134 @@
+package copying_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+)
+
+// startWithShop starts a node with the given keys, and an edge at shop-1 that holds config/. The CLI is strict.
+func startWithShop(t *testing.T, keys string) {
+	clitest.NeedExtendedAttributes(t)
+	home, edge := clitest.NewNode(t), clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, home, strings.Fields(keys)...)
+	clitest.SucceedLines(t, "sites set shop-* --prefix config/")
+	edge.Config, _ = clitest.ParseAgent(t, "--node=s1", "--site=shop-1", "--role=edge", "--log-level=error", "--join", home.Config.Raft,
+		"--data-dir", t.TempDir(), "--http", edge.Config.HTTP, "--raft", edge.Config.Raft)
+	edge.Start()
+	t.Cleanup(func() { _ = edge.Stop() })
+	clitest.Eventually(t, "the edge is registered", func() bool {
+		return strings.Contains(clitest.Run(t, "", "nodes").Out, "shop-1")
+	})
+	t.Chdir(t.TempDir())
+	t.Setenv(cliutil.StrictVariable, "1")
+}
+
+func TestEffects_DescribeTheNetResultAtSites(t *testing.T) {
+	startWithShop(t, "config/a config/b saved/a saved/b hq/a hq/pay")
+
+	// A strict script may add files to those that it has published, unless the cluster enforces safeguards.
+	clitest.SucceedLines(t, "kv put staging/conf 1", "kv pull staging/ work")
+	clitest.WantLine(t, "kv sync work config/app/", 1, "--allow expose")
+	clitest.SucceedLines(t, "kv sync work config/app/ --allow-wider", "kv put staging/new 2", "kv pull staging/ work", "kv sync work config/app/")
+	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
+	clitest.SucceedLines(t, "kv put staging/newer 3", "kv pull staging/ work")
+	clitest.WantLine(t, "kv sync work config/app/", 1, "--allow expose")
+
+	for _, from := range []string{"saved", "hq"} {
+		clitest.SucceedLines(t, strings.Split(strings.ReplaceAll("kv pull @/ @;kv render @/ -o @.yaml", "@", from), ";")...)
+	}
+	for _, line := range []string{
+		"kv cp --recurse --overwrite @/ config/", "kv sync @ config/", "kv load @.yaml config/",
+		"copy send @/ --to here/config/ --mode overwrite --yes", "kv mv --recurse --overwrite @/ config/",
+	} {
+		clitest.SucceedLines(t, "kv put config/a changed")
+		if r := clitest.WantLine(t, strings.ReplaceAll(line, "@", "hq"), 1, "--allow expose"); !strings.Contains(r.Err, "hq/pay") || strings.Contains(r.Err, "hq/a") {
+			t.Errorf("%s should name only the new key: %s", line, r.Err)
+		}
+		clitest.WantNoWarning(t, strings.ReplaceAll(line, "@", "saved"))
+	}
+
+	const deleteTree = `{"KV":{"Verb":"delete-tree","Key":"config/app/"}}`
+	clitest.EditFile(t, "delete", "["+deleteTree+"]")
+	clitest.EditFile(t, "replace", "["+deleteTree+`,{"KV":{"Verb":"set","Key":"config/app/conf"}},{"KV":{"Verb":"set","Key":"config/app/new"}}]`)
+	clitest.EditFile(t, "fewer.yaml", "conf: 1\n")
+	for _, c := range []struct {
+		line  string
+		named bool
+	}{
+		{"kv delete --dry-run config/a", true},
+		{"kv delete --dry-run config/absent", false},
+		{"kv delete --dry-run --recurse config/absent/", false},
+		{"kv delete --yes --recurse hq/", false},
+		{"kv load --dry-run --prune fewer.yaml config/app/", true},
+		{"txn replace", false},
+		{"txn delete", true},
+		{"kv delete --yes --recurse config/", true},
+	} {
+		if r := clitest.Succeed(t, strings.Fields(c.line)...); strings.Contains(r.Err, "shop-1") != c.named {
+			t.Errorf("%s should name the shop: %v, but says %q", c.line, c.named, r.Err)
+		}
+	}
+}
+
+func TestCopy_ExposesOnlyTheValuesThatItChanges(t *testing.T) {
+	clitest.StartStrictWithACLs(t, "public/k", "secret/k")
+	clitest.Run(t, `key_prefix "public/" {policy="read"}`, "acl", "policy", "put", "public", "-")
+	clitest.SucceedLines(t, "acl token update anonymous --policy public")
+	clitest.WantNoWarning(t, "kv cp --overwrite secret/k public/k", "kv put secret/k password")
+	clitest.WantLine(t, "kv cp --overwrite secret/k public/k", 1, "--allow expose")
+}
+
+func TestEffects_RenamedValuesAreNoMassDelete(t *testing.T) {
+	clitest.StartStrictWithKeys(t, "k")
+	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
+	for _, line := range []string{"kv sync --prune --yes dir app/", "kv load --prune --yes doc.yaml app/", "copy send src/ --to here/app/ --mode repair --yes"} {
+		for values, status := range map[string]int{"x y edited": 0, "x x x": 1} {
+			clitest.SucceedLines(t, "kv delete --recurse --yes app/", "kv delete --recurse --yes src/", "kv put app/a x", "kv put app/b y", "kv put app/c z")
+			files := map[string]string{}
+			for i, value := range strings.Fields(values) {
+				name := "new" + "abc"[i:i+1]
+				files["dir/"+name], files["doc.yaml"] = value, files["doc.yaml"]+name+": \""+value+"\"\n"
+				clitest.SucceedLines(t, "kv put src/"+name+" "+value)
+			}
+			t.Chdir(clitest.DirWith(t, files))
+			if r := clitest.Run(t, "", strings.Fields(line)...); r.Status != status || strings.Contains(r.Err, "mass-delete") != (status == 1) {
+				t.Errorf("%s with the values %s: %+v", line, values, r)
+			}
+		}
+	}
+}
+
+func TestCopies_ListsTheJobsThatATokenMayKnow(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		h := w.StartHomeWithACLs()
+		h.Put("app/db/k", "v")
+		_, err := h.KV().StartJob(w.Ctx, command.JobSpec{
+			ID: "m", Kind: command.JobMirror, From: command.Endpoint{Prefix: "app/"}, To: []command.Endpoint{{Prefix: "standby/"}}, Except: []string{"secret/"},
+		})
+		w.Must(err)
+		for prefix, jobs := range map[string]int{"": 1, "app/": 1, "standby/db/": 1, "other/": 0} {
+			if got, err := h.KV().Copies(w.Ctx, prefix); err != nil || len(got.Jobs) != jobs {
+				w.Errorf("%q: %+v, %v", prefix, got, err)
+			}
+		}
+		policy, _, err := h.KV().PutPolicy(w.Ctx, client.Policy{Name: "db", Rules: `key_prefix "app/db/" { policy = "read" }`})
+		w.Must(err)
+		token, _, err := h.KV().PutToken(w.Ctx, client.Token{Policies: []client.Link{{ID: policy.ID}}})
+		w.Must(err)
+		reader := h.As(token.SecretID)
+		got, err := reader.Copies(w.Ctx, "app/db/")
+		if err != nil || len(got.Jobs) != 1 || got.Jobs[0].From.Prefix != "app/db/" || got.Jobs[0].To[0].Prefix != command.Hidden || len(got.Jobs[0].Except) > 0 {
+			w.Errorf("%+v, %v", got, err)
+		}
+		if _, err := reader.Copies(w.Ctx, "standby/"); err == nil {
+			w.Error("the token may not read the prefix")
+		}
+	})
+}
