@@ -34,6 +34,7 @@ func moveToShops(c cluster) {
 	c.has("hq/pay/0", "ok", "config/pay/0", missing, "config/other/0", missing)
 	p.saves("Move")
 	c.has("hq/pay/0", missing, "config/pay/0", "ok")
+	p.opens("keys/config/pay/").clicks("Delete…").sees("the edges of shop-1").saves("Delete 5 keys")
 }
 
 func sendToPublic(c cluster) {

@@ -126,7 +126,7 @@ func TestJobRoutes_RefuseEffectsIfEnforced(t *testing.T) {
 	for _, id := range []string{"a-release", "end", "switch"} {
 		clitest.Succeed(t, "migrate", "from", "consul://"+source+"/m/", "--id", id, "--prefix", id+"/")
 	}
-	clitest.SucceedLines(t, "kv put one/a 1", "kv put many/b 1")
+	clitest.SucceedLines(t, "kv put one/a 1", "kv put many/b 2")
 	clitest.Enforce(t, "")
 	c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}})
 	if err != nil {

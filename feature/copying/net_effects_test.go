@@ -80,7 +80,7 @@ func TestEffects_DescribeTheNetResultAtSites(t *testing.T) {
 func TestCopy_ExposesOnlyTheValuesThatItChanges(t *testing.T) {
 	clitest.StartStrictWithACLs(t, "public/k", "secret/k")
 	clitest.Run(t, `key_prefix "public/" {policy="read"}`, "acl", "policy", "put", "public", "-")
-	clitest.SucceedLines(t, "acl token update anonymous --policy public")
+	clitest.SucceedLines(t, "acl token update anonymous --policy public", "kv put public/k same", "kv put secret/k same")
 	clitest.WantNoWarning(t, "kv cp --overwrite secret/k public/k", "kv put secret/k password")
 	clitest.WantLine(t, "kv cp --overwrite secret/k public/k", 1, "--allow expose")
 }

@@ -1,6 +1,7 @@
 package effect
 
 import (
+	"cmp"
 	"fmt"
 	"hash/maphash"
 	"slices"
@@ -15,38 +16,45 @@ const maxBalanced = 1 << 20
 
 var valueSeed = maphash.MakeSeed()
 
-// Balance matches the keys that a change deletes with those that it creates, one to one by their values.
+// Balance compares the keys that a change deletes with those that it creates. A value only gets new names if it has
+// equally many of each, so that unrelated keys with a common value such as "true" do not pass for a renaming.
 type Balance struct {
-	// Lost is the number of deleted keys whose values get no new name.
-	Lost    int
-	surplus map[uint64]int // of deleted keys, by the hash of the value
+	deleted int
+	values  map[uint64]*valueCount // by the hash of the value
 }
+
+type valueCount struct{ deleted, created int }
 
 // Delete counts a deleted key.
 func (b *Balance) Delete(value []byte) {
-	if b.add(value, 1) >= 0 {
-		b.Lost++
-	}
+	b.deleted++
+	b.of(value).deleted++
 }
 
 // Create counts a new key.
-func (b *Balance) Create(value []byte) {
-	if b.add(value, -1) > 0 {
-		b.Lost--
-	}
-}
+func (b *Balance) Create(value []byte) { b.of(value).created++ }
 
-// add changes the surplus of a value, and returns the previous one.
-func (b *Balance) add(value []byte, n int) int {
-	if b.surplus == nil {
-		b.surplus = map[uint64]int{}
+func (b *Balance) of(value []byte) *valueCount {
+	if b.values == nil {
+		b.values = map[uint64]*valueCount{}
 	}
 	hash := maphash.Bytes(valueSeed, value)
-	before, known := b.surplus[hash]
-	if known || len(b.surplus) < maxBalanced {
-		b.surplus[hash] += n
+	count := cmp.Or(b.values[hash], &valueCount{})
+	if len(b.values) < maxBalanced {
+		b.values[hash] = count
 	}
-	return before
+	return count
+}
+
+// Lost returns the number of deleted keys that are not renamed.
+func (b *Balance) Lost() int {
+	lost := b.deleted
+	for _, count := range b.values {
+		if count.deleted == count.created {
+			lost -= count.deleted
+		}
+	}
+	return lost
 }
 
 // SiteLosses returns a note that names those of the sites that lose keys through ops, if there are any.

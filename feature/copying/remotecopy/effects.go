@@ -174,7 +174,7 @@ func (e *targetEffects) ofPreview(ctx context.Context, from *Snapshot) (err erro
 	if err := preview.preview(ctx, from, e.from, []Info{e.to}); err != nil || e.clears || len(e.deleted.Effects) == 0 {
 		return err
 	}
-	most, err := hasFewerKeys(ctx, e.task.To[0], 2*balance.Lost)
+	most, err := hasFewerKeys(ctx, e.task.To[0], 2*balance.Lost())
 	if most {
 		e.plan.Merge(e.deleted)
 	}

@@ -36,14 +36,14 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 		}
 	}
 	// Some of the files are in the target already, under their present names or others.
-	overlaps := len(p.Unchanged)+p.Count(keysync.Update) > 0 || 2*balance.Lost <= p.Count(keysync.Delete) && p.Count(keysync.Delete) > 0
+	overlaps := len(p.Unchanged)+p.Count(keysync.Update) > 0 || 2*balance.Lost() <= p.Count(keysync.Delete) && p.Count(keysync.Delete) > 0
 	for i, o := range p.parts {
 		change := command.BulkChange{Prefix: o.target, Source: p.sourceOf(ctx, o, &all)}
 		for _, c := range o.changes {
 			change.Keys = append(change.Keys, command.BulkKey{Key: c.Key, Delete: c.Action == keysync.Delete})
 		}
 		if i == 0 && p.prune {
-			change.Pruned = balance.Lost
+			change.Pruned = balance.Lost()
 		}
 		found, err := p.ask(ctx, change)
 		if err != nil {

@@ -314,5 +314,5 @@ func lostValues(have, want version) int {
 			balance.Create(rec.Value)
 		}
 	}
-	return balance.Lost
+	return balance.Lost()
 }
