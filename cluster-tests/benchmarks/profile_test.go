@@ -42,7 +42,7 @@ func TestMeasureProfile(t *testing.T) {
 		t.Skipf("perf cannot watch this machine; install linux-perf and run as root: %v %s", err, out)
 	}
 	var table strings.Builder
-	table.WriteString("| load | per second | kernel | idle | load generator and other programs | Go scheduler and GC | checksums | bbolt, hashicorp/raft | other Holdfast code |\n|---|" + strings.Repeat("--:|", 1+numCategories) + "\n")
+	table.WriteString("| Load | Operations per second | Kernel, % | Idle, % | Load generator and other programs, % | Go scheduler and GC, % | Checksums, % | bbolt and hashicorp/raft, % | Other Holdfast code, % |\n|---|" + strings.Repeat("--:|", 1+numCategories) + "\n")
 	var largeRate float64
 	profile := func(t *testing.T, specs []harness.Spec, loads []peersLoad) {
 		s := &harness.OwnSystem{Cluster: harness.StartCluster(t, specs)}

@@ -28,7 +28,7 @@ var releases = []string{"cfe687c", "ca15011", "ed4796d", "4fa03c2", "9e6862ff"}
 // shipped lists the differences between earlier releases and the last one. They excuse nothing in the
 // comparison with the last release.
 var shipped = []string{
-	// These types gained exported slices or maps, which programs now use. See docs/operate/upgrade.md.
+	// These types gained exported slices or maps, which programs now use. See docs/contributing/unpublished-builds.md.
 	"go Backup: old is comparable, new is not",
 	"go Decision: old is comparable, new is not",
 	"go Edge: old is comparable, new is not",

@@ -3,6 +3,7 @@ package guides
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,7 +21,7 @@ func readRecoveryGuide(t *testing.T) recoveryGuide {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := fencedBlock.FindAllStringSubmatch(string(page), -1)
+	blocks := slices.DeleteFunc(fencedBlock.FindAllStringSubmatch(string(page), -1), func(b []string) bool { return b[1] == "text" })
 	if len(blocks) != 6 {
 		t.Fatalf("the guide has %d blocks, want 6", len(blocks))
 	}
