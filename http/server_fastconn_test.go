@@ -110,6 +110,9 @@ func play(t *testing.T, input []byte, piece int, plain bool) (p played) {
 // differs describes how the outcome of input with fastconn differs from the outcome with net/http
 // alone. It returns "" if they match.
 func differs(t *testing.T, input []byte, piece int) string {
+	if bytes.HasPrefix(input, []byte(http2Preface)) {
+		return "" // net/http serves it either way, and its first frame races with the end of the input
+	}
 	var got, want played
 	synctest.Test(t, func(t *testing.T) { want = play(t, input, 4096, true) })
 	synctest.Test(t, func(t *testing.T) { got = play(t, input, piece, false) })

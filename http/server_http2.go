@@ -25,9 +25,7 @@ type HTTP2Conn interface{ OfferHTTP2() }
 // enableHTTP2 makes net/http serve the connections that begin with the preface of HTTP/2. They are
 // "unencrypted" for net/http, because TLS ends below fastconn.
 func (s *Server) enableHTTP2() {
-	s.server.Protocols = new(nethttp.Protocols)
-	s.server.Protocols.SetHTTP1(true)
-	s.server.Protocols.SetUnencryptedHTTP2(true)
+	s.server.Protocols = bothProtocols()
 	s.server.HTTP2 = &nethttp.HTTP2Config{
 		MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: maxStreams * streamWindow,
 		MaxReadFrameSize: streamWindow,
@@ -141,4 +139,11 @@ func (st *stream) Flush() {
 func (st *stream) limitWrite() (lift func()) {
 	_ = st.own.SetWriteDeadline(time.Now().Add(st.timeout))
 	return func() { _ = st.own.SetWriteDeadline(time.Time{}) }
+}
+
+func bothProtocols() *nethttp.Protocols {
+	p := new(nethttp.Protocols)
+	p.SetHTTP1(true)
+	p.SetUnencryptedHTTP2(true)
+	return p
 }

@@ -54,7 +54,7 @@ func (s *StandIn) SetStatus(disk nodestatus.Disk, why string) {
 	if s.server != nil {
 		return
 	}
-	s.server = &nethttp.Server{Handler: s, ReadHeaderTimeout: time.Second, WriteTimeout: time.Second}
+	s.server = &nethttp.Server{Handler: s, Protocols: bothProtocols(), ReadHeaderTimeout: time.Second, WriteTimeout: time.Second}
 	s.server.SetKeepAlivesEnabled(false)
 	go s.accept()
 	go func() { _ = s.server.Serve(s.conns) }() // until Leave

@@ -218,7 +218,7 @@ func TestJoin_RejectsNameOfEdgeAndSiteWithSubset(t *testing.T) {
 		c.setPolicy(command.SitePolicy{Site: "west", ReadOnly: true})
 		c.setPolicy(command.SitePolicy{Site: "plant-*", NoKeys: true, ReadOnly: true})
 		for _, test := range []struct{ name, site, want string }{
-			{"n9", "new", "gets no keys"}, {"p1", "plant-1", "plant-1 --no-keys=false --allow-wider"},
+			{"n9", "new", "gets no keys"}, {"p1", "plant-1", "plant-1 --no-keys=false"},
 			{"till", "west", "is an edge"}, {"s1", "shop-1", "can have only edges"}, {"k2", "kiosk", "gets no keys"}, {"c1", "closed", "gets no keys"},
 		} {
 			m := c.prepare(test.name, test.site, command.RoleLearner, nil)

@@ -54,12 +54,17 @@ type mark struct {
 
 func newPlot(nodes []*workload.Node, requests []history.Request, faults []history.Fault) *plot {
 	p := &plot{end: time.Second, siteOf: map[string]string{}, at: map[string]*[columns][]history.Request{}, faults: faults}
-	for _, n := range nodes {
-		if p.siteOf[n.Name] = n.Site; p.at[n.Site] == nil {
-			p.sites, p.at[n.Site] = append(p.sites, n.Site), new([columns][]history.Request)
+	addSite := func(site string) {
+		if p.at[site] == nil {
+			p.sites, p.at[site] = append(p.sites, site), new([columns][]history.Request)
 		}
 	}
+	for _, n := range nodes {
+		p.siteOf[n.Name] = n.Site
+		addSite(n.Site)
+	}
 	for _, r := range requests {
+		addSite(r.Site)
 		p.end = max(p.end, r.At+1)
 	}
 	for _, f := range faults {

@@ -32,13 +32,14 @@ func startWithShop(t *testing.T, keys string) {
 func TestEffects_DescribeTheNetResultAtSites(t *testing.T) {
 	startWithShop(t, "config/a config/b saved/a saved/b hq/a hq/pay")
 
-	// A strict script may add files to those that it has published, unless the cluster enforces safeguards.
+	// A strict script may publish the same files again, but not new ones.
 	clitest.SucceedLines(t, "kv put staging/conf 1", "kv pull staging/ work")
 	clitest.WantLine(t, "kv sync work config/app/", 1, "--allow expose")
-	clitest.SucceedLines(t, "kv sync work config/app/ --allow-wider", "kv put staging/new 2", "kv pull staging/ work", "kv sync work config/app/")
-	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
-	clitest.SucceedLines(t, "kv put staging/newer 3", "kv pull staging/ work")
+	clitest.SucceedLines(t, "kv sync work config/app/ --allow-wider", "kv put staging/conf 2", "kv pull staging/ work", "kv sync work config/app/")
+	clitest.SucceedLines(t, "kv put staging/new 3", "kv pull staging/ work")
 	clitest.WantLine(t, "kv sync work config/app/", 1, "--allow expose")
+	clitest.SucceedLines(t, "kv sync work config/app/ --allow expose")
+	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
 
 	for _, from := range []string{"saved", "hq"} {
 		clitest.SucceedLines(t, strings.Split(strings.ReplaceAll("kv pull @/ @;kv render @/ -o @.yaml", "@", from), ";")...)

@@ -9,7 +9,7 @@ import (
 
 func TestDetectClone_NeedsProof(t *testing.T) {
 	link := func(address, process string, began, alive float64, open bool) EdgeConnection {
-		return EdgeConnection{EdgeHost{address, process}, began, alive, open}
+		return EdgeConnection{EdgeHost{Address: address, Process: process}, began, alive, open}
 	}
 	first := link("a", "P", 100, 50, false)
 	for name, test := range map[string]struct {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
-	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -20,8 +19,7 @@ func OfCluster(f Facts, self condition.Subject, own command.ReplicaStatus) []com
 	versions, joined := map[string][]string{}, map[string]bool{}
 	for _, site := range f.Sites {
 		for _, s := range site.Servers {
-			build := nodestatus.Build{Version: s.Version, Level: s.Level}.String()
-			versions[build], joined[s.Name] = append(versions[build], s.Name), s.State != "unreachable"
+			versions[s.Version], joined[s.Name] = append(versions[s.Version], s.Name), s.State != "unreachable"
 			if s.Name != self.Name || s.State == "unreachable" || s.Lag.Stalled > 0 {
 				list = append(list, ofMember(f, condition.Node(s.Name, site.Name), s)...)
 			}

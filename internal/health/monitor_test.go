@@ -92,7 +92,7 @@ func TestMonitor_ListsOneConditionForEachProblem(t *testing.T) {
 		{"n1", "", func(n *observedNode) { n.reject("far") }},
 		{"n1", "check_failed jobs", func(n *observedNode) { n.checkErr = command.ErrCorrupt }},
 		{"n2", "check_failed n2", func(*observedNode) {}},
-		{"n2", "voter_unreachable n3 versions_differ cluster", func(n *observedNode) { n.servers[0].Level, n.servers[2].State = 8, down }},
+		{"n2", "voter_unreachable n3", func(n *observedNode) { n.servers[0].Level, n.servers[2].State = 8, down }},
 		{"e1", "voter_unreachable n3", func(n *observedNode) {
 			n.own.Edge, n.askErr, n.servers[2].State = &command.EdgeState{}, command.ErrNotOnEdge, down
 		}},

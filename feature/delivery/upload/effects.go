@@ -49,13 +49,9 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 		if err != nil {
 			return all, nil, err
 		}
-		// Released versions let a strict script promote files from one prefix to another again and again. Without
-		// ACLs, they asked about the sites only the first time.
+		// Released versions let a strict script promote files from one prefix to another again and again.
 		if !found.Enforced && change.Source != nil && o.Cluster == o.cluster && o.Prefix+o.folder != o.target {
 			warnings = append(warnings, take(&found, command.EffectMismatch)...)
-			if overlaps && !o.Mode.Enforces() {
-				warnings = append(warnings, take(&found, command.EffectExpose)...)
-			}
 		}
 		if p.otherRoot && o.root != "" && o.root != o.Root {
 			warnings = append(warnings, take(&found, command.EffectExpose)...)

@@ -253,6 +253,25 @@ func TestBaseline_DecidesWhichFailuresCountInAFirstRelease(t *testing.T) {
 	}
 }
 
+func TestEngine_HaltsAFirstReleaseThatFailsAtMostOfALaterWave(t *testing.T) {
+	withFleet(t, 3, func(f *fleet) {
+		f.commit(&command.DeleteTree{Prefix: "shops/"})
+		for _, site := range []string{"s1", "s2", "s3"} {
+			f.tills(site, "a=down")
+		}
+		f.start(spec("r", "1"))
+		f.tills("s1", "a=applied")
+		f.apply()
+		f.tills("s2", "a=failed")
+		f.tills("s3", "a=failed")
+		for range 5 {
+			f.tills("s1", "a=applied")
+			f.apply()
+		}
+		f.wantState("r", command.RolloutRolledBack, "")
+	})
+}
+
 func TestEngine_GivesAProgramTimeToStartWithItsFirstKeys(t *testing.T) {
 	withFleet(t, 2, func(f *fleet) {
 		f.commit(&command.DeleteTree{Prefix: "shops/"})

@@ -152,6 +152,8 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 		return d.wait(r, true, heldReason)
 	case doubted && t.size == 0 && t.checking == 0:
 		return d.halt(*r, fmt.Sprintf("wave %d has failed at %s, and succeeded nowhere", r.Wave, &t.failed), t.failed.count), nil
+	case t.unproven.count > max(1, t.size) && t.checking == 0:
+		return d.halt(*r, fmt.Sprintf("most of wave %d does not work with its first keys: %s", r.Wave, &t.unproven), t.unproven.count), nil
 	case t.applied < need:
 		reason := fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed", r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need)
 		if t.holdup != "" {
@@ -186,6 +188,9 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 			// It has the bake time to recover, and its healthy programs have that time to fail.
 			if t.alreadyFailing++; v.checking || d.now.Sub(d.memory[r.ID].site(site).written) < bake {
 				t.checking++
+			}
+			if r.Keyless == needsKeys && r.sites[site].Previous == emptyVersion && d.online[site] {
+				t.unproven.add(site)
 			}
 			continue
 		}

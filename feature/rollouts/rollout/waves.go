@@ -113,6 +113,8 @@ type tally struct {
 	unwritten int
 	// alreadyFailing counts the sites in that state, which are not part of size.
 	alreadyFailing int
+	// unproven names those of them whose earlier failure shows nothing, because no program works without keys.
+	unproven sample
 	// failed names the sites whose failure was tolerated, which are not part of size either.
 	failed sample
 	// holdup names a site from which no report can be expected soon, and the reason.

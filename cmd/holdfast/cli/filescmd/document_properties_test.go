@@ -27,8 +27,10 @@ func TestKVLoad_ReadsProperties(t *testing.T) {
 		want("kv render --format json q/ -o new-"+name, 0, "warning")
 	}
 	want("kv render --json q/ -o json.properties", 0, "warning")
+	want("kv render q/ -o yaml.properties", 0, "warning")
+	want("kv load --format yaml yaml.properties r/", 0) // as in the releases
 
 	clitest.EditFile(t, "rules", `key_prefix "" {policy="read"} key_prefix "app/secret/" {policy="deny"}`)
-	clitest.SucceedLines(t, "acl policy put team rules", "kv render app/ -o app.properties")
+	clitest.SucceedLines(t, "acl policy put team rules", "kv render --format properties app/ -o app.properties")
 	clitest.WantLine(t, "kv load app.properties app/", 1, "--allow expose") // secret/pw has become secret.pw
 }

@@ -53,9 +53,10 @@ one. Maps are merged, and lists are replaced.
 			}
 			fallback := document.YAML
 			if flags.conn.JSON {
-				if fallback = document.JSON; formatFlag == "" && document.FormatOf(output) == document.Properties {
-					formatFlag = string(document.JSON) // Scripts may rely on it, so this only gets a warning.
-				}
+				fallback = document.JSON
+			}
+			if formatFlag == "" && document.FormatOf(output) == document.Properties {
+				formatFlag = string(fallback) // Scripts may rely on it, so this only gets a warning.
 			}
 			format, err := formatOf(cmd, formatFlag, output, fallback)
 			if err != nil {
@@ -81,7 +82,7 @@ one. Maps are merged, and lists are replaced.
 		},
 	}
 	flags.add(cmd, "file")
-	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: "+formatNames+" (default: from the name of --output, or else yaml)")
+	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: "+formatNames+" (default: json or env if the name of --output says so, or else yaml)")
 	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
