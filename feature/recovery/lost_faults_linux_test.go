@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
@@ -92,7 +93,8 @@ func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
 						w.Must(err)
 						tokens = append(tokens, token)
 					}
-					slices.SortFunc(tokens, func(a, b client.Token) int { return strings.Compare(a.AccessorID, b.AccessorID) })
+					// In the order of the replica, so that the gap around the corrupt token hides none that the test deletes.
+					slices.SortFunc(tokens, func(a, b client.Token) int { return strings.Compare(acl.Hash(a.SecretID), acl.Hash(b.SecretID)) })
 					tokens[75].Description = "a till"
 					_, _, err := n1.KV().PutToken(w.Ctx, tokens[75])
 					w.Must(err)
