@@ -74,9 +74,18 @@ page-test-all: ## also test every view, failures, operator actions and a million
 pictures: ## take the screenshots in docs/images/ui
 	$(PAGE_TEST) -run '^(TestEveryView|TestAdmin_EveryView|TestWebUI_Edges)$$' -all -pictures $(CURDIR)/docs/images/ui
 
-partition-test: build ## kill the leader and cut sites off under load for two minutes, and write a report; PLANTED=read-without-round adds a bug
+PARTITION = $(CURDIR)/bin/partition-test
+partition-test: ## kill the leader and cut sites off under load for two minutes, and write a report; PLANTED=read-without-round adds a bug
+	@rm -rf $(PARTITION).* && mkdir -p $(PARTITION).data && $(MAKE) --no-print-directory build
 	go test -vet=off -c -o bin/partition.test ./cluster-tests/jepsen
-	@cd cluster-tests/jepsen && HOLDFAST_BINARY=$(CURDIR)/bin/holdfast $(CURDIR)/bin/partition.test -test.run '^TestPartition$$' -partition $(CURDIR)/bin/partition-test -planted '$(PLANTED)'
+	@cd cluster-tests/jepsen && TMPDIR=$(PARTITION).data HOLDFAST_BINARY=$(CURDIR)/bin/holdfast $(CURDIR)/bin/partition.test \
+		-test.run '^TestPartition$$' -partition $(PARTITION) -planted '$(PLANTED)' || { \
+		if grep -qs 'class="anomaly"' $(PARTITION).html; then echo "The checkers have caught $(if $(PLANTED),the planted bug,a bug)."; fi; \
+		if [ -e $(PARTITION).html ]; then echo "Report: file://$(PARTITION).html"; fi; exit 1; }
+
+partition-planted-test: ## check that the partition test fails with a planted bug, and that its report marks the anomaly
+	! $(MAKE) --no-print-directory partition-test PLANTED=read-without-round
+	grep -q 'class="mark"' $(PARTITION).html
 
 HOURS ?= 0
 jepsen: image-context ## run every workload under every fault on real processes (about an hour); HOURS=n continues with further seeds

@@ -60,7 +60,10 @@ func TestJepsen(t *testing.T) {
 			}
 		}
 	}
-	harness.OnInterrupt(t, finish)
+	harness.OnInterrupt(t, func() {
+		results.recordSection(report.Run{Name: "the remaining rounds", History: history.New(), Interrupted: true})
+		finish()
+	})
 	defer finish()
 	began := time.Now()
 	for again := true; again; again = *hoursFlag > 0 && time.Since(began).Hours() < *hoursFlag {
@@ -392,7 +395,13 @@ func (r round) run(t, disks *testing.T) {
 	}
 	monitor := progress.NewMonitor(workload.Members(s.clients()), r.seed, tolerance)
 	err = fault.Run(ctx, s, fault.Monitored(plan, monitor), func(f fault.Record) {
-		h.RecordFault(f.Fault, describeFault(f), f.From, f.To)
+		name := f.Fault
+		if errors.Is(f.Err, fault.ErrMissed) {
+			if name += " (missed)"; r.script != nil {
+				fail("the fault " + f.Fault + " has not acted: " + describeFault(f))
+			}
+		}
+		h.RecordFault(name, describeFault(f), f.From, f.To)
 		r.results.recordFault(r.runtime.name, f)
 		r.script.say(h, "Healed.")
 		t.Logf("%s for %v: %s", f.Fault, f.To.Sub(f.From).Round(time.Millisecond), describeFault(f))

@@ -220,5 +220,9 @@ func (y *jepsenReport) writePage(path string) error {
 	if len(y.sections) == 0 {
 		return errors.New("there is no report, because no round has run")
 	}
-	return report.Write(path+".html", y.title, y.sections...)
+	sections := slices.Clone(y.sections)
+	for _, reason := range slices.Sorted(maps.Keys(y.skipped)) {
+		sections[0].Skipped = append(sections[0].Skipped, reason+": "+strings.Join(y.skipped[reason], " "))
+	}
+	return report.Write(path+".html", y.title, sections...)
 }

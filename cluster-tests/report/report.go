@@ -53,6 +53,8 @@ type Section struct {
 	Checkers            []checker
 	Anomalies           []anomaly
 	Problems            []string
+	// Skipped names faults that could not be injected. The page lists those of all sections under the verdict.
+	Skipped []string
 	// Overview and Details are SVG images.
 	Overview, Details template.HTML
 }
@@ -81,7 +83,9 @@ func Summarize(r Run) Section {
 	}
 	operations, anomalies := map[string]int{}, map[string]int{}
 	for _, o := range ops {
-		operations[o.Workload]++
+		if o.Outcome == history.Decided { // only these can prove anything
+			operations[o.Workload]++
+		}
 	}
 	p := newPlot(r.Nodes, r.History.Requests(), s.Faults)
 	for i, a := range r.Anomalies {
@@ -97,7 +101,8 @@ func Summarize(r Run) Section {
 		}
 	}
 	for _, name := range r.Workloads {
-		s.Checkers = append(s.Checkers, checker{name, workload.Guarantees[name], operations[name], anomalies[name], slices.Contains(r.Checked, name)})
+		checked := slices.Contains(r.Checked, name) && operations[name] > 0
+		s.Checkers = append(s.Checkers, checker{name, workload.Guarantees[name], operations[name], anomalies[name], checked})
 	}
 	s.Overview, s.Details = p.draw(writes, localReads, staleness), p.draw(leaderReads, latency)
 	return s

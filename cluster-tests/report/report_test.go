@@ -92,6 +92,14 @@ func TestWrite_ShowsTheWorstVerdict(t *testing.T) {
 	}
 }
 
+func TestSummarize_ProvesNothingWithoutResponses(t *testing.T) {
+	r := cutOff(t)
+	r.History.Call(history.Op{Workload: "bank", Node: "e1"}).Refused("cut off")
+	if c := report.Summarize(r).Checkers; !c[0].Checked || c[1].Checked {
+		t.Errorf("got %+v", c)
+	}
+}
+
 // The README shows the overview as a file of its own.
 func TestSummarize_DrawsWellFormedSVG(t *testing.T) {
 	if err := xml.Unmarshal([]byte(report.Summarize(cutOff(t)).Overview), new(struct{})); err != nil {

@@ -37,7 +37,7 @@ func TestThreeDataCentres_KeepTheirLeaderAndReplaceItQuickly(t *testing.T) {
 				if now, _ := s.Leader(s.ctx); now != name {
 					t.Errorf("the leader has changed from %s to %s", name, now)
 				}
-				if res, err := s.client(leader).Do(s.ctx, http.MethodGet, "/metrics", nil); err != nil || bytes.Contains(res.Body, []byte(`holdfast_condition{code="link_faulty"`)) {
+				if res, err := s.client(leader).Do(s.ctx, http.MethodGet, "/metrics", nil); err != nil || res.Status != http.StatusOK || bytes.Contains(res.Body, []byte(`holdfast_condition{code="link_faulty"`)) {
 					t.Errorf("the delay counts as a fault: %v", err)
 				}
 				s.net.Block(apart([]*member{leader}, others))

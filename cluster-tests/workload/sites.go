@@ -56,9 +56,16 @@ func (*Sites) Finish(context.Context, *Env) error { return nil }
 
 // Check implements Workload.
 func (*Sites) Check(ops []history.Op) (found []Anomaly) {
+	seen := map[string]history.Op{} // each node's first read that has found its key
 	for _, o := range ops {
-		if o.Name == remoteSiteRead && o.Outcome != history.Decided {
+		switch first, ok := seen[o.Node]; {
+		case o.Name != remoteSiteRead:
+		case o.Outcome != history.Decided:
 			found = append(found, anomaly("read failed", "a remote site has not served a local read", o))
+		case o.Out == http.StatusOK && !ok:
+			seen[o.Node] = o
+		case o.Out == http.StatusNotFound && ok && first.Return < o.Call:
+			found = append(found, anomaly("key vanished", "a remote site no longer has a key that it has served", first, o))
 		}
 	}
 	return found

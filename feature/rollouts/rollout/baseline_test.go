@@ -268,7 +268,7 @@ func TestEngine_HaltsAFirstReleaseThatFailsAtMostOfALaterWave(t *testing.T) {
 			f.tills("s1", "a=applied")
 			f.apply()
 		}
-		f.wantState("r", command.RolloutRolledBack, "")
+		f.wantState("r", command.RolloutRolledBack, "s3")
 	})
 }
 
