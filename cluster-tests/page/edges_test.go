@@ -68,11 +68,11 @@ func (p person) pulses(n int) person {
 func thousandSites(w http.ResponseWriter, _ *http.Request) {
 	type edge struct {
 		Name, Site, State, Upstream, Problem, Version string
-		Applied, Staleness                            float64
+		Applied, Staleness, Level                     float64
 	}
 	var edges []edge
 	for i := 1; i <= 1000; i++ {
-		relay := edge{fmt.Sprintf("s%da", i), fmt.Sprint("shop-", i), "level", nodes[3+i%2], "", "1.4.0", 48211, 2 + float64(i%30)/10}
+		relay := edge{fmt.Sprintf("s%da", i), fmt.Sprint("shop-", i), "level", nodes[3+i%2], "", "1.4.0", 48211, 2 + float64(i%30)/10, 10}
 		fed := relay
 		fed.Name, fed.Upstream = fmt.Sprintf("s%db", i), relay.Name
 		switch i {
