@@ -26,7 +26,7 @@ type Request struct {
 	Failed bool
 	// Down is also set if the node has not accepted the connection.
 	Down bool
-	// Staleness is what the response has reported, or negative.
+	// Staleness is the staleness that the response reported. It is negative if the response reported none.
 	Staleness time.Duration
 }
 

@@ -15,7 +15,7 @@ func TestConditions_ListAKilledLeaderSoonAfterTheElection(t *testing.T) {
 		old := w.Leader()
 		other := w.Voters[(slices.Index(w.Voters, old)+1)%3]
 		old.KillProcess()
-		time.Sleep(2 * time.Second)
+		time.Sleep(2 * time.Second) // virtual
 		if list, _, err := other.KV().Conditions(w.Ctx); err != nil || !slices.ContainsFunc(list.Conditions, condition.VoterUnreachable.Is) {
 			w.Errorf("got %+v, %v", list, err)
 		}

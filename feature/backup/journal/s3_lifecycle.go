@@ -15,8 +15,8 @@ type expirer interface {
 	expiresAfter(context.Context) time.Duration
 }
 
-// expiresAfter prefers the bucket's rules to the expiry that S3 reports for an object, because with versioning
-// Ceph reports that of noncurrent versions instead. Reading the rules needs a permission that is optional.
+// expiresAfter reads the bucket's lifecycle rules. Without the permission for that, it uses the object's reported
+// expiry. That is less reliable, because in a versioned bucket Ceph reports when noncurrent versions expire.
 func (b *bucket) expiresAfter(ctx context.Context) (lifetime time.Duration) {
 	last := b.written.Load()
 	if last == nil || last.Expiration.IsZero() && last.VersionID == "" {

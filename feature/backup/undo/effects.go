@@ -73,7 +73,7 @@ type movedValue struct {
 	sum [sha256.Size]byte
 }
 
-// returnedValues returns the present values of the keys that jobs have moved away in a range of revisions.
+// returnedValues finds the keys that a job moved away in a range of revisions and that exist again. It returns their values.
 func returnedValues(ctx context.Context, c Reader, after, through uint64) (map[movedValue]bool, error) {
 	values := map[movedValue]bool{}
 	return values, HistoryLog(ctx, c, "", after, through, ChangesOnly)(func(ch *command.Change) (err error) {

@@ -299,8 +299,8 @@ func (f *finder) survey(ctx context.Context, except []protocol.FedEdge) (links [
 	return links
 }
 
-// connect opens a link to the node at an address, and introduces this edge. It counts in accepted while it waits for the
-// node on an open connection.
+// connect opens a link to the node at an address, and introduces this edge. It adds one to accepted from the time
+// the host accepts the connection until connect returns.
 func (f *finder) connect(ctx context.Context, address string, accepted *atomic.Int32) (*uplink, error) {
 	e := f.edge
 	count := sync.OnceFunc(func() { accepted.Add(1) })

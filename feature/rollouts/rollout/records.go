@@ -45,7 +45,7 @@ type record struct {
 	Replaces string `json:",omitempty"`
 	// Unchanged is set if all sites had the version at the start. The rollout then has nothing to test or to take back.
 	Unchanged bool `json:",omitempty"`
-	// Keyless was determined at the start.
+	// Keyless says whether the fleet's programs worked without any keys when the rollout began.
 	Keyless keyless `json:",omitempty"`
 	// Recovery is the value of state.recovery when an operator last started or resumed the rollout.
 	Recovery uint64 `json:",omitempty"`

@@ -113,7 +113,8 @@ type tally struct {
 	unwritten int
 	// alreadyFailing counts the sites in that state, which are not part of size.
 	alreadyFailing int
-	// unproven names those of them whose earlier failure shows nothing, because no program works without keys.
+	// unproven names the already failing sites that had no keys before, in a fleet where no program works without keys.
+	// The version may be what makes them fail now.
 	unproven sample
 	// failed names the sites whose failure was tolerated, which are not part of size either.
 	failed sample

@@ -78,7 +78,7 @@ func InTurn[T any](
 
 type acceptedKey struct{}
 
-// OnAccepted returns a context with which a dialer that adds a handshake, such as that of TLS, calls fn before the handshake.
+// OnAccepted returns a context that makes a TLS dialer call fn once the host has accepted the TCP connection, before the handshake.
 func OnAccepted(ctx context.Context, fn func()) context.Context {
 	return context.WithValue(ctx, acceptedKey{}, fn)
 }

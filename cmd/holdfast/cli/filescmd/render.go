@@ -56,7 +56,7 @@ one. Maps are merged, and lists are replaced.
 				fallback = document.JSON
 			}
 			if formatFlag == "" && document.FormatOf(output) == document.Properties {
-				formatFlag = string(fallback) // Scripts may rely on it, so this only gets a warning.
+				formatFlag = string(fallback) // Releases wrote YAML or JSON to such a name, so formatOf only warns.
 			}
 			format, err := formatOf(cmd, formatFlag, output, fallback)
 			if err != nil {
