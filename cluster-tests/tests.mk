@@ -8,7 +8,7 @@ IN_MEMORY := $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/ { print $$2 }' /p
 IN_MEMORY := $(if $(IN_MEMORY),$(shell df -Pk $(IN_MEMORY) | awk 'NR == 2 && $$4 > 4000000 { print $$6 }'))
 test sim-test sim cluster-test page-test page-test-all pictures race race-units race-sim race-clusters race-quick fuzz: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
 
-# .ci/run replaces GO_TEST. vet is off because lint runs it.
+# .ci/run sets GO_TEST and RUN_TEST_BINARY to keep the results. vet is off because lint runs it.
 GO_TEST ?= go test
 TEST     = $(GO_TEST) -vet=off -count 1 -timeout $(if $(HOLDFAST_SOAK),1h,40m)
 # The soak sets HOLDFAST_PART, and runs only the tests of that part.
@@ -78,13 +78,13 @@ PARTITION = $(CURDIR)/bin/partition-test
 partition-test: ## kill the leader and cut sites off under load for two minutes, and write a report; PLANTED=read-without-round adds a bug
 	@rm -rf $(PARTITION).* && mkdir -p $(PARTITION).data && $(MAKE) --no-print-directory build
 	go test -vet=off -c -o bin/partition.test ./cluster-tests/jepsen
-	@cd cluster-tests/jepsen && TMPDIR=$(PARTITION).data HOLDFAST_BINARY=$(CURDIR)/bin/holdfast $(CURDIR)/bin/partition.test \
+	@cd cluster-tests/jepsen && TMPDIR=$(PARTITION).data HOLDFAST_BINARY=$(CURDIR)/bin/holdfast $(RUN_TEST_BINARY) $(CURDIR)/bin/partition.test \
 		-test.run '^TestPartition$$' -partition $(PARTITION) -planted '$(PLANTED)' || { \
 		if grep -qs 'class="anomaly"' $(PARTITION).html; then echo "The checkers have caught $(if $(PLANTED),the planted bug,a bug)."; fi; \
 		if [ -e $(PARTITION).html ]; then echo "Report: file://$(PARTITION).html"; fi; exit 1; }
 
 partition-planted-test: ## check that the partition test fails with a planted bug, and that its report marks the anomaly
-	! $(MAKE) --no-print-directory partition-test PLANTED=read-without-round
+	! $(MAKE) --no-print-directory partition-test PLANTED=read-without-round RUN_TEST_BINARY=
 	grep -q 'class="mark"' $(PARTITION).html
 
 HOURS ?= 0
