@@ -83,6 +83,7 @@ partition-test: ## kill the leader and cut sites off under load for two minutes,
 		if grep -qs 'class="anomaly"' $(PARTITION).html; then echo "The checkers have caught $(if $(PLANTED),the planted bug,a bug)."; fi; \
 		if [ -e $(PARTITION).html ]; then echo "Report: file://$(PARTITION).html"; fi; exit 1; }
 
+# RUN_TEST_BINARY is empty here, so that .ci/run does not count the expected failure among the failed tests.
 partition-planted-test: ## check that the partition test fails with a planted bug, and that its report marks the anomaly
 	! $(MAKE) --no-print-directory partition-test PLANTED=read-without-round RUN_TEST_BINARY=
 	grep -q 'class="mark"' $(PARTITION).html

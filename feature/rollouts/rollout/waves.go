@@ -113,8 +113,8 @@ type tally struct {
 	unwritten int
 	// alreadyFailing counts the sites in that state, which are not part of size.
 	alreadyFailing int
-	// unproven names the already failing sites that had no keys before, in a fleet where no program works without keys.
-	// The version may be what makes them fail now.
+	// unproven names the sites that were failing before they had any keys, in a fleet where no program works without
+	// keys. The missing keys explain the earlier failure, so the new version may be the cause of the current one.
 	unproven sample
 	// failed names the sites whose failure was tolerated, which are not part of size either.
 	failed sample
