@@ -189,7 +189,7 @@ func (f *cacheFollower) publish(changed bool) {
 // as the listing turns out to be of an earlier revision of the same cluster.
 func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...ReadOption) (*cacheState, error) {
 	o := read(opts)
-	withPings(&o)
+	asFollower(&o)
 	o.query.Set("init", "")
 	s := new(cacheState)
 	w := watcher{c: f.c, follower: f.follower, onlyLists: true, request: o.request("/v1/changes/" + f.prefix)}
@@ -216,7 +216,7 @@ func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...Rea
 // unchanged if it fails.
 func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...ReadOption) (changed bool, err error) {
 	sent := time.Now()
-	changes, a, err := f.c.changes(ctx, "/v1/changes/"+f.prefix, Span{From: s.revision + 1}, read(append(opts, Stale(), withPings)))
+	changes, a, err := f.c.changes(ctx, "/v1/changes/"+f.prefix, Span{From: s.revision + 1}, read(append(opts, Stale(), asFollower)))
 	switch {
 	case err != nil:
 		return false, err

@@ -117,7 +117,7 @@ func (l *cachedCluster) respond(r *http.Request) (*http.Response, error) {
 		fmt.Fprintf(w, `[{"Allow":%v}]`, !l.anonymous)
 	case q.Has("consistent") && !n.cutAt.IsZero():
 		fail(http.StatusServiceUnavailable, command.ErrNoLeader.Code)
-	case q.Has("keys"):
+	case q.Has("keys"), r.URL.Path == "/readyz", r.URL.Path == "/healthz":
 		fmt.Fprint(w, "[]")
 	case q.Has("init"):
 		l.listings++

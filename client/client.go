@@ -8,9 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptrace"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -21,8 +21,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -43,6 +45,8 @@ type Config struct {
 	// Addresses lists the servers in order of preference. Each is host:port, http://host:port,
 	// https://host:port, unix:///path for a Unix socket, or https+unix:///path for a Unix socket
 	// with TLS. If the list is empty, DefaultAddress is used.
+	//
+	// Each IP address of a DNS name counts as a server, unless HTTP is set or the client uses a proxy.
 	//
 	// An address without a scheme uses HTTPS if TLS is set or another address uses HTTPS.
 	Addresses []string
@@ -73,7 +77,7 @@ type Config struct {
 	// because the server may have to forward it over a slow link.
 	//
 	// A server holds requests for up to 7 seconds during an election, so a shorter timeout abandons
-	// requests that would succeed. A longer timeout delays failover from a server that hangs.
+	// requests that would succeed. The client leaves a server that hangs long before the timeout, if it finds another.
 	Timeout time.Duration
 	// DialTimeout limits the time to establish a connection. Zero means DefaultDialTimeout. It starts after
 	// the lookup of the server's name, which may take up to 8 seconds. A request does not wait that long
@@ -109,7 +113,8 @@ type Client struct {
 	timeout time.Duration
 	// allowsForSize is set if the timeout is the default, which grows with the size of a request.
 	allowsForSize bool
-	http          *http.Client
+	cfg           Config // with its defaults
+	dial          func(ctx context.Context, address string, order netdial.Order) (net.Conn, error)
 	// current is the index in servers of the server that the next request tries first.
 	current  atomic.Int64
 	moved    wake.Signal // notified when a failure or a stale server has changed current
@@ -121,9 +126,11 @@ type Client struct {
 	followed sync.Map
 	cluster  followedCluster
 	watches  watchGroups
-	// lastPings maps an address to a channel that holds the time of its last successful ping. The channel
-	// is empty while a ping is in progress.
-	lastPings sync.Map
+	// endpoints maps a serverID to its *endpoint.
+	endpoints sync.Map
+	// listMu serializes changes of servers, and guards resolved, which has the IP addresses of each configured name.
+	listMu   sync.Mutex
+	resolved map[string][]net.IPAddr
 	// lockStreak counts acquisitions of locks; see tryFirstAfter.
 	lockStreak atomic.Int64
 	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
@@ -175,9 +182,12 @@ func New(cfg Config) (*Client, error) {
 		c.seeds = append(c.seeds, s)
 	}
 	c.servers.Store(&c.seeds)
-	if c.http = cfg.httpClient(&c.servers); cfg.HTTP == nil {
-		c.shared = &sharedConns{cfg: cfg, token: cfg.Token, pools: map[string]*multiplex.Pool{}}
+	if cfg.HTTP == nil {
+		c.shared = &sharedConns{cfg: cfg, dialer: c.dialer, token: cfg.Token, pools: map[serverID]*multiplex.Pool{}}
+	} else {
+		cfg.HTTP = cfg.withoutProxyForSockets(c.seeds)
 	}
+	c.cfg, c.dial, c.resolved = cfg, cfg.dial, map[string][]net.IPAddr{}
 	return c, nil
 }
 
@@ -185,18 +195,12 @@ func New(cfg Config) (*Client, error) {
 // includes discovered servers.
 func (c *Client) Addresses() []string { return addresses(c.seeds) }
 
-func addresses(servers []server) []string {
-	var as []string
-	for _, s := range servers {
-		as = append(as, s.address)
-	}
-	return as
-}
-
 // Close closes idle connections. It does not interrupt requests in progress, and it does not stop
 // watches or release locks.
 func (c *Client) Close() {
-	c.http.CloseIdleConnections()
+	for _, e := range c.endpoints.Range {
+		e.(*endpoint).http.CloseIdleConnections()
+	}
 	c.shared.close()
 }
 
@@ -276,6 +280,10 @@ type Meta struct {
 	siteNodes string // the value of headerSiteNodes
 	cluster   string // the cluster's ID, if the response states it
 	rules     string // identifies the ACL rules that have filtered a response with changes
+
+	nth          int  // with Address, the serverID
+	stranded     bool // see package heartbeat
+	noHeartbeats bool // a proxy blocks them
 }
 
 // request describes an API request independently of the server and the connection that carry it.
@@ -301,10 +309,8 @@ type request struct {
 	// leading, if not nil, receives the records that are decoded while a long list arrives. The response
 	// body then holds only the remaining ones.
 	leading *[]command.Record
-	// pings marks a request of a follower, which leaves a server that hangs. See failoverPinging.
-	pings bool
-	// ofJournal marks a request of a journal's writer, for which other clients' writes may be waiting.
-	ofJournal bool
+	// monitored marks a request that leaves a server that hangs, and follows one of a follower. See policyFor.
+	monitored, follows bool
 	// isProbe marks a read with which a follower checks a server.
 	isProbe bool
 	// lockKey is the key of the lock that makes the request, which then goes only to the followed cluster.
@@ -342,7 +348,7 @@ func putRequest(path string, q query) request {
 type headerField struct{ name, value string }
 
 // headerOf returns the header of r, for both plain and multiplexed connections.
-func (c *Client) headerOf(ctx context.Context, s *server, r *request) [9]headerField {
+func (c *Client) headerOf(ctx context.Context, s *server, r *request) [10]headerField {
 	var reason, keepTTLs string
 	var purpose command.Purpose
 	if !r.reads {
@@ -352,7 +358,12 @@ func (c *Client) headerOf(ctx context.Context, s *server, r *request) [9]headerF
 	if r.keepTTLs {
 		keepTTLs = "true"
 	}
+	ifStranded := heartbeat.Wait
+	if s.policy.mayRefuse {
+		ifStranded = heartbeat.Refuse
+	}
 	return [...]headerField{
+		{heartbeat.HeaderIfStranded, ifStranded},
 		{"Accept", cmp.Or(r.accept, acceptResponse)},
 		{"Content-Type", r.contentType},
 		{"Idempotency-Key", strings.TrimSpace(r.idempotencyKey)}, // plain HTTP would strip the spaces, and frames would not
@@ -454,8 +465,8 @@ func (c *Client) delete(ctx context.Context, path string) (Meta, error) {
 // tryAll sends r to each server at most once, and decodes the first successful response into v.
 func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, error) {
 	var got responseInfo
-	try := func(ctx context.Context, s server) (sent bool, err error) {
-		limit := c.timeout + r.wait
+	try := func(s server) (sent bool, err error) {
+		ctx, limit := ctx, c.timeout+r.wait
 		if c.allowsForSize {
 			limit += retry.UploadTime(len(r.body))
 		}
@@ -498,12 +509,8 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		got = responseInfo{meta: meta, next: res.next, hasTTL: res.hasTTL, history: res.history}
 		return true, nil
 	}
-	var err error
-	if r.pings {
-		err = c.failoverPinging(ctx, r, nil, try)
-	} else {
-		err = c.failover(ctx, r, func(s server) (bool, error) { return try(ctx, s) })
-	}
+	r.monitored = true
+	err := c.failover(ctx, r, try)
 	return got, err
 }
 
@@ -549,12 +556,12 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 			req.Header.Set(f.name, f.value)
 		}
 	}
-	res, err = c.http.Do(req)
+	if s.policy.limit > 0 || r.path == "/healthz" {
+		req.Header.Set(heartbeat.HeaderInterim, heartbeat.Interim)
+	}
+	res, err = c.doMonitored(s, req)
 	if err != nil {
-		if ue, ok := errors.AsType[*url.Error](err); ok {
-			err = ue.Err // The caller already knows the method and the URL.
-		}
-		return nil, wrote.Load(), err
+		return nil, wrote.Load(), withoutURL(err)
 	}
 	if res.StatusCode >= 300 && res.StatusCode != r.acceptStatus {
 		c.learnSite(parseMeta(s, res.Header))

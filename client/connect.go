@@ -9,26 +9,12 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
-	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
-
-// server holds a server's address as it was configured, and the base URL derived from it.
-type server struct {
-	address string
-	base    url.URL
-	// rivals is set during an attempt, to the servers that the request may go to instead.
-	rivals netdial.Rivals
-}
-
-func parseServer(given route.Given, address string) (server, error) {
-	base, err := given.URL(address)
-	return server{address: strings.TrimSpace(address), base: base}, err
-}
 
 // proxyFor returns the proxy for a request, or nil if there is none.
 var proxyFor = route.Proxy(http.ProxyFromEnvironment)
@@ -47,30 +33,53 @@ func checkTunnel(_ context.Context, proxy *url.URL, _ *http.Request, res *http.R
 	return &net.OpError{Op: "proxyconnect", Net: "tcp", Err: fmt.Errorf("the proxy %s responded with %s", proxy.Host, res.Status)}
 }
 
-// httpClient returns the HTTP client for requests to the given servers.
-func (cfg *Config) httpClient(servers *atomic.Pointer[[]server]) *http.Client {
-	if cfg.HTTP == nil {
-		return &http.Client{
-			Transport: &http.Transport{
-				Proxy:                  proxyFor,
-				OnProxyConnectResponse: checkTunnel,
-				DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-					if slices.ContainsFunc(*servers.Load(), isProxied) {
-						return cfg.dial(ctx, address) // a direct connection would say nothing about such a server
-					}
-					return netdial.Race(ctx, address, cfg.dial)
-				},
-				TLSClientConfig:     cfg.TLS,
-				TLSHandshakeTimeout: cfg.DialTimeout,
-				MaxIdleConnsPerHost: 256,
-				IdleConnTimeout:     90 * time.Second,
-			},
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		}
+// httpClient returns a new HTTP client for requests to s.
+func (c *Client) httpClient(s server) *http.Client {
+	if c.cfg.HTTP != nil {
+		return c.cfg.HTTP
 	}
+	dial := c.dialer(s)
+	return &http.Client{
+		Transport: &http.Transport{
+			Proxy:                  proxyFor,
+			OnProxyConnectResponse: checkTunnel,
+			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+				if slices.ContainsFunc(*c.servers.Load(), isProxied) {
+					return dial(ctx, address) // a direct connection would say nothing about such a server
+				}
+				return netdial.Race(ctx, address, dial)
+			},
+			TLSClientConfig:     c.cfg.TLS,
+			TLSHandshakeTimeout: c.cfg.DialTimeout,
+			MaxIdleConnsPerHost: 256,
+			IdleConnTimeout:     90 * time.Second,
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+}
+
+// dialFunc connects to a host and port.
+type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
+
+// dialer returns the function that connects to s, its rivals or its proxy.
+func (c *Client) dialer(s server) dialFunc {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		if address != netdial.HostPort(&s.base) {
+			return c.dial(ctx, address, nil)
+		}
+		conn, err := c.dial(ctx, address, c.orderFor(s))
+		if err != nil || s.base.Scheme != "https" {
+			return conn, err
+		}
+		return &heartbeat.Conn{Conn: conn}, nil
+	}
+}
+
+// withoutProxyForSockets returns Config.HTTP, or a copy that does not send the requests for Unix sockets to a proxy.
+func (cfg *Config) withoutProxyForSockets(servers []server) *http.Client {
 	isSocket := func(s server) bool { path, _ := route.Socket(s.base.Host); return path != "" }
 	t, ok := cmp.Or(cfg.HTTP.Transport, http.DefaultTransport).(*http.Transport)
-	if !ok || t.Proxy == nil || !slices.ContainsFunc(*servers.Load(), isSocket) {
+	if !ok || t.Proxy == nil || !slices.ContainsFunc(servers, isSocket) {
 		return cfg.HTTP
 	}
 	own, t := *cfg.HTTP, t.Clone()
@@ -79,11 +88,11 @@ func (cfg *Config) httpClient(servers *atomic.Pointer[[]server]) *http.Client {
 }
 
 // dial connects to the host and port of a server's base URL, or of a proxy.
-func (cfg *Config) dial(ctx context.Context, address string) (net.Conn, error) {
+func (cfg *Config) dial(ctx context.Context, address string, order netdial.Order) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(address) // Dial reports an invalid address.
 	path, secure := route.Socket(host)
 	if path == "" {
-		return netdial.Dial(ctx, address, cfg.DialTimeout)
+		return netdial.DialInOrder(ctx, address, cfg.DialTimeout, order)
 	}
 	d := &net.Dialer{Timeout: cfg.DialTimeout}
 	if !secure {

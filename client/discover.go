@@ -90,7 +90,7 @@ func (c *Client) sortByLatency(ctx context.Context, sites []command.Site) []serv
 			if err != nil || !allowed {
 				continue
 			}
-			s := server{address: sv.HTTP, base: base}
+			s := server{serverID: serverID{address: sv.HTTP}, base: base}
 			wg.Go(func() {
 				took := c.readyLatency(ctx, s)
 				mu.Lock()
@@ -125,16 +125,4 @@ func (c *Client) readyLatency(ctx context.Context, s server) time.Duration {
 		took = time.Since(began)
 	}
 	return took
-}
-
-// setServers replaces the list of servers. It appends the configured addresses as a last resort.
-func (c *Client) setServers(servers []server) {
-	for _, g := range c.seeds {
-		if !slices.ContainsFunc(servers, func(s server) bool { return s.base == g.base }) {
-			servers = append(servers, g)
-		}
-	}
-	c.servers.Store(&servers)
-	c.current.Store(0)
-	c.shared.keepOnly(servers)
 }

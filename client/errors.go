@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -50,6 +51,8 @@ type Error struct {
 	foreign bool
 	// local is set if the refusal concerns only the node that gave it, or that node's site.
 	local bool
+	// stranded is set if the node is; see package heartbeat.
+	stranded bool
 	// unreached is set with local if other servers, which might have accepted the request, did not respond.
 	unreached *UnreachableError
 	// notFound holds the metadata of a 404 response for a missing key, and is nil otherwise.
@@ -141,6 +144,14 @@ func hasCode(err error, code string) bool {
 	return ok && e.Code == code
 }
 
+// withoutURL removes the method and the URL, which the caller knows, from an error of net/http.
+func withoutURL(err error) error {
+	if ue, ok := errors.AsType[*url.Error](err); ok {
+		return ue.Err
+	}
+	return err
+}
+
 // unexpectedEOF turns io.EOF into io.ErrUnexpectedEOF and returns any other error unchanged.
 func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
@@ -195,6 +206,7 @@ func readError(s server, res *http.Response) error {
 		Oldest:   meta.Oldest,
 		Next:     number(res.Header.Get("X-Holdfast-Next")),
 		sentinel: sentinelOf(wire.Error),
+		stranded: meta.stranded,
 		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
 	}
 	if e.Reason = wire.Reason; e.Reason == "" {

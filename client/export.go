@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -154,8 +153,6 @@ type watchdog struct {
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 	limit  time.Duration
-	// received, if not nil, counts the reads that have returned data.
-	received *atomic.Int64
 }
 
 // newWatchdog returns a watchdog and its context. The context is canceled with errStalled if reset
@@ -193,9 +190,7 @@ type watchedReader struct {
 func (r watchedReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if n > 0 && r.dog != nil {
-		if r.dog.reset(); r.dog.received != nil {
-			r.dog.received.Add(1)
-		}
+		r.dog.reset()
 	}
 	return n, err
 }

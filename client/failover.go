@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -105,38 +105,28 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 	if ctx.Err() != nil {
 		return context.Cause(ctx) // Do not count this as a server's failure.
 	}
-	servers := *c.servers.Load()
-	if r.scope == firstSeed {
-		servers = c.seeds[:1]
-	} else if r.only != nil {
-		servers = []server{*r.only}
-	}
 	var (
-		queue     = netdial.NewQueue(len(servers), int(c.current.Load()), func(i int) string { return netdial.HostPort(&servers[i].base) })
+		plan      = c.newAttempts(ctx, &r)
 		unreached []Try
 		rejection error // the last error response of a node
 	)
-	for i := range servers {
-		at, wrote, err := queue.Try(func(at int, rivals netdial.Rivals) (bool, error) {
-			if queue.HasReordered() {
-				c.startAt(at)
-			}
-			s := servers[at]
-			if s.rivals = rivals; r.scope != firstSeed && c.cluster.skips(s) {
+	for first := true; plan.remain(); first = false {
+		s, wrote, err := plan.next(ctx, func(s server) (bool, error) {
+			if r.scope != firstSeed && c.cluster.skips(s) {
 				return false, errOtherCluster
 			}
 			sent, err := c.tryLearningSite(s, try)
 			return r.write && sent, err
 		})
-		s := servers[at]
 		if err == nil {
 			return nil
 		}
 		if ctx.Err() != nil {
-			if i == 0 && r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			if first && r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				// The server may be hanging. A caller whose deadline is shorter than Config.Timeout
 				// would otherwise never fail over.
 				c.skipServer(s)
+				c.endpoint(s).discard(discardInterval)
 			}
 			// Report the context's cause instead of the error that the cancellation produced.
 			if wrote {
@@ -158,7 +148,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			rejection = c.preferredRefusal(rejection, apiErr)
 			continue
 		}
-		c.skipServer(s)
+		plan.failed(s, err)
 		switch unsafe := wrote && failed == uncertain; {
 		case unsafe && fromNode:
 			return err
@@ -166,7 +156,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			return outcomeUnknownError(s, err)
 		case fromNode:
 			rejection = err
-		default:
+		case !slices.ContainsFunc(unreached, func(t Try) bool { return t.Address == s.address }):
 			unreached = append(unreached, Try{Address: s.address, Err: err})
 		}
 	}
@@ -211,13 +201,4 @@ func (c *Client) isStrangersRefusal(err error) bool {
 	served, _ := c.cluster.state(e.Address)
 	_, followed := c.followed.Load(e.Address) // Older nodes do not state their cluster.
 	return !served && !followed || e.Reason == command.ReasonOtherSite
-}
-
-// skipServer makes later requests start at the server after s. It does nothing if the client has
-// already moved on from s.
-func (c *Client) skipServer(s server) {
-	servers, at := *c.servers.Load(), c.current.Load()
-	if n := int64(len(servers)); n > 1 && servers[at%n].address == s.address && c.current.CompareAndSwap(at, (at+1)%n) {
-		c.moved.Notify()
-	}
 }

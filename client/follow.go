@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -103,7 +104,25 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 		if !retry.Sleep(ctx, delay) {
 			return context.Cause(ctx)
 		}
+		if index > 0 && l.Meta.noHeartbeats {
+			f.pollForChange(ctx, index)
+			index = 0
+		}
 		l, err = f.list(ctx, append(local, Block(index, checkInterval))...)
+	}
+}
+
+// pollForChange waits for up to checkInterval until the keys change after index, or their node has a problem. It is
+// for a proxy that blocks heartbeats, where only the responses to short waits show that the node is alive.
+func (f *follower) pollForChange(ctx context.Context, index uint64) {
+	o := read([]ReadOption{Block(index, 2*heartbeat.Interval)})
+	r := f.probeRequest(server{})
+	r.only, r.follows, r.query, r.wait = nil, true, r.query.and(o.query), o.wait
+	for end := time.Now().Add(checkInterval); time.Now().Before(end); retry.Sleep(ctx, minRetryDelay) {
+		a, _ := f.c.doRead(ctx, r, new([]string)) // an error has no index, and the next listing reports it
+		if a.meta.Index != index || f.leavesStale(ctx, a.meta) {
+			return
+		}
 	}
 }
 
@@ -111,7 +130,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 func (f *follower) list(ctx context.Context, opts ...ReadOption) (*Listing, error) {
 	for {
 		sent := time.Now()
-		records, meta, err := f.c.List(ctx, f.prefix, append(slices.Clip(opts), withPings)...)
+		records, meta, err := f.c.List(ctx, f.prefix, append(slices.Clip(opts), asFollower)...)
 		if err != nil {
 			return nil, err
 		}

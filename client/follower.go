@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -40,6 +41,7 @@ type follower struct {
 	failures   int  // consecutive
 	stale      bool // the last response that was used came from a stale node
 	nextSearch time.Time
+	reconnects int    // since the last response that was used
 	stopSurvey func() // nil until the survey has started
 }
 
@@ -65,7 +67,7 @@ func (m Meta) freshAsOf(sent time.Time) time.Time {
 
 // succeeded records that the follower has used a response.
 func (f *follower) succeeded(m Meta) {
-	f.failures, f.stale = 0, m.isStale()
+	f.failures, f.reconnects, f.stale = 0, 0, m.isStale()
 	f.c.followed.LoadOrStore(m.Address, true)
 	if f.stopSurvey == nil && len(*f.c.servers.Load()) > 1 && f.c.cluster.isKnown() {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -99,14 +101,31 @@ func (f *follower) close() {
 	f.c.health.forget(f)
 }
 
-// leavesStale moves the client to a fresher server if m comes from a stale one, and reports whether
-// it did. It takes the first server that is not stale, or else the one with the highest revision.
-// The probe of a server of another cluster fails; see followedCluster.
+// leavesStale moves the client to a fresher node if m comes from a stale or stranded one, and reports whether it did.
 func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
-	servers := *f.c.servers.Load()
-	if !m.isStale() || len(servers) == 1 || time.Now().Before(f.nextSearch) {
+	if !m.isStale() && !m.stranded || time.Now().Before(f.nextSearch) {
 		return false
 	}
+	servers := *f.c.servers.Load()
+	own := slices.IndexFunc(servers, server{serverID: serverID{m.Address, m.nth}}.is)
+	if own >= 0 && f.awaited == 0 && f.reconnects < maxReconnects { // The address may be that of a load balancer.
+		if node := f.c.endpoint(servers[own]).reconnect(ctx); node != "" && node != m.Node {
+			f.reconnects++
+			return true
+		}
+	}
+	best := f.freshest(ctx, servers, own, m)
+	// The pause also follows a move, in case the follower's own requests fail at the new server.
+	f.nextSearch = time.Now().Add(searchInterval)
+	if best >= 0 {
+		f.c.startAt(servers[best])
+	}
+	return best >= 0
+}
+
+// freshest returns the index of a better server than own, which has sent m, or -1. It takes the first server that is not stale,
+// or else the one with the highest revision. The probe of a server of another cluster fails; see followedCluster.
+func (f *follower) freshest(ctx context.Context, servers []server, own int, m Meta) int {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	// A server that hangs must not use up the time that the caller has for the stale one.
@@ -117,7 +136,7 @@ func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
 		responses[i] = make(chan Meta, 1)
 		probes.Go(func() {
 			defer close(responses[i])
-			if s.address == m.Address {
+			if i == own {
 				return
 			}
 			// Rules with {site} can hide the keys from the token at another site.
@@ -129,21 +148,14 @@ func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
 	best, applied := -1, m.Applied
 	for i := range servers {
 		other, responded := <-responses[i]
-		if responded && !other.isStale() {
-			best = i
-			break
+		if responded && !other.isStale() && !other.stranded && (other.KnownLeader || m.isStale()) {
+			return i
 		}
-		if other.Applied > applied {
+		if m.isStale() && other.Applied > applied {
 			best, applied = i, other.Applied
 		}
 	}
-	// The pause also follows a move, in case the follower's own requests fail at the new server.
-	f.nextSearch = time.Now().Add(searchInterval)
-	if best >= 0 {
-		f.c.current.Store(int64(best))
-		f.c.moved.Notify()
-	}
-	return best >= 0
+	return best
 }
 
 // probe returns the revision and the staleness with which s serves the followed keys.

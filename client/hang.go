@@ -4,38 +4,71 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// A node holds a follower's request until something changes, so the request's timeout cannot tell a
-// hanging node from an idle one in good time. The client therefore pings the node while it waits.
+// A request's timeout cannot tell a hanging node from a busy or idle one in good time. The client therefore
+// monitors the connection on which it waits; see package heartbeat. It gives a connection up only once
+// it has seen a better one, because silence alone may be due to a congested link.
 
 const (
-	// pingInterval is the time between two pings of a node that holds a follower's request.
-	pingInterval = 5 * time.Second
-	// pingTimeout is the time after which a node that has not responded to a ping counts as hanging.
-	pingTimeout = 5 * time.Second
-	// quickPingTimeout replaces pingTimeout for a request that a healthy node does not hold.
-	quickPingTimeout = time.Second
-	// A waiter in the queue of a lock must leave a hanging node within the 5 seconds that it has to claim the lock.
-	// So must a journal, because writes wait for it for that long by default.
-	waiterPingInterval, waiterPingTimeout = 2 * time.Second, 2 * time.Second
+	// silenceLimit is the silence after which the client leaves a connection. It starts to look for a better
+	// one at half of that time. A waiter has 5 seconds to claim its lock, and a journal to confirm a write.
+	silenceLimit = 3500 * time.Millisecond
+	// quickLimit replaces silenceLimit for the first attempt of a follower's request that a healthy node does not hold.
+	quickLimit = 1500 * time.Millisecond
+	// pingInterval is the time between two pings on a route without heartbeats.
+	pingInterval = 3 * time.Second
+	// monitorPoll is how often a monitor looks at a suspect connection.
+	monitorPoll = 100 * time.Millisecond
 )
 
-// errResponsive ends a stream whose server responds again after it has hung.
-var errResponsive = errors.New("the server responds again")
+// leavePolicy says when an attempt gives up on its server before the timeout. With the zero value, it never does.
+type leavePolicy struct {
+	// limit is the longest silence.
+	limit time.Duration
+	// overdue, if not zero, replaces limit behind a proxy that blocks heartbeats. It is only for requests that are safe to repeat.
+	overdue time.Duration
+	// mayRefuse lets a stranded node refuse the request. leavesStranded also ends a request that waits at such a node.
+	mayRefuse, leavesStranded bool
+	// reports tells Config.OnHealth of a hang.
+	reports bool
+}
 
-// hangError is the error of an attempt at a server that has not responded to a ping.
-type hangError struct{ limit time.Duration }
+// policyFor returns the policy for the first attempt of r at each server.
+func policyFor(ctx context.Context, r *request) (p leavePolicy) {
+	if !r.monitored || r.only != nil || r.scope == firstSeed {
+		return p
+	}
+	p.limit, p.mayRefuse = silenceLimit, r.scope == anyServer
+	// A write with a wait may be committed already, and a node ends by itself the queries that need its leader.
+	p.leavesStranded = p.mayRefuse && !r.query.Has("stale") && (r.wait == 0 || r.follows && (r.write || r.query.Has("consistent")))
+	if !r.follows {
+		return p
+	}
+	p.reports = !r.isLogin
+	if r.query.Has("stale") {
+		p.overdue = max(silenceLimit, r.wait+heartbeat.Interval)
+	}
+	if r.wait == 0 && !r.write {
+		p.limit = max(shareOfDeadline(ctx, 4, quickLimit), time.Millisecond)
+	}
+	return p
+}
 
-func (e hangError) Error() string {
-	return fmt.Sprintf("no response to a health check within %v", e.limit.Round(time.Millisecond))
+// patient returns the policy for a last attempt, when no other server has been better.
+func (p leavePolicy) patient() leavePolicy {
+	return leavePolicy{limit: silenceLimit, reports: p.reports}
 }
 
 // shareOfDeadline returns limit, or the nth part of the time that ctx has left if that is shorter.
@@ -46,171 +79,237 @@ func shareOfDeadline(ctx context.Context, n int, limit time.Duration) time.Durat
 	return limit
 }
 
-// failoverPinging is like failover, but ends an attempt whose server hangs while another server
-// responds. For a stream, received must return a count that grows whenever data arrives.
-func (c *Client) failoverPinging(ctx context.Context, r request, received func() int64, try func(context.Context, server) (sent bool, err error)) error {
-	for quick := r.wait == 0 && !r.write && !r.ofJournal && len(*c.servers.Load()) > 1; ; quick = false {
-		leftEarly := false
-		err := c.failover(ctx, r, func(s server) (bool, error) {
-			p := pinger{c: c, s: s, began: time.Now(), received: received, reports: !r.isLogin, interval: pingInterval, timeout: pingTimeout}
-			if r.ofJournal || r.lockKey != "" && r.wait > 0 && len(*c.servers.Load()) > 1 {
-				p.interval, p.timeout, p.reports = waiterPingInterval, waiterPingTimeout, false // a waiter's renewals report
-			}
-			if quick {
-				p.quickTimeout = shareOfDeadline(ctx, 5, quickPingTimeout)
-			}
-			ctx, stop := p.start(ctx)
-			defer stop()
-			sent, err := try(ctx, s)
-			if hang, ok := context.Cause(ctx).(hangError); ok && err != nil {
-				leftEarly, err = leftEarly || hang.limit < p.timeout, hang
-				c.startAfter(s)
-			}
-			return sent, err
-		})
-		// A server that was left early may only be distant, and the only one that can serve the request.
-		if err == nil || !leftEarly || failureOf(err) == final || r.reads && needsReplica(r.query, err) {
-			return err
-		}
-	}
+var (
+	// errResponsive ends a stream whose server responds again after it has hung.
+	errResponsive = errors.New("the server responds again")
+	// errStranded ends a request that waits for a leader, because another node has one.
+	errStranded = hangError("the node has lost its leader")
+)
+
+// hangError is the error of an attempt that a monitor has ended.
+type hangError string
+
+func (e hangError) Error() string { return string(e) }
+
+// Is makes the error count as a timeout.
+func (hangError) Is(target error) bool { return target == context.DeadlineExceeded }
+
+func isHang(err error) bool {
+	_, ok := errors.AsType[hangError](err)
+	return ok
 }
 
-// startAfter makes later requests start at the server after s. Unlike skipServer, it also does so if
-// requests reach s only because the current server refuses them.
-func (c *Client) startAfter(s server) {
-	servers := *c.servers.Load()
-	c.startAt((slices.IndexFunc(servers, func(other server) bool { return other.address == s.address }) + 1) % len(servers))
+// connectionError is the failure of one connection. Another one to the same address may lead to a working node.
+type connectionError struct{ error }
+
+func (e connectionError) Unwrap() error { return e.error }
+
+// monitor watches the connection of one request, and cancels ctx if the client should leave it.
+type monitor struct {
+	c     *Client
+	s     server
+	pulse *heartbeat.Pulse
+	ctx   context.Context
+	stop  func()
+	pings sync.WaitGroup
+
+	shared    atomic.Bool // the connection is multiplexed, so no proxy sees its heartbeats
+	heard     atomic.Bool // an interim response has arrived
+	responded atomic.Bool // the response has begun, so no further one will
+	inBody    atomic.Bool // the response is a stream with heartbeats
+	reachable atomic.Bool // the address has answered a ping
 }
 
-// startAt makes later requests start at the server with the given index.
-func (c *Client) startAt(i int) {
-	if c.current.Swap(int64(i)) != int64(i) {
-		c.moved.Notify()
-	}
-}
-
-// pinger checks the server of one attempt.
-type pinger struct {
-	c            *Client
-	s            server
-	began        time.Time
-	interval     time.Duration // between two pings
-	timeout      time.Duration // of a ping
-	quickTimeout time.Duration // if not zero, the timeout of an early first ping
-	received     func() int64  // nil unless the response is a stream
-	reports      bool          // whether to tell Config.OnHealth
-}
-
-// start returns the context for the attempt, which is canceled with a hangError if the client should
-// leave the server. The caller must call stop.
-func (p *pinger) start(ctx context.Context) (_ context.Context, stop func()) {
+// startMonitor applies the policy of s. The caller must call stop.
+func (c *Client) startMonitor(ctx context.Context, s server, pulse *heartbeat.Pulse) *monitor {
 	ctx, cancel := context.WithCancelCause(ctx)
-	delay, before := p.interval, p.progress()
-	if p.quickTimeout > 0 {
-		delay = p.quickTimeout / 2
-	}
+	m := &monitor{c: c, s: s, pulse: pulse, ctx: ctx}
 	done := make(chan struct{})
-	timer := time.AfterFunc(delay, func() {
+	timer := time.AfterFunc(min(s.policy.limit/2, heartbeat.Interval), func() {
 		defer close(done)
-		if p.quickTimeout > 0 && p.progress() == before {
-			if _, hangs := p.hangs(ctx, p.began, p.quickTimeout); hangs && p.otherResponds(ctx, p.quickTimeout) {
-				cancel(hangError{p.quickTimeout})
-			}
-		}
-		if err := p.run(ctx, before); err != nil {
-			cancel(err)
-		}
+		cancel(m.run())
+		m.pings.Wait()
 	})
-	return ctx, func() {
-		if cancel(nil); !timer.Stop() {
+	m.stop = sync.OnceFunc(func() {
+		cancel(nil)
+		if !timer.Stop() {
 			<-done
 		}
-	}
+	})
+	return m
 }
 
-// run pings the server until ctx is done. It returns a hangError if the client should leave the server.
-// Without another server it keeps waiting, because a congested link can delay a ping. atStart is the
-// result of progress when the attempt began.
-func (p *pinger) run(ctx context.Context, atStart int64) error {
-	f := p.c.newFollower("", "")
+// doMonitored sends a request over plain HTTP, and monitors it until the body of the response is closed.
+func (c *Client) doMonitored(s server, req *http.Request) (*http.Response, error) {
+	client := c.endpoint(s).http
+	if s.policy.limit == 0 {
+		return client.Do(req)
+	}
+	m := c.startMonitor(req.Context(), s, heartbeat.NewPulse())
+	var connected atomic.Bool
+	res, err := client.Do(req.WithContext(httptrace.WithClientTrace(m.ctx, &httptrace.ClientTrace{
+		TLSHandshakeStart: m.pulse.Restart,
+		GotConn: func(info httptrace.GotConnInfo) {
+			m.pulse.Attach(info.Conn)
+			connected.Store(true)
+			m.pulse.Restart()
+		},
+		Got1xxResponse: func(_ int, h textproto.MIMEHeader) error {
+			m.heard.Store(true)
+			m.pulse.Restart()
+			m.pulse.Stranded.Store(h.Get(heartbeat.HeaderStranded) != "")
+			return nil
+		},
+	})))
+	if err != nil {
+		defer m.stop()
+		if m.ctx.Err() != nil {
+			return nil, context.Cause(m.ctx)
+		}
+		if m.heard.Load() || m.reachable.Load() && !connected.Load() {
+			return nil, connectionError{withoutURL(err)}
+		}
+		return nil, err
+	}
+	m.pulse.Pause()
+	m.responded.Store(true)
+	m.inBody.Store(res.Header.Get(heartbeat.Header) == heartbeat.InBody)
+	res.Body = monitoredBody{m.pulse.Reader(res.Body), res.Body, m}
+	return res, nil
+}
+
+type monitoredBody struct {
+	r    io.Reader
+	body io.Closer
+	m    *monitor
+}
+
+func (b monitoredBody) Read(p []byte) (int, error) {
+	n, err := b.r.Read(p)
+	if err != nil && b.m.ctx.Err() != nil && err != io.EOF {
+		err = context.Cause(b.m.ctx)
+	}
+	return n, err
+}
+
+func (b monitoredBody) Close() error {
+	defer b.m.stop()
+	return b.body.Close()
+}
+
+// run returns the reason to leave the connection, or nil when the request has ended.
+func (m *monitor) run() error {
+	f := m.c.newFollower("", "")
 	defer f.close()
-	for checked, warned := p.began, false; retry.Sleep(ctx, time.Until(checked.Add(p.interval))); {
-		var hangs bool
-		checked, hangs = p.hangs(ctx, checked, p.timeout)
-		switch err := (hangError{p.timeout}); {
-		case hangs && p.otherResponds(ctx, p.timeout):
-			return err
-		case ctx.Err() != nil || !p.reports:
-		case hangs:
-			warned = true
-			p.c.health.set(f, FollowerHealth{Err: &UnreachableError{Tries: []Try{{Address: p.s.address, Err: err}}}})
-		case warned && p.progress() != atStart:
-			// Only a new response shows whether the node is up to date, and a stream has no end.
-			return errResponsive
+	policy := m.s.policy
+	for pause := time.Duration(0); retry.Sleep(m.ctx, pause); {
+		if m.heard.Load() || m.responded.Load() || len(*m.c.servers.Load()) == 1 {
+			policy.limit = silenceLimit
+		}
+		pause = policy.limit/2 - m.pulse.Silence()
+		if pause <= 0 {
+			if err := m.examineSilence(f, policy); err != nil {
+				return err
+			}
+		}
+		if !policy.leavesStranded || m.responded.Load() {
+			continue
+		}
+		pause = min(pause, 2*monitorPoll)
+		if m.pulse.Stranded.Load() {
+			// The delay lets a refusal arrive, after which the outcome of a write is known.
+			if retry.Sleep(m.ctx, 2*monitorPoll) && m.findsReadyNode() && !m.responded.Load() {
+				return errStranded
+			}
+			policy.leavesStranded = false // the whole cluster may lack a leader, and then return
 		}
 	}
 	return nil
 }
 
-func (p *pinger) progress() int64 {
-	if p.received == nil {
-		return 0
-	}
-	return p.received()
-}
-
-// hangs reports whether the server neither responds to a ping within limit nor sends any data. It also
-// returns the time of the ping, which is after since.
-func (p *pinger) hangs(ctx context.Context, since time.Time, limit time.Duration) (time.Time, bool) {
-	before := p.progress()
-	at, err := p.c.pingSince(ctx, p.s, since, limit)
-	netErr, ok := errors.AsType[net.Error](err)
-	return at, ok && netErr.Timeout() && ctx.Err() == nil && p.progress() == before
-}
-
-// otherResponds reports whether any other server responds to a ping within limit.
-func (p *pinger) otherResponds(ctx context.Context, limit time.Duration) bool {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var pings sync.WaitGroup
-	var responded atomic.Bool
-	for _, s := range *p.c.servers.Load() {
-		if s.address != p.s.address {
-			pings.Go(func() {
-				if _, err := p.c.pingSince(ctx, s, time.Now().Add(-limit), limit); err == nil {
-					responded.Store(true)
-					cancel()
-				}
-			})
-		}
-	}
-	pings.Wait()
-	return responded.Load()
-}
-
-// pingSince pings s, unless a ping after since has succeeded, so that the followers of a client share
-// their pings. It returns the time at which the ping began.
-func (c *Client) pingSince(ctx context.Context, s server, since time.Time, limit time.Duration) (time.Time, error) {
-	s.rivals = nil // only this server's response counts
+// examineSilence pings servers until the connection shows a sign of life, or there is a reason to leave it.
+func (m *monitor) examineSilence(f *follower, policy leavePolicy) error {
+	own, warned := m.c.endpoint(m.s), false
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	fresh := make(chan time.Time, 1)
-	fresh <- time.Time{}
-	stored, _ := c.lastPings.LoadOrStore(s.address, fresh)
-	slot := stored.(chan time.Time)
-	var last time.Time
-	select {
-	case last = <-slot:
-		defer func() { slot <- last }()
-	case <-ctx.Done():
-		return began, ctx.Err()
+	asked := began // the address must answer a ping from this time on
+	if last := own.lastAnswer(); policy.limit == silenceLimit && !m.endsSoon(last) && time.Since(last.began) < pingInterval {
+		asked = last.began // Many requests share routine pings.
 	}
-	if !last.After(since) {
-		if err := c.ping(ctx, s); err != nil {
-			return began, errors.Join(ctx.Err(), err)
+	for pause := time.Duration(0); retry.Sleep(m.ctx, pause); {
+		elapsed, silence := time.Since(began), m.pulse.Silence()
+		if silence < elapsed {
+			break
 		}
-		last = began
+		hang := hangError(fmt.Sprintf("no sign of life for %v", silence.Round(monitorPoll)))
+		ping, answered := own.answerSince(m.ctx, asked, &m.pings)
+		m.reachable.Store(answered)
+		waited := time.Since(asked)
+		pause = min(max(min(monitorPoll, policy.limit/10), waited/20), time.Second)
+		limit := m.longestSilence(ping)
+		switch {
+		case answered && limit > 0 && silence >= limit+2*ping.took && time.Since(ping.began) > 2*ping.took+2*monitorPoll:
+			return connectionError{hang}
+		case answered && warned && m.responded.Load():
+			return errResponsive // only a new response shows whether the node is up to date
+		case answered && !m.endsSoon(ping):
+			asked, policy.limit = ping.began.Add(pingInterval), silenceLimit
+			pause = time.Until(asked)
+		case answered, waited < policy.limit/4:
+		case m.otherResponds(asked) && waited >= policy.limit/2+2*ping.took:
+			return hang
+		case policy.reports && waited >= pingTimeout:
+			warned = true
+			m.c.health.set(f, FollowerHealth{Err: &UnreachableError{Tries: []Try{{Address: m.s.address, Err: hang}}}})
+		}
 	}
-	return last, nil
+	if warned && m.responded.Load() {
+		return errResponsive
+	}
+	return nil
+}
+
+// longestSilence returns for how long a working connection on the pinged route can be silent, or 0 if there is no bound.
+func (m *monitor) longestSilence(ping pingResult) time.Duration {
+	switch {
+	case m.inBody.Load(), ping.blocked && m.shared.Load(), ping.beats && !m.responded.Load():
+		return silenceLimit
+	case ping.blocked && !m.responded.Load():
+		return m.s.policy.overdue
+	}
+	return 0
+}
+
+// endsSoon reports whether a working connection would end its silence before the next routine ping.
+func (m *monitor) endsSoon(ping pingResult) bool {
+	limit := m.longestSilence(ping)
+	return limit > 0 && limit-m.pulse.Silence() <= pingInterval
+}
+
+// otherResponds reports whether any other server has answered a ping since the given time.
+func (m *monitor) otherResponds(since time.Time) bool {
+	return slices.ContainsFunc(*m.c.servers.Load(), func(s server) bool {
+		if s.is(m.s) {
+			return false
+		}
+		_, ok := m.c.endpoint(s).answerSince(m.ctx, since, &m.pings)
+		return ok
+	})
+}
+
+// findsReadyNode reports whether any address leads to a node that has a leader.
+func (m *monitor) findsReadyNode() bool {
+	ctx, cancel := context.WithCancel(m.ctx)
+	defer cancel()
+	var searches sync.WaitGroup
+	var found atomic.Bool
+	for _, s := range *m.c.servers.Load() {
+		searches.Go(func() {
+			if m.c.endpoint(s).reconnect(ctx) != "" {
+				found.Store(true)
+				cancel()
+			}
+		})
+	}
+	searches.Wait()
+	return found.Load()
 }

@@ -180,7 +180,7 @@ func TestFollowers_SharePings(t *testing.T) {
 		defer cancel()
 		for range 50 {
 			go idleFollowers["Watch"](ctx, c, func() {})
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(pingInterval / 50)
 		}
 		if time.Sleep(10 * pingInterval); nodes.pings.Load() > 11 {
 			t.Errorf("got %d pings in 11 intervals", nodes.pings.Load())

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -149,7 +148,7 @@ func (c *Client) AcknowledgeLosses(ctx context.Context, name string) ([]command.
 func (c *Client) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
 	ack.Hung = false // released nodes reject the field
 
-	r := request{method: http.MethodPut, path: journalStatePath + name, pings: true, ofJournal: true} // safe to repeat, so not marked as a write
+	r := request{method: http.MethodPut, path: journalStatePath + name} // safe to repeat, so not marked as a write
 	res, _, err := callJSON[struct{ Wanted uint64 }](ctx, c, r, ack)
 	return res.Wanted, err
 }
@@ -160,29 +159,20 @@ func (c *Client) AckJournal(ctx context.Context, name string, ack command.Journa
 //
 // It returns [ErrCompacted] if the cluster's history does not continue from that position.
 func (c *Client) JournalChanges(ctx context.Context, after command.PointInTime) (page []byte, err error) {
-	r := request{method: http.MethodGet, path: "/v1/journal/changes", ofJournal: true, query: param("after", journalPosition(after))}
-	var received byteCounter
-	err = c.failoverPinging(ctx, r, received.Load, func(ctx context.Context, s server) (bool, error) {
+	r := request{method: http.MethodGet, path: "/v1/journal/changes", monitored: true, query: param("after", journalPosition(after))}
+	err = c.failover(ctx, r, func(s server) (bool, error) {
 		ctx, dog := newWatchdog(ctx, c.timeout)
 		defer dog.stop()
 		res, sent, err := c.sendOnce(ctx, s, r, dog)
 		if err == nil {
 			defer res.Body.Close()
 			body := bytes.NewBuffer(make([]byte, 0, min(res.ContentLength, 4<<20)+bytes.MinRead))
-			_, err = body.ReadFrom(io.TeeReader(watchedReader{res.Body, dog}, &received))
+			_, err = body.ReadFrom(watchedReader{res.Body, dog})
 			page = body.Bytes()
 		}
 		return sent, dog.cause(err)
 	})
 	return page, err
-}
-
-// byteCounter counts the bytes that are written to it.
-type byteCounter struct{ atomic.Int64 }
-
-func (c *byteCounter) Write(p []byte) (int, error) {
-	c.Add(int64(len(p)))
-	return len(p), nil
 }
 
 func journalPosition(after command.PointInTime) string {

@@ -187,7 +187,7 @@ func (c *Client) createLockSession(ctx context.Context, key string, o LockOption
 	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
 	// The request has no idempotency key, because a busy lock would fill the cluster's store of results.
 	// It fails over like a read. A repeat may leave an extra session, which holds nothing and expires.
-	if id, _, err = c.createSession(bounded, request{method: http.MethodPut, pings: true, lockKey: key}, s); err != nil && ctx.Err() != nil {
+	if id, _, err = c.createSession(bounded, request{method: http.MethodPut, follows: true, lockKey: key}, s); err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return id, err
@@ -244,7 +244,7 @@ func (l *Lock) awaitChange(index uint64) (command.Record, Meta, error) {
 		case <-ctx.Done():
 		}
 	}()
-	return l.c.Get(ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession, withPings)
+	return l.c.Get(ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession, asFollower)
 }
 
 // settlesLock reports whether a read that ended with err needs no retry, because it succeeded or
@@ -261,7 +261,7 @@ func (l *Lock) reread(f *follower, ttl time.Duration) (command.Record, Meta, err
 	for deadline := asked.Add(ttl); retry.Sleep(l.ctx, minRetryDelay); {
 		// Limit each attempt, so that a server that hangs leaves time to try the next one.
 		bounded, cancel := context.WithTimeout(l.ctx, ttl/3)
-		rec, meta, err := l.c.Get(bounded, l.Key, Consistent(), withPings)
+		rec, meta, err := l.c.Get(bounded, l.Key, Consistent(), asFollower)
 		cancel()
 		if settlesLock(err) || time.Now().After(deadline) || l.ctx.Err() != nil {
 			return rec, meta, err

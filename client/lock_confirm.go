@@ -26,7 +26,7 @@ func (l *Lock) confirmAtLeader(timeout time.Duration) (held, lost bool) {
 	if err != nil {
 		return false, false
 	}
-	r.write, r.pings, r.lockKey = false, true, l.Key // It has no effect, so it fails over like a read.
+	r.write, r.follows, r.lockKey = false, true, l.Key // It has no effect, so it fails over like a read.
 	ctx, cancel := context.WithTimeout(l.ctx, timeout)
 	defer cancel()
 	response, _, err := call[txnResponse](ctx, l.c, r)

@@ -99,7 +99,7 @@ func (l *Lock) leaveQueue(ctx context.Context) (held bool, err error) {
 // never hides an earlier attempt that may have taken effect.
 func (l *Lock) queueRequest(method string) (request, error) {
 	path, err := keyPath("/v1/lock/", "key", l.Key)
-	return request{method: method, path: path, query: param("session", l.Session), write: true, pings: true, lockKey: l.Key}, err
+	return request{method: method, path: path, query: param("session", l.Session), write: true, follows: true, lockKey: l.Key}, err
 }
 
 // lacksQueues reports whether a request to a queue was rejected because the server, or a node to

@@ -96,7 +96,7 @@ func (l *Lock) await(ctx context.Context, rec command.Record, meta Meta, rerr er
 		return context.Cause(l.ctx)
 	}
 	if rerr == nil && rec.Session != "" {
-		if _, _, err := l.c.Get(ctx, l.Key, Consistent(), Block(meta.Index, 10*time.Second), l.forSession, withPings); err == nil || ctx.Err() == nil {
+		if _, _, err := l.c.Get(ctx, l.Key, Consistent(), Block(meta.Index, 10*time.Second), l.forSession, asFollower); err == nil || ctx.Err() == nil {
 			return nil
 		}
 	}

@@ -71,7 +71,7 @@ func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
 		return Token{}, Meta{}, fmt.Errorf("read the bearer token: %w", err)
 	}
 	// A login is safe to repeat, so it is not marked as a write.
-	r := request{method: http.MethodPost, path: "/v1/acl/login", contentType: "application/json", isLogin: true, pings: true}
+	r := request{method: http.MethodPost, path: "/v1/acl/login", contentType: "application/json", isLogin: true, follows: true}
 	t, meta, err := callJSON[Token](ctx, c, r, map[string]any{"AuthMethod": l.AuthMethod, "BearerToken": strings.TrimSpace(jwt), "Meta": l.Meta})
 	if err == nil && (t.SecretID == "" || t.ExpirationTime == nil) {
 		err = fmt.Errorf("%s responded to a login without a token that expires", meta.Address)
@@ -265,7 +265,7 @@ func (l *loginState) publish(t Token, borrows bool, err error, pending chan stru
 // borrow returns the token in FallbackTokenFile, if a node accepts it.
 func (l *loginState) borrow(ctx context.Context) (t Token, err error) {
 	text, err := readText(l.how.FallbackTokenFile)
-	r := read([]ReadOption{Stale(), withPings}).request("/v1/acl/token/self")
+	r := read([]ReadOption{Stale(), asFollower}).request("/v1/acl/token/self")
 	if r.token = strings.TrimSpace(string(text)); err == nil && r.token != "" {
 		t, _, err = call[Token](ctx, l.c, r)
 	}

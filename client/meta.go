@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
@@ -18,7 +19,7 @@ func parseMeta(s server, h http.Header) Meta { return parseFields(s, multiplex.F
 // Missing fields leave zero values.
 func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 	m := &a.meta
-	m.Address = s.address
+	m.Address, m.nth = s.address, s.nth
 	for name, value := range fields.All() {
 		switch name {
 		case "Content-Type":
@@ -78,6 +79,10 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.ExcludedSites = value
 		case "X-Holdfast-Held":
 			m.Held = value == "true"
+		case heartbeat.HeaderStranded:
+			m.stranded = true
+		case heartbeat.Header:
+			m.noHeartbeats = value == heartbeat.Blocked
 		case headerSiteNodes:
 			m.siteNodes = value
 		case headerRootSite:

@@ -80,7 +80,7 @@ func (c *Client) tryMonotonic(ctx context.Context, r *request, try func() (Meta,
 				return 0, 0, errReplaced
 			}
 		}
-		if follows := r.pings && r.reads; meta.cluster != "" && (follows || r.isProbe) {
+		if follows := r.follows && r.reads; meta.cluster != "" && (follows || r.isProbe) {
 			if err := c.cluster.note(meta, follows); err != nil {
 				return 0, 0, err
 			}

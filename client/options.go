@@ -16,13 +16,13 @@ import (
 type ReadOption func(*readOptions)
 
 type readOptions struct {
-	query query
-	wait  time.Duration
-	pings bool
+	query   query
+	wait    time.Duration
+	follows bool
 }
 
-// withPings is the ReadOption of a follower. See request.pings.
-func withPings(o *readOptions) { o.pings = true }
+// asFollower is the ReadOption of a follower. See request.follows.
+func asFollower(o *readOptions) { o.follows = true }
 
 // Consistent makes a read linearizable: it reflects every write that was acknowledged before the
 // read began. It works on any node, costs a round trip to the leader, and fails with
@@ -115,7 +115,7 @@ func read(opts []ReadOption) readOptions {
 
 // request returns a read request for path with these options.
 func (o readOptions) request(path string) request {
-	return request{method: http.MethodGet, path: path, query: o.query, wait: o.wait, pings: o.pings, reads: true, defaultMode: isDefaultMode(o.query)}
+	return request{method: http.MethodGet, path: path, query: o.query, wait: o.wait, follows: o.follows, reads: true, defaultMode: isDefaultMode(o.query)}
 }
 
 // WriteOption sets a condition or another parameter of a write.

@@ -23,7 +23,7 @@ func TestClient_ProbesWithoutItsToken(t *testing.T) {
 	}
 	defer c.Close()
 	found := c.sortByLatency(t.Context(), []command.Site{{Servers: []command.Server{{HTTP: node.URL}}}})
-	if err := c.ping(t.Context(), found[0]); err != nil {
+	if _, err := c.ping(t.Context(), found[0], pingTimeout); err != nil {
 		t.Error(err)
 	}
 }

@@ -78,7 +78,7 @@ const rebuildGap = 1 << 31
 // rebuilt cluster may have that write without its idempotency key, and would apply it again.
 func (c *Client) checkHistory(ctx context.Context, s server, r request) error {
 	switch meta, err := c.readHeaders(ctx, s, revisionProbe(r)); {
-	case netdial.HasLostRace(err):
+	case netdial.HasLostRace(err), isHang(err):
 		return err
 	case err == nil && meta.Applied > r.retriesFrom+rebuildGap:
 		return errOtherCluster

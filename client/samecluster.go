@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"sync"
 
@@ -162,5 +163,6 @@ func (c *Client) readHeaders(ctx context.Context, s server, r request) (Meta, er
 		return Meta{}, err
 	}
 	defer func() { _ = res.Body.Close() }()
+	_, _ = io.CopyN(io.Discard, res.Body, max(0, min(res.ContentLength, maxErrorBody))) // keeps the connection
 	return parseMeta(s, res.Header), nil
 }

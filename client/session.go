@@ -229,7 +229,7 @@ var errRenewed = errors.New("another server has renewed the session")
 
 // renewAnywhere sends the renewal r. While it has no response, it also asks all servers at the given
 // interval, and moves the client to the first that succeeds. Trying them in turn could outlast the
-// session, and a short timeout for each would fail on a slow link.
+// session, and a short timeout for each would fail on a slow link. Even the same address may lead to another node.
 func (c *Client) renewAnywhere(ctx context.Context, r request, interval time.Duration) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -239,20 +239,20 @@ func (c *Client) renewAnywhere(ctx context.Context, r request, interval time.Dur
 	extra, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	var first sync.Once
-	ask := func(i int, s server) {
+	ask := func(s server) {
 		only := r
 		only.only = &s
+		if _, _, err := c.oneSession(extra, only); err == nil {
+			first.Do(func() { end(errRenewed); c.startAt(s) })
+		}
+	}
+	requests.Go(func() {
 		for retry.Sleep(extra, interval) {
-			if _, _, err := c.oneSession(extra, only); err == nil {
-				first.Do(func() { end(errRenewed); c.startAt(i) })
+			for _, s := range *c.servers.Load() {
+				requests.Go(func() { ask(s) })
 			}
 		}
-	}
-	if servers := *c.servers.Load(); len(servers) > 1 {
-		for i, s := range servers {
-			requests.Go(func() { ask(i, s) })
-		}
-	}
+	})
 	if _, _, err := c.oneSession(ctx, r); !errors.Is(err, errRenewed) {
 		return err
 	}

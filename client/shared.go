@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
@@ -20,11 +21,12 @@ import (
 // sharedConns holds the multiplexed connections that carry a client's short requests. See package
 // multiplex.
 type sharedConns struct {
-	cfg Config
+	cfg    Config
+	dialer func(server) dialFunc
 
 	mu    sync.RWMutex
-	token string                     // the secret that the connections were opened with; guarded by mu
-	pools map[string]*multiplex.Pool // by address, nil for a server behind a proxy; guarded by mu
+	token string                       // the secret that the connections were opened with; guarded by mu
+	pools map[serverID]*multiplex.Pool // nil for a server behind a proxy; guarded by mu
 }
 
 // pool returns the connection pool for s, or nil if requests to s must use plain HTTP. A
@@ -36,7 +38,7 @@ func (c *sharedConns) pool(s *server, token, rootSite string) *multiplex.Pool {
 	}
 	fits := func(p *multiplex.Pool) bool { return p == nil || p.Header[headerRootSite][0] == rootSite }
 	c.mu.RLock()
-	pool, known := c.pools[s.address]
+	pool, known := c.pools[s.serverID]
 	known = known && token == c.token
 	c.mu.RUnlock()
 	if known && fits(pool) {
@@ -47,20 +49,20 @@ func (c *sharedConns) pool(s *server, token, rootSite string) *multiplex.Pool {
 	if token != c.token {
 		return nil
 	}
-	if pool, known = c.pools[s.address]; !known || !fits(pool) {
+	if pool, known = c.pools[s.serverID]; !known || !fits(pool) {
 		if known {
 			pool.Close()
 		}
-		c.pools[s.address] = c.newPool(s.base, rootSite)
+		c.pools[s.serverID] = c.newPool(*s, rootSite)
 	}
-	return c.pools[s.address]
+	return c.pools[s.serverID]
 }
 
-func (c *sharedConns) newPool(base url.URL, rootSite string) *multiplex.Pool {
-	if isProxied(server{base: base}) {
+func (c *sharedConns) newPool(s server, rootSite string) *multiplex.Pool {
+	if isProxied(s) {
 		return nil
 	}
-	h := http.Header{"Accept": {acceptResponse}, headerRootSite: {rootSite}}
+	h := http.Header{"Accept": {acceptResponse}, headerRootSite: {rootSite}, heartbeat.HeaderIfStranded: {heartbeat.Refuse}}
 	if c.token != "" {
 		h.Set("X-Consul-Token", c.token)
 	}
@@ -68,19 +70,19 @@ func (c *sharedConns) newPool(base url.URL, rootSite string) *multiplex.Pool {
 		h.Set("X-Holdfast-Reason", c.cfg.Reason)
 	}
 	return &multiplex.Pool{
-		Dial: func(ctx context.Context) (net.Conn, error) { return c.connect(ctx, &base) },
-		Host: base.Host, Header: h, DialTimeout: c.cfg.DialTimeout, WriteTimeout: c.cfg.Timeout,
+		Dial: func(ctx context.Context) (net.Conn, error) { return c.connect(ctx, s) },
+		Host: s.base.Host, Header: h, DialTimeout: c.cfg.DialTimeout, WriteTimeout: c.cfg.Timeout,
 	}
 }
 
 // connect dials a server. For HTTPS, the TLS handshake happens when the connection is first used.
-func (c *sharedConns) connect(ctx context.Context, base *url.URL) (net.Conn, error) {
-	conn, err := c.cfg.dial(ctx, netdial.HostPort(base))
-	if err != nil || base.Scheme != "https" {
+func (c *sharedConns) connect(ctx context.Context, s server) (net.Conn, error) {
+	conn, err := c.dialer(s)(ctx, netdial.HostPort(&s.base))
+	if err != nil || s.base.Scheme != "https" {
 		return conn, err
 	}
 	conf := cmp.Or(c.cfg.TLS, &tls.Config{}).Clone()
-	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, base.Hostname()), []string{"http/1.1"}
+	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, s.base.Hostname()), []string{"http/1.1"}
 	return tls.Client(conn, conf), nil
 }
 
@@ -91,12 +93,24 @@ func (c *sharedConns) setToken(token string) {
 	}
 	c.mu.Lock()
 	old := c.pools
-	c.token, c.pools = token, map[string]*multiplex.Pool{}
+	c.token, c.pools = token, map[serverID]*multiplex.Pool{}
 	c.mu.Unlock()
 	for _, pool := range old {
 		if pool != nil {
 			pool.Close()
 		}
+	}
+}
+
+// discard makes later requests to s use new connections.
+func (c *sharedConns) discard(s server) {
+	if c == nil {
+		return
+	}
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if pool := c.pools[s.serverID]; pool != nil {
+		pool.Discard()
 	}
 }
 
@@ -111,11 +125,12 @@ func (c *sharedConns) keepOnly(servers []server) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for address, pool := range c.pools {
-		if slices.ContainsFunc(servers, func(s server) bool { return s.address == address }) {
+	for id, pool := range c.pools {
+		if slices.ContainsFunc(servers, server{serverID: id}.is) {
 			continue
 		}
-		if delete(c.pools, address); pool != nil {
+		delete(c.pools, id)
+		if pool != nil {
 			pool.Close()
 		}
 	}
@@ -161,7 +176,12 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 			return plain()
 		}
 	}
-	a, sent, err := pool.Do(ctx, &ask, plain)
+	monitor := func(pulse *heartbeat.Pulse) (context.Context, func()) {
+		m := c.startMonitor(ctx, s, pulse)
+		m.shared.Store(true)
+		return m.ctx, m.stop
+	}
+	a, sent, err := pool.Do(ctx, &ask, monitor, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.acceptStatus {
 		res := a.Response()
 		c.learnSite(parseMeta(s, res.Header))

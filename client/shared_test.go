@@ -282,6 +282,7 @@ func TestMultiplexing_SendsTheSameRequestAsPlainHTTP(t *testing.T) {
 	} {
 		tc.r.method, tc.r.path = http.MethodPut, "/v1/kv/a b"
 		server := (*c.servers.Load())[0]
+		server.policy.mayRefuse = true
 		res, _, err := c.sendOnce(tc.ctx, server, tc.r, nil)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)

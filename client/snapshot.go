@@ -31,7 +31,7 @@ func (c *Client) Snapshot(ctx context.Context, opts ...ReadOption) (io.ReadClose
 		meta Meta
 	)
 	err := c.failover(ctx, r, func(s server) (bool, error) {
-		if err := c.ping(ctx, s); err != nil {
+		if _, err := c.ping(ctx, s, c.timeout); err != nil {
 			return false, err
 		}
 		ctx, dog := newWatchdog(ctx, snapshotIdleTimeout)
@@ -101,7 +101,7 @@ func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, erro
 func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.Response) error) error {
 	var used error
 	err := c.failover(ctx, r, func(s server) (bool, error) {
-		if err := c.ping(ctx, s); err != nil {
+		if _, err := c.ping(ctx, s, c.timeout); err != nil {
 			return false, err
 		}
 		s.rivals = nil // the server has responded
@@ -109,7 +109,7 @@ func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.R
 		defer dog.stop()
 		go func() {
 			for retry.Sleep(ctx, c.timeout/4) {
-				if c.ping(ctx, s) == nil {
+				if _, err := c.ping(ctx, s, c.timeout); err == nil {
 					dog.reset()
 				}
 			}
@@ -129,21 +129,4 @@ func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.R
 		return true, nil
 	})
 	return cmp.Or(err, used)
-}
-
-// ping returns nil if s responds to a health check. Long requests ping first, so that they neither
-// wait for minutes on a server that hangs nor upload a snapshot file to a server that is not
-// Holdfast.
-func (c *Client) ping(ctx context.Context, s server) error {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	res, _, err := c.send(ctx, s, getRequest("/healthz"), nil)
-	if apiErr, ok := errors.AsType[*Error](err); ok && !apiErr.foreign && !apiErr.fromProxy() {
-		return nil // Even an error response shows that the node is alive.
-	}
-	if err != nil {
-		return err
-	}
-	_, _ = io.CopyN(io.Discard, res.Body, max(0, min(res.ContentLength, maxErrorBody))) // keeps the connection
-	return res.Body.Close()
 }

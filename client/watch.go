@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -51,7 +50,7 @@ const (
 // tell that they have changed. The server's IDs never contain it.
 const subsetSeparator = "/"
 
-// heartbeatInterval is how often a server sends a heartbeat on an idle stream.
+// heartbeatInterval is how often an older node sends a heartbeat on an idle stream.
 const heartbeatInterval = 15 * time.Second
 
 // Watch calls fn for each change to a key that starts with prefix, in revision order, without gaps
@@ -78,7 +77,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 		return leadingSlashError("prefix", prefix)
 	}
 	o := read(opts)
-	withPings(&o)
+	asFollower(&o)
 	o.query.SetNonZero("from", start.From)
 	if start.Init {
 		o.query.Set("init", "")
@@ -109,13 +108,11 @@ func (w *watcher) runAsFollower(ctx context.Context) error {
 // run reads the watcher's own streams until the watch ends or has joined a shared stream.
 func (w *watcher) run(ctx context.Context) error {
 	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
+	w.request.monitored = true
 	for lostToken := false; ; {
 		w.ended = nil
 		before := w.events
-		var received atomic.Int64
-		err := w.c.failoverPinging(ctx, w.request, received.Load, func(ctx context.Context, s server) (bool, error) {
-			return true, w.follow(ctx, s, &received)
-		})
+		err := w.c.failover(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
 		apiErr, refused := err.(*Error) // errors.As would also match inside an UnreachableError.
 		switch {
 		case w.ended == errMoved:
@@ -178,7 +175,7 @@ type watcher struct {
 
 // follow reads events from s until the stream fails, and returns that error. It returns nil if the
 // watch must stop, in which case w.ended is set.
-func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) error {
+func (w *watcher) follow(ctx context.Context, s server) error {
 	limit := w.c.timeout + w.request.wait
 	if w.onlyLists && w.request.defaultMode {
 		// A voter holds the request while it has no leader. Leave time for other servers and for a replica.
@@ -186,7 +183,6 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 	}
 	ctx, dog := newWatchdog(ctx, limit)
 	defer dog.stop()
-	dog.received = received
 	res, _, err := w.c.send(ctx, s, w.request, dog)
 	if err = dog.cause(err); errors.Is(err, errStalled) && limit < w.c.timeout {
 		return &Error{
@@ -196,7 +192,6 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 	} else if err != nil {
 		return err
 	}
-	received.Add(1)
 	defer func() { _ = res.Body.Close() }()
 	meta := parseMeta(s, res.Header)
 	subset := res.Header.Get("X-Holdfast-Held-Subset")
@@ -252,6 +247,14 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 			w.ended = errJoined
 			return nil
 		}
+		if w.noteStaleness(&meta, r.comment) {
+			dog.timer.Stop()
+			if w.leavesStale(ctx, meta) {
+				return nil
+			}
+			checked = time.Now()
+			dog.reset()
+		}
 		if w.noteReplay(&r) || w.isCheckDue(time.Since(checked), len(r.data) == 0) {
 			dog.timer.Stop()
 			if err := w.checkNode(ctx, s); err != nil || w.ended != nil {
@@ -261,6 +264,22 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 			dog.reset()
 		}
 	}
+}
+
+// noteStaleness updates m, and returns true, if the comment is that of a heartbeat.
+func (w *watcher) noteStaleness(m *Meta, comment string) bool {
+	staleness, ok := strings.CutPrefix(comment, "staleness ")
+	if !ok {
+		return false
+	}
+	staleness, m.stranded = strings.CutSuffix(staleness, " stranded")
+	m.Staleness, m.StalenessKnown = time.Duration(number(staleness))*time.Millisecond, staleness != stalenessUnknown
+	revision, _, _ := strings.Cut(w.request.lastEventID, ".")
+	m.Applied = max(m.Applied, number(revision))
+	if m.stranded && isDefaultMode(w.request.query) {
+		w.request.query.Set("stale", "") // The next stream only resumes this one, so it need not wait for a leader.
+	}
+	return true
 }
 
 // noteReplay tells the follower whether the stream waits for an edge's replay. It reports whether that
@@ -275,8 +294,8 @@ func (w *watcher) noteReplay(r *eventReader) bool {
 	return waited != r.replaying && f.needsProbes()
 }
 
-// isCheckDue reports whether to check the stream's node, given the time since the last check. A node
-// that is cut off still sends heartbeats, and a stream does not state the node's staleness.
+// isCheckDue reports whether to check the stream's node, given the time since the last check. The
+// heartbeats of an older node do not state its staleness.
 func (w *watcher) isCheckDue(since time.Duration, heartbeat bool) bool {
 	interval := checkInterval
 	switch {

@@ -136,8 +136,9 @@ func (x *Exchange) checkSubset() (command.ReadInfo, error) {
 
 // whileListed calls wait with a context that is canceled when the edge's subset may have changed.
 // It reports whether wait returned true or was interrupted for that reason.
-func (x *Exchange) whileListed(wait func(context.Context) bool) bool {
-	if !x.s.IsEdge() {
+// The wait also ends when dismissed is closed.
+func (x *Exchange) whileListed(dismissed <-chan struct{}, wait func(context.Context) bool) bool {
+	if !x.s.IsEdge() && dismissed == nil {
 		return wait(x.Context())
 	}
 	changed, stop := x.watchSubset()
@@ -150,9 +151,10 @@ func (x *Exchange) whileListed(wait func(context.Context) bool) bool {
 	go func() {
 		select {
 		case <-changed:
-			cancel()
+		case <-dismissed:
 		case <-ctx.Done():
 		}
+		cancel()
 	}()
 	return wait(ctx) || ctx.Err() != nil && x.Context().Err() == nil
 }

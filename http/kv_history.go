@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -194,6 +195,7 @@ func (s *Server) getChanges(x *Exchange) error {
 		return err
 	}
 	var index uint64 // the response is complete up to this revision
+	dismissed := s.dismissal(opts.Mode)
 	deadline, paused := x.start.Add(opts.Wait), false
 	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.Query.Has(ParamTo); ; {
 		info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
@@ -221,7 +223,10 @@ func (s *Server) getChanges(x *Exchange) error {
 			// There are no matching changes before c.next, so they need not be searched again. Read
 			// once more even if the wait times out, so that the response headers are current.
 			c.from = c.next
-			waiting = x.whileListed(func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
+			waiting = x.whileListed(dismissed, func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
+			if wake.IsClosed(dismissed) {
+				return x.dismiss()
+			}
 			continue
 		}
 		if mayHold && c.count > 0 {

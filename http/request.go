@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 )
 
 const (
@@ -72,6 +73,10 @@ type Exchange struct {
 	ownStore requestStore
 
 	memory bodyMemory
+
+	// ifStranded is the request's heartbeat.HeaderIfStranded. beating is its connection, if that gets interim responses.
+	ifStranded string
+	beating    *countedConn
 
 	// user and account are zero unless the request has a valid token.
 	user    fair.User
@@ -180,6 +185,9 @@ func (x *Exchange) serve(rt *route) error {
 	if p := x.checkAccess(); p != nil {
 		return p
 	}
+	if x.ifStranded = headerValue(x.Request.Header, heartbeat.HeaderIfStranded); x.ifStranded != "" {
+		x.startHeartbeats()
+	}
 	if err := x.Query.parse(x.Request.Method, x.Request.URL.RawQuery, rt.Params); err != nil {
 		return err
 	}
@@ -236,6 +244,10 @@ func (x *Exchange) recoverPanic(p any) bool {
 
 // release resets the exchange and returns it to the pool.
 func (x *Exchange) release() {
+	if x.beating != nil {
+		x.beating.stopHeartbeats()
+	}
+	x.ifStranded, x.beating = "", nil
 	x.ReleaseBody()
 	x.resetReply()
 	if cap(x.out) > maxPooledBuffer {

@@ -79,6 +79,8 @@ func (r *requestStore) Propose(ctx context.Context, c command.Command) (command.
 // Read implements guard.Store.
 func (r *requestStore) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (info command.ReadInfo, err error) {
 	switch {
+	case r.x.refusesRead(o):
+		err = command.ErrNoLeader
 	case r.checks == byGuard:
 		info, err = r.x.token.read(ctx, o, fn)
 	case r.listing != nil:
@@ -132,6 +134,9 @@ func (r *requestStore) Restore(ctx context.Context, snapshotFile io.Reader) (uin
 func (r *requestStore) RenewSession(ctx context.Context, id string) (command.Session, error) {
 	if err := r.checkMode(); err != nil {
 		return command.Session{}, err
+	}
+	if r.x.goesElsewhere() {
+		return command.Session{}, command.ErrNoLeader
 	}
 	return r.next.RenewSession(ctx, id)
 }

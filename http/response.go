@@ -130,6 +130,7 @@ func (x *Exchange) begin(status int) {
 	if x.s.stopping.Err() != nil {
 		x.closeConnAfter()
 	}
+	x.noteStranded(status)
 	x.Writer.WriteHeader(status)
 }
 

@@ -24,8 +24,8 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // Default values for the fields of Config.
@@ -221,11 +221,8 @@ type Server struct {
 	// stopping is canceled when Shutdown begins. Uploads then stop, and /readyz fails.
 	stopping context.Context
 	stop     context.CancelFunc
-	// leaderless wakes blocking queries while there is no leader. A query that kept waiting would
-	// imply that nothing has changed, which a node that is cut off cannot know.
-	leaderless wake.Signal
-	// unconfirmed does the same for consistent queries, also on a learner or an edge.
-	unconfirmed wake.Signal
+
+	readiness readiness
 	// mayBeStale is set when a blocking query or a lock notices staleness, until a consistent read succeeds. Only then does readTarget look for locks.
 	mayBeStale atomic.Bool
 	// unappliedLocks maps the keys of Consul locks that were just written through this node to their revisions, if it was behind.
@@ -307,7 +304,7 @@ func (s *Server) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 // Serve accepts and serves connections on l until Shutdown is called, and then returns nil. It
 // closes l.
 func (s *Server) Serve(l net.Listener) error {
-	go s.watchLeader()
+	go s.watchReadiness()
 	go s.watchAccess()
 	go s.sampleTraffic()
 	for _, task := range s.tasks {
@@ -351,6 +348,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		},
 		Log: s.log,
 	}
+	cfg.Fields = append(cfg.Fields, heartbeat.HeaderIfStranded, heartbeat.HeaderInterim)
 	if s.cfg.Tracer != nil {
 		cfg.Fields = append(cfg.Fields, "Traceparent", "Tracestate")
 	}

@@ -183,6 +183,8 @@ type countedConn struct {
 	owner   command.Owner // guarded by connectionPool.mu
 
 	hasStream atomic.Bool // an HTTP/2 request uses the connection's own place; see serveStream
+
+	heartbeats atomic.Pointer[func()] // stops the interim responses; nil if there are none
 }
 
 // release stops counting the connection.

@@ -46,6 +46,9 @@ func (s *Server) getMultiplex(x *Exchange) error {
 		Base: base, Answer: reads.serve, Batcher: reads,
 		WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout, Stopping: s.stopping.Done(),
 	}
+	if x.ifStranded != "" {
+		line.Beat = s.beat
+	}
 	s.multiplexed.Go(func() {
 		defer context.AfterFunc(s.connections, func() { _ = conn.Close() })()
 		line.Serve(conn, in.Reader)

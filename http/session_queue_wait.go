@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -52,7 +53,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	place, left := [2]string{c.Key, c.Session}, make(chan struct{})
 	x.s.queued.Store(place, left)
 	defer x.s.queued.CompareAndDelete(place, left)
-	leaderless, began := x.s.leaderless.Wait(), time.Now()
+	dismissed, began := x.s.dismissal(command.ReadDefault), time.Now()
 	w.fresh = true
 	res, err := w.propose()
 	if w.hasLeft(err) {
@@ -71,11 +72,14 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	if w.fresh = res.Queued || res.Fresh; w.fresh && !withdraws {
 		x.pending.deadline = time.Now().Add(max(time.Until(x.start.Add(command.LockFreshness)), 0) + freshnessRecheck)
 	}
-	if err := x.sleep(changed, leaderless, command.WithRoot(c, w.root)); err != nil {
+	if err := x.sleep(changed, dismissed, command.WithRoot(c, w.root)); err != nil {
 		return false, false, err
 	}
 	if x.s.stopping.Err() != nil {
 		return false, false, command.ErrStopping
+	}
+	if wake.IsClosed(dismissed) {
+		return false, false, x.dismiss()
 	}
 	rec, err := x.lockRecord(c.Key)
 	switch turn := rec.holder == c.Session && rec.modified > res.Revision; {

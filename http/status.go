@@ -239,6 +239,9 @@ func (s *Server) getReady(x *Exchange) error {
 		}
 	}
 	st := s.status.Status()
+	if x.ifStranded != "" {
+		x.SetHeader("X-Holdfast-Node", st.Name) // shows whether a new connection has reached another node
+	}
 	if st.Degraded != "" {
 		x.SetHeader("X-Holdfast-Degraded", strings.Join(strings.Fields(st.Degraded), " "))
 	}

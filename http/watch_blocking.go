@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -23,6 +25,9 @@ const (
 type pending struct {
 	deadline time.Time       // when the wait ends
 	left     <-chan struct{} // closed when a lock's waiter leaves its queue through this node
+	// dismissed is the result of Server.dismissal. local is set if a dismissed query still gets a last, local read.
+	dismissed <-chan struct{}
+	local     bool
 	// revision and history are those of the first read.
 	revision, history uint64
 }
@@ -52,6 +57,9 @@ func (x *Exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 // not allocate its closures.
 func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
 	err = x.untilNewIndex(t, o.Mode, func() (uint64, error) {
+		if x.pending.local {
+			o.Mode = command.ReadStale
+		}
 		lost := false
 		info, err = x.readTarget(t, o, func(v command.View) error {
 			err := evaluate(v)
@@ -106,8 +114,7 @@ func (x *Exchange) knows(index uint64) bool { return x.known > 0 && max(index, 1
 
 // untilNewIndex repeats a read until it returns an index that the client has not seen. It repeats
 // the read after each change of the watched data t, and one last time when the wait ends or the
-// server stops. If the mode needs a leader, it also repeats the read when the leader is lost, so that
-// the query fails instead of waiting.
+// server stops. If the mode needs a leader, the query fails when this node can no longer know of changes.
 func (x *Exchange) untilNewIndex(t command.Target, mode command.ReadMode, read func() (index uint64, err error)) error {
 	wait, err := x.Query.waiting()
 	if err != nil {
@@ -133,11 +140,12 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	}
 	changed, stop := x.Store.Watch(t)
 	defer stop()
+	x.pending.dismissed = x.s.dismissal(mode)
 	var leaderless <-chan struct{}
-	if mode == command.ReadConsistent {
-		leaderless = x.s.unconfirmed.Wait()
-	} else if mode != command.ReadStale {
-		leaderless = x.s.leaderless.Wait()
+	if x.ifStranded == heartbeat.Refuse {
+		leaderless = x.s.readiness.becameStranded.Wait()
+	} else if mode == command.ReadConsistent {
+		leaderless = x.s.readiness.cutOff.Wait()
 	}
 	index, err := read()
 	if err != nil || !x.knows(index) {
@@ -154,6 +162,13 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 		err = x.sleep(changed, leaderless, nil)
 	}
 	x.out = make([]byte, 0, initialBuffer)
+	switch {
+	case err != nil:
+	case wake.IsClosed(x.pending.dismissed):
+		err = x.dismissQuery(t, mode)
+	case x.goesElsewhere() && wake.IsClosed(leaderless):
+		x.pending.deadline = time.Now() // the response tells the client
+	}
 	return true, err
 }
 
@@ -178,6 +193,7 @@ func (x *Exchange) sleep(changed, leaderless <-chan struct{}, write command.Comm
 		case <-changed:
 		case <-leaderless:
 		case <-x.pending.left:
+		case <-x.pending.dismissed:
 		case <-over.C:
 		case <-x.s.stopping.Done():
 		case <-token.changed:

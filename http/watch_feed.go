@@ -15,11 +15,13 @@ import (
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
-	// heartbeatInterval is the time without events after which a feed sends a heartbeat.
+	// heartbeatInterval is the time between two heartbeats of a feed, unless the client is the Go client.
 	heartbeatInterval = 15 * time.Second
 	// replayPoll is how often a feed looks for changes that an edge has yet to replay.
 	replayPoll = 250 * time.Millisecond
@@ -35,6 +37,9 @@ type feedRequest struct {
 	listing bool
 	listed  string
 	resumed bool // the request has a Last-Event-ID
+
+	interval  time.Duration   // between two heartbeats
+	dismissed <-chan struct{} // the result of Server.dismissal
 
 	// subsetChanged is closed when the subset of an edge may have changed, and is nil on a member.
 	subsetChanged <-chan struct{}
@@ -102,6 +107,12 @@ func (s *Server) getFeed(x *Exchange, prefix string) error {
 		h["Content-Type"] = kindCompactEvents
 	}
 	h["X-Accel-Buffering"] = headNo // tells proxies not to buffer events
+	f.interval, f.dismissed = heartbeatInterval, s.dismissal(opts.Mode)
+	if x.ifStranded != "" {
+		f.interval = heartbeat.Interval
+		x.SetHeader(heartbeat.Header, heartbeat.InBody)
+	}
+	x.noteStranded(nethttp.StatusOK)
 	x.Writer.WriteHeader(nethttp.StatusOK)
 	x.out = nil // the pooled buffer may be large
 	if reused {
@@ -217,16 +228,20 @@ func (f *feedRequest) run() error {
 	who := f.x.Identity()
 	// Send the position first, so that a client that is disconnected before the first event knows
 	// where to resume.
-	if f.send(f.heartbeat(nil)) != nil {
+	if f.send(f.appendPosition([]byte(":\n"))) != nil {
 		return nil
 	}
 	if f.rejectUnknownPosition() {
 		return nil
 	}
-	sent := time.Now()
-	silence := time.NewTimer(heartbeatInterval)
+	due, stranded := time.Now().Add(f.interval), s.readiness.becameStranded.Wait()
+	silence := time.NewTimer(f.interval)
 	defer silence.Stop()
 	for s.stopping.Err() == nil && ctx.Err() == nil && f.x.stillAllowed() {
+		dismissed := wake.IsClosed(f.dismissed)
+		if dismissed || wake.IsClosed(stranded) {
+			due, stranded = time.Now(), s.readiness.becameStranded.Wait()
+		}
 		buffer := feedBuffers.Get().(*[]byte)
 		f.noteSubsetChange()
 		b, caughtUp, err := f.gather((*buffer)[:0])
@@ -234,11 +249,11 @@ func (f *feedRequest) run() error {
 			retry.Sleep(ctx, replayPoll)
 			err = nil
 		}
-		if err == nil && len(b) == 0 && time.Since(sent) >= heartbeatInterval {
-			if f.rejectUnknownPosition() {
+		if err == nil && len(b) == 0 && time.Until(due) <= 0 {
+			if !s.readiness.stranded.Load() && f.rejectUnknownPosition() {
 				return nil
 			}
-			b = f.heartbeat(b)
+			b, due = f.heartbeat(b), time.Now().Add(f.interval)
 		}
 		if b, err = f.withinSubset(b, err); err == nil {
 			b = f.appendDelay(b, caughtUp)
@@ -252,7 +267,6 @@ func (f *feedRequest) run() error {
 		gone, some := false, len(b) > 0
 		if some {
 			gone = f.send(b) != nil
-			sent = time.Now()
 		}
 		if cap(b) <= maxPooledBuffer {
 			*buffer = b
@@ -263,6 +277,8 @@ func (f *feedRequest) run() error {
 			return nil
 		case err != nil:
 			return err
+		case dismissed:
+			return command.ErrNoLeader
 		case some, !caughtUp:
 			continue
 		}
@@ -270,11 +286,13 @@ func (f *feedRequest) run() error {
 		if err != nil {
 			return nil // the client gets the error when it reconnects
 		}
-		silence.Reset(heartbeatInterval - time.Since(sent))
+		silence.Reset(time.Until(due))
 		select {
 		case <-f.Ready():
 		case <-f.subsetChanged:
 		case <-silence.C:
+		case <-stranded:
+		case <-f.dismissed:
 		case <-token.changed:
 		case <-ctx.Done():
 		case <-s.stopping.Done():
@@ -358,10 +376,23 @@ func (f *feedRequest) send(b []byte) error {
 	return nil
 }
 
-// heartbeat appends a comment line and, unless the listing is still in progress, the ID at which to
-// resume.
+// heartbeat appends an event without data, whose comment states the node's staleness in milliseconds.
 func (f *feedRequest) heartbeat(b []byte) []byte {
-	b = append(b, ":\n"...)
+	b = append(b, ":\n: staleness "...)
+	info, err := f.x.s.unguarded.Read(f.x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
+	if err == nil && info.StalenessKnown && f.delayedUntil == 0 {
+		b = strconv.AppendUint(b, milliseconds(info.Staleness+time.Millisecond-1), 10) // an upper bound
+	} else {
+		b = append(b, "unknown"...)
+	}
+	if f.x.ifStranded != "" && f.x.s.readiness.stranded.Load() {
+		b = append(b, " stranded"...)
+	}
+	return f.appendPosition(append(b, '\n'))
+}
+
+// appendPosition ends an event without data. Unless the listing is still in progress, the event has the ID at which to resume.
+func (f *feedRequest) appendPosition(b []byte) []byte {
 	if !f.listing {
 		b = feed.AppendID(b, f.x.s.feeds.Position(&f.Cursor))
 	}
@@ -406,10 +437,10 @@ func (f *feedRequest) catchUp(b []byte) ([]byte, error) {
 
 // gatherList appends the next entries of the initial listing, and the sync event after the last
 // entry. If this node has not applied the feed's revision, gatherList waits for up to
-// heartbeatInterval. The result late is true if that wait has timed out.
+// one heartbeat. The result late is true if that wait has timed out.
 func (f *feedRequest) gatherList(b []byte) (out []byte, late bool, err error) {
 	at, listed, whole := f.Pos.Revision, f.listed, false
-	o := command.ReadOptions{MinRevision: at, Wait: heartbeatInterval}
+	o := command.ReadOptions{MinRevision: at, Wait: f.interval}
 	b, err = f.read(b, o, func(b []byte, v command.View) ([]byte, error) {
 		listed, whole = f.listed, true
 		err := v.ScanAt(f.prefix, listed, at, func(r command.Record) bool {

@@ -580,7 +580,7 @@ func TestFeed_HeartbeatAdvancesPosition(t *testing.T) {
 			put(n, "b", fmt.Sprint(n.revision))
 			time.Sleep(time.Millisecond)
 			synctest.Wait()
-			if got, want := p.got.String(), fmt.Sprintf(":\nid: %d\n\n", n.revision); got != want {
+			if got, want := p.got.String(), fmt.Sprintf(":\n: staleness 0\nid: %d\n\n", n.revision); got != want {
 				t.Errorf("%q, want %q", got, want)
 			}
 			p.take()
@@ -588,10 +588,10 @@ func TestFeed_HeartbeatAdvancesPosition(t *testing.T) {
 			// The heartbeat advances the position, so compaction does not overtake an idle client.
 			n.compact(n.revision)
 		}
-		put(n, "a/1", "x") // an event also restarts the heartbeat timer
+		put(n, "a/1", "x") // a node that is behind has events too, so they must not delay the heartbeat
 		p.take()
 		time.Sleep(heartbeatInterval - time.Millisecond)
-		if events := p.take(); len(events) != 0 {
+		if events := p.take(); len(events) != 1 {
 			t.Errorf("%+v", events)
 		}
 		p.close()

@@ -163,6 +163,21 @@ func (x *Exchange) sleepWhileHeld(t command.Target, changed, leaderless <-chan s
 	}
 }
 
+// dismissQuery ends a blocking query at a stranded voter. An error would cost Consul's client a lock that it can keep at
+// another node, so a query on a held lock returns as if its wait had ended. The result states its staleness, and is
+// linearizable, because the query's first read was.
+func (x *Exchange) dismissQuery(t command.Target, mode command.ReadMode) error {
+	err := x.dismiss()
+	if mode != command.ReadConsistent || x.ifStranded != "" {
+		return err
+	}
+	if l := x.findLock(t); l == nil || l.checks == nil || l.staleness >= l.limit {
+		return err
+	}
+	x.pending.deadline, x.pending.local = time.Now(), true
+	return nil
+}
+
 // readTarget is like Store.Read. A consistent read of a lock does not wait for a replica that is too stale.
 func (x *Exchange) readTarget(t command.Target, o command.ReadOptions, evaluate func(command.View) error) (command.ReadInfo, error) {
 	if o.Mode != command.ReadConsistent || o.Confirmed {

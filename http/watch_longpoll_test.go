@@ -223,6 +223,7 @@ func TestBlockingQuery_FailsWhenRequiredLeaderIsLost(t *testing.T) {
 				}
 				n.mu.Lock()
 				n.status.Leader, n.status.State, n.status.LastContact = "", row.state, time.Minute
+				n.status.Ready = row.state == "Learner"
 				looks := 0
 				n.read = func(context.Context, command.ReadOptions) error {
 					if looks++; row.ends {
@@ -252,9 +253,9 @@ func TestBlockingQuery_KeepsWaitingThroughElection(t *testing.T) {
 		send(c, "GET /v1/kv/a?index=1&wait=1m")
 		for _, leader := range []string{"", "n2", "", "n1"} {
 			n.mu.Lock()
-			n.status.Leader = leader
+			n.status.Leader, n.status.Ready = leader, leader != ""
 			n.mu.Unlock()
-			time.Sleep(leaderlessAfter - 1100*time.Millisecond)
+			time.Sleep(strandedAfter - readinessInterval - time.Millisecond)
 		}
 		synctest.Wait()
 		n.mu.Lock()

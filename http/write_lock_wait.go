@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 const (
@@ -18,8 +20,16 @@ const (
 
 // proposeWhenDecidable proposes c, and repeats that for a limited time while the leader cannot decide on its locks.
 func (x *Exchange) proposeWhenDecidable(c command.Command) (command.Result, error) {
+	if x.goesElsewhere() {
+		return command.Result{}, command.ErrNoLeader
+	}
+	ctx := x.Context()
+	if x.ifStranded == heartbeat.Refuse {
+		ctx = provenance.WithGiveUp(ctx, &x.s.readiness.stranded)
+		x.ifStranded = heartbeat.Wait // after its first write, the client must not repeat the request
+	}
 	for {
-		res, err := x.Store.Propose(x.Context(), c)
+		res, err := x.Store.Propose(ctx, c)
 		if err == nil || time.Since(x.start) >= lockWait(c, err) || x.s.stopping.Err() != nil {
 			return res, err
 		}

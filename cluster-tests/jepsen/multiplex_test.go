@@ -37,7 +37,7 @@ func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Body = io.NopCloser(bytes.NewReader(ask.Body))
 	}
 	shared := true
-	a, _, err := s.pool.Do(r.Context(), &ask, func() (multiplex.Answer, bool, error) {
+	a, _, err := s.pool.Do(r.Context(), &ask, nil, func() (multiplex.Answer, bool, error) {
 		shared = false
 		res, err := harness.HTTPClient.Transport.RoundTrip(r)
 		if err != nil {

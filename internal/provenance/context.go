@@ -2,6 +2,7 @@ package provenance
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -20,6 +21,20 @@ func AuthorIn(ctx context.Context) *command.Author { return valueIn[command.Auth
 
 // AuthorOf returns the encoded author that the context carries, or nil.
 func AuthorOf(ctx context.Context) []byte { return AuthorIn(ctx).Encode() }
+
+// WithGiveUp returns a context for a write whose client can go to another node. The write stops waiting for a leader
+// once the flag is set. Unlike a cancellation, that never leaves its outcome unknown.
+func WithGiveUp(ctx context.Context, flag *atomic.Bool) context.Context {
+	return &valueContext[giveUp]{ctx, giveUp{flag}}
+}
+
+type giveUp struct{ flag *atomic.Bool }
+
+// GivesUp reports whether the flag of WithGiveUp is set.
+func GivesUp(ctx context.Context) bool {
+	g := valueIn[giveUp](ctx)
+	return g != nil && g.flag.Load()
+}
 
 // contextKey is the key under which a context holds a *T.
 type contextKey[T any] struct{}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -71,6 +72,7 @@ func ReadAnswer(res *http.Response, room []byte) (Answer, error) {
 // Conn is the client side of a shared connection. It is safe for concurrent use.
 type Conn struct {
 	out      *sender
+	pulse    *heartbeat.Pulse
 	extended bool        // the server has sent headerExtended
 	leaving  atomic.Bool // no new requests are accepted; set with mu held
 
@@ -88,6 +90,7 @@ type Conn struct {
 // call is a request that waits for its response.
 type call struct {
 	done   chan struct{} // receives one value when the call is complete
+	slow   *time.Timer   // runs while Do waits
 	kind   byte
 	chunks []byte
 	answer []byte
@@ -105,7 +108,8 @@ func Open(ctx context.Context, conn net.Conn, host string, header http.Header, l
 		r.Header.Set("Upgrade", Protocol)
 		err = r.Write(conn)
 	}
-	in := bufio.NewReaderSize(conn, readBuffer)
+	pulse := heartbeat.NewPulse()
+	in := bufio.NewReaderSize(pulse.Reader(conn), readBuffer)
 	var res *http.Response
 	if err == nil {
 		res, err = http.ReadResponse(in, r)
@@ -121,6 +125,8 @@ func Open(ctx context.Context, conn net.Conn, host string, header http.Header, l
 		return nil, err
 	}
 	c := &Conn{out: newSender(conn, limit), extended: res.Header.Get(headerExtended) != "", calls: map[uint32]*call{}, long: map[uint32]bool{}}
+	c.pulse, c.out.announces = pulse, true
+	pulse.Attach(conn)
 	go c.read(in)
 	return c, nil
 }
@@ -156,6 +162,8 @@ func (c *Conn) read(in *bufio.Reader) {
 			return
 		case kind == kindLeave:
 			c.Leave()
+		case kind == kindHeartbeat:
+			c.pulse.Stranded.Store(string(payload) == "true")
 		default:
 			if one := c.receive(id, kind, payload); one != nil {
 				one.done <- struct{}{}
@@ -217,9 +225,19 @@ const (
 	minSilence = 50 * time.Millisecond
 )
 
+// slowAfter is the time without a response after which a request gets a Monitor.
+const slowAfter = 100 * time.Millisecond
+
+// A Monitor watches the connection of a slow request, and cancels the returned context to give the request up.
+type Monitor func(*heartbeat.Pulse) (_ context.Context, stop func())
+
 // Do sends a request and waits for its response until ctx is done. If it returns an error, sent
 // reports whether the request may have had an effect.
 func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err error) {
+	return c.do(ctx, r, nil)
+}
+
+func (c *Conn) do(ctx context.Context, r *Request, monitor Monitor) (a Answer, sent bool, err error) {
 	if ctx.Err() != nil {
 		return Answer{}, false, context.Cause(ctx)
 	}
@@ -227,6 +245,8 @@ func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err err
 	c.mu.Lock()
 	id, answered, idle := c.sent+1, c.answered, c.sent == c.answered
 	if idle {
+		c.pulse.Restart()
+		c.pulse.Stranded.Store(false)
 		c.heard = time.Now()
 	} else if time.Since(c.heard) > maxSilence {
 		c.leaving.Store(true)
@@ -248,20 +268,42 @@ func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err err
 	if first && (!idle || !r.alone || head+len(r.Body) > maxDirect || c.out.write()) {
 		go c.out.flush()
 	}
-	select {
-	case <-one.done:
-	case <-ctx.Done():
+	if cause := c.await(ctx, one, monitor); cause != nil {
 		if c.abandon(id, answered) {
-			return Answer{}, true, context.Cause(ctx)
+			return Answer{}, true, cause
 		}
 		<-one.done // the response is just being delivered
 	}
 	a, err = one.decode()
-	*one = call{done: one.done}
+	*one = call{done: one.done, slow: one.slow}
 	c.mu.Lock()
 	c.free = append(c.free, one)
 	c.mu.Unlock()
 	return a, err != ErrElsewhere, err
+}
+
+// await waits until a call is complete, or returns the reason to give it up.
+func (c *Conn) await(ctx context.Context, one *call, monitor Monitor) error {
+	one.slow.Reset(slowAfter)
+	defer one.slow.Stop()
+	select {
+	case <-one.done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-one.slow.C:
+	}
+	if monitor != nil {
+		var stop func()
+		ctx, stop = monitor(c.pulse)
+		defer stop()
+	}
+	select {
+	case <-one.done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // newCall returns an unused call. mu must be held.
@@ -270,7 +312,7 @@ func (c *Conn) newCall() (one *call) {
 		one, c.free = c.free[n-1], c.free[:n-1]
 		return one
 	}
-	return &call{done: make(chan struct{}, 1)}
+	return &call{done: make(chan struct{}, 1), slow: time.NewTimer(slowAfter)}
 }
 
 // abandon cancels the call with the given ID, and returns false if the call is already complete.

@@ -18,6 +18,7 @@
 //	elsewhere  the request had no effect, and must be sent by plain HTTP
 //	broken     the response was aborted
 //	leave      the client must send no new requests on this connection
+//	heartbeat  "true" if the node is stranded, or else "false"; see package heartbeat
 //
 // The header fields of the upgrade request apply to every request on the connection.
 package multiplex
@@ -48,6 +49,7 @@ const (
 	kindBroken
 	kindLeave
 	kindChunk
+	kindHeartbeat
 )
 
 const (

@@ -59,8 +59,8 @@ type slot struct {
 
 // Do sends r over one of the pool's connections, like [Conn.Do]. If r cannot use a shared
 // connection, Do calls the fallback function plain and returns its result. That function must send
-// r as an ordinary HTTP request.
-func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
+// r as an ordinary HTTP request. monitor may be nil.
+func (p *Pool) Do(ctx context.Context, r *Request, monitor Monitor, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
 	c, canShare := classify(r.Target)
 	if !canShare || c.lists && r.Method != http.MethodGet {
 		return plain()
@@ -87,12 +87,13 @@ func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, e
 	if conn == nil || !conn.Usable() || c.extended && !conn.extended {
 		return plain()
 	}
-	a, sent, err = conn.Do(ctx, r)
+	a, sent, err = conn.do(ctx, r, monitor)
 	if r.Method == http.MethodGet && errors.Is(err, ErrElsewhere) {
 		p.declined.note(r.Target, c.lists)
 	}
 	// An idle connection may have died unnoticed. In that case a read is retried, as net/http does.
-	if errors.Is(err, ErrElsewhere) || err != nil && r.Method == http.MethodGet && ctx.Err() == nil {
+	broken := err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) // a Monitor's error is such a timeout
+	if errors.Is(err, ErrElsewhere) || broken && r.Method == http.MethodGet {
 		return plain()
 	}
 	return a, sent, err
@@ -148,6 +149,11 @@ func (p *Pool) open() (*Conn, error) {
 // Close closes each connection once its requests are complete. Later requests use plain HTTP.
 func (p *Pool) Close() {
 	p.closed.Store(true)
+	p.Discard()
+}
+
+// Discard is like Close, but later requests open new connections.
+func (p *Pool) Discard() {
 	for i := range p.slots {
 		if conn := p.slots[i].conn.Load(); conn != nil {
 			conn.Leave()

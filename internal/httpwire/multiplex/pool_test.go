@@ -46,7 +46,7 @@ func TestPool_BurstWaitsBrieflyForASharedConnection(t *testing.T) {
 			began := time.Now()
 			for range burst {
 				all.Go(func() {
-					_, _, err := p.Do(t.Context(), &Request{Method: "GET", Target: "/v1/kv/k"}, func() (Answer, bool, error) {
+					_, _, err := p.Do(t.Context(), &Request{Method: "GET", Target: "/v1/kv/k"}, nil, func() (Answer, bool, error) {
 						plain.Add(1)
 						time.Sleep(takes)
 						return Answer{}, true, nil
@@ -86,7 +86,7 @@ func TestPool_SharesOnlyTheRequestsThatTheServerAccepts(t *testing.T) {
 				p.connect(&p.slots[0], nil)
 				synctest.Wait()
 				shared := true
-				_, _, err := p.Do(t.Context(), &Request{Method: c.method, Target: c.target}, func() (Answer, bool, error) {
+				_, _, err := p.Do(t.Context(), &Request{Method: c.method, Target: c.target}, nil, func() (Answer, bool, error) {
 					shared = false
 					return Answer{}, true, nil
 				})

@@ -15,6 +15,7 @@ type Response struct {
 	id         uint32
 	repeatable bool // the request is a read
 	declined   bool
+	dismisses  bool
 	prepared   any
 
 	body []byte
@@ -41,6 +42,9 @@ func (*Response) SetWriteDeadline(time.Time) error { return nil }
 // Decline tells the client to send the request by plain HTTP instead. The request must have had no
 // effect.
 func (w *Response) Decline() { w.declined = true }
+
+// Dismiss tells the client to use another connection for its next requests.
+func (w *Response) Dismiss() { w.dismisses = true }
 
 // Write implements io.Writer. If the response to a read-only request exceeds maxAnswer, the client is
 // told to repeat the request over plain HTTP. A request that modifies data cannot be repeated, so

@@ -20,6 +20,9 @@ type sender struct {
 	limit time.Duration
 	// flushers tracks the goroutines that send has started.
 	flushers sync.WaitGroup
+	// announces sends the first bytes of a large write by themselves. On a slow link, a full TLS record takes
+	// seconds, and the server starts its heartbeats only when it has read something.
+	announces bool
 
 	mu       sync.Mutex
 	drained  sync.Cond // uses mu; signaled when the queue has been taken for writing
@@ -102,7 +105,12 @@ func (l *sender) write() (more bool) {
 	l.drained.Broadcast()
 	l.mu.Unlock()
 	_ = l.conn.SetWriteDeadline(time.Now().Add(l.limit))
-	if _, err := l.conn.Write(out); err != nil {
+	rest := out
+	if l.announces && len(out) > maxHead {
+		_, _ = l.conn.Write(out[:frameHead]) // the next write fails too
+		rest = out[frameHead:]
+	}
+	if _, err := l.conn.Write(rest); err != nil {
 		l.fail(err)
 	}
 	l.mu.Lock()

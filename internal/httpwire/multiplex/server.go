@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,9 +31,12 @@ type Server struct {
 	// Stopping is closed when the client should move to another connection. Requests in flight are
 	// still served.
 	Stopping <-chan struct{}
+	// Beat calls send for each heartbeat until ctx is done. It is nil if the client wants none.
+	Beat func(ctx context.Context, send func(stranded bool))
 
 	out       *sender
 	dismissed atomic.Bool // the client was told to leave
+	receiving atomic.Bool // a frame has begun to arrive
 	running   sync.WaitGroup
 	batch     []task // the batch that is being collected; used only by read
 
@@ -74,6 +78,10 @@ func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
 		case <-left:
 		}
 	})
+	var beating sync.WaitGroup
+	if s.Beat != nil {
+		beating.Go(func() { s.Beat(ctx, s.sendHeartbeat) })
+	}
 	early, _ := in.Peek(in.Buffered())
 	if err := s.read(ctx, bufio.NewReaderSize(io.MultiReader(bytes.NewReader(early), conn), readBuffer)); err != nil {
 		s.out.fail(net.ErrClosed)
@@ -82,7 +90,19 @@ func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
 	close(left)
 	s.stopWorkers()
 	s.running.Wait()
+	cancel()
+	beating.Wait()
 	s.out.flushers.Wait()
+}
+
+// sendHeartbeat sends a heartbeat if the client is waiting for anything.
+func (s *Server) sendHeartbeat(stranded bool) {
+	s.mu.Lock()
+	busy := s.inFlight > 0
+	s.mu.Unlock()
+	if busy || s.receiving.Load() {
+		_ = s.out.send(0, kindHeartbeat, func(b []byte) []byte { return strconv.AppendBool(b, stranded) }, true)
+	}
 }
 
 // dismiss tells the client to send no new requests, and to disconnect once it has all responses.
@@ -122,7 +142,10 @@ func (s *Server) read(ctx context.Context, in *bufio.Reader) error {
 			s.extendDeadline()
 			extended = time.Now()
 		}
-		switch id, kind, payload, err := readFrame(in, nil); {
+		s.receiving.Store(true)
+		id, kind, payload, err := readFrame(in, nil)
+		s.receiving.Store(false)
+		switch {
 		case err != nil:
 			return err
 		case kind == kindCancel:

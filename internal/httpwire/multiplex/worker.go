@@ -246,6 +246,9 @@ func (w *worker) answer(t task) {
 		whole = w.s.Answer(out, w.r)
 	}
 	w.body = body{}
+	if out.dismisses && !w.s.dismissed.Load() {
+		w.s.dismiss()
+	}
 	kind, fill := kindAnswer, out.append
 	if out.declined {
 		kind, fill = kindElsewhere, nil

@@ -20,16 +20,24 @@ const recent = 30 * time.Second
 
 // Dial connects to host:port. The timeout starts after the lookup of the host.
 func Dial(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
-	return dial(ctx, address, timeout, recent)
+	return DialInOrder(ctx, address, timeout, nil)
+}
+
+// An Order returns the IP addresses of a host in the order in which to try them. It must not modify its argument.
+type Order func([]net.IPAddr) []net.IPAddr
+
+// DialInOrder is like Dial, but lets the caller order the host's addresses. order may be nil.
+func DialInOrder(ctx context.Context, address string, timeout time.Duration, order Order) (net.Conn, error) {
+	return dial(ctx, address, timeout, recent, order)
 }
 
 // Peer connects to the peer port of a node. The handshake there identifies the node, so a previous lookup of any age may
 // stand in for a slow one.
 func Peer(ctx context.Context, address string) (net.Conn, error) {
-	return dial(ctx, address, 0, math.MaxInt64)
+	return dial(ctx, address, 0, math.MaxInt64, nil)
 }
 
-func dial(ctx context.Context, address string, timeout, maxAge time.Duration) (net.Conn, error) {
+func dial(ctx context.Context, address string, timeout, maxAge time.Duration, order Order) (net.Conn, error) {
 	var d net.Dialer
 	host, port, _ := net.SplitHostPort(address) // DialContext reports an invalid address
 	if _, err := netip.ParseAddr(host); err == nil || host == "" {
@@ -39,6 +47,9 @@ func dial(ctx context.Context, address string, timeout, maxAge time.Duration) (n
 	ips, err := system.lookUp(ctx, host, maxAge)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	if order != nil {
+		ips = order(ips)
 	}
 	if timeout > 0 {
 		d.Deadline = time.Now().Add(timeout)

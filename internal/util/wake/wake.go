@@ -41,3 +41,13 @@ func TrySend[T any](ch chan<- T, v T) bool {
 		return false
 	}
 }
+
+// IsClosed reports whether a channel from [Signal.Wait] has been closed. A nil channel never is.
+func IsClosed(ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/provenance"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -32,12 +33,16 @@ type Router struct {
 // retries if the function returns a retryable error (see IsRetryable). It returns
 // command.ErrNoLeader after Config.Wait, and fails immediately if this node is paused or fenced.
 func (rt *Router) WithLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
-	return rt.WithLeaderFor(ctx, 0, do)
+	return rt.withLeader(ctx, 0, false, do)
 }
 
-// WithLeaderFor is like WithLeader, but allows for a request of the given size that has to reach
-// another site. The time for its upload extends the attempts, but not the wait for a leader.
-func (rt *Router) WithLeaderFor(parent context.Context, bytes int, do func(ctx context.Context, leader string) error) error {
+// WithLeaderFor is like WithLeader, but allows for a write of the given size that has to reach
+// another site. The time for its upload extends the attempts, but not the wait for a leader. It obeys provenance.WithGiveUp.
+func (rt *Router) WithLeaderFor(ctx context.Context, bytes int, do func(ctx context.Context, leader string) error) error {
+	return rt.withLeader(ctx, bytes, true, do)
+}
+
+func (rt *Router) withLeader(parent context.Context, bytes int, mayGiveUp bool, do func(ctx context.Context, leader string) error) error {
 	timeout := rt.cluster.RemoteTimeout(rt.Cfg.Wait, 3+slowStartTrips(bytes))
 	ctx, cancel := rt.deadlines.WithTimeoutCause(parent, timeout, command.ErrNoLeader)
 	defer cancel()
@@ -64,6 +69,9 @@ func (rt *Router) WithLeaderFor(parent context.Context, bytes int, do func(ctx c
 			if last == nil || !IsRetryable(last) {
 				return last
 			}
+		}
+		if mayGiveUp && provenance.GivesUp(parent) {
+			return command.ErrNoLeader
 		}
 		select {
 		case <-changed:

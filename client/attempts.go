@@ -1,0 +1,118 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
+)
+
+// attempts decides where a request goes next. It goes to each server once, and then returns to those that it has left early.
+type attempts struct {
+	c       *Client
+	policy  leavePolicy
+	servers []server
+	fixed   bool // the request must not go to any other server
+	queue   netdial.Queue
+	queued  int // the number of servers that are left in queue
+
+	later      []laterAttempt
+	reconnects int
+}
+
+type laterAttempt struct {
+	server
+	// stranded is set if the node had no leader. The request waits there unless a new connection leads to a better one.
+	stranded bool
+}
+
+func (c *Client) newAttempts(ctx context.Context, r *request) attempts {
+	servers, fixed := *c.servers.Load(), false
+	if r.scope == firstSeed {
+		servers, fixed = c.seeds[:1], true
+	} else if r.only != nil {
+		servers, fixed = []server{*r.only}, true
+	}
+	queue := netdial.NewQueue(len(servers), int(c.current.Load()), func(i int) string { return netdial.HostPort(&servers[i].base) })
+	return attempts{c: c, policy: policyFor(ctx, r), servers: servers, fixed: fixed, queue: queue, queued: len(servers)}
+}
+
+// remain reports whether next may be called.
+func (a *attempts) remain() bool { return a.queued > 0 || len(a.later) > 0 }
+
+// next makes the next attempt, and returns its server and its result.
+func (a *attempts) next(ctx context.Context, try func(server) (wrote bool, err error)) (s server, wrote bool, err error) {
+	if a.queued == 0 {
+		s = a.takeLater(ctx)
+		a.c.startAt(s)
+		wrote, err = try(s)
+		return s, wrote, err
+	}
+	a.queued--
+	at, wrote, err := a.queue.Try(func(at int, rivals netdial.Rivals) (bool, error) {
+		s := a.servers[at]
+		s.rivals, s.policy = rivals, a.policy
+		if a.queue.HasReordered() {
+			a.c.startAt(s)
+		}
+		return try(s)
+	})
+	s = a.servers[at]
+	s.policy = a.policy
+	return s, wrote, err
+}
+
+func (a *attempts) takeLater(ctx context.Context) server {
+	next := a.later[0]
+	a.later = a.later[1:]
+	if next.stranded && (a.reconnects > maxReconnects || a.c.endpoint(next.server).reconnect(ctx) == "") {
+		next.policy = next.policy.patient()
+	}
+	return next.server
+}
+
+// failed moves the client away from a server whose attempt has failed, and decides whether the request returns to it.
+func (a *attempts) failed(s server, err error) {
+	if isHang(err) {
+		a.c.startAt(s) // The current server may be one that refuses only this request.
+	}
+	a.c.skipServer(s)
+	apiErr, responded := errors.AsType[*Error](err)
+	noLeader := errors.Is(err, command.ErrNoLeader)
+	if !responded || noLeader && !apiErr.stranded {
+		a.c.endpoint(s).discard(discardInterval)
+	}
+	if a.fixed {
+		return
+	}
+	if dial, ok := errors.AsType[*net.OpError](err); !ok || dial.Op != "dial" { // a dial has tried all addresses of the name
+		a.addResolved()
+	}
+	_, broken := errors.AsType[connectionError](err)
+	switch {
+	case errors.Is(err, errStranded), responded && noLeader && apiErr.stranded && s.policy.mayRefuse:
+		a.later = append(a.later, laterAttempt{s, true})
+	case broken && a.reconnects < maxReconnects:
+		a.later = append(a.later, laterAttempt{server: s})
+	case isHang(err) && s.policy.limit < silenceLimit: // The server may only be distant, and the only one with the keys.
+		s.policy = s.policy.patient()
+		a.later = append(a.later, laterAttempt{server: s})
+	default:
+		return
+	}
+	a.reconnects++
+}
+
+// addResolved adds the servers that a lookup has found during the request.
+func (a *attempts) addResolved() {
+	for _, s := range *a.c.servers.Load() {
+		if s.nth > 0 && !slices.ContainsFunc(a.servers, s.is) {
+			s.policy = a.policy
+			a.servers = append(slices.Clip(a.servers), s)
+			a.later = append(a.later, laterAttempt{server: s})
+		}
+	}
+}

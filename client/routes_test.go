@@ -1,0 +1,311 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
+	"github.com/holdfast-db/holdfast/internal/util/netdial"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// These tests run whole nodes in virtual time, and reach them as applications do.
+
+const resumeLimit = 5 * time.Second
+
+// routes leads clients to a pool of nodes. Until spread is set, all connections go to the first.
+type routes struct {
+	*agenttest.World
+	ctx    context.Context
+	host   *simnet.Process
+	pool   []*agenttest.Host
+	spread atomic.Bool
+	dials  atomic.Int64
+}
+
+func withRoutes(w *agenttest.World, site string, pool []*agenttest.Host, test func(*routes)) {
+	ctx, cancel := context.WithCancel(w.Ctx)
+	r := &routes{World: w, ctx: ctx, host: w.Net.AddHost("app", site).Begin(), pool: pool}
+	defer r.host.Kill()
+	defer cancel()
+	test(r)
+}
+
+func leaderFirst(w *agenttest.World) []*agenttest.Host {
+	at := slices.Index(w.Voters, w.Leader())
+	return slices.Concat(w.Voters[at:], w.Voters[:at])
+}
+
+// balancer returns the dial function of a TCP load balancer that has no health checks.
+func (r *routes) balancer() func(ctx context.Context, _, _ string) (net.Conn, error) {
+	var turn atomic.Int64
+	return func(ctx context.Context, _, _ string) (net.Conn, error) {
+		r.dials.Add(1)
+		next := 0
+		if r.spread.Load() {
+			next = int(turn.Add(1)-1) % len(r.pool)
+		}
+		return r.host.Dial(ctx, r.pool[next].Config.HTTP)
+	}
+}
+
+// proxy starts an HTTP proxy that sends new requests to the second node once spread is set.
+func (r *routes) proxy() {
+	l, err := r.host.Listen("app:80")
+	r.Must(err)
+	proxy := &httputil.ReverseProxy{
+		Rewrite: func(req *httputil.ProxyRequest) {
+			req.SetURL(&url.URL{Scheme: "http", Host: r.pool[0].Config.HTTP})
+			if r.spread.Load() {
+				req.Out.URL.Host = r.pool[1].Config.HTTP
+			}
+		},
+		Transport: &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return r.host.Dial(ctx, address) }},
+		ErrorLog:  log.New(io.Discard, "", 0),
+	}
+	go func() { _ = http.Serve(l, proxy) }()
+}
+
+func (r *routes) connect(route string, onHealth func(client.FollowerHealth)) *client.Client {
+	addresses := []string{"app:80"}
+	var ips []net.IPAddr
+	var listed []string
+	for i, h := range r.pool {
+		ips, listed = append(ips, net.IPAddr{IP: net.IP{192, 0, 2, byte(i)}}), append(listed, h.Config.HTTP)
+	}
+	if route == "list" {
+		addresses = listed
+	}
+	c, err := client.New(client.Config{Addresses: addresses, OnHealth: onHealth})
+	r.Must(err)
+	balance := r.balancer()
+	c.SetDial(func(ctx context.Context, address string, order netdial.Order) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, client.DefaultDialTimeout)
+		defer cancel()
+		switch route {
+		case "balancer":
+			return balance(ctx, "", "")
+		case "name":
+			address = listed[order(ips)[0].IP[3]]
+		}
+		return r.host.Dial(ctx, address)
+	})
+	return c
+}
+
+// follow starts each kind of follower. It returns a function that lists those which lack a value of app/k.
+func (r *routes) follow(route string, onHealth func(client.FollowerHealth)) (lacking func(value string) []string) {
+	var seen sync.Map
+	go r.connect(route, onHealth).Watch(r.ctx, "app/", client.Start{Init: true}, func(e client.Event) error {
+		seen.Store("Watch"+string(e.Record.Value), true)
+		return nil
+	})
+	go r.connect(route, onHealth).Follow(r.ctx, "app/", func(l *client.Listing) error {
+		seen.Store("Follow"+string(l.Records[0].Value), true)
+		return nil
+	})
+	cache, err := r.connect(route, onHealth).Cache(r.ctx, "app/", client.CacheOptions{})
+	r.Must(err)
+	context.AfterFunc(r.ctx, cache.Close)
+	return func(value string) []string {
+		rec, _ := cache.View().Get("app/k")
+		seen.Store("Cache"+string(rec.Value), true)
+		return slices.DeleteFunc([]string{"Watch", "Follow", "Cache"}, func(kind string) bool {
+			_, ok := seen.Load(kind + value)
+			return ok
+		})
+	}
+}
+
+func TestClient_ResumesByEveryRoute(t *testing.T) {
+	for _, fault := range []string{"frozen", "off", "cut", "uplink"} {
+		for _, route := range []string{"list", "name", "balancer", "proxy"} {
+			t.Run(fault+"/"+route, func(t *testing.T) {
+				agenttest.Simulate(t, func(w *agenttest.World) {
+					w.StartHome(3).Put("app/k", "old")
+					pool := leaderFirst(w)
+					if fault == "uplink" {
+						pool = []*agenttest.Host{w.StartLearner("east"), w.StartLearner("west")}
+					}
+					withRoutes(w, "", pool, func(r *routes) { r.expectResumption(fault, route) })
+				})
+			})
+		}
+	}
+}
+
+func (r *routes) expectResumption(fault, route string) {
+	r.proxy()
+	lacking := r.follow(route, nil)
+	lock, err := r.connect(route, nil).Lock(r.ctx, "lock", client.LockOptions{})
+	r.Must(err)
+	defer func() { r.Must(lock.Unlock(r.ctx)) }()
+	// A client's first requests use plain HTTP, and later ones a shared connection.
+	writers := map[string]*client.Client{"plain": r.connect(route, nil), "shared": r.connect(route, nil)}
+	for name, requests := range map[string]int{"plain": 1, "shared": 50} {
+		for range requests {
+			_, _, err := writers[name].Get(r.ctx, "app/k")
+			r.Must(err)
+		}
+	}
+	retry.Sleep(r.ctx, 4200*time.Millisecond)
+	r.spread.Store(true)
+	switch victim := r.pool[0]; fault {
+	case "frozen":
+		victim.Hang()
+		defer victim.Process.Resume()
+	case "off":
+		victim.PowerOff()
+	default:
+		r.Cut(r.pool[:1], slices.DeleteFunc(slices.Clone(r.Hosts), func(h *agenttest.Host) bool { return h == victim }))
+	}
+	began := time.Now()
+	var writing sync.WaitGroup
+	for name, c := range writers {
+		writing.Go(func() {
+			for calls := int64(1); ; calls++ {
+				n, _, err := c.Increment(r.ctx, name, 1)
+				if late := time.Since(began) > resumeLimit; late || n > calls {
+					r.Errorf("%s: the counter is %d after %d calls and %v: %v", name, n, calls, time.Since(began), err)
+				} else if err != nil {
+					continue
+				}
+				return
+			}
+		})
+	}
+	r.pool[1].Put("app/k", "new")
+	retry.Sleep(r.ctx, resumeLimit-time.Since(began))
+	if kinds := lacking("new"); len(kinds) > 0 {
+		r.Errorf("%v have not resumed", kinds)
+	}
+	writing.Wait()
+	retry.Sleep(r.ctx, 20*time.Second) // outlasts the lock's TTL
+}
+
+func TestClient_WaitsOutAShortLossOfTheQuorum(t *testing.T) {
+	for _, route := range []string{"list", "balancer"} {
+		agenttest.Simulate(t, func(w *agenttest.World) {
+			w.StartHome(3)
+			withRoutes(w, "", w.Voters, func(r *routes) {
+				r.spread.Store(true)
+				w.Cut(w.Voters[:1], w.Voters[1:])
+				w.Cut(w.Voters[1:2], w.Voters[2:])
+				var writing sync.WaitGroup
+				for i := range 4 {
+					writing.Go(func() {
+						if n, _, err := r.connect(route, nil).Increment(r.ctx, fmt.Sprint(i), 1); n != 1 || err != nil {
+							t.Errorf("%s: the write after %d s gave %d, %v", route, i, n, err)
+						}
+					})
+					retry.Sleep(r.ctx, time.Second)
+				}
+				w.Heal()
+				writing.Wait()
+			})
+		})
+	}
+}
+
+func TestFollowers_WarnWithoutAQuorumAndRarelyReconnect(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		w.StartHome(3).Put("app/k", "old")
+		withRoutes(w, "", w.Voters, func(r *routes) {
+			var warnings atomic.Int64
+			lacking := r.follow("balancer", func(h client.FollowerHealth) {
+				if h.Stale {
+					warnings.Add(1)
+				}
+			})
+			w.Within(time.Second, "the followers start", func() bool { return len(lacking("old")) == 0 })
+			w.Cut(w.Voters[:1], w.Voters[1:])
+			retry.Sleep(r.ctx, time.Minute)
+			if warnings.Load() != 3 || r.dials.Load() > 3*25 {
+				t.Errorf("three followers gave %d warnings, and opened %d connections in a minute", warnings.Load(), r.dials.Load())
+			}
+		})
+	})
+}
+
+// slowConn carries 10 KiB per second.
+type slowConn struct {
+	net.Conn
+	ctx context.Context
+}
+
+func (c slowConn) Read(b []byte) (int, error) {
+	retry.Sleep(c.ctx, 100*time.Millisecond)
+	return c.Conn.Read(b[:min(len(b), 1<<10)])
+}
+
+func (c slowConn) Write(b []byte) (int, error) {
+	for packet := range slices.Chunk(b, 1<<10) {
+		retry.Sleep(c.ctx, 100*time.Millisecond)
+		if _, err := c.Conn.Write(packet); err != nil {
+			return 0, err
+		}
+	}
+	return len(b), nil
+}
+
+func TestClient_StaysOnASlowLink(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		home := w.StartHome(1)
+		withRoutes(w, "far", []*agenttest.Host{home, w.StartLearner("far")}, func(r *routes) {
+			c := r.connect("list", nil)
+			c.SetDial(func(ctx context.Context, address string, _ netdial.Order) (net.Conn, error) {
+				conn, err := r.host.Dial(ctx, address)
+				if err == nil && address == home.Config.HTTP {
+					conn = slowConn{conn, r.ctx}
+				}
+				return conn, err
+			})
+			for range 50 {
+				_, _, err := c.Put(r.ctx, "k", nil)
+				w.Must(err)
+			}
+			for _, size := range []int{60 << 10, 100 << 10} { // on a shared and on a plain connection
+				began := time.Now()
+				_, meta, err := c.Put(r.ctx, "k", make([]byte, size))
+				if err != nil || meta.Address != home.Config.HTTP || time.Since(began) < resumeLimit {
+					t.Errorf("a write of %d bytes ended at %q after %v: %v", size, meta.Address, time.Since(began), err)
+				}
+			}
+			if _, meta, err := c.Get(r.ctx, "k"); err != nil || meta.Address != home.Config.HTTP {
+				t.Errorf("the read ended at %q: %v", meta.Address, err)
+			}
+		})
+	})
+}
+
+func TestWatch_KeepsItsStreamDuringASlowCallbackAndAnElection(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		w.StartHome(3).Put("k", "v")
+		voters := leaderFirst(w)
+		withRoutes(w, "", voters[1:], func(r *routes) {
+			go r.connect("balancer", nil).Watch(r.ctx, "k", client.Start{Init: true}, func(client.Event) error {
+				retry.Sleep(r.ctx, 10*time.Second)
+				return nil
+			})
+			retry.Sleep(r.ctx, 25*time.Second)
+			voters[0].PowerOff()
+			retry.Sleep(r.ctx, 10*time.Second)
+			if n := r.dials.Load(); n != 1 {
+				t.Errorf("the watch has opened %d connections", n)
+			}
+		})
+	})
+}
