@@ -94,6 +94,8 @@ func (a *attempts) failed(s server, err error) {
 	_, broken := errors.AsType[connectionError](err)
 	switch {
 	case errors.Is(err, errStranded), responded && noLeader && apiErr.stranded && s.policy.mayRefuse:
+		// The request waits for a leader at only one node of a name, after it has tried the others.
+		a.later = slices.DeleteFunc(a.later, func(l laterAttempt) bool { return l.stranded && l.address == s.address })
 		a.later = append(a.later, laterAttempt{s, true})
 	case broken && a.reconnects < maxReconnects:
 		a.later = append(a.later, laterAttempt{server: s})

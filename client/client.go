@@ -462,7 +462,7 @@ func (c *Client) delete(ctx context.Context, path string) (Meta, error) {
 	return c.doMeta(ctx, request{method: http.MethodDelete, path: path, write: true}, new(bool))
 }
 
-// tryAll sends r to each server at most once, and decodes the first successful response into v.
+// tryAll sends r to the servers in turn, and decodes the first successful response into v.
 func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, error) {
 	var got responseInfo
 	try := func(s server) (sent bool, err error) {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 )
 
 const (
@@ -32,6 +34,8 @@ type endpoint struct {
 	http *http.Client
 	// search holds the result of the last call of reconnect. It is empty during a call.
 	search chan searchResult
+
+	responded atomic.Pointer[time.Time] // when the last plain response began
 
 	mu        sync.Mutex
 	discarded time.Time  // guarded by mu
@@ -79,6 +83,14 @@ func (e *endpoint) discard(unlessWithin time.Duration) {
 	}
 }
 
+// discardIfSilent closes the idle plain connections unless one has just worked. A short deadline also expires at a
+// busy node, which new handshakes would only make slower. Shared connections make that decision themselves.
+func (e *endpoint) discardIfSilent() {
+	if last := e.responded.Load(); last != nil && time.Since(*last) > heartbeat.Interval {
+		e.http.CloseIdleConnections()
+	}
+}
+
 // lastAnswer returns the last successful ping, or the zero value.
 func (e *endpoint) lastAnswer() pingResult {
 	e.mu.Lock()
@@ -87,8 +99,8 @@ func (e *endpoint) lastAnswer() pingResult {
 }
 
 // answerSince returns the last successful ping, and whether it began at or after the given time. If not, it
-// starts a ping in the background when one is due.
-func (e *endpoint) answerSince(ctx context.Context, since time.Time, background *sync.WaitGroup) (last pingResult, ok bool) {
+// starts a ping in the background when one is due. suspect is set if a connection to this server is silent.
+func (e *endpoint) answerSince(ctx context.Context, since time.Time, suspect bool, background *sync.WaitGroup) (last pingResult, ok bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if !e.answered.began.Before(since) {
@@ -98,7 +110,7 @@ func (e *endpoint) answerSince(ctx context.Context, since time.Time, background 
 		return e.answered, false
 	}
 	// Without heartbeats, pings are routine. Otherwise the idle connections are as suspect as the silent one.
-	routine := e.pinging == 0 && !e.answered.began.IsZero() && !e.answered.beats
+	routine := e.pinging == 0 && (!suspect || !e.answered.began.IsZero() && !e.answered.beats)
 	e.pinged = time.Now()
 	e.pinging++
 	background.Go(func() {

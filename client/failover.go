@@ -126,7 +126,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 				// The server may be hanging. A caller whose deadline is shorter than Config.Timeout
 				// would otherwise never fail over.
 				c.skipServer(s)
-				c.endpoint(s).discard(discardInterval)
+				c.endpoint(s).discardIfSilent()
 			}
 			// Report the context's cause instead of the error that the cancellation produced.
 			if wrote {

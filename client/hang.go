@@ -141,13 +141,13 @@ func (c *Client) startMonitor(ctx context.Context, s server, pulse *heartbeat.Pu
 
 // doMonitored sends a request over plain HTTP, and monitors it until the body of the response is closed.
 func (c *Client) doMonitored(s server, req *http.Request) (*http.Response, error) {
-	client := c.endpoint(s).http
+	e := c.endpoint(s)
 	if s.policy.limit == 0 {
-		return client.Do(req)
+		return e.http.Do(req)
 	}
 	m := c.startMonitor(req.Context(), s, heartbeat.NewPulse())
 	var connected atomic.Bool
-	res, err := client.Do(req.WithContext(httptrace.WithClientTrace(m.ctx, &httptrace.ClientTrace{
+	res, err := e.http.Do(req.WithContext(httptrace.WithClientTrace(m.ctx, &httptrace.ClientTrace{
 		TLSHandshakeStart: m.pulse.Restart,
 		GotConn: func(info httptrace.GotConnInfo) {
 			m.pulse.Attach(info.Conn)
@@ -171,6 +171,7 @@ func (c *Client) doMonitored(s server, req *http.Request) (*http.Response, error
 		}
 		return nil, err
 	}
+	e.responded.Store(new(time.Now()))
 	m.pulse.Pause()
 	m.responded.Store(true)
 	m.inBody.Store(res.Header.Get(heartbeat.Header) == heartbeat.InBody)
@@ -218,7 +219,7 @@ func (m *monitor) run() error {
 		pause = min(pause, 2*monitorPoll)
 		if m.pulse.Stranded.Load() {
 			// The delay lets a refusal arrive, after which the outcome of a write is known.
-			if retry.Sleep(m.ctx, 2*monitorPoll) && m.findsReadyNode() && !m.responded.Load() {
+			if m.findsReadyNode() && retry.Sleep(m.ctx, 2*monitorPoll) && m.pulse.Stranded.Load() && !m.responded.Load() {
 				return errStranded
 			}
 			policy.leavesStranded = false // the whole cluster may lack a leader, and then return
@@ -241,7 +242,7 @@ func (m *monitor) examineSilence(f *follower, policy leavePolicy) error {
 			break
 		}
 		hang := hangError(fmt.Sprintf("no sign of life for %v", silence.Round(monitorPoll)))
-		ping, answered := own.answerSince(m.ctx, asked, &m.pings)
+		ping, answered := own.answerSince(m.ctx, asked, true, &m.pings)
 		m.reachable.Store(answered)
 		waited := time.Since(asked)
 		pause = min(max(min(monitorPoll, policy.limit/10), waited/20), time.Second)
@@ -291,20 +292,24 @@ func (m *monitor) otherResponds(since time.Time) bool {
 		if s.is(m.s) {
 			return false
 		}
-		_, ok := m.c.endpoint(s).answerSince(m.ctx, since, &m.pings)
+		_, ok := m.c.endpoint(s).answerSince(m.ctx, since, false, &m.pings)
 		return ok
 	})
 }
 
 // findsReadyNode reports whether any address leads to a node that has a leader.
 func (m *monitor) findsReadyNode() bool {
-	ctx, cancel := context.WithCancel(m.ctx)
+	ctx, cancel := context.WithTimeout(m.ctx, readyTimeout)
 	defer cancel()
 	var searches sync.WaitGroup
 	var found atomic.Bool
 	for _, s := range *m.c.servers.Load() {
 		searches.Go(func() {
-			if m.c.endpoint(s).reconnect(ctx) != "" {
+			find := m.c.endpoint(s).readyNode
+			if s.is(m.s) {
+				find = m.c.endpoint(s).reconnect
+			}
+			if find(ctx) != "" {
 				found.Store(true)
 				cancel()
 			}

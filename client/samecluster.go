@@ -90,9 +90,9 @@ func (fc *followedCluster) skips(s server) bool {
 
 // otherClusterAddresses returns the addresses that are known to belong to another cluster.
 func (c *Client) otherClusterAddresses() (others []string) {
-	for _, s := range *c.servers.Load() {
-		if _, other := c.cluster.state(s.address); other {
-			others = append(others, s.address)
+	for _, address := range c.Servers() {
+		if _, other := c.cluster.state(address); other {
+			others = append(others, address)
 		}
 	}
 	return others

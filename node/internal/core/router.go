@@ -36,9 +36,9 @@ func (rt *Router) WithLeader(ctx context.Context, do func(ctx context.Context, l
 	return rt.withLeader(ctx, 0, false, do)
 }
 
-// WithLeaderFor is like WithLeader, but allows for a write of the given size that has to reach
+// WithLeaderForWrite is like WithLeader, but allows for a write of the given size that has to reach
 // another site. The time for its upload extends the attempts, but not the wait for a leader. It obeys provenance.WithGiveUp.
-func (rt *Router) WithLeaderFor(ctx context.Context, bytes int, do func(ctx context.Context, leader string) error) error {
+func (rt *Router) WithLeaderForWrite(ctx context.Context, bytes int, do func(ctx context.Context, leader string) error) error {
 	return rt.withLeader(ctx, bytes, true, do)
 }
 

@@ -107,7 +107,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		prepare() // the timeout depends on the size
 	}
 	var lost *core.LostWrite
-	err := pr.router.WithLeaderFor(ctx, len(w.Encoded), func(ctx context.Context, leader string) (err error) {
+	err := pr.router.WithLeaderForWrite(ctx, len(w.Encoded), func(ctx context.Context, leader string) (err error) {
 		if tracked == nil {
 			prepare()
 		}
