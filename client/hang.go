@@ -50,14 +50,16 @@ func policyFor(ctx context.Context, r *request) (p leavePolicy) {
 	if !r.monitored || r.only != nil || r.scope == firstSeed {
 		return p
 	}
-	p.limit, p.mayRefuse = silenceLimit, r.scope == anyServer
+	// A node that becomes stranded wakes a stale blocking query with mayRefuse, which only a follower has a use for.
+	stale := r.query.Has("stale") || r.query.Has("max_stale")
+	p.limit, p.mayRefuse = silenceLimit, r.scope == anyServer && (r.follows || !stale || r.wait == 0)
 	// A write with a wait may be committed already, and a node ends by itself the queries that need its leader.
-	p.leavesStranded = p.mayRefuse && !r.query.Has("stale") && (r.wait == 0 || r.follows && (r.write || r.query.Has("consistent")))
+	p.leavesStranded = p.mayRefuse && !stale && (r.wait == 0 || r.follows && (r.write || r.query.Has("consistent")))
 	if !r.follows {
 		return p
 	}
 	p.reports = !r.isLogin
-	if r.query.Has("stale") {
+	if stale {
 		p.overdue = max(silenceLimit, r.wait+heartbeat.Interval)
 	}
 	if r.wait == 0 && !r.write {

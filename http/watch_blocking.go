@@ -142,7 +142,7 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	defer stop()
 	x.pending.dismissed = x.s.dismissal(mode)
 	var leaderless <-chan struct{}
-	if x.ifStranded == heartbeat.Refuse {
+	if x.ifStranded == heartbeat.Refuse && mode != command.ReadDefault {
 		leaderless = x.s.readiness.becameStranded.Wait()
 	} else if mode == command.ReadConsistent {
 		leaderless = x.s.readiness.cutOff.Wait()
