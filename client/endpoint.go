@@ -35,6 +35,7 @@ type endpoint struct {
 	// search holds the result of the last call of reconnect. It is empty during a call.
 	search chan searchResult
 
+	handshake atomic.Int64              // the duration of the last TLS handshake
 	responded atomic.Pointer[time.Time] // when the last plain response began
 
 	mu        sync.Mutex
@@ -89,6 +90,11 @@ func (e *endpoint) discardIfSilent() {
 	if last := e.responded.Load(); last != nil && time.Since(*last) > heartbeat.Interval {
 		e.http.CloseIdleConnections()
 	}
+}
+
+// slowness returns by how much heartbeats may be later than the limits allow, because the link is slow.
+func (e *endpoint) slowness() time.Duration {
+	return max(time.Duration(e.handshake.Load())-heartbeat.Interval/2, 0)
 }
 
 // lastAnswer returns the last successful ping, or the zero value.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -149,8 +150,17 @@ func (c *Client) doMonitored(s server, req *http.Request) (*http.Response, error
 	}
 	m := c.startMonitor(req.Context(), s, heartbeat.NewPulse())
 	var connected atomic.Bool
+	handshake := heartbeat.NewPulse()
 	res, err := e.http.Do(req.WithContext(httptrace.WithClientTrace(m.ctx, &httptrace.ClientTrace{
-		TLSHandshakeStart: m.pulse.Restart,
+		TLSHandshakeStart: func() {
+			handshake.Restart()
+			m.pulse.Restart()
+		},
+		TLSHandshakeDone: func(_ tls.ConnectionState, err error) {
+			if err == nil {
+				e.handshake.Store(int64(handshake.Silence()))
+			}
+		},
 		GotConn: func(info httptrace.GotConnInfo) {
 			m.pulse.Attach(info.Conn)
 			connected.Store(true)
@@ -209,7 +219,7 @@ func (m *monitor) run() error {
 		if m.heard.Load() || m.responded.Load() || len(*m.c.servers.Load()) == 1 {
 			policy.limit = silenceLimit
 		}
-		pause = policy.limit/2 - m.pulse.Silence()
+		pause = policy.limit/2 + m.c.endpoint(m.s).slowness() - m.pulse.Silence()
 		if pause <= 0 {
 			if err := m.examineSilence(f, policy); err != nil {
 				return err

@@ -195,7 +195,6 @@ func (s *Server) getChanges(x *Exchange) error {
 		return err
 	}
 	var index uint64 // the response is complete up to this revision
-	dismissed := s.dismissal(opts.Mode)
 	deadline, paused := x.start.Add(opts.Wait), false
 	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.Query.Has(ParamTo); ; {
 		info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
@@ -223,6 +222,7 @@ func (s *Server) getChanges(x *Exchange) error {
 			// There are no matching changes before c.next, so they need not be searched again. Read
 			// once more even if the wait times out, so that the response headers are current.
 			c.from = c.next
+			dismissed := s.dismissal(opts.Mode)
 			waiting = x.whileListed(dismissed, func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
 			if wake.IsClosed(dismissed) {
 				return x.dismiss()

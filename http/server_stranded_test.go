@@ -89,3 +89,23 @@ func TestHeartbeats_GoOnlyToClientsThatAskDirectly(t *testing.T) {
 		})
 	}
 }
+
+func TestBlockingQuery_KeepsWaitingIfItsReadOutlastsAnOutage(t *testing.T) {
+	withRemote(t, func(t *testing.T, r *remote) {
+		r.setReady(false, "Follower")
+		recovered := make(chan struct{})
+		time.AfterFunc(2*strandedAfter+time.Second, func() {
+			r.setReady(true, "Follower")
+			close(recovered)
+		})
+		r.n.read = func(_ context.Context, o command.ReadOptions) error {
+			if o.Mode != command.ReadStale {
+				<-recovered
+			}
+			return nil
+		}
+		if status := r.finish(t, fmt.Sprint("/v1/kv/a?wait=10s&index=", r.n.revision)); status != 200 {
+			t.Errorf("status %d", status)
+		}
+	})
+}

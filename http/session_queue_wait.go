@@ -53,7 +53,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	place, left := [2]string{c.Key, c.Session}, make(chan struct{})
 	x.s.queued.Store(place, left)
 	defer x.s.queued.CompareAndDelete(place, left)
-	dismissed, began := x.s.dismissal(command.ReadDefault), time.Now()
+	began := time.Now()
 	w.fresh = true
 	res, err := w.propose()
 	if w.hasLeft(err) {
@@ -72,6 +72,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	if w.fresh = res.Queued || res.Fresh; w.fresh && !withdraws {
 		x.pending.deadline = time.Now().Add(max(time.Until(x.start.Add(command.LockFreshness)), 0) + freshnessRecheck)
 	}
+	dismissed := x.s.dismissal(command.ReadDefault)
 	if err := x.sleep(changed, dismissed, command.WithRoot(c, w.root)); err != nil {
 		return false, false, err
 	}

@@ -140,7 +140,6 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	}
 	changed, stop := x.Store.Watch(t)
 	defer stop()
-	x.pending.dismissed = x.s.dismissal(mode)
 	var leaderless <-chan struct{}
 	if x.ifStranded == heartbeat.Refuse && mode != command.ReadDefault {
 		leaderless = x.s.readiness.becameStranded.Wait()
@@ -151,6 +150,7 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	if err != nil || !x.knows(index) {
 		return false, err
 	}
+	x.pending.dismissed = x.s.dismissal(mode) // only now, because the read may have outlasted an outage
 	if x.read.locked {
 		defer x.noteWaiter(x.read.key, x.Query.Get(ParamSession))(0)
 	}

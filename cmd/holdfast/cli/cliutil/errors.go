@@ -65,6 +65,9 @@ func unreachableRemedy(err *client.UnreachableError) string {
 			return fmt.Sprintf("add the client port (8500 by default), as in --http-addr %s:8500", t.Address)
 		}
 		if errors.Is(t.Err, syscall.ECONNRESET) || errors.Is(t.Err, io.EOF) {
+			if strings.HasPrefix(t.Address, "https://") {
+				return t.Address + " has closed the connection: check that it is a client port or, for a load balancer, that a node is ready"
+			}
 			return fmt.Sprintf("%s may be a peer port or require TLS: set --http-addr to the client port, or write https:// before the address", t.Address)
 		}
 	}
