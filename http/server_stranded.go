@@ -45,6 +45,7 @@ func (s *Server) watchReadiness() {
 	r := &s.readiness
 	failures := 0 // counted instead of timed, because this process may have been paused
 	var dismissed time.Time
+	hadLeader := false
 	retry.Every(s.stopping, readinessInterval, func() {
 		st := s.status.Status()
 		failures++
@@ -54,6 +55,10 @@ func (s *Server) watchReadiness() {
 		stranded := failures >= int((strandedAfter+2*st.RoundTrip)/readinessInterval)
 		wasStranded := r.stranded.Swap(stranded)
 		r.dismissing.Store(stranded && !st.Ready && st.State != "Learner")
+		if wasStranded && !hadLeader && st.LeaderID != "" {
+			dismissed = time.Now() // Reads work again, and the node needs a moment to count as ready.
+		}
+		hadLeader = st.LeaderID != ""
 		if r.dismissing.Load() && time.Since(dismissed) >= strandedAfter {
 			dismissed = time.Now()
 			r.dismissal.Notify()
