@@ -114,7 +114,9 @@ type monitor struct {
 	pulse *heartbeat.Pulse
 	ctx   context.Context
 	stop  func()
-	pings sync.WaitGroup
+	// checks ends with ctx, but lacks its values. The request's trace would otherwise take a ping for the request.
+	checks context.Context
+	pings  sync.WaitGroup
 
 	shared    atomic.Bool // the connection is multiplexed, so no proxy sees its heartbeats
 	heard     atomic.Bool // an interim response has arrived
@@ -130,6 +132,9 @@ func (c *Client) startMonitor(ctx context.Context, s server, pulse *heartbeat.Pu
 	done := make(chan struct{})
 	timer := time.AfterFunc(min(s.policy.limit/2, heartbeat.Interval), func() {
 		defer close(done)
+		checks, endChecks := context.WithCancel(context.Background())
+		context.AfterFunc(ctx, endChecks)
+		m.checks = checks
 		cancel(m.run())
 		m.pings.Wait()
 	})
@@ -254,7 +259,7 @@ func (m *monitor) examineSilence(f *follower, policy leavePolicy) error {
 			break
 		}
 		hang := hangError(fmt.Sprintf("no sign of life for %v", silence.Round(monitorPoll)))
-		ping, answered := own.answerSince(m.ctx, asked, true, &m.pings)
+		ping, answered := own.answerSince(m.checks, asked, true, &m.pings)
 		m.reachable.Store(answered)
 		waited := time.Since(asked)
 		pause = min(max(min(monitorPoll, policy.limit/10), waited/20), time.Second)
@@ -304,14 +309,14 @@ func (m *monitor) otherResponds(since time.Time) bool {
 		if s.is(m.s) {
 			return false
 		}
-		_, ok := m.c.endpoint(s).answerSince(m.ctx, since, false, &m.pings)
+		_, ok := m.c.endpoint(s).answerSince(m.checks, since, false, &m.pings)
 		return ok
 	})
 }
 
 // findsReadyNode reports whether any address leads to a node that has a leader.
 func (m *monitor) findsReadyNode() bool {
-	ctx, cancel := context.WithTimeout(m.ctx, readyTimeout)
+	ctx, cancel := context.WithTimeout(m.checks, readyTimeout)
 	defer cancel()
 	var searches sync.WaitGroup
 	var found atomic.Bool

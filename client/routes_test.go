@@ -309,3 +309,15 @@ func TestWatch_KeepsItsStreamDuringASlowCallbackAndAnElection(t *testing.T) {
 		})
 	})
 }
+
+func TestWrite_ThatWasNeverSentFailsOverDespiteHealthChecks(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		w.StartHome(3)
+		withRoutes(w, "", w.Voters, func(r *routes) {
+			r.spread.Store(true)
+			w.Voters[0].PowerOff()
+			_, _, err := r.connect("balancer", nil).Put(r.ctx, "k", nil)
+			w.Must(err)
+		})
+	})
+}
