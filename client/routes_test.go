@@ -314,9 +314,14 @@ func TestWrite_ThatWasNeverSentFailsOverDespiteHealthChecks(t *testing.T) {
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.StartHome(3)
 		withRoutes(w, "", w.Voters, func(r *routes) {
-			r.spread.Store(true)
-			w.Voters[0].PowerOff()
-			_, _, err := r.connect("balancer", nil).Put(r.ctx, "k", nil)
+			w.Voters[0].Hang() // It accepts the connection, and the TLS handshake times out.
+			defer w.Voters[0].Process.Resume()
+			c, err := client.New(client.Config{Addresses: []string{"https://" + w.Voters[0].Config.HTTP, "http://" + w.Voters[1].Config.HTTP}})
+			w.Must(err)
+			c.SetDial(func(ctx context.Context, address string, _ netdial.Order) (net.Conn, error) {
+				return r.host.Dial(ctx, address)
+			})
+			_, _, err = c.Put(r.ctx, "k", nil)
 			w.Must(err)
 		})
 	})
