@@ -46,7 +46,7 @@ var (
 	}
 )
 
-// TestMeasureSecurity compares a cluster from holdfast init with one without HTTP/2 and one that has neither TLS nor
+// TestMeasureSecurity compares a cluster from holdfast init with one that adds HTTP/2 and one that has neither TLS nor
 // ACLs, through Consul's Go client, and with etcd, TLS and etcd's client. Run it with make bench-security.
 //
 // The clusters run side by side and take turns at each load, so that changes in the machine's
@@ -106,8 +106,8 @@ func startSecure(t *testing.T, series string) appCluster {
 	host := func(n *harness.Node) string { return n.Name + "=" + n.HTTP + n.Raft[strings.LastIndex(n.Raft, ":"):] }
 	start := func(n *harness.Node) {
 		n.Args = []string{"agent", "--config", filepath.Join(dir, n.Name, "holdfast.yaml")}
-		if series == withHTTP1 {
-			n.Args = append(n.Args, "--http2=false")
+		if series == withHTTP2 {
+			n.Args = append(n.Args, "--http2")
 		}
 		c.Start(n)
 	}

@@ -26,7 +26,7 @@ type config struct {
 	Role    command.Role
 	DataDir string
 	Join    []node
-	// HTTP2 is set in a new cluster. Added nodes follow the first voter, so that all nodes respond alike.
+	// HTTP2 is set by init --http2. Added nodes follow the first voter, so that all nodes respond alike.
 	HTTP2 bool
 
 	// JoinToken is set for a learner or an edge, and the remaining fields for a voter.

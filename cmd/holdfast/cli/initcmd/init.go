@@ -25,6 +25,7 @@ import (
 type initFlags struct {
 	out, site, dataDir, backup string
 	voters, recipients         []string
+	http2                      bool
 }
 
 // NewCommand returns the init command.
@@ -57,6 +58,7 @@ The command contacts no host, and never replaces a file.`,
 	fs.StringVar(&f.dataDir, "data-dir", "", dataDirHelp+" (default: "+defaultDataDir+", or data if the voters have loopback addresses)")
 	fs.StringVar(&f.backup, "backup", "", "`location` of the continuous backup: s3://bucket/prefix, or a directory that all members share")
 	fs.StringArrayVar(&f.recipients, "backup-recipient", nil, "age public `key` for which the backup is encrypted (repeatable)")
+	fs.BoolVar(&f.http2, "http2", false, "offer HTTP/2 to clients, which then need pings to notice a dead host")
 	return cliutil.Group(cmd, newAdd())
 }
 
@@ -120,7 +122,7 @@ func (f *initFlags) generate(dir string, voters []node, settings *command.Backup
 	}
 	ca := string(pki.EncodeCertificates(authorities.Roots()))
 	files := []file{{".gitignore", "*\n"}, {adminFile, adminEnv(dir, token, voters)}, {secretFile, secret}, {caFile, ca}}
-	c := config{Site: f.site, Home: true, Role: command.RoleVoter, HTTP2: true, Voters: len(voters), TokenHash: acl.Hash(token), Backup: settings}
+	c := config{Site: f.site, Home: true, Role: command.RoleVoter, HTTP2: f.http2, Voters: len(voters), TokenHash: acl.Hash(token), Backup: settings}
 	if len(voters) > 1 {
 		c.Join = voters
 	}

@@ -65,6 +65,16 @@ func TestInit_WritesFilesThatTheAgentAccepts(t *testing.T) {
 	}
 }
 
+func TestInit_EnablesHTTP2OnlyOnRequest(t *testing.T) {
+	for flag, want := range map[string]bool{"": false, "--http2": true} {
+		file := filepath.Join(mustInit(t, "--voter a=10.0.0.1 "+flag), "a", configFile)
+		got, _, err := agentcmd.ReadConfig(t.Context(), []string{"agent", "--config", file})
+		if err != nil || got.HTTP2 != want {
+			t.Errorf("with %q: HTTP2 is %v, error %v", flag, got.HTTP2, err)
+		}
+	}
+}
+
 func TestInit_RejectsBadInputWithoutWriting(t *testing.T) {
 	for args, want := range map[string]string{
 		"--voter a=x --voter b=y":                           "1, 3 or 5",
