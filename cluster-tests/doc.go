@@ -3,6 +3,7 @@
 // These directories run clusters of real processes, through the package harness:
 //
 //	api         the HTTP API, Consul's client, the Go client, the CLI, bad input
+//	applications  failover as each client sees it, through DNS, proxies and Services
 //	ceph        backups and recoveries with Ceph's S3 server
 //	consulapi   the tests of Consul's own Go client
 //	deploy      Docker Compose, Kubernetes, systemd, arm64, resource limits

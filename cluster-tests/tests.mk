@@ -57,7 +57,7 @@ model-check: ## verify the models of site promotion, freshness proofs and the lo
 cluster-test: bin/peers/etcd ## run clusters of real processes under faults, with the alerts and a real etcd
 	$(TEST) -p 3 -parallel $(CPUS) $(PART) $(CLUSTERS)
 
-include cluster-tests/ceph/ceph.mk cluster-tests/consulapi/consulapi.mk
+include cluster-tests/applications/applications.mk cluster-tests/ceph/ceph.mk cluster-tests/consulapi/consulapi.mk
 
 compose-test: image-context ## test the Compose files, including a site that is cut off and edges behind a firewall
 	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image

@@ -1,7 +1,8 @@
 // Etcdclient benchmarks etcd through etcd's Go client, as `holdfast bench --client` does for
 // Holdfast. `make peers` builds it for `make bench-peers`. It reads a bench.Config as JSON from
 // standard input, and writes the bench.Result to standard output. If gRPC has its own port, pass
-// its URL as an argument. With the argument "app", it runs a load of package appload instead.
+// its URL as an argument. With the argument "app", it runs a load of package appload instead, and with
+// "failover NAME URLS", the application of `make failover-test`.
 //
 // The command is in a separate module, so that nothing else depends on etcd's client.
 package main
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,6 +35,9 @@ func main() {
 func run() error {
 	if len(os.Args) > 1 && os.Args[1] == "app" {
 		return appload.Serve(dialApp)
+	}
+	if len(os.Args) == 4 && os.Args[1] == "failover" {
+		return survive(os.Args[2], strings.Split(os.Args[3], ","))
 	}
 	var cfg bench.Config
 	if err := json.NewDecoder(os.Stdin).Decode(&cfg); err != nil {

@@ -1,0 +1,57 @@
+package applications
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// table holds the results, with a row for each route and client, and a column for each fault.
+type table struct {
+	rows, columns []string
+	cells         map[[2]string]string
+}
+
+func (t *table) set(row, column, cell string) {
+	if !slices.Contains(t.rows, row) {
+		t.rows = append(t.rows, row)
+	}
+	if !slices.Contains(t.columns, column) {
+		t.columns = append(t.columns, column)
+	}
+	t.cells[[2]string{row, column}] = cell
+}
+
+func (t *table) String() string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "| Route | Client | %s |\n|---|---|%s\n", strings.Join(t.columns, " | "), strings.Repeat("---|", len(t.columns)))
+	for _, row := range t.rows {
+		fmt.Fprintf(&text, "| %s |", row)
+		for _, column := range t.columns {
+			fmt.Fprintf(&text, " %s |", t.cells[[2]string{row, column}])
+		}
+		text.WriteString("\n")
+	}
+	return text.String()
+}
+
+// document replaces the table in the manual.
+func (t *table) document(docs string) error {
+	const begin, end = "<!-- make failover-test DOCS=docs writes from here -->\n", "<!-- to here -->\n"
+	if len(t.columns) < len(faults) {
+		return fmt.Errorf("the manual needs all faults, but only %v were measured", t.columns)
+	}
+	page := filepath.Join(docs, "contributing", "benchmarks.md")
+	text, err := os.ReadFile(page)
+	if err != nil {
+		return err
+	}
+	before, rest, _ := strings.Cut(string(text), begin)
+	_, after, found := strings.Cut(rest, end)
+	if !found {
+		return fmt.Errorf("%s lacks the lines %q and %q", page, begin, end)
+	}
+	return os.WriteFile(page, []byte(before+begin+"\n"+t.String()+"\n"+end+after), 0o644)
+}
