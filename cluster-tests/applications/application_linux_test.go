@@ -18,14 +18,15 @@ import (
 type kind string
 
 const (
-	goClient     kind = "Go"
-	cli          kind = "CLI"
-	consulClient kind = "Consul"
-	consulTuned  kind = "Consul tuned"
-	python       kind = "Python"
-	pythonTuned  kind = "Python tuned"
-	patroni      kind = "Patroni"
-	etcdTuned    kind = "etcd tuned"
+	goClient       kind = "Go"
+	cli            kind = "CLI"
+	consulClient   kind = "Consul"
+	consulRetrying kind = "Consul with retries"
+	consulTuned    kind = "Consul tuned"
+	python         kind = "Python"
+	pythonTuned    kind = "Python tuned"
+	patroni        kind = "Patroni"
+	etcdTuned      kind = "etcd tuned"
 )
 
 // store is the test's own access to Holdfast or etcd, which the fault does not affect.

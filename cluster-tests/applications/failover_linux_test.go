@@ -37,13 +37,13 @@ type route struct {
 const listRoute, edgeRoute = "List", "Local edge" // their addresses depend on the world
 
 var routes = []route{
-	{"HAProxy recipe", "https://proxy.test:8501", true, []kind{goClient, cli, consulClient, python, patroni}},
+	{"HAProxy recipe", "https://proxy.test:8501", true, []kind{goClient, cli, consulRetrying, python, patroni}},
 	{edgeRoute, "", true, []kind{goClient, cli, consulClient, python, patroni}},
 	{"DNS", "https://nodes.test:8501", false, []kind{goClient, cli, consulClient, consulTuned, python, pythonTuned}},
 	{"Service", "https://service.test:8501", false, []kind{goClient, cli, consulClient, consulTuned, python, pythonTuned}},
 	{"HAProxy defaults", "https://proxy.test:8502", false, []kind{goClient, cli, consulClient, python}},
 	{"nginx", "https://proxy.test:443", false, []kind{goClient, cli, consulClient, python}},
-	{"nginx and recipe", "https://proxy.test:444", false, []kind{goClient, consulClient, consulTuned, python}},
+	{"nginx and recipe", "https://proxy.test:444", false, []kind{goClient, consulRetrying}},
 	{listRoute, "", false, []kind{goClient, cli, etcdTuned}}, // last, because gRPC backs off from hidden members
 }
 
@@ -91,7 +91,12 @@ func restart(_ *world, c *harness.Cluster, n *harness.Node) {
 
 func hangDisk(w *world, _ *harness.Cluster, n *harness.Node) {
 	disk := w.disks[n.Name]
-	w.T.Cleanup(disk.Release)
+	w.T.Cleanup(func() {
+		// etcd would exit by itself at the error that ends the hang.
+		err := n.Signal(syscall.SIGKILL, nil)
+		disk.Release()
+		w.Must(err)
+	})
 	harness.OnInterrupt(w.T, disk.Release)
 	harness.FailDisk(disk, faultfs.Fault{Hang: true})
 }

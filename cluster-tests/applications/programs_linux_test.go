@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	if k == goClient {
 		withOwnClient(addresses).Run(name)
 	} else {
-		withConsulClient(addresses, k == consulTuned).Run(name)
+		withConsulClient(addresses, k).Run(name)
 	}
 }
 
@@ -62,14 +62,14 @@ func withOwnClient(addresses string) appload.Survivor {
 	}
 }
 
-// withConsulClient uses Consul's defaults or, if tuned, the settings of docs/use/failover.md.
-func withConsulClient(address string, tuned bool) appload.Survivor {
+// withConsulClient uses Consul's defaults, with the settings of docs/use/failover.md that belong to k.
+func withConsulClient(address string, k kind) appload.Survivor {
 	dial := func() *consul.Client {
 		config := consul.DefaultConfig()
 		config.Address = address
 		config.Token = os.Getenv("HOLDFAST_TOKEN")
 		config.TLSConfig.CAFile = os.Getenv("HOLDFAST_CA_FILE")
-		if tuned {
+		if k == consulTuned {
 			config.WaitTime = 2 * time.Second
 			config.Transport.ResponseHeaderTimeout = 3 * time.Second
 			config.Transport.TLSHandshakeTimeout = 2 * time.Second
@@ -97,8 +97,10 @@ func withConsulClient(address string, tuned bool) appload.Survivor {
 		},
 		Lock: func(_ context.Context, key string) (<-chan struct{}, error) {
 			options := &consul.LockOptions{Key: key}
-			if tuned {
+			if k != consulClient {
 				options.MonitorRetries = 10
+			}
+			if k == consulTuned {
 				options.LockWaitTime = 2 * time.Second
 			}
 			return orExit(holder.LockOpts(options)).Lock(nil)

@@ -141,8 +141,13 @@ func (w *world) configureNginx(nodes []*harness.Node) {
 	manual, _, _ = strings.Cut(manual, "```")
 	manual = strings.NewReplacer("/etc/nginx/", "cluster/", "kv.example.com", "proxy.test").Replace(manual)
 	chained := strings.NewReplacer("holdfast", "haproxy", "listen 443", "listen 444", "10.0.0.1", "127.0.0.1").Replace(manual)
-	const frame = "daemon off; user root; pid nginx.pid; error_log stderr notice; events {}\nhttp {\naccess_log off;\n%s%s}\n"
-	w.FileWith("nginx.conf", fmt.Sprintf(frame, w.withNodes(manual, nodes), w.withNodes(chained, nil)))
+	const frame = `daemon off; user root; pid nginx.pid; error_log stderr notice; events {}
+		http {
+			log_format timed '$time_iso8601 $server_port $upstream_addr $status $request_time $request';
+			access_log "%s/nginx-access.log" timed;
+			%s%s
+		}`
+	w.FileWith("nginx.conf", fmt.Sprintf(frame, w.logs, w.withNodes(manual, nodes), w.withNodes(chained, nil)))
 }
 
 // setEndpoints sends each new connection to the Service to a random one of the nodes, as kube-proxy does.
