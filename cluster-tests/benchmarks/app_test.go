@@ -13,6 +13,7 @@ type appLoad struct {
 	op         appload.Op
 	at         place // with watchers, the node that they watch; the writes then go to the leader
 	watchers   int
+	watchKey   bool // they watch one key instead of its prefix
 	ownClients bool // each goroutine has its own client
 }
 
@@ -41,6 +42,7 @@ func (c appCluster) measure(t *testing.T, p *plan, l appLoad, result *comparison
 	cfg := appload.Config{Op: l.op, Address: at, Goroutines: appGoroutines, OwnClients: l.ownClients, WarmUp: harness.MeasureWarmUp, Duration: p.time, PIDs: c.pids}
 	if l.watchers > 0 {
 		cfg.Address, cfg.Goroutines, cfg.WatchAddress, cfg.Watchers = c.addresses[leader], 1, at, l.watchers
+		cfg.WatchKey = l.watchKey
 	}
 	defer p.profile(t, c.series+" "+l.name, c.pids, leader)()
 	res, err := c.run(cfg)

@@ -15,6 +15,7 @@ import (
 
 	consul "github.com/hashicorp/consul/api"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/peers/appload"
 	"github.com/holdfast-db/holdfast/command"
@@ -24,6 +25,7 @@ import (
 const (
 	withHTTP2  = "HTTP/2"
 	withHTTP1  = "HTTP/1.1"
+	ownClient  = "own client"
 	withoutTLS = "plain"
 )
 
@@ -37,8 +39,12 @@ var (
 		{name: "gets, a follower, one client", op: appload.Get, at: followerPlace},
 		{name: "gets, an edge, 64 clients", op: appload.Get, at: edgePlace, ownClients: true},
 		{name: "gets, an edge, one client", op: appload.Get, at: edgePlace},
-		{name: "changes to 200 blocking queries, a follower", op: appload.Notify, at: followerPlace, watchers: 200},
-		{name: "changes to 200 blocking queries, an edge", op: appload.Notify, at: edgePlace, watchers: 200},
+		{name: "lists of 10 keys, a follower, 64 clients", op: appload.List, at: followerPlace, ownClients: true},
+		{name: "lists of 10 keys, an edge, 64 clients", op: appload.List, at: edgePlace, ownClients: true},
+		{name: "changes to 200 watchers of a key, a follower", op: appload.Notify, at: followerPlace, watchers: 200, watchKey: true},
+		{name: "changes to 200 watchers of a key, an edge", op: appload.Notify, at: edgePlace, watchers: 200, watchKey: true},
+		{name: "changes to 200 watchers of 10 keys, a follower", op: appload.Notify, at: followerPlace, watchers: 200},
+		{name: "changes to 200 watchers of 10 keys, an edge", op: appload.Notify, at: edgePlace, watchers: 200},
 		{name: "puts, a follower, 64 clients", op: appload.Put, at: followerPlace, ownClients: true},
 		{name: "puts, a follower, one client", op: appload.Put, at: followerPlace},
 		{name: "puts, an edge, 64 clients", op: appload.Put, at: edgePlace, ownClients: true},
@@ -55,11 +61,10 @@ func TestMeasureSecurity(t *testing.T) {
 	requireMeasureFlag(t, "make bench-security")
 	result := &comparison{Method: securityPlan.method()}
 	var clusters []appCluster
-	if securityPlan.wants(withHTTP2) {
-		clusters = append(clusters, startSecure(t, withHTTP2))
-	}
-	if securityPlan.wants(withHTTP1) {
-		clusters = append(clusters, startSecure(t, withHTTP1))
+	for _, series := range []string{withHTTP1, withHTTP2, ownClient} {
+		if securityPlan.wants(series) {
+			clusters = append(clusters, startSecure(t, series))
+		}
 	}
 	if securityPlan.wants(withoutTLS) {
 		clusters = append(clusters, startPlain(t))
@@ -94,7 +99,7 @@ func TestMeasureSecurity(t *testing.T) {
 	var text strings.Builder
 	text.WriteString(result.Method + ".\n")
 	for _, m := range metrics {
-		result.table(&text, m, withHTTP1, "etcd")
+		result.table(&text, m, "etcd")
 	}
 	publication{name: "security", text: text.String(), figures: result}.publish(t)
 }
@@ -130,7 +135,31 @@ func startSecure(t *testing.T, series string) appCluster {
 	var token struct{ SecretID string }
 	c.Must(json.Unmarshal(output(admin("acl", "token", "create", "--json", "--write-prefix", appload.Root)), &token))
 	start(edge)
-	return throughConsul(c, series, consul.Config{Scheme: "https", Token: token.SecretID, TLSConfig: consul.TLSConfig{CAFile: filepath.Join(dir, "ca.pem")}})
+	ca := filepath.Join(dir, "ca.pem")
+	cluster := throughConsul(c, series, consul.Config{Scheme: "https", Token: token.SecretID, TLSConfig: consul.TLSConfig{CAFile: ca}})
+	if series == ownClient {
+		conf, err := client.TLS{CAFile: ca}.Config()
+		c.Must(err)
+		dial := func(address string) (appload.Store, error) {
+			own, err := client.New(client.Config{Addresses: []string{address}, TLS: conf, Token: token.SecretID})
+			return defaultReads{ownStore{own}}, err
+		}
+		cluster.run = func(cfg appload.Config) (appload.Result, error) { return appload.Run(t.Context(), cfg, dial) }
+	}
+	return cluster
+}
+
+// defaultReads is an ownStore that reads with the default consistency, as consulStore does.
+type defaultReads struct{ ownStore }
+
+func (s defaultReads) Get(ctx context.Context, key string) error {
+	_, _, err := s.Client.Get(ctx, key)
+	return err
+}
+
+func (s defaultReads) List(ctx context.Context, prefix string) (int, error) {
+	records, _, err := s.Client.List(ctx, prefix)
+	return len(records), err
 }
 
 // startPlain starts the same nodes with the same site policy, but without TLS and ACLs.
@@ -217,6 +246,23 @@ func (s consulStore) Watch(ctx context.Context, prefix string, fn func(value []b
 		for _, pair := range pairs {
 			fn(pair.Value)
 		}
+		query.WaitIndex = meta.LastIndex
+	}
+}
+
+func (s consulStore) List(ctx context.Context, prefix string) (int, error) {
+	pairs, _, err := s.api.KV().List(prefix, new(consul.QueryOptions).WithContext(ctx))
+	return len(pairs), err
+}
+
+func (s consulStore) WatchKey(ctx context.Context, key string, fn func(value []byte)) error {
+	query := new(consul.QueryOptions).WithContext(ctx)
+	for {
+		pair, meta, err := s.api.KV().Get(key, query)
+		if err != nil {
+			return err
+		}
+		fn(pair.Value)
 		query.WaitIndex = meta.LastIndex
 	}
 }

@@ -35,6 +35,11 @@ type Watcher interface {
 	Watch(ctx context.Context, prefix string, fn func(value []byte)) error
 }
 
+// KeyWatcher is like Watcher for one key.
+type KeyWatcher interface {
+	WatchKey(ctx context.Context, key string, fn func(value []byte)) error
+}
+
 // Dial returns a new client of the node at an address.
 type Dial func(address string) (Store, error)
 
@@ -45,7 +50,7 @@ type Op string
 const (
 	Put    Op = "put"
 	Get    Op = "get"    // a read with the client's default consistency
-	List   Op = "list"   // a linearizable read of one prefix
+	List   Op = "list"   // a read of one prefix
 	Notify Op = "notify" // a put that ends when all watchers have it; it needs Goroutines to be 1
 )
 
@@ -68,6 +73,7 @@ type Config struct {
 	// Watchers is the number of clients that watch one prefix at WatchAddress during Notify.
 	Watchers     int
 	WatchAddress string
+	WatchKey     bool // they watch one key instead
 	Fill         bool // write all keys first
 
 	WarmUp, Duration time.Duration
@@ -100,7 +106,7 @@ func Run(ctx context.Context, cfg Config, dial Dial) (Result, error) {
 	defer fail(nil)
 	n := newNotifier(cfg.Watchers)
 	for range cfg.Watchers {
-		watching.Go(func() { fail(fmt.Errorf("a watch has ended: %w", n.watch(ctx, dial, cfg.WatchAddress))) })
+		watching.Go(func() { fail(fmt.Errorf("a watch has ended: %w", n.watch(ctx, dial, cfg))) })
 	}
 	return measure(cfg, func(goroutine int) error {
 		switch s := stores[goroutine]; cfg.Op {

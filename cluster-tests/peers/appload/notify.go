@@ -15,19 +15,26 @@ type notifier struct {
 func newNotifier(watchers int) *notifier { return &notifier{arrived: make(chan struct{}, watchers)} }
 
 // watch runs one watcher, which signals once for each awaited value.
-func (n *notifier) watch(ctx context.Context, dial Dial, address string) error {
-	s, err := dial(address)
+func (n *notifier) watch(ctx context.Context, dial Dial, cfg Config) error {
+	s, err := dial(cfg.WatchAddress)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
 	var seen *[]byte
-	return s.(Watcher).Watch(ctx, prefix(0), func(value []byte) {
+	signal := func(value []byte) {
 		if awaited := n.awaited.Load(); awaited != seen && bytes.Equal(value, *awaited) {
 			seen = awaited
 			n.arrived <- struct{}{}
 		}
-	})
+	}
+	if !cfg.WatchKey {
+		return s.(Watcher).Watch(ctx, prefix(0), signal)
+	}
+	if w, ok := s.(KeyWatcher); ok {
+		return w.WatchKey(ctx, key(0), signal)
+	}
+	return s.(Watcher).Watch(ctx, key(0), signal) // no other key has this prefix
 }
 
 func (n *notifier) notify(ctx context.Context, s Store) error {
