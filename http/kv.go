@@ -186,6 +186,7 @@ func (x *Exchange) readOne(v command.View) error {
 			return err
 		}
 		x.read.found, x.read.index = false, v.KVRevision()
+		x.keepWaitingIfAbsent(v, x.keyStayedAbsent)
 		return nil
 	}
 	x.read.found, x.read.index = true, rec.ModifyRevision
@@ -193,11 +194,11 @@ func (x *Exchange) readOne(v command.View) error {
 		return nil
 	}
 	if x.Query.Has(ParamRaw) {
-		x.out = append(x.out, rec.Value...)
+		x.addKeyRead(&rec, true)
 		return nil
 	}
 	x.openList()
-	x.addRecord(&rec)
+	x.addKeyRead(&rec, false)
 	x.closeList()
 	return nil
 }

@@ -74,7 +74,7 @@ func (c *changes) full(index uint64) bool {
 	if c.count == 0 || index == c.at {
 		return false
 	}
-	return c.count >= c.limit || c.x.gathered+int64(len(c.x.out)) >= changesBytes || time.Since(c.began) > feed.ScanTime
+	return c.count >= c.limit || c.x.buffered() >= changesBytes || time.Since(c.began) > feed.ScanTime
 }
 
 // add appends a change to the response, and reports whether the scan may continue.

@@ -57,7 +57,8 @@ func (x *Exchange) readList(v command.View) (err error) {
 	} else if r.index, err = v.PrefixRevision(r.key); err != nil {
 		return err
 	}
-	if r.more, r.hasNextPage, r.total = false, false, 0; x.knows(r.index) {
+	r.more, r.hasNextPage, r.total = false, false, 0
+	if x.knows(r.index) {
 		return nil
 	}
 	x.openList()
@@ -69,6 +70,9 @@ func (x *Exchange) readList(v command.View) (err error) {
 	// Listing the key names of an empty store returns an empty list. Any other empty listing is a
 	// 404.
 	r.found = r.to.count > 0 || r.key == "" && x.Query.Has(ParamKeys)
+	if r.to.count == 0 {
+		x.keepWaitingIfAbsent(v, x.prefixStayedEmpty)
+	}
 	return err
 }
 
@@ -89,11 +93,11 @@ func (x *Exchange) page(v command.View) error {
 			r.more = true
 			return false
 		}
-		if r.hasNextPage = len(x.out) >= streamPiece; r.hasNextPage {
+		if r.hasNextPage = x.buffered() >= streamPiece; r.hasNextPage {
 			return false
 		}
 		if x.separate(r.to.count); rec != nil {
-			x.addRecord(rec)
+			x.addKeyRead(rec, false)
 		} else {
 			x.addName(name)
 		}
@@ -190,6 +194,9 @@ func (x *Exchange) countKeys(v command.View) error {
 			return err == nil
 		})
 		err = cmp.Or(err, serr)
+	}
+	if keys == 0 {
+		x.keepWaitingIfAbsent(v, x.prefixStayedEmpty)
 	}
 	r.found = true
 	x.out = append(x.out, `{"Keys":`...)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 )
@@ -50,6 +51,8 @@ type Exchange struct {
 	more [][]byte
 	// gathered counts the bytes in more.
 	gathered int64
+	// shared holds the items whose bytes are in more, so that other requests find them.
+	shared []*largeitem.Item
 
 	// compact is set if the response lists its items in the encoding of package compact.
 	compact bool

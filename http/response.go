@@ -10,13 +10,35 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
 // resetReply discards the buffered response body.
 func (x *Exchange) resetReply() {
-	x.out, x.more, x.gathered = x.out[:0], nil, 0
+	x.out, x.more, x.shared, x.gathered = x.out[:0], nil, nil, 0
+}
+
+// buffered returns the size of the buffered response body.
+func (x *Exchange) buffered() int64 { return x.gathered + int64(len(x.out)) }
+
+// writeBuffered sends the buffered response body.
+func (x *Exchange) writeBuffered() error {
+	for _, b := range x.more {
+		if err := x.write(b); err != nil {
+			return err
+		}
+	}
+	return x.write(x.out)
+}
+
+// sendInChunks prepares for a body of unknown length. net/http needs no such notice.
+func (x *Exchange) sendInChunks() {
+	if w, ok := x.Writer.(*fastconn.Response); ok {
+		w.SendInChunks()
+	}
 }
 
 // extendBuffer starts a new buffer if the current one is full, so that a large response grows
@@ -46,20 +68,17 @@ func (x *Exchange) reply(status int, kind []string) error {
 		return errUnreviewed
 	}
 	x.SetHeader("Content-Type", kind[0])
-	size := x.gathered + int64(len(x.out))
-	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
+	size := x.buffered()
+	if x.indenter != nil {
+		x.sendInChunks()
+	} else if size > bufferedByServer || status >= nethttp.StatusBadRequest {
 		x.SetHeader("Content-Length", strconv.FormatInt(size, 10))
 	}
 	if x.account != nil {
 		x.account.ChargeResponse(size)
 	}
 	x.begin(status)
-	for _, b := range x.more {
-		if x.write(b) != nil {
-			return nil
-		}
-	}
-	_ = x.write(x.out) // fails only if the client is gone
+	_ = x.writeBuffered() // fails only if the client is gone
 	x.endIndented()
 	return nil
 }
@@ -140,6 +159,9 @@ func (x *Exchange) write(b []byte) error {
 	long := x.gathered > 0 || len(b) > pieceSize
 	for len(b) > 0 {
 		n := min(len(b), pieceSize)
+		if x.indenter != nil {
+			n = min(n, largeitem.MinSize) // each watcher indents its own copy
+		}
 		if long {
 			x.extendWriteDeadline()
 		}

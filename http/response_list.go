@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/http/internal/kvjson"
+	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
@@ -39,12 +40,13 @@ func (x *Exchange) separate(n uint64) {
 	}
 }
 
-func (x *Exchange) addRecord(r *command.Record) {
+func (x *Exchange) addRecord(r *command.Record) { x.out = x.appendRecord(x.out, r) }
+
+func (x *Exchange) appendRecord(b []byte, r *command.Record) []byte {
 	if x.compact {
-		x.out = compact.AppendRecord(x.out, r)
-	} else {
-		x.out = kvjson.AppendEntry(x.out, r)
+		return compact.AppendRecord(b, r)
 	}
+	return kvjson.AppendEntry(b, r)
 }
 
 func (x *Exchange) addName(name string) {
@@ -56,11 +58,18 @@ func (x *Exchange) addName(name string) {
 }
 
 func (x *Exchange) addChange(c *compact.Change) {
-	if x.compact {
-		x.out = compact.AppendChange(x.out, c)
+	if largeitem.Is(c) && x.isWatcher() {
+		x.addShared(*c, x.appendChange)
 	} else {
-		x.out = kvjson.AppendChange(x.out, c)
+		x.out = x.appendChange(x.out, c)
 	}
+}
+
+func (x *Exchange) appendChange(b []byte, c *compact.Change) []byte {
+	if x.compact {
+		return compact.AppendChange(b, c)
+	}
+	return kvjson.AppendChange(b, c)
 }
 
 // listKind returns the content type of the response's list.

@@ -29,6 +29,7 @@ func (x *Exchange) stream(next func() error) error {
 		}
 	}
 	x.Writer.Header()["Content-Type"] = x.listKind()
+	x.sendInChunks()
 	x.begin(nethttp.StatusOK)
 	if x.Context().Value(headKey{}) != nil {
 		x.Writer.WriteHeaderNow()
@@ -36,10 +37,12 @@ func (x *Exchange) stream(next func() error) error {
 	}
 	x.indentReply()
 	for {
-		if x.extendWriteDeadline(); x.write(x.out) != nil {
+		x.extendWriteDeadline()
+		if x.writeBuffered() != nil {
 			return nil // the client is gone
 		}
-		if x.chargePiece(len(x.out)); !x.read.hasNextPage {
+		x.chargePiece(int(x.buffered()))
+		if !x.read.hasNextPage {
 			x.endIndented()
 			return nil
 		}
@@ -58,13 +61,14 @@ func (s *Server) knowsCorruption() bool { return len(s.status.ReplicaStatus().Da
 
 // tryPages builds and discards the pages after the one in x.out.
 func (x *Exchange) tryPages(next func() error) error {
-	first, position := slices.Clone(x.out), x.read.listing
+	first, position := append(slices.Concat(x.more...), x.out...), x.read.listing
 	for x.read.hasNextPage {
 		x.read.from = x.read.to
 		if err := next(); err != nil {
 			return err
 		}
 	}
+	x.resetReply()
 	x.out, x.read.listing = first, position
 	return nil
 }

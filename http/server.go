@@ -321,8 +321,7 @@ func (s *Server) Serve(l net.Listener) error {
 	return nil
 }
 
-// fastConfig configures fastconn to serve the requests that read or write a single key and do not
-// block.
+// fastConfig configures fastconn to serve the requests under /v1/kv.
 func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Config {
 	cfg := fastconn.Config{
 		Handlers: handlers,
@@ -352,7 +351,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 	if s.cfg.Tracer != nil {
 		cfg.Fields = append(cfg.Fields, "Traceparent", "Tracestate")
 	}
-	for _, p := range []Param{ParamIndex, ParamRecurse, ParamKeys, ParamAwait, ParamJournaled} {
+	for _, p := range []Param{ParamAwait, ParamJournaled} {
 		cfg.UnsupportedParams = append(cfg.UnsupportedParams, paramNames[p])
 	}
 	return cfg

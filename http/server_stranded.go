@@ -29,6 +29,7 @@ const (
 
 // readiness holds the results of watchReadiness.
 type readiness struct {
+	readyVoter atomic.Bool
 	stranded   atomic.Bool
 	dismissing atomic.Bool // the node is a stranded voter
 
@@ -52,6 +53,7 @@ func (s *Server) watchReadiness() {
 		if st.Ready && st.Leader != "" {
 			failures = 0
 		}
+		r.readyVoter.Store(failures == 0 && st.State != "Learner")
 		stranded := failures >= int((strandedAfter+2*st.RoundTrip)/readinessInterval)
 		wasStranded := r.stranded.Swap(stranded)
 		r.dismissing.Store(stranded && !st.Ready && st.State != "Learner")

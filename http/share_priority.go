@@ -42,7 +42,7 @@ func (x *Exchange) betweenPages() (paused bool) {
 // pausedAfterRead calls betweenPages if a read has built a large response. If it returns true, the
 // caller must read once more.
 func (x *Exchange) pausedAfterRead() bool {
-	return x.gathered+int64(len(x.out)) >= streamPiece && x.betweenPages()
+	return x.buffered() >= streamPiece && x.betweenPages()
 }
 
 // proposeShared gives way if c is large, and calls propose until the leader no longer holds the write back.

@@ -19,6 +19,8 @@ const (
 	jitterParts = 16
 	// initialBuffer is the initial capacity of a response buffer.
 	initialBuffer = 1 << 10
+	// maxSleepingBuffer is the largest buffer that a query keeps, because thousands may be asleep.
+	maxSleepingBuffer = 8 << 10
 )
 
 // pending is the state that a blocking query keeps between its reads.
@@ -61,11 +63,22 @@ func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 			o.Mode = command.ReadStale
 		}
 		lost := false
-		info, err = x.readTarget(t, o, func(v command.View) error {
+		check := func(v command.View) error {
 			err := evaluate(v)
 			lost = v.Given(x.known) != nil || max(*index, 1) < x.known && x.known < max(v.Restored(), v.Advanced())
 			return err
-		})
+		}
+		// The decision to sleep needs no leader, because a change that this node lacks will wake the query.
+		sleeps := false
+		if x.pending.revision == 0 && o.Mode == command.ReadDefault && o.MinRevision == 0 && x.s.readiness.readyVoter.Load() {
+			local := o
+			local.Mode = command.ReadStale
+			info, err = x.Store.Read(x.Context(), local, check)
+			sleeps = err == nil && !lost && x.knows(*index) && x.known <= info.Revision
+		}
+		if !sleeps {
+			info, err = x.readTarget(t, o, check)
+		}
 		if x.pending.revision == 0 {
 			x.pending.revision, x.pending.history = info.Revision, info.History
 		}
@@ -155,13 +168,14 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 		defer x.noteWaiter(x.read.key, x.Query.Get(ParamSession))(0)
 	}
 	x.resetReply()
-	x.out = nil // free the buffer, because thousands of queries may be asleep
+	if cap(x.out) > maxSleepingBuffer {
+		x.out = nil
+	}
 	if mode == command.ReadConsistent {
 		err = x.sleepWhileHeld(t, changed, leaderless)
 	} else {
 		err = x.sleep(changed, leaderless, nil)
 	}
-	x.out = make([]byte, 0, initialBuffer)
 	switch {
 	case err != nil:
 	case wake.IsClosed(x.pending.dismissed):

@@ -124,14 +124,12 @@ func TestBlockingQuery_ReturnsAtFirstRelevantChange(t *testing.T) {
 
 func TestBlockingQuery_ReturnsAtOnceForOldIndex(t *testing.T) {
 	for target, index := range map[string]string{
-		"/v1/kv/a/2?index=1":          "2",
-		"/v1/kv/a/?recurse&index=1":   "2",
-		"/v1/kv/a/?keys&index=1":      "2",
-		"/v1/kv/?keys&index=2":        "3",
-		"/v1/kv/none?index=2":         "3", // a missing key has the index of the whole store
-		"/v1/kv/none?recurse&index=2": "3",
-		"/v1/kv/a/2?index=0":          "2",
-		"/v1/kv/a/2?index=":           "2",
+		"/v1/kv/a/2?index=1":        "2",
+		"/v1/kv/a/?recurse&index=1": "2",
+		"/v1/kv/a/?keys&index=1":    "2",
+		"/v1/kv/?keys&index=2":      "3",
+		"/v1/kv/a/2?index=0":        "2",
+		"/v1/kv/a/2?index=":         "2",
 	} {
 		blocking(t, func(t *testing.T, n *fakeNode, s *Server) {
 			wantHeaders(t, begin(s, target).response(t), "X-Consul-Index", index)

@@ -255,7 +255,9 @@ func (f *feedRequest) run() error {
 			}
 			b, due = f.heartbeat(b), time.Now().Add(f.interval)
 		}
-		if b, err = f.withinSubset(b, err); err == nil {
+		if b, err = f.withinSubset(b, err); err != nil {
+			f.Tail = nil
+		} else if f.Tail == nil {
 			b = f.appendDelay(b, caughtUp)
 		}
 		if now := f.x.Identity(); now != who {
@@ -266,7 +268,7 @@ func (f *feedRequest) run() error {
 		}
 		gone, some := false, len(b) > 0
 		if some {
-			gone = f.send(b) != nil
+			gone = f.sendEvents(b) != nil
 		}
 		if cap(b) <= maxPooledBuffer {
 			*buffer = b
@@ -364,6 +366,16 @@ func (f *feedRequest) rejectUnknownPosition() bool {
 	return true
 }
 
+// sendEvents sends b, and then f.Tail if there is one.
+func (f *feedRequest) sendEvents(b []byte) error {
+	if err := f.send(b); err != nil || f.Tail == nil {
+		return err
+	}
+	f.x.limitUnsent()
+	defer func() { f.Tail = nil }()
+	return f.send(f.Tail.Bytes)
+}
+
 // send writes and flushes b. The client has WriteTimeout to accept it.
 func (f *feedRequest) send(b []byte) error {
 	f.x.extendWriteDeadline()
@@ -420,11 +432,11 @@ func (f *feedRequest) catchUp(b []byte) ([]byte, error) {
 	b, err := f.read(b, command.ReadOptions{}, func(b []byte, v command.View) ([]byte, error) {
 		var err error
 		reached, err = feed.Scan(v, f.prefix, f.Pos, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
-			if len(b) >= feed.ChunkSize {
+			if len(b) >= feed.ChunkSize || f.Tail != nil {
 				return false, nil
 			}
 			c, err := feed.DescribeChange(v, ch)
-			b = feed.AppendChange(b, ch.At, &c, f.Compact)
+			b = f.AppendBody(feed.AppendID(b, ch.At), &c)
 			return true, err
 		})
 		return b, err
@@ -443,9 +455,10 @@ func (f *feedRequest) gatherList(b []byte) (out []byte, late bool, err error) {
 	o := command.ReadOptions{MinRevision: at, Wait: f.interval}
 	b, err = f.read(b, o, func(b []byte, v command.View) ([]byte, error) {
 		listed, whole = f.listed, true
+		v.BorrowValues()
 		err := v.ScanAt(f.prefix, listed, at, func(r command.Record) bool {
-			if whole = len(b) < feed.ChunkSize; whole {
-				b = feed.AppendEntry(b, at, &r, f.Compact)
+			if whole = len(b) < feed.ChunkSize && f.Tail == nil; whole {
+				b = f.AppendEntry(b, at, &r)
 				listed = r.Key
 			}
 			return whole
@@ -459,7 +472,7 @@ func (f *feedRequest) gatherList(b []byte) (out []byte, late bool, err error) {
 		return b, false, err
 	}
 	f.listed = listed
-	if whole {
+	if whole && f.Tail == nil {
 		f.listing = false
 		b = feed.AppendSync(b, at)
 	}
@@ -487,9 +500,13 @@ func (f *feedRequest) read(b []byte, o command.ReadOptions, fn func([]byte, comm
 	info, err := f.x.Store.Read(ctx, o, func(v command.View) (err error) {
 		after, applied = f.Pos.WholeRevision(), v.Revision()
 		lost = f.Pos.Revision < v.Restored() || v.Given(f.Pos.Revision) != nil
+		f.Tail = nil // a read may be repeated
 		out, err = fn(b[:0], v)
 		return err
 	})
+	if err != nil {
+		f.Tail = nil
+	}
 	if f.x.awaitsReplay(&info, f.prefix, after) {
 		f.delayedUntil = applied
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/tcpopt"
 )
 
 // conn is a connection to or from another node. After the handshake it is attached to a peer, and
@@ -56,7 +57,7 @@ func (c *conn) Close() error {
 // abort closes the connection and discards unsent data. Otherwise the kernel would keep sending
 // that data over a link that may already be congested.
 func (c *conn) abort() {
-	if tc, ok := unwrapConn[*net.TCPConn](c.Conn); ok {
+	if tc, ok := tcpopt.Unwrap[*net.TCPConn](c.Conn); ok {
 		_ = tc.SetLinger(0) // if this fails, the close is an ordinary one
 	}
 	c.Close()
@@ -105,17 +106,4 @@ func (c *conn) send(b []byte) (int, error) {
 		return n, err
 	}
 	return c.out.write(c.Conn, b, &c.written)
-}
-
-// unwrapConn returns the first connection of type T in the chain that starts at nc. It follows the
-// NetConn methods of wrappers such as tls.Conn.
-func unwrapConn[T any](nc net.Conn) (T, bool) {
-	for {
-		c, ok := nc.(T)
-		wrapper, wraps := nc.(interface{ NetConn() net.Conn })
-		if ok || !wraps {
-			return c, ok
-		}
-		nc = wrapper.NetConn()
-	}
 }

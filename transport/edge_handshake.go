@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/tcpopt"
 )
 
 // edgeHandshakeTimeout limits the handshake of an edge link on the accepting side.
@@ -120,7 +121,7 @@ func (t *Transport) serveEdge(c *conn, theirs greeting) error {
 	if err != nil {
 		return err
 	}
-	if tc, ok := unwrapConn[*net.TCPConn](c.Conn); ok {
+	if tc, ok := tcpopt.Unwrap[*net.TCPConn](c.Conn); ok {
 		_ = tc.SetKeepAlive(false) // the link has its own, cheaper check
 	}
 	l.limit = newLimiter(t.cfg.WANRate)

@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/tcpopt"
 )
 
 // credentialConn is a connection that can report the identity in the peer's certificate. Credential
@@ -22,7 +23,7 @@ func verifyCertificate(c *conn, peer *command.Hello) error {
 // if the connection uses certificates. It sets peer.MayOnlyLearn from the certificate. asEdge is
 // false if the peer acts as a member.
 func verifyCredential(nc net.Conn, peer *command.Hello, asEdge bool) error {
-	known, ok := unwrapConn[credentialConn](nc)
+	known, ok := tcpopt.Unwrap[credentialConn](nc)
 	if !ok {
 		return nil
 	}
@@ -54,7 +55,7 @@ func learnerCertificateError(peer command.Hello) error {
 // credentialOf returns the identity in the peer's certificate, or the zero value if nc does not
 // have one.
 func credentialOf(nc net.Conn) (credential command.Credential) {
-	if known, ok := unwrapConn[credentialConn](nc); ok {
+	if known, ok := tcpopt.Unwrap[credentialConn](nc); ok {
 		credential, _ = known.Credential()
 	}
 	return credential

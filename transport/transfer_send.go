@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/tcpopt"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -76,7 +77,7 @@ func (t *Transport) serveTransfer(c *conn) error {
 	if !watching || !t.spawn(w.keepAlive) {
 		return net.ErrClosed
 	}
-	if err := limitUnsent(c, maxUnsentBytes); err != nil {
+	if err := tcpopt.LimitUnsent(c.Conn, maxUnsentBytes); err != nil {
 		t.log.Debug("cannot limit the send buffer of a state transfer", "peer", c.remote.Name, "error", err)
 	}
 	w.count.begin()

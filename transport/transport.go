@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/tcpopt"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -264,7 +265,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interv
 // track wraps and registers a new connection, so that Close will close it. If the transport is
 // already closed, track closes nc and returns false.
 func (t *Transport) track(nc net.Conn) (*conn, bool) {
-	if tc, ok := unwrapConn[*net.TCPConn](nc); ok {
+	if tc, ok := tcpopt.Unwrap[*net.TCPConn](nc); ok {
 		// If these calls fail, the defaults are slower but still correct.
 		_ = tc.SetNoDelay(true)
 		_ = tc.SetKeepAliveConfig(keepAlive)

@@ -41,6 +41,8 @@ var (
 		{name: "gets, an edge, one client", op: appload.Get, at: edgePlace},
 		{name: "lists of 10 keys, a follower, 64 clients", op: appload.List, at: followerPlace, ownClients: true},
 		{name: "lists of 10 keys, an edge, 64 clients", op: appload.List, at: edgePlace, ownClients: true},
+		{name: "changes to 1 watcher of a key, a follower", op: appload.Notify, at: followerPlace, watchers: 1, watchKey: true},
+		{name: "changes to 1 watcher of a key, an edge", op: appload.Notify, at: edgePlace, watchers: 1, watchKey: true},
 		{name: "changes to 200 watchers of a key, a follower", op: appload.Notify, at: followerPlace, watchers: 200, watchKey: true},
 		{name: "changes to 200 watchers of a key, an edge", op: appload.Notify, at: edgePlace, watchers: 200, watchKey: true},
 		{name: "changes to 200 watchers of 10 keys, a follower", op: appload.Notify, at: followerPlace, watchers: 200},

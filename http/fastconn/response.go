@@ -1,6 +1,7 @@
 package fastconn
 
 import (
+	"fmt"
 	"io"
 	nethttp "net/http"
 	"net/textproto"
@@ -23,7 +24,7 @@ const (
 )
 
 // Response writes the same bytes as the ResponseWriter of net/http. Unless the handler sets
-// Content-Length, it must write the body with a single call of Write. Responses are pooled with
+// Content-Length or calls SendInChunks, it must write the body with a single call of Write. Responses are pooled with
 // their buffers.
 type Response struct {
 	header.Head
@@ -31,6 +32,7 @@ type Response struct {
 	prepared any
 	begun    bool // the head is in out or has been sent
 	last     bool // close the connection after this response
+	chunked  bool
 	length   int64
 	sent     int64 // body bytes buffered or sent
 	out      []byte
@@ -62,19 +64,35 @@ func (w *Response) SetWriteDeadline(t time.Time) error {
 	return w.c.conn.SetWriteDeadline(t)
 }
 
+// SendInChunks allows a body of unknown length. It must precede the first Write.
+func (w *Response) SendInChunks() { w.chunked = true }
+
 // Write implements io.Writer.
 func (w *Response) Write(b []byte) (int, error) {
 	w.begin(int64(len(b)))
+	if w.chunked {
+		if len(b) > 0 { // an empty chunk would end the body
+			w.out = fmt.Appendf(w.out, "%x\r\n", len(b))
+			w.gather(b)
+			w.out = append(w.out, "\r\n"...)
+		}
+		return len(b), w.err
+	}
 	if w.sent += int64(len(b)); w.sent > w.length || !w.hasBody() {
 		panic("http: a reply is longer than it was declared")
 	}
+	w.gather(b)
+	return len(b), w.err
+}
+
+// gather buffers b, or sends it if it does not fit.
+func (w *Response) gather(b []byte) {
 	if len(w.out)+len(b) <= maxGathered {
 		w.out = append(w.out, b...)
-		return len(b), nil
+		return
 	}
 	w.flush()
 	w.send(b)
-	return len(b), w.err
 }
 
 func (w *Response) hasBody() bool { return w.Status() != nethttp.StatusNotModified }
@@ -101,7 +119,9 @@ func (w *Response) begin(length int64) {
 	b = append(b, "\r\n"...)
 	b = append(appendFields(b, fields), "Date: "...)
 	b = append(b, httpDate(time.Now())...)
-	if declared == "" && w.hasBody() {
+	if w.chunked {
+		b = append(b, "\r\nTransfer-Encoding: chunked"...)
+	} else if declared == "" && w.hasBody() {
 		b = append(b, "\r\nContent-Length: "...)
 		b = strconv.AppendInt(b, length, 10)
 	}
@@ -143,7 +163,10 @@ func appendFields(b []byte, fields []header.Field) []byte {
 // finish completes the response, and reports whether the connection can be used for another request.
 func (w *Response) finish() bool {
 	w.begin(0)
-	return w.err == nil && !w.last && w.sent == w.length
+	if w.chunked {
+		w.out = append(w.out, "0\r\n\r\n"...)
+	}
+	return w.err == nil && !w.last && (w.chunked || w.sent == w.length)
 }
 
 // close sends the buffered bytes, releases the response, and reports whether all writes succeeded.

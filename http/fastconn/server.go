@@ -33,8 +33,7 @@ type Config struct {
 	Prepare func(r *nethttp.Request, lastStatus int) any
 	// Prefix is the path prefix of all supported requests.
 	Prefix string
-	// UnsupportedParams lists the query parameters that send a request to net/http, because they
-	// cause a long wait or a large response.
+	// UnsupportedParams lists the query parameters that send a request to net/http.
 	UnsupportedParams []string
 	// Fields lists the header fields that the handlers read, in the spelling that they use.
 	Fields []string

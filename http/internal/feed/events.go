@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/http/internal/kvjson"
+	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
@@ -28,12 +29,21 @@ func AppendChange(b []byte, at command.Position, c *compact.Change, asItem bool)
 }
 
 // AppendEntry appends an entry of the initial listing as a put event.
-func AppendEntry(b []byte, revision uint64, r *command.Record, asItem bool) []byte {
+func (f *Cursor) AppendEntry(b []byte, revision uint64, r *command.Record) []byte {
 	b = append(b, "id: "...)
 	b = jsonenc.AppendUint(b, revision)
 	b = append(b, '@')
 	b = append(b, url.QueryEscape(r.Key)...)
-	return appendEventBody(append(b, '\n'), &compact.Change{Op: opPut, Revision: r.ModifyRevision, Record: *r}, asItem)
+	return f.AppendBody(append(b, '\n'), &compact.Change{Op: opPut, Revision: r.ModifyRevision, Record: *r})
+}
+
+// AppendBody appends all of a change's event except its ID, or sets f.Tail if that is large.
+func (f *Cursor) AppendBody(b []byte, c *compact.Change) []byte {
+	if !largeitem.Is(c) {
+		return appendEventBody(b, c, f.Compact)
+	}
+	f.Tail = largeitem.Of(*c, func(b []byte, c *compact.Change) []byte { return appendEventBody(b, c, f.Compact) })
+	return b
 }
 
 // appendEventBody appends all of a change's event except its ID.

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -93,6 +94,8 @@ type Cursor struct {
 	// Pos is the position up to which all changes have been sent. While the feed is waiting (see
 	// Hub.Collect), the hub advances Pos, and only Hub.Position may read it.
 	Pos command.Position
+	// Tail, if not nil, is the rest of the last event that was appended. The feed must send it next.
+	Tail *largeitem.Item
 
 	// The remaining fields belong to the hub and are guarded by its lock.
 
@@ -229,6 +232,9 @@ func (h *Hub) Collect(f *Cursor, b []byte, root string, mayRead func(key string)
 			return b, true, nil
 		}
 		if strings.HasPrefix(e.key, f.FullPrefix) && e.key != root && mayRead(e.key) {
+			if len(e.wire) >= largeitem.MinSize {
+				return b, len(b) > 0, nil // the feed reads it from the store, and shares its bytes
+			}
 			if b, err = e.appendFor(b, root, f.Compact); err != nil {
 				return b, true, err
 			}

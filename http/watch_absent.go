@@ -1,0 +1,49 @@
+package http
+
+import (
+	"errors"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// As in Consul, the index of a missing key or an empty prefix is that of the last write to any key. A
+// higher index therefore shows no change, and a blocking query asks the history instead.
+
+// keepWaitingIfAbsent follows a read that has found nothing. It treats the result's index as known to the client if the
+// history reaches back to the client's index, and stayedAbsent finds no change since then.
+func (x *Exchange) keepWaitingIfAbsent(v command.View, stayedAbsent func(command.View) bool) {
+	if x.known == 0 || x.knows(x.read.index) {
+		return
+	}
+	if x.known >= max(v.OldestRevision(), v.Restored(), v.Advanced()) && v.Given(x.known) == nil && stayedAbsent(v) {
+		x.known = x.read.index
+	}
+}
+
+func (x *Exchange) keyStayedAbsent(v command.View) bool {
+	if _, err := v.GetAt(x.read.key, x.known); !errors.Is(err, command.ErrKeyNotFound) {
+		return false
+	}
+	changed := false
+	err := v.KeyHistory(x.read.key, func(c command.Change) bool {
+		changed = c.At.Revision > x.known
+		return false
+	})
+	return err == nil && !changed
+}
+
+func (x *Exchange) prefixStayedEmpty(v command.View) bool {
+	prefix, after, changed := x.read.key, x.known, false
+	if x.MayReadTree(prefix) {
+		after = x.read.index - 1 // if the prefix has any change, its index is that of the last one
+	}
+	listed := v.ScanKeysAt(prefix, "", x.known, func(string, uint64) bool {
+		changed = true
+		return false
+	})
+	searched := v.ChangesAfter(prefix, command.EndOf(after), x.read.index, func(command.Change) bool {
+		changed = true
+		return false
+	})
+	return listed == nil && searched == nil && !changed
+}
