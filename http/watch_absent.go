@@ -9,6 +9,9 @@ import (
 // As in Consul, the index of a missing key or an empty prefix is that of the last write to any key. A
 // higher index therefore shows no change, and a blocking query asks the history instead.
 
+// maxSearchedRevisions limits the search for a token that may read only a part of a prefix. A client that is further behind gets a newer index.
+const maxSearchedRevisions = 10_000
+
 // keepWaitingIfAbsent follows a read that has found nothing. It treats the result's index as known to the client if the
 // history reaches back to the client's index, and stayedAbsent finds no change since then.
 func (x *Exchange) keepWaitingIfAbsent(v command.View, stayedAbsent func(command.View) bool) {
@@ -36,6 +39,9 @@ func (x *Exchange) prefixStayedEmpty(v command.View) bool {
 	prefix, after, changed := x.read.key, x.known, false
 	if x.MayReadTree(prefix) {
 		after = x.read.index - 1 // if the prefix has any change, its index is that of the last one
+	}
+	if x.read.index-after > maxSearchedRevisions {
+		return false
 	}
 	listed := v.ScanKeysAt(prefix, "", x.known, func(string, uint64) bool {
 		changed = true

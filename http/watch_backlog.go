@@ -31,7 +31,6 @@ func (x *Exchange) awaitBacklog(o command.ReadOptions, info command.ReadInfo, in
 	x.resetReply()
 	x.out, x.pending.deadline = nil, deadline
 	err := x.sleep(ended, nil, nil)
-	x.out = make([]byte, 0, initialBuffer)
 	select {
 	case <-ended:
 		return holdEnded, err

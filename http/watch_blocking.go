@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -65,16 +66,12 @@ func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 		lost := false
 		check := func(v command.View) error {
 			err := evaluate(v)
-			lost = v.Given(x.known) != nil || max(*index, 1) < x.known && x.known < max(v.Restored(), v.Advanced())
+			lost = isLost(v, x.known, *index)
 			return err
 		}
-		// The decision to sleep needs no leader, because a change that this node lacks will wake the query.
 		sleeps := false
-		if x.pending.revision == 0 && o.Mode == command.ReadDefault && o.MinRevision == 0 && x.s.readiness.readyVoter.Load() {
-			local := o
-			local.Mode = command.ReadStale
-			info, err = x.Store.Read(x.Context(), local, check)
-			sleeps = err == nil && !lost && x.knows(*index) && x.known <= info.Revision
+		if x.pending.revision == 0 && o.Mode == command.ReadDefault && o.MinRevision == 0 {
+			info, sleeps = x.knowsLocally(evaluate, index)
 		}
 		if !sleeps {
 			info, err = x.readTarget(t, o, check)
@@ -99,6 +96,28 @@ func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 		return *index, err
 	})
 	return info, err
+}
+
+// isLost reports whether the index that a client knows may be from a history that the cluster has lost.
+func isLost(v command.View, known, current uint64) bool {
+	return v.Given(known) != nil || max(current, 1) < known && known < max(v.Restored(), v.Advanced())
+}
+
+// knowsLocally reports whether a ready voter's replica has nothing new for the client. The query can then sleep
+// without asking the leader, because a change that this node lacks will wake it.
+func (x *Exchange) knowsLocally(evaluate func(command.View) error, index *uint64) (info command.ReadInfo, knows bool) {
+	known := x.known
+	if known == 0 || !x.s.readiness.readyVoter.Load() {
+		return info, false
+	}
+	x.known = math.MaxUint64 // so that evaluate builds no result
+	info, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		err := evaluate(v)
+		knows = *index <= known && known <= v.Revision() && !isLost(v, known, *index)
+		return err
+	})
+	x.known = known
+	return info, knows && err == nil
 }
 
 // neverIssued reports whether index is above every revision that this cluster has issued. That

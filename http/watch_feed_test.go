@@ -609,6 +609,9 @@ func TestFeed_SlowClientBlocksNoOthersAndMissesNothing(t *testing.T) {
 		for i := range writes {
 			value := strings.Repeat(string(rune('a'+i%26)), 200_000)
 			put(n, "a/big", value)
+			if i%100 == 0 { // the hub keeps only the position of a large event
+				value = strings.Repeat(value, 25)
+			}
 			events := quick.take()
 			if len(events) != 1 {
 				t.Fatalf("the quick one got %d events for a write", len(events))

@@ -92,7 +92,7 @@ func AppendSubsetChanged(b []byte, revision uint64) []byte {
 type event struct {
 	at  command.Position
 	key string
-	// wire is the event with a compact item.
+	// wire is the event with a compact item, or nil if it is large.
 	wire []byte
 	// json is the event with JSON data. It is nil until a feed needs it.
 	json []byte
@@ -100,7 +100,7 @@ type event struct {
 
 // size returns the memory that the hub reserves for the event, including its JSON form. That
 // form is a third larger because of base64, and has about 200 bytes of field names.
-func (e *event) size() int { return len(e.wire)*7/3 + 200 }
+func (e *event) size() int { return max(len(e.wire), len(e.key))*7/3 + 200 }
 
 // appendFor appends the event for a feed whose token has the given root, with a compact item or with
 // JSON data. The hub's lock must be held.

@@ -12,6 +12,7 @@
 package feed
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -23,7 +24,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/largeitem"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -232,7 +232,7 @@ func (h *Hub) Collect(f *Cursor, b []byte, root string, mayRead func(key string)
 			return b, true, nil
 		}
 		if strings.HasPrefix(e.key, f.FullPrefix) && e.key != root && mayRead(e.key) {
-			if len(e.wire) >= largeitem.MinSize {
+			if e.wire == nil {
 				return b, len(b) > 0, nil // the feed reads it from the store, and shares its bytes
 			}
 			if b, err = e.appendFor(b, root, f.Compact); err != nil {
@@ -333,9 +333,13 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 				return true, nil
 			}
 			c, err := DescribeChange(v, ch)
-			wire = AppendChange(wire[:0], ch.At, &c, true)
-			events = append(events, event{at: ch.At, key: strings.Clone(ch.Record.Key), wire: bytesutil.AppendLarge(nil, wire)})
-			size += len(wire)
+			e := event{at: ch.At, key: strings.Clone(ch.Record.Key)}
+			if !largeitem.Is(&c) {
+				wire = AppendChange(wire[:0], ch.At, &c, true)
+				e.wire = bytes.Clone(wire)
+			}
+			events = append(events, e)
+			size += len(e.key) + len(e.wire)
 			return true, err
 		})
 		if lost = errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway); lost {
