@@ -605,13 +605,13 @@ func TestFeed_SlowClientBlocksNoOthersAndMissesNothing(t *testing.T) {
 		slow, quick, rare := followHeld(t, s, "a/"), follow(t, s, "a/"), follow(t, s, "b")
 		quick.take()
 		var want strings.Builder
-		const writes = 60
+		const writes = 300
 		for i := range writes {
-			value := strings.Repeat(string(rune('a'+i%26)), 200_000)
-			put(n, "a/big", value)
+			value := strings.Repeat(string(rune('a'+i%26)), 8_000)
 			if i%100 == 0 { // the hub keeps only the position of a large event
 				value = strings.Repeat(value, 25)
 			}
+			put(n, "a/big", value)
 			events := quick.take()
 			if len(events) != 1 {
 				t.Fatalf("the quick one got %d events for a write", len(events))
