@@ -54,6 +54,7 @@ func (n *Node) Start() {
 		n.stack.Joiner.IdentityLoop,
 		n.stack.Joiner.Run,
 		n.stack.Peers.Run,
+		n.stack.Peers.CopyLoop,
 		n.stack.Verifier.ConnectToVoters,
 		n.stack.Verifier.OfferLineages,
 		n.stack.Peers.PruneLoop,

@@ -60,9 +60,9 @@ func (t *Transport) checkNotCopy(c *conn, self command.Hello) error {
 	if original == "" {
 		return nil
 	}
-	err := command.ErrWrongIdentity.With("%s runs at %s, so the process at %s has a copy of its data directory", peer.Name, original, addressOf(c, moved))
-	// Otherwise this may be the last handshake of a run that has ended. A real copy goes on to ask its original.
-	if t.cfg.Rejected != nil && (moved || peer.ID == self.ID) {
+	err := command.ErrWrongIdentity.With("two processes run as %s: the member at %s, and another at %s", peer.Name, original, addressOf(c, moved))
+	// Report only a pair that runs now. At an unchanged address, this may be the last handshake of a run that has ended.
+	if t.cfg.Rejected != nil && (peer.ID == self.ID || moved && peer.Starts > 0 && t.Original(peer) != "") {
 		t.cfg.Rejected(peer.Name, peer.Site, err)
 	}
 	return err
@@ -90,8 +90,11 @@ func (t *Transport) hasCallsWithOtherRun(peer command.Hello) bool {
 	return false
 }
 
-// searchOnce is like Original, but keeps the result until the next Prune. A member that has moved away from a silent
-// address thus waits only once, and a copy stays rejected while its original restarts.
+// ForgetOriginals makes the next handshake of each process search for its original again.
+func (t *Transport) ForgetOriginals() { t.searches.Clear() }
+
+// searchOnce is like Original, but keeps the result until Prune or ForgetOriginals. A member that has moved away from a
+// silent address thus waits only once, and a running copy cannot take the vote of an original that restarts.
 func (t *Transport) searchOnce(peer command.Hello) string {
 	stored, begun := t.searches.LoadOrStore(peer.ID+" "+peer.Incarnation, &originalSearch{done: make(chan struct{})})
 	search := stored.(*originalSearch)

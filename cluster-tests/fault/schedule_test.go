@@ -188,6 +188,10 @@ func (p *fakeTarget) StartCopies(ctx context.Context, _ time.Duration, names ...
 	return func(ctx context.Context) error { return p.call(ctx, "stop copies", names...) }, p.call(ctx, "start copies", names...)
 }
 
+func (p *fakeTarget) StartCopyFirst(ctx context.Context, lead time.Duration, name string) (func(context.Context) error, error) {
+	return p.StartCopies(ctx, lead, name)
+}
+
 func (p *fakeTarget) Move(ctx context.Context, name string) error {
 	return p.set(ctx, "move", p.down, false, name)
 }

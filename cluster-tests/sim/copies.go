@@ -4,15 +4,19 @@ package sim
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
 var _ fault.Copies = (*Cluster)(nil)
@@ -69,4 +73,68 @@ func (c *Cluster) StartCopies(_ context.Context, age time.Duration, names ...str
 		}
 		return err
 	}, err
+}
+
+// StartCopyFirst implements fault.Copies.
+func (c *Cluster) StartCopyFirst(ctx context.Context, lead time.Duration, name string) (func(context.Context) error, error) {
+	m := c.member(name)
+	if err := c.stop(m); err != nil {
+		return nil, err
+	}
+	removeCopy, err := c.StartCopies(ctx, 0, name)
+	time.Sleep(lead)
+	c.rolledBack = true // the copy has become the member, so the member's own disk is outdated
+	if c.onStateLoss != nil {
+		c.onStateLoss(name)
+	}
+	c.startRun(m, true)
+	return func(ctx context.Context) error {
+		err := removeCopy(ctx)
+		if ended := c.stop(m); !errors.Is(ended, command.ErrNameInUse) {
+			err = errors.Join(err, ended)
+		}
+		c.start(m)
+		return err
+	}, err
+}
+
+// duplicateTime is how long a duplicate may be reported after it has gone.
+const duplicateTime = 15 * time.Second
+
+// conditions returns the conditions that a member lists and that satisfy the predicate, as an error.
+func (c *Cluster) conditions(ctx context.Context, m *member, counts func(command.Condition) bool) error {
+	body, err := c.do(ctx, m, "GET", "/v1/conditions", nil)
+	if err != nil {
+		return err
+	}
+	var all command.Conditions
+	err = json.Unmarshal(body, &all)
+	for _, found := range all.Conditions {
+		if counts(found) {
+			err = errors.Join(err, fmt.Errorf("%s lists %s: %s", m.Name, found.Code, found.Cause))
+		}
+	}
+	return err
+}
+
+// isTrouble reports whether a condition is more than advice on the cluster's setup.
+func isTrouble(c command.Condition) bool {
+	return c.Severity != command.SeverityNote && !condition.SecretAtEdge.Is(c)
+}
+
+// checkAfterCopies checks that copies and moves have left no condition. Other faults may leave their own.
+func (c *Cluster) checkAfterCopies(ctx context.Context, steps []fault.Step) error {
+	counts, copied := isTrouble, false
+	for _, step := range steps {
+		if slices.Contains([]string{"copy-one", "copy-majority", "copy-home", "copy-first", "move"}, step.Fault.Name) {
+			copied = true
+		} else {
+			counts = condition.MemberCopied.Is
+		}
+	}
+	if !copied || c.conditions(ctx, c.members[0], counts) == nil {
+		return nil
+	}
+	time.Sleep(duplicateTime)
+	return c.conditions(ctx, c.members[0], counts)
 }

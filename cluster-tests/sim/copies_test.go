@@ -88,7 +88,10 @@ func TestCopiedMembers_AreRefusedAndNamed(t *testing.T) {
 					}
 					a.write("k=1")
 					defer a.runCopies(copies)()
-					for range 30 {
+					for _, m := range copies {
+						a.awaitCondition(condition.MemberCopied, m.Name)
+					}
+					for range 15 {
 						a.write("k=2")
 						time.Sleep(time.Second)
 					}
@@ -96,13 +99,64 @@ func TestCopiedMembers_AreRefusedAndNamed(t *testing.T) {
 						if m.running() || !errors.Is(m.run.err, command.ErrNameInUse) {
 							t.Fatalf("%s has not refused to run", m.Name)
 						}
-						a.awaitCondition(condition.MemberCopied, m.Name)
 					}
+					a.must(a.conditions(a.ctx, a.members[0], isTrouble))
 					a.wantUnharmed(ids)
 				})
 			})
 		}
 	}
+}
+
+func TestMovedMember_RaisesNothingAndItsOldHostExits(t *testing.T) {
+	t.Parallel()
+	for name, i := range map[string]int{"a voter": 2, "a learner": 3} {
+		t.Run(name, func(t *testing.T) {
+			withPair(t, production, plan{}, func(t *testing.T, a, _ *side) {
+				old := a.members[i]
+				a.must(a.stop(old))
+				moved := a.copyOf(old)
+				defer a.runCopies(moved)()
+				for range 20 {
+					time.Sleep(time.Second)
+					a.must(a.conditions(a.ctx, a.members[0], condition.MemberCopied.Is))
+				}
+				a.net.Block(apart(moved, []*member{old}))
+				a.startRun(old, true)
+				time.Sleep(4 * time.Second)
+				if old.running() || !errors.Is(a.stop(old), command.ErrNameInUse) {
+					t.Fatal("the old host has not refused to run")
+				}
+				a.awaitCondition(condition.MemberCopied, old.cfg.AdvertiseRaft)
+				a.awaitCondition(condition.MemberCopied, moved[0].cfg.AdvertiseRaft)
+				time.Sleep(duplicateTime - 4*time.Second)
+				a.must(a.conditions(a.ctx, moved[0], isTrouble))
+			})
+		})
+	}
+}
+
+// The learner has missed the move, so it takes the old host for the voter.
+func TestMovedVoter_IsFollowedOnceItsOldHostHasGone(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 1, sites: map[string]int{"east": 1}}, plan{}, func(t *testing.T, a, _ *side) {
+		old, learner := a.members[0], a.members[1]
+		a.must(a.stop(learner))
+		a.must(a.stop(old))
+		moved := a.copyOf(old)
+		defer a.runCopies(moved)()
+		time.Sleep(10 * time.Second)
+		a.start(old)
+		time.Sleep(5 * time.Second)
+		a.start(learner)
+		time.Sleep(30 * time.Second)
+		if a.conditions(a.ctx, old, condition.MemberCopied.Is) == nil {
+			t.Error("the two processes are not reported")
+		}
+		a.must(a.stop(old))
+		time.Sleep(duplicateTime)
+		a.must(a.conditions(a.ctx, moved[0], isTrouble))
+	})
 }
 
 func TestCopiedVoter_StaysRefusedWhileItsOriginalRestartsIfStrict(t *testing.T) {

@@ -416,6 +416,9 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	if err := c.checkEdges(env.Nodes, s.rewinds); err != nil {
 		return err
 	}
+	if err := c.checkAfterCopies(ctx, s.steps); err != nil {
+		return err
+	}
 	w.alive("judged")
 	err = end()
 	o.failures = append(o.failures, c.wentBack(o.faults)...)

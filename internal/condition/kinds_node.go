@@ -222,8 +222,8 @@ var (
 	})
 	MemberCopied = ofPeer(Kind{
 		Code: "member_copied", Severity: command.SeverityWarning, Area: "members",
-		Summary: "another host has started with a copy of the node's data directory, and was rejected",
-		Remedy:  "stop the copy, and delete its data directory; to test a backup, use holdfast recover --drill",
+		Summary: "two processes run with the node's identity, and one of them is rejected",
+		Remedy:  "run the node at only one of the two addresses; to test a backup, use holdfast recover --drill",
 	})
 	FencedNode = ofPeer(Kind{
 		Code: "fenced_node", Severity: command.SeverityWarning, Area: "members",

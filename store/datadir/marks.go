@@ -42,8 +42,8 @@ func CheckRemoved(path string) error {
 func CheckNotCopy(path string) error {
 	name := filepath.Join(path, CopyFile)
 	if _, err := os.Stat(name); err == nil {
-		return &Error{Path: path, Cause: "is a copy, whose original has run at the same time",
-			Remedy: "delete the directory; if the original is gone for good, delete only " + name}
+		return &Error{Path: path, Cause: "was started while the same node was running elsewhere",
+			Remedy: "leave this host stopped; if the other one is gone for good, delete the file " + name}
 	}
 	return nil
 }

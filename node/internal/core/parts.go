@@ -328,6 +328,7 @@ type Caller interface {
 	Identify(ctx context.Context, addr string) (command.Hello, error)
 	// Original returns the address of another running process with the same ID as the given one, or "".
 	Original(process command.Hello) string
+	ForgetOriginals()
 	// Rival returns a node that a recent handshake has shown to follow a rival home site.
 	Rival() (command.Rival, bool)
 	// ForeignNodes returns the nodes of other clusters that have recently tried to connect.

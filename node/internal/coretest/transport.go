@@ -189,6 +189,7 @@ func (tr *Transport) CloseStreams()                       { tr.did("CloseStreams
 func (tr *Transport) CloseStreamsTo(id string)            { tr.did("CloseStreamsTo", id) }
 
 func (*Transport) KeepQuiet(string, time.Duration) bool        { return false }
+func (*Transport) ForgetOriginals()                            {}
 func (*Transport) Prune(func(string) bool)                     {}
 func (*Transport) MonitorLinks(_, _ []string, _ time.Duration) {}
 func (*Transport) SetLeading(bool)                             {}

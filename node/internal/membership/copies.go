@@ -1,6 +1,10 @@
 package membership
 
-import "github.com/holdfast-db/holdfast/command"
+import (
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+)
 
 // CopyError is the fatal error of a node that runs from a copy of the data directory of a running member.
 type CopyError struct{ error }
@@ -24,7 +28,43 @@ func (pe *Peers) checkNotCopy() error {
 	if original == "" {
 		return nil
 	}
-	err := command.ErrNameInUse.With("%s is already running at %s, and this data directory is a copy of the one in use there", self.Name, original)
-	err.Hint = "to move the node, stop it first; to test a backup or fill a staging cluster, see docs/recover/drill.md"
+	return newCopyError(fmt.Sprintf("%s is already running at %s, so it cannot also run here, at %s", self.Name, original, self.RaftAddr))
+}
+
+func newCopyError(cause string) error {
+	err := command.ErrNameInUse.With("%s", cause)
+	err.Hint = "to move the node, stop it before you copy its data directory; to test a backup or fill a staging cluster, see docs/recover/drill.md"
 	return CopyError{err}
+}
+
+// copyClaim is a peer's rejection of this node because another process has its ID.
+type copyClaim struct {
+	by     command.Hello
+	reason error
+}
+
+// CopyLoop stops the node when its cluster rejects it as a duplicate.
+func (pe *Peers) CopyLoop() {
+	for {
+		select {
+		case claim := <-pe.calledCopy:
+			if err := pe.checkNotCopy(); err != nil {
+				pe.Fail(err, true)
+			} else if pe.cluster.LeaderID() == "" && pe.speaksForCluster(claim.by) {
+				pe.Fail(newCopyError(claim.reason.Error()), true)
+			}
+		case <-pe.Ctx.Done():
+			return
+		}
+	}
+}
+
+// speaksForCluster reports whether the peer's members table overrules this node's. A peer at a new address may be a copy itself.
+func (pe *Peers) speaksForCluster(peer command.Hello) bool {
+	m, listed := pe.cluster.Member(peer.ID)
+	if peer.MayOnlyLearn || listed && (m.RaftAddr != peer.RaftAddr || !m.Role.MayVote()) {
+		return false
+	}
+	applied, _ := pe.state.Applied()
+	return peer.ID != pe.ID && peer.Applied >= applied
 }

@@ -32,7 +32,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Peers = Peers{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
 		reports: &l.Reports, verifier: &l.Verifier, pauser: &l.Pauser, watchdog: &l.Watchdog, fence: &l.Fence,
-		disk: &l.Disk, witnesses: &l.Witnesses,
+		disk: &l.Disk, witnesses: &l.Witnesses, calledCopy: make(chan copyClaim, 1),
 	}
 	l.Joiner = Joiner{
 		Env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,

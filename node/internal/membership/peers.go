@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
@@ -35,9 +35,8 @@ type Peers struct {
 	disk      *storage.DiskMonitor
 	pauser    *core.Pauser
 
-	dropped droppedNodes
-	// calledCopy is set when a peer rejects this node as a copy of a running member. Run then checks that claim.
-	calledCopy atomic.Bool
+	dropped    droppedNodes
+	calledCopy chan copyClaim
 	// learnerCertificates has an entry for the ID of each member that has connected with TLS. The
 	// value is one of:
 	//
@@ -254,7 +253,7 @@ func (pe *Peers) Refused(by command.Hello, reason error) {
 		pe.Fail(reason, true)
 	}
 	if errors.Is(reason, command.ErrWrongIdentity) {
-		pe.calledCopy.Store(true)
+		wake.TrySend(pe.calledCopy, copyClaim{by, reason})
 	}
 	if !errors.Is(reason, command.ErrWentBack) {
 		return
@@ -276,10 +275,8 @@ func (pe *Peers) certificateOf(id string) (onlyLearns any, seen bool) {
 func (pe *Peers) Run() {
 	retry.Every(pe.Ctx, core.HousekeepingPeriod, func() {
 		pe.rememberPeers()
-		if pe.calledCopy.Swap(false) {
-			if err := pe.checkNotCopy(); err != nil {
-				pe.Fail(err, true)
-			}
+		if since, _ := pe.cluster.LastContact(); since > core.HousekeepingPeriod {
+			pe.transport.ForgetOriginals() // this node may have missed its leader's move
 		}
 		if pe.cluster.LeaderID() == "" && !pe.pauser.Paused() && pe.Failure() == nil {
 			pe.pauser.PingVoters(pe.Ctx)

@@ -568,9 +568,9 @@ groups:
           severity: critical
       - alert: HoldfastEdgeCloned
         annotations:
-          description: start one of the hosts again with an empty data directory and a name of its own
+          description: if both hosts still run, stop one, or add it as a new edge with a name of its own
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#edge_cloned
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}two hosts use the edge''s identity, so no write can be confirmed at its site'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}two hosts have used the edge''s identity in the last 10 minutes, so no write can be confirmed at its site'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="edge_cloned"})
         for: 1m
         labels:
@@ -636,9 +636,9 @@ groups:
           severity: warning
       - alert: HoldfastWarning
         annotations:
-          description: stop the copy, and delete its data directory; to test a backup, use holdfast recover --drill
+          description: run the node at only one of the two addresses; to test a backup, use holdfast recover --drill
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#member_copied
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}another host has started with a copy of the node''s data directory, and was rejected'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}two processes run with the node''s identity, and one of them is rejected'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="member_copied"})
         for: 5m
         labels:
