@@ -117,9 +117,9 @@ func (c *Cluster) conditions(ctx context.Context, m *member, counts func(command
 	return err
 }
 
-// isTrouble reports whether a condition is more than advice on the cluster's setup.
+// isTrouble reports whether a condition is more than advice on the cluster's setup. A journal's writer ends with its workload.
 func isTrouble(c command.Condition) bool {
-	return c.Severity != command.SeverityNote && !condition.SecretAtEdge.Is(c)
+	return c.Severity != command.SeverityNote && !condition.SecretAtEdge.Is(c) && !condition.JournalFailing.Is(c)
 }
 
 // checkAfterCopies checks that copies and moves have left no condition. Other faults may leave their own.
