@@ -232,14 +232,8 @@ func TestIsolatedCopies_LeaveTheBackupAndTheLearnerToAnIdleOriginal(t *testing.T
 		if _, _, err := a.only(a.members[3].Name, "").Get(a.ctx, "staging", client.Stale()); !errors.Is(err, command.ErrKeyNotFound) {
 			t.Errorf("the learner follows the copies: %v", err)
 		}
-		for _, m := range a.members { // no writer answers for a while
-			a.must(a.stop(m))
-		}
-		time.Sleep(3 * time.Minute)
-		a.must(a.Start(a.ctx, a.members[0].Name, a.members[1].Name, a.members[2].Name))
 		a.wantBackedUp()
 		stop()
-		a.startAll()
 		a.wantUnharmed(ids)
 	})
 }

@@ -69,6 +69,10 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 		return
 	}
 	p.Source, p.Home, p.Scratch, p.Now, p.Log = s, s.home, s.state.Scratch, s.now, s.log
+	p.Address = s.self.RaftAddr
+	p.HoldsLease = func(ctx context.Context) bool {
+		return s.awaitReadable(ctx, readConsistent) == nil && lease.Renew(ctx, nil)
+	}
 	if p.Cluster = s.cluster(); settings.Override {
 		p.Override = settings.Updated.Format(time.RFC3339Nano)
 	}

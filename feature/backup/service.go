@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -38,7 +37,6 @@ type Service struct {
 	sorting chan struct{}
 	sharing sharingReport
 	self    command.Hello
-	isCopy  atomic.Bool // see journal.Home
 }
 
 // New returns the backup service of node n. now returns the node's wall clock time.
@@ -78,7 +76,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 	case command.ShortID(own.ID) != after.Cluster:
 		return nil, otherCluster(after.Cluster, command.ShortID(own.ID))
 	case own.Epoch < after.Epoch:
-		err := command.ErrFenced.With("it is at epoch %d, but this node is at epoch %d; stop one of the two clusters, and to keep this one, run holdfast recover --reclaim", after.Epoch, own.Epoch)
+		err := command.ErrFenced.With("it is at epoch %d, but this node is at epoch %d; to undo an unwanted rebuild, run holdfast recover --reclaim", after.Epoch, own.Epoch)
 		err.Message = "a successor of this cluster has taken over the location"
 		return nil, err
 	}
@@ -109,7 +107,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 
 // home implements journal.Config.Home.
 func (s *Service) home() journal.Home {
-	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Members: map[string]string{}, IsCopy: &s.isCopy}
+	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Members: map[string]string{}}
 	for _, m := range s.state.Members() {
 		h.Members[m.ID] = m.RaftAddr
 	}

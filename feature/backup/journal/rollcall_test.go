@@ -2,27 +2,41 @@ package journal_test
 
 import (
 	"context"
+	"errors"
 	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-func TestIsBeingWritten_NoticesAnIdleWriterUntilItStops(t *testing.T) {
+// withLeader is a cluster that responds to a writer's reports.
+type withLeader struct{ journal.Source }
+
+func (withLeader) AckJournal(ctx context.Context, _ string, _ command.JournalAck) (uint64, error) {
+	retry.Sleep(ctx, time.Second)
+	return 0, ctx.Err()
+}
+
+func TestRollCall_NoticesAnIdleWriterUntilItStops(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
-		_, stop := s.follow(journal.Config{})
+		_, stop := s.follow(journal.Config{Address: "a:1", Source: withLeader{s.Cluster}})
 		s.write(3, time.Second)
 		time.Sleep(time.Hour)
 		files := len(must(s.files.List(t.Context())))
 		for range 2 {
-			if !journal.IsBeingWritten(t.Context(), s.files) {
+			if must(journal.RollCall(t.Context(), s.files)) != "a:1" {
 				t.Error("the idle writer was missed")
 			}
 		}
 		stop()
-		if journal.IsBeingWritten(t.Context(), s.files) {
+		if must(journal.RollCall(t.Context(), s.files)) != "" {
 			t.Error("a stopped writer counts")
 		}
 		if left := must(s.files.List(t.Context())); len(left) != files {
@@ -31,19 +45,65 @@ func TestIsBeingWritten_NoticesAnIdleWriterUntilItStops(t *testing.T) {
 	})
 }
 
-func TestIsBeingWritten_NoticesChangesWithoutARollCall(t *testing.T) {
+func TestRollCall_NoticesChangesOrFailsIfItCannotAsk(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{})
 		s.write(3, time.Second)
 		s.files.Before(func(_ context.Context, _, name string) error {
 			return map[string]error{journal.RollCallName: fs.ErrPermission}[name]
 		})
+		if _, err := journal.RollCall(t.Context(), s.files); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("with an idle writer: %v", err)
+		}
 		written := make(chan bool)
-		go func() { written <- journal.IsBeingWritten(t.Context(), s.files) }()
-		if s.write(3, time.Second); !<-written {
+		go func() { written <- must(journal.RollCall(t.Context(), s.files)) != "" }()
+		s.write(6, time.Second)
+		if !<-written {
 			t.Error("the new changes were missed")
 		}
 	})
+}
+
+func TestRollCall_AnswersConcurrentCallers(t *testing.T) {
+	runFixture(t, func(t *testing.T, s *fixture) {
+		s.follow(journal.Config{Source: withLeader{s.Cluster}})
+		s.write(3, time.Second)
+		var callers sync.WaitGroup
+		for i := range 3 {
+			callers.Go(func() {
+				for range 30 {
+					time.Sleep(time.Duration(i) * 730 * time.Millisecond)
+					if must(journal.RollCall(t.Context(), s.files)) == "" {
+						t.Error("the writer was missed")
+					}
+				}
+			})
+		}
+		callers.Wait()
+	})
+}
+
+func TestRollCall_IgnoresAnOutgoingWriter(t *testing.T) {
+	runFixture(t, func(t *testing.T, s *fixture) {
+		s.follow(journal.Config{HoldsLease: func(context.Context) bool { return false }})
+		s.write(3, time.Second)
+		s.Put("last", "change")
+		if writer := must(journal.RollCall(t.Context(), s.files)); writer != "" {
+			t.Errorf("found a writer at %s", writer)
+		}
+	})
+}
+
+func TestDir_LetsOtherUsersReadOnlyTheRollCall(t *testing.T) {
+	dir := t.TempDir()
+	for name, want := range map[string]fs.FileMode{journal.RollCallName: 0o644, "manifest.json": 0o600} {
+		if err := journal.Dir(dir).Create(t.Context(), name, nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := must(os.Stat(filepath.Join(dir, name))).Mode(); got != want {
+			t.Errorf("%s has mode %v", name, got)
+		}
+	}
 }
 
 func TestWriter_MakesARollCallOnlyIfAMemberHasMoved(t *testing.T) {
@@ -56,7 +116,7 @@ func TestWriter_MakesARollCallOnlyIfAMemberHasMoved(t *testing.T) {
 			return nil
 		})
 		for i, members := range []map[string]string{{"n1": "a"}, {"n1": "a", "new": "b"}, {"n1": "moved", "new": "b"}} {
-			home := journal.Home{Epoch: 1, Members: members, IsCopy: new(atomic.Bool)}
+			home := journal.Home{Epoch: 1, Members: members}
 			_, stop := s.follow(journal.Config{Home: func() journal.Home { return home }})
 			s.write(10, 2*time.Second)
 			if stop(); called.Load() != (i == 2) {

@@ -147,9 +147,13 @@ func (w *Writer) acknowledge(ctx context.Context) {
 		advanced := w.advanced.Wait()
 		ack, _ := w.Status()
 		wanted, err := w.cfg.Source.AckJournal(ctx, w.cfg.Name, ack)
-		if w.recordResult(ctx, partAck, err); err != nil {
+		w.recordResult(ctx, partAck, err)
+		if err != nil {
 			retry.Sleep(ctx, retryPause)
-		} else if wanted > ack.Durable.Revision {
+			continue
+		}
+		w.acked.Notify()
+		if wanted > ack.Durable.Revision {
 			w.wanted.Store(wanted)
 			w.wantedRaised.Notify()
 			retry.SleepOr(ctx, 2*retryPause, advanced)

@@ -133,6 +133,9 @@ func (d Dir) write(ctx context.Context, name string, contents io.Reader, publish
 	f, err := os.OpenFile(filepath.Join(string(d), tempPrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = d.share(f)
+		if strings.HasPrefix(name, tempPrefix) {
+			_ = f.Chmod(0o644) // the two sides of a roll call may be different users
+		}
 		for n := int64(syncSize); n == syncSize && err == nil; err = cmp.Or(err, f.Sync()) {
 			n, err = io.Copy(f, io.TeeReader(io.LimitReader(contents, syncSize), meter{ctx, writing}))
 		}

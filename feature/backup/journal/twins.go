@@ -2,10 +2,11 @@ package journal
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // A successor, and voters that run from copied disks, have the ID of the cluster that they were made from. The files
@@ -16,8 +17,6 @@ type Home struct {
 	Epoch uint64
 	// Members holds the peer address of each member, by ID. The writer's own is the one at which it runs.
 	Members map[string]string
-	// IsCopy is set once the original has answered. It outlasts a writer, so that a copy does not wait for the original to fail.
-	IsCopy *atomic.Bool
 }
 
 // hasMovedSince reports whether m records another address for any member. Members that are new do not count.
@@ -30,29 +29,41 @@ func (h Home) hasMovedSince(m *Manifest) bool {
 	return false
 }
 
-var errOriginalWrites = errors.New("another cluster with the same ID writes this backup, so this one runs from copies of its disks; stop it, or give it a location of its own")
-
-// checkTwins returns an error if the location is in use by the cluster that this one was copied from. If the operator
+// checkTwins returns errReload while another cluster with the same ID writes to the location. If the operator
 // has overridden the location's owner, it removes the files of a successor that has stopped.
 func (w *Writer) checkTwins(ctx context.Context, v *locationState) error {
 	if w.cfg.Home == nil || v.manifest == nil || v.manifest.End == nil {
 		return nil
 	}
-	switch home, m := w.cfg.Home(), v.manifest; {
-	case m.End.Timeline.Epoch > home.Epoch && w.mayOverride(m) && !IsBeingWritten(ctx, w.cfg.Store):
-		return w.evictSuccessor(ctx, v, home.Epoch)
-	case m.End.Timeline.Epoch != home.Epoch || !home.hasMovedSince(m):
-	case home.IsCopy.Load() || IsBeingWritten(ctx, w.cfg.Store): // otherwise the member has really moved
-		home.IsCopy.Store(true)
-		return errOriginalWrites
+	home, epoch := w.cfg.Home(), v.manifest.End.Timeline.Epoch
+	evict := epoch > home.Epoch && w.mayOverride(v.manifest)
+	moved := epoch == home.Epoch && home.hasMovedSince(v.manifest)
+	if !evict && !moved {
+		return nil
 	}
-	return nil
+	other, err := RollCall(ctx, w.cfg.Store)
+	if err != nil {
+		return fmt.Errorf("cannot ask whether another cluster writes this backup: %w", err)
+	}
+	if other != "" && moved {
+		// The store works, so the writer keeps its lease. Without a durable revision, it leaves the manifest alone when it stops.
+		w.update(func(a *command.JournalAck) { a.Durable = command.PointInTime{} })
+		w.recordResult(ctx, partStore, nil)
+		w.recordResult(ctx, partSource, fmt.Errorf("two clusters with the same ID use this location: the writer at %s waits while the one at %s runs",
+			w.cfg.Address, other))
+		return errReload
+	}
+	*v, err = w.inspect(ctx, "") // the last writer may have added files meanwhile
+	if err == nil && other == "" && evict && v.manifest != nil {
+		return w.evictSuccessor(ctx, v, home.Epoch)
+	}
+	return err
 }
 
 // evictSuccessor renames the files of the epochs after the given one, so that no reader recognizes them, and returns
 // errReload. The manifest changes last, so that an interrupted call is repeated.
 func (w *Writer) evictSuccessor(ctx context.Context, v *locationState, epoch uint64) error {
-	w.cfg.Log.Warn("taking the location back from a successor at the operator's request", "epoch", v.manifest.End.Timeline.Epoch)
+	w.cfg.Log.Warn("taking the location back from a successor at the operator's request")
 	for _, f := range slices.Backward(v.files) {
 		if f.Timeline.Epoch > epoch {
 			if err := rename(ctx, w.cfg.Store, f.Object, "unwanted_"+strings.ReplaceAll(f.Name, "-", "_")); err != nil {

@@ -63,8 +63,10 @@ type Config struct {
 	// CheckDir, if it is set, is called each time before the writer creates or resumes a journal in a directory.
 	// An error keeps the writer from doing so.
 	CheckDir func(context.Context, Dir) error
-	// Home is set if the writer runs in a member.
-	Home func() Home
+	// Home, Address and HoldsLease are set if the writer runs in a member. HoldsLease asks the leader.
+	Home       func() Home
+	Address    string
+	HoldsLease func(context.Context) bool
 	// Hang is the problem of an earlier writer that has hung. This writer reports it until it has shown that it can
 	// write and maintain the location.
 	Hang string
@@ -96,6 +98,7 @@ type Writer struct {
 	// when the writer's status changes.
 	wanted                 atomic.Uint64
 	wantedRaised, advanced wake.Signal
+	acked                  wake.Signal // fires when the leader has responded to a report
 	wantsBase              atomic.Bool
 	mustReload             atomic.Bool // a file may be corrupt, so no write is confirmed until resume has run
 	abortFailed            atomic.Bool // the last attempt to abort interrupted uploads failed

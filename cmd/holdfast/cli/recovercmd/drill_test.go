@@ -75,6 +75,9 @@ func TestRecover_RefusesToRebuildWhileAnIdleClusterWritesTheBackup(t *testing.T)
 	if r := d.recover(1, rebuild); r.Quorum || r.StillWritten != d.backup() {
 		t.Errorf("%+v", r)
 	}
+	if r := d.recover(0, rebuild+" --dry-run"); r.Done || r.Rebuild == nil || r.StillWritten != d.backup() {
+		t.Errorf("a dry run: %+v", r)
+	}
 	d.stop["n1"]()
 	d.recover(0, rebuild)
 }

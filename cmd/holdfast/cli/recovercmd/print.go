@@ -89,7 +89,7 @@ func (r *run) showLosses(c recovery.Choice) {
 		r.say("A minority of the voters still runs. If you can start a majority with its data instead, no write is lost.")
 	}
 	if r.result.StillWritten != "" {
-		r.say("The old home site is alive: it still writes %s. Stop its voters first, or both sites take writes.", r.result.StillWritten)
+		r.say("The old home site is alive: it still writes %s from %s. Stop its voters first, or both sites take writes.", r.result.StillWritten, r.writer)
 	}
 	r.say("Old voters that are only cut off accept writes until they meet the new home site.")
 }

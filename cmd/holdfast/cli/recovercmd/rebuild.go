@@ -43,9 +43,13 @@ func (r *run) rebuild() error {
 		return problem.New("start the voters if a majority has its data; otherwise stop this node and move the directory away, but keep it, because holdfast rejoin can save its later writes",
 			"nothing was changed, because %s holds the data of %s", cfg.DataDir, id.Name)
 	}
-	if r.findWriter(1); r.result.StillWritten != "" {
+	r.findWriter(1)
+	alive := "the cluster is alive: it still writes " + r.result.StillWritten + " from " + r.writer
+	if r.writer != "" && r.dryRun {
+		cliutil.Warner(r.cmd)("a rebuild would be refused now, because " + alive)
+	} else if r.writer != "" {
 		return problem.New("to test the backup, use --drill; to replace that cluster, stop it or revoke its access to the backup",
-			"%w", cliutil.Reword("nothing was changed, because the cluster is alive: it still writes "+r.result.StillWritten, command.ErrHomeReachable))
+			"%w", cliutil.Reword("nothing was changed, because "+alive, command.ErrHomeReachable))
 	}
 	r.result.Rebuild = &choice
 	r.showChoice(choice)

@@ -30,7 +30,7 @@ func (r *run) reclaimCluster() error {
 	}
 	switch {
 	case r.result.StillWritten != "":
-		return problem.New(stopSuccessor, "nothing was changed, because another cluster still writes %s", r.result.StillWritten)
+		return problem.New(stopSuccessor, "nothing was changed, because another cluster still writes %s from %s", r.result.StillWritten, r.writer)
 	case r.result.Quorum && !fenced:
 		return r.reclaimBackup()
 	case r.result.Quorum:

@@ -37,6 +37,7 @@ type run struct {
 	surveyor recovery.Surveyor
 	survey   recovery.Survey
 	result   result
+	writer   string // the address from which result.StillWritten is written
 }
 
 // result is the JSON output.

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -22,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/feature/recovery"
+	"github.com/holdfast-db/holdfast/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
@@ -260,17 +262,21 @@ func (r *run) findArchives() error {
 
 // findWriter sets result.StillWritten if a working cluster writes one of the archives that have reached the given epoch.
 func (r *run) findWriter(epoch uint64) {
-	written := make([]string, len(r.result.Archives))
+	archives := r.result.Archives
+	writers, errs := make([]string, len(archives)), make([]error, len(archives))
 	var asked sync.WaitGroup
-	for i, a := range r.result.Archives {
-		if store, err := journal.Locate(a.Location); err == nil && a.Last.Cluster == r.result.Cluster && a.Last.Epoch >= epoch {
-			asked.Go(func() {
-				if journal.IsBeingWritten(r.cmd.Context(), store) {
-					written[i] = a.Location
-				}
-			})
+	for i, a := range archives {
+		store, err := journal.Locate(a.Location)
+		if err == nil && !lost.IsFile(a.Location) && a.Last.Cluster == r.result.Cluster && a.Last.Epoch >= epoch {
+			asked.Go(func() { writers[i], errs[i] = journal.RollCall(r.cmd.Context(), store) })
 		}
 	}
 	asked.Wait()
-	r.result.StillWritten = cmp.Or(written...)
+	for i, a := range archives {
+		if errs[i] != nil {
+			cliutil.Warner(r.cmd)(fmt.Sprintf("cannot ask whether a cluster still writes %s, so check that yourself: %v", a.Location, errs[i]))
+		} else if writers[i] != "" {
+			r.result.StillWritten, r.writer = a.Location, writers[i]
+		}
+	}
 }

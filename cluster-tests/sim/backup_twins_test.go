@@ -1,0 +1,55 @@
+//go:build linux
+
+package sim
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/backup/journal"
+)
+
+func TestBackup_ContinuesOnceACopyThatStartedFirstHasGone(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 3}, plan{}, func(t *testing.T, a, _ *side) {
+		a.startBackup()
+		a.wantBackedUp()
+		copies := a.copyOf(a.members...)
+		for _, m := range a.members {
+			a.must(a.stop(m))
+		}
+		a.net.Block(apart(copies, a.members))
+		stop := a.runCopies(copies)
+		defer stop()
+		a.writeAtSuccessor(copies[0])
+		a.startAll()
+		a.write("k=production")
+		time.Sleep(2 * time.Minute)
+		b, err := a.kv.Backup(a.ctx)
+		a.must(err)
+		named := 0
+		for _, m := range append(copies, a.members...) {
+			named += strings.Count(b.Journal.Problem, " "+m.cfg.Raft+" ")
+		}
+		if named != 2 {
+			t.Errorf("the problem does not name both writers: %q", b.Journal.Problem)
+		}
+
+		stop()
+		time.Sleep(14 * time.Second)
+		_, meta, err := a.kv.Put(a.ctx, "after", nil, client.Journaled(0, time.Second, command.BackupJournal))
+		if err != nil || meta.AwaitTimeout {
+			t.Errorf("the backup has not continued: %v", err)
+		}
+		c, err := journal.List(a.ctx, journal.Dir(a.backupDir()))
+		a.must(err)
+		a.must(c.Err())
+		b, err = a.kv.Backup(a.ctx)
+		if err != nil || len(b.Unrecovered) != 1 {
+			t.Errorf("the other cluster's writes are not offered for recovery: %+v, %v", b.Unrecovered, err)
+		}
+	})
+}
