@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/store/restore"
 )
 
@@ -100,6 +101,15 @@ func TestReclaim_BringsBackFencedVotersWithEveryWrite(t *testing.T) {
 					t.Errorf("revision %d does not pass the successor's %d: %v", meta.Index, theirs.AppliedIndex, err)
 				}
 				a.wantBackedUp()
+				a.write("only=changed")
+				time.Sleep(30 * time.Second)
+				unwanted, err := lost.Gather(a.ctx, a.kv, lost.Options{})
+				a.must(err)
+				for _, k := range unwanted.Keys {
+					if (k.Conflict != "") != (k.Key == "k") {
+						t.Errorf("only the successor's write is a conflict, but got %+v", k)
+					}
+				}
 				for _, m := range voters {
 					if s, err := a.status(a.ctx, m); err != nil || len(s.FencedNodes) > 0 {
 						t.Errorf("%s lists %v as fenced: %v", m.Name, s.FencedNodes, err)

@@ -44,6 +44,12 @@ func (k *Key) isRecoveredBy(ch client.Change) bool {
 	return k.Action == "put" && ch.Record.Copied().Equal(k.Last.Copied())
 }
 
+// isInHistory reports whether the cluster has this very change, as it does if a site has set it aside before a reclaim.
+func (k *Key) isInHistory(ctx context.Context, c *client.Client) bool {
+	changes, _, _ := c.History(ctx, k.Key, client.Span{From: k.Revision, To: k.Revision}, client.Consistent())
+	return len(changes) == 1 && changes[0].Index == k.Revision && !k.at.IsZero() && changes[0].Time.Equal(k.at)
+}
+
 // checkOrigin sets untouched if the key has its value from an earlier lost change. Another witness may have a change in between.
 func (k *Key) checkOrigin(ctx context.Context, c *client.Client) error {
 	changes, _, err := c.History(ctx, k.Key, client.Span{Limit: 1}, client.Consistent())

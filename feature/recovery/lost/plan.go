@@ -96,6 +96,9 @@ func (p *Plan) Compare(ctx context.Context) error {
 			return err
 		}
 		p.weigh(k)
+		if !k.proven && (k.Conflict != "" || p.opt.Force) && k.isInHistory(ctx, p.c) {
+			k.Action, k.Conflict, k.untouched = "none", "", false
+		}
 		if k.unverified && k.Conflict == "" && k.Action != "none" {
 			p.Effects.Note(command.EffectOverwrite, "lost keys may have been deleted or renewed since, which only an upgraded voter or learner can show", k.Key)
 		}
