@@ -76,7 +76,8 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 	case command.ShortID(own.ID) != after.Cluster:
 		return nil, otherCluster(after.Cluster, command.ShortID(own.ID))
 	case own.Epoch < after.Epoch:
-		err := command.ErrFenced.With("it is at epoch %d, but this node is at epoch %d; to undo an unwanted rebuild, run holdfast recover --reclaim", after.Epoch, own.Epoch)
+		err := command.ErrFenced.With("it is at epoch %d, but this node is at epoch %d; to undo an unwanted rebuild, run holdfast recover --reclaim",
+			after.Epoch, own.Epoch)
 		err.Message = "a successor of this cluster has taken over the location"
 		return nil, err
 	}
