@@ -39,7 +39,9 @@ func TestBackup_ContinuesOnceACopyThatStartedFirstHasGone(t *testing.T) {
 		}
 
 		stop()
-		time.Sleep(14 * time.Second)
+		gone := time.Now()
+		_, _, _ = a.kv.Put(a.ctx, "waiting", nil, client.Journaled(0, 13*time.Second, command.BackupJournal)) // it precedes the new timeline
+		time.Sleep(14*time.Second - time.Since(gone))
 		_, meta, err := a.kv.Put(a.ctx, "after", nil, client.Journaled(0, time.Second, command.BackupJournal))
 		if err != nil || meta.AwaitTimeout {
 			t.Errorf("the backup has not continued: %v", err)

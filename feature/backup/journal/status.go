@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -144,7 +145,7 @@ func (w *Writer) update(change func(*command.JournalAck)) {
 // If the response shows that clients are waiting for a later revision, it wakes the writer.
 func (w *Writer) acknowledge(ctx context.Context) {
 	for ctx.Err() == nil {
-		advanced := w.advanced.Wait()
+		advanced, began := w.advanced.Wait(), time.Now()
 		ack, _ := w.Status()
 		wanted, err := w.cfg.Source.AckJournal(ctx, w.cfg.Name, ack)
 		w.recordResult(ctx, partAck, err)
@@ -157,6 +158,8 @@ func (w *Writer) acknowledge(ctx context.Context) {
 			w.wanted.Store(wanted)
 			w.wantedRaised.Notify()
 			retry.SleepOr(ctx, 2*retryPause, advanced)
+		} else { // a leader responds at once if clients wait and the journal ends in another history
+			retry.SleepOr(ctx, gatherPause-time.Since(began), advanced)
 		}
 	}
 }
