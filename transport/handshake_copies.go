@@ -60,9 +60,13 @@ func (t *Transport) checkNotCopy(c *conn, self command.Hello) error {
 	if original == "" {
 		return nil
 	}
+	if peer.ID != self.ID && moved && peer.Starts > 0 && t.Original(peer) == "" {
+		// A process may exit after ErrWrongIdentity, which therefore needs a response from the other one now.
+		return command.ErrPeer.With("%s has recently run at %s too, and may only be restarting there", peer.Name, original)
+	}
 	err := command.ErrWrongIdentity.With("two processes run as %s: the member at %s, and another at %s", peer.Name, original, addressOf(c, moved))
-	// Report only a pair that runs now. At an unchanged address, this may be the last handshake of a run that has ended.
-	if t.cfg.Rejected != nil && (peer.ID == self.ID || moved && peer.Starts > 0 && t.Original(peer) != "") {
+	// At an unchanged address, this may be the last handshake of a run that has ended.
+	if t.cfg.Rejected != nil && (peer.ID == self.ID || moved && peer.Starts > 0) {
 		t.cfg.Rejected(peer.Name, peer.Site, err)
 	}
 	return err

@@ -42,8 +42,10 @@ func (w *Writer) checkTwins(ctx context.Context, v *locationState) error {
 		return nil
 	}
 	other, err := RollCall(ctx, w.cfg.Store)
-	if err != nil {
+	if err != nil && evict {
 		return fmt.Errorf("cannot ask whether another cluster writes this backup: %w", err)
+	} else if err != nil { // A store that is full or forbids overwriting must not stop the backup after a move.
+		w.cfg.Log.Warn("cannot ask whether another cluster writes this backup", "error", err)
 	}
 	if other != "" && moved {
 		// The store works, so the writer keeps its lease. Without a durable revision, it leaves the manifest alone when it stops.

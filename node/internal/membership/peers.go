@@ -275,8 +275,8 @@ func (pe *Peers) certificateOf(id string) (onlyLearns any, seen bool) {
 func (pe *Peers) Run() {
 	retry.Every(pe.Ctx, core.HousekeepingPeriod, func() {
 		pe.rememberPeers()
-		if since, _ := pe.cluster.LastContact(); since > core.HousekeepingPeriod {
-			pe.transport.ForgetOriginals() // this node may have missed its leader's move
+		if since, _ := pe.cluster.LastContact(); since > core.HousekeepingPeriod && !pe.cluster.Votes() {
+			pe.transport.ForgetOriginals() // This node may have missed its leader's move. A voter must not risk electing a copy.
 		}
 		if pe.cluster.LeaderID() == "" && !pe.pauser.Paused() && pe.Failure() == nil {
 			pe.pauser.PingVoters(pe.Ctx)
