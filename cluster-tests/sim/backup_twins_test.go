@@ -55,3 +55,32 @@ func TestBackup_ContinuesOnceACopyThatStartedFirstHasGone(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingCopy_TakesTheBackupOnlyIfItHasAllOfIt(t *testing.T) {
+	t.Parallel()
+	for _, lacksAWrite := range []bool{true, false} {
+		withPair(t, plan{voters: 1}, plan{}, func(t *testing.T, a, _ *side) {
+			a.startBackup()
+			a.wantBackedUp()
+			time.Sleep(time.Minute) // virtual
+			dir, copies := journal.Dir(a.backupDir()), a.copyOf(a.members...)
+			a.net.Block(apart(copies, a.members))
+			stop := a.runCopies(copies)
+			defer stop()
+			time.Sleep(30 * time.Second)
+			if lacksAWrite {
+				a.wantBackedUp()
+			}
+			_, meta, err := a.kv.Get(a.ctx, "backed-up")
+			a.must(err)
+			a.must(a.stop(a.members[0]))
+			time.Sleep(time.Minute)
+			taken, err := dir.HasReached(a.ctx, meta.Applied+1)
+			if err != nil || taken == lacksAWrite {
+				t.Errorf("the copy lacks a write: %v; it has taken the backup: %v, %v", lacksAWrite, taken, err)
+			}
+			stop()
+			a.startAll()
+		})
+	}
+}

@@ -37,6 +37,7 @@ type Service struct {
 	sorting chan struct{}
 	sharing sharingReport
 	self    command.Hello
+	origin  string // see journal.Home
 }
 
 // New returns the backup service of node n. now returns the node's wall clock time.
@@ -108,7 +109,11 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 
 // home implements journal.Config.Home.
 func (s *Service) home() journal.Home {
-	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Members: map[string]string{}}
+	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Members: map[string]string{}, ID: s.self.ID, Origin: s.origin}
+	h.Has = func(at command.PointInTime) bool {
+		_, err := s.state.ChangesAfter(at)
+		return err == nil
+	}
 	for _, m := range s.state.Members() {
 		h.Members[m.ID] = m.RaftAddr
 	}

@@ -17,6 +17,10 @@ type Home struct {
 	Epoch uint64
 	// Members holds the peer address of each member, by ID. The writer's own is the one at which it runs.
 	Members map[string]string
+	// ID is the writer's member, and Origin the address that its data directory had when the process started.
+	ID, Origin string
+	// Has reports whether the cluster's history contains a point.
+	Has func(command.PointInTime) bool
 }
 
 // hasMovedSince reports whether m records another address for any member. Members that are new do not count.
@@ -27,6 +31,22 @@ func (h Home) hasMovedSince(m *Manifest) bool {
 		}
 	}
 	return false
+}
+
+// isOutdatedCopy reports whether the writer's data comes from the host that the manifest records, and lacks a part of the backup.
+func (h Home) isOutdatedCopy(v *locationState) bool {
+	copied := h.Origin != h.Members[h.ID] && h.Origin == v.manifest.Members[h.ID]
+	return copied && v.newest() != nil && !h.Has(v.newest().Last)
+}
+
+// standBy reports why the writer leaves the location alone, and returns errReload.
+func (w *Writer) standBy(ctx context.Context, why error) error {
+	// The store works, so the writer keeps its lease. Without a durable revision, it leaves the manifest alone when it stops.
+	w.update(func(a *command.JournalAck) { a.Durable = command.PointInTime{} })
+	w.recordResult(ctx, partStore, nil)
+	w.recordResult(ctx, partSource, why)
+	w.stoodBy = true
+	return errReload
 }
 
 // checkTwins returns errReload while another cluster with the same ID writes to the location. If the operator
@@ -48,14 +68,14 @@ func (w *Writer) checkTwins(ctx context.Context, v *locationState) error {
 		w.cfg.Log.Warn("cannot ask whether another cluster writes this backup", "error", err)
 	}
 	if other != "" && moved {
-		// The store works, so the writer keeps its lease. Without a durable revision, it leaves the manifest alone when it stops.
-		w.update(func(a *command.JournalAck) { a.Durable = command.PointInTime{} })
-		w.recordResult(ctx, partStore, nil)
-		w.recordResult(ctx, partSource, fmt.Errorf("two clusters with the same ID use this location: the writer at %s waits while the one at %s runs",
-			w.cfg.Address, other))
-		return errReload
+		return w.standBy(ctx, fmt.Errorf("two clusters with the same ID use this location: the writer at %s waits while the one at %s runs", w.cfg.Address, other))
 	}
 	*v, err = w.inspect(ctx, "") // the last writer may have added files meanwhile
+	// A new timeline would make a rebuild restore the copy instead of the writes that the original has acknowledged.
+	if err == nil && w.stoodBy && v.manifest != nil && home.isOutdatedCopy(v) {
+		return w.standBy(ctx, fmt.Errorf("the backup has changes from %s that the cluster at %s lacks; to continue without them, run holdfast recover --reclaim",
+			home.Origin, w.cfg.Address))
+	}
 	if err == nil && other == "" && evict && v.manifest != nil {
 		return w.evictSuccessor(ctx, v, home.Epoch)
 	}
