@@ -32,7 +32,7 @@ packages-test: ## test that the packages are reproducible, install, upgrade and 
 	deploy/packages/test
 
 systemd-test: ## test the packages with their unit under systemd; pulls a Debian image unless SYSTEMD_IMAGE is set
-	$(if $(SYSTEMD_IMAGE),,docker build -q -t holdfast:systemd - <<<$$'FROM debian:12\nRUN apt-get update && apt-get install -y curl procps systemd && rm /usr/sbin/policy-rc.d /etc/dpkg/dpkg.cfg.d/docker*')
+	$(if $(SYSTEMD_IMAGE),,docker build -q -t holdfast:systemd - <<<$$'FROM debian:12\nRUN apt-get update && apt-get install -y bindfs curl procps systemd && rm /usr/sbin/policy-rc.d /etc/dpkg/dpkg.cfg.d/docker*')
 	SYSTEMD_IMAGE=$(or $(SYSTEMD_IMAGE),holdfast:systemd) deploy/packages/test
 
 manifests: bin/tools/helm ## regenerate deploy/kubernetes from the Helm chart

@@ -171,6 +171,14 @@ eventually holdfast operator remove-peer --id n2 --yes
 add --voter n5=10.0.0.2
 start n5
 eventually voters 3
+
+# A learner moves with its data.
+crash e1
+fails 'address of' add --learner e1=10.0.0.3 --site east
+add --learner e1=10.1.0.2 --site east
+[[ $HOLDFAST_HTTP_ADDR == *,$e2 && $HOLDFAST_HTTP_ADDR != *$e1* ]]
+start e1
+eventually holdfast kv get --consistent --http-addr $e2 a
 eventually healthy
 `)
 }

@@ -18,7 +18,10 @@ recommends: [ca-certificates]
 contents:
   - {src: "${STAGE}/holdfast", dst: /usr/bin/holdfast, expand: true}
   - {src: "${STAGE}/holdfast.service", dst: /usr/lib/systemd/system/holdfast.service, expand: true}
-  - {src: "${STAGE}/holdfast.yaml", dst: /etc/holdfast/holdfast.yaml, type: config|noreplace, expand: true}
+  - {src: "${STAGE}/holdfast.yaml", dst: /etc/holdfast/holdfast.yaml, type: config|noreplace, packager: rpm, expand: true}
+  # postinstall copies this file to /etc. As a conffile, it would make dpkg ask a question whenever the default changes.
+  - {src: "${STAGE}/holdfast.yaml", dst: /usr/share/holdfast/holdfast.yaml, packager: deb, expand: true}
+  - {dst: /etc/holdfast, type: dir, packager: deb, file_info: {mode: 0755}}
   - {src: "${STAGE}/man/*", dst: /usr/share/man/man1/, expand: true}
   - {src: "${STAGE}/monitoring/*", dst: /usr/share/holdfast/, expand: true}
   # The same layout as in the tarball, so that relative links work.

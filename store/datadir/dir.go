@@ -97,6 +97,8 @@ type Error struct {
 	Cause  string
 	Remedy string // used unless disk.Remedy has one for Err
 	Err    error  // the underlying system error, if any
+	// Permanent means that no retry can succeed.
+	Permanent bool
 }
 
 func (e *Error) Error() string { return e.Problem() + "; " + cmp.Or(disk.Remedy(e.Err), e.Remedy) }

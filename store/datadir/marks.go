@@ -42,7 +42,7 @@ func CheckRemoved(path string) error {
 func CheckNotCopy(path string) error {
 	name := filepath.Join(path, CopyFile)
 	if _, err := os.Stat(name); err == nil {
-		return &Error{Path: path, Cause: "was started while the same node was running elsewhere",
+		return &Error{Path: path, Permanent: true, Cause: "was started while the same node was running elsewhere",
 			Remedy: "leave this host stopped; if the other one is gone for good, delete the file " + name}
 	}
 	return nil

@@ -2,7 +2,9 @@ package disk
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -46,4 +48,15 @@ func Remedy(err error) string {
 		}
 	}
 	return ""
+}
+
+// sandboxed matches the errors that ProtectSystem=, ProtectHome= and PrivateTmp= cause. Some libraries keep only an error's text.
+var sandboxed = regexp.MustCompile(`read-only file system| /(home|root)\b.*permission denied| (/var)?/tmp/.*no such file`)
+
+// ExplainSandbox adds advice to an error that the sandbox of a systemd service may have caused.
+func ExplainSandbox(err error) error {
+	if err == nil || os.Getenv("NOTIFY_SOCKET") == "" || !sandboxed.MatchString(err.Error()) {
+		return err
+	}
+	return fmt.Errorf("%w (systemd's sandbox hides /home, /root and /tmp, and allows writes only below ReadWritePaths=; see docs/operate/configure.md)", err)
 }

@@ -29,6 +29,9 @@ func (l *recentLog) LevelWrite(level hclog.Level, entry []byte) (int, error) {
 	if level >= hclog.Info {
 		l.keep(string(entry))
 	}
+	if w, ok := l.Writer.(hclog.LevelWriter); ok {
+		return w.LevelWrite(level, entry)
+	}
 	return l.Write(entry)
 }
 

@@ -719,13 +719,17 @@ func identify(cfg Config) (datadir.Identity, error) {
 	}
 	id, ok, err := datadir.Inspect(cfg.DataDir)
 	isEdge := cfg.Role == command.RoleEdge
+	belongsTo := func(remedy, format string, args ...any) error {
+		return &datadir.Error{Path: cfg.DataDir, Permanent: true, Cause: "belongs to " + fmt.Sprintf(format, args...), Remedy: remedy}
+	}
 	switch {
 	case err != nil:
 		return id, err
 	case ok && id.Edge && !isEdge:
-		return id, problem.New("start it with --role edge, or use an empty --data-dir"+command.KeepDataDir, "data directory %s belongs to an edge, which cannot become a %s", cfg.DataDir, cfg.Role)
+		return id, belongsTo("start it with --role edge, or use an empty --data-dir"+command.KeepDataDir, "an edge, which cannot become a %s", cfg.Role)
 	case ok && !id.Edge && isEdge:
-		return id, problem.New("remove the member from the cluster, and start the edge with an empty --data-dir"+command.KeepDataDir, "data directory %s belongs to a member, which cannot become an edge", cfg.DataDir)
+		return id, belongsTo("remove the member from the cluster, and start the edge with an empty --data-dir"+command.KeepDataDir,
+			"a member, which cannot become an edge")
 	case !ok && isEdge:
 		return datadir.NewEdgeIdentity(cfg.Node, cfg.Site), nil
 	case (!ok || id.ClusterID == "") && len(cfg.Join) == 0 && cfg.BootstrapExpect == 0:
@@ -733,9 +737,9 @@ func identify(cfg Config) (datadir.Identity, error) {
 	case !ok:
 		return datadir.NewIdentity(cfg.Node, cfg.Site), nil
 	case id.Name != cfg.Node:
-		return id, problem.New("start it with --node "+id.Name+", or use another --data-dir", "data directory %s belongs to node %s, not %s", cfg.DataDir, id.Name, cfg.Node)
+		return id, belongsTo("start it with --node "+id.Name+", or use another --data-dir", "node %s, not %s", id.Name, cfg.Node)
 	case id.Site != cfg.Site:
-		return id, problem.New("start it with --site "+id.Site+", or use another --data-dir", "data directory %s belongs to a node at site %s, not %s", cfg.DataDir, id.Site, cfg.Site)
+		return id, belongsTo("start it with --site "+id.Site+", or use another --data-dir", "a node at site %s, not %s", id.Site, cfg.Site)
 	}
 	return id, nil
 }

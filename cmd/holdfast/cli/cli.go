@@ -82,6 +82,9 @@ func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	if errors.Is(err, cliutil.ErrNo) {
 		return cliutil.ExitStatus(err)
 	}
+	if cmd != nil && cmd.Name() == "agent" {
+		err = agentcmd.ReportFailure(err)
+	}
 	err = consistency.SuggestStale(cmd, err)
 	if wantsJSON(cmd, args) {
 		_ = json.NewEncoder(errs).Encode(cliutil.NewErrorReport(err))

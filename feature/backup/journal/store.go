@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // Store holds the files of one journal, for example in a directory or an S3 bucket.
@@ -150,7 +151,7 @@ func (d Dir) write(ctx context.Context, name string, contents io.Reader, publish
 		ofPath.Path = string(d) // omit the random name, so that a recurring error has the same text
 	}
 	if err != nil {
-		return err
+		return disk.ExplainSandbox(err)
 	}
 	return atomicfile.Sync(string(d))
 }

@@ -210,7 +210,7 @@ func (w *Writer) resume(ctx context.Context) error {
 			}
 		}
 		if err := dir.Make(); err != nil {
-			return err
+			return disk.ExplainSandbox(err)
 		}
 	}
 	w.mustReload.Store(false)

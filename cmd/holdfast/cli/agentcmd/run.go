@@ -38,7 +38,7 @@ func Run(ctx context.Context, cfg Config) error {
 		// log rotation that wants a reload, as Consul does one.
 		signal.Ignore(syscall.SIGHUP)
 	}
-	var host agent.Host
+	host := agent.Host{Log: logOutput(os.Stderr)}
 	host.Loggers = agent.NewLoggers(cfg.Config, host)
 	if cfg.ignoredDataDir != "" {
 		host.Loggers.Node.Warn("ignoring data-dir in the configuration file, because this node's data is in the default directory; stop the node and move the data to use it",
@@ -54,7 +54,7 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		defer stop()
 	}
-	supervisor := &notifier{ctx: ctx}
+	supervisor := &notifier{ctx: ctx, isEdge: cfg.Role == command.RoleEdge}
 	host.Waiting = supervisor.waiting
 	if os.Getenv("NOTIFY_SOCKET") != "" {
 		go supervisor.run()

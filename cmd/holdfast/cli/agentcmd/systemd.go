@@ -3,7 +3,9 @@ package agentcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -11,8 +13,12 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // statusPeriod is the interval between status updates to systemd, unless its watchdog needs a
@@ -31,6 +37,7 @@ type notifier struct {
 	ctx    context.Context                              // cancelled when the process should stop
 	status atomic.Pointer[func() nodestatus.NodeStatus] // nil while the node starts or restarts
 	delay  atomic.Pointer[string]                       // why the start is delayed; nil if it is not
+	isEdge bool
 }
 
 // notify sends lines to systemd. It ignores errors, because systemd handles a silent service
@@ -84,6 +91,9 @@ func (n *notifier) statusLine() string {
 	if !s.Ready {
 		return "STATUS=not ready: " + cliutil.Printable(s.NotReadyBecause)
 	}
+	if n.isEdge {
+		s.State = "edge"
+	}
 	return fmt.Sprintf("STATUS=%s at revision %d; leader: %s", strings.ToLower(s.State), s.Revision, cmp.Or(s.Leader, "none"))
 }
 
@@ -94,4 +104,21 @@ func (n *notifier) run() {
 		period = min(period, limit/3)
 	}
 	retry.Every(n.ctx, period, func() { notify(daemon.SdNotifyWatchdog, n.statusLine()) })
+}
+
+// exitPermanent is the unit's RestartPreventExitStatus.
+const exitPermanent = 78
+
+// ReportFailure tells systemd why the agent exits, and returns the error to exit with.
+func ReportFailure(err error) error {
+	if os.Getenv("NOTIFY_SOCKET") == "" {
+		return err
+	}
+	err = disk.ExplainSandbox(err)
+	notify("STATUS=" + cliutil.Explain(err))
+	dir, ofDir := errors.AsType[*datadir.Error](err)
+	if ofDir && dir.Permanent || errors.Is(err, command.ErrRemoved) || errors.As(err, new(node.CopyError)) {
+		return cliutil.WithStatus(exitPermanent, err)
+	}
+	return err
 }

@@ -113,8 +113,10 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 		return err
 	}
 	oldText, _ := os.ReadFile(filepath.Join(dir, configFile))
-	if old, _ := parseConfig(oldText); role == command.RoleLearner && old.Role.MayVote() {
-		return f.returnVoter(cmd, n, old, string(oldText))
+	old, _ := parseConfig(oldText)
+	hasMoved := old.Role == role && old.Site == f.site && old.node != n
+	if role == command.RoleLearner && (old.Role.MayVote() || hasMoved) {
+		return f.rewriteLearner(cmd, n, old, string(oldText))
 	}
 	if err := checkUnused(dir, "choose another name, or get a new join token with "+f.renewCommand(n.Name)); err != nil {
 		return err
@@ -161,14 +163,20 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	})
 }
 
-// returnVoter makes a voter of a former home site a learner. The node keeps the cluster secret, so it needs no join token.
-func (f *addFlags) returnVoter(cmd *cobra.Command, n node, next config, text string) error {
+// rewriteLearner moves a learner, or makes a voter of a former home site a learner. The node keeps its credentials, so it needs no join token.
+func (f *addFlags) rewriteLearner(cmd *cobra.Command, n node, next config, text string) error {
 	c, err := openCluster(cmd, &f.conn, f.out)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if next.node != n || next.Site != f.site || f.site == c.home() {
+	keys := []string{"role", "home", "bootstrap-expect", "join"}
+	if next.Role == command.RoleLearner {
+		if err := c.checkNew(n, command.RoleVoter); err != nil { // like a voter, it may have a member's name
+			return err
+		}
+		next.node, keys = n, addressKeys
+	} else if next.node != n || next.Site != f.site || f.site == c.home() {
 		return problem.New("choose another name", "%s is a voter at %s in site %s, and can return as a learner only there, after a promotion of another site", n.Name, next.Client(), next.Site)
 	}
 	if _, err := c.prepareSite(cmd.Context(), command.RoleLearner, f.site, nil); err != nil {
@@ -178,12 +186,13 @@ func (f *addFlags) returnVoter(cmd *cobra.Command, n node, next config, text str
 	rendered, err := next.render()
 	dir := filepath.Join(f.out, n.Name)
 	if err == nil {
-		err = replaceFiles(dir, file{configFile, withSettings(text, rendered, []string{"role", "home", "bootstrap-expect", "join"})})
+		err = replaceFiles(dir, file{configFile, withSettings(text, rendered, keys)})
 	}
 	if err != nil {
 		return err
 	}
-	return f.conn.Line(cmd, addReport{Directory: dir}, "%s is now configured as a learner. Copy %s to its host.%s", n.Name, dir, f.listInAdminFile(cmd, c, next))
+	return f.conn.Line(cmd, addReport{Directory: dir}, "%s is now configured as a learner at %s. Copy %s to its host.%s",
+		n.Name, n.Client(), dir, f.listInAdminFile(cmd, c, next))
 }
 
 // listInAdminFile updates adminFile, and returns any advice to print. A failure is only a warning, because the node's files are complete.

@@ -72,6 +72,9 @@ func withVoters(text string, voters []node) string {
 	})
 }
 
+// addressKeys lists the settings that change when a node moves.
+var addressKeys = []string{"https", "raft", "advertise-raft", "advertise-http", "require-host"}
+
 // setting matches a top-level setting of a configuration file, with the further lines of its value.
 func setting(key string) *regexp.Regexp {
 	return regexp.MustCompile(`(?m)^` + key + `:.*\n(?:[ -].*\n)*`)

@@ -45,7 +45,7 @@ func printBackupNeeds(w io.Writer, b *command.BackupSettings) {
 			"do not contain. The packaged service reads AWS_ACCESS_KEY_ID and\nAWS_SECRET_ACCESS_KEY from /etc/holdfast/holdfast.env.")
 	default:
 		fmt.Fprintf(w, "\nFor the backup, %s must be the same storage on all\n"+
-			"voters and learners. The packaged service needs the volume in ReadWritePaths=.\n"+
+			"voters and learners. The packaged service needs the parent of the mount point\nin ReadWritePaths=.\n"+
 			"Holdfast creates only the last directory of the path. Keep it two levels below\n"+
 			"the mount point, and create its parent on the volume: the backup then fails\n"+
 			"instead of using the local disk if the volume is not mounted.\n", b.To)

@@ -87,7 +87,7 @@ func (f *addFlags) writeVoter(c *cluster, dir string, next config) error {
 	was, _ := parseConfig(old) // Addresses that cannot be read are replaced.
 	keys := []string{"site", "role", "home", "join-token", "bootstrap-expect"}
 	if was.node != next.node {
-		keys = append(keys, "https", "raft", "advertise-raft", "advertise-http", "require-host")
+		keys = append(keys, addressKeys...)
 	}
 	if !was.Role.MayVote() {
 		keys = append(keys, "tls-secret-file", "tls-cert-lifetime", "initial-token-hash", "initial-backup", "initial-backup-recipient")
