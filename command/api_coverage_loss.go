@@ -79,7 +79,7 @@ type Loss struct {
 }
 
 // UnsharedRemedy is the remedy for the problem that backupcoverage.DescribeUnshared describes.
-const UnsharedRemedy = "mount the same volume on all members, including the writer"
+const UnsharedRemedy = "mount the same volume on all members, including the writer, and let each write to it; different user IDs need a common group and mode 2770"
 
 // UnrecordedMoveRemedy is the remedy for the problem that backupcoverage.DescribeUnrecordedMove describes.
 const UnrecordedMoveRemedy = "make that location writable for the nodes, which keep trying; if it is gone for good, run holdfast backup acknowledge backup"

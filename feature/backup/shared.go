@@ -42,7 +42,7 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 		}
 		differs, err := s.differsFromWriter(ctx, journal.Dir(record.Location))
 		if err == nil {
-			differs = differs || s.lacksParent(ctx, record, self)
+			differs = differs || s.lacksAccess(ctx, record, self)
 			err = s.setUnshared(ctx, record, revision, self, differs) // a concurrent change causes another check
 		}
 		if checked, next = revision, time.Now().Add(sharingPeriod); differs || err != nil {
@@ -114,13 +114,14 @@ func (s *Service) differsFromWriter(ctx context.Context, dir journal.Dir) (bool,
 	}
 }
 
-// lacksParent reports whether this member is a voter or a spare that could not continue a working backup, because the parent
-// of its directory is missing. A learner is exempt, because a remote site often has no access to the volume.
-func (s *Service) lacksParent(ctx context.Context, record backupcoverage.CoverageRecord, self string) bool {
+// lacksAccess reports whether this member is a voter or a spare that could not continue a working backup, because the parent
+// of its directory is missing or access is denied. A learner is exempt, because a remote site often has no access to the volume.
+func (s *Service) lacksAccess(ctx context.Context, record backupcoverage.CoverageRecord, self string) bool {
 	if !slices.ContainsFunc(s.state.Members(), func(m command.Member) bool { return m.ID == self && m.Role.MayVote() }) {
 		return false
 	}
-	if _, err := os.Stat(filepath.Dir(filepath.Clean(record.Location))); !errors.Is(err, fs.ErrNotExist) {
+	_, err := os.Stat(filepath.Dir(filepath.Clean(record.Location)))
+	if !errors.Is(err, fs.ErrNotExist) && !journal.Dir(record.Location).DeniesAccess() {
 		return false
 	}
 	// A writer that has lost the volume too reports that itself.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/holdfast-db/holdfast/internal/util/inherit"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
@@ -16,17 +17,20 @@ const resetFile = ".acl-reset"
 
 // AllowBootstrap lets the voter that owns the data directory dir create one new bootstrap token.
 func AllowBootstrap(dir string) error {
-	id, ok, err := datadir.Inspect(dir)
+	_, ok, err := datadir.Inspect(dir)
 	if err != nil {
 		return err
 	}
 	if !ok {
 		return problem.New("set --data-dir to the data directory of the voter on this host", "%s is not a Holdfast data directory", dir)
 	}
-	if err := os.WriteFile(filepath.Join(dir, resetFile), []byte(id.Name+"\n"), 0o600); err != nil {
+	f, err := inherit.Create(dir, resetFile, false)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	} else if err != nil {
 		return problem.File(dir, err)
 	}
-	return nil
+	return f.Close()
 }
 
 // isResetRequested reports whether an operator on this host has requested a second bootstrap. It returns

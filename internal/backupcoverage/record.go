@@ -34,7 +34,8 @@ type CoverageRecord struct {
 
 // DescribeUnshared explains Backup.Unshared.
 func DescribeUnshared(nodes []string) string {
-	return "the backup's path leads to other storage on " + strings.Join(nodes, ", ") + " than on its writer, as when a volume is not mounted, so the backup cannot continue there"
+	return "the backup's path leads to other storage on " + strings.Join(nodes, ", ") +
+		" than on its writer, or access to it is denied, so the backup cannot continue there"
 }
 
 // BackupMove says that the backup has left the location From after Revision. To is empty if it was turned off.

@@ -51,7 +51,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/inherit"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -172,7 +172,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 		// An edge acknowledges nothing, so it may serve data that a power loss could still destroy.
 		log.Warn("cannot sync the data directory", "error", err)
 	} else if err != nil {
-		_ = Unlock(lock)
+		_ = unlockDir(path, lock)
 		return nil, &Error{Path: path, Cause: "cannot be synced or reread from disk", Remedy: syncRemedy(err), Err: err}
 	}
 	// Inspect again, because another process could have changed the directory before we locked it.
@@ -181,7 +181,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 		err = sameNode(path, found, ok, id)
 	}
 	if err != nil {
-		_ = Unlock(lock)
+		_ = unlockDir(path, lock)
 		return nil, err
 	}
 	if ok {
@@ -202,7 +202,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 		err = d.writeLocked(id)
 	}
 	if err != nil {
-		_ = Unlock(lock)
+		_ = unlockDir(path, lock)
 		return nil, &Error{Path: path, Cause: "cannot be updated at startup", Remedy: "check the disk and its free space", Err: err}
 	}
 	return d, nil
@@ -229,27 +229,17 @@ func makeDir(path string) error {
 	if err != nil {
 		return err
 	}
-	var parents []string // parents of the missing directories
-	for p := path; ; p = filepath.Dir(p) {
-		if _, err := os.Stat(p); err == nil {
-			break
-		} else if !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		parents = append(parents, filepath.Dir(p))
-	}
-	if len(parents) == 0 {
-		return nil
-	}
-	if err := os.MkdirAll(path, DirMode); err != nil {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for _, p := range parents {
-		if err := atomicfile.Sync(p); err != nil {
-			return err
-		}
+	if err := makeDir(filepath.Dir(path)); err != nil {
+		return err
 	}
-	return nil
+	if err := inherit.Mkdir(path, DirMode); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	_, err = os.Stat(path) // either another process was faster, or path is a broken link
+	return err
 }
 
 // lockDir takes the directory's exclusive lock, which the operating system releases however the
@@ -291,6 +281,12 @@ func lockDir(path string) (*os.File, error) {
 	return f, nil
 }
 
+// unlockDir releases the lock of lockDir.
+func unlockDir(path string, lock *os.File) error {
+	ReturnToOwner(path)
+	return Unlock(lock)
+}
+
 // isLocked reports whether a process holds an exclusive lock on the named file or directory.
 func isLocked(name string) bool {
 	f, err := os.Open(name)
@@ -308,7 +304,7 @@ func inUse(path string) error {
 // openLock opens or creates a lock file. It opens the file for reading if it cannot be written,
 // because that is enough to lock it.
 func openLock(name string) (*os.File, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, FileMode)
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, FileMode)
 	if err != nil {
 		if f, readErr := os.Open(name); readErr == nil {
 			return f, nil
@@ -613,5 +609,5 @@ func (d *Dir) Close() error {
 	d.closed = true
 	awaitUnsyncedMark(d.path)
 	d.disk.StopWatching()
-	return Unlock(d.lock)
+	return unlockDir(d.path, d.lock)
 }

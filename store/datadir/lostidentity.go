@@ -27,7 +27,7 @@ func OpenLostEdge(path string, find func() (Identity, error), log hclog.Logger) 
 	}
 	id, err := find()
 	if err != nil {
-		_ = Unlock(lock)
+		_ = unlockDir(path, lock)
 		return nil, err
 	}
 	d := &Dir{path: path, log: log.Named("store"), lock: lock}

@@ -56,7 +56,7 @@ func finishReplacement(path string, step func(name string) error) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = Unlock(lock) }()
+	defer func() { _ = unlockDir(path, lock) }()
 	// A replacement that cannot be read now may be moved in halfway, so it must not be removed.
 	switch _, err = os.Lstat(filepath.Join(staged, IdentityFile)); {
 	case err == nil:

@@ -96,7 +96,7 @@ func FinishEmpty(path string) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = Unlock(lock) }()
+	defer func() { _ = unlockDir(path, lock) }()
 	return true, empty(path)
 }
 

@@ -26,7 +26,7 @@ func Create(path string, id *Identity, fill func() error) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = Unlock(lock) }()
+	defer func() { _ = unlockDir(path, lock) }()
 	// Check again, because another process could have changed the directory before we locked it.
 	if err := mayCreate(path); err != nil {
 		return err

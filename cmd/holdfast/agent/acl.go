@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"sync"
 	"syscall"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/provenance"
+	"github.com/holdfast-db/holdfast/internal/util/inherit"
 )
 
 // ACL configures the authorization of requests by their tokens.
@@ -82,6 +84,7 @@ func (a *auditFile) Write(line []byte) (int, error) {
 		defer a.mu.Unlock()
 		if !os.SameFile(info, a.last) || info.Size() < a.last.Size() {
 			_ = a.rotated.Close()
+			defer inherit.Entries(filepath.Dir(a.rotated.Filename), func(name string) bool { return name == filepath.Base(a.rotated.Filename) })
 		}
 		a.last = info
 		return a.rotated.Write(line)

@@ -96,6 +96,9 @@ func TestRollCall_IgnoresAnOutgoingWriter(t *testing.T) {
 
 func TestDir_LetsOtherUsersReadOnlyTheRollCall(t *testing.T) {
 	dir := t.TempDir()
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
 	for name, want := range map[string]fs.FileMode{journal.RollCallName: 0o644, "manifest.json": 0o600} {
 		if err := journal.Dir(dir).Create(t.Context(), name, nil); err != nil {
 			t.Fatal(err)

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"golang.org/x/sys/unix"
 )
 
 // IsOtherStorage reports whether a writer on this host would use d although it lacks a journal that has reached the
@@ -18,6 +20,19 @@ func (d Dir) IsOtherStorage(ctx context.Context, reached uint64) bool {
 	}
 	has, err := d.HasReached(ctx, reached)
 	return errors.Is(err, fs.ErrNotExist) || err == nil && !has
+}
+
+// DeniesAccess reports whether this process may not write to d, or may not read one of the journal's files.
+func (d Dir) DeniesAccess() bool {
+	denies := func(name string, rights uint32) bool {
+		err := unix.Faccessat(unix.AT_FDCWD, filepath.Join(string(d), name), rights, unix.AT_EACCESS)
+		return errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)
+	}
+	entries, _ := os.ReadDir(string(d))
+	return denies(".", unix.R_OK|unix.W_OK|unix.X_OK) || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		_, ok := parseName(Object{Name: e.Name()})
+		return ok && denies(e.Name(), unix.R_OK)
+	})
 }
 
 // HasReached reports whether d has a file that ends at or after revision. The file need not be restorable,

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/inherit"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -87,12 +88,10 @@ func (d Dir) String() string { return string(d) }
 // Make creates the directory if it does not exist. It does not create parent directories, so that a
 // backup never goes to the local disk when its volume is not mounted.
 func (d Dir) Make() error {
-	if err := os.Mkdir(string(d), 0o700); errors.Is(err, fs.ErrExist) {
-		return nil
-	} else if err != nil {
+	if err := inherit.Mkdir(string(d), 0o770); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return atomicfile.Sync(filepath.Dir(filepath.Clean(string(d))))
+	return nil
 }
 
 // Put implements Store.
@@ -114,16 +113,6 @@ func (d Dir) Create(ctx context.Context, name string, contents []byte) error {
 	})
 }
 
-// share gives the directory's group access to a file, if the directory is group-writable and has
-// the setgid bit. Nodes that share the directory over NFS may run under different user IDs.
-func (d Dir) share(f *os.File) error {
-	const shared = fs.ModeSetgid | 0o070
-	if info, err := os.Stat(string(d)); err != nil || info.Mode()&shared != shared {
-		return err
-	}
-	return f.Chmod(0o660)
-}
-
 // syncSize is the most data that one sync of a file has to write, so that a slow volume shows its progress.
 const syncSize = 4 << 20
 
@@ -131,12 +120,9 @@ const syncSize = 4 << 20
 // its final name.
 func (d Dir) write(ctx context.Context, name string, contents io.Reader, publish func(temporary, final string) error) error {
 	_ = step(ctx, writing)
-	f, err := os.OpenFile(filepath.Join(string(d), tempPrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	isRollCall := strings.HasPrefix(name, tempPrefix) // its two sides may be different users
+	f, err := inherit.Create(string(d), tempPrefix+rand.Text(), isRollCall)
 	if err == nil {
-		err = d.share(f)
-		if strings.HasPrefix(name, tempPrefix) {
-			_ = f.Chmod(0o644) // the two sides of a roll call may be different users
-		}
 		for n := int64(syncSize); n == syncSize && err == nil; err = cmp.Or(err, f.Sync()) {
 			n, err = io.Copy(f, io.TeeReader(io.LimitReader(contents, syncSize), meter{ctx, writing}))
 		}

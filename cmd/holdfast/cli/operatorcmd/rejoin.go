@@ -147,6 +147,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	case !ok || id.ClusterID == "" || id.LogStore == "":
 		return r, problem.New("start the node with --role learner", "%s belongs to no cluster, so it does not need to rejoin", path)
 	}
+	defer datadir.ReturnToOwner(path) // the transport may store a certificate
 	ctx, cancel := context.WithTimeout(ctx, rejoinLimit)
 	defer cancel()
 	tr, err := openNonMemberTransport(ctx, path, join, id, secure)

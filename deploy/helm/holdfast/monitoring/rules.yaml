@@ -1205,7 +1205,7 @@ groups:
           severity: warning
       - alert: HoldfastCritical
         annotations:
-          description: mount the same volume on all members, including the writer
+          description: mount the same volume on all members, including the writer, and let each write to it; different user IDs need a common group and mode 2770
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#backup_unshared
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the members do not share the backup''s storage'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="backup_unshared"})
