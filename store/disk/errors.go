@@ -58,5 +58,6 @@ func ExplainSandbox(err error) error {
 	if err == nil || os.Getenv("NOTIFY_SOCKET") == "" || !sandboxed.MatchString(err.Error()) {
 		return err
 	}
-	return fmt.Errorf("%w (systemd's sandbox hides /home, /root and /tmp, and allows writes only below ReadWritePaths=; see docs/operate/configure.md)", err)
+	return fmt.Errorf("%w (the cause may be systemd's sandbox, which hides /home, /root and /tmp, and allows writes only below ReadWritePaths=; "+
+		"see docs/operate/configure.md)", err)
 }

@@ -103,10 +103,7 @@ func Mkdir(path string, limit fs.FileMode) error {
 	}
 	defer d.Close()
 	group := d.groupRights() & limit
-	if group != 0 { // A later chmod would lose the setgid bit, which systemd's sandbox forbids setting.
-		defer unix.Umask(unix.Umask(0o007))
-	}
-	if err := os.Mkdir(path, 0o700|group); err != nil {
+	if err := mkdir(path, group); err != nil {
 		return err
 	}
 	f, err := d.open(filepath.Base(path), unix.O_DIRECTORY)
@@ -118,6 +115,15 @@ func Mkdir(path string, limit fs.FileMode) error {
 		_ = f.Chmod(0o700)
 	}
 	return d.Sync()
+}
+
+// mkdir creates a directory with the given rights for its group, whatever the umask is. A later chmod
+// would lose the setgid bit, which systemd's sandbox forbids setting.
+func mkdir(path string, group fs.FileMode) error {
+	if group != 0 {
+		defer unix.Umask(unix.Umask(0o007))
+	}
+	return os.Mkdir(path, 0o700|group)
 }
 
 // Entries gives the owner of the directory at path those of root's entries that match, with their contents.

@@ -33,7 +33,8 @@ func (pe *Peers) checkNotCopy() error {
 
 func newCopyError(cause string) error {
 	err := command.ErrNameInUse.With("%s", cause)
-	err.Hint = "to move the node, stop it before you copy its data directory; to test a backup or fill a staging cluster, see docs/recover/drill.md"
+	err.Hint = "if the node has moved there, leave this host stopped; to move it here, stop it, copy its data directory, and start it here again; " +
+		"to test a backup or fill a staging cluster, see docs/recover/drill.md"
 	return CopyError{err}
 }
 
