@@ -107,6 +107,29 @@ func Parse(format Format, text []byte, prefix string, warn func(string)) ([]comm
 	return f.records, nil
 }
 
+// chooseDocument is the remedy for a file that has several documents.
+const chooseDocument = "choose one with --document, such as --document 1"
+
+// Select returns the document with the given number, counted from 1, of a file that has several.
+// Empty documents do not count. The lines keep their numbers.
+func Select(format Format, text []byte, number int) ([]byte, error) {
+	source := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
+	var selected []byte
+	var count int
+	switch format {
+	case YAML:
+		selected, count = selectYAML(source, number)
+	case Properties:
+		selected, count = selectProperties(source, number)
+	default:
+		return nil, problem.New("remove the flag", "--document only applies to YAML and .properties")
+	}
+	if number < 1 || number > count {
+		return nil, problem.New("check --document", "there is no document %d, because the file has %d", number, count)
+	}
+	return selected, nil
+}
+
 // Render returns the document that consists of the given keys, whose names begin with prefix. A key
 // that Parse did not produce is a string.
 func Render(format Format, records []command.Record, prefix string) ([]byte, error) {

@@ -239,12 +239,12 @@ func TestCountYAMLEntries_IgnoresText(t *testing.T) {
 	}
 }
 
-func TestSelectYAML_KeepsLineNumbers(t *testing.T) {
+func TestSelect_KeepsLineNumbers(t *testing.T) {
 	const text = "# c\n---\na: 1\n---\n--- # c\nb: |\n  ---\n---\n"
-	if got, err := SelectYAML([]byte(text), 2); err != nil || string(got) != "\n\n\n\n\nb: |\n  ---\n\n" {
+	if got, err := Select(YAML, []byte(text), 2); err != nil || string(got) != "\n\n\n\n\nb: |\n  ---\n\n" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if _, err := SelectYAML([]byte(text), 3); err == nil {
+	if _, err := Select(YAML, []byte(text), 3); err == nil {
 		t.Error("a third document was found")
 	}
 }

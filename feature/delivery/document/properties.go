@@ -20,35 +20,27 @@ const namePad = "_"
 // surrogateEscapes matches one or two escaped surrogates. It matches \\ too, which begins no escape.
 var surrogateEscapes = regexp.MustCompile(`\\\\|\\u(?i:d[89ab][\da-f]{2})\\u(?i:d[c-f][\da-f]{2})|\\u(?i:d[89a-f][\da-f]{2})`)
 
-// parseProperties reads what java.util.Properties reads. It joins continued lines itself, because
-// the properties package does so only within values.
+// parseProperties reads what java.util.Properties reads, from a file that Spring Boot reads as one document.
 func parseProperties(source string, warn func(string)) (*node, error) {
 	root := &node{kind: kindMap}
-	var entry []byte
-	var line, first int
-	for text := range strings.SplitSeq(source+"\n", "\n") {
-		line++
-		if text = strings.TrimLeft(text, " \t\f"); len(entry) == 0 {
-			if first = line; text == "" || text[0] == '#' || text[0] == '!' {
-				continue
-			}
+	for entry := range propertyEntries(source) {
+		if entry.document > 1 {
+			return nil, problem.New(chooseDocument, "line %d: a second document begins", entry.separator)
 		}
-		entry = append(entry, text...)
-		if backslashes := len(text) - len(strings.TrimRight(text, `\`)); backslashes%2 == 1 {
-			entry = entry[:len(entry)-1]
-			continue
-		}
-		m, err := parseProperty(entry, first)
+		m, err := parseProperty(entry.text, entry.first)
 		if err != nil {
 			return nil, err
 		}
+		if entry.separator > 0 && strings.HasPrefix(m.name, "spring.config.activate.") {
+			warn(fmt.Sprintf("line %d: %q also applies to the entries above line %d, because Spring Boot ignores a separator "+
+				"that is indented or next to a comment", entry.first, m.name, entry.separator))
+		}
 		if i, ok := root.positions[m.name]; ok {
-			warn(fmt.Sprintf("line %d: %q replaces the value from line %d", first, m.name, root.members[i].line))
+			warn(fmt.Sprintf("line %d: %q replaces the value from line %d", entry.first, m.name, root.members[i].line))
 			root.members[i] = m
 		} else if root.push(m); len(root.members) > maxKeys {
 			return nil, errTooLarge
 		}
-		entry = entry[:0]
 	}
 	return root, nil
 }

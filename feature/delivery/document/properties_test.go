@@ -2,6 +2,7 @@ package document
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,7 +60,7 @@ func TestProperties_RejectBrokenEscapes(t *testing.T) {
 
 func TestProperties_WarnOfReplacedValues(t *testing.T) {
 	warnings := 0
-	if _, err := Parse(Properties, []byte("a=1\nb=2\n#---\na=3"), "", func(string) { warnings++ }); err != nil || warnings != 1 {
+	if _, err := Parse(Properties, []byte("a=1\nb=2\na=3"), "", func(string) { warnings++ }); err != nil || warnings != 1 {
 		t.Errorf("got %d warnings, %v", warnings, err)
 	}
 }
@@ -72,6 +73,61 @@ func TestProperties_JoinNestedNames(t *testing.T) {
 	for _, r := range []command.Record{{Key: "db.port"}, {Key: "binary", Value: []byte{0xff}}} {
 		if text, err := Render(Properties, append(records, r), ""); err == nil {
 			t.Errorf("%s: got %q", r.Key, text)
+		}
+	}
+}
+
+func TestProperties_SplitAsInSpringBoot(t *testing.T) {
+	for text, want := range map[string][]string{ // the names in each document
+		"a=1\n#---\nb=2":                        {"a", "b"},
+		"a=1\r\n!--- \t\r\nb=2\r\n":             {"a", "b"},
+		"a=1\r#---\ra=2\rb=\\\r 3\r#---\rc":     {"a", "ab", "c"},
+		"#---\na=1\n#---\n\n#---\nb=2\n#---":    {"a", "b"},
+		"a=1\n# c\n\n#---\n\nb=2\n# c\nc=3":     {"a", "bc"},
+		"a=1\n! c\n#---\nb=2":                   {"a", "b"},
+		"a=1\\\n\n#---\nb=2\\":                  {"a", "b"},
+		"a=1\n#---\n# c\nb=2\n#---\nc=3":        {"ab", "c"},
+		"#---\na=1\n#---\n":                     {"a"},
+		"a=1\n# c\n#---\nb=2":                   {"ab"},
+		"a=1\n#---\n\n! c\nb=2":                 {"ab"},
+		"a=1\n#---\n# Title\n#---\nb=2":         {"ab"},
+		"a=1\n #---\nb=2\n#----\nc=3\n# ---\nd": {"abcd"},
+		"a=1\n#--\nb=2\n#--- dev\nc=3":          {"abc"},
+		"a=1\\\n#---\nb=#---":                   {"ab"},
+	} {
+		if _, _, err := readProperties(text); (err != nil) != (len(want) > 1) {
+			t.Errorf("%q as a whole: %v", text, err)
+		}
+		var got []string
+		for {
+			selected, err := Select(Properties, []byte(text), len(got)+1)
+			if err != nil {
+				break
+			}
+			values, _, err := readProperties(string(selected))
+			if err != nil {
+				t.Errorf("%q: %v", selected, err)
+			}
+			got = append(got, strings.Join(slices.Sorted(maps.Keys(values)), ""))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestProperties_WarnOfAProfileAfterAnIgnoredSeparator(t *testing.T) {
+	const profile = "spring.config.activate.on-profile=dev\n"
+	for text, want := range map[string]bool{
+		"a=1\n#---\n# dev\n" + profile:      true,
+		"a=1\n  #---\nb=2\n" + profile:      true,
+		"a=1\n" + profile:                   false,
+		"#---\n# dev\n#---\n" + profile:     false,
+		profile + "#---\n# db\n#---\nb=2\n": false,
+	} {
+		warned := false
+		if _, err := Parse(Properties, []byte(text), "", func(string) { warned = true }); err != nil || warned != want {
+			t.Errorf("%q: warned is %v, %v", text, warned, err)
 		}
 	}
 }

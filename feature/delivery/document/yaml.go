@@ -43,7 +43,7 @@ func parseYAML(source string) (*node, error) {
 			continue
 		}
 		if found {
-			return nil, problem.New("choose one with --document, such as --document 1", "line %d: a second YAML document begins", doc.Line)
+			return nil, problem.New(chooseDocument, "line %d: a second YAML document begins", doc.Line)
 		}
 		found = true
 		if err := repairScalars(top, source); err != nil {

@@ -3,8 +3,6 @@ package document
 import (
 	"regexp"
 	"strings"
-
-	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 var (
@@ -13,12 +11,10 @@ var (
 	contentLine = regexp.MustCompile(`^(---[ \t]+[^\s#]|[ \t]+[^\s#]|[^\s#%.-]|-($|[^-])|--($|[^-])|---\S|\.($|[^.]))`)
 )
 
-// SelectYAML returns the document with the given number, counted from 1, of a file that has several.
-// Empty documents do not count. The lines keep their numbers.
-func SelectYAML(text []byte, number int) ([]byte, error) {
-	var selected []byte
-	count, counted := 0, false
-	for line := range strings.Lines(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))) {
+// selectYAML implements Select, and also returns the number of documents.
+func selectYAML(source string, number int) (selected []byte, count int) {
+	counted := false
+	for line := range strings.Lines(source) {
 		counted = counted && !separatorLine.MatchString(line)
 		if !counted && contentLine.MatchString(line) {
 			count, counted = count+1, true
@@ -28,10 +24,7 @@ func SelectYAML(text []byte, number int) ([]byte, error) {
 		}
 		selected = append(selected, line...)
 	}
-	if number < 1 || number > count {
-		return nil, problem.New("check --document", "there is no document %d, because the file has %d", number, count)
-	}
-	return selected, nil
+	return selected, count
 }
 
 // countYAMLEntries estimates the number of list elements and map members in source. The yaml package

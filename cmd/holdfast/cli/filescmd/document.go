@@ -66,7 +66,7 @@ holdfast kv sync.`,
 	}
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&format, "format", "", "format of FILE: "+formatNames+" (default: from its name)")
-	cmd.Flags().IntVar(&number, "document", 0, "`number` of the document to load from a YAML file that has several, counted from 1")
+	cmd.Flags().IntVar(&number, "document", 0, "`number` of the document to load from a YAML or .properties file that has several, counted from 1")
 	return cmd
 }
 
@@ -78,10 +78,6 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 	}
 	if format == "" {
 		return nil, problem.New("set --format to "+formatNames, "cannot tell the format of %s from its name", name)
-	}
-	selects := cmd.Flags().Changed("document")
-	if selects && format != document.YAML {
-		return nil, problem.New("remove the flag", "--document only applies to YAML")
 	}
 	file, err := io.ReadAll(io.LimitReader(in, origin.MaxDocument+1))
 	if err != nil {
@@ -102,8 +98,8 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 	}
 	source := &upload.Source{Name: name, Prefix: prefix, Format: format}
 	source.ReadOrigin(in.File(), file, text)
-	if selects {
-		if text, err = document.SelectYAML(text, number); err != nil {
+	if cmd.Flags().Changed("document") {
+		if text, err = document.Select(format, text, number); err != nil {
 			return nil, err
 		}
 	}

@@ -21,6 +21,13 @@ func TestKVLoad_ReadsProperties(t *testing.T) {
 	clitest.EditFile(t, "windows-1252.properties", "k=5 \x80")
 	want("kv load windows-1252.properties p/", 1)
 
+	clitest.EditFile(t, "profiles.properties", "k=common\n#---\nspring.config.activate.on-profile=dev\nk=d\xe9v\n")
+	want("kv load profiles.properties s/", 1, "--document")
+	want("kv load --document 3 profiles.properties s/", 1)
+	want("kv load --document 1 profiles.properties s/", 0, "1 created", "!warning")
+	want("kv load --document 2 profiles.properties dev/", 0, "2 created", "!warning")
+	want("kv get dev/k", 0, "dév")
+
 	for _, name := range []string{"b.properties", "b.toml"} {
 		clitest.EditFile(t, name, "k=v\n")
 		want("kv load --format env "+name+" q/", 0, "warning")
