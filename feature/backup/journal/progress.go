@@ -42,7 +42,8 @@ func (w *Writer) watch(ctx context.Context, p part) context.Context {
 	d.doing.Store(idle)
 	d.timer = time.AfterFunc(hangTimeout, func() {
 		if doing := d.doing.Load(); doing != idle {
-			w.recordResult(ctx, p, fmt.Errorf("%w for %v while %s %s", errHung, hangTimeout, doing, w.cfg.Store))
+			hang := fmt.Errorf("%w for %v while %s %s", errHung, hangTimeout, doing, w.cfg.Store)
+			w.recordResult(ctx, p, explainHang(w.cfg.Store, hang))
 		}
 	})
 	return context.WithValue(ctx, watchdogKey{}, d)

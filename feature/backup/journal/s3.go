@@ -35,7 +35,7 @@ type bucket struct {
 	location, name, prefix string
 	sending                sync.Map // the names of the files that Put is uploading
 	credentials            *credentials.Credentials
-	profile                string
+	source                 credentialSource                 // of the credentials
 	reached                atomic.Bool                      // a connection has been made
 	written                atomic.Pointer[minio.ObjectInfo] // the object that was written last
 	bundleErr              error                            // why the CA bundle is not in use
@@ -70,7 +70,8 @@ func locateBucket(location string) (Store, error) {
 	if err != nil || endpoint.User != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" {
 		return nil, errors.New("the endpoint parameter must have the form https://host:port")
 	}
-	provider, err := providerOf(q)
+	profile := newAWSProfile(q.Get("profile"))
+	provider, err := providerOf(q, profile)
 	if err != nil {
 		return nil, err
 	}
@@ -81,10 +82,11 @@ func locateBucket(location string) (Store, error) {
 	}
 	b := &bucket{
 		location: location, name: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/"),
-		credentials: credentials.New(provider), profile: q.Get("profile"),
+		source: credentialSource{Provider: provider, profile: profile},
 	}
+	b.credentials = credentials.New(&b.source)
 	if secure {
-		b.bundleErr = trustBundle(transport.TLSClientConfig, b.profile)
+		b.bundleErr = trustBundle(transport.TLSClientConfig, profile.Profile)
 	}
 	transport.DialContext = b.dial
 	transport.MaxIdleConnsPerHost = aheadFiles // so that a readAhead reuses its connections
@@ -102,7 +104,7 @@ func locateBucket(location string) (Store, error) {
 
 // providerOf returns the source of credentials that a location's query selects. The host's metadata
 // service is used only if the query asks for it.
-func providerOf(q url.Values) (credentials.Provider, error) {
+func providerOf(q url.Values, profile *awsProfile) (credentials.Provider, error) {
 	iam, err := strconv.ParseBool(cmp.Or(q.Get("iam"), strconv.FormatBool(q.Has("iam"))))
 	switch {
 	case err != nil:
@@ -112,9 +114,9 @@ func providerOf(q url.Values) (credentials.Provider, error) {
 	case iam:
 		return &credentials.IAM{}, nil
 	case q.Has("profile"):
-		return newAWSProfile(q.Get("profile")), nil
+		return profile, nil
 	}
-	return &credentials.Chain{Providers: []credentials.Provider{&credentials.EnvAWS{}, newAWSProfile("")}}, nil
+	return &credentials.Chain{Providers: []credentials.Provider{&credentials.EnvAWS{}, profile}}, nil
 }
 
 func (b *bucket) dial(ctx context.Context, _, address string) (net.Conn, error) {
@@ -144,6 +146,8 @@ func (b *bucket) String() string { return b.location }
 
 // Put implements Store. After the upload it checks that the object exists and has the right size.
 func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReader) error {
+	ctx, wait := withTether(ctx)
+	defer wait()
 	b.sending.Store(name, true)
 	defer b.sending.Delete(name)
 	_ = step(ctx, writing)
@@ -165,6 +169,8 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 // Create implements creator. If the store does not support conditional writes, Create overwrites
 // the object.
 func (b *bucket) Create(ctx context.Context, name string, contents []byte) error {
+	ctx, wait := withTether(ctx)
+	defer wait()
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
 	o.SetMatchETagExcept("*")
 	_ = step(ctx, writing)
@@ -186,6 +192,8 @@ func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 
 // getFrom implements rangeGetter.
 func (b *bucket) getFrom(ctx context.Context, name string, offset int64) (body io.ReadCloser, skipped int64, err error) {
+	ctx, wait := withTether(ctx)
+	defer wait()
 	var o minio.GetObjectOptions
 	if offset > 0 {
 		_ = o.SetRange(offset, 0) // fails only for a negative range
@@ -203,12 +211,16 @@ func (b *bucket) getFrom(ctx context.Context, name string, offset int64) (body i
 
 // isMissing implements prober.
 func (b *bucket) isMissing(ctx context.Context, name string) bool {
+	ctx, wait := withTether(ctx)
+	defer wait()
 	_, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 	return minio.ToErrorResponse(err).StatusCode == http.StatusNotFound
 }
 
 // List implements Store.
 func (b *bucket) List(ctx context.Context) (all []Object, err error) {
+	ctx, wait := withTether(ctx)
+	defer wait()
 	err = b.retry(ctx, listing, func() error {
 		all = nil
 		for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
@@ -225,6 +237,8 @@ func (b *bucket) List(ctx context.Context) (all []Object, err error) {
 
 // Delete implements Store.
 func (b *bucket) Delete(ctx context.Context, name string) error {
+	ctx, wait := withTether(ctx)
+	defer wait()
 	return b.wrapError("delete from", b.retry(ctx, deleting, func() error {
 		return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	}))

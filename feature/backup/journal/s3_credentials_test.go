@@ -14,7 +14,7 @@ func TestProviderOf_UsesHostRoleOnlyOnRequest(t *testing.T) {
 		"iam=no": refused, "iam&profile=p": refused,
 	} {
 		q, _ := url.ParseQuery(query)
-		if p, err := providerOf(q); fmt.Sprintf("%T", p) != want || (err != nil) != (want == refused) {
+		if p, err := providerOf(q, newAWSProfile(q.Get("profile"))); fmt.Sprintf("%T", p) != want || (err != nil) != (want == refused) {
 			t.Errorf("%q: %T, %v; want %s", query, p, err, want)
 		}
 	}

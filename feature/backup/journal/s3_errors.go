@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
-	"os"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -59,8 +58,8 @@ func (b *bucket) wrapError(what string, err error) error {
 	case response.Code == minio.NoSuchKey:
 		err = fs.ErrNotExist
 	case response.StatusCode == http.StatusForbidden, response.StatusCode == http.StatusUnauthorized:
-		if why := b.whyAnonymous(); why != "" {
-			err = fmt.Errorf("%w (the request was sent without credentials, because %s)", err, why)
+		if why := b.source.whyAnonymous.Load(); why != nil {
+			err = fmt.Errorf("%w (the request was sent without credentials, because %s)", err, *why)
 		}
 		err = denied{err}
 		b.credentials.Expire()
@@ -74,19 +73,3 @@ func (b *bucket) wrapError(what string, err error) error {
 type denied struct{ error }
 
 func (denied) Is(target error) bool { return target == fs.ErrPermission }
-
-// whyAnonymous explains why requests are not signed. It returns "" if they are.
-func (b *bucket) whyAnonymous() string {
-	if v, err := b.credentials.GetWithContext(nil); err != nil || v.AccessKeyID != "" && v.SecretAccessKey != "" {
-		return ""
-	}
-	if b.profile == "" && (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") {
-		return "only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set"
-	}
-	if _, err := newAWSProfile(b.profile).Retrieve(); errors.Is(err, fs.ErrNotExist) {
-		return "AWS_ACCESS_KEY_ID is not set and there is no AWS credentials file; to use the host's role, add ?iam to the location"
-	} else if err != nil {
-		return fmt.Sprintf("the AWS profile cannot be used: %v", err)
-	}
-	return "the AWS profile has no access key; role_arn is not supported, so use credential_process for such a profile"
-}

@@ -18,6 +18,8 @@ type expirer interface {
 // expiresAfter reads the bucket's lifecycle rules. Without the permission for that, it uses the object's reported
 // expiry. That is less reliable, because in a versioned bucket Ceph reports when noncurrent versions expire.
 func (b *bucket) expiresAfter(ctx context.Context) (lifetime time.Duration) {
+	ctx, wait := withTether(ctx)
+	defer wait()
 	last := b.written.Load()
 	if last == nil || last.Expiration.IsZero() && last.VersionID == "" {
 		return 0

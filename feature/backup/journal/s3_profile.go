@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -9,10 +10,9 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -20,10 +20,12 @@ import (
 )
 
 // awsProfile provides the credentials of a profile in the AWS files. It runs a credential_process itself,
-// because minio-go rejects a command without arguments, and does not understand quotes.
+// because minio-go rejects a command without arguments, does not understand quotes, and sets no time limit.
 type awsProfile struct {
 	credentials.FileAWSCredentials
-	longLived bool // the process has printed credentials without an Expiration
+	longLived bool                   // the process has printed credentials without an Expiration
+	err       error                  // of the latest retrieval
+	running   atomic.Pointer[string] // the name of the process, while it runs
 }
 
 func newAWSProfile(name string) *awsProfile {
@@ -37,13 +39,20 @@ func (p *awsProfile) IsExpired() bool { return !p.longLived && p.FileAWSCredenti
 func (p *awsProfile) Retrieve() (credentials.Value, error) { return p.RetrieveWithCredContext(nil) }
 
 // RetrieveWithCredContext implements credentials.Provider.
-func (p *awsProfile) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+func (p *awsProfile) RetrieveWithCredContext(cc *credentials.CredContext) (_ credentials.Value, err error) {
+	defer func() { p.err = err }()
 	p.longLived = false
 	words := splitCommand(p.process())
 	if len(words) == 0 {
 		return p.FileAWSCredentials.RetrieveWithCredContext(cc)
 	}
-	out, err := exec.Command(words[0], words[1:]...).Output()
+	ctx := context.Background()
+	if cc != nil && cc.Context != nil {
+		ctx = cc.Context
+	}
+	p.running.Store(&words[0])
+	defer p.running.Store(nil)
+	out, err := runProcess(ctx, words)
 	if err != nil {
 		return credentials.Value{}, fmt.Errorf("credential_process %s: %w", words[0], err)
 	}
@@ -62,11 +71,16 @@ func (p *awsProfile) RetrieveWithCredContext(cc *credentials.CredContext) (crede
 	}, nil
 }
 
+// precedingSettings are exactly those with which minio-go ignores a credential_process. With any other, it would run the process itself.
+var precedingSettings = []string{
+	"aws_access_key_id", "aws_secret_access_key", "sso_role_name", "sso_session", "sso_start_url", "sso_account_id", "sso_region",
+}
+
 // process returns the profile's credential_process, or "" if it has none or another source takes precedence.
 func (p *awsProfile) process() string {
 	settings := profileSettings(p.Profile)
-	for key, value := range settings {
-		if value != "" && (key == "aws_access_key_id" || key == "aws_secret_access_key" || strings.HasPrefix(key, "sso_")) {
+	for _, key := range precedingSettings {
+		if settings[key] != "" {
 			return ""
 		}
 	}

@@ -20,6 +20,8 @@ type uploadAborter interface {
 // except those that this process is still sending. Their parts are in no listing, but are stored
 // and billed.
 func (b *bucket) abortUploads(ctx context.Context, before time.Time) error {
+	ctx, wait := withTether(ctx)
+	defer wait()
 	core := minio.Core{Client: b.client}
 	for keyMarker, idMarker := "", ""; ; {
 		_ = step(ctx, listing)
