@@ -3,6 +3,7 @@ package clitest
 import (
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -34,6 +35,10 @@ func StartProcess(t *testing.T, args ...string) *Process {
 	p.Cmd = exec.Command(os.Args[0], args...)
 	p.Cmd.Env, p.Cmd.Stdout, p.Cmd.Stderr = append(os.Environ(), FakeAgents+"=1"), out, out
 	p.Cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	// A child inherits an ignored signal, as under nohup, but gets the default action for one that has a handler.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
 	if err := p.Cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
