@@ -16,50 +16,55 @@ import (
 //go:embed runtime.go.txt
 var runtimeSource string
 
-// edit replaces text in Go's source. In new, @ stands for old. old must occur exactly once, unless
-// file is a pattern.
-type edit struct{ file, old, new string }
+// edit replaces text in Go's source.
+type edit struct {
+	file     string // a path or a pattern; test files are skipped
+	matches  int    // the exact number of times that old must occur
+	old, new string // in new, @ stands for old
+}
 
 const hashDeclaration = "\n//go:linkname replayHash\nfunc replayHash(t *abi.MapType, key unsafe.Pointer, seed uintptr) uintptr\n"
 
 var edits = []edit{
 	// The seed chooses among the runnable goroutines.
-	{"runtime/synctest.go", "\tgp.bubble = bubble\n\tdefer func() {\n", "\treplayBegin(gp, bubble)\n@\t\treplayEnd(bubble)\n"},
-	{"runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {\n", "@\tif replayHolds(gp) {\n\t\treturn\n\t}\n"},
-	{"runtime/proc.go", "\t// Try to schedule the trace reader.\n", "\treplayChoose(pp)\n@"},
-	{"runtime/proc.go", "\tif bubble != nil {\n\t\tbubble.decActive()\n\t}\n\n\tschedule()\n", "\treplayPark(gp)\n@"},
-	{"runtime/proc.go", "func gosched_m(gp *g) {\n", "@\tif replayYield(gp) {\n\t\tgoyield_m(gp)\n\t}\n"},
-	{"runtime/proc.go", "func goexit0(gp *g) {\n", "@\treplayYield(gp)\n"},
-	{"runtime/coro.go", "\tsetGNoWB(&mp.curg, gnext)\n", "\tif bubble != nil {\n\t\treplay.turn.set(gnext)\n\t}\n@"},
-	{"runtime/sema.go", "func internal_sync_nanotime() int64 {\n", "@\tif b := getg().bubble; b != nil {\n\t\treturn b.now\n\t}\n"},
+	{"runtime/synctest.go", 1, "\tgp.bubble = bubble\n\tdefer func() {\n", "\treplayBegin(gp, bubble)\n@\t\treplayEnd(bubble)\n"},
+	{"runtime/proc.go", 1, "func runqput(pp *p, gp *g, next bool) {\n", "@\tif replayHolds(gp) {\n\t\treturn\n\t}\n"},
+	{"runtime/proc.go", 1, "\t// Try to schedule the trace reader.\n", "\treplayChoose(pp)\n@"},
+	{"runtime/proc.go", 1, "\tif bubble != nil {\n\t\tbubble.decActive()\n\t}\n\n\tschedule()\n", "\treplayPark(gp)\n@"},
+	{"runtime/proc.go", 1, "func gosched_m(gp *g) {\n", "@\tif replayYield(gp) {\n\t\tgoyield_m(gp)\n\t}\n"},
+	{"runtime/proc.go", 1, "func goexit0(gp *g) {\n", "@\treplayYield(gp)\n"},
+	{"runtime/coro.go", 1, "\tsetGNoWB(&mp.curg, gnext)\n", "\tif bubble != nil {\n\t\treplay.turn.set(gnext)\n\t}\n@"},
+	{"runtime/sema.go", 1, "func internal_sync_nanotime() int64 {\n", "@\tif b := getg().bubble; b != nil {\n\t\treturn b.now\n\t}\n"},
 
 	// The seed supplies all random numbers.
-	{"runtime/rand.go", "\tglobalRand.state.Init(*seed)\n", "\t*seed = [32]byte{1}\n@"},
-	{"runtime/rand.go", "\tmp.cheaprand = rand()\n", "\tmp.cheaprand = bootstrapRand()\n"},
-	{"runtime/rand.go", "func rand() uint64 {\n", "@\treturn replayCurrent().next()\n"},
-	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"},
-	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(replay.inside.next())"},
-	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {\n", "@\tfor i := range b {\n\t\tb[i] = byte(replayRand())\n\t}\n\treturn\n"},
-	{"crypto/internal/sysrand/rand.go", "var firstUse atomic.Bool\n", "@\n//go:linkname replayRand runtime.rand\nfunc replayRand() uint64\n"},
+	{"runtime/rand.go", 1, "\tglobalRand.state.Init(*seed)\n", "\t*seed = [32]byte{1}\n@"},
+	{"runtime/rand.go", 1, "\tmp.cheaprand = rand()\n", "\tmp.cheaprand = bootstrapRand()\n"},
+	{"runtime/rand.go", 1, "func rand() uint64 {\n", "@\treturn replayCurrent().next()\n"},
+	{"runtime/select.go", 1, "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"},
+	{"runtime/time.go", 1, "t.rand = cheaprand()", "t.rand = uint32(replay.inside.next())"},
+	{"crypto/internal/sysrand/rand.go", 1, "func Read(b []byte) {\n", "@\tfor i := range b {\n\t\tb[i] = byte(replayRand())\n\t}\n\treturn\n"},
+	{"crypto/internal/sysrand/rand.go", 1, "var firstUse atomic.Bool\n", "@\n//go:linkname replayRand runtime.rand\nfunc replayRand() uint64\n"},
 
 	// The order of a map does not depend on addresses.
-	{"internal/runtime/maps/*.go", "typ.Hasher(", "replayHash(typ, "},
-	{"internal/runtime/maps/runtime.go", "func rand() uint64\n", "@" + hashDeclaration},
-	{"internal/sync/hashtriemap.go", "ht.keyHash = mapType.Hasher", "ht.keyHash = func(key unsafe.Pointer, seed uintptr) uintptr { return replayHash(mapType, key, seed) }"},
-	{"internal/sync/hashtriemap.go", "func runtime_rand() uint64\n", "@" + hashDeclaration},
+	{"internal/runtime/maps/*.go", 25, "typ.Hasher(", "replayHash(typ, "},
+	{"internal/runtime/maps/*.go", 0, ".Hasher", ""}, // A remaining use would hash the same key differently, and corrupt maps.
+	{"internal/runtime/maps/runtime.go", 1, "func rand() uint64\n", "@" + hashDeclaration},
+	{"internal/sync/hashtriemap.go", 1, "ht.keyHash = mapType.Hasher",
+		"ht.keyHash = func(key unsafe.Pointer, seed uintptr) uintptr { return replayHash(mapType, key, seed) }"},
+	{"internal/sync/hashtriemap.go", 1, "func runtime_rand() uint64\n", "@" + hashDeclaration},
 
 	// Nor does the order in which a select starts the timers of its channels.
-	{"runtime/chan.go", "\tlock mutex\n", "@\tnumber uintptr\n"},
-	{"runtime/chan.go", "\tlockInit(&c.lock, lockRankHchan)\n", "@\treplay.channels++\n\tc.number = replay.channels\n"},
-	{"runtime/select.go", "\treturn uintptr(unsafe.Pointer(c))\n", "\treturn c.number\n"},
+	{"runtime/chan.go", 1, "\tlock mutex\n", "@\tnumber uintptr\n"},
+	{"runtime/chan.go", 1, "\tlockInit(&c.lock, lockRankHchan)\n", "@\treplay.channels++\n\tc.number = replay.channels\n"},
+	{"runtime/select.go", 1, "\treturn uintptr(unsafe.Pointer(c))\n", "\treturn c.number\n"},
 
 	// Garbage collection empties no cache.
-	{"runtime/mgc.go", "if poolcleanup != nil {", "if false {"},
-	{"runtime/mheap.go", "func internal_weak_runtime_registerWeakPointer(p unsafe.Pointer) unsafe.Pointer {\n", "@\treplayID(p)\n"},
+	{"runtime/mgc.go", 1, "if poolcleanup != nil {", "if false {"},
+	{"runtime/mheap.go", 1, "func internal_weak_runtime_registerWeakPointer(p unsafe.Pointer) unsafe.Pointer {\n", "@\treplayID(p)\n"},
 
 	// Files have no times, and only the simulated disks (FUSE) have a real amount of free space.
-	{"os/stat_linux.go", "time.Unix(fs.sys.Mtim.Unix())", "time.Unix(0, 0)"},
-	{"syscall/syscall_linux.go", "\tr1, r2, err = RawSyscall6(trap, a1, a2, a3, 0, 0, 0)\n", `@	if trap == SYS_STATFS && err == 0 {
+	{"os/stat_linux.go", 1, "time.Unix(fs.sys.Mtim.Unix())", "time.Unix(0, 0)"},
+	{"syscall/syscall_linux.go", 1, "\tr1, r2, err = RawSyscall6(trap, a1, a2, a3, 0, 0, 0)\n", `@	if trap == SYS_STATFS && err == 0 {
 		if s := (*Statfs_t)(unsafe.Pointer(a2)); s.Type != 0x65735546 {
 			s.Blocks, s.Bfree, s.Bavail = 1<<24, 1<<24, 1<<24
 		}
@@ -78,6 +83,9 @@ func applyEdits(src string, edits []edit) (map[string]string, error) {
 		paths, _ := filepath.Glob(filepath.Join(src, e.file))
 		found := 0
 		for _, path := range paths {
+			if strings.HasSuffix(path, "_test.go") {
+				continue
+			}
 			text, ok := changed[path]
 			if !ok {
 				b, err := os.ReadFile(path)
@@ -91,8 +99,8 @@ func applyEdits(src string, edits []edit) (map[string]string, error) {
 				changed[path] = strings.ReplaceAll(text, e.old, strings.ReplaceAll(e.new, "@", e.old))
 			}
 		}
-		if found == 0 || found > 1 && !strings.Contains(e.file, "*") {
-			return nil, fmt.Errorf("%s has %q %d times: %w", e.file, e.old, found, errMisfit)
+		if found != e.matches {
+			return nil, fmt.Errorf("%s has %q %d times, not %d: %w", e.file, e.old, found, e.matches, errMisfit)
 		}
 	}
 	return changed, nil

@@ -9,16 +9,21 @@ import (
 )
 
 // The test uses a source tree of its own, so that a new Go version cannot fail it.
-func TestApplyEdits_NeedsEachPlaceExactlyOnce(t *testing.T) {
+func TestApplyEdits_NeedsTheExactNumberOfMatches(t *testing.T) {
 	src := t.TempDir()
-	if err := os.WriteFile(filepath.Join(src, "a.go"), []byte("one two two"), 0o600); err != nil {
-		t.Fatal(err)
+	for _, name := range []string{"a.go", "a_test.go"} {
+		if err := os.WriteFile(filepath.Join(src, name), []byte("one two two"), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
-	changed, err := applyEdits(src, []edit{{"a.go", "one", "@!"}, {"*.go", "two", "2"}})
+	changed, err := applyEdits(src, []edit{{"a.go", 1, "one", "@!"}, {"*.go", 2, "two", "2"}, {"*.go", 0, "two", ""}})
 	if got := changed[filepath.Join(src, "a.go")]; err != nil || got != "one! 2 2" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	for _, e := range []edit{{"a.go", "three", ""}, {"a.go", "two", ""}, {"b.go", "one", ""}, {"*.go", "three", ""}} {
+	for _, e := range []edit{
+		{"a.go", 1, "three", ""}, {"a.go", 1, "two", ""}, {"b.go", 1, "one", ""},
+		{"*.go", 0, "two", ""}, {"*.go", 1, "two", ""}, {"*.go", 3, "two", ""},
+	} {
 		if _, err := applyEdits(src, []edit{e}); !errors.Is(err, errMisfit) {
 			t.Errorf("%+v: got %v", e, err)
 		}
