@@ -62,13 +62,21 @@ docs: monitoring ## regenerate the reference pages, and check all links
 	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./http ./cmd/holdfast/agent ./cmd/holdfast/cli/...
 	go test -count 1 ./docs
 
+# The peers' clients import the root module, so their go.mod is out of date whenever a library is updated there. They are
+# built with a copy of that file, which go may update.
+PEER_CLIENTS := -C cluster-tests/peers/clients -mod mod -modfile $(CURDIR)/bin/peers/clients.mod
+bin/peers/clients.mod: go.mod go.sum cluster-tests/peers/clients/go.mod cluster-tests/peers/clients/go.sum
+	@mkdir -p $(@D)
+	@sort -u $(filter %.sum,$^) >$(@:.mod=.sum)
+	@cp cluster-tests/peers/clients/go.mod $@
+
 lint: export GOGC := 400
-lint: ## run gofmt, go vet and staticcheck
+lint: bin/peers/clients.mod ## run gofmt, go vet and staticcheck
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; fi
 	go vet ./...
 	go vet -C cluster-tests/page .
-	go vet -C cluster-tests/peers/clients ./...
+	go vet $(PEER_CLIENTS) ./...
 	go run $(STATICCHECK) ./...
 
 .PHONY: vulncheck
@@ -162,8 +170,8 @@ bin/peers/etcd: cluster-tests/peers/etcd.mod cluster-tests/peers/etcd.sum
 bin/peers/nats-server: cluster-tests/peers/nats-server.mod cluster-tests/peers/nats-server.sum
 	$(LESS_GC) go build -modfile $< -o $@ github.com/nats-io/nats-server/v2
 
-bin/peers/etcdclient bin/peers/natsclient: $(wildcard $(addprefix cluster-tests/peers/,clients/go.* clients/*/*.go appload/*.go) cmd/holdfast/devtools/bench/*.go)
-	go build -C cluster-tests/peers/clients -o $(CURDIR)/$@ ./$(@F)
+bin/peers/etcdclient bin/peers/natsclient: bin/peers/clients.mod $(wildcard $(addprefix cluster-tests/peers/,clients/*/*.go appload/*.go) cmd/holdfast/devtools/bench/*.go)
+	go build $(PEER_CLIENTS) -o $(CURDIR)/$@ ./$(@F)
 
 image-context: ## prepare bin/image for `docker build --target prebuilt`
 	rm -rf bin/image && mkdir -p bin/image/data

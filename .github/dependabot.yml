@@ -11,6 +11,13 @@ updates:
         patterns: ["*"]
         # Holdfast reads the private file formats of these; see CONTRIBUTING.md.
         exclude-patterns: [go.etcd.io/bbolt, github.com/hashicorp/raft-*]
+  - package-ecosystem: gomod
+    directories: [/deploy/tools/kubecheck, /deploy/tools/release]
+    schedule:
+      interval: weekly
+    groups:
+      tools:
+        patterns: ["*"]
   - package-ecosystem: github-actions
     directory: /
     schedule:
