@@ -17,7 +17,7 @@ import (
 const (
 	leaseName = "backup"
 	// stopTimeout is how long a node waits for the writer to stop, in case the store hangs.
-	stopTimeout = 3 * time.Second
+	stopTimeout = journal.StopLimit + 500*time.Millisecond
 )
 
 // leaseReport is the status that the holder of the backup's task lease sends to the leader.

@@ -13,8 +13,11 @@ import (
 const (
 	// hangTimeout is how long a part of the writer may go without progress. It leaves time for a takeover within a minute.
 	hangTimeout = 50 * time.Second
-	// stopGrace is how long a stopping writer may take to store its last changes, and then to update the manifest.
+	// stopGrace is how long a stopping writer may take to store its last changes.
 	stopGrace = 2 * time.Second
+	// StopLimit is when a stopping writer cancels its last operation, the update of the manifest. A caller that
+	// exits sooner may leave a credential_process behind.
+	StopLimit = stopGrace + time.Second
 )
 
 // errHung is the cause of a problem that the watchdog has found.

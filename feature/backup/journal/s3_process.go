@@ -55,12 +55,15 @@ func runProcess(ctx context.Context, words []string) ([]byte, error) {
 	// A process group lets us kill the children too, but only the terminal's own group can prompt for an MFA code.
 	ownGroup := !isInForeground()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: ownGroup}
+	if ownGroup {
+		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	}
 	err := cmd.Run()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) && out.Len() > 0 {
 		return out.Bytes(), nil
 	}
 	if ownGroup && cmd.Process != nil {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+		_ = cmd.Cancel() // A command that has failed may have left children too.
 	}
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("%w, because %w", errKilled, context.Cause(ctx))

@@ -179,7 +179,7 @@ func (w *Writer) Run(ctx context.Context) {
 	defer acking.Wait()
 	ctx = w.watch(ctx, partStore)
 	acking.Go(func() { w.acknowledge(ctx) })
-	defer w.recordEnd(outlast(ctx, 2*stopGrace))
+	defer w.recordEnd(outlast(ctx, StopLimit))
 	for ctx.Err() == nil {
 		if err := w.resume(ctx); !errors.Is(err, errReload) {
 			w.recordResult(ctx, partStore, err)
