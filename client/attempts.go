@@ -21,6 +21,10 @@ type attempts struct {
 
 	later      []laterAttempt
 	reconnects int
+
+	// A default read that was withheld from a learner is served by a node without a leader instead.
+	mayBeStale, withheld bool
+	leaderless           *server
 }
 
 type laterAttempt struct {
@@ -37,7 +41,10 @@ func (c *Client) newAttempts(ctx context.Context, r *request) attempts {
 		servers, fixed = []server{*r.only}, true
 	}
 	queue := netdial.NewQueue(len(servers), int(c.current.Load()), func(i int) string { return netdial.HostPort(&servers[i].base) })
-	return attempts{c: c, policy: policyFor(ctx, r), servers: servers, fixed: fixed, queue: queue, queued: len(servers)}
+	return attempts{
+		c: c, policy: policyFor(ctx, r), servers: servers, fixed: fixed,
+		queue: queue, queued: len(servers), mayBeStale: r.defaultMode,
+	}
 }
 
 // remain reports whether next may be called.
@@ -82,12 +89,14 @@ func (a *attempts) failed(s server, err error) {
 	a.c.skipServer(s)
 	apiErr, responded := errors.AsType[*Error](err)
 	noLeader := errors.Is(err, command.ErrNoLeader)
-	if !responded || noLeader && !apiErr.stranded {
+	_, withheld := errors.AsType[withheldError](err)
+	if !responded && !withheld || noLeader && !apiErr.stranded {
 		a.c.endpoint(s).discard(discardInterval)
 	}
 	if a.fixed {
 		return
 	}
+	a.planStaleRead(s, withheld, noLeader || errors.Is(err, errStranded))
 	if dial, ok := errors.AsType[*net.OpError](err); !ok || dial.Op != "dial" { // a dial has tried all addresses of the name
 		a.addResolved()
 	}
@@ -106,6 +115,20 @@ func (a *attempts) failed(s server, err error) {
 		return
 	}
 	a.reconnects++
+}
+
+// planStaleRead adds the attempt that stands in for a withheld one, as soon as both kinds of server are known.
+func (a *attempts) planStaleRead(s server, withheld, leaderless bool) {
+	a.withheld = a.withheld || withheld
+	if leaderless {
+		a.leaderless = &s
+	}
+	if a.mayBeStale && a.withheld && a.leaderless != nil {
+		standIn := *a.leaderless
+		standIn.stale, standIn.policy = true, standIn.policy.patient()
+		a.later = slices.Insert(a.later, 0, laterAttempt{server: standIn})
+		a.mayBeStale = false
+	}
 }
 
 // addResolved adds the servers that a lookup has found during the request.

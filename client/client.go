@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -87,6 +88,10 @@ type Config struct {
 	// scheme, and requests are not multiplexed. The HTTP client must not follow redirects, because
 	// that turns a PUT into a GET, and passes the token on.
 	HTTP *http.Client
+	// AllowServer, if not nil, is called before a request takes the token to an https address other than the first, with
+	// the certificate that the client has seen there. If it returns an error, the request skips that server. A
+	// default read that has skipped one is served as a Stale read if the other servers have no leader.
+	AllowServer func(context.Context, *x509.Certificate) error
 	// OnHealth, if not nil, is called when the client's caches, watches, locks or calls of Follow
 	// stop being up to date, when the kind of problem changes, and when all of them have recovered.
 	// Calls do not overlap. They delay those followers, so OnHealth must not block or stop one.
@@ -518,6 +523,9 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 // status. On failure, the result sent reports whether the server may have received the request. The
 // watchdog, if not nil, is reset whenever part of the request body is sent.
 func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
+	if err := c.checkAllowed(ctx, s, &r); err != nil {
+		return nil, false, err
+	}
 	effects := effectsOf(ctx, &r)
 	if effects != nil {
 		effects.apply(&r)

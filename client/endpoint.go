@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"net/http"
 	"net/http/httptrace"
@@ -37,6 +38,8 @@ type endpoint struct {
 
 	handshake atomic.Int64              // the duration of the last TLS handshake
 	responded atomic.Pointer[time.Time] // when the last plain response began
+
+	certificate atomic.Pointer[x509.Certificate] // see Client.certificateOf
 
 	mu        sync.Mutex
 	discarded time.Time  // guarded by mu

@@ -32,7 +32,7 @@ func isDefaultMode(q query) bool {
 
 // send is like sendOnce, but ensures monotonic reads (see tryMonotonic).
 func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
-	err = c.tryMonotonic(ctx, &r, func() (Meta, error) {
+	err = c.tryMonotonic(ctx, s, &r, func() (Meta, error) {
 		if res != nil {
 			// Drain the body so that the connection can be reused. A body of unknown length may be a
 			// stream that never ends.
@@ -55,7 +55,7 @@ func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (
 
 // fetch is like send, but reads the whole response body, into buf if it fits.
 func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (res response, sent bool, err error) {
-	err = c.tryMonotonic(ctx, &r, func() (Meta, error) {
+	err = c.tryMonotonic(ctx, s, &r, func() (Meta, error) {
 		res.Answer, sent, err = c.fetchOnce(ctx, s, r, buf)
 		res.responseInfo = parseFields(s, res.Fields)
 		return res.meta, err
@@ -67,7 +67,10 @@ func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (re
 // the response. If a read without a consistency option returns an older state than the client has
 // already seen, tryMonotonic repeats it as a consistent read. If that state is also older, the
 // cluster must have been rebuilt, and the recorded revision is lowered to match.
-func (c *Client) tryMonotonic(ctx context.Context, r *request, try func() (Meta, error)) error {
+func (c *Client) tryMonotonic(ctx context.Context, s server, r *request, try func() (Meta, error)) error {
+	if s.stale {
+		r.query.Set("stale", "")
+	}
 	revisions := func() (index, applied uint64, err error) {
 		meta, err := try()
 		if missing := notFoundMeta(err); missing != nil {
@@ -91,6 +94,7 @@ func (c *Client) tryMonotonic(ctx context.Context, r *request, try func() (Meta,
 	seen := c.seen.revision.Load()
 	index, applied, err := revisions()
 	if r.defaultMode && 0 < applied && applied < seen {
+		r.query.Del("stale")
 		r.query.Set("consistent", "")
 		had := applied
 		if index, applied, err = revisions(); 0 < applied && applied < seen {

@@ -26,6 +26,7 @@ type server struct {
 	// The remaining fields are set during an attempt. rivals are the servers that the request may go to instead.
 	rivals netdial.Rivals
 	policy leavePolicy
+	stale  bool // a default read accepts a stale result
 }
 
 func parseServer(given route.Given, address string) (server, error) {

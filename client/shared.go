@@ -154,6 +154,9 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	if r.leading != nil {
 		*r.leading = nil // An earlier attempt may have left some.
 	}
+	if err := c.checkAllowed(ctx, s, &r); err != nil {
+		return multiplex.Answer{}, false, err
+	}
 	plain := func() (multiplex.Answer, bool, error) {
 		res, sent, err := c.sendOnce(ctx, s, r, nil)
 		if err != nil {

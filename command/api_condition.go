@@ -30,6 +30,13 @@ type Condition struct {
 	Remedy  string `json:",omitempty"`
 }
 
+// Diagnostics is the status and the metrics of one member.
+type Diagnostics struct {
+	Replica ReplicaStatus
+	// Metrics is in Prometheus's text format, and lacks the conditions.
+	Metrics string
+}
+
 // Conditions is a node's account of the cluster's health.
 type Conditions struct {
 	// Conditions lists the most urgent problem first. It leaves out those that another one explains.

@@ -148,6 +148,7 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/operator/fenced/*name":         "",
 	"POST /v1/operator/lock-pause":             "",
 	"POST /v1/operator/advance-revision":       "after",
+	"GET /v1/operator/diagnostics":             "",
 	"GET /v1/operator/recovery":                "",
 	"PUT /v1/operator/recovery/secret":         "",
 	"PUT /v1/operator/recovery/reclaim":        "",

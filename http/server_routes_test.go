@@ -37,7 +37,8 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	switch {
 	case area == "journals", area == "backup" && method == "GET", area == "journal" && method == "DELETE", strings.HasPrefix(path, "/v1/backup/losses"):
 		area = "operator"
-	case area == "journal", area == "backup", area == "restore", path == "/v1/operator/recovery/secret", strings.Contains(path, "/set-aside"):
+	case area == "journal", area == "backup", area == "restore", path == "/v1/operator/recovery/secret",
+		path == "/v1/operator/diagnostics", strings.Contains(path, "/set-aside"):
 		area = "snapshot"
 	case area == "undo":
 		area = "kv"

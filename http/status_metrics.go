@@ -5,6 +5,7 @@ import (
 	"context"
 	nethttp "net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/prometheus/common/expfmt"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
@@ -113,6 +115,16 @@ func (s *Server) getMetrics(x *Exchange) error {
 	// The conditions come last, because they reuse the survey behind the metrics of the edges.
 	promhttp.HandlerFor(prometheus.Gatherers{s.metrics.registry, conditions}, promhttp.HandlerOpts{}).ServeHTTP(x.Writer, x.Request)
 	return nil
+}
+
+// MetricsText returns the node's metrics in Prometheus's text format, without the conditions.
+func (s *Server) MetricsText() (string, error) {
+	families, err := s.metrics.registry.Gather()
+	var text strings.Builder
+	for _, family := range families {
+		_, _ = expfmt.MetricFamilyToText(&text, family) // Gather has validated it
+	}
+	return text.String(), err
 }
 
 // scrape holds the node's status, which is read once for each scrape.

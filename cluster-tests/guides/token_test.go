@@ -28,6 +28,8 @@ id=$(holdfast operator list-peers | awk '$1 == "e1" { print $2 }')
 curl -fsS --cacert cluster/ca.pem -H "X-Consul-Token: $HOLDFAST_TOKEN" "$n1/v1/operator/recovery?id=$id" | grep "\"Node\":\"$id\""
 eventually healthy
 holdfast support-bundle bundle.zip
+grep -aq 'metrics/2-e1.txt' bundle.zip
+holdfast bench --mix get --count 20 --warm-up 0s --keys 5
 holdfast nodes --wide
 holdfast lock job -- holdfast status
 timeout 1 holdfast kv watch a || test $? = 124

@@ -11,6 +11,8 @@ const bootstrapPath = "/v1/acl/bootstrap"
 var paramsOfGrants = http.ParamsOfWaits | http.ParamSet(http.ParamCAS, http.ParamStrict, http.ParamForce)
 
 func (s *Service) addRoutes() {
+	s.api.Handle("GET", "/v1/operator/diagnostics", s.getDiagnostics, http.RuleACLWrite, http.Options{Params: http.ParamSet(http.ParamID)})
+
 	// Tokens, policies, roles and logins. The routes with RuleData check permissions in their
 	// handlers, because every token may read itself.
 	s.api.Handle("PUT", bootstrapPath, s.bootstrapACL, http.RuleOpen, http.Options{Params: http.ParamsOfWaits, NeedsACLs: true, Audit: true, Action: "bootstrapped ACLs"})

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/security/login"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/health"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -39,6 +40,7 @@ type Config struct {
 // Service is the feature on one node.
 type Service struct {
 	api       *http.Server
+	node      *node.Node // nil on an edge
 	cfg       Config
 	log       hclog.Logger
 	verifier  login.Verifier // used only on the leader
@@ -52,6 +54,8 @@ func Add(n *node.Node, api *http.Server, monitor *health.Monitor, cfg Config) Lo
 	cfg.Lockouts = n
 	s := AddToAPI(api, cfg)
 	s.cfg.Login = ForwardLogins(n, s.ServeLogin)
+	s.node = n
+	n.Handle(peerproto.MethodDiagnostics, node.JSON(s.serveDiagnostics))
 	api.Go(s.watchACLBootstrap)
 	monitor.Checks = append(monitor.Checks, s.checks(n)...)
 	return s.cfg.Login

@@ -61,6 +61,7 @@ const (
 	MethodListReports     uint8 = 117 // prefix -> []command.SiteReport; leader only
 	MethodLogin           uint8 = 120 // provenance.Login -> the token as JSON; leader only
 	MethodCheckTokens     uint8 = 121 // the request and response of Config.CheckTokens; leader only
+	MethodDiagnostics     uint8 = 122 // empty object -> command.Diagnostics; sent by a voter
 	MethodUsage           uint8 = 130 // nothing -> command.Usage of the called node
 	MethodAllUsage        uint8 = 131 // nothing -> command.Usage of the cluster; leader only
 	MethodRestoring       uint8 = 132 // nothing -> whether the called node is running a restore

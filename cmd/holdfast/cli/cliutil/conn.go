@@ -101,10 +101,10 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}
-	conf = keepTokenHome(client.Config{Addresses: addresses, Token: token, TLS: conf})
 	c, err := client.New(client.Config{
 		Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout,
 		OnRootSiteNeeded: f.warnOfSite, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost, OnRightsGained: f.OnRightsGained,
+		AllowServer: keepTokenHome(client.Config{Addresses: addresses, Token: token, TLS: conf}),
 	})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
@@ -263,7 +263,7 @@ const LookupTimeout = 5 * time.Second
 
 // CompleteEndpoint uses the connection flags to fill in any addresses, token and TLS settings that
 // e lacks.
-func CompleteEndpoint(f Conn, e *command.Endpoint, n *remotecopy.Network) (err error) {
+func CompleteEndpoint(ctx context.Context, f Conn, e *command.Endpoint, n *remotecopy.Network) (err error) {
 	if !e.Local() {
 		f.Addresses = e.Addresses
 	}
@@ -288,7 +288,7 @@ func CompleteEndpoint(f Conn, e *command.Endpoint, n *remotecopy.Network) (err e
 	if e.Credentials.Token == "" {
 		e.Credentials.Token, err = f.SecretOrLogin()
 	}
-	n.TLS = keepTokenHome(client.Config{Addresses: e.Addresses, Token: e.Credentials.Token, TLS: n.TLS})
+	n.TLS = tokenTLS(ctx, client.Config{Addresses: e.Addresses, Token: e.Credentials.Token, TLS: n.TLS})
 	return err
 }
 

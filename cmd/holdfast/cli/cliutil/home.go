@@ -1,13 +1,16 @@
 package cliutil
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
-	"net/http/httptrace"
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -17,11 +20,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
-// The thief of a remote node gets the tokens that clients send to it. The CLI therefore sends a management token
-// to the first address that responds, and otherwise keeps it at the home site while a voter responds.
+// The thief of a remote node gets the tokens that clients send to it. The CLI therefore sends a management token to
+// a remote site only if that is its first address, or if no voter responds.
 
-// Home is the first node that has responded, if it has confirmed a management token, and is at the home site or
-// hears from a leader. Without such a node, a Home is nil and withholds nothing.
+// homeTimeout is how long a voter may take to accept a connection. It allows for one lost packet on a slow link.
+const homeTimeout = 2 * time.Second
+
+// Home is the first address or a voter, which has confirmed a management token, and is at the home site or hears from
+// a leader. Without such a node, a Home is nil and withholds nothing.
 type Home struct {
 	client.Meta
 	sites []command.Site
@@ -36,61 +42,67 @@ type Remote struct {
 	Follows string
 	// Promoted is set if that is not one of the voters, and the node does not have a learner's certificate.
 	Promoted bool
+	// Via is the address of the Home, which can ask a member for its reports.
+	Via string
 	// Err is set if the node has not responded.
 	Err error
 }
 
-// FindHome returns the Home among the configured addresses, or nil. timeout is as for client.Config.DialTimeout.
+// FindHome returns the Home among the configured addresses, or nil. timeout is as for client.Config.DialTimeout, and may be zero.
 func (f *Conn) FindHome(ctx context.Context, timeout time.Duration) *Home {
 	conf, addresses, _ := f.Secure() // Open reports the errors
 	token, _ := f.Secret()
-	return findHome(ctx, client.Config{Addresses: addresses, Token: token, TLS: conf, DialTimeout: timeout}, netdial.Preference)
+	return findHome(ctx, client.Config{Addresses: addresses, Token: token, TLS: conf, DialTimeout: timeout})
 }
 
-// inOrder is a preference with which no address gives way to a later one.
-const inOrder = time.Hour
-
-func findHome(ctx context.Context, cfg client.Config, preference time.Duration) *Home {
+func findHome(ctx context.Context, cfg client.Config) *Home {
 	if cfg.Token == "" {
 		return nil
 	}
-	h := &Home{cfg: cfg}
-	// connect returns as soon as the host has accepted a connection, so that a busy node keeps its place in the order.
-	connect := func(ctx context.Context, address string) (chan Remote, error) {
-		responds := make(chan Remote, 1)
-		dialing, end := context.WithCancel(ctx)
-		trace := &httptrace.ClientTrace{TLSHandshakeStart: end, GotConn: func(httptrace.GotConnInfo) { end() }}
-		go func() {
-			defer end()
-			responds <- h.glance(httptrace.WithClientTrace(ctx, trace), address)
-		}()
-		<-dialing.Done()
-		return responds, nil
+	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, homeTimeout)
+	cfg.Timeout = 3 * cfg.DialTimeout // for the connection, the handshake and the request
+	if cfg.TLS == nil {
+		h, _ := askForHome(ctx, cfg, cfg) // without certificates, only the order tells which nodes are voters
+		return h
 	}
-	for a := range netdial.InTurn(ctx, cfg.Addresses, preference, connect, nil) {
-		if r := <-a.Result; r.Err != nil {
-			continue
-		} else if r.ID != "" && r.Follows != "" && preference != inOrder {
-			return findHome(ctx, cfg, inOrder) // the voters are alive, so an earlier address may only be slow
-		}
+	ask := func(ctx context.Context, address string) (*Home, error) {
 		one := cfg
-		one.Addresses = []string{a.Address}
-		c, _ := client.New(one) // a node has responded only at a valid address
-		defer c.Close()
-		token, _, err := c.Token(ctx, "self", client.Stale())
-		if err != nil {
-			continue
+		one.Addresses = []string{address}
+		if address != cfg.Addresses[0] {
+			one.TLS = rejectRemote(cfg.TLS, "")
 		}
-		if !slices.ContainsFunc(token.Policies, func(p client.Link) bool { return p.ID == acl.ManagementPolicy }) {
-			return nil
+		return askForHome(ctx, one, cfg)
+	}
+	for a := range netdial.InTurn(ctx, cfg.Addresses, netdial.Preference, ask, nil) {
+		if a.Err == nil {
+			return a.Result
 		}
-		h.sites, h.Meta, _ = c.Sites(ctx)
-		if h.KnownLeader || slices.ContainsFunc(h.sites, func(s command.Site) bool { return s.Home && s.Name == h.Site }) {
-			return h
-		}
-		return nil
 	}
 	return nil
+}
+
+// askForHome returns an error unless the node that asked reaches has verified the token. all is kept for later requests.
+func askForHome(ctx context.Context, asked, all client.Config) (*Home, error) {
+	c, err := client.New(asked)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	token, _, err := c.Token(ctx, "self", client.Stale())
+	if err != nil || !slices.ContainsFunc(token.Policies, func(p client.Link) bool { return p.ID == acl.ManagementPolicy }) {
+		return nil, err
+	}
+	h := &Home{cfg: all}
+	h.sites, h.Meta, err = c.Sites(ctx)
+	if !h.KnownLeader && !h.IsHomeSite() {
+		return nil, err
+	}
+	return h, nil
+}
+
+// IsHomeSite reports whether the node is at the home site. h may be nil.
+func (h *Home) IsHomeSite() bool {
+	return h != nil && slices.ContainsFunc(h.sites, func(s command.Site) bool { return s.Home && s.Name == h.Site })
 }
 
 // glance asks a node for its leader, without the token. It sets ID only if the node has a learner's or an edge's certificate.
@@ -98,8 +110,8 @@ func (h *Home) glance(ctx context.Context, address string) (r Remote) {
 	var id atomic.Value
 	cfg := h.cfg
 	cfg.Addresses, cfg.Token = []string{address}, ""
-	cfg.TLS = onHandshake(cfg.TLS, func(name pki.Name, remote bool) error {
-		if remote {
+	cfg.TLS = onHandshake(cfg.TLS, func(cert *x509.Certificate) error {
+		if name, remote := remoteName(cert); remote {
 			id.Store(name.Node)
 		}
 		return nil
@@ -124,6 +136,7 @@ func (h *Home) Withholds(ctx context.Context, address string) *Remote {
 		return nil
 	}
 	r := h.glance(ctx, address)
+	r.Via = h.Address
 	r.Promoted = r.ID == "" && r.Follows != ""
 	for _, site := range h.sites {
 		for _, s := range site.Servers {
@@ -139,56 +152,67 @@ func (h *Home) Withholds(ctx context.Context, address string) *Remote {
 	return &r
 }
 
-// onHandshake returns a copy of conf that calls check before it sends a request to a node. remote is set if the
-// node has a learner's or an edge's certificate.
-func onHandshake(conf *tls.Config, check func(name pki.Name, remote bool) error) *tls.Config {
-	if conf = conf.Clone(); conf != nil {
-		conf.VerifyConnection = func(cs tls.ConnectionState) error {
-			name, err := pki.NameOf(cs.PeerCertificates[0])
-			return check(name, err == nil && !name.Role.MayVote())
-		}
+// remoteName returns the name in a learner's or an edge's certificate, and false for any other certificate.
+func remoteName(cert *x509.Certificate) (pki.Name, bool) {
+	name, err := pki.NameOf(cert)
+	return name, err == nil && !name.Role.MayVote()
+}
+
+// onHandshake returns a copy of conf that calls check with the certificate of each server.
+func onHandshake(conf *tls.Config, check func(*x509.Certificate) error) *tls.Config {
+	conf = conf.Clone()
+	if conf != nil {
+		conf.VerifyConnection = func(cs tls.ConnectionState) error { return check(cs.PeerCertificates[0]) }
 	}
 	return conf
 }
 
 var errWithheld = errors.New("the management token is not sent to a remote site while a voter responds")
 
-// keepTokenHome returns a TLS configuration for cfg with which neither a failover nor a watch's check of the other
-// addresses takes a management token to a remote site. It costs nothing until the client goes from a voter to such a site.
-func keepTokenHome(cfg client.Config) *tls.Config {
-	if len(cfg.Addresses) == 1 {
-		return cfg.TLS
-	}
-	cfg.DialTimeout = AdviceTimeout // the handshake is waiting
-	var metAny, metVoter, lifted atomic.Bool
-	created := time.Now()
-	return onHandshake(cfg.TLS, func(name pki.Name, remote bool) error {
-		// A late first handshake may be with a node that has only been quicker than the voters.
-		if late := !metAny.Swap(true) && time.Since(created) > netdial.Preference; !remote || late && cfg.Token != "" && hasLeader(cfg) {
-			metVoter.Store(true)
-		}
-		if remote && metVoter.Load() && !lifted.Load() {
-			h := findHome(context.Background(), cfg, netdial.Preference)
-			if lifted.Store(h == nil); h != nil && h.Site != name.Site {
-				return errWithheld
-			}
+// rejectRemote returns a copy of conf that connects to no learner or edge outside the given site.
+func rejectRemote(conf *tls.Config, site string) *tls.Config {
+	return onHandshake(conf, func(cert *x509.Certificate) error {
+		if name, remote := remoteName(cert); remote && name.Site != site {
+			return errWithheld
 		}
 		return nil
 	})
 }
 
-// hasLeader reports whether the last address that responds knows of a leader.
-func hasLeader(cfg client.Config) bool {
-	glance := func(ctx context.Context, address string) (Remote, error) {
-		r := (&Home{cfg: cfg}).glance(ctx, address)
-		return r, r.Err
+// keepTokenHome returns the AllowServer function for cfg. It looks for a voter only when a request is about to go to a
+// learner or an edge. Once it has let the token go, there is nothing left to protect.
+func keepTokenHome(cfg client.Config) func(context.Context, *x509.Certificate) error {
+	var searches singleflight.Group
+	var released atomic.Bool
+	search := func() (any, error) {
+		h := findHome(context.Background(), cfg) // a request with a short deadline must not end it
+		released.CompareAndSwap(false, !h.IsHomeSite())
+		return h, nil
 	}
-	addresses := slices.Clone(cfg.Addresses)
-	slices.Reverse(addresses)
-	for a := range netdial.InTurn(context.Background(), addresses, 0, glance, nil) {
-		if a.Err == nil {
-			return a.Result.Follows != ""
+	return func(ctx context.Context, cert *x509.Certificate) error {
+		name, remote := remoteName(cert)
+		if !remote || released.Load() {
+			return nil
+		}
+		select {
+		case found := <-searches.DoChan("", search):
+			if h := found.Val.(*Home); h.IsHomeSite() && h.Site != name.Site {
+				return errWithheld
+			}
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 	}
-	return false
+}
+
+// tokenTLS returns the TLS configuration for a job that sends the token without Open's client. It chooses once: if
+// a voter responds now, no connection takes a management token to a remote site.
+func tokenTLS(ctx context.Context, cfg client.Config) *tls.Config {
+	if len(cfg.Addresses) > 1 && cfg.TLS != nil {
+		if h := findHome(ctx, cfg); h.IsHomeSite() {
+			return rejectRemote(cfg.TLS, h.Site)
+		}
+	}
+	return cfg.TLS
 }

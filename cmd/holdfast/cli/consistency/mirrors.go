@@ -18,7 +18,7 @@ import (
 const mirrorAdviceTimeout = 500 * time.Millisecond
 
 // FindMirrorGaps returns the keys under prefix that mirrors may have left out, or nil if none is known.
-// It reads the local replica of the node at address, or of any node if that is "", so it needs no leader.
+// It reads the local replica of the node at address, or of the node that c uses if that is "", so it needs no leader.
 func FindMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, prefix, address string) *remotecopy.MirrorGaps {
 	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
@@ -26,11 +26,16 @@ func FindMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, pr
 	if err != nil {
 		return nil
 	}
-	if address != "" {
-		conn.Addresses = []string{address}
+	if address == "" {
+		_, meta, err := c.Leader(ctx)
+		if err != nil {
+			return nil
+		}
+		address = meta.Address
 	}
+	conn.Addresses = []string{address}
 	endpoint, network := command.Endpoint{Credentials: command.Credentials{Token: token}}, remotecopy.Network{}
-	if cliutil.CompleteEndpoint(conn, &endpoint, &network) != nil {
+	if cliutil.CompleteEndpoint(ctx, conn, &endpoint, &network) != nil {
 		return nil
 	}
 	link, err := remotecopy.NewLink(endpoint, network)

@@ -122,6 +122,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 				if cfg.Token, err = secretWithSite(cmd.Context(), conn, cfg.Token); err != nil {
 					return err
 				}
+				leaveOutRemoteSites(cmd, conn, &cfg)
 			}
 			if w := cmd.ErrOrStderr(); cliutil.IsTerminal(w) {
 				cfg.Progress = func(m bench.Progress) { _, _ = fmt.Fprintln(w, progressLine(m)) }
@@ -271,6 +272,22 @@ func cpuTime(whose string, c bench.CPU) string {
 		text += " (" + strings.Join(c.Problems, "; ") + ")"
 	}
 	return strings.TrimSpace(whose + " " + text)
+}
+
+// leaveOutRemoteSites removes the servers that must not get a management token, and names them.
+func leaveOutRemoteSites(cmd *cobra.Command, conn cliutil.Conn, cfg *bench.Config) {
+	conn.Token = cfg.Token
+	home := conn.FindHome(cmd.Context(), 0)
+	isWithheld := func(address string) bool {
+		withheld := home.IsHomeSite() && home.Withholds(cmd.Context(), address) != nil
+		if withheld {
+			cliutil.Warner(cmd)(address + " is left out, because it is down or at a remote site, which gets no management token; " +
+				"to measure such a site, use another token")
+		}
+		return withheld
+	}
+	cfg.Addresses = slices.DeleteFunc(cfg.Addresses, isWithheld)
+	cfg.CPUOf = slices.DeleteFunc(cfg.CPUOf, isWithheld)
 }
 
 // secretWithSite appends the client's site to a secret whose token has {site} in its root prefix,

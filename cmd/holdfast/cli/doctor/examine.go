@@ -207,15 +207,22 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 		err = c.ReadyStrict(next())
 		if refusal, ok := errors.AsType[*client.Error](err); ok {
 			n.degraded = cliutil.Plain(refusal.Message)
-			return nil
+		} else if err != nil || remote.Err != nil {
+			return cmp.Or(err, remote.Err)
+		} else {
+			n.leader = remote.Follows
 		}
-		n.leader = remote.Follows
-		return cmp.Or(err, remote.Err)
+		n.fetchRelayed(next(), dial, remote)
+		return nil
 	}
 	if n.Replica, _, err = c.ReplicaStatus(next()); err != nil {
 		return err
 	}
-	if err := n.scrape(next(), c); err != nil {
+	sent := time.Now()
+	if n.Metrics, _, err = c.Metrics(next()); err != nil {
+		return err
+	}
+	if err := n.readClock(sent); err != nil {
 		return err
 	}
 	self, _, err := c.Self(next())
@@ -249,11 +256,26 @@ func isTLSRejection(err error) bool {
 	return ok && op.Op == "remote error" || errors.As(err, new(*tls.CertificateVerificationError))
 }
 
-func (n *Node) scrape(ctx context.Context, c *client.Client) (err error) {
-	sent := time.Now()
-	if n.Metrics, _, err = c.Metrics(ctx); err != nil {
-		return err
+// fetchRelayed gets a remote member's status and metrics through a voter. A member that is cut off or older has
+// none to give, which is no finding.
+func (n *Node) fetchRelayed(ctx context.Context, dial Dial, remote *cliutil.Remote) {
+	if remote.Follows == "" || remote.Promoted {
+		return
 	}
+	c, err := dial(remote.Via)
+	if err != nil {
+		return
+	}
+	defer c.Close()
+	sent := time.Now()
+	if report, _, err := c.Diagnostics(ctx, remote.ID); err == nil {
+		n.Replica, n.Metrics = report.Replica, report.Metrics
+		_ = n.readClock(sent)
+	}
+}
+
+// readClock sets ClockOffset from the metrics that were requested at the given time, and have just arrived.
+func (n *Node) readClock(sent time.Time) error {
 	received := time.Now()
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(n.Metrics))

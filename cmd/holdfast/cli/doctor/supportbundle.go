@@ -57,8 +57,8 @@ func NewSupportBundleCommand() *cobra.Command {
 		Short: "Save diagnostics to a zip file, without secrets or values",
 		Long: `Save the findings of holdfast doctor, the list of members, and each node's status
 and metrics to a zip file. With --agent-config, add this host's settings. With a
-management token, the status and metrics of remote sites are left out, because
-the token is not sent there. Use one with agent read and operator read permission.
+management token, a voter fetches those of remote sites. To include a site that
+is cut off, use a token with only agent read and operator read permission.
 
 The file contains the names of nodes, sites, addresses and files. It contains no
 keys, values or tokens, and no setting that could hold a secret. Logs are left

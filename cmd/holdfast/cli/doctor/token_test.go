@@ -34,8 +34,10 @@ type twoSites struct {
 	plain, unlisted    bool // no TLS; --http-addr lacks e1
 	noLeader, voterOff bool
 	promoted           bool
-	voterSlow          bool   // it accepts no connection before e1 has had a request
-	degraded           string // e1's reason
+	voterSlow          bool          // it accepts no connection before e1 has had a request
+	voterHidden        bool          // it never accepts a connection, as behind a firewall
+	roundTrip          time.Duration // of the link to each node
+	degraded           string        // e1's reason
 	listed             []command.Condition
 }
 
@@ -70,6 +72,7 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 				"/v1/agent/self":     map[string]any{"Config": map[string]string{"NodeName": m.Node}},
 				"/v1/replica/status": command.ReplicaStatus{Running: true, Status: "level", Mode: map[bool]string{true: "leader", false: "learner"}[home]},
 			}[path]
+			isRead := path == "/v1/kv/a" || path == "/v1/bulk/a"
 			switch {
 			case known:
 				_ = json.NewEncoder(w).Encode(body)
@@ -77,8 +80,12 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 				fail(http.StatusServiceUnavailable, "not_ready", s.degraded)
 			case path == "/readyz":
 				_, _ = w.Write([]byte("ready\n"))
-			case home && s.noLeader && strings.HasPrefix(path, "/v1/kv/"):
+			case home && s.noLeader && isRead && !r.URL.Query().Has("stale"):
 				fail(http.StatusInternalServerError, "no_leader", "No cluster leader")
+			case path == "/v1/kv/a":
+				_, _ = w.Write([]byte(`[{"Key": "a", "Value": "MQ=="}]`))
+			case path == "/v1/bulk/a":
+				_, _ = w.Write([]byte(`[{"key": "a", "value": "MQ=="}]`))
 			case path != "/metrics":
 				fail(http.StatusNotFound, "unknown_path", "")
 			}
@@ -102,6 +109,11 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 		switch {
 		case home && s.voterOff:
 			server.Close()
+		case home && s.voterHidden:
+			fillBacklog(t, server.Listener)
+		case s.roundTrip > 0:
+			server.Listener = distantListener{server.Listener, s.roundTrip}
+			defer server.StartTLS()
 		case home && s.voterSlow:
 			fillBacklog(t, server.Listener)
 			unblock = sync.OnceFunc(server.StartTLS)
@@ -117,6 +129,27 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 		t.Setenv("HOLDFAST_CA_FILE", ca)
 	}
 	return &leaked
+}
+
+// distantListener delays all that its connections send by one round trip.
+type distantListener struct {
+	net.Listener
+	roundTrip time.Duration
+}
+
+func (l distantListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return distantConn{conn, l.roundTrip}, err
+}
+
+type distantConn struct {
+	net.Conn
+	roundTrip time.Duration
+}
+
+func (c distantConn) Write(p []byte) (int, error) {
+	<-time.After(c.roundTrip)
+	return c.Conn.Write(p)
 }
 
 // fillBacklog makes l ignore new connections until it accepts one. Their clients try again after a second.
@@ -149,6 +182,8 @@ func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) 
 		"failover":                {twoSites{noLeader: true}, "kv get a", management, false},
 		"a slow voter":            {twoSites{voterSlow: true}, "doctor", management, false},
 		"a slow voter, failover":  {twoSites{voterSlow: true}, "kv get a", management, false},
+		"bench":                   {twoSites{}, "bench --mix get --count 4 --warm-up 0s --keys 1", management, false},
+		"bench, another token":    {twoSites{}, "bench --mix get --count 4 --warm-up 0s --keys 1", "reader", true},
 		"another token":           {twoSites{}, "doctor", "reader", true},
 		"another token, failover": {twoSites{noLeader: true}, "kv get a", "reader", true},
 		"no voter":                {twoSites{voterOff: true}, "doctor", management, true},
@@ -159,6 +194,29 @@ func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) 
 		t.Run(name, func(t *testing.T) {
 			leaked := c.start(t)
 			if r := clitest.Run(t, "", append(strings.Fields(c.line), "--token", c.token)...); leaked.Load() != c.sent {
+				t.Errorf("the learner has received the token: %v; %+v", leaked.Load(), r)
+			}
+		})
+	}
+}
+
+func TestAdminEnv_ReadsFromAnyNodeThatResponds(t *testing.T) {
+	const wan = 200 * time.Millisecond
+	for name, c := range map[string]struct {
+		twoSites
+		line         string
+		fails, leaks bool
+	}{
+		"a distant voter":        {twoSites: twoSites{roundTrip: wan}, line: "kv get a"},
+		"only a distant learner": {twoSites: twoSites{voterHidden: true, roundTrip: wan}, line: "kv get a", leaks: true},
+		"a lone voter":           {twoSites: twoSites{noLeader: true, roundTrip: wan}, line: "kv get a"},
+		"a lone voter, export":   {twoSites: twoSites{noLeader: true}, line: "kv export a"},
+		"a consistent read":      {twoSites: twoSites{noLeader: true}, line: "kv get a --consistent", fails: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			leaked := c.start(t)
+			r := clitest.Run(t, "", append(strings.Fields(c.line), "--token", acl.ManagementPolicy)...)
+			if (r.Status != 0) != c.fails || leaked.Load() != c.leaks {
 				t.Errorf("the learner has received the token: %v; %+v", leaked.Load(), r)
 			}
 		})

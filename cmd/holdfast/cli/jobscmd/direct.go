@@ -81,7 +81,7 @@ func (d *directTask) open(e command.Endpoint, under string, own bool) (remotecop
 func (d *directTask) openScope(e command.Endpoint, scope command.Scope, under string, own bool) (remotecopy.Store, error) {
 	network := d.network
 	if e.System == "" && (own || e.Local()) {
-		if err := cliutil.CompleteEndpoint(d.flags.conn, &e, &network); err != nil {
+		if err := cliutil.CompleteEndpoint(d.report.cmd.Context(), d.flags.conn, &e, &network); err != nil {
 			return nil, err
 		}
 	}

@@ -50,7 +50,7 @@ func (r *run) openSurveyor() (func(), error) {
 	s := &r.surveyor
 	s.AskClientPort, s.Advertised, s.Inspect, s.Chosen = r.askClientPort, r.advertised, r.inspect, r.from
 	if r.config == nil || r.cmd.Flags().Changed("http-addr") {
-		s.Addresses, r.home = addresses, r.conn.FindHome(r.cmd.Context(), client.DefaultDialTimeout)
+		s.Addresses, r.home = addresses, r.conn.FindHome(r.cmd.Context(), 0)
 	}
 	if r.config == nil {
 		return func() {}, nil
@@ -135,7 +135,7 @@ func (r *run) askClientPort(ctx context.Context, address string) (report recover
 	remote := r.home.Withholds(ctx, address)
 	relayed := remote != nil && !remote.Promoted
 	if relayed {
-		address = r.home.Address
+		address = remote.Via
 	}
 	c, err := r.open(address)
 	if err != nil {

@@ -1,0 +1,26 @@
+package security
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
+)
+
+// serveDiagnostics serves peerproto.MethodDiagnostics.
+func (s *Service) serveDiagnostics(context.Context, command.Hello, struct{}) (command.Diagnostics, error) {
+	metrics, err := s.api.MetricsText()
+	return command.Diagnostics{Replica: s.cfg.Node.ReplicaStatus(), Metrics: metrics}, err
+}
+
+// getDiagnostics serves GET /v1/operator/diagnostics. It fetches another member's report, so that a management token need not go there.
+func (s *Service) getDiagnostics(x *http.Exchange) error {
+	id := x.Query.Get(http.ParamID)
+	if id == "" || s.node == nil {
+		return command.ErrNoTarget.With("the parameter id must name a member")
+	}
+	report, err := s.node.AskMember(x.Context(), id, peerproto.MethodDiagnostics, []byte("{}"))
+	return x.ReplyOrFail(json.RawMessage(report), err)
+}
