@@ -120,8 +120,11 @@ func (c *Txn) traits() Traits {
 		} else if op.Verb == VerbRenew {
 			t.Growth = max(t.Growth, GrowsDisk)
 		}
-		if op.TTL != 0 || op.Verb >= VerbIncr {
-			t.Level = LevelExpiry
+		if op.TTL != 0 {
+			t.Level = max(t.Level, LevelExpiry)
+		}
+		if level := op.Verb.row().level; level > LevelFirstRelease {
+			t.Level = max(t.Level, level)
 		}
 	}
 	return t

@@ -12,85 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Verb is the kind of one operation in a transaction. The numbers are part of the log format.
-type Verb uint8
-
-// The verbs.
-const (
-	VerbSet Verb = 1 + iota
-	VerbCAS
-	VerbLock
-	VerbUnlock
-	VerbGet
-	VerbGetOrEmpty
-	VerbGetTree
-	VerbCheckIndex
-	VerbCheckSession
-	VerbCheckNotExists
-	VerbDelete
-	VerbDeleteCAS
-	VerbDeleteTree
-	// VerbIncr and the verbs after it were added in protocol version 7.
-	VerbIncr
-	VerbRenew
-	// VerbCheckTree fails if a key under the prefix was created or changed after revision Index. Copies
-	// and moves use it. It reads the whole prefix, so the HTTP API does not offer it.
-	VerbCheckTree
-	verbEnd
-)
-
-var verbNames = [verbEnd]string{
-	VerbSet: "set", VerbCAS: "cas", VerbLock: "lock", VerbUnlock: "unlock",
-	VerbGet: "get", VerbGetOrEmpty: "get-or-empty", VerbGetTree: "get-tree",
-	VerbCheckIndex: "check-index", VerbCheckSession: "check-session", VerbCheckNotExists: "check-not-exists",
-	VerbDelete: "delete", VerbDeleteCAS: "delete-cas", VerbDeleteTree: "delete-tree",
-	VerbIncr: "incr", VerbRenew: "renew", VerbCheckTree: "check-tree",
-}
-
-// String returns the name of the verb in the HTTP API.
-func (v Verb) String() string {
-	if v == 0 || v >= verbEnd {
-		return fmt.Sprintf("verb %d", uint8(v))
-	}
-	return verbNames[v]
-}
-
-// VerbNamed is the inverse of [Verb.String]. ok is false if the HTTP API has no verb with that name.
-func VerbNamed(name string) (v Verb, ok bool) {
-	for v := Verb(1); v < VerbCheckTree; v++ {
-		if verbNames[v] == name {
-			return v, true
-		}
-	}
-	return 0, false
-}
-
-// VerbNames returns all names that VerbNamed accepts.
-func VerbNames() []string { return slices.Clone(verbNames[1:VerbCheckTree]) }
-
-// Writes reports whether the verb may change data, so that it must go through the log.
-func (v Verb) Writes() bool { return v.Puts() || v.Deletes() || v == VerbRenew }
-
-// Puts reports whether the verb may write a value.
-func (v Verb) Puts() bool {
-	return v == VerbSet || v == VerbCAS || v == VerbLock || v == VerbUnlock || v == VerbIncr
-}
-
-// TakesTTL reports whether an operation with this verb may have a TTL.
-func (v Verb) TakesTTL() bool { return v.Puts() || v == VerbRenew }
-
-// Deletes reports whether the verb may delete keys.
-func (v Verb) Deletes() bool { return v == VerbDelete || v == VerbDeleteCAS || v == VerbDeleteTree }
-
-// IsTree reports whether the verb applies to all keys under a prefix instead of a single key.
-func (v Verb) IsTree() bool { return v == VerbGetTree || v == VerbDeleteTree || v == VerbCheckTree }
-
-// Gets reports whether the verb reads values, which may be of any size.
-func (v Verb) Gets() bool { return v == VerbGet || v == VerbGetOrEmpty || v == VerbGetTree }
-
-// ReturnsValues reports whether the records that the verb returns include their values.
-func (v Verb) ReturnsValues() bool { return v.Gets() || v == VerbIncr }
-
 // TxnOp is one operation of a transaction. The verb decides which of the other fields are used.
 type TxnOp struct {
 	Verb    Verb
@@ -305,14 +226,20 @@ func (op *TxnOp) Read(from TxnReader) (recs []Record, what string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
-	if what = op.Check(&rec, exists); what != "" || op.Verb == VerbCheckNotExists {
+	if what = op.Check(&rec, exists); what != "" {
 		return nil, what, nil
 	}
-	switch {
-	case !exists:
-		rec = Record{Key: op.Key, Flags: op.Flags} // get-or-empty
-	case !op.Verb.Gets():
+	switch op.Verb {
+	case VerbGet, VerbGetOrEmpty:
+		if !exists {
+			rec = Record{Key: op.Key, Flags: op.Flags}
+		}
+	case VerbCheckIndex, VerbCheckSession:
 		rec.Value = nil
+	case VerbCheckNotExists:
+		return nil, "", nil
+	default:
+		return nil, "", fmt.Errorf("no rule says how %v reads", op.Verb)
 	}
 	return []Record{rec}, "", nil
 }
@@ -346,7 +273,7 @@ func decodeTxn(body *reader) (*Txn, error) {
 		if op.TTL = body.ttl(verb); op.Verb == VerbIncr {
 			op.Incr = &Increment{Delta: body.Varint(), Min: body.Varint(), Max: body.Varint()}
 		}
-		if body.Err() == nil && (op.Verb == 0 || op.Verb >= verbEnd) {
+		if body.Err() == nil && !op.Verb.isDeclared() {
 			return nil, fmt.Errorf("transaction verb %d is not supported by this version of Holdfast", op.Verb)
 		}
 		c.Ops = append(c.Ops, op)

@@ -21,7 +21,7 @@ func Validate(c Command) error {
 	}
 	for op := range Ops(c) {
 		switch {
-		case op.Verb == 0 || op.Verb >= verbEnd:
+		case !op.Verb.isDeclared():
 			return ErrInvalidCommand.With("%v", op.Verb)
 		case (op.Incr != nil) != (op.Verb == VerbIncr), op.TTL != 0 && !op.Verb.TakesTTL():
 			return ErrInvalidCommand.With("arguments of %v", op.Verb)

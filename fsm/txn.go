@@ -223,10 +223,13 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	case command.VerbRenew:
 		changed = false
 		d.renew(&rec, cmp.Or(op.TTL, old.TTL))
-	default:
-		if rec.Value, rec.Flags, rec.TTL = op.Value, op.Flags, 0; op.TTL != 0 {
+	case command.VerbSet, command.VerbCAS, command.VerbLock, command.VerbUnlock:
+		rec.Value, rec.Flags, rec.TTL = op.Value, op.Flags, 0
+		if op.TTL != 0 {
 			d.renew(&rec, op.TTL)
 		}
+	default:
+		return nil, "", fmt.Errorf("no rule says how %v writes", op.Verb)
 	}
 	changed = changed || rec.TTL != old.TTL
 	if op.Verb == command.VerbLock {
