@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"slices"
+	"syscall"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
@@ -101,12 +103,13 @@ func (a *attempts) failed(s server, err error) {
 		a.addResolved()
 	}
 	_, broken := errors.AsType[connectionError](err)
+	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) // as by a load balancer that has dropped the node
 	switch {
 	case errors.Is(err, errStranded), responded && noLeader && apiErr.stranded && s.policy.mayRefuse:
 		// The request waits for a leader at only one node of a name, after it has tried the others.
 		a.later = slices.DeleteFunc(a.later, func(l laterAttempt) bool { return l.stranded && l.address == s.address })
 		a.later = append(a.later, laterAttempt{s, true})
-	case broken && a.reconnects < maxReconnects:
+	case broken && a.reconnects < maxReconnects, closed && a.reconnects == 0:
 		a.later = append(a.later, laterAttempt{server: s})
 	case isHang(err) && s.policy.limit < silenceLimit: // The server may only be distant, and the only one with the keys.
 		s.policy = s.policy.patient()

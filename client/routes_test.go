@@ -7,6 +7,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"slices"
@@ -325,4 +326,61 @@ func TestWrite_ThatWasNeverSentFailsOverDespiteHealthChecks(t *testing.T) {
 			w.Must(err)
 		})
 	})
+}
+
+func TestClient_ReconnectsWhenABalancerClosesTheConnection(t *testing.T) {
+	for name, c := range map[string]struct {
+		write, secure, succeeds bool
+		closes, connections     int64
+	}{
+		"a read":                      {closes: 1, connections: 2, succeeds: true},
+		"a write in its handshake":    {write: true, secure: true, closes: 1, connections: 2, succeeds: true},
+		"a write that has been sent":  {write: true, closes: 1, connections: 1},
+		"a server that closes always": {closes: 9, connections: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("X-Holdfast-Node", "n1")
+				_, _ = io.WriteString(w, map[string]string{"GET": `"n1:8300"`, "PUT": "true"}[r.Method])
+			}))
+			listener := &closingListener{Listener: server.Listener, closes: c.closes}
+			server.Listener = listener
+			defer server.Close()
+			if c.secure {
+				server.StartTLS()
+			} else {
+				server.Start()
+			}
+			app, err := client.New(client.Config{Addresses: []string{server.URL}, HTTP: server.Client()})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if c.write {
+				_, _, err = app.Put(t.Context(), "a", nil)
+			} else {
+				_, _, err = app.Leader(t.Context())
+			}
+			if (err == nil) != c.succeeds || listener.accepted.Load() != c.connections {
+				t.Errorf("after %d connections: %v", listener.accepted.Load(), err)
+			}
+		})
+	}
+}
+
+// closingListener closes its first connections once the client has sent something, as a load balancer does when it drops a node.
+type closingListener struct {
+	net.Listener
+	closes   int64
+	accepted atomic.Int64
+}
+
+func (l *closingListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil || l.accepted.Add(1) > l.closes {
+			return conn, err
+		}
+		_, _ = conn.Read(make([]byte, 1<<16))
+		_ = conn.Close()
+	}
 }
