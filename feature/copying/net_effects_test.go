@@ -86,22 +86,29 @@ func TestCopy_ExposesOnlyTheValuesThatItChanges(t *testing.T) {
 	clitest.WantLine(t, "kv cp --overwrite secret/k public/k", 1, "--allow expose")
 }
 
-func TestEffects_RenamedValuesAreNoMassDelete(t *testing.T) {
+func TestEffects_RenamingIsAMassDeleteOnlyIfNoNameRemains(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "k")
 	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
 	for _, line := range []string{"kv sync --prune --yes dir app/", "kv load --prune --yes doc.yaml app/", "copy send src/ --to here/app/ --mode repair --yes"} {
-		for values, status := range map[string]int{"x y edited": 0, "x x x": 1} {
-			clitest.SucceedLines(t, "kv delete --recurse --yes app/", "kv delete --recurse --yes src/", "kv put app/a x", "kv put app/b y", "kv put app/c z")
+		for pairs, status := range map[string]int{
+			"a=x newb=two newc=z":      0,
+			"a=edited newb=two newc=z": 0,
+			"a=x newb=x newc=x":        1, // equal values are no renaming
+			"newa=x newb=two newc=z":   1,
+			"newa=x newb=two newc=new": 1,
+		} {
+			clitest.SucceedLines(t, "kv delete --recurse --yes app/", "kv delete --recurse --yes src/", "kv put app/a x", "kv put app/b two", "kv put app/c z")
 			files := map[string]string{}
-			for i, value := range strings.Fields(values) {
-				name := "new" + "abc"[i:i+1]
+			for pair := range strings.FieldsSeq(pairs) {
+				name, value, _ := strings.Cut(pair, "=")
 				files["dir/"+name], files["doc.yaml"] = value, files["doc.yaml"]+name+": \""+value+"\"\n"
 				clitest.SucceedLines(t, "kv put src/"+name+" "+value)
 			}
 			t.Chdir(clitest.DirWith(t, files))
 			if r := clitest.Run(t, "", strings.Fields(line)...); r.Status != status || strings.Contains(r.Err, "mass-delete") != (status == 1) {
-				t.Errorf("%s with the values %s: %+v", line, values, r)
+				t.Errorf("%s with %s: %+v", line, pairs, r)
 			}
+			clitest.SucceedLines(t, line+" --allow mass-delete")
 		}
 	}
 }

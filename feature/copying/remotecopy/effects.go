@@ -174,7 +174,8 @@ func (e *targetEffects) ofPreview(ctx context.Context, from *Snapshot) (err erro
 	if err := preview.preview(ctx, from, e.from, []Info{e.to}); err != nil || e.clears || len(e.deleted.Effects) == 0 {
 		return err
 	}
-	most, err := hasFewerKeys(ctx, e.task.To[0], 2*balance.Lost())
+	// The deletes are a mass delete if most values are lost, or if no name remains.
+	most, err := hasFewerKeys(ctx, e.task.To[0], max(2*balance.Lost(), e.deleted.Effects[0].Count+1))
 	if most {
 		e.plan.Merge(e.deleted)
 	}

@@ -35,8 +35,6 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 			balance.Delete(c.Old.Value)
 		}
 	}
-	// Some of the files are in the target already, under their present names or others.
-	overlaps := len(p.Unchanged)+p.Count(keysync.Update) > 0 || 2*balance.Lost() <= p.Count(keysync.Delete) && p.Count(keysync.Delete) > 0
 	for i, o := range p.parts {
 		change := command.BulkChange{Prefix: o.target, Source: p.sourceOf(ctx, o, &all)}
 		for _, c := range o.changes {
@@ -61,7 +59,9 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 			return all, nil, err
 		}
 	}
-	if n := p.Count(keysync.Delete); p.prune && n > 0 && len(p.source.Records) > 0 && !overlaps {
+	// If no name remains, every reader loses its keys, even if their values only get new names.
+	kept := len(p.Unchanged) + p.Count(keysync.Update)
+	if n := p.Count(keysync.Delete); p.prune && n > 0 && len(p.source.Records) > 0 && kept == 0 {
 		take(&all, command.EffectMassDelete)
 		summary := fmt.Sprintf("none of the keys under %q is in %s, so all of them are deleted", cmp.Or(p.source.Prefix, "/"), p.source.Name)
 		all.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: n, Required: true})

@@ -245,17 +245,19 @@ func TestStart_RejectsMistakes(t *testing.T) {
 	}
 }
 
-func TestPlan_RenamedValuesAreNoHazard(t *testing.T) {
-	withFleet(t, 2, func(f *fleet) {
-		f.complete("all", "a=1", "s*")
-		f.put("other/", "b=1")
-		s := spec("r", "1")
-		s.From = "other/"
-		p, _, err := f.engine.plan(f.t.Context(), Request{Spec: s})
-		if f.must(err); len(p.Hazards) > 0 {
-			f.t.Error(p.Hazards)
-		}
-	})
+func TestPlan_RenamingIsAHazardOnlyIfNoNameRemains(t *testing.T) {
+	for release, hazard := range map[string]bool{"a=0 newb=1 newc=2": false, "a=0 newb=3 newc=4": true, "newa=0 newb=1 newc=2": true} {
+		withFleet(t, 1, func(f *fleet) {
+			f.put("shops/s1/", "b=1 c=2")
+			f.put("other/", release)
+			s := spec("r", "1")
+			s.From = "other/"
+			p, _, err := f.engine.plan(f.t.Context(), Request{Spec: s})
+			if f.must(err); (len(p.Hazards) > 0) != hazard {
+				f.t.Errorf("%s has the hazards %q", release, p.Hazards)
+			}
+		})
+	}
 }
 
 func TestPlan_NamesTheOwnKeysAndEditsThatItDiscards(t *testing.T) {

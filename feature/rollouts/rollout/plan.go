@@ -295,7 +295,9 @@ func (s *state) noteOwnKeys(p *plan, site string, have, want version) error {
 		}
 	}
 	repeats := slices.ContainsFunc(earlier, func(o *record) bool { return o.From == p.From && o.To == p.To })
-	if all := len(have) > 0 && p.changes[site].Deletes == len(have); (2*deleted > len(have) || all && (deleted > 0 || !repeats)) && 2*lostValues(have, want) > len(have) {
+	all := len(have) > 0 && p.changes[site].Deletes == len(have)
+	most := 2*deleted > len(have) && 2*lostValues(have, want) > len(have)
+	if most || all && (deleted > 0 || !repeats) {
 		p.mostlyDeleted.add(site)
 	}
 	return err
