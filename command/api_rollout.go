@@ -75,6 +75,8 @@ type Rollout struct {
 	Keys, Bytes int
 	// Wave is the number of the current wave, counted from 1.
 	Wave int
+	// Unchanged is set if all sites had the version at the start. The rollout then has nothing to test or to take back.
+	Unchanged bool `json:",omitempty"`
 	// Halted is set if a site's failure has caused the rollback.
 	Halted bool `json:",omitempty"`
 	// Resolved is set if it was halted, and a later rollout to the same target has completed.

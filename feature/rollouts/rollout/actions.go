@@ -83,6 +83,7 @@ func (d *round) approve(r *record, force bool) ([]*step, error) {
 		return nil, conflict(r, "%s", halt[0].rollout.Cause)
 	case r.State == command.RolloutPaused || r.Recovery != d.recovery:
 		return nil, conflict(r, "resume it first")
+	case r.Unchanged: // its wave needs no reports, so an approval cannot be early
 	case r.State == command.RolloutRunning && !force:
 		return nil, conflict(r, "it is not waiting for an approval; use --force to pass wave %d without its reports", r.Wave)
 	case r.State == command.RolloutRunning && d.held(r):

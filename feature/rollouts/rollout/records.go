@@ -43,8 +43,6 @@ type record struct {
 	Edited map[string]string `json:",omitempty"`
 	// Replaces names the sites that had a hot-fix from a rollout of their own, and were not pinned to it.
 	Replaces string `json:",omitempty"`
-	// Unchanged is set if all sites had the version at the start. The rollout then has nothing to test or to take back.
-	Unchanged bool `json:",omitempty"`
 	// Keyless says whether the fleet's programs worked without any keys when the rollout began.
 	Keyless keyless `json:",omitempty"`
 	// Recovery is the value of state.recovery when an operator last started or resumed the rollout.

@@ -113,11 +113,29 @@ func TestEngine_AwaitsEachApprovalOfAnUnchangedRelease(t *testing.T) {
 		s.Manual, s.Bake = true, "1h"
 		f.start(s)
 		for range 2 {
-			f.wantState("again", command.RolloutAwaitingApproval, "")
+			if r := f.wantState("again", command.RolloutAwaitingApproval, ""); !r.Unchanged {
+				f.t.Error("the status does not show that the release is unchanged")
+			}
 			f.must(f.act("again", command.RolloutApprove, false))
 		}
 		f.wantState("again", command.RolloutComplete, "")
 	})
+}
+
+func TestEngine_AcceptsAnEarlyApprovalOnlyOfAnUnchangedRelease(t *testing.T) {
+	for release, accepted := range map[string]bool{"a=0": true, "a=1": false} {
+		withFleet(t, 2, func(f *fleet) {
+			f.put("release/", release)
+			s := spec("r", "1")
+			s.Manual = true
+			f.stop() // The rollout stays in the state running.
+			f.start(s)
+			f.wantState("r", command.RolloutRunning, "")
+			if err := f.act("r", command.RolloutApprove, false); (err == nil) != accepted {
+				f.t.Errorf("with %s: %v", release, err)
+			}
+		})
+	}
 }
 
 func TestRollback_GivesASiteNoReleaseThatExcludedIt(t *testing.T) {

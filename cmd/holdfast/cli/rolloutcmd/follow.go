@@ -77,17 +77,21 @@ func submit(cmd *cobra.Command, c *client.Client, id string, send func() (comman
 }
 
 // follow prints the progress of a rollout until it is over, and fails unless it ends in the wanted state.
-// The sites then have the time wait to confirm a rollback.
+// The sites then have the time wait to confirm a rollback. It approves the waves of a release that changes no key.
 func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.Rollout, want command.RolloutState, wait time.Duration) error {
 	ctx := cmd.Context()
 	var deadline time.Time
+	mayApprove := true
 	for p := new(progress); !r.State.Over() || r.Unconfirmed > 0 && !r.Inexact; {
 		if r.State.Over() {
 			if deadline = cmp.Or(deadline, time.Now().Add(wait)); !time.Now().Before(deadline) {
 				break
 			}
 		}
-		if line := p.next(r, time.Now()); line != "" && !conn.JSON {
+		if mayApprove && r.Unchanged && r.State == command.RolloutAwaitingApproval {
+			_, err := c.ControlRollout(ctx, r.ID, command.RolloutApprove, false) // The next status shows the result.
+			mayApprove = !errors.Is(err, command.ErrForbidden)
+		} else if line := p.next(r, time.Now()); line != "" && !conn.JSON {
 			fmt.Fprintln(cmd.ErrOrStderr(), line)
 		}
 		retry.Sleep(ctx, pollInterval)

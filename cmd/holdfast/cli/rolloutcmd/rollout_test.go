@@ -126,6 +126,30 @@ func TestStart_RepeatsALostRequestWithTheSameID(t *testing.T) {
 	}
 }
 
+func TestFollow_ApprovesOnlyAnUnchangedRelease(t *testing.T) {
+	changed, complete := rollout(command.RolloutAwaitingApproval), rollout(command.RolloutComplete)
+	unchanged, paused := changed, rollout(command.RolloutPaused)
+	unchanged.Unchanged, paused.Unchanged = true, true
+	// An approval uses up a response. The status 400 fails the command if it answers any other request.
+	for name, c := range map[string]struct {
+		line      string
+		responses []any
+		status    int
+	}{
+		"start":           {startLine + " --manual", []any{unchanged, 400, unchanged, 400, complete}, 0},
+		"start with JSON": {startLine + " --manual --json", []any{unchanged, 400, complete}, 0},
+		"status":          {"rollout status r1 --follow", []any{unchanged, 400, complete}, 0},
+		"changed":         {startLine + " --manual", []any{changed, 400, complete}, 1},
+		"paused":          {startLine + " --manual", []any{paused, 400, complete}, 1},
+		"read-only token": {"rollout status r1 --follow", []any{unchanged, 403, unchanged, complete, 400}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			serve(t, c.responses...)
+			clitest.WantLine(t, c.line, c.status, "")
+		})
+	}
+}
+
 func TestStart_SaysThatAnInterruptedRolloutContinues(t *testing.T) {
 	serve(t, rollout(command.RolloutAwaitingApproval))
 	p := clitest.StartProcess(t, strings.Fields(startLine)...)

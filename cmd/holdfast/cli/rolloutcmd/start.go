@@ -41,7 +41,9 @@ A site with the label rollout.pin=ID is skipped by all rollouts except the one w
 that ID, even if they are already running. Set it with holdfast sites label.
 
 The command exits with status 0 only if the rollout completes, unless you give
---detach or --dry-run. The cluster runs the rollout, so Ctrl-C does not stop it.`,
+--detach or --dry-run. The cluster runs the rollout, so Ctrl-C does not stop it.
+If the release changes no key, the command gives the approvals of --manual itself,
+unless you give --detach.`,
 		Example: `  holdfast rollout start --from release/app/ --to 'shops/{site}/app/' --sites 'shop-*' --waves 2,10%,100% --bake 10m --max-failures 5%`,
 		Args:    cliutil.Args(0, 0),
 	}

@@ -20,7 +20,9 @@ func newStatus() *cobra.Command {
 		Use:   "status [ID]",
 		Short: "List the rollouts, or show the waves and sites of one",
 		Long: `List the rollouts. With an ID, show that rollout's waves and its sites. Every
-site that has failed, or is silent, offline or skipped, is listed with the reason.`,
+site that has failed, or is silent, offline or skipped, is listed with the reason.
+
+With --follow, it approves the waves of a --manual rollout that changes no key.`,
 		Example: `  holdfast rollout status
   holdfast rollout status release-14 --follow`,
 		Args: idArgs(0),
