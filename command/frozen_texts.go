@@ -91,6 +91,9 @@ func (r EdgeReport) LacksRoomForPrefixes() bool {
 	return strings.Contains(r.Problem, NoRoomForPrefixes)
 }
 
+// CheckFailed is part of the reason in a site's report if the --check of kv pull or kv render has rejected the keys.
+const CheckFailed = "--check failed"
+
 // MirrorReleased is part of the stored problem of a mirror whose target has been made writable.
 const MirrorReleased = "the mirror was released at its target, so it can no longer write there"
 

@@ -175,6 +175,21 @@ func TestNext_BlamesTheSecondAttemptAtAFirstVersion(t *testing.T) {
 	}
 }
 
+func TestNext_ExcusesAFailureOnlyIfTheEarlierVersionHadKeys(t *testing.T) {
+	for _, empty := range []bool{false, true} {
+		for _, fails := range []func(Action) bool{down, func(a Action) bool { return down(a) || a == Check }} {
+			s := newSite()
+			s.fails = down
+			s.handle(Event[int]{Kind: Offered, Version: Version[int]{ID: "old", Digest: "old", Empty: empty}, Changes: true})
+			s.newest = "new"
+			s.pass(time.Second, fails)
+			if r := s.Report(watch); r.Failure == nil || r.Excused == empty {
+				t.Errorf("after a version with Empty = %v: %+v", empty, r)
+			}
+		}
+	}
+}
+
 func TestReport_TellsAFailingProgramFromOneThatOnlyLacksKeys(t *testing.T) {
 	for _, health := range []error{nil, io.EOF} {
 		s := newSite()

@@ -21,6 +21,8 @@ type Version[T any] struct {
 	// Index is the revision of the keys, and Layers has a digest for each prefix. Both are zero for unknown contents.
 	Index  uint64
 	Layers []string
+	// Empty is set if the version has no keys.
+	Empty bool
 	// RolledBack is set if the version has been taken back in the cluster, so that it must not become a fallback.
 	// LastResort lifts that ban if there is no other: the rollback was never applied, and a further change has followed it.
 	RolledBack, LastResort bool
@@ -32,8 +34,9 @@ type Version[T any] struct {
 	WasHealthy bool
 }
 
-// shouldWork reports whether a program that fails with v has a fault of its own. It need not if v was a bad first release.
-func (v Version[T]) shouldWork() bool { return v.WasHealthy || !v.RolledBack }
+// shouldWork reports whether a program that fails with v has a fault of its own. It need not if v has no keys,
+// or was a bad first release.
+func (v Version[T]) shouldWork() bool { return v.WasHealthy || !v.RolledBack && !v.Empty }
 
 // Step is the work that is outstanding, which the next command takes up after a kill.
 type Step int
@@ -139,6 +142,7 @@ func (s *State[T]) keep(newest Version[T]) {
 		s.Current.Index, s.Current.RolledBack = newest.Index, false
 	}
 	s.Current.Digest, s.Current.ID, s.Current.Layers = newest.Digest, newest.ID, newest.Layers
+	s.Current.Empty = newest.Empty
 }
 
 // dropUndoneBy rules out the versions that next takes back by returning a layer to earlier contents.

@@ -100,11 +100,21 @@ type keyless int
 const (
 	waitsForKeys    keyless = iota // they report the lack of keys as a failure, and a failed health check at loop.NoVersion
 	runsWithoutKeys                // some site is healthy without keys, so the lack of keys explains no failure
-	needsKeys                      // no site is known to work, so the first wave must blame its failures on the version
+	needsKeys                      // no site is known to work, so the lack of keys explains every failure
 )
 
 // findKeyless returns the Keyless of the new rollout r.
 func (d *round) findKeyless(r *record) keyless {
+	// Sites keep the files of a first release that was rolled back, so their health no longer shows whether they need keys.
+	for _, o := range slices.Backward(d.rollouts) {
+		if o.To != r.To {
+			continue
+		}
+		if o.State == command.RolloutRolledBack && o.Keyless == needsKeys {
+			return needsKeys
+		}
+		break
+	}
 	found, rank := needsKeys, d.rank(r)
 	for _, site := range d.unwritten(r) {
 		if n := rank(site); n == rankHealthy && d.isEmpty(r.prefix(site)) && !slices.ContainsFunc(d.reports(site), isFailing) {
@@ -121,10 +131,13 @@ func (d *round) findKeyless(r *record) keyless {
 func (d *round) healthReports(r *record, site string) (reports []command.SiteReport) {
 	for _, rep := range d.reportsFor(r, site) {
 		empty := isFailing(rep) && r.Keyless != runsWithoutKeys && d.isEmpty(r.prefix(site))
-		if !overlap(rep.Prefix, r.prefix(site)) || empty && (rep.Index != loop.NoVersion || rep.State == command.SiteSilent && r.Keyless == needsKeys) {
+		explained := empty && (rep.Index != loop.NoVersion || r.Keyless == needsKeys)
+		// The first wave waits for a running program as for a healthy one, because nothing else has tested the version.
+		awaited := explained && rep.Index == loop.NoVersion && rep.State != command.SiteSilent && r.Passed == 0
+		if !overlap(rep.Prefix, r.prefix(site)) || explained && !awaited {
 			continue
 		}
-		if empty && r.Keyless == needsKeys && r.Passed == 0 || d.failureIsUndone(site, rep) {
+		if awaited || d.failureIsUndone(site, rep) {
 			rep.State = command.SiteApplied
 		}
 		reports = append(reports, rep)
@@ -180,10 +193,17 @@ func (d *round) takeBaseline(r *record, site string, have version) (b baseline) 
 	return b
 }
 
-// alreadyFailing reports whether rep, which is one of a site's reports, is the failure of a program that was not healthy
-// at the write. Such a failure is listed, but counts in no wave, completed rollout or rollback.
+// alreadyFailing reports whether rep, which is one of a site's reports, is a failure that does not count. Such a failure
+// is listed, but affects no wave, completed rollout or rollback.
 func (b siteRecord) alreadyFailing(rep command.SiteReport, reports []command.SiteReport) bool {
-	return isFailing(rep) && !b.wasHealthy(rep, reports)
+	return isFailing(rep) && !b.failureCounts(rep, reports)
+}
+
+// failureCounts reports whether a failure in rep is held against the version. A check that rejects a site's first keys
+// has had nothing to reject before, so no earlier failure excuses it.
+func (b siteRecord) failureCounts(rep command.SiteReport, reports []command.SiteReport) bool {
+	rejected := rep.FailedIndex >= b.Index && strings.Contains(rep.Failure, command.CheckFailed)
+	return rejected && b.Previous == emptyVersion || b.wasHealthy(rep, reports)
 }
 
 // wasHealthy reports whether the sender of rep, which is one of a site's reports, was healthy at the write.

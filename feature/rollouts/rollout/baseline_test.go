@@ -10,7 +10,7 @@ import (
 )
 
 // tills reports the instances of one program at a site, such as "a/n1=applied b/n2=failed" for the hosts a and b.
-// The state "down" is a failure that the program does not attribute to its keys.
+// The state "down" is a failure that the program does not attribute to its keys, and "rejects" is a failure of --check.
 func (f *fleet) tills(site, instances string) {
 	var reports []command.SiteReport
 	for text := range strings.FieldsSeq(instances) {
@@ -23,6 +23,9 @@ func (f *fleet) tills(site, instances string) {
 		}
 		if r.State == command.SiteFailed {
 			r.FailedIndex, r.Reason = r.Index, "out of paper"
+		}
+		if state == "rejects" {
+			r.State, r.FailedIndex, r.Failure = command.SiteFailed, r.Index, "nothing was changed, because --check failed (exit status 1)"
 		}
 		reports = append(reports, r)
 	}
@@ -37,6 +40,7 @@ func TestBaseline_DecidesWhichReportsCountAfterAFailover(t *testing.T) {
 	}{
 		"breaks":                 {"a=applied", "a=failed", halts},
 		"stays broken":           {"a=failed", "a=failed", passes},
+		"keeps rejecting":        {"a=rejects", "a=rejects", passes},
 		"broken and silent":      {"a=failed", "", passes},
 		"returns broken":         {"", "a=failed", passes},
 		"new edge":               {"a/n1=applied", "a/n1=silent a/n2=applied", passes},
@@ -227,7 +231,11 @@ func TestBaseline_DecidesWhichFailuresCountInAFirstRelease(t *testing.T) {
 		"fails, unlike the others":    {"100%", "applied", "failed", "failed", passes},
 		"worked without keys":         {"100%", "applied", "applied", "failed", halts},
 		"all need keys, a first wave": {"100%", "down", "down", "failed", halts},
-		"all need keys, a later wave": {"1", "down", "down", "failed", passes},
+		"all need keys, a later wave": {"1", "down", "down", "failed", halts},
+		"all need keys, one is down":  {"1", "down", "down", "down", passes},
+		"all need keys, one rejects":  {"1", "down", "down", "rejects", halts},
+		"one needs keys, and rejects": {"1", "failed", "down", "rejects", halts},
+		"rejects, unlike the others":  {"1", "applied", "failed", "rejects", halts},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 2, func(f *fleet) {
@@ -262,13 +270,28 @@ func TestEngine_HaltsAFirstReleaseThatFailsAtMostOfALaterWave(t *testing.T) {
 		f.start(spec("r", "1"))
 		f.tills("s1", "a=applied")
 		f.apply()
-		f.tills("s2", "a=failed")
-		f.tills("s3", "a=failed")
-		for range 5 {
+		for range 5 { // s2 and s3 do not blame the version, because they also failed with the files that they had before.
 			f.tills("s1", "a=applied")
 			f.apply()
 		}
 		f.wantState("r", command.RolloutRolledBack, "s3")
+	})
+}
+
+func TestEngine_HaltsEachAttemptAtAFirstReleaseThatFailsAtOneSite(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.commit(&command.DeleteTree{Prefix: "shops/"})
+		f.tills("s1", "a=down")
+		for _, id := range []string{"first", "second", "third"} {
+			f.tills("s2", "a=down")
+			f.start(spec(id, "1"))
+			f.tills("s1", "a=applied")
+			f.apply()
+			f.tills("s2", "a=failed")
+			f.apply()
+			f.wantState(id, command.RolloutRolledBack, "s2")
+			f.tills("s1", "a=failed") // It keeps the files, and so reports only the lack of keys.
+		}
 	})
 }
 

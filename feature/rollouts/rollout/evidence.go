@@ -133,7 +133,7 @@ var _, emptyVersion = version{}.encode()
 
 const noReason = "no reason was given"
 
-// failure returns the reason why a program that was healthy at a site's write has failed since, or "". It ignores
+// failure returns the reason of a failure that counts against the version at a written site, or "". It ignores
 // failures below the index from, unless the program is still failing.
 func (d *round) failure(r *record, site string, from uint64) (string, error) {
 	rec, reports := r.sites[site], d.reportsFor(r, site)
@@ -141,7 +141,7 @@ func (d *round) failure(r *record, site string, from uint64) (string, error) {
 		// If the site already had the version, the index does not tell whether a past failure preceded the rollout.
 		mayBeOlder := rec.Previous == r.Version || rep.FailedIndex < from
 		lasts := isFailing(rep) && rep.Index >= rep.FailedIndex
-		if rep.FailedIndex == 0 || mayBeOlder && !lasts || !rec.wasHealthy(rep, reports) {
+		if rep.FailedIndex == 0 || mayBeOlder && !lasts || !rec.failureCounts(rep, reports) {
 			continue
 		}
 		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {

@@ -83,7 +83,7 @@ func (v *versions) versionOf(c change) loop.Version[[]string] {
 	for _, revision := range c.indexes {
 		index = max(index, revision)
 	}
-	return loop.Version[[]string]{Digest: digest, ID: digest + v.hooks.Fingerprint(), Index: index, Layers: c.layers, Saved: own}
+	return loop.Version[[]string]{Digest: digest, ID: digest + v.hooks.Fingerprint(), Index: index, Layers: c.layers, Empty: len(own) == 0, Saved: own}
 }
 
 // env returns the variables of the current version and the inherited ones. It answers a pending request to reload.

@@ -207,7 +207,7 @@ func (n *installer) apply(ctx context.Context, v version, write func() error) er
 	n.Indexes, n.digest, n.plan, n.write = v.indexes, v.digest, plan, write
 	return n.Handle(ctx, fileEvent{
 		Kind: loop.Offered, Err: err, Retry: n.retrying, Changes: len(plan.names) > 0, Revertible: n.target.populated(),
-		Version: loop.Version[savedFiles]{Digest: v.digest, ID: n.attemptID(v), Index: v.meta.Index, Layers: v.layers},
+		Version: loop.Version[savedFiles]{Digest: v.digest, ID: n.attemptID(v), Index: v.meta.Index, Layers: v.layers, Empty: len(v.records) == 0},
 	})
 }
 
