@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/docs"
 	"github.com/holdfast-db/holdfast/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/http"
@@ -178,26 +177,13 @@ func (r *edgeRun) newEdge() error {
 		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, HomeClock: r.clock(), Clock: r.host.Clock, Log: r.log,
 	})
 	r.monitor = &health.Monitor{Node: apiEdge{r.edge, r}, Ask: r.askUpstream}
-	r.api = http.New(http.Config{
-		Datacenter:    cfg.Datacenter,
-		Version:       cfg.Version,
-		MaxValue:      int64(cfg.MaxValue),
-		HTTP2:         cfg.HTTP2,
-		Tracer:        r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin,
-		OnceRetention: cfg.OnceRetention,
-		OnceBytes:     cfg.OnceBytes,
-		Edges:         r.edge,
-		Edge:          r.edge,
-		Conditions:    r.monitor,
-		HoldBack:      r.edge.HoldBack,
-		Access:        r.clientAccess(),
-		ACL:           r.acl(func() (command.View, error) { return r.replica.View() }),
-		Audit:         auditLog(cfg.AuditLog),
-		OpenAPI:       docs.OpenAPI,
-		Metrics:       slices.Concat(edgeMetrics(r.edge, r.replica), r.certificates.metrics(), r.clockMetrics()),
-		Log:           r.log.Named("http"),
-	}, apiEdge{r.edge, r})
+	view := func() (command.View, error) { return r.replica.View() }
+	r.api = r.newAPI(apiEdge{r.edge, r}, view, http.Config{
+		Edges:    r.edge,
+		Edge:     r.edge,
+		HoldBack: r.edge.HoldBack,
+		Metrics:  edgeMetrics(r.edge, r.replica),
+	})
 	r.addFeatures()
 	return nil
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/docs"
 	"github.com/holdfast-db/holdfast/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/feature/edges/upstream"
 	"github.com/holdfast-db/holdfast/feature/teams/share"
@@ -485,26 +484,12 @@ func (r *nodeRun) newNode() (err error) {
 	front := apiNode{n, r.replica, r.certificates, r.clock(), r, r.transport}
 	r.front = front
 	r.monitor = &health.Monitor{Node: front, Ask: n.AskConditions}
-	r.api = http.New(http.Config{
-		Datacenter:    cfg.Datacenter,
-		Version:       cfg.Version,
-		MaxValue:      int64(cfg.MaxValue),
-		HTTP2:         cfg.HTTP2,
-		Tracer:        r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin,
-		OnceRetention: cfg.OnceRetention,
-		OnceBytes:     cfg.OnceBytes,
-		Edges:         r.monitor,
-		HoldBack:      front.replica.HoldBack,
-		Conditions:    r.monitor,
-		Strict:        r.cfg.Strict,
-		Access:        r.clientAccess(),
-		ACL:           r.acl(r.state.View),
-		Audit:         auditLog(cfg.AuditLog),
-		OpenAPI:       docs.OpenAPI,
-		Metrics:       slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), r.certificates.metrics(), r.clockMetrics()),
-		Log:           r.log.Named("http"),
-	}, front)
+	r.api = r.newAPI(front, r.state.View, http.Config{
+		Edges:    r.monitor,
+		HoldBack: front.replica.HoldBack,
+		Strict:   cfg.Strict, // the leader applies its own setting to the requests that edges forward
+		Metrics:  slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n)),
+	})
 	r.addFeatures()
 	return nil
 }
