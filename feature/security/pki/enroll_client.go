@@ -225,15 +225,9 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 	var best *Credentials
 	var rejection error
 	last := errors.New("no member address is known: set one with --join")
-	members := s.cfg.Members()
-	queue := netdial.NewQueue(len(members), 0, func(i int) string { return members[i] })
-	for range members {
-		var next *Credentials
-		i, _, err := queue.Try(func(i int, rivals netdial.Rivals) (_ bool, err error) {
-			next, err = s.ask(rivals.In(ctx), members[i], now)
-			return false, err
-		})
-		address := members[i]
+	ask := func(ctx context.Context, address string) (*Credentials, error) { return s.ask(ctx, address, now) }
+	for a := range netdial.AskEach(ctx, s.cfg.Members(), ask) {
+		address, next, err := a.Address, a.Result, a.Err
 		if err != nil {
 			if errors.Is(err, errNotReadmitted) {
 				return nil, errNotReadmitted

@@ -102,22 +102,19 @@ func (k *Keeper) correctClock(ctx context.Context) {
 		return
 	}
 	var fitting, others []homeclock.Reading
-	members := k.cfg.Members()
-	queue := netdial.NewQueue(len(members), 0, func(i int) string { return members[i] })
-	for range members {
-		var reading homeclock.Reading
-		var signed bool
-		i, _, err := queue.Try(func(i int, rivals netdial.Rivals) (_ bool, err error) {
-			reading, signed, err = k.askTime(rivals.In(ctx), members[i], own)
-			return false, err
-		})
+	ask := func(ctx context.Context, address string) (voterTime, error) {
+		reading, signed, err := k.askTime(ctx, address, own)
+		return voterTime{reading, signed}, err
+	}
+	for a := range netdial.AskEach(ctx, k.cfg.Members(), ask) {
+		reading := a.Result.reading
 		switch {
-		case err != nil:
-			k.cfg.Log.Debug("cannot get the time", "from", members[i], "error", err)
+		case a.Err != nil:
+			k.cfg.Log.Debug("cannot get the time", "from", a.Address, "error", a.Err)
 		case clock.Agrees(reading):
 			clock.Claim(reading)
 			return
-		case !signed && !own.believes(reading.Time(), clock):
+		case !a.Result.signed && !own.believes(reading.Time(), clock):
 		case own.valid.contains(reading.Time()):
 			fitting = append(fitting, reading)
 		default:
@@ -131,6 +128,12 @@ func (k *Keeper) correctClock(ctx context.Context) {
 		k.cfg.Log.Warn("ignoring a voter's time, which is long before this host's clock and the time that the home site gave earlier; set the clock that is wrong",
 			"voter-time", reading.Time().UTC().Format(time.RFC3339))
 	}
+}
+
+// voterTime holds the results of askTime.
+type voterTime struct {
+	reading homeclock.Reading
+	signed  bool
 }
 
 // believes reports whether the holder of c may replace its clock by a time t that no CA has signed, and

@@ -3,6 +3,7 @@ package netdial
 import (
 	"context"
 	"errors"
+	"iter"
 	"net"
 	"slices"
 	"time"
@@ -64,6 +65,24 @@ func (q *Queue) Try(attempt func(i int, rivals Rivals) (sent bool, err error)) (
 
 // HasReordered reports whether a server was slow or dead, so that later requests should not begin there.
 func (q *Queue) HasReordered() bool { return q.failed != nil }
+
+// AskEach yields the outcome of ask for each address, in the order of a [Queue]. Unlike [InTurn], it never runs two
+// calls of ask at once. ask must dial with [Race] and the context that it is given, and must be safe to repeat.
+func AskEach[T any](ctx context.Context, addresses []string, ask func(context.Context, string) (T, error)) iter.Seq[Attempt[T]] {
+	return func(yield func(Attempt[T]) bool) {
+		queue := NewQueue(len(addresses), 0, func(i int) string { return addresses[i] })
+		for range addresses {
+			var result T
+			i, _, err := queue.Try(func(i int, rivals Rivals) (_ bool, err error) {
+				result, err = ask(rivals.In(ctx), addresses[i])
+				return false, err
+			})
+			if !yield(Attempt[T]{addresses[i], result, err}) {
+				return
+			}
+		}
+	}
+}
 
 type rivalsKey struct{}
 
