@@ -115,7 +115,8 @@ type attempt struct {
 }
 
 // dialMembers returns the best upstream among the given addresses. It stops at the first good one, so
-// it usually opens a single connection.
+// it usually opens a single connection. netdial.InTurn would dial every member whenever the first
+// handshake is slow, which is normal on the link of an edge.
 func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplink, err error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	attempts, running := make(chan attempt, len(waiting)), 0
