@@ -128,3 +128,53 @@ func TestWriter_MakesARollCallOnlyIfAMemberHasMoved(t *testing.T) {
 		}
 	})
 }
+
+func TestWriter_KeepsWaitingForAnotherClusterWhileItCannotAsk(t *testing.T) {
+	runFixture(t, func(t *testing.T, s *fixture) {
+		at := func(address string) journal.Config {
+			home := journal.Home{Epoch: 1, Members: map[string]string{"n1": address}}
+			return journal.Config{Address: address, Source: withLeader{s.Cluster}, Home: func() journal.Home { return home }}
+		}
+		_, stopOriginal := s.follow(at("original"))
+		s.write(3, time.Second)
+		waiting, _ := s.follow(at("copy"))
+		time.Sleep(time.Minute)
+
+		var failing atomic.Bool
+		failing.Store(true)
+		s.files.Before(func(_ context.Context, _, name string) error {
+			if failing.Load() && name == journal.RollCallName {
+				return fs.ErrPermission
+			}
+			return nil
+		})
+		time.Sleep(time.Minute)
+		if ack, stuck := waiting.Status(); ack.Durable.Revision != 0 || ack.Problem == "" || stuck {
+			t.Errorf("beside the original, the copy is at revision %d with the problem %q; stuck: %v", ack.Durable.Revision, ack.Problem, stuck)
+		}
+
+		stopOriginal()
+		failing.Store(false)
+		time.Sleep(15 * time.Second)
+		if ack, _ := waiting.Status(); ack.Durable.Revision == 0 {
+			t.Errorf("the copy still waits after the original has gone: %s", ack.Problem)
+		}
+	})
+}
+
+func TestWriter_ContinuesAfterAMoveIfItCannotAsk(t *testing.T) {
+	runFixture(t, func(t *testing.T, s *fixture) {
+		s.files.Before(func(_ context.Context, _, name string) error {
+			return map[string]error{journal.RollCallName: fs.ErrPermission}[name]
+		})
+		for _, address := range []string{"old", "new"} {
+			home := journal.Home{Epoch: 1, Members: map[string]string{"n1": address}}
+			w, stop := s.follow(journal.Config{Home: func() journal.Home { return home }})
+			s.write(10, 2*time.Second)
+			if ack, _ := w.Status(); ack.Durable.Revision == 0 {
+				t.Errorf("the writer at %s waits: %s", address, ack.Problem)
+			}
+			stop()
+		}
+	})
+}

@@ -62,24 +62,31 @@ func (w *Writer) checkTwins(ctx context.Context, v *locationState) error {
 		return nil
 	}
 	other, err := RollCall(ctx, w.cfg.Store)
-	if err != nil && evict {
+	switch {
+	case err == nil:
+	case evict:
 		return fmt.Errorf("cannot ask whether another cluster writes this backup: %w", err)
-	} else if err != nil { // A store that is full or forbids overwriting must not stop the backup after a move.
+	case w.stoodBy: // A plain error would pass the lease to a member that has not heard the other cluster.
+		return w.standBy(ctx, fmt.Errorf("cannot ask whether the other cluster still writes this backup: %w", err))
+	default: // A store that is full or forbids overwriting must not stop the backup after a move.
 		w.cfg.Log.Warn("cannot ask whether another cluster writes this backup", "error", err)
 	}
 	if other != "" && moved {
 		return w.standBy(ctx, fmt.Errorf("two clusters with the same ID use this location: the writer at %s waits while the one at %s runs", w.cfg.Address, other))
 	}
-	*v, err = w.inspect(ctx, "") // the last writer may have added files meanwhile
+	if *v, err = w.inspect(ctx, ""); err != nil { // the last writer may have added files meanwhile
+		return err
+	}
 	// A new timeline would make a rebuild restore the copy instead of the writes that the original has acknowledged.
-	if err == nil && w.stoodBy && v.manifest != nil && home.isOutdatedCopy(v) {
+	if w.stoodBy && v.manifest != nil && home.isOutdatedCopy(v) {
 		return w.standBy(ctx, fmt.Errorf("the backup has changes from %s that the cluster at %s lacks; to continue without them, run holdfast recover --reclaim",
 			home.Origin, w.cfg.Address))
 	}
-	if err == nil && other == "" && evict && v.manifest != nil {
+	w.stoodBy = false
+	if other == "" && evict && v.manifest != nil {
 		return w.evictSuccessor(ctx, v, home.Epoch)
 	}
-	return err
+	return nil
 }
 
 // evictSuccessor renames the files of the epochs after the given one, so that no reader recognizes them, and returns

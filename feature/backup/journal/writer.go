@@ -99,7 +99,7 @@ type Writer struct {
 	wanted                 atomic.Uint64
 	wantedRaised, advanced wake.Signal
 	acked                  wake.Signal // fires when the leader has responded to a report
-	stoodBy                bool        // another cluster has answered a roll call; only Run uses it
+	stoodBy                bool        // the writer waits for another cluster; only Run uses it
 	wantsBase              atomic.Bool
 	mustReload             atomic.Bool // a file may be corrupt, so no write is confirmed until resume has run
 	abortFailed            atomic.Bool // the last attempt to abort interrupted uploads failed
