@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
 func TestBackup_ContinuesOnceACopyThatStartedFirstHasGone(t *testing.T) {
@@ -82,5 +84,13 @@ func TestWaitingCopy_TakesTheBackupOnlyIfItHasAllOfIt(t *testing.T) {
 			stop()
 			a.startAll()
 		})
+	}
+}
+
+func TestIsTrouble_ExemptsOnlyTheJournalOfTheWorkload(t *testing.T) {
+	for name, want := range map[string]bool{command.BackupJournal: true, "other": true, workload.JournalName: false} {
+		if got := isTrouble(condition.JournalFailing.At(condition.Named(name), "")); got != want {
+			t.Errorf("the failing journal %s counts: %v", name, got)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
@@ -117,9 +118,10 @@ func (c *Cluster) conditions(ctx context.Context, m *member, counts func(command
 	return err
 }
 
-// isTrouble reports whether a condition is more than advice on the cluster's setup. A journal's writer ends with its workload.
+// isTrouble reports whether a condition is more than advice on the cluster's setup. The workload's journal ends with the workload.
 func isTrouble(c command.Condition) bool {
-	return c.Severity != command.SeverityNote && !condition.SecretAtEdge.Is(c) && !condition.JournalFailing.Is(c)
+	ended := condition.JournalFailing.Is(c) && c.Subject == workload.JournalName
+	return c.Severity != command.SeverityNote && !condition.SecretAtEdge.Is(c) && !ended
 }
 
 // checkAfterCopies checks that copies and moves have left no condition. Other faults may leave their own.

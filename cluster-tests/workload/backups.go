@@ -64,6 +64,9 @@ type (
 	journaledWrites map[string]uint64
 )
 
+// JournalName is the name of the journal that Backups writes.
+const JournalName = "judged"
+
 const backupTraces = "backups/made/"
 
 // byHost is an http.RoundTripper that sends each request through the transport of the node that it
@@ -84,7 +87,7 @@ func (b *Backups) follow(ctx context.Context, e *Env, first int) {
 		cfg.Addresses = append(cfg.Addresses, members[(first+i)%len(members)].URL)
 	}
 	c, _ := client.New(cfg)
-	journal.NewWriter(journal.Config{Name: "judged", Source: c, Store: &b.files, BaseEvery: 4 * time.Second}).Run(ctx)
+	journal.NewWriter(journal.Config{Name: JournalName, Source: c, Store: &b.files, BaseEvery: 4 * time.Second}).Run(ctx)
 }
 
 // Setup implements Workload. It returns once the journal has caught up.
