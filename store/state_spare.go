@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -105,7 +106,7 @@ func (s *State) appendToSpare(l *memtable) {
 	}
 	_, end := s.cfg.Disk.BeginSteps("write the state", disk.Background)
 	defer end()
-	f, err := os.OpenFile(s.spare.path, os.O_WRONLY|os.O_APPEND, 0)
+	f, err := nofollow.OpenFile(s.spare.path, os.O_WRONLY|os.O_APPEND, 0)
 	if err == nil {
 		_, err = f.Write(page)
 		err = cmp.Or(err, f.Sync(), f.Close())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/statefile"
 	"github.com/holdfast-db/holdfast/store/internal/transfer"
@@ -46,7 +47,7 @@ func (s *State) receiveBody(in *transfer.Reader, h *transfer.Header, to transfer
 	if !resumed {
 		flags |= os.O_CREATE | os.O_TRUNC
 	}
-	file, err := os.OpenFile(path, flags, datadir.FileMode)
+	file, err := nofollow.OpenFile(path, flags, datadir.FileMode)
 	if err != nil {
 		s.dropResumeFile() // it would have a gap
 		return in.Body(to)
@@ -153,7 +154,7 @@ func (s *State) loadResumeFile() {
 
 // replayResumeFile sets transfers.partial or transfers.spool, which the caller must drop after an error.
 func (s *State) replayResumeFile() error {
-	f, err := os.OpenFile(resumePath(s.cfg.Dir), os.O_RDWR, 0)
+	f, err := nofollow.OpenFile(resumePath(s.cfg.Dir), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
 
@@ -89,7 +90,7 @@ func (f *File) create(slot []byte) error {
 
 // Reserve extends the existing file to its full size. It fails if the file cannot be written.
 func (f *File) Reserve() error {
-	file, err := os.OpenFile(f.Path, os.O_WRONLY, 0)
+	file, err := nofollow.OpenFile(f.Path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}

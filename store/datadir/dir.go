@@ -52,6 +52,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/util/inherit"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -304,7 +305,7 @@ func inUse(path string) error {
 // openLock opens or creates a lock file. It opens the file for reading if it cannot be written,
 // because that is enough to lock it.
 func openLock(name string) (*os.File, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, FileMode)
+	f, err := nofollow.OpenFile(name, os.O_RDWR|os.O_CREATE, FileMode)
 	if err != nil {
 		if f, readErr := os.Open(name); readErr == nil {
 			return f, nil

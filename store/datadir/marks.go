@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 )
 
 // MarkRemoved durably records that the cluster has permanently removed the learner that owns the directory.
@@ -19,7 +20,7 @@ func mark(path, file string) error {
 	if _, err := os.Stat(filepath.Join(path, StateFile)); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err := os.WriteFile(filepath.Join(path, file), nil, FileMode); err != nil {
+	if err := nofollow.WriteFile(filepath.Join(path, file), nil, FileMode); err != nil {
 		return err
 	}
 	dir, err := os.Open(path)

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -33,6 +34,27 @@ func TestOpen_DoesNotWriteThroughLinks(t *testing.T) {
 		}
 		if d, err := Open(path, NewIdentity("n1", "home"), nil); err == nil {
 			_ = d.Close()
+		}
+		if _, err := os.Stat(other); err == nil {
+			t.Errorf("the link %s was followed", name)
+		}
+	}
+}
+
+func TestMarks_DoNotWriteThroughLinks(t *testing.T) {
+	create := func(path string) error {
+		id := NewIdentity("n1", "home")
+		return Create(path, &id, func() error { return nil })
+	}
+	for name, write := range map[string]func(string) error{
+		RestoringFile: create, RejoiningFile: MarkRejoining, RemovedFile: MarkRemoved, CopyFile: MarkCopy,
+	} {
+		path, other := t.TempDir(), filepath.Join(t.TempDir(), "other")
+		if err := errors.Join(os.WriteFile(filepath.Join(path, StateFile), nil, FileMode), os.Symlink(other, filepath.Join(path, name))); err != nil {
+			t.Fatal(err)
+		}
+		if err := write(path); err == nil {
+			t.Errorf("the link %s was accepted", name)
 		}
 		if _, err := os.Stat(other); err == nil {
 			t.Errorf("the link %s was followed", name)

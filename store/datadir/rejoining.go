@@ -5,11 +5,12 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 )
 
 // MarkRejoining durably records that the node's cluster continues elsewhere. The mark outlasts Empty.
 func MarkRejoining(path string) error {
-	if err := os.WriteFile(filepath.Join(path, RejoiningFile), nil, FileMode); err != nil {
+	if err := nofollow.WriteFile(filepath.Join(path, RejoiningFile), nil, FileMode); err != nil {
 		return err
 	}
 	return atomicfile.Sync(path)

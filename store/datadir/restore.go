@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 )
 
@@ -38,7 +39,7 @@ func Create(path string, id *Identity, fill func() error) (err error) {
 			_ = os.Remove(lock.Name()) // This ends our claim to the directory, so it must come last.
 		}
 	}()
-	if err := os.WriteFile(flag, nil, FileMode); err != nil {
+	if err := nofollow.WriteFile(flag, nil, FileMode); err != nil {
 		return err
 	}
 	if err := removeRestored(path); err != nil { // this also makes the flag durable

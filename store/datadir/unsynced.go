@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -41,7 +42,7 @@ func markUnsynced(path string) {
 	}
 	go func() { // runs until the disk responds
 		defer close(noted)
-		if f, err := os.OpenFile(filepath.Join(path, UnsyncedFile), os.O_WRONLY|os.O_CREATE, FileMode); err == nil {
+		if f, err := nofollow.OpenFile(filepath.Join(path, UnsyncedFile), os.O_WRONLY|os.O_CREATE, FileMode); err == nil {
 			_ = f.Close()
 		}
 	}()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -170,7 +171,7 @@ func (d *Disk) TryWrite() error {
 	path := filepath.Join(d.path, ProbeName)
 	defer os.Remove(path)
 	defer d.Begin("write a probe file", Background)()
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, fileMode)
+	f, err := nofollow.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, fileMode)
 	if err != nil {
 		return err
 	}
@@ -435,7 +436,7 @@ func (d *Disk) ReleaseBallast() bool {
 // system cannot preallocate space.
 func makeBallast(path string, size uint64) (err error) {
 	unfinished := path + ".new"
-	f, err := os.OpenFile(unfinished, os.O_RDWR|os.O_CREATE|os.O_TRUNC, fileMode)
+	f, err := nofollow.OpenFile(unfinished, os.O_RDWR|os.O_CREATE|os.O_TRUNC, fileMode)
 	if err != nil {
 		return err
 	}

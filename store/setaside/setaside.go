@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -76,7 +77,7 @@ func Create(dir, path string, after uint64, fill func(*Writer) error) (a Summary
 		_ = os.Remove(filepath.Join(dir, name))
 	}
 	part := path + ".part"
-	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadir.FileMode)
+	f, err := nofollow.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadir.FileMode)
 	if err != nil {
 		return a, fmt.Errorf("set changes aside: %w", err)
 	}

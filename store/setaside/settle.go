@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -14,7 +15,7 @@ const settledSuffix = ".settled"
 // Settle durably records that the changes in a file are in the cluster, or have been dismissed. The file stays,
 // because it may be their only copy.
 func Settle(path string) error {
-	if err := os.WriteFile(path+settledSuffix, nil, datadir.FileMode); err != nil {
+	if err := nofollow.WriteFile(path+settledSuffix, nil, datadir.FileMode); err != nil {
 		return err
 	}
 	return atomicfile.Sync(filepath.Dir(path))

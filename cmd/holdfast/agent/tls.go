@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/feature/security/tlsnet"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -497,7 +498,7 @@ func (c *certificates) setRequired(required bool) error {
 	if err := os.Mkdir(filepath.Dir(c.marker), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	return os.WriteFile(c.marker, nil, 0o600)
+	return nofollow.WriteFile(c.marker, nil, 0o600)
 }
 
 // allEncrypted reports whether this node has an encrypted connection to every other member.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 )
 
 // credentialsSize is the size to which the file is padded, so that the larger credentials of a CA
@@ -80,7 +81,7 @@ func overwritePEM(path string, text []byte) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	f, err := nofollow.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 )
 
 // Write replaces the file at path with data, which is durable when Write returns. It writes to
@@ -19,7 +21,7 @@ func Write(path, tmp string, data []byte, perm os.FileMode) error {
 // WriteSteps is like Write, but lets tests simulate a crash. It calls step with "create", "write"
 // and "rename" after each of these changes on disk, and stops if step returns an error.
 func WriteSteps(path, tmp string, data []byte, perm os.FileMode, step func(name string) error) error {
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|syscall.O_NOFOLLOW, perm)
+	f, err := nofollow.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,8 @@ package sumfile
 import (
 	"cmp"
 	"os"
+
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 )
 
 // Options modifies Overwrite.
@@ -20,7 +22,7 @@ func Overwrite(path string, b []byte, o Options) error {
 	if o.Create {
 		flags |= os.O_CREATE
 	}
-	f, err := os.OpenFile(path, flags, 0o600)
+	f, err := nofollow.OpenFile(path, flags, 0o600)
 	if err != nil {
 		return err
 	}

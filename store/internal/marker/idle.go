@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 )
 
@@ -64,7 +65,7 @@ func (f *IdleFile) Save(idle Idle) error {
 }
 
 func (f *IdleFile) write(flags int) error {
-	file, err := os.OpenFile(f.path, os.O_WRONLY|flags, 0o600)
+	file, err := nofollow.OpenFile(f.path, os.O_WRONLY|flags, 0o600)
 	if err != nil {
 		return err
 	}

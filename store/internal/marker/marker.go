@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/internal/util/sumfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -133,7 +134,7 @@ func InMemory(slot Slot) *File {
 // is false if no slot is valid. If last.Index is below minIndex, Open raises it. Before it returns,
 // Open durably records last.Index together with the given boot ID.
 func Open(path, boot string, minIndex uint64) (m *File, last Slot, found bool, err error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := nofollow.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, Slot{}, false, fmt.Errorf("open commit marker: %w", err)
 	}

@@ -78,3 +78,16 @@ func TestSyncDue_DefersOnlyALaterWallTime(t *testing.T) {
 		check("a period without writes", nil, false)
 	})
 }
+
+func TestOpen_DoesNotWriteThroughALink(t *testing.T) {
+	path, other := filepath.Join(t.TempDir(), "marker"), filepath.Join(t.TempDir(), "other")
+	if err := os.Symlink(other, path); err != nil {
+		t.Fatal(err)
+	}
+	if m, _, _, err := Open(path, "boot", 0); err == nil {
+		_ = m.Close(true)
+	}
+	if _, err := os.Stat(other); err == nil {
+		t.Error("the link was followed")
+	}
+}

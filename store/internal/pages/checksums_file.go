@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/nofollow"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
@@ -127,7 +128,7 @@ func (s *Checksums) SaveAll() {
 	f.run(t, 0, len(t.sums))
 	f.seal()
 	unfinished := f.path + ".new"
-	file, err := os.OpenFile(unfinished, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	file, err := nofollow.OpenFile(unfinished, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return
 	}
@@ -187,7 +188,7 @@ func (f *sumsFile) resume() bool {
 	if f.f != nil || f.size == 0 {
 		return f.f != nil
 	}
-	file, err := os.OpenFile(f.path, os.O_RDWR, 0)
+	file, err := nofollow.OpenFile(f.path, os.O_RDWR, 0)
 	if err != nil {
 		return false
 	}

@@ -1,0 +1,24 @@
+// Package nofollow writes files without following a symbolic link in the last element of their path. A data directory
+// belongs to the service's user, who could otherwise redirect the writes of a command that runs as root.
+package nofollow
+
+import (
+	"cmp"
+	"os"
+	"syscall"
+)
+
+// OpenFile is like os.OpenFile, but fails if path is a symbolic link.
+func OpenFile(path string, flag int, perm os.FileMode) (*os.File, error) {
+	return os.OpenFile(path, flag|syscall.O_NOFOLLOW, perm)
+}
+
+// WriteFile is like os.WriteFile, but fails if path is a symbolic link.
+func WriteFile(path string, data []byte, perm os.FileMode) error {
+	f, err := OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	return cmp.Or(err, f.Close())
+}
