@@ -4,13 +4,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // EdgeRecord is the cluster's record of an edge. An edge is not a member, so the record is a
-// setting. It changes only when the edge first connects, changes its address or version, is cloned,
+// setting. It changes only when the edge first connects, changes its address or version,
 // or is removed.
 type EdgeRecord struct {
 	// ID consists of the name and a random part that is generated with the data directory. It is
@@ -31,25 +30,9 @@ type EdgeRecord struct {
 	// Replaced holds the IDs of the last edges that had this name before another took it over. One of them
 	// may take it back, until the edge is removed.
 	Replaced []string `json:",omitempty"`
-	// Clone is the last evidence of a second host with the edge's name or ID.
-	Clone EdgeClone `json:",omitzero"`
 }
 
-// EdgeClone records that two hosts have run as one edge. It is stored so that the report outlasts restarts
-// of the members.
-type EdgeClone struct {
-	Problem string
-	// Seen is the time on the leader's clock at which both hosts were last known to run.
-	Seen time.Time
-	// Proven is false while the only evidence is that a new host was denied the name. The host that has
-	// the name may be dead although its link still seems open.
-	Proven bool `json:",omitempty"`
-}
-
-// IsRecent reports whether the evidence still counts at the given time.
-func (c EdgeClone) IsRecent(now time.Time) bool { return now.Sub(c.Seen).Abs() < CloneMemory }
-
-// SameAs reports whether both records describe the same edge in the same way. It ignores Barred, Replaced and Clone.
+// SameAs reports whether both records describe the same edge in the same way. It ignores Barred and Replaced.
 func (r EdgeRecord) SameAs(o EdgeRecord) bool {
 	return r.ID == o.ID && r.Name == o.Name && r.Site == o.Site && r.Address == o.Address && r.HTTP == o.HTTP && r.Version == o.Version
 }
@@ -106,7 +89,7 @@ type EdgeReport struct {
 	Staleness float64
 	// Problem describes a fault that the edge has reported, such as a disk that it cannot write.
 	Problem string `json:",omitempty"`
-	// Cloned is set if two hosts have used the edge's name or ID during the last CloneMemory. Problem then
+	// Cloned is set while two running hosts use the edge's name or ID. Problem then
 	// names them, and Applied and Staleness are unknown.
 	Cloned bool `json:",omitempty"`
 	// Level is the edge's protocol version. It is 0 for an edge below version 10 that only older nodes
@@ -153,10 +136,6 @@ type Edges struct {
 	// unreachable, although they may be up to date.
 	Silent []string `json:",omitempty"`
 }
-
-// CloneMemory is how long an edge counts as cloned after one of its hosts was last heard from. A host
-// that is frozen or cut off may return, and its clients may still be reading from it.
-const CloneMemory = 10 * time.Minute
 
 // MarkCloned records that the edge is cloned. The progress of one host says nothing about the other, so
 // it becomes unknown.

@@ -39,8 +39,8 @@ var (
 	})
 	EdgeCloned = declare(Kind{
 		Code: "edge_cloned", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastEdgeCloned", For: time.Minute, Private: true,
-		Summary: "two hosts have used the edge's identity in the last 10 minutes, so no write can be confirmed at its site",
-		Remedy:  "if both hosts still run, stop one, or add it as a new edge with a name of its own",
+		Summary: "two running hosts use the edge's identity, so no write can be confirmed at its site",
+		Remedy:  "stop one of the hosts, or add it as a new edge with a name of its own",
 	})
 	SiteSplit = declare(Kind{
 		Code: "site_split", Severity: command.SeverityWarning, Area: "links",

@@ -34,13 +34,12 @@ func (c EdgeConnection) outlives(o EdgeConnection, slack time.Duration) bool {
 	return c.Alive >= 0 && c.Alive+slack.Seconds() < o.Began
 }
 
-// excludes reports whether one host cannot have made both connections, however it was restarted and
+// excludes reports whether both connections are open, and one host cannot have made them, however it was restarted and
 // whichever upstreams it chose. A host that is never heard from after the other has begun proves nothing,
 // because it may be dead, and the other may have been restored from its disk image.
 func (c EdgeConnection) excludes(o EdgeConnection, slack time.Duration) bool {
-	// An edge follows one link at a time. Two links of the same process mean that a running virtual
-	// machine was copied, or else that an upstream's clock has stood still, which ends its link.
-	return c.outlives(o, slack) && o.outlives(c, slack) && (c.EdgeHost != o.EdgeHost || c.Open && o.Open)
+	// An edge follows one link at a time, so two links of the same process mean that a running virtual machine was copied.
+	return c.Open && o.Open && c.outlives(o, slack) && o.outlives(c, slack)
 }
 
 // EdgeSighting is a command.EdgeReport with the details that members need to combine their reports.
@@ -48,10 +47,8 @@ type EdgeSighting struct {
 	command.EdgeReport
 	// Member is the ID of the member that has made the report.
 	Member string `json:",omitempty"`
-	// Connections lists the links that were open during the last command.CloneMemory.
+	// Connections lists the links that are open. Older members also list closed ones.
 	Connections []EdgeConnection `json:",omitempty"`
-	// CloneAge is the number of seconds since both hosts of a cloned edge were last known to run.
-	CloneAge float64 `json:",omitempty"`
 }
 
 // Merge combines s with another member's sighting of the same edge. A member that is connected to the
@@ -67,7 +64,7 @@ func (s *EdgeSighting) Merge(other EdgeSighting) {
 	s.Connections = slices.Concat(s.Connections, other.Connections)
 	switch {
 	case other.Cloned:
-		s.NoteClone(other.Problem, other.CloneAge)
+		s.MarkCloned(other.Problem)
 	case s.Cloned:
 	case s.State == command.EdgePaused && s.Applied == 0: // only its former upstream knows how far it got
 		s.Applied, s.Staleness = other.Applied, other.Staleness
@@ -78,25 +75,17 @@ func (s *EdgeSighting) Merge(other EdgeSighting) {
 // the times at which their ages were measured may differ.
 func (s *EdgeSighting) DetectClone(slack time.Duration) {
 	for i, a := range s.Connections {
-		for j, b := range s.Connections {
-			if a.EdgeHost != b.EdgeHost {
-				b.Began = s.processAge(b) // a process also runs between its links
-			}
-			if i != j && a.excludes(b, slack) {
-				s.NoteClone("two hosts use copies of this edge's data directory, "+DescribeHosts(a.Address, b.Address), max(a.Alive, b.Alive))
+		for _, b := range s.Connections[:i] {
+			if a.excludes(b, slack) {
+				s.MarkCloned("two hosts use copies of this edge's data directory, " + DescribeHosts(a.Address, b.Address))
 			}
 		}
 	}
 }
 
-// processAge returns the Began of the first connection that the process of c has made.
-func (s *EdgeSighting) processAge(c EdgeConnection) float64 {
-	for _, o := range s.Connections {
-		if c.Process != "" && o.EdgeHost == c.EdgeHost {
-			c.Began = max(c.Began, o.Began)
-		}
-	}
-	return c.Began
+// WasAliveWithin reports whether an open connection proves that the edge ran less than d ago.
+func (s *EdgeSighting) WasAliveWithin(d time.Duration) bool {
+	return slices.ContainsFunc(s.Connections, func(c EdgeConnection) bool { return c.Open && c.Alive >= 0 && c.Alive < d.Seconds() })
 }
 
 // DescribeHosts returns the part of a cloned edge's Problem that names the addresses of its hosts.
@@ -105,12 +94,4 @@ func DescribeHosts(a, b string) string {
 		return "both at " + a
 	}
 	return fmt.Sprintf("at %s and %s", min(a, b), max(a, b))
-}
-
-// NoteClone marks the edge as cloned, unless it has newer evidence of that. age is as in CloneAge.
-func (s *EdgeSighting) NoteClone(problem string, age float64) {
-	if !s.Cloned || age < s.CloneAge {
-		s.MarkCloned(problem)
-		s.CloneAge = age
-	}
 }

@@ -11,7 +11,7 @@ func TestDetectClone_NeedsProof(t *testing.T) {
 	link := func(address, process string, began, alive float64, open bool) EdgeConnection {
 		return EdgeConnection{EdgeHost{Address: address, Process: process}, began, alive, open}
 	}
-	first := link("a", "P", 100, 50, false)
+	first, closed := link("a", "P", 100, 50, true), link("a", "P", 100, 50, false)
 	for name, test := range map[string]struct {
 		a, b   EdgeConnection
 		cloned bool
@@ -20,12 +20,13 @@ func TestDetectClone_NeedsProof(t *testing.T) {
 		"a restored image at another address": {first, link("b", "Q", 49, 0, true), false},
 		"a restart":                           {first, link("a", "Q", 49, 0, true), false},
 		"an overlap within the slack":         {first, link("b", "Q", 50.5, 0, true), false},
-		"an upstream whose clock stood still": {first, link("a", "P", 80, 0, true), false},
+		"an upstream whose clock stood still": {closed, link("a", "P", 80, 0, true), false},
 		"a link without a proof of life":      {first, link("a", "Q", 80, -1, true), false},
+		"a copy whose original has gone":      {closed, link("b", "Q", 60, 0, true), false},
 		"a copy of a running edge":            {first, link("b", "Q", 60, 0, true), true},
 		"a copy with the same address":        {first, link("a", "Q", 60, 0, true), true},
 		"a copy of a running virtual machine": {link("a", "P", 100, 1, true), link("a", "P", 60, 0, true), true},
-		"a copy of an older version":          {link("a", "", 100, 50, false), link("b", "", 60, 0, true), true},
+		"a copy of an older version":          {link("a", "", 100, 50, true), link("b", "", 60, 0, true), true},
 	} {
 		for _, both := range [][]EdgeConnection{{test.a, test.b}, {test.b, test.a}} {
 			s := EdgeSighting{EdgeReport: command.EdgeReport{Applied: 7}, Connections: both}

@@ -62,14 +62,34 @@ func TestClone_IsReportedAndDoesNotSatisfyAwait(t *testing.T) {
 				if p := w.Voters[1].Reports()[original.Name].Problem; !strings.Contains(p, twin.Config.Raft) || !strings.Contains(p, original.Config.Raft) {
 					w.Errorf("the problem is %q", p)
 				}
-				twin.Hang()
-				agenttest.Throughout(30*time.Second, 5*time.Second, func() {
-					if !cloned() || isConfirmed(n1, "shop") {
-						w.Fatalf("with a frozen copy: %+v", n1.Reports()[original.Name])
-					}
-				})
+				wantClonedUntil(n1, original, twin.Hang)
 			})
 		})
+	}
+}
+
+// wantClonedUntil checks that this member keeps reporting a clone while both hosts run, and stops within 15 s after end.
+func wantClonedUntil(h, edge *agenttest.Host, end func()) {
+	w := h.World
+	w.Helper()
+	report := func() command.Edge { return h.Reports()[edge.Config.Node] }
+	agenttest.Throughout(time.Minute, 500*time.Millisecond, func() {
+		if !report().Cloned {
+			w.Fatalf("while both hosts run: %+v", report())
+		}
+	})
+	if isConfirmed(h, edge.Site) {
+		w.Error("a cloned edge has confirmed a write")
+	}
+	end()
+	time.Sleep(15 * time.Second)
+	agenttest.Throughout(15*time.Second, time.Second, func() {
+		if report().Cloned {
+			w.Fatalf("after one host has gone: %+v", report())
+		}
+	})
+	if !isConfirmed(h, edge.Site) {
+		w.Errorf("the remaining host confirms no write: %+v", report())
 	}
 }
 
@@ -125,6 +145,7 @@ func TestClone_IsASecondHostWithTheSameName(t *testing.T) {
 				n1 := w.StartHome(2)
 				holder, rejected := start(w)
 				awaitCloned(n1, holder, rejected)
+				wantClonedUntil(n1, holder, rejected.PowerOff)
 			})
 		})
 	}
@@ -157,22 +178,7 @@ func TestClone_IsNotTheReplacementOfADeadHost(t *testing.T) {
 	}
 }
 
-func TestClone_IsReportedIfTheHostsTakeTurns(t *testing.T) {
-	agenttest.Simulate(t, func(w *agenttest.World) {
-		n1 := w.StartHome(1)
-		original := w.StartEdge("shop")
-		twin := startClone(w, original)
-		w.Cut([]*agenttest.Host{original}, w.Voters)
-		time.Sleep(time.Minute)
-		w.Start(twin)
-		time.Sleep(10 * time.Second)
-		w.Heal()
-		w.Cut([]*agenttest.Host{twin}, w.Voters)
-		awaitCloned(n1, original, twin)
-	})
-}
-
-func TestClone_OutlastsRestartsOfTheMembersUntilItIsForgotten(t *testing.T) {
+func TestClone_IsFoundAgainAfterARestartAndEndsWithTheOriginal(t *testing.T) {
 	long.Skip(t)
 	for name, add := range map[string]func(*agenttest.World, *agenttest.Host, ...*agenttest.Host) *agenttest.Host{"a copy": startClone, "the same name": startNamesake} {
 		t.Run(name, func(t *testing.T) {
@@ -182,20 +188,10 @@ func TestClone_OutlastsRestartsOfTheMembersUntilItIsForgotten(t *testing.T) {
 				twin := add(w, original)
 				agenttest.Launch(twin)
 				awaitCloned(n1, original, twin)
-				time.Sleep(3 * time.Minute)
-				awaitCloned(n1, original, twin)
-				original.Hang()
 				agenttest.Stop(n1)
 				w.Start(n1)
 				awaitCloned(n1, original, twin)
-				time.Sleep(command.CloneMemory - 2*time.Minute)
-				if r := n1.Reports()[original.Name]; !r.Cloned || r.Address != twin.Config.Raft {
-					w.Errorf("%+v", r)
-				}
-				time.Sleep(2 * time.Minute)
-				if !isConfirmed(n1, "shop") {
-					w.Errorf("long after the original was last heard from: %+v", n1.Reports())
-				}
+				wantClonedUntil(n1, original, original.Hang)
 			})
 		})
 	}

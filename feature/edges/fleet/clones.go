@@ -1,73 +1,55 @@
 package fleet
 
 import (
-	"context"
+	"maps"
+	"sync"
 	"time"
-
-	"github.com/holdfast-db/holdfast/node"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/edgeinfo"
 )
 
-const (
-	// cloneRefresh is how often the leader renews the stored evidence of a clone.
-	cloneRefresh = time.Minute
-	// maxCloneChanges limits the records that one survey changes. The next survey changes the rest.
-	maxCloneChanges = 64
-)
+// rivalTimeout is how long a rival counts as running after a request. It repeats the request at least every 10 s.
+const rivalTimeout = 14 * time.Second
 
-// noteRival stores that the host r was denied the name of the connected edge old. Such a host keeps trying,
-// and serves whatever data it has.
-func (es *Survey) noteRival(old node.StoredEdge, r command.EdgeRecord) {
-	now := es.host.Cfg.Clock.Wall()
-	if now.Sub(old.Clone.Seen).Abs() < cloneRefresh {
-		return
-	}
-	old.Clone = command.EdgeClone{
-		Problem: "two hosts use this edge's name, " + edgeinfo.DescribeHosts(old.Address, r.Address) + "; " + r.ID + " is rejected",
-		Seen:    now.UTC(), Proven: old.Clone.Proven && old.Clone.IsRecent(now),
-	}
-	es.storeClones(old.ReplaceWith(old.EdgeRecord))
+// rival is a host that the leader has denied the name of a connected edge. It serves whatever data it has.
+type rival struct {
+	problem     string
+	first, last time.Time // the times of its requests
 }
 
-// reconcileClones adds the stored evidence of clones to the reports. On the leader, it also stores the
-// evidence that is only in the reports.
-func (es *Survey) reconcileClones(reports *Reports, edges []node.StoredEdge) {
-	now := es.host.Cfg.Clock.Wall()
-	var changes []command.SettingChange
-	for _, e := range edges {
-		clone, sighting := e.Clone, reports.ByID[e.ID]
-		// An edge that has applied the record of its rival was running at the same time as that host.
-		clone.Proven = clone.IsRecent(now) && (clone.Proven || sighting.Applied >= e.Revision)
-		seen := now.Add(-time.Duration(sighting.CloneAge * float64(time.Second)))
-		if sighting.Cloned && (!clone.Proven || seen.Sub(clone.Seen) >= cloneRefresh) {
-			clone = command.EdgeClone{Problem: sighting.Problem, Seen: seen.UTC(), Proven: true}
-		}
-		if !clone.Proven || !clone.IsRecent(now) {
-			continue
-		}
-		if !sighting.Cloned {
-			sighting.EdgeReport = reports.Of(e.EdgeRecord)
-			sighting.NoteClone(clone.Problem, now.Sub(clone.Seen).Seconds())
-			reports.add(sighting)
-		}
-		if clone != e.Clone && len(changes) < maxCloneChanges {
-			e.Clone = clone
-			changes = append(changes, e.ReplaceWith(e.EdgeRecord))
-		}
-	}
-	if len(changes) > 0 && es.host.Cluster.IsLeader() {
-		es.storeClones(changes...)
-	}
+// rivals holds the running rivals, by the ID of the edge that has the name.
+type rivals struct {
+	mu   sync.Mutex
+	byID map[string]rival
 }
 
-// storeClones commits changes of EdgeRecord.Clone. If that fails, the next survey or the rival's next
-// attempt repeats it.
-func (es *Survey) storeClones(changes ...command.SettingChange) {
-	ctx, cancel := context.WithTimeout(es.host.Ctx, node.SurveyTimeout)
-	defer cancel()
-	if err := es.host.Commit(ctx, changes...); err != nil {
-		es.host.Log.Debug("cannot store that an edge is cloned", "error", err)
+// note records that the host r was denied the name of holder.
+func (rs *rivals) note(holder, r command.EdgeRecord) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if rs.byID == nil {
+		rs.byID = map[string]rival{}
+	}
+	known, ok := rs.byID[holder.ID]
+	known.last = time.Now()
+	if !ok {
+		known.first = known.last
+	}
+	known.problem = "two hosts use this edge's name, " + edgeinfo.DescribeHosts(holder.Address, r.Address) + "; " + r.ID + " is rejected"
+	rs.byID[holder.ID] = known
+}
+
+// mark marks the edges that run beside a rival as cloned, and forgets the rivals that have gone. began is the start of the survey.
+func (rs *rivals) mark(reports Reports, began time.Time) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	maps.DeleteFunc(rs.byID, func(_ string, r rival) bool { return time.Since(r.last) > rivalTimeout })
+	for id, r := range rs.byID {
+		// An open link alone proves nothing: the rival may be the replacement of a host that has just died.
+		if sighting := reports.ByID[id]; sighting.WasAliveWithin(began.Sub(r.first)) {
+			sighting.MarkCloned(r.problem)
+			reports.ByID[id] = sighting
+		}
 	}
 }

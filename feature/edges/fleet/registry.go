@@ -27,7 +27,7 @@ type Registry struct {
 }
 
 // RegisterEdge records an edge that has connected to this node, and does nothing if the record is
-// unchanged. It ignores r.Barred, r.Replaced and r.Clone. An edge with a new ID replaces the one with the same name and
+// unchanged. It ignores r.Barred and r.Replaced. An edge with a new ID replaces the one with the same name and
 // site, unless that one is connected. This node's own state may not show the record yet when
 // RegisterEdge returns.
 //
@@ -42,7 +42,7 @@ func (er *Registry) RegisterEdge(ctx context.Context, r command.EdgeRecord) erro
 	if err := validateEdge(r); err != nil {
 		return err
 	}
-	r.Barred, r.Replaced, r.Clone = nil, nil, command.EdgeClone{}
+	r.Barred, r.Replaced = nil, nil
 	return er.host.Router.WithLeader(ctx, func(ctx context.Context, leader string) error {
 		_, err := er.host.Router.CallOn(ctx, leader, peerproto.MethodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
 			return nil, er.register(ctx, er.host.Self(), r)
@@ -106,10 +106,7 @@ func (er *Registry) register(ctx context.Context, feeder command.Hello, r comman
 	if err := er.admit(ctx, r, old); err != nil || old.SameAs(r) {
 		return err
 	}
-	r.Barred, r.Replaced, r.Clone = old.Barred, replacedBy(old, r.ID), old.Clone
-	if r.ID != old.ID && !old.Clone.Proven {
-		r.Clone = command.EdgeClone{} // the new host has only waited for the link of a dead one to time out
-	}
+	r.Barred, r.Replaced = old.Barred, replacedBy(old, r.ID)
 	limits, err := er.limitNewSite(rules, r.Site)
 	if err != nil {
 		return err
@@ -174,7 +171,7 @@ func (er *Registry) admit(ctx context.Context, r command.EdgeRecord, old node.St
 			return err
 		}
 		if report := reports.Of(old.EdgeRecord); report.Connected() {
-			er.noteRival(old, r)
+			er.rivals.note(old.EdgeRecord, r)
 			return command.ErrNameInUse.With("another edge named %s is connected to %s", old.Name, report.Upstream)
 		}
 	}

@@ -36,6 +36,7 @@ type Survey struct {
 	// nodes that each take the other for the leader do not wait for each other.
 	viaLeader, direct flight.Keyed[Reports]
 	silent            sync.Map // the IDs of the members that did not respond to the last request
+	rivals            rivals
 }
 
 // registeredEdges caches the registry until a setting changes.
@@ -163,12 +164,8 @@ func (es *Survey) gather(ctx context.Context, sites string) (Reports, error) {
 		for range feeders {
 			all.merge(<-responses)
 		}
+		es.rivals.mark(all, began)
 		all.detectClones(time.Since(began))
-		edges, err := es.Registered(sites)
-		if err != nil {
-			return Reports{}, err
-		}
-		es.reconcileClones(&all, edges)
 		slices.Sort(all.Silent)
 		return all, nil
 	})
@@ -271,8 +268,8 @@ func (rs *Reports) add(r edgeinfo.EdgeSighting) {
 	rs.ByID[r.ID] = r
 }
 
-// ageDrift is the most by which the speeds of their clocks make two members disagree on an age of command.CloneMemory.
-const ageDrift = command.CloneMemory / 1000
+// ageDrift is the most by which the speeds of their clocks make two members disagree on an age of 10 minutes.
+const ageDrift = 600 * time.Millisecond
 
 // detectClones compares the connections that different members have reported during a survey of the given
 // duration. It then drops them, because their ages mean nothing to a later reader.

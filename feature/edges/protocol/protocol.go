@@ -164,7 +164,7 @@ type FedEdge struct {
 	Paused  bool   `json:",omitempty"`
 	// Health is nil if the edge, or a relay in between, is older.
 	Health *command.NodeHealth `json:",omitempty"`
-	// Cloned is set if the relay has seen two hosts with the edge's ID. The edge then counts as behind.
+	// Cloned is set while the relay sees two hosts with the edge's ID. The edge then counts as behind.
 	Cloned bool `json:",omitempty"`
 	// Host describes the edge's process, and Link is a random number that identifies its current link.
 	Host edgeinfo.EdgeHost `json:",omitzero"`
@@ -172,7 +172,6 @@ type FedEdge struct {
 	// TLS is set if that link uses TLS.
 	TLS bool `json:",omitempty"`
 	// AliveWithin, if it is not 0, is how long before this report the edge was certainly following on that link.
-	// For a cloned edge, it covers both hosts.
 	AliveWithin time.Duration `json:",omitempty"`
 }
 

@@ -94,15 +94,16 @@ func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 	}
 	sighting := edgeinfo.EdgeSighting{EdgeReport: r}
 	for _, l := range links {
-		if l.isForgotten() {
+		if !l.isOpen() {
 			continue
 		}
-		c := edgeinfo.EdgeConnection{EdgeHost: l.host, Began: protocol.Seconds(now.Sub(l.began)), Alive: -1, Open: l.isOpen()}
+		c := edgeinfo.EdgeConnection{EdgeHost: l.host, Began: protocol.Seconds(now.Sub(l.began)), Alive: -1, Open: true}
 		if !l.alive.IsZero() {
 			c.Alive = protocol.Seconds(now.Sub(l.alive))
 		}
-		if sighting.Connections = append(sighting.Connections, c); l.cloned {
-			sighting.NoteClone(l.problem, max(c.Alive, 0))
+		sighting.Connections = append(sighting.Connections, c)
+		if l.cloned {
+			sighting.MarkCloned(l.problem)
 		}
 	}
 	sighting.DetectClone(0)
@@ -126,8 +127,6 @@ func (s *Server) Fed() (edges []protocol.FedEdge) {
 		}
 		if r := s.sighting(links); r.Cloned {
 			e.Cloned, e.Behind, e.Problem = true, true, r.Problem
-			// The bound covers both hosts, so that the upstream knows the age of the evidence.
-			e.AliveWithin = max(e.AliveWithin, time.Duration(r.CloneAge*float64(time.Second)).Truncate(aliveStep)+aliveStep)
 		} else if applied, level := s.source.Applied(t.site, t.progress); !level {
 			e.Behind, e.Applied = true, applied
 		}

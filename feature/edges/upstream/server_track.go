@@ -51,9 +51,6 @@ func (t *tracked) silence() time.Duration {
 
 func (t *tracked) isOpen() bool { return t.via != nil && t.silence() <= protocol.SilentAfter }
 
-// isForgotten reports whether the link has ended too long ago to count as evidence of a clone.
-func (t *tracked) isForgotten() bool { return t.silence() > command.CloneMemory }
-
 func copyOf(links []*tracked) []tracked {
 	copies := make([]tracked, len(links))
 	for i, t := range links {
@@ -155,7 +152,7 @@ func (s *Server) addLinkLocked(e protocol.FedEdge, site string) *tracked {
 	} else if last := links[len(links)-1]; e.Paused && last.host == host {
 		t.progress = last.progress
 	}
-	links = slices.DeleteFunc(links, (*tracked).isForgotten)
+	links = slices.DeleteFunc(links, func(o *tracked) bool { return o.via == nil })
 	if len(links) >= maxTracked {
 		// A host that keeps reconnecting must not displace the evidence of another.
 		i := max(slices.IndexFunc(links, func(o *tracked) bool { return o.host.Address == host.Address && !o.isOpen() }), 0)

@@ -71,7 +71,6 @@ func (s StoredEdge) ReplaceWith(r command.EdgeRecord) command.SettingChange {
 // so that none of them can register again and a restore cannot bring them back.
 func (s StoredEdge) Removal() command.SettingChange {
 	r := s.EdgeRecord
-	r.Clone = command.EdgeClone{}
 	r.ID, r.Replaced, r.Barred = "", nil, slices.Concat(r.Barred, r.Replaced, []string{r.ID})
 	return s.ReplaceWith(r)
 }

@@ -16,12 +16,12 @@ import (
 )
 
 // feed makes n2 give a report about an edge, while n3 is unreachable.
-func feed(n *coretest.Node, r command.EdgeReport) {
+func feed(n *coretest.Node, r command.EdgeReport, links ...edgeinfo.EdgeConnection) {
 	n.Transport.Handle(peerproto.MethodEdgeReports, func(_ context.Context, to string, _ []byte) ([]byte, error) {
 		if to != "n2" {
 			return nil, coretest.ErrUnreachable
 		}
-		return json.Marshal(fleet.Reports{ByID: map[string]edgeinfo.EdgeSighting{r.ID: {EdgeReport: r, Member: to}}})
+		return json.Marshal(fleet.Reports{ByID: map[string]edgeinfo.EdgeSighting{r.ID: {EdgeReport: r, Member: to, Connections: links}}})
 	})
 }
 
@@ -60,13 +60,13 @@ func TestEdgeSurvey_SkipsRemoteMemberThatJustReportedNoEdges(t *testing.T) {
 func TestEdgeSurvey_ReportsACloneOnceTheEdgeOutlivesItsRivalsRequest(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
-		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel, Applied: n.Store.Revision()})
+		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel}, edgeinfo.EdgeConnection{Began: 60, Alive: 2, Open: true})
 		coretest.Is(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-b", "shop")), command.ErrNameInUse)
 		coretest.Equal(t, "cloned while the first host may be dead", survey(t, l).Edges[0].Cloned, false)
-		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel, Applied: n.Store.Revision()})
+		coretest.Advance(3 * time.Second)
 		coretest.Equal(t, "cloned", survey(t, l).Edges[0].Cloned, true)
-		coretest.Advance(command.CloneMemory + time.Second)
-		coretest.Equal(t, "cloned long after the last request", survey(t, l).Edges[0].Cloned, false)
+		coretest.Advance(12 * time.Second)
+		coretest.Equal(t, "cloned 15 s after the last request", survey(t, l).Edges[0].Cloned, false)
 	})
 }
 

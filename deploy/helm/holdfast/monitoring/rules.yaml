@@ -568,9 +568,9 @@ groups:
           severity: critical
       - alert: HoldfastEdgeCloned
         annotations:
-          description: if both hosts still run, stop one, or add it as a new edge with a name of its own
+          description: stop one of the hosts, or add it as a new edge with a name of its own
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#edge_cloned
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}two hosts have used the edge''s identity in the last 10 minutes, so no write can be confirmed at its site'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}two running hosts use the edge''s identity, so no write can be confirmed at its site'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="edge_cloned"})
         for: 1m
         labels:
