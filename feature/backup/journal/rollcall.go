@@ -75,6 +75,8 @@ func (c *rollCall) await(ctx context.Context, timeout time.Duration) string {
 		switch name, err := readShort(ctx, c.store, rollCallName); {
 		case errors.Is(err, fs.ErrNotExist):
 			c.ask(ctx)
+		case err != nil: // the writer may be unable to read it too
+			c.err = err
 		case c.err == nil && leftover.MatchString(name):
 			c.answer = name
 		}
