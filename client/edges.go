@@ -59,7 +59,7 @@ func (c *Client) EdgeLog(ctx context.Context, name string, lines int) (command.E
 	return inspectEdge[command.EdgeLog](ctx, c, name, "log", func(r *request) { r.query.SetNonZero("limit", uint64(lines)) })
 }
 
-// EdgeSetAside lists, reads, settles or deletes the files in which an edge or a member has saved changes that the cluster
+// EdgeSetAside lists, reads, resolves or deletes the files in which an edge or a member has saved changes that the cluster
 // lost. Only an edge's files can be deleted. It returns [ErrKeyNotFound] if the requested file does not exist, and the errors of [Client.EdgeStatus].
 //
 // The names of the files come from a remote host, so check them before you use them in a path.

@@ -39,7 +39,7 @@ type EdgeLog struct {
 }
 
 // SetAsideRequest lists a node's set-aside files. If File is set, it first reads that file from Offset,
-// deletes it, or marks it as settled.
+// deletes it, or marks it as resolved (Settle).
 type SetAsideRequest struct {
 	File   string
 	Offset uint64

@@ -9,7 +9,8 @@ import (
 // ConfirmPauseLocks, appended to the confirmation text of a plan, sets Promotion.PauseLocks.
 const ConfirmPauseLocks = "-pause-locks"
 
-// Standing is the status that a member reports for a promotion plan, after the home site is lost.
+// Standing is the status of a member's replica, including its log position. A promotion is planned from these
+// after the home site is lost.
 type Standing struct {
 	ID, Name, Site, Address string
 	Role                    Role

@@ -23,8 +23,9 @@ type Teams interface {
 	// GiveWay precedes the write c, or a step of a large read if c is nil. After a pause, the caller must
 	// repeat its checks of tokens and staleness.
 	GiveWay(ctx context.Context, who *acl.Identity, c command.Command) (paused bool)
-	// BeginLarge marks a step of large work, until the caller calls end. A step must not wait for its client.
-	BeginLarge(who *acl.Identity) (end func())
+	// BeginLargeWork marks the start of one step of an expensive request. The step lasts until the caller calls end.
+	// A step must not wait for its client.
+	BeginLargeWork(who *acl.Identity) (end func())
 	// NoteDelay records that the leader has held back a write.
 	NoteDelay(who *acl.Identity)
 	// HasQuota reports whether a quota covers any key with the prefix.

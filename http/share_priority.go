@@ -21,12 +21,12 @@ func (s *Server) giveWay(ctx context.Context, who *acl.Identity, c command.Comma
 	return s.teams != nil && who != nil && s.teams.GiveWay(ctx, who, c)
 }
 
-// beginLarge is Teams.BeginLarge for the request's client.
-func (x *Exchange) beginLarge() (end func()) {
+// beginLargeWork is Teams.BeginLargeWork for the request's client.
+func (x *Exchange) beginLargeWork() (end func()) {
 	if x.account == nil {
 		return func() {}
 	}
-	return x.s.teams.BeginLarge(x.Identity())
+	return x.s.teams.BeginLargeWork(x.Identity())
 }
 
 // betweenPages notes that a large read is making progress, and gives way. A blocking query is exempt, because
@@ -35,7 +35,7 @@ func (x *Exchange) betweenPages() (paused bool) {
 	if known, _ := x.Query.Index(); known > 0 || x.Query.Has(ParamWait) {
 		return false
 	}
-	x.beginLarge()()
+	x.beginLargeWork()()
 	return x.s.giveWay(x.Context(), x.Identity(), nil)
 }
 
@@ -52,7 +52,7 @@ func (x *Exchange) proposeShared(ctx context.Context, c command.Command, propose
 		if x.s.giveWay(ctx, x.Identity(), c) && ctx.Err() != nil {
 			return command.Result{}, ctx.Err()
 		}
-		defer x.beginLarge()()
+		defer x.beginLargeWork()()
 	}
 	for began := (time.Time{}); ; {
 		res, err := propose()

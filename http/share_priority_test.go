@@ -33,7 +33,7 @@ func newHeavyTeam(t *testing.T) *heavyTeam {
 // holdUpOthers makes the team delay the writes of another one, which stays busy.
 func (h *heavyTeam) holdUpOthers() {
 	p := &h.n.meter.Load().Priority
-	defer p.BeginLarge(command.ParseUUID(h.AccessorID).Owner())()
+	defer p.BeginLargeWork(command.ParseUUID(h.AccessorID).Owner())()
 	for range 2 {
 		began := p.BeginSmall(1)
 		time.Sleep(time.Second)

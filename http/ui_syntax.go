@@ -23,7 +23,7 @@ func (s *Server) postYAML(x *Exchange) error {
 	}
 	problem := func() string {
 		defer s.pageSlots.Release(x.user, 1)
-		defer x.beginLarge()()
+		defer x.beginLargeWork()()
 		return yamlProblem(text)
 	}()
 	return x.ReplyValue(struct{ Problem string }{problem})

@@ -108,7 +108,8 @@ func (n *Node) AsCaller() command.Hello { return n.env.Self() }
 // Tenure identifies one term in which this node leads.
 type Tenure = core.ClusterTime
 
-// Standings asks the given members what they could contribute to a recovery. It also returns the latest epoch that this node has heard of.
-func (n *Node) Standings(ctx context.Context, members []command.Member) ([]command.Standing, uint64) {
-	return n.stack.Promotion.Standings(ctx, members)
+// MemberStatuses asks the given members for their replica status and log position, from which a recovery is planned.
+// It also returns the latest epoch that this node knows of.
+func (n *Node) MemberStatuses(ctx context.Context, members []command.Member) ([]command.Standing, uint64) {
+	return n.stack.Promotion.MemberStatuses(ctx, members)
 }

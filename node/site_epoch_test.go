@@ -565,7 +565,7 @@ func TestPromoteSite_ClaimSurvivesARestart(t *testing.T) {
 	})
 }
 
-func TestPromoteSite_RivalsAssignDifferentRevisions(t *testing.T) {
+func TestPromoteSite_CompetingHomeSitesAssignDifferentRevisions(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		c.loseHome()
@@ -583,28 +583,28 @@ func TestPromoteSite_RivalsAssignDifferentRevisions(t *testing.T) {
 	})
 }
 
-func TestPromoteSite_PassesTheRevisionsOfARival(t *testing.T) {
+func TestPromoteSite_PassesTheRevisionsOfACompetingHomeSite(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		c.loseHome()
 		east.stop()
 		promote(t, west, "west")
 		west.awaitRestart()
-		rivals := west.mustPut("k", "west")
+		westRevision := west.mustPut("k", "west")
 		west.stop()
 		east.start()
 		promote(t, east, "east")
 		east.awaitRestart()
-		if own := east.mustPut("k", "east"); own > rivals {
-			t.Fatalf("east begins at %d, above the revision %d of its rival", own, rivals)
+		if own := east.mustPut("k", "east"); own > westRevision {
+			t.Fatalf("east begins at %d, above west's revision %d", own, westRevision)
 		}
 		west.start()
-		eventually(t, "east passes its rival, and pauses locks for longer", func() bool {
+		eventually(t, "east passes west's revision, and pauses locks for longer", func() bool {
 			s := east.n.Load().Status()
-			return east.state.Revision() > rivals && s.LocksUnknown && s.LocksPaused > command.MinLockPause
+			return east.state.Revision() > westRevision && s.LocksUnknown && s.LocksPaused > command.MinLockPause
 		})
-		if r, ok := east.tr.Rival(); !ok || r.Home != "west" {
-			t.Errorf("the rival is %+v", r)
+		if r, ok := east.tr.CompetingHome(); !ok || r.Home != "west" {
+			t.Errorf("the competing home site is %+v", r)
 		}
 	})
 }

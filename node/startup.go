@@ -67,7 +67,7 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	n.stack.Witnesses.Settled.Store(n.stack.Cluster.LastIndex() == 0) // a new data directory has not been rolled back
+	n.stack.Witnesses.WaitOver.Store(n.stack.Cluster.LastIndex() == 0) // a new data directory has not been rolled back
 	if n.env.Facts.FencedOff() != nil {
 		n.stack.Fence.FenceOff()
 	}

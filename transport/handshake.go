@@ -193,7 +193,7 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 			if a.Epoch == b.Epoch && !epochs.SameFork(a, b) {
 				err := fmt.Errorf("according to %s, %s is the home site of epoch %d, but according to %s it is %s: two sites were promoted independently; stop one of them and rejoin its nodes",
 					mine.Name, a.Site, a.Epoch, theirs.Name, b.Site)
-				t.noteRival(command.Rival{Node: theirs.Name, Revision: max(theirs.Revision, b.Begins), Home: b.Site, Promoted: b.At})
+				t.noteCompetingHome(command.Rival{Node: theirs.Name, Revision: max(theirs.Revision, b.Begins), Home: b.Site, Promoted: b.At})
 				if _, told := t.loggedForks.LoadOrStore(b.Site+b.At.String(), true); !told {
 					t.log.Error("found a second home site", "error", err, a.Site, describeDivergence(mine.Hello, a), b.Site, describeDivergence(theirs.Hello, b))
 				}

@@ -55,7 +55,7 @@ type Transport struct {
 
 	loggedForks sync.Map // conflicting forks already logged, by site and time
 	searches    sync.Map // of *originalSearch, by ID and incarnation
-	rival       atomic.Pointer[rivalSighting]
+	competing   atomic.Pointer[competingHome]
 	foreign     foreignNodes
 
 	ctx   context.Context // canceled by Close

@@ -1,5 +1,5 @@
 /*
-Site promotion and succession, with fencing.
+Site promotion and a rebuild from a backup, with fencing.
 
 Node 0 stands for the voters of the first home site, whose Raft is assumed to be correct. Nodes 1 and 2 are learners
 at two other sites. Either can be promoted at any time, even while the old home site is serving. Any step can be
@@ -14,7 +14,7 @@ A successor's fork has a revision but no log position, so no node follows it wit
 
 Bounds: 3 nodes, 2 promotions, and 2 log entries besides those that begin an epoch. An entry is a write, or
 the first entry of a new leader at the first home site. TWO_ELECTIONS has 1 promotion and 3 entries instead,
-and SUCCESSION has 1 promotion, 1 succession and 2 entries.
+and SUCCESSION has 1 promotion, 1 rebuild and 2 entries.
 
 code: node/internal/membership/site_promotion.go planPromotion chooseSeed AcceptPromotion storePromotion
 code: node/internal/membership/site_claim.go claimEpoch AnswerClaim releaseEpoch
@@ -59,7 +59,7 @@ property(revisions_rise);          /* a successor begins above the revisions of 
 
 /* Entries form a tree whose root is entry 0. A log is identified by its last entry. */
 byte parent[6], index[6], term[6], contents[6]; /* contents is the set of an entry and its ancestors */
-byte settled[6];                                /* for a fork, the term of the seed's last committed entry */
+byte commitTerm[6];                                /* for a fork, the term of the seed's last committed entry */
 byte revision[6];                               /* of the state after an entry; only with BACKUP */
 byte common[6];                                 /* for a fork, the last revision known to be committed */
 byte entries, committed;                        /* the number of ordinary entries, and the committed set */
@@ -77,11 +77,11 @@ bool home[3];
 #define latest(n)  (fork(n, 2) -> 2 : (fork(n, 1) -> 1 : 0))
 #define within(x)  (term[tail[me]] == term[x] && index[tail[me]] <= index[x])
 #define inLog(x)   (within(x) || within(parent[x]) || within(parent[parent[x]]) || within(parent[parent[parent[x]]]))
-#define byLog(f)   (term[tail[me]] < settled[f] || inLog(parent[f]))
+#define byLog(f)   (term[tail[me]] < commitTerm[f] || inLog(parent[f]))
 #define byState(f) (FOLLOWS_BY_REVISION && revision[applied[me]] <= revision[parent[f]])
 #define has(e)     (e <= epoch[me] || !fork(me, e) || (BACKUP && fork(me, e) == first(2) -> byState(first(2)) : byLog(fork(me, e))))
-#define rivals(n)  (!FORKS_NOT_COMPARED && fork(me, 1) && fork(n, 1) && fork(me, 1) != fork(n, 1))
-#define admits(n)  (epoch[n] == epoch[me] && !rivals(n))
+#define competes(n)  (!FORKS_NOT_COMPARED && fork(me, 1) && fork(n, 1) && fork(me, 1) != fork(n, 1))
+#define admits(n)  (epoch[n] == epoch[me] && !competes(n))
 
 /* In memory. A node that is leaving has heard of a later epoch, but its Raft instance is still running. */
 mtype mode[3] = absent;
@@ -117,7 +117,7 @@ inline releaseEpoch() {
 }
 
 /* A handshake with node n reveals a later epoch. */
-#define newer(n) (serves(me) && latest(n) > epoch[me] && !rivals(n))
+#define newer(n) (serves(me) && latest(n) > epoch[me] && !competes(n))
 inline Newer(n) {
 	heard[me] = latest(n); mode[me] = leaving; abandon(); releaseEpoch();
 	if
@@ -224,7 +224,7 @@ end:	do
 		check(one_home_per_epoch, fork(other, epoch[me] + 1) != first(other) || claimLost);
 		reachable(home[other] && epoch[other] > epoch[me], "two sites are promoted independently");
 		reachable(!prefix(fork(me, epoch[me]), tail[me]), "a seed has no data of the previous epoch");
-		settled[first(me)] = term[(LAST_ENTRY_ONLY -> tail[me] : applied[me])];
+		commitTerm[first(me)] = term[(LAST_ENTRY_ONLY -> tail[me] : applied[me])];
 		append(first(me), tail[me], term[tail[me]] + 1);
 		revision[first(me)] = BACKUP * JUMP * (epoch[me] + 1); common[first(me)] = revision[applied[me]];
 		applied[me] = first(me); fork(me, epoch[me] + 1) = first(me) }
@@ -246,7 +246,7 @@ end:	do
 		append(first(me), e, JUMP * epoch[me]); common[first(me)] = revision[e];
 		revision[first(me)] = JUMP * (JUMP_FROM_BACKUP -> n + 1 : epoch[me]);
 		check(revisions_rise, latest(1) >= epoch[me] || revision[tail[1]] < revision[first(me)]);
-		reachableIn(SUCCESSION, epoch[1] == epoch[me], "a successor is the rival of a promoted site");
+		reachableIn(SUCCESSION, epoch[1] == epoch[me], "a successor competes with a promoted site");
 		reachableIn(SUCCESSION, n, "a backup is newer than a promotion");
 		if
 		:: n -> fork(me, 1) = first(1)

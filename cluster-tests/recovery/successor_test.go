@@ -109,7 +109,7 @@ func TestSuccessor_LearnersFollowTwice(t *testing.T) {
 	c.AwaitLog(stolen, "locked out")
 }
 
-func TestSuccessor_FencesOldVotersAndRejectsARival(t *testing.T) {
+func TestSuccessor_FencesOldVotersAndRejectsACompetingHomeSite(t *testing.T) {
 	t.Parallel()
 	old, backup := harness.StartCluster(t, harness.AndLearner(harness.Voters)), filepath.Join(t.TempDir(), "backup")
 	old.SkipFinalCheck = true
@@ -137,11 +137,11 @@ func TestSuccessor_FencesOldVotersAndRejectsARival(t *testing.T) {
 		old.AwaitLog(n, "told the new home site")
 	}
 
-	rival := harness.NewCluster(t, []harness.Spec{harness.Voters[1]})
-	rival.Nodes[0].Args = append(rival.Nodes[0].Args, "--bootstrap-expect", "3", "--join", home.Raft)
-	writeSuccessor(rival, rival.Nodes[0], backup)
-	rival.Start(rival.Nodes[0])
-	rival.AwaitLog(rival.Nodes[0], "second home site")
+	competitor := harness.NewCluster(t, []harness.Spec{harness.Voters[1]})
+	competitor.Nodes[0].Args = append(competitor.Nodes[0].Args, "--bootstrap-expect", "3", "--join", home.Raft)
+	writeSuccessor(competitor, competitor.Nodes[0], backup)
+	competitor.Start(competitor.Nodes[0])
+	competitor.AwaitLog(competitor.Nodes[0], "second home site")
 	c.Expect(home, true, "successor", "kv", "get", "a", "--consistent")
 }
 

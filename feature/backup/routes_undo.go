@@ -385,9 +385,9 @@ func (a *api) uploadedChanges(body io.Reader, prefix string) undo.Log {
 	}
 }
 
-// guardCompactedPlan warns of a plan whose revision has left history, or rejects it in a strict request. A key
+// checkPlanInHistory warns if the plan's revision has been compacted, or rejects the plan in a strict request. A key
 // that was deleted after the plan then looks like one that is still to be recreated, unless changes are selected.
-func (u *undoRun) guardCompactedPlan() error {
+func (u *undoRun) checkPlanInHistory() error {
 	r := &u.req
 	strict, err := u.x.Query.Boolean(http.ParamStrict)
 	if err != nil || r.Index >= u.oldest || r.Last > 0 && !r.Force {
@@ -418,7 +418,7 @@ func (u *undoRun) review(ofFile command.Plan, ancestor bool) error {
 }
 
 func (u *undoRun) run(ctx context.Context) (err error) {
-	if err := u.guardCompactedPlan(); err != nil {
+	if err := u.checkPlanInHistory(); err != nil {
 		return err
 	}
 	if u.selects() {

@@ -25,7 +25,7 @@ type Situation struct {
 	Cluster, HomeSite string
 	Epoch             uint64
 	Members           []command.Standing
-	// LatestEpoch is the latest epoch that any node or archive knows.
+	// LatestEpoch is the latest epoch that any node, backup or journal knows.
 	LatestEpoch uint64
 	// Quorum is set if a majority of the voters runs, in any epoch that is not known there to have ended.
 	Quorum   bool
@@ -38,13 +38,13 @@ type Choice struct {
 	Seed *command.Standing `json:",omitempty"`
 	// Sites lists the sites among which the seed was chosen.
 	Sites []string `json:",omitempty"`
-	// Source is the name of a learner or the location of an archive. It has all writes up to Revision and Until.
+	// Source is the name of a learner or the location of a backup or journal. It has all writes up to Revision and Until.
 	Source   string
 	Revision uint64
 	Until    time.Time
-	// Later names the learners and archives with later writes, which can be recovered afterwards.
+	// Later names the learners, backups and journals with later writes, which can be recovered afterwards.
 	Later []string `json:",omitempty"`
-	// LaterVoters names the surviving voters with later writes, which are fenced.
+	// LaterVoters names the reachable voters with later writes. The recovery fences them.
 	LaterVoters []string `json:",omitempty"`
 }
 
@@ -158,7 +158,7 @@ func (s *Situation) ChooseLearner(site string, obstacle func(command.Standing) e
 	return c, nil
 }
 
-// ChooseArchive plans a rebuild from the latest archive. If the operator has named any, it is one of those.
+// ChooseArchive plans a rebuild from the most recent backup or journal. If the operator has named locations, it considers only those.
 func (s *Situation) ChooseArchive() (Choice, error) {
 	named := slices.ContainsFunc(s.Archives, func(a Archive) bool { return a.Chosen })
 	var usable []Archive

@@ -32,7 +32,7 @@ func awaitSetAside(h *agenttest.Host, want ...*agenttest.Host) *lost.Plan {
 	return p
 }
 
-func TestGather_SettlesTheFilesOfLearnersAndEdges(t *testing.T) {
+func TestGather_ResolvesTheFilesOfLearnersAndEdges(t *testing.T) {
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHomeForRecovery("east")
 		learner, shop, late := w.StartLearner("east"), w.StartEdge("shop", n1), w.StartEdge("late", n1)
@@ -79,7 +79,7 @@ func TestGather_SettlesTheFilesOfLearnersAndEdges(t *testing.T) {
 		}
 		w.Must(p.Apply(w.Ctx))
 		if p = awaitSetAside(n1, late, shop); len(p.Keys) != 3 {
-			w.Error("files with conflicts were settled")
+			w.Error("files with conflicts were resolved")
 		}
 		w.Must(p.Dismiss(w.Ctx))
 		if awaitSetAside(n1).Pending() || len(setAsideAt(shop)) != 3 {

@@ -60,7 +60,7 @@ type Archive struct {
 	Problem string `json:",omitempty"`
 }
 
-// Surveyor finds the nodes and files that survive.
+// Surveyor finds the nodes that still respond, and the backups and journals that can still be read.
 type Surveyor struct {
 	// Addresses are client ports, which AskClientPort queries. Advertised returns the address under which an
 	// advertised client port may be used.
@@ -78,7 +78,7 @@ type Surveyor struct {
 // askTimeout allows for a node that waits for its own queries over slow links.
 const askTimeout = 15 * time.Second
 
-// AskNodes asks the given addresses, and then the other members that their reports or the archives name.
+// AskNodes asks the given addresses, and then the other members that their reports or the given backups name.
 func (s *Surveyor) AskNodes(ctx context.Context, archives []Archive) []Report {
 	reports := s.ask(ctx, s.Addresses, s.Voters)
 	var addresses, peers []string
@@ -128,7 +128,7 @@ func (s *Surveyor) ask(ctx context.Context, addresses, peers []string) []Report 
 }
 
 // FindArchives inspects the given locations, and the backup that a voter reports. It only lists those that a learner, a journal's
-// writer or an archive names, because they must not decide where the operator's credentials are sent, or what is restored.
+// writer or another backup names, because they must not decide where the operator's credentials are sent, or what is restored.
 func (s *Surveyor) FindArchives(ctx context.Context, reports []Report) (found []Archive) {
 	queue := slices.Concat(s.Chosen, s.Locations)
 	for _, r := range reports {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 )
 
-func TestAskNodes_FindsTheOtherSurvivorsFromOneAddress(t *testing.T) {
+func TestAskNodes_FindsTheOtherMembersFromOneAddress(t *testing.T) {
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		voter := w.StartHome(1)
 		east, west := w.StartLearner("east"), w.StartLearner("west")

@@ -67,8 +67,8 @@ func (a *accounts) GiveWay(ctx context.Context, who *acl.Identity, c command.Com
 	return true
 }
 
-func (a *accounts) BeginLarge(who *acl.Identity) (end func()) {
-	return a.meter.Priority.BeginLarge(teamOf(who))
+func (a *accounts) BeginLargeWork(who *acl.Identity) (end func()) {
+	return a.meter.Priority.BeginLargeWork(teamOf(who))
 }
 
 func (a *accounts) NoteDelay(who *acl.Identity) { a.meter.Delay(who.OwnerInfo()) }

@@ -118,7 +118,7 @@ func (g *gate) reserve(ctx context.Context, w *node.Write) (node.Hold, error) {
 	h := holds.Get().(*hold)
 	h.gate, h.claim = g, claim
 	if claim.Team != 0 && share.IsLarge(w.Command) {
-		h.endLarge = g.priority.BeginLarge(claim.Team)
+		h.endLarge = g.priority.BeginLargeWork(claim.Team)
 	} else if claim.Team != 0 {
 		h.began = g.priority.BeginSmall(claim.Team)
 	}

@@ -230,7 +230,7 @@ var (
 		Summary: "the node is from before a recovery, and may have the only copy of acknowledged writes",
 		Remedy:  "run holdfast rejoin on the node, which saves those writes for holdfast recover --from; to give them up, stop the node and run holdfast recover --dismiss; to undo an unwanted rebuild, run holdfast recover --reclaim",
 	})
-	RivalHome = ofPeer(Kind{
+	CompetingHome = ofPeer(Kind{
 		Code: "rival_home", Severity: command.SeverityCritical, Area: "members",
 		Summary: "two sites were promoted independently",
 		Remedy:  "choose the site to keep, stop the nodes that follow the other, and run holdfast rejoin for each of them",

@@ -118,7 +118,7 @@ func ofOutsiders(self condition.Subject, s command.ReplicaStatus) (list []comman
 		return condition.Node(name, "")
 	}
 	if r := s.Rival; r != nil {
-		list = append(list, condition.RivalHome.At(condition.Site(r.Home), "%s has recently reported %s as the home site, at revision %d", r.Node, r.Home, r.Revision))
+		list = append(list, condition.CompetingHome.At(condition.Site(r.Home), "%s has recently reported %s as the home site, at revision %d", r.Node, r.Home, r.Revision))
 	}
 	for _, name := range s.FencedNodes {
 		list = append(list, condition.FencedNode.At(named(name), "it has contacted the new home site"))

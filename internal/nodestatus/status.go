@@ -41,7 +41,7 @@ type Outdated struct {
 func (o *Outdated) Err() error {
 	if o.Ahead {
 		err := command.ErrAhead.With("%s", o.Why)
-		err.Message = "node needs a new copy of the data" // after a succession, it may have lost no write
+		err.Message = "node needs a new copy of the data" // after a rebuild, it may have lost no write
 		return err
 	}
 	return command.ErrWentBack.With("%s", o.Why)

@@ -37,7 +37,7 @@ const (
 	MethodTail            uint8 = 52  // CommittedTail -> TailPage
 	MethodOrigins         uint8 = 53  // nothing -> Origins
 	MethodClaim           uint8 = 55  // Claim -> nothing; between possible seeds of a new home site
-	MethodSurvivors       uint8 = 56  // empty object -> client.Survivors
+	MethodRecoveryReport  uint8 = 56  // empty object -> client.Survivors
 	MethodBuild           uint8 = 54  // buildRequest -> 1 once the restored state is built, else 0
 	MethodRestart         uint8 = 60  // nothing -> nothing; sent by the leader when replication is stalled
 	MethodOfferLineage    uint8 = 61  // nothing or lineage -> nothing or the revision to compare; sent by the leader

@@ -53,12 +53,12 @@ func HistoryOf(v command.View) History {
 	return h
 }
 
-// Standing says how a position relates to a history.
-type Standing int
+// Relation says whether a history contains a replica's last write.
+type Relation int
 
-// The standings of a position.
+// The possible relations of a last write to a history.
 const (
-	Unverified Standing = iota // nothing shows a loss, but a lineage is unknown or compacted
+	Unverified Relation = iota // nothing shows a loss, but a lineage is unknown or compacted
 	Shared                     // the history has the position
 	Ahead                      // the history ends before it, so it is lost unless this node lags
 	Lost                       // the history has continued without it
@@ -66,13 +66,13 @@ const (
 
 // Comparison is the result of History.Compare.
 type Comparison struct {
-	Standing Standing
+	Relation Relation
 	// Common is a revision up to which a Lost position shares the history, or 0 if none is known.
 	Common uint64
 }
 
 // IsMissing reports whether the position is Ahead or Lost.
-func (c Comparison) IsMissing() bool { return c.Standing == Ahead || c.Standing == Lost }
+func (c Comparison) IsMissing() bool { return c.Relation == Ahead || c.Relation == Lost }
 
 // Compare places p in the history. It is lost if a jump has skipped its revision, if its lineage differs or,
 // failing a lineage, if it was written while the cluster committed nothing.
@@ -87,7 +87,7 @@ func (h History) Compare(p LastWrite) Comparison {
 		switch own, err := h.LineageAt(p.Revision); {
 		case err != nil:
 		case hex.EncodeToString(own[:]) == p.Lineage:
-			return Comparison{Standing: Shared}
+			return Comparison{Relation: Shared}
 		case own != command.Lineage{}:
 			return Comparison{Lost, resumed}
 		}
@@ -96,7 +96,7 @@ func (h History) Compare(p LastWrite) Comparison {
 	case resumed > 0:
 		return Comparison{Lost, resumed}
 	case p.Revision > h.Revision:
-		return Comparison{Standing: Ahead}
+		return Comparison{Relation: Ahead}
 	}
-	return Comparison{Standing: Unverified}
+	return Comparison{Relation: Unverified}
 }

@@ -26,7 +26,7 @@ func (d *Rebuild) succeed(source *snapfile.Info, now time.Time) error {
 	}
 	f.Epoch = max(f.Succeeds, d.to.AfterEpoch) + 1
 	// Pass each epoch that the source lacks, which may have been a successor too. As in a promotion, the jump is
-	// a multiple of schema.EpochGap, and rivals should begin in different ranges.
+	// a multiple of schema.EpochGap, and competing home sites should begin in different ranges.
 	floor := RebuiltRevision(source.Reached(), source.Wall, now) + (f.Epoch-f.Succeeds-1)*2*rebuildGap
 	f.Begins = f.Revision + ((floor-f.Revision)/schema.EpochGap+1+rand.Uint64N(schema.EpochRanges))*schema.EpochGap
 	for _, m := range d.Origin.Members {

@@ -1,4 +1,4 @@
-// Package setaside writes, reads and settles the files in which a node keeps changes that its cluster has lost.
+// Package setaside writes, reads and resolves the files in which a node keeps changes that its cluster has lost.
 package setaside
 
 import (

@@ -21,7 +21,7 @@ type apiNode struct {
 	run          *nodeRun
 	rejected     interface {
 		ForeignNodes() []command.ForeignNode
-		Rival() (command.Rival, bool)
+		CompetingHome() (command.Rival, bool)
 	}
 }
 
@@ -38,7 +38,7 @@ func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status.Refused, status.Safeguards = s.RefusedBecause(), s.run.safeguards()
 	status.ClockProblem, status.Problem = s.clock.Problem(), s.run.memberProblem()
 	status.DroppedNodes, status.FencedNodes = s.DroppedNodes(), s.FencedNodes()
-	if r, ok := s.rejected.Rival(); ok {
+	if r, ok := s.rejected.CompetingHome(); ok {
 		status.Rival = &r
 	}
 	if !s.WrongCluster() { // a node of a replaced cluster would list the members of the new one

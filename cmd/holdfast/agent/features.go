@@ -35,7 +35,7 @@ func (r *nodeRun) addFeatures() {
 	feeder.Reports = rollouts.Add(r.node, r.api, r.monitor, survey.Edges, r.log)
 
 	recoveryfeature.AddSurvey(r.node, r.api, &recoveryfeature.Member{
-		ID: r.info.self.ID, View: r.state.View, Standings: r.node.Standings, Authorities: r.ownAuthorities, AdoptSecret: r.adoptSecret,
+		ID: r.info.self.ID, View: r.state.View, MemberStatuses: r.node.MemberStatuses, Authorities: r.ownAuthorities, AdoptSecret: r.adoptSecret,
 		Reclaim: r.node.Reclaim,
 	})
 	recoveryfeature.AddRoutes(r.api, r.node)

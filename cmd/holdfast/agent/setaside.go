@@ -66,8 +66,8 @@ func (s *startup) setAside(ctx context.Context, state *store.State, common uint6
 	if err != nil {
 		return err
 	}
-	if twin := findTwin(dir, name); twin != "" && os.Remove(filepath.Join(dir, name)) == nil {
-		name = twin
+	if duplicate := findDuplicate(dir, name); duplicate != "" && os.Remove(filepath.Join(dir, name)) == nil {
+		name = duplicate
 	} else if aside.Changes > 0 {
 		s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", filepath.Join(dir, name))
 	}
@@ -81,8 +81,8 @@ func (s *startup) setAside(ctx context.Context, state *store.State, common uint6
 	return nil
 }
 
-// findTwin returns the name of another file of changes with the same contents, or "".
-func findTwin(dir, name string) string {
+// findDuplicate returns the name of another set-aside file with the same contents, or "".
+func findDuplicate(dir, name string) string {
 	own := hashFile(filepath.Join(dir, name))
 	for _, other := range asideNames(dir) {
 		if own != "" && other != name && strings.HasSuffix(other, changesSuffix) && hashFile(filepath.Join(dir, other)) == own {
@@ -143,7 +143,7 @@ func (r *nodeRun) setLossAside(head edgedb.Head, l *edgedb.Loss) error {
 	return err
 }
 
-// setAsideProblem names a node's earliest set-aside file that is not settled, or returns "" if there is none.
+// setAsideProblem names a node's earliest unresolved set-aside file, or returns "" if there is none.
 func (r *nodeRun) setAsideProblem() string {
 	names := slices.DeleteFunc(asideNames(r.cfg.DataDir), func(name string) bool {
 		return setaside.IsSettled(filepath.Join(r.cfg.DataDir, name))

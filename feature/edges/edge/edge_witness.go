@@ -60,7 +60,7 @@ func (f *follower) reportMissedLocks(ctx context.Context, p protocol.Plan, head 
 func (f *follower) reportLostReplica(ctx context.Context, next *edgedb.Catalog) error {
 	head := f.cfg.Replica.HeadAtOpen()
 	w := command.Witness{Epoch: head.Epoch, Revision: head.Revision, Lineage: recovery.Hex(head.Lineage), Wall: head.Wall, Unreadable: true}
-	if head == f.witnessed || protocol.HistoryIn(next).Compare(recovery.LastWriteOf(w)).Standing != recovery.Lost {
+	if head == f.witnessed || protocol.HistoryIn(next).Compare(recovery.LastWriteOf(w)).Relation != recovery.Lost {
 		return nil
 	}
 	err := w.Send(ctx, f.sendWitness)

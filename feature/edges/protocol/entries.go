@@ -60,7 +60,7 @@ func (p Plan) Loses(at uint64, c *edgedb.Catalog) bool {
 
 // Skips reports whether the catalog records a jump over the revision at, even one that the keys have not made yet.
 func Skips(c *edgedb.Catalog, at uint64) bool {
-	return HistoryIn(c).Compare(recovery.LastWrite{Revision: at}).Standing == recovery.Lost
+	return HistoryIn(c).Compare(recovery.LastWrite{Revision: at}).Relation == recovery.Lost
 }
 
 // HistoryIn returns the forks and outages in a catalog, which suffice to show that a position is recovery.Lost.

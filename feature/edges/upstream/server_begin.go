@@ -175,7 +175,7 @@ func planFor(p *protocol.FollowStart, o *Offer, confirmed, canFollow bool) (prot
 	at := p.Head.Revision
 	history := recovery.History{Revision: o.Head.Revision, Forks: o.Catalog.Cluster().Forks, LineageAt: o.View.LineageAt}
 	found := history.Compare(recovery.LastWrite{Revision: at, Lineage: recovery.Hex(p.Head.Lineage)})
-	comparable, lost := found.Standing == recovery.Shared, found.Standing == recovery.Lost || isAheadOf(p, o) || o.View.Given(at) != nil
+	comparable, lost := found.Relation == recovery.Shared, found.Relation == recovery.Lost || isAheadOf(p, o) || o.View.Given(at) != nil
 	if fork, _ := epochs.ForkAfter(history.Forks, p.Head.Epoch); at > 0 && fork.Succeeds > p.Head.Epoch {
 		lost = true // the backup did not record where the edge's epoch ended, so the edge compares its keys
 	}

@@ -15,8 +15,8 @@ import (
 // ErrInterrupted means that Apply may have written only some of the keys.
 var ErrInterrupted = errors.New("the recovery was interrupted")
 
-// Apply writes each key that has no conflict, unless it has changed since Compare. It then ends the warnings of the
-// witnesses whose writes are all in the cluster.
+// Apply writes each key that has no conflict, unless it has changed since Compare. It then marks each source as
+// resolved if all of its writes are in the cluster, which ends its warning.
 func (p *Plan) Apply(ctx context.Context) error {
 	if err := p.locks.ExtendPause(ctx, p.c, p.opt.Notes, p.opt.Strict); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (p *Plan) Apply(ctx context.Context) error {
 	if _, conflicts := Count(p.Keys); conflicts == 0 || p.gathered {
 		p.acknowledge(ctx, func(l command.Loss) bool { return unrestored == nil && p.hasRecovered(l) })
 	}
-	if err := p.settleRecovered(ctx); err != nil || p.gathered {
+	if err := p.resolveRecovered(ctx); err != nil || p.gathered {
 		return err
 	}
 	// Sites may have set the same writes aside. If the token may not ask them, their warnings stay.
@@ -49,7 +49,7 @@ func (p *Plan) Apply(ctx context.Context) error {
 			own := p.byKey[k.Key]
 			k.untouched = k.untouched && (own == nil || own.Revision < k.Revision)
 		}
-		_ = others.settleRecovered(ctx)
+		_ = others.resolveRecovered(ctx)
 	}
 	return nil
 }

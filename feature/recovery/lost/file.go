@@ -41,7 +41,7 @@ func (p *Plan) AddFile(ctx context.Context, path string) error {
 		p.Effects.Unchecked = err.Error()
 	}
 	p.Incomplete = cmp.Or(p.Incomplete, f.incomplete)
-	p.merge(&witness{name: path}, f.keys)
+	p.merge(&source{name: path}, f.keys)
 	return nil
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/phrase"
 )
 
-// Gather returns the plan for all witnesses that are not settled: the backup, opt.Locations, and the set-aside files of all
-// connected nodes. A witness that the token may not read is listed in Plan.Unread.
+// Gather returns the plan for all unresolved sources of lost writes: the backup, opt.Locations, and the set-aside files of all
+// connected nodes. A source that the token may not read is listed in Plan.Unread.
 func Gather(ctx context.Context, c *client.Client, opt Options) (*Plan, error) {
 	p, err := newGathered(ctx, c, opt)
 	if err != nil {
@@ -45,7 +45,7 @@ func newGathered(ctx context.Context, c *client.Client, opt Options) (p *Plan, e
 	return p, err
 }
 
-// Pending reports whether Gather has found a witness that is not settled.
+// Pending reports whether Gather has found a source whose lost writes have been neither recovered nor dismissed.
 func (p *Plan) Pending() bool {
 	return len(p.Keys)+len(p.Unread)+len(p.sites)+len(p.backup.Unrecovered) > 0
 }

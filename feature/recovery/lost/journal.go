@@ -29,7 +29,7 @@ import (
 // journalSource is a backup or journal that is being read.
 type journalSource struct {
 	*Plan
-	*witness
+	*source
 	// skipped holds the quoted keys whose lost changes Options.After excludes.
 	skipped []string
 	// elsewhere is as in snapfile.SourceLocks for the last lost timeline, which this source has up to the revision end.
@@ -41,7 +41,7 @@ type journalSource struct {
 func (p *Plan) AddJournal(ctx context.Context, name string, r *journal.Reader) error {
 	timeline := r.Timeline
 	read := func() error {
-		f, keys := &journalSource{Plan: p, witness: &witness{name: name}}, map[string]*Key{}
+		f, keys := &journalSource{Plan: p, source: &source{name: name}}, map[string]*Key{}
 		locks, required := p.locks, p.required
 		incomplete, err := f.readForks(ctx, p.c, r, keys)
 		if err != nil {
@@ -49,7 +49,7 @@ func (p *Plan) AddJournal(ctx context.Context, name string, r *journal.Reader) e
 			return err
 		}
 		p.Incomplete, p.journals = cmp.Or(p.Incomplete, incomplete), append(p.journals, f)
-		p.merge(f.witness, keys)
+		p.merge(f.source, keys)
 		return nil
 	}
 	if !r.NeedsSalvage() { // a salvage reads all files
@@ -173,8 +173,8 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 	if err != nil {
 		return nil, err
 	}
-	source := snapfile.SourceLocks{Elsewhere: r.MetElsewhere(required)}
-	f.elsewhere, f.end = source.Under(f.opt.Prefix).Elsewhere, fork.Span.Last.Revision
+	sourceLocks := snapfile.SourceLocks{Elsewhere: r.MetElsewhere(required)}
+	f.elsewhere, f.end = sourceLocks.Under(f.opt.Prefix).Elsewhere, fork.Span.Last.Revision
 	f.locks.Cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
 	f.locks.add(locks, fork, keptLongest)
 	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.RestrictionsSince(kept), f.required.add(keptRequired, required, f.opt.Prefix)), nil

@@ -34,16 +34,16 @@ type Key struct {
 	// Expired is set if the last change was the key's expiry.
 	Expired bool `json:",omitempty"`
 
-	// Sources names the witnesses that have this change, in a plan of Gather. Replaces names the backup or
+	// Sources names the backups, journals and nodes that have this change, in a plan of Gather. Replaces names the backup or
 	// journal whose earlier change of the key is left out in favor of a site's.
 	Sources  []string `json:",omitempty"`
 	Replaces string   `json:",omitempty"`
 
 	// at is the time of the last change, or zero if unknown.
 	at time.Time
-	// sourceEnd is the last revision of the witness.
+	// sourceEnd is the last revision of the source.
 	sourceEnd uint64
-	// disputed is the conflict, if any, that arises from the other witnesses.
+	// disputed is the conflict, if any, that arises from the other sources.
 	disputed string
 	// written is set once Plan.Apply has recovered the key.
 	written bool
@@ -215,7 +215,7 @@ func (k *Key) checkHistory(ctx context.Context, c *client.Client) error {
 	if len(changes) > 0 && k.supersedes(changes[0]) {
 		return nil
 	}
-	for i := 1; i < min(len(changes), 3) && changes[i-1].Index > k.fork && isLapse(ctx, c, changes[i-1], changes[i].Record); i++ {
+	for i := 1; i < min(len(changes), 3) && changes[i-1].Index > k.fork && isExpiryOrRelease(ctx, c, changes[i-1], changes[i].Record); i++ {
 		if k.isShared(changes[i].Index) || k.supersedes(changes[i]) {
 			return nil
 		}
@@ -230,14 +230,14 @@ func (k *Key) checkHistory(ctx context.Context, c *client.Client) error {
 		k.Conflict = "changed since"
 	case len(changes) > 0 && changes[0].Index > k.fork:
 		k.Conflict = "deleted since"
-	case meta.Oldest > k.fork && !isEpochJump(k.fork, meta.Oldest): // a successor has no history from before its epoch
+	case meta.Oldest > k.fork && !isEpochJump(k.fork, meta.Oldest): // a rebuilt cluster has no history from before its epoch
 		k.Conflict = "history is too short to show whether it was deleted since"
 	}
 	return nil
 }
 
-// isLapse reports whether a change only ended the TTL or the lock of the record was.
-func isLapse(ctx context.Context, c *client.Client, ch client.Change, was command.Record) bool {
+// isExpiryOrRelease reports whether ch is only the expiry of the previous record, was, or the end of its lock.
+func isExpiryOrRelease(ctx context.Context, c *client.Client, ch client.Change, was command.Record) bool {
 	switch {
 	case ch.Expired():
 		return true

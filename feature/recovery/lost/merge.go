@@ -10,29 +10,29 @@ import (
 	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
 )
 
-// The conflicts that arise between witnesses.
+// The conflicts that arise between sources.
 const (
 	conflictOutdated = "a source with later writes has been recovered or dismissed"
 	conflictDisagree = "the sources have different changes at this revision"
 	conflictUnproven = "a backup or journal that was not read has this revision"
 )
 
-// witness is one source of lost writes.
-type witness struct {
+// source is a backup, journal or set-aside file that contains lost writes.
+type source struct {
 	// name is a location or a node, and file is the name of that node's set-aside file.
 	name, file string
-	// keys lists the keys that must be recovered before the witness is settled.
+	// keys lists the keys that must be recovered before the source counts as resolved.
 	keys []string
-	// partial is set if it has more than the plan recovers, so that only a dismissal settles it.
+	// partial is set if the plan cannot recover all of the source's changes. Only Plan.Dismiss can then resolve it.
 	partial bool
 	// read holds a journal's lost timelines, and whole the ends of those that are complete and affect only keys.
 	read  []command.Interval
 	whole []command.PointInTime
 }
 
-// merge adds the last changes that a witness has. The later change of a key wins, except that a journal has every
+// merge adds the last changes that a source has. The later change of a key wins, except that a journal has every
 // change up to its end, so no file can add to that part of history.
-func (p *Plan) merge(w *witness, keys map[string]*Key) {
+func (p *Plan) merge(w *source, keys map[string]*Key) {
 	for name, k := range keys {
 		known := p.byKey[name]
 		switch {
@@ -76,7 +76,7 @@ func (k *Key) isWithin(i command.Interval) bool {
 	return i.First.Revision <= k.Revision && k.Revision <= i.Last.Revision && !k.at.After(i.Last.Time.Add(time.Second))
 }
 
-// untimed returns the position of the change without its time, for which there is only the word of its witness.
+// untimed returns the position of the change without its time, which only its own source reports and nothing confirms.
 func (k *Key) untimed() *Key { return &Key{Revision: k.Revision} }
 
 // journalHas reports whether one of the plan's journals has the revision of a change.
@@ -95,25 +95,25 @@ func samePoint(a, b command.PointInTime) bool {
 	return a.Revision == b.Revision && a.Time.Equal(b.Time)
 }
 
-// weigh corrects the result of Key.Compare with what is known of the witnesses that the plan lacks.
-func (p *Plan) weigh(k *Key) {
-	settled := p.settledUpTo(k)
+// adjustForOtherSources corrects the result of Key.Compare if another source disagrees, is unread, or has already been resolved.
+func (p *Plan) adjustForOtherSources(k *Key) {
+	resolved := p.resolvedUpTo(k)
 	switch {
-	case p.gathered && (k.Recovered || !k.proven && settled > 0):
+	case p.gathered && (k.Recovered || !k.proven && resolved > 0):
 		k.Action, k.Conflict, k.untouched = "none", "", false
 	case k.disputed != "":
 		k.Conflict = k.disputed
 	case p.opt.Force, k.Action == "none", k.Conflict != "" && !k.maybeEphemeral:
-	case settled > k.sourceEnd:
+	case resolved > k.sourceEnd:
 		k.Conflict = conflictOutdated
 	case !p.gathered, k.proven:
-	case p.settledUpTo(k.untimed()) > 0, slices.ContainsFunc(p.backup.Unrecovered, func(l command.Loss) bool { return k.untimed().isWithin(l.Interval) }):
+	case p.resolvedUpTo(k.untimed()) > 0, slices.ContainsFunc(p.backup.Unrecovered, func(l command.Loss) bool { return k.untimed().isWithin(l.Interval) }):
 		k.Conflict = conflictUnproven
 	}
 }
 
-// settledUpTo returns the last revision of the lost timelines that include a change and have been recovered or dismissed, or 0.
-func (p *Plan) settledUpTo(k *Key) (end uint64) {
+// resolvedUpTo returns the last revision of the lost timelines that include a change and have been recovered or dismissed, or 0.
+func (p *Plan) resolvedUpTo(k *Key) (end uint64) {
 	b := &p.backup
 	for _, i := range b.Coverage {
 		// A journal reports its lost writes only once it follows the cluster again, on a new timeline.

@@ -26,11 +26,11 @@ func TestMerge_LetsASiteAddOnlyToTheEndOfAJournal(t *testing.T) {
 		"sites disagree":     {[]*Key{put(21, "a", end), put(21, "b", end)}, "a", 2, true},
 	} {
 		p, proven := New(nil, Options{}), put(10, "backup", end)
-		backup := &witness{name: "backup", read: []command.Interval{{Last: command.PointInTime{Revision: 20, Time: end}}}}
-		p.gathered, p.journals, proven.proven = true, []*journalSource{{witness: backup}}, true
+		backup := &source{name: "backup", read: []command.Interval{{Last: command.PointInTime{Revision: 20, Time: end}}}}
+		p.gathered, p.journals, proven.proven = true, []*journalSource{{source: backup}}, true
 		p.merge(backup, map[string]*Key{"k": proven})
 		for i, k := range c.sites {
-			p.merge(&witness{name: string(rune('a' + i))}, map[string]*Key{"k": k})
+			p.merge(&source{name: string(rune('a' + i))}, map[string]*Key{"k": k})
 		}
 		if k := p.byKey["k"]; string(k.Last.Value) != c.value || len(k.Sources) != c.sources || (k.disputed != "") != c.disputed {
 			t.Errorf("%s: %+v", name, k)

@@ -50,7 +50,7 @@ func (k *Key) isInHistory(ctx context.Context, c *client.Client) bool {
 	return len(changes) == 1 && changes[0].Index == k.Revision && !k.at.IsZero() && changes[0].Time.Equal(k.at)
 }
 
-// checkOrigin sets untouched if the key has its value from an earlier lost change. Another witness may have a change in between.
+// checkOrigin sets untouched if the key has its value from an earlier lost change. Another source may have a change in between.
 func (k *Key) checkOrigin(ctx context.Context, c *client.Client) error {
 	changes, _, err := c.History(ctx, k.Key, client.Span{Limit: 1}, client.Consistent())
 	if errors.Is(err, command.ErrKeyNotFound) {
@@ -60,9 +60,9 @@ func (k *Key) checkOrigin(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// reaffirm repeats a change that has no effect. The cluster records such writes after a recovery, so an earlier change
-// of the key can then no longer replace it.
-func (k *Key) reaffirm(ctx context.Context, c *client.Client) (err error) {
+// rewriteUnchanged writes a change again although the key already has its result. The cluster records such writes after a
+// recovery, so an earlier change of the key can then no longer replace it.
+func (k *Key) rewriteUnchanged(ctx context.Context, c *client.Client) (err error) {
 	again := *k
 	if again.Action = "put"; k.Current == 0 {
 		again.Action = "delete"
@@ -77,7 +77,7 @@ func (k *Key) reaffirm(ctx context.Context, c *client.Client) (err error) {
 		})
 	}
 	if isRefused(err) {
-		k.written = false // its witnesses stay in later plans
+		k.written = false // its sources stay in later plans
 		return nil
 	}
 	return err

@@ -1,5 +1,7 @@
-// Package lost plans the recovery of the writes that a cluster has lost, and that a witness still has: the backup, a journal or
-// a node's set-aside file. It is a client of the cluster, so it can do only what the operator's token may do.
+// Package lost plans the recovery of writes that a cluster has lost. It reads them from sources: the backup, journals and the
+// nodes' set-aside files. A source is resolved once all of its writes have been recovered or dismissed.
+//
+// The package is a client of the cluster, so it can do only what the operator's token may do.
 package lost
 
 import (
@@ -44,29 +46,29 @@ type Options struct {
 	Notes io.Writer
 }
 
-// Plan is one list of the lost writes of any number of witnesses. Only Apply and Dismiss change keys or end warnings.
+// Plan merges the lost writes of any number of sources into one list. Only Apply and Dismiss change keys or end warnings.
 type Plan struct {
 	// Keys has the last lost change of each key, in order of revision.
 	Keys []*Key
-	// Unread says which witnesses are missing from Keys, wholly or in part, and why.
+	// Unread says which sources are missing from Keys, wholly or in part, and why.
 	Unread []string `json:",omitempty"`
 	// Fenced names the old voters whose writes only holdfast rejoin can read.
 	Fenced []string `json:",omitempty"`
 	// Effects must be confirmed before Apply.
 	Effects command.Plan `json:"-"`
-	// Incomplete describes lost changes that a witness no longer has, or that Apply could not restore.
+	// Incomplete describes lost changes that a source no longer has, or that Apply could not restore.
 	Incomplete error `json:"-"`
 	// StillWarns is set if Apply could not end the warning of a site whose writes it has recovered.
 	StillWarns bool `json:"-"`
 
 	c   *client.Client
 	opt Options
-	// gathered is set if the witnesses were found, and not chosen by the operator.
+	// gathered is set if Gather has discovered the sources, and unset if the operator has named them.
 	gathered bool
 	backup   command.Backup
 	byKey    map[string]*Key
 	journals []*journalSource
-	sites    []*witness
+	sites    []*source
 	// unreached is set if a node cannot be dismissed.
 	unreached error
 	locks     Locks
@@ -95,7 +97,7 @@ func (p *Plan) Compare(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
-		p.weigh(k)
+		p.adjustForOtherSources(k)
 		if !k.proven && (k.Conflict != "" || p.opt.Force) && k.isInHistory(ctx, p.c) {
 			k.Action, k.Conflict, k.untouched = "none", "", false
 		}

@@ -54,7 +54,7 @@ func (p *Plan) gatherSites(ctx context.Context) error {
 				p.unreached = problem.New("run the command again when it is back, or remove it if it is lost for good", "the file of %s was not dismissed: %v", node, errs[i])
 			}
 			for _, f := range files[i] {
-				w := &witness{name: node, file: f.name}
+				w := &source{name: node, file: f.name}
 				if err := p.addSiteFile(w, f, held[node], cluster); err != nil {
 					w.partial = true
 					p.unread(node, err)
@@ -101,7 +101,7 @@ func (p *Plan) findSites(ctx context.Context) (held map[string]command.Subset, c
 	return held, command.ShortID(meta.ClusterID()), nil
 }
 
-// fetchSite fetches the files of a node that are not settled.
+// fetchSite downloads a node's unresolved set-aside files.
 func (p *Plan) fetchSite(ctx context.Context, node string) (files []*siteFile, err error) {
 	list, _, err := p.c.EdgeSetAside(ctx, node, command.SetAsideRequest{})
 	room := uint64(maxSiteBytes)
@@ -143,7 +143,7 @@ func Fetch(ctx context.Context, c *client.Client, node string, file command.SetA
 }
 
 // addSiteFile merges as much of a file as its node can be trusted with. The error describes the rest.
-func (p *Plan) addSiteFile(w *witness, sent *siteFile, held command.Subset, cluster string) error {
+func (p *Plan) addSiteFile(w *source, sent *siteFile, held command.Subset, cluster string) error {
 	if sent.err != nil {
 		return sent.err
 	}

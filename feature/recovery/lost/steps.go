@@ -10,7 +10,7 @@ var steps = []*condition.Kind{
 	condition.SecurityChangesLost, condition.ACLModeLost, condition.SitePolicyLost, condition.PrefixesLost,
 	condition.WritesUnrecovered, condition.ChangesSetAside,
 	condition.LocksPaused, condition.LocksWithheld,
-	condition.FencedNode, condition.RivalHome,
+	condition.FencedNode, condition.CompetingHome,
 	condition.BackupNotResumed, condition.JournalFailing, condition.RequiredJournalFailing,
 }
 

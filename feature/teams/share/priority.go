@@ -62,8 +62,9 @@ func IsLarge(c command.Command) bool {
 	return s != nil && len(s.Name) > LargestUrgent
 }
 
-// BeginLarge marks a step of large work, until the caller calls end. A step must not wait for its client.
-func (p *Priority) BeginLarge(team command.Owner) (end func()) {
+// BeginLargeWork marks the start of one step of an expensive request. The step lasts until the caller calls end.
+// A step must not wait for its client.
+func (p *Priority) BeginLargeWork(team command.Owner) (end func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w := p.workers[team]

@@ -30,7 +30,7 @@ func TestPriority_PausesOnlyWorkThatKeepsOthersWaiting(t *testing.T) {
 				time.Sleep(took)
 			}
 			write(tc.usual)
-			if end := p.BeginLarge(heavy); tc.waitsForClient {
+			if end := p.BeginLargeWork(heavy); tc.waitsForClient {
 				end()
 			}
 			for range 20 {

@@ -1,4 +1,4 @@
-// Package epochs describes where each promotion has forked the history, and finds where two histories part.
+// Package epochs describes where each promotion has forked the history, and finds where two histories diverge.
 package epochs
 
 import (
@@ -39,7 +39,7 @@ type Fork struct {
 	// Resumes is set if fenced voters have reclaimed the cluster, and is the epoch whose log they continue. It cancels
 	// the forks in between. Voters then holds the addresses of those voters.
 	Resumes uint64 `json:"resumes,omitempty"`
-	// Contact is the address of a voter of such a successor, which no older list of members has. Only a fork that was
+	// Contact is the address of a voter of a rebuilt cluster, which no older list of members has. Only a fork that was
 	// learned in a handshake has it.
 	Contact string `json:"contact,omitempty"`
 	// Advanced marks the jump of a command.AdvanceRevision, which starts no epoch. Only Epoch, Revision,
@@ -59,14 +59,14 @@ type LogPosition struct {
 // That is so if the new home site has that entry, or a committed entry of a later term. An uncommitted
 // entry of a later term proves nothing, because the next leader may have committed the other log instead.
 func (f *Fork) Has(index, term uint64) bool {
-	settled := f.Term
+	commitTerm := f.Term
 	for _, end := range f.EarlierTerms {
 		if end.Term == term {
 			return index <= end.Index
 		}
-		settled = min(settled, end.Term)
+		commitTerm = min(commitTerm, end.Term)
 	}
-	return term < settled || term == f.Term && index <= f.Index
+	return term < commitTerm || term == f.Term && index <= f.Index
 }
 
 // SameFork reports whether a and b record the same promotion. If two forks of one epoch differ, two
@@ -115,11 +115,11 @@ func Latest(forks []Fork) (epoch uint64) {
 	return epoch
 }
 
-// Parting returns the fork at which a node diverged from a home site, and reports whether the two
+// DivergencePoint returns the fork at which a node diverged from a home site, and reports whether the two
 // have diverged. The arguments are the node's forks, the home site's forks and the node's epoch. If
 // the two began the same epoch with different forks, the result is for the earliest such epoch.
 // Otherwise it is the result of ForkAfter for the home site's forks.
-func Parting(own, theirs []Fork, epoch uint64) (at Fork, ok bool) {
+func DivergencePoint(own, theirs []Fork, epoch uint64) (at Fork, ok bool) {
 	for _, t := range theirs {
 		for _, o := range own {
 			if o.Epoch == t.Epoch && !SameFork(o, t) && (!ok || t.Epoch < at.Epoch) {

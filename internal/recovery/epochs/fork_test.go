@@ -39,13 +39,13 @@ func TestAllForks_PrefersForksFromTheState(t *testing.T) {
 	}
 }
 
-func TestParting_UsesALaterForkThatKeptLess(t *testing.T) {
+func TestDivergencePoint_UsesALaterForkThatKeptLess(t *testing.T) {
 	forks := []Fork{
 		{Epoch: 2, Term: 1, Index: 9, Revision: 8, Committed: 8},
 		{Epoch: 3, Term: 1, Index: 5, Revision: 4, Committed: 4},
 		{Epoch: 4, Term: 2, Index: 7, Revision: 1 << 33, Committed: 1 << 33},
 	}
-	if at, ok := Parting(forks, forks, 1); !ok || !SameFork(at, forks[1]) {
+	if at, ok := DivergencePoint(forks, forks, 1); !ok || !SameFork(at, forks[1]) {
 		t.Errorf("got %+v, want the fork of epoch 3", at)
 	}
 }

@@ -17,8 +17,8 @@ type Facts struct {
 	Fenced atomic.Pointer[error]
 	// NewLeader is set by the fence while this learner is detached and knows the leader of the newest epoch.
 	NewLeader atomic.Pointer[NewLeader]
-	// LossSettled is set by the fence if a promotion has lost none of this node's writes, or once the new leader knows of them.
-	LossSettled atomic.Bool
+	// LossReported is set by the fence if a promotion has lost none of this node's writes, or once the new leader knows of them.
+	LossReported atomic.Bool
 	// Superseded is set once a learner has left its epoch for a later one. Its replica is then merely stale.
 	Superseded atomic.Bool
 	// Divergence is set by the verifier while the state is known to differ from the leader's.
@@ -57,11 +57,11 @@ func (f *Facts) IncarnationOf(id string) string {
 // Divergence describes a known difference between this node's state and the leader's.
 type Divergence struct {
 	First atomic.Uint64 // the earliest revision that is known to differ
-	// Settled is true if a majority of the voters agrees with the leader, so this node's state is
+	// Confirmed is true if a majority of the voters agrees with the leader, so this node's state is
 	// wrong.
-	Settled atomic.Bool
-	Located bool        // First has been narrowed down; used only by the repairer
-	Saved   atomic.Bool // the changes since First have been passed to Config.SetAside
+	Confirmed atomic.Bool
+	Located   bool        // First has been narrowed down; used only by the repairer
+	Saved     atomic.Bool // the changes since First have been passed to Config.SetAside
 }
 
 // Diverged implements node.Node.Diverged.
@@ -76,7 +76,7 @@ func (f *Facts) Diverged() uint64 {
 // wrong.
 func (f *Facts) StateTrusted() bool {
 	d := f.Divergence.Load()
-	return d == nil || !d.Settled.Load()
+	return d == nil || !d.Confirmed.Load()
 }
 
 // WhyOutside returns why this node is not a member yet, or "" if it is one.

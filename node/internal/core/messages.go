@@ -18,8 +18,8 @@ type Pong struct {
 	Kept *bool             `json:"kept,omitempty"`
 	// LeaderAddr answers Inquiry.Detached.
 	LeaderAddr string `json:"leader_addr,omitempty"`
-	// Settled is the result of request.WitnessGate.IsSettled.
-	Settled bool `json:"settled,omitempty"`
+	// WitnessWaitOver is the result of request.WitnessGate.IsWaitOver.
+	WitnessWaitOver bool `json:"settled,omitempty"`
 }
 
 // Inquiry holds the optional questions in a ping request. Older versions ignore it.

@@ -329,8 +329,8 @@ type Caller interface {
 	// Original returns the address of another running process with the same ID as the given one, or "".
 	Original(process command.Hello) string
 	ForgetOriginals()
-	// Rival returns a node that a recent handshake has shown to follow a rival home site.
-	Rival() (command.Rival, bool)
+	// CompetingHome returns a node that follows a competing home site, if a recent handshake has revealed one.
+	CompetingHome() (command.Rival, bool)
 	// ForeignNodes returns the nodes of other clusters that have recently tried to connect.
 	ForeignNodes() []command.ForeignNode
 	// Announce connects to a member and disconnects again, so that the member resumes sending to

@@ -23,7 +23,7 @@ type detachedWrite struct{}
 // restrictions. Locks and sessions are never forwarded: a client that could renew its session would keep
 // trusting a lock that only this replica has.
 func (rt *Router) WithDetachedWrite(ctx context.Context, c command.Command) (context.Context, bool) {
-	if rt.Facts.NewLeader.Load() == nil || !rt.Facts.LossSettled.Load() || provenance.EdgeIn(ctx) != nil || len(AcquiredLocks(c)) > 0 {
+	if rt.Facts.NewLeader.Load() == nil || !rt.Facts.LossReported.Load() || provenance.EdgeIn(ctx) != nil || len(AcquiredLocks(c)) > 0 {
 		return ctx, false
 	}
 	switch WithoutOnce(c).(type) {

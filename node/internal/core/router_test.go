@@ -111,7 +111,7 @@ func TestRouter_ForwardsOnlyPlainWritesOfADetachedLearner(t *testing.T) {
 			return forward(ctx, l, peerproto.MethodPropose)
 		}
 		coretest.Is(t, send(&command.Put{Key: "k"}), command.ErrFenced) // the new leader has yet to hear of the lost writes
-		n.Facts.LossSettled.Store(true)
+		n.Facts.LossReported.Store(true)
 		coretest.Must(t, send(&command.Put{Key: "k"}))
 		coretest.Is(t, send(&command.Put{Key: "k", Mode: command.PutAcquire, Session: "s"}), command.ErrFenced)
 		coretest.Is(t, send(&command.SessionCreate{}), command.ErrFenced)

@@ -35,7 +35,7 @@ type Transport struct {
 	Hellos     Map[string, command.Hello]            // by address
 	Watchers   Map[string, func(peerproto.Liveness)] // filled by Watch, for the test to call
 	Probes     Value[[]peerproto.LinkProbe]
-	RivalNode  Value[command.Rival]
+	Competitor Value[command.Rival]
 	Foreign    Value[[]command.ForeignNode]
 
 	OnTimeoutNow Value[func(id string) error]
@@ -128,8 +128,8 @@ func (tr *Transport) Identify(_ context.Context, addr string) (command.Hello, er
 	return command.Hello{}, ErrUnreachable
 }
 
-func (tr *Transport) Rival() (command.Rival, bool) {
-	r := tr.RivalNode.Get()
+func (tr *Transport) CompetingHome() (command.Rival, bool) {
+	r := tr.Competitor.Get()
 	return r, !reflect.ValueOf(r).IsZero()
 }
 

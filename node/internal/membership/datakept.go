@@ -51,7 +51,7 @@ func DataKept(ctx context.Context, cfg core.Config, t core.Caller) error {
 // AnswerPing returns this node's identity and leader, and the answers to the questions in q.
 func (pe *Peers) AnswerPing(ctx context.Context, from command.Hello, q core.Inquiry) core.Pong {
 	term, leader := pe.cluster.RaftTerm()
-	p := core.Pong{ID: pe.ID, Incarnation: pe.Cfg.Incarnation, Leader: leader, Term: term, Settled: pe.witnesses.IsSettled()}
+	p := core.Pong{ID: pe.ID, Incarnation: pe.Cfg.Incarnation, Leader: leader, Term: term, WitnessWaitOver: pe.witnesses.IsWaitOver()}
 	if q.Detached != nil {
 		p.LeaderAddr = pe.noteDetached(from, *q.Detached, leader)
 	}

@@ -124,7 +124,7 @@ func (pe *Peers) Check(peer command.Hello) error {
 	if peer.Starts == 0 {
 		return nil // the peer has not opened its data directory yet, and only asks questions
 	}
-	pe.witnesses.NoteGreeting(peer)
+	pe.witnesses.NoteHandshake(peer)
 	if peer.MayOnlyLearn {
 		pe.learnerCertificates.LoadOrStore(peer.ID, true)
 	} else if peer.TLS {

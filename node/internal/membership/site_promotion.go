@@ -208,8 +208,9 @@ func siteNames(members []command.Member) (names []string) {
 	return slices.Compact(names)
 }
 
-// Standings queries the given members. It also returns the latest epoch that this node has heard of, including from them.
-func (pm *Promotion) Standings(ctx context.Context, members []command.Member) ([]command.Standing, uint64) {
+// MemberStatuses returns the replica status of each given member. It also returns the latest epoch that this node knows of,
+// including any that those members have just reported.
+func (pm *Promotion) MemberStatuses(ctx context.Context, members []command.Member) ([]command.Standing, uint64) {
 	all := pm.promotionStatuses(ctx, members)
 	return all, pm.latestEpoch()
 }

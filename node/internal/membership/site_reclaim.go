@@ -21,10 +21,10 @@ import (
 func (pm *Promotion) Reclaim(ctx context.Context) error {
 	pm.accepting.Lock()
 	defer pm.accepting.Unlock()
-	standings := pm.promotionStatuses(ctx, pm.state.Members())
+	statuses := pm.promotionStatuses(ctx, pm.state.Members())
 	_, epoch := pm.identity.Cluster()
 	voters, own := pm.cluster.AllVoters(), pm.PromotionStatus(ctx)
-	standings = slices.DeleteFunc(standings, func(s command.Standing) bool { return !s.Fenced || !slices.Contains(voters, s.ID) })
+	statuses = slices.DeleteFunc(statuses, func(s command.Standing) bool { return !s.Fenced || !slices.Contains(voters, s.ID) })
 	switch {
 	case !own.Fenced || !own.Voter:
 		return command.ErrNoTarget.With("%s is not a fenced voter", own.Name)
@@ -32,9 +32,9 @@ func (pm *Promotion) Reclaim(ctx context.Context) error {
 		return command.ErrNoTarget.With("a promotion has fenced %s, and only a rebuild can be undone; see holdfast rejoin --help", own.Name)
 	case pm.fence.SuccessorLeads(ctx):
 		return command.ErrHomeReachable.With("the cluster that has fenced %s still has a leader", own.Name)
-	case len(standings) <= len(voters)/2:
-		return command.ErrNoTarget.With("only %d of the %d voters respond as fenced, so the others may have acknowledged writes that these lack; start a majority, with this release", len(standings), len(voters))
-	case slices.ContainsFunc(standings, func(s command.Standing) bool { return command.CompareLogs(s, own) > 0 }):
+	case len(statuses) <= len(voters)/2:
+		return command.ErrNoTarget.With("only %d of the %d voters respond as fenced, so the others may have acknowledged writes that these lack; start a majority, with this release", len(statuses), len(voters))
+	case slices.ContainsFunc(statuses, func(s command.Standing) bool { return command.CompareLogs(s, own) > 0 }):
 		return command.ErrPlanChanged.With("another voter has a more complete log than %s", own.Name)
 	}
 	if err := pm.verifySeed(); err != nil {

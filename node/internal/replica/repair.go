@@ -110,11 +110,11 @@ func (rp *Repairer) repairDivergence(ctx context.Context, d *core.Divergence) er
 			rp.Log.Warn("cannot find the revision at which the replica diverged", "error", err)
 		}
 		d.Located = true
-		if !d.Settled.Load() {
+		if !d.Confirmed.Load() {
 			rp.Log.Warn("this replica differs from the leader's; waiting for the voters to decide which is correct", "from-revision", d.First.Load())
 		}
 	}
-	if !d.Settled.Load() {
+	if !d.Confirmed.Load() {
 		return nil // the next probe brings a new comparison
 	}
 	if err := rp.verifier.setAside(ctx, d); err != nil {

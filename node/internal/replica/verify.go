@@ -148,7 +148,7 @@ func (vf *Verifier) compare(r core.Report) core.Comparison {
 	if index, revision := view.Applied(), view.Revision(); r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
 		return core.Differs // the same entries must produce the same revisions
 	}
-	switch recovery.HistoryOf(view).Compare(recovery.LastWrite{Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}).Standing {
+	switch recovery.HistoryOf(view).Compare(recovery.LastWrite{Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}).Relation {
 	case recovery.Shared:
 		return core.Equal
 	case recovery.Lost:
@@ -215,7 +215,7 @@ func (vf *Verifier) ApplyComparison(r core.Report, v core.Comparison) error {
 		d = vf.NoteDivergence(max(r.Revision, 1))
 		vf.Log.Error("this replica has diverged from the leader's; reads fail until it is repaired", "revision", r.Revision)
 	}
-	d.Settled.Store(v == core.Differs)
+	d.Confirmed.Store(v == core.Differs)
 	wake.TrySend(vf.repairNeeded, struct{}{})
 	return nil
 }

@@ -67,7 +67,7 @@ func (a *admission) enforceLockPause() error {
 // continuesAfterCleanStop reports whether c need not wait for witnesses, because it gives no lock a new holder, this
 // node was stopped cleanly, and nothing points to a rollback so far.
 func (wg *WriteGate) continuesAfterCleanStop(c command.Command) bool {
-	if wg.witnesses.IsSettled() || wg.witnesses.suspectsRollback() || !wg.state.WasClosed() {
+	if wg.witnesses.IsWaitOver() || wg.witnesses.suspectsRollback() || !wg.state.WasClosed() {
 		return false
 	}
 	view, err := wg.state.View()

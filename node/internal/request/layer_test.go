@@ -17,7 +17,7 @@ import (
 func connect(n *coretest.Node, l *Layer) {
 	n.Callbacks.AdmitWrite = l.Gate.AdmitWrite
 	n.Parts.FSM.Observe(l.Writes.PendingWrites.Observe)
-	l.Witnesses.Settled.Store(true)
+	l.Witnesses.WaitOver.Store(true)
 }
 
 // errFalse stands for a result whose condition did not hold.

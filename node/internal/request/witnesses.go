@@ -21,11 +21,11 @@ type WitnessGate struct {
 	identity core.Identity
 	cluster  *core.ClusterView
 
-	// Greeted is the peer with the highest revision in a handshake, until it has been examined.
-	Greeted atomic.Pointer[command.Witness]
-	Turn    chan struct{} // semaphore of size 1, held during a jump
-	// Settled is set once locks need not wait for witnesses any more. See awaitWitnesses.
-	Settled atomic.Bool
+	// PeerAhead is the peer with the highest revision in a handshake, until it has been examined.
+	PeerAhead atomic.Pointer[command.Witness]
+	Turn      chan struct{} // semaphore of size 1, held during a jump
+	// WaitOver is set if the wait for witnesses has ended before WitnessWait, or was not needed. See awaitWitnesses.
+	WaitOver atomic.Bool
 	// Requests delivers the locks that must wait. The receiver must respond to each.
 	Requests chan witnessRequest
 }
@@ -39,7 +39,7 @@ type witnessRequest struct {
 // awaitWitnesses runs on the leader before it grants a lock. It waits until the witnesses have had their
 // chance to reveal a rollback, and for any jump in progress. It reports whether the lock may be granted.
 func (wi *WitnessGate) awaitWitnesses(ctx context.Context) bool {
-	if wi.IsSettled() && !wi.suspectsRollback() {
+	if wi.IsWaitOver() && !wi.suspectsRollback() {
 		return true
 	}
 	r := witnessRequest{ctx, make(chan bool, 1)}
@@ -53,22 +53,22 @@ func (wi *WitnessGate) awaitWitnesses(ctx context.Context) bool {
 }
 
 // suspectsRollback reports whether a peer may be ahead of this node, or a jump is in progress.
-func (wi *WitnessGate) suspectsRollback() bool { return wi.Greeted.Load() != nil || len(wi.Turn) > 0 }
+func (wi *WitnessGate) suspectsRollback() bool { return wi.PeerAhead.Load() != nil || len(wi.Turn) > 0 }
 
-// IsSettled reports whether the cluster has served for long enough to have heard its witnesses.
-func (wi *WitnessGate) IsSettled() bool {
-	return wi.Settled.Load() || wi.cluster.ServiceTime() >= WitnessWait
+// IsWaitOver reports whether the witnesses have had enough time to report a rollback.
+func (wi *WitnessGate) IsWaitOver() bool {
+	return wi.WaitOver.Load() || wi.cluster.ServiceTime() >= WitnessWait
 }
 
-// NoteGreeting remembers the revision of a peer that is ahead, which may replace its state before it
+// NoteHandshake remembers the revision of a peer that is ahead, which may replace its state before it
 // sends a probe.
-func (wi *WitnessGate) NoteGreeting(peer command.Hello) {
+func (wi *WitnessGate) NoteHandshake(peer command.Hello) {
 	if id, _ := wi.identity.Cluster(); id == "" || peer.ClusterID != id || peer.Revision <= wi.state.Revision() {
 		return
 	}
 	w := &command.Witness{Name: peer.Name, Epoch: peer.Epoch, Revision: peer.Revision}
 	for {
-		if old := wi.Greeted.Load(); old != nil && old.Revision >= w.Revision || wi.Greeted.CompareAndSwap(old, w) {
+		if old := wi.PeerAhead.Load(); old != nil && old.Revision >= w.Revision || wi.PeerAhead.CompareAndSwap(old, w) {
 			return
 		}
 	}

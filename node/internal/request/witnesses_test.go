@@ -11,10 +11,10 @@ func TestWitnessGate_LeavesLocksToTheRollbackDetectorWhileAPeerIsAhead(t *testin
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Advance(WitnessWait)
 		session := newSession(n, "n1")
-		l.Witnesses.NoteGreeting(command.Hello{ClusterID: "other", Revision: 100})
+		l.Witnesses.NoteHandshake(command.Hello{ClusterID: "other", Revision: 100})
 		coretest.Must(t, propose(t.Context(), l, acquire("a", session)))
 
-		l.Witnesses.NoteGreeting(command.Hello{ClusterID: coretest.ClusterID, Revision: 100})
+		l.Witnesses.NoteHandshake(command.Hello{ClusterID: coretest.ClusterID, Revision: 100})
 		for mayGrant, want := range map[bool]error{false: command.ErrBusy, true: nil} {
 			done := coretest.Go(func() error { return propose(t.Context(), l, acquire("b", session)) })
 			coretest.Equal(t, "locks decided without the detector", len(done), 0)

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
-func TestDetector_ListsAFencedNodeUntilItIsSettled(t *testing.T) {
+func TestDetector_ListsAFencedNodeUntilItsWritesAreResolved(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.SetMember(coretest.Learner("l1", "west"))
 		index, term := n.Store.Applied()

@@ -127,7 +127,7 @@ func (rb *Detector) noteUnreached(revision uint64) error {
 func (rb *Detector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
 	w.Wall = 0 // a replica has already chosen the locks to report
 	c := recovery.HistoryOf(view).Compare(recovery.LastWriteOf(w))
-	if _, err := view.LineageAt(w.Revision); err == nil && c.Standing == recovery.Unverified {
+	if _, err := view.LineageAt(w.Revision); err == nil && c.Relation == recovery.Unverified {
 		return 0, true // a retained revision counts as shared only if its lineage matches
 	}
 	return c.Common, c.IsMissing() || w.Time.IsZero() // a replica reports only if it has lost writes
@@ -220,10 +220,10 @@ func (c *lockCover) addLock(l command.WitnessedLock) bool {
 		l.Session.TTL, l.Unknown = giveUp.String(), false
 	}
 	current, _ := c.view.Get(name)
-	rival, err := c.view.Session(current.Session)
+	currentHolder, err := c.view.Session(current.Session)
 	held, late := err == nil, p.Until <= c.now
-	regranted := held && rival.CreateRevision >= c.jump
-	if held && !regranted && rival.Lifetime() == 0 { // the displaced holder is back, and will never expire
+	regranted := held && currentHolder.CreateRevision >= c.jump
+	if held && !regranted && currentHolder.Lifetime() == 0 { // the displaced holder is back, and will never expire
 		l.Unknown, holder = true, ""
 	}
 	need, start := recovery.PauseFor(recovery.Evidence{Additional: true, Holders: []command.WitnessedLock{l}}), c.now

@@ -66,12 +66,12 @@ func TestCoverLocks_LimitsThePauseOnceAnotherWitnessKnowsTheSession(t *testing.T
 	})
 }
 
-func TestWatchRivals_KeepsLocksPausedWhileAForeignVoterCalls(t *testing.T) {
+func TestWatchCompetingHomes_KeepsLocksPausedWhileAForeignVoterCalls(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		report(t, n, l, command.Witness{Revision: 1000})
 		l.Cluster.Tenure().LocksPausedUntil.Store(int64(command.Never)) // normally published by the status layer
 		n.Transport.Foreign.Set([]command.ForeignNode{{Name: "old", Votes: true}})
-		n.Spawn(l.Rollbacks.WatchRivals)
+		n.Spawn(l.Rollbacks.WatchCompetingHomes)
 		coretest.Advance(2 * command.UnknownLocksPause)
 		coretest.Equal(t, "paused", pausedFor(t, l, "job") > 0, true)
 		n.Transport.Foreign.Set(nil)

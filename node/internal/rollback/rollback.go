@@ -84,14 +84,14 @@ func (rb *Detector) answerWitness(ctx context.Context, w command.Witness) (struc
 	return struct{}{}, rb.CoverLocks(w)
 }
 
-func (rb *Detector) examineGreeting(ctx context.Context) error {
-	w := rb.witnesses.Greeted.Load()
+func (rb *Detector) examinePeerAhead(ctx context.Context) error {
+	w := rb.witnesses.PeerAhead.Load()
 	if w == nil {
 		return nil
 	}
 	err := rb.examine(ctx, *w)
 	if err == nil {
-		rb.witnesses.Greeted.CompareAndSwap(w, nil)
+		rb.witnesses.PeerAhead.CompareAndSwap(w, nil)
 	}
 	return err
 }
@@ -104,7 +104,7 @@ func (rb *Detector) ExamineReport(ctx context.Context, id string, r core.Report)
 			return err
 		}
 	}
-	return rb.examineGreeting(ctx)
+	return rb.examinePeerAhead(ctx)
 }
 
 // examine runs on the leader, and advances the revisions if the cluster has lost that of w.

@@ -73,19 +73,19 @@ func TestDetector_LimitsTheJumpsForAnImplausibleWitness(t *testing.T) {
 	})
 }
 
-func TestDetector_PassesARivalHomeSiteOnlyOnce(t *testing.T) {
+func TestDetector_PassesACompetingHomeSiteOnlyOnce(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		leadAlone(n)
-		rival := command.Rival{Node: "r1", Revision: 1000, Promoted: time.Now()}
-		n.Transport.RivalNode.Set(rival)
-		n.Spawn(l.Rollbacks.WatchRivals)
+		competitor := command.Rival{Node: "r1", Revision: 1000, Promoted: time.Now()}
+		n.Transport.Competitor.Set(competitor)
+		n.Spawn(l.Rollbacks.WatchCompetingHomes)
 		coretest.Advance(2 * time.Second)
 		jump := n.Store.LastJump()
-		coretest.Equal(t, "passed the rival", jump > rival.Revision, true)
-		rival.Revision = 2 * jump
-		n.Transport.RivalNode.Set(rival)
+		coretest.Equal(t, "passed the competing home site", jump > competitor.Revision, true)
+		competitor.Revision = 2 * jump
+		n.Transport.Competitor.Set(competitor)
 		coretest.Advance(2 * time.Second)
-		coretest.Equal(t, "jump after the rival's own", n.Store.LastJump(), jump)
+		coretest.Equal(t, "jump after that of the competing home site", n.Store.LastJump(), jump)
 	})
 }
 
@@ -101,7 +101,7 @@ func TestDetector_DelaysLocksUntilEveryLearnerHasReported(t *testing.T) {
 func TestDetector_DoesNotDelayLocksAfterAnOrdinaryFailover(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.SetMember(coretest.Learner("l1", "east"))
-		n.Transport.Respond(peerproto.MethodPing, core.Pong{Settled: true})
+		n.Transport.Respond(peerproto.MethodPing, core.Pong{WitnessWaitOver: true})
 		coretest.Equal(t, "may grant", l.Rollbacks.hearWitnesses(n.Ctx), true)
 	})
 }

@@ -31,7 +31,7 @@ func (rb *Detector) ServeLocks() {
 func (rb *Detector) hearWitnesses(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, rb.Cfg.Wait/2)
 	defer cancel()
-	for !rb.witnesses.IsSettled() || len(rb.witnesses.Turn) > 0 || rb.examineGreeting(ctx) != nil {
+	for !rb.witnesses.IsWaitOver() || len(rb.witnesses.Turn) > 0 || rb.examinePeerAhead(ctx) != nil {
 		rb.polling.Do(func() { go rb.pollWitnesses() })
 		if rb.cluster.Tenure() == nil || core.AwaitRetry(ctx) != nil {
 			return false
@@ -42,32 +42,32 @@ func (rb *Detector) hearWitnesses(ctx context.Context) bool {
 
 // pollWitnesses ends the wait early if this is an ordinary failover, or once all witnesses have been heard.
 func (rb *Detector) pollWitnesses() {
-	for !rb.witnesses.IsSettled() {
-		if rb.cluster.Tenure() != nil && (rb.state.Level() < command.LevelFleets || rb.maySettle()) {
-			rb.witnesses.Settled.Store(true)
+	for !rb.witnesses.IsWaitOver() {
+		if rb.cluster.Tenure() != nil && (rb.state.Level() < command.LevelFleets || rb.mayEndWait()) {
+			rb.witnesses.WaitOver.Store(true)
 		} else if !retry.Sleep(rb.Ctx, witnessPoll) {
 			return
 		}
 	}
 }
 
-// maySettle makes the checks of pollWitnesses, beginning with those that need no other node. Each witness
-// is examined before its report is recorded.
-func (rb *Detector) maySettle() bool {
+// mayEndWait reports whether all witnesses have reported, or another voter has stopped waiting for them. It begins with
+// the checks that need no other node. Each witness is examined before its report is recorded.
+func (rb *Detector) mayEndWait() bool {
 	edges, err := rb.Fleet.Registered("*")
 	heard := err == nil && rb.heardMembersAndJournals()
-	return heard && len(edges) == 0 || rb.anotherVoterIsSettled() || heard && rb.Fleet.AreConnected(rb.Ctx, edges)
+	return heard && len(edges) == 0 || rb.anotherVoterHasEndedWait() || heard && rb.Fleet.AreConnected(rb.Ctx, edges)
 }
 
-func (rb *Detector) anotherVoterIsSettled() bool {
+func (rb *Detector) anotherVoterHasEndedWait() bool {
 	ctx, cancel := context.WithTimeout(rb.Ctx, witnessPoll)
 	defer cancel()
 	others, _ := rb.cluster.Voters()
-	settled := core.FanOut(others, func(id string) bool {
+	ended := core.FanOut(others, func(id string) bool {
 		p, err := core.AskMember[core.Pong](ctx, rb.transport, id, peerproto.MethodPing, core.Inquiry{})
-		return err == nil && p.Settled
+		return err == nil && p.WitnessWaitOver
 	})
-	return slices.ContainsFunc(others, func(string) bool { return <-settled })
+	return slices.ContainsFunc(others, func(string) bool { return <-ended })
 }
 
 func (rb *Detector) heardMembersAndJournals() bool {
@@ -89,7 +89,7 @@ type UnheardWatch struct {
 }
 
 // UnheardJournals returns the journals without which the leader grants locks. A dead backup must not stop locks
-// after a power cut, so only the operator can tell whether that is safe. A later jump settles the question.
+// after a power cut, so only the operator can tell whether that is safe. After a later jump, these journals no longer matter.
 func (rb *Detector) UnheardJournals(clock *core.ClusterTime, w *UnheardWatch) []string {
 	if !w.begun && rb.cluster.ServiceTime()-clock.Elapsed() >= request.WitnessWait {
 		return nil // an ordinary failover, in which no disk was rolled back

@@ -73,7 +73,7 @@ func (fc *Fence) cannotFollow(fork epochs.Fork) error {
 }
 
 // mayFollow reports whether each promotion after epoch has kept all acknowledged writes of this node, whose
-// log ends with last. It also compares revisions, because the terms of rival home sites are unrelated.
+// log ends with last. It also compares revisions, because the terms of competing home sites are unrelated.
 func (fc *Fence) mayFollow(forks []epochs.Fork, epoch uint64, last Entry) bool {
 	return !slices.ContainsFunc(forks, func(f epochs.Fork) bool {
 		return f.Epoch > epoch && (!f.Has(last.Index, last.Term) || fc.state.Revision() > f.Revision)
@@ -269,7 +269,7 @@ func (fc *Fence) RunReadOnly() {
 	switch last, err := fc.lastEntry(); {
 	case err != nil || epoch == 0:
 	case fc.mayFollow(fc.knownForks(), epoch, last):
-		fc.Facts.LossSettled.Store(true)
+		fc.Facts.LossReported.Store(true)
 	default:
 		fc.reportAndAnnounce()
 	}

@@ -44,7 +44,7 @@ func TestFence_KeepsAVoterWithLostWritesOutEvenIfItsDiskFails(t *testing.T) {
 	})
 }
 
-func TestFence_DoesNotTrustTheLaterTermOfARivalSite(t *testing.T) {
+func TestFence_DoesNotTrustTheLaterTermOfACompetingHomeSite(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		forks := promoteWest(n)
 		forks[0].Term = 9
@@ -73,7 +73,7 @@ func TestFence_ReportsUnappliedLocksUntilTheNewLeaderHasHeard(t *testing.T) {
 		l.Fence.Newer(forks)
 		n.Spawn(l.Fence.Run)
 		coretest.Advance(10 * time.Second)
-		coretest.Equal(t, "settled while unheard", n.Facts.LossSettled.Load(), false)
+		coretest.Equal(t, "loss reported before the leader has responded", n.Facts.LossReported.Load(), false)
 
 		var locks []string
 		n.Transport.Handle(peerproto.MethodWitness, func(ctx context.Context, to string, req []byte) ([]byte, error) {
@@ -86,7 +86,7 @@ func TestFence_ReportsUnappliedLocksUntilTheNewLeaderHasHeard(t *testing.T) {
 		})
 		coretest.Advance(2 * maxReportDelay)
 		coretest.Equal(t, "reported locks", locks, []string{"lock"})
-		coretest.Equal(t, "settled", n.Facts.LossSettled.Load(), true)
+		coretest.Equal(t, "loss reported", n.Facts.LossReported.Load(), true)
 	})
 }
 

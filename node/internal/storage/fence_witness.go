@@ -45,7 +45,7 @@ func (fc *Fence) reportLoss() {
 			}
 			err := fc.reportTo(addr, common)
 			if err == nil {
-				fc.Facts.LossSettled.Store(true)
+				fc.Facts.LossReported.Store(true)
 				fc.Log.Info("told the new home site of the revision and the locks in the lost writes")
 				return
 			}

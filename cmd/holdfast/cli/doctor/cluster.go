@@ -79,7 +79,7 @@ func (c Cluster) diagnoseHomes(r *report, listed []command.Condition) []command.
 	}
 	r.add(twoHomes, condition.Cluster.Name, "%s writes through the leader at %s, and %s through the one at %s", ours.Name, ours.leader, cmp.Or(theirs.Name, theirs.Address), theirs.leader)
 	return slices.DeleteFunc(slices.Clone(listed), func(l command.Condition) bool {
-		return condition.IsUnreachable(l) || condition.SiteUnreachable.Is(l) || condition.RivalHome.Is(l) || condition.FencedNode.Is(l)
+		return condition.IsUnreachable(l) || condition.SiteUnreachable.Is(l) || condition.CompetingHome.Is(l) || condition.FencedNode.Is(l)
 	})
 }
 

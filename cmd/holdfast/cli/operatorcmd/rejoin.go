@@ -172,7 +172,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
 	err = agent.WithReplayedState(dir, id, func(state *store.State) error {
-		fork, parted := epochs.Parting(epochs.AllForks(state.Forks(), id.Forks), theirs, id.Epoch)
+		fork, parted := epochs.DivergencePoint(epochs.AllForks(state.Forks(), id.Forks), theirs, id.Epoch)
 		if !parted {
 			if id.Epoch != epoch {
 				return never()

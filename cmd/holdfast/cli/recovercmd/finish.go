@@ -61,24 +61,24 @@ func (r *run) finish() error {
 	}
 	// The pause depends only on the holders of locks, so it also ends if some lost writes remain.
 	var ended []*condition.Kind
-	unsettled := r.settle(confirmed, p)
-	if errors.Is(unsettled, lost.ErrInterrupted) { // new holders would work on half of the recovered keys
-		return unsettled
+	unresolved := r.resolve(confirmed, p)
+	if errors.Is(unresolved, lost.ErrInterrupted) { // new holders would work on half of the recovered keys
+		return unresolved
 	}
-	if p.Pending() && unsettled == nil && !p.StillWarns {
+	if p.Pending() && unresolved == nil && !p.StillWarns {
 		ended = append(ended, condition.WritesUnrecovered, condition.ChangesSetAside)
 	}
-	if r.dismiss && unsettled == nil {
+	if r.dismiss && unresolved == nil {
 		ended = append(ended, condition.FencedNode)
 	}
 	if r.endPause {
 		if _, err := c.SetLockPause(ctx, 0); err != nil {
-			return cmp.Or(unsettled, err)
+			return cmp.Or(unresolved, err)
 		}
 		r.say("Locks are granted again.")
 		ended = append(ended, condition.LocksPaused, condition.LocksWithheld)
 	}
-	if err := cmp.Or(unsettled, r.showSteps(c, ended)); err != nil {
+	if err := cmp.Or(unresolved, r.showSteps(c, ended)); err != nil {
 		return err
 	}
 	if r.result.Done = len(r.result.Steps)+len(r.result.Unheard) == 0; r.result.Done {
@@ -126,7 +126,7 @@ func (r *run) currentAddresses() (addresses []string) {
 	return addresses
 }
 
-// review shows the lost writes, and returns the context for settle once the operator agrees.
+// review shows the lost writes and asks for confirmation. It returns the context to pass to resolve.
 func (r *run) review(p *lost.Plan) (context.Context, error) {
 	if !r.conn.JSON {
 		if err := lostwrites.Print(r.cmd, p.Keys); err != nil {
@@ -146,8 +146,8 @@ func (r *run) review(p *lost.Plan) (context.Context, error) {
 	return r.cmd.Context(), err
 }
 
-// settle applies or dismisses the lost writes. It returns an error if any remain.
-func (r *run) settle(ctx context.Context, p *lost.Plan) error {
+// resolve recovers the lost writes, or abandons them with --dismiss. It returns an error if any remain.
+func (r *run) resolve(ctx context.Context, p *lost.Plan) error {
 	if r.dismiss {
 		return p.Dismiss(ctx)
 	}

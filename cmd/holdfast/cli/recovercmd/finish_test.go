@@ -98,7 +98,7 @@ func (d *deployment) rebuildFrom(file string) {
 	d.await("kv get a --consistent")
 }
 
-func TestRecover_NamesAnOldVoterUntilItIsSettled(t *testing.T) {
+func TestRecover_NamesAnOldVoterUntilItsWritesAreResolved(t *testing.T) {
 	long.Skip(t)
 	for _, how := range []string{"dismiss", "rejoin"} {
 		t.Run(how, func(t *testing.T) {

@@ -33,8 +33,8 @@ func (r *run) say(format string, args ...any) {
 	}
 }
 
-// showSurvivors prints the survey.
-func (r *run) showSurvivors() error {
+// showSurvey prints the members, backups and journals that the survey has found.
+func (r *run) showSurvey() error {
 	rows := [][]string{{"SOURCE", "KIND", "REVISION", "CURRENT AS OF", "PROBLEM"}}
 	for _, m := range r.result.Members {
 		row := []string{m.Site + "/" + m.Name, string(m.Role), "", "", "does not respond"}

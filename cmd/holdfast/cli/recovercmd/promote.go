@@ -31,7 +31,7 @@ func (r *run) promote() error {
 	}
 	seed := choice.Seed
 	r.result.Action, r.result.Promotion = "promote", &choice
-	// A learner's log is only its own word, which must not decide who gets the secret.
+	// Nothing confirms the log position that a learner reports, so that position must not decide which node gets the secret.
 	if unattended := cliutil.AllSet(r.cmd, "yes") || !cliutil.Interactive(r.cmd); unattended && !r.dryRun && seed.MayOnlyLearn && len(choice.Sites) > 1 {
 		return problem.New("choose one with --site", "nothing was changed, because several sites could receive the cluster secret: %s", strings.Join(choice.Sites, ", "))
 	}
@@ -40,7 +40,7 @@ func (r *run) promote() error {
 	if err := r.confirm(choice, command.Plan{}, "promote site "+seed.Site); err != nil || r.dryRun {
 		return err
 	}
-	if err = r.promoteSeed(seed, standingOf(r.result.Members, choice.Source)); err != nil && seed.MayOnlyLearn {
+	if err = r.promoteSeed(seed, statusOf(r.result.Members, choice.Source)); err != nil && seed.MayOnlyLearn {
 		cliutil.Warner(r.cmd)(seed.Name + " may now hold the cluster secret; if it stays a learner, delete .tls/tls-secret in its data directory, and restart it")
 	}
 	return err
@@ -73,7 +73,7 @@ func (r *run) promoteSeed(seed *command.Standing, source command.Standing) error
 func awaitPlan(ctx context.Context, c *client.Client, site string, source command.Standing) (command.PromotionPlan, error) {
 	for began := time.Now(); ; {
 		plan, _, err := c.PromoteSite(ctx, site, "", true)
-		if err == nil && command.CompareLogs(standingOf(plan.Members, plan.Source), source) < 0 {
+		if err == nil && command.CompareLogs(statusOf(plan.Members, plan.Source), source) < 0 {
 			err = command.ErrPlanChanged.With("the data of %s is not available at site %s", source.Name, site)
 		}
 		final := err == nil || errors.Is(err, command.ErrHomeReachable) || errors.Is(err, command.ErrFenced)
@@ -83,7 +83,7 @@ func awaitPlan(ctx context.Context, c *client.Client, site string, source comman
 	}
 }
 
-func standingOf(members []command.Standing, name string) command.Standing {
+func statusOf(members []command.Standing, name string) command.Standing {
 	for _, m := range members {
 		if m.Name == name && m.Reachable {
 			return m

@@ -20,7 +20,7 @@ import (
 // errDryRun stops a restore after its effects have been shown.
 var errDryRun = errors.New("dry run")
 
-// rebuild writes the data directory with which the voter of --config succeeds the lost cluster.
+// rebuild writes the data directory from which the voter of --config continues the lost cluster in a new epoch.
 func (r *run) rebuild() error {
 	cfg := r.config
 	choice, err := r.result.ChooseArchive()

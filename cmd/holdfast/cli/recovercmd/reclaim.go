@@ -65,7 +65,7 @@ func (r *run) reclaimCluster() error {
 	return nil
 }
 
-// reclaimBackup makes the running cluster continue its own timeline in a backup that a successor has taken over.
+// reclaimBackup makes the running cluster continue its own timeline in a backup that a rebuilt cluster has taken over.
 func (r *run) reclaimBackup() error {
 	ctx := r.cmd.Context()
 	c, err := r.open(r.currentAddresses()...)

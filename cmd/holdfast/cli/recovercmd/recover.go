@@ -141,7 +141,7 @@ func (r *run) execute() error {
 	if r.result.Quorum {
 		return r.withQuorum()
 	}
-	if err := r.showSurvivors(); err != nil {
+	if err := r.showSurvey(); err != nil {
 		return err
 	}
 	if r.config != nil {

@@ -21,7 +21,7 @@ func (r *run) rehearse() error {
 	if err := r.findArchives(); err != nil {
 		return err
 	}
-	if err := r.showSurvivors(); err != nil {
+	if err := r.showSurvey(); err != nil {
 		return err
 	}
 	r.result.Action = "rehearse"

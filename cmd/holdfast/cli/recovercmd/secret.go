@@ -48,7 +48,7 @@ func (r *run) readSecret() (s secret) {
 	return s
 }
 
-// checkSecret compares the secret with the CAs of the surviving nodes, or else with --ca-file. checked is false if there are neither.
+// checkSecret compares the secret with the CAs of the nodes that have responded, or else with --ca-file. checked is false if there are neither.
 func (r *run) checkSecret() (checked bool, err error) {
 	var trusted []string
 	for _, report := range r.survey.Reports {

@@ -34,9 +34,9 @@ import (
 )
 
 const (
-	// settleTimeout is how long members may take to notice that their leader is lost.
-	settleTimeout = 20 * time.Second
-	pollInterval  = 200 * time.Millisecond
+	// leaderLossTimeout is how long members may take to notice that their leader is lost.
+	leaderLossTimeout = 20 * time.Second
+	pollInterval      = 200 * time.Millisecond
 	// openTimeout limits the wait for a location that the operator has not named, which may be lost with the home site.
 	openTimeout = 30 * time.Second
 )
@@ -93,7 +93,7 @@ func (r *run) askNodes() error {
 		if r.result.Quorum || len(unseen) == 0 {
 			return nil
 		}
-		if time.Since(began) > settleTimeout || !retry.Sleep(ctx, pollInterval) {
+		if time.Since(began) > leaderLossTimeout || !retry.Sleep(ctx, pollInterval) {
 			return problem.New("stop those voters, or repair the network", "%w, because some members still reach %s", recovery.ErrUnknownQuorum, strings.Join(unseen, ", "))
 		}
 	}
@@ -161,7 +161,7 @@ func (r *run) askClientPort(ctx context.Context, address string) (report recover
 	return report
 }
 
-// mayBeVoter checks the role in the certificate of a client port. Without such a role, there is only the node's word.
+// mayBeVoter checks the role in the certificate of a client port. If the certificate has none, the node's own report counts.
 func (r *run) mayBeVoter(ctx context.Context, address string) bool {
 	conn := r.conn
 	conn.Addresses = []string{address}
@@ -183,7 +183,7 @@ func askPeerPort(ctx context.Context, t *transport.Transport, address string) (r
 	if err != nil || peer.ClusterID == "" {
 		return recovery.Report{Err: err, Running: err != nil && !isSilence(err)}
 	}
-	answer, err := t.CallAddr(ctx, address, peerproto.MethodSurvivors, []byte("{}"))
+	answer, err := t.CallAddr(ctx, address, peerproto.MethodRecoveryReport, []byte("{}"))
 	if err == nil {
 		err = json.Unmarshal(answer, &report.Survivors)
 	}
@@ -260,7 +260,7 @@ func (r *run) findArchives() error {
 	return r.askNodes()
 }
 
-// findWriter sets result.StillWritten if a working cluster writes one of the archives that have reached the given epoch.
+// findWriter sets result.StillWritten if a working cluster writes to a backup or journal that has reached the given epoch.
 func (r *run) findWriter(epoch uint64) {
 	archives := r.result.Archives
 	writers, errs := make([]string, len(archives)), make([]error, len(archives))

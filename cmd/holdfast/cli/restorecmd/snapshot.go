@@ -92,7 +92,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			p.clear()
 			consistency.WarnOfPartialMirror(cmd, *conn, c, "", meta)
 			if stale && !meta.KnownLeader {
-				warnOfNewerSurvivor(cmd, c, meta.Site, r.Revision)
+				warnOfNewerReplica(cmd, c, meta.Site, r.Revision)
 			}
 			return confirmReplacement(cmd, c, r.File, r.Info)
 		})
@@ -108,9 +108,9 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 	})
 }
 
-// warnOfNewerSurvivor names the member with the most writes after revision. The plan of a promotion finds that without a
+// warnOfNewerReplica names the member with the most writes after revision. The plan of a promotion finds that without a
 // leader, and changes nothing.
-func warnOfNewerSurvivor(cmd *cobra.Command, c *client.Client, site string, revision uint64) {
+func warnOfNewerReplica(cmd *cobra.Command, c *client.Client, site string, revision uint64) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), 2*cliutil.LookupTimeout)
 	defer cancel()
 	if plan, _, err := c.PromoteSite(ctx, site, "", true); err != nil {

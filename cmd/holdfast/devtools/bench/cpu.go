@@ -203,7 +203,7 @@ func listeners(to netip.AddrPort) (sockets []string) {
 			if len(col) < 10 || col[3] != "0A" {
 				continue
 			}
-			at, ok := procAddress(col[1])
+			at, ok := parseProcNetAddress(col[1])
 			if ok && at.Port() == to.Port() && (at.Addr().IsUnspecified() || at.Addr() == to.Addr()) {
 				sockets = append(sockets, "socket:["+col[9]+"]")
 			}
@@ -213,9 +213,9 @@ func listeners(to netip.AddrPort) (sockets []string) {
 	return sockets
 }
 
-// procAddress parses an address from /proc/net/tcp. The IP address is a sequence of 4-byte words in
+// parseProcNetAddress parses an address from /proc/net/tcp. The IP address is a sequence of 4-byte words in
 // host byte order, which is assumed to be little-endian.
-func procAddress(text string) (netip.AddrPort, bool) {
+func parseProcNetAddress(text string) (netip.AddrPort, bool) {
 	ip, port, _ := strings.Cut(text, ":")
 	b, err := hex.DecodeString(ip)
 	n, errPort := strconv.ParseUint(port, 16, 16)

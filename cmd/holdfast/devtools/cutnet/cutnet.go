@@ -160,7 +160,7 @@ func (s *Switch) Over(
 			}
 			return &listener{l, s}, nil
 		}, func(ctx context.Context, address string) (net.Conn, error) {
-			if err := s.healed(ctx, address); err != nil {
+			if err := s.awaitReachable(ctx, address); err != nil {
 				return nil, err
 			}
 			nc, err := dial(ctx, address)
@@ -171,8 +171,8 @@ func (s *Switch) Over(
 		}
 }
 
-// healed waits until the peer last seen at the address is not cut off.
-func (s *Switch) healed(ctx context.Context, address string) error {
+// awaitReachable waits until the peer last seen at the address is no longer cut off.
+func (s *Switch) awaitReachable(ctx context.Context, address string) error {
 	peer, ok := s.peers.Load(address)
 	if !ok {
 		return nil

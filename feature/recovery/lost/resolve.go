@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// Dismiss gives up the lost writes of the witnesses that Gather has found, and ends their warnings. It changes no key,
+// Dismiss abandons the lost writes of all sources that Gather has found, and ends their warnings. It changes no key,
 // and deletes no file. The holders of lost locks may still be running, so it first extends the pause.
 func (p *Plan) Dismiss(ctx context.Context) error {
 	if err := p.locks.ExtendPause(ctx, p.c, p.opt.Notes, p.opt.Strict); err != nil {
@@ -26,14 +26,14 @@ func (p *Plan) Dismiss(ctx context.Context) error {
 	done := p.acknowledge(ctx, func(l command.Loss) bool {
 		return slices.ContainsFunc(shown, func(o command.Loss) bool { return samePoint(o.Last, l.Last) })
 	})
-	if err := cmp.Or(p.settleSites(ctx, p.sites), p.unreached); err != nil || done {
+	if err := cmp.Or(p.resolveFiles(ctx, p.sites), p.unreached); err != nil || done {
 		return err
 	}
 	return problem.New("review holdfast backup status, and run holdfast backup acknowledge", "the backup or a journal still reports lost writes")
 }
 
-// isRecovered reports whether the cluster has all writes of a witness, or later ones from the same history.
-func (p *Plan) isRecovered(w *witness) bool {
+// isRecovered reports whether the cluster has all writes of a source, or later ones from the same history.
+func (p *Plan) isRecovered(w *source) bool {
 	return !w.partial && !slices.ContainsFunc(w.keys, func(name string) bool {
 		k := p.byKey[name]
 		return k != nil && (k.Conflict != "" || !k.written && (k.Action != "none" || k.untouched))
@@ -42,18 +42,18 @@ func (p *Plan) isRecovered(w *witness) bool {
 
 func (p *Plan) hasRecovered(l command.Loss) bool {
 	return slices.ContainsFunc(p.journals, func(j *journalSource) bool {
-		return slices.ContainsFunc(j.whole, func(end command.PointInTime) bool { return samePoint(end, l.Last) }) && p.isRecovered(j.witness)
+		return slices.ContainsFunc(j.whole, func(end command.PointInTime) bool { return samePoint(end, l.Last) }) && p.isRecovered(j.source)
 	})
 }
 
-// acknowledge ends the warning of each journal whose unrecovered writes are all settled, and reports whether none remains.
+// acknowledge ends the warning of each journal whose lost writes are all resolved, and reports whether none remains.
 // It skips a journal with other losses, which the same request would clear.
-func (p *Plan) acknowledge(ctx context.Context, settled func(command.Loss) bool) (done bool) {
+func (p *Plan) acknowledge(ctx context.Context, resolved func(command.Loss) bool) (done bool) {
 	b, err := p.c.Backup(ctx) // the token may only have access to keys, and then the warning stays
 	done = err == nil
 	for _, l := range b.Unrecovered {
 		sameSource := func(o command.Loss) bool { return o.Name == l.Name }
-		remains := func(o command.Loss) bool { return sameSource(o) && !settled(o) }
+		remains := func(o command.Loss) bool { return sameSource(o) && !resolved(o) }
 		moving := l.Name == command.BackupJournal && len(b.UnrecordedMoves) > 0
 		if !moving && !slices.ContainsFunc(b.Losses, sameSource) && !slices.ContainsFunc(b.Unrecovered, remains) {
 			if _, err := p.c.AcknowledgeLosses(ctx, l.Name); err == nil {
@@ -71,31 +71,31 @@ func AcknowledgeAdvice(l command.Loss) string {
 	return fmt.Sprintf("once you need no more of the lost writes in %s, run holdfast backup acknowledge %s", l.Label(), l.Name)
 }
 
-// settleRecovered settles the files whose writes are all in the cluster. Later plans lack those files, so it first
-// leaves a trace of the changes that needed no write, unless a settled journal accounts for them.
-func (p *Plan) settleRecovered(ctx context.Context) error {
+// resolveRecovered marks a set-aside file as resolved if all of its writes are in the cluster. Later plans omit such files,
+// so it first records the changes that needed no write in the history, unless a resolved journal includes them.
+func (p *Plan) resolveRecovered(ctx context.Context) error {
 	p.backup, _ = p.c.Backup(ctx) // the token may only have access to keys
 	for _, k := range p.Keys {
-		if k.untouched && k.written && p.settledUpTo(k) == 0 {
-			if err := k.reaffirm(ctx, p.c); err != nil {
+		if k.untouched && k.written && p.resolvedUpTo(k) == 0 {
+			if err := k.rewriteUnchanged(ctx, p.c); err != nil {
 				return interruptedAt(k, err)
 			}
 		}
 	}
 	// The writes are in the cluster, so a site that is too old or has gone offline only keeps its warning.
-	if err := p.settleSites(ctx, slices.DeleteFunc(slices.Clone(p.sites), func(w *witness) bool { return !p.isRecovered(w) })); err != nil {
+	if err := p.resolveFiles(ctx, slices.DeleteFunc(slices.Clone(p.sites), func(w *source) bool { return !p.isRecovered(w) })); err != nil {
 		p.StillWarns = true
 		p.warn(err.Error())
 	}
 	return nil
 }
 
-func (p *Plan) settleSites(ctx context.Context, files []*witness) error {
+func (p *Plan) resolveFiles(ctx context.Context, files []*source) error {
 	errs, room := make([]error, len(files)), make(chan struct{}, parallelSites)
-	var settling sync.WaitGroup
+	var requests sync.WaitGroup
 	for i, w := range files {
 		room <- struct{}{}
-		settling.Go(func() {
+		requests.Go(func() {
 			defer func() { <-room }()
 			list, _, err := p.c.EdgeSetAside(ctx, w.name, command.SetAsideRequest{File: w.file, Settle: true})
 			if err != nil {
@@ -105,6 +105,6 @@ func (p *Plan) settleSites(ctx context.Context, files []*witness) error {
 			}
 		})
 	}
-	settling.Wait()
+	requests.Wait()
 	return cmp.Or(errs...)
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// WatchRivals makes the leader treat a follower of a rival home site as a witness of lost writes. Handshakes with
-// such a node fail, so only its revision is known, and not its locks. Each rival promotion counts once, because
-// two running home sites would otherwise pass each other forever.
-func (rb *Detector) WatchRivals() {
+// WatchCompetingHomes handles a split brain, in which two sites were promoted to the same epoch. The leader treats a node that
+// follows the other home site as a witness of lost writes. Handshakes with such a node fail, so only its revision is known, and
+// not its locks. Each competing promotion counts once, or two running home sites would advance past each other's revisions forever.
+func (rb *Detector) WatchCompetingHomes() {
 	var covered time.Time
 	for rb.Cfg.Self.Role.MayVote() && retry.Sleep(rb.Ctx, time.Second) {
 		rb.coverForeignNodes()
-		r, ok := rb.transport.Rival()
+		r, ok := rb.transport.CompetingHome()
 		if !ok || r.Promoted.Equal(covered) || rb.state.Level() < command.LevelFleets {
 			continue
 		}
@@ -28,8 +28,8 @@ func (rb *Detector) WatchRivals() {
 }
 
 // coverForeignNodes extends a running pause if a node of another cluster tries to connect. After a rebuild, that
-// is a survivor whose clients may still hold locks, which it cannot report. A voter may even grant new ones, so the
-// pause does not end while it keeps trying.
+// node belongs to the old cluster. Its clients may still hold locks, which it cannot report. A voter may even grant
+// new ones, so the pause does not end while it keeps trying.
 func (rb *Detector) coverForeignNodes() {
 	clock := rb.cluster.Tenure()
 	if clock == nil || clock.KnownLockPause() == 0 {

@@ -18,8 +18,8 @@ import (
 type Member struct {
 	ID   string
 	View func() (command.View, error)
-	// Standings queries the given members, and also returns the latest epoch that this one has heard of.
-	Standings func(context.Context, []command.Member) ([]command.Standing, uint64)
+	// MemberStatuses returns the replica status of each given member, and the latest epoch that this member knows of.
+	MemberStatuses func(context.Context, []command.Member) ([]command.Standing, uint64)
 	// Authorities returns the value of client.Survivors.Authorities.
 	Authorities func() []string
 	// AdoptSecret verifies and stores the cluster secret, and restarts the node with it.
@@ -30,10 +30,11 @@ type Member struct {
 	node *node.Node // set by AddSurvey
 }
 
-// AddSurvey makes a member report the survivors on both of its ports. A new host has no token, so it uses the peer port.
+// AddSurvey serves the member's report on reachable nodes and known backups, on both of its ports.
+// A new host has no token, so it uses the peer port.
 func AddSurvey(n *node.Node, s *http.Server, m *Member) {
-	n.Handle(peerproto.MethodSurvivors, node.JSON(func(ctx context.Context, _ command.Hello, _ struct{}) (client.Survivors, error) {
-		return m.survivors(ctx)
+	n.Handle(peerproto.MethodRecoveryReport, node.JSON(func(ctx context.Context, _ command.Hello, _ struct{}) (client.Survivors, error) {
+		return m.report(ctx)
 	}))
 	m.node = n
 	AddSurveyRoutes(s, m)
@@ -41,23 +42,23 @@ func AddSurvey(n *node.Node, s *http.Server, m *Member) {
 
 // AddSurveyRoutes adds only the routes. m is nil at an edge, which does not serve them.
 func AddSurveyRoutes(s *http.Server, m *Member) {
-	s.Handle("GET", "/v1/operator/recovery", m.getSurvivors, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamID)})
+	s.Handle("GET", "/v1/operator/recovery", m.getReport, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamID)})
 	s.Handle("PUT", "/v1/operator/recovery/secret", m.putSecret, http.RuleACLWrite, http.Options{Action: "an operator gave this node the cluster secret"})
 	s.Handle("PUT", "/v1/operator/recovery/reclaim", m.reclaim, http.RuleOperatorWrite, http.Options{Action: "an operator reclaimed the cluster for its fenced voters"})
 }
 
 func (m *Member) reclaim(x *http.Exchange) error { return x.ReplyOrFail(true, m.Reclaim(x.Context())) }
 
-// getSurvivors serves GET /v1/operator/recovery. It relays another member's report, so that the token need not go there.
-func (m *Member) getSurvivors(x *http.Exchange) error {
+// getReport serves GET /v1/operator/recovery. It relays another member's report, so that the token need not go there.
+func (m *Member) getReport(x *http.Exchange) error {
 	if id := x.Query.Get(http.ParamID); id != "" && m.node != nil {
-		report, err := m.node.AskMember(x.Context(), id, peerproto.MethodSurvivors, []byte("{}"))
+		report, err := m.node.AskMember(x.Context(), id, peerproto.MethodRecoveryReport, []byte("{}"))
 		return x.ReplyOrFail(json.RawMessage(report), err)
 	}
-	return x.ReplyOrFail(m.survivors(x.Context()))
+	return x.ReplyOrFail(m.report(x.Context()))
 }
 
-func (m *Member) survivors(ctx context.Context) (client.Survivors, error) {
+func (m *Member) report(ctx context.Context) (client.Survivors, error) {
 	v, err := m.View()
 	if err != nil {
 		return client.Survivors{}, err
@@ -72,7 +73,7 @@ func (m *Member) survivors(ctx context.Context) (client.Survivors, error) {
 	for _, member := range members {
 		s.ClientAddresses[member.ID] = member.HTTPAddr
 	}
-	s.Members, s.LatestEpoch = m.Standings(ctx, members)
+	s.Members, s.LatestEpoch = m.MemberStatuses(ctx, members)
 	return s, err
 }
 
@@ -105,7 +106,7 @@ func (m *Member) putSecret(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
-	s, err := m.survivors(x.Context())
+	s, err := m.report(x.Context())
 	if err != nil {
 		return err
 	}
