@@ -146,7 +146,7 @@ func (r *nodeRun) setLossAside(head edgedb.Head, l *edgedb.Loss) error {
 // setAsideProblem names a node's earliest unresolved set-aside file, or returns "" if there is none.
 func (r *nodeRun) setAsideProblem() string {
 	names := slices.DeleteFunc(asideNames(r.cfg.DataDir), func(name string) bool {
-		return setaside.IsSettled(filepath.Join(r.cfg.DataDir, name))
+		return setaside.IsResolved(filepath.Join(r.cfg.DataDir, name))
 	})
 	switch len(names) {
 	case 0:
@@ -173,7 +173,7 @@ func (r *nodeRun) serveSetAside(req command.SetAsideRequest) (result command.Set
 		r.log.Warn("deleting a set-aside file at an operator's request", "file", path)
 		err = errors.Join(setaside.Remove(path), atomicfile.Sync(dir))
 	case req.Settle:
-		err = setaside.Settle(path)
+		err = setaside.MarkResolved(path)
 	default:
 		result.Data, err = readPart(path, req.Offset)
 	}
@@ -182,7 +182,7 @@ func (r *nodeRun) serveSetAside(req command.SetAsideRequest) (result command.Set
 		if err != nil {
 			return result, err
 		}
-		result.Files = append(result.Files, command.SetAsideFile{Name: name, Size: uint64(info.Size()), Settled: setaside.IsSettled(filepath.Join(dir, name))})
+		result.Files = append(result.Files, command.SetAsideFile{Name: name, Size: uint64(info.Size()), Settled: setaside.IsResolved(filepath.Join(dir, name))})
 	}
 	return result, err
 }

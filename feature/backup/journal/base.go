@@ -13,11 +13,11 @@ import (
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
-// putBase stores a new base, whose contents are the snapshot that the callback write produces. The
+// storeBaseSnapshot stores a new base, whose contents are the snapshot that the callback write produces. The
 // callback must also set the timeline and revisions in f, which determine the file's name. The
 // snapshot is parsed while it is being spooled, so a base that could not be restored is never
 // stored.
-func putBase(ctx context.Context, to Store, tmp disk.Scratch, r Recipients, write func(f *File, w io.Writer) error) (File, error) {
+func storeBaseSnapshot(ctx context.Context, to Store, tmp disk.Scratch, r Recipients, write func(f *File, w io.Writer) error) (File, error) {
 	f := File{Kind: kindBase, Encrypted: len(r) > 0}
 	spool, err := tmp.Create()
 	if err != nil {

@@ -70,7 +70,7 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	}
 	// Write the base last, so that a killed process leaves an invalid journal and not one that
 	// looks complete but is too short.
-	_, err = putBase(ctx, to, disk.Scratch{}, r, func(f *File, w io.Writer) error {
+	_, err = storeBaseSnapshot(ctx, to, disk.Scratch{}, r, func(f *File, w io.Writer) error {
 		f.Timeline, f.To = composedTimeline, c.first
 		info.Cluster, info.Revision, info.Wall = c.first.Cluster, 1, c.first.Time
 		return snapfile.Write(ctx, w, &info, disk.Scratch{}, func(func(*command.Change) error) error { return nil })

@@ -40,7 +40,7 @@ type Manifest struct {
 	Base string `json:",omitempty"`
 	// Damaged lists the files that the last check found to be corrupt.
 	Damaged []string `json:",omitempty"`
-	// Members holds the peer addresses of the cluster that writes a backup, by member ID. See checkTwins.
+	// Members holds the peer addresses of the cluster that writes a backup, by member ID. See checkDuplicateCluster.
 	Members map[string]string `json:",omitempty"`
 	// Departures lists the last times that the backup has left this location.
 	Departures []Departure `json:",omitempty"`

@@ -103,7 +103,7 @@ func (r *Reader) borrowBase(ctx context.Context, cluster Source, segment File, r
 		return File{}, err
 	}
 	var refusal error
-	base, err := putBase(ctx, r.store, disk.Scratch{}, nil, func(f *File, out io.Writer) error {
+	base, err := storeBaseSnapshot(ctx, r.store, disk.Scratch{}, nil, func(f *File, out io.Writer) error {
 		refusal = cluster.JournalBase(ctx, command.BaseRequest{Revision: revision}, func(b command.Base) io.Writer {
 			f.Timeline, f.From, f.To = segment.Timeline, b.Follows, b.Moment
 			return out

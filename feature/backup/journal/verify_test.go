@@ -16,14 +16,14 @@ import (
 
 func TestReader_DetectsAndRepairsCorruptionAndNeverRestoresIt(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
-		other, twin := newFixture(t, "beef0002"), newFixture(t, "cafe0001 but another")
-		for _, s := range []*fixture{s, other, twin} {
+		other, lookalike := newFixture(t, "beef0002"), newFixture(t, "cafe0001 but another")
+		for _, s := range []*fixture{s, other, lookalike} {
 			_, stop := s.follow(journal.Config{BaseEvery: 5300 * time.Millisecond})
 			s.write(8, 2*time.Second)
 			stop()
 		}
 		span := s.requireComplete(s.files, 1).Spans[0]
-		foreign, similar := other.requireComplete(other.files, 9).Spans[0].Segments[2].Name, twin.requireComplete(twin.files, 9).Spans[0].Segments[2].Name
+		foreign, similar := other.requireComplete(other.files, 9).Spans[0].Segments[2].Name, lookalike.requireComplete(lookalike.files, 9).Spans[0].Segments[2].Name
 		for _, name := range []string{span.Bases[0].Name, span.Segments[2].Name, span.Segments[6].Name} {
 			for how, corruption := range map[string]func(f map[string]string){
 				"gone":    func(f map[string]string) { delete(f, name) },
@@ -34,7 +34,7 @@ func TestReader_DetectsAndRepairsCorruptionAndNeverRestoresIt(t *testing.T) {
 				"mixed":   func(f map[string]string) { f[foreign] = other.files.Files()[foreign] },
 				"of another past": func(f map[string]string) {
 					delete(f, span.Segments[2].Name)
-					f[similar] = twin.files.Files()[similar]
+					f[similar] = lookalike.files.Files()[similar]
 				},
 			} {
 				files := s.files.Files()

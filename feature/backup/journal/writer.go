@@ -217,7 +217,7 @@ func (w *Writer) resume(ctx context.Context) error {
 	w.recordResult(ctx, partPlacement, CheckPlacement(w.cfg.Store))
 	v, err := w.inspect(ctx, "")
 	if err == nil {
-		err = w.checkTwins(ctx, &v)
+		err = w.checkDuplicateCluster(ctx, &v)
 	}
 	if err == nil {
 		err = w.reportMissingEnd(ctx, &v)
@@ -315,7 +315,7 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 	if err != nil {
 		return err
 	}
-	f, err := putBase(ctx, w.cfg.Store, tmp, w.cfg.Recipients, func(f *File, out io.Writer) error {
+	f, err := storeBaseSnapshot(ctx, w.cfg.Store, tmp, w.cfg.Recipients, func(f *File, out io.Writer) error {
 		var base command.Base
 		err := w.cfg.Source.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return io.MultiWriter(out, meter{ctx, snapshotting}) })
 		if f.From, f.To = base.Follows, base.Moment; err == nil {

@@ -49,9 +49,9 @@ func (w *Writer) standBy(ctx context.Context, why error) error {
 	return errReload
 }
 
-// checkTwins returns errReload while another cluster with the same ID writes to the location. If the operator
+// checkDuplicateCluster returns errReload while another cluster with the same ID writes to the location. If the operator
 // has overridden the location's owner, it removes the files of a successor that has stopped.
-func (w *Writer) checkTwins(ctx context.Context, v *locationState) error {
+func (w *Writer) checkDuplicateCluster(ctx context.Context, v *locationState) error {
 	if w.cfg.Home == nil || v.manifest == nil || v.manifest.End == nil {
 		return nil
 	}
