@@ -25,7 +25,7 @@ type packageRecord struct {
 }
 
 // debianPackages returns the records of this machine's package index, and a file with the same
-// records for `kv import`. It converts them with debian-ndjson, as the README does. It skips the
+// records for `kv import`. It converts them with debian-ndjson, as the guide to the CLI does. It skips the
 // test if there is no index.
 func debianPackages(t *testing.T) (records []packageRecord, file string) {
 	t.Helper()
