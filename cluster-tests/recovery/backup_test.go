@@ -40,7 +40,7 @@ func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 	kill = harness.StartJournal(c, n, "vault", "--to", vault, "--recipient", public)
 
 	run(n, false, "nothing was changed", "undo", "app/", "--to", then)
-	run(n, false, "CONFLICT app/b", "undo", "app/", "--to", then, "--yes")
+	run(n, false, "CONFLICT app/b", "undo", "app/", "--at", then, "--yes")
 	run(n, true, "good", "kv", "get", "app/a")
 	run(n, true, "later", "kv", "get", "app/b")
 	run(n, false, "--identity-file", "restore", "--from", vault, "--at", then, "--yes")
@@ -60,7 +60,7 @@ func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 	c.Must(os.WriteFile(dir+"/text", []byte("\ufeff"+text+"\r\n"), 0o600))
 	run(n, true, "1 revision", "journal", "write", dir+"/made", dir+"/text")
 	run(n, true, "restored 1 key", "restore", "--from", dir+"/made", "--yes")
-	run(n, true, "from backup", "undo", "", "--to", then, "--yes")
+	run(n, true, "from backup", "undo", "", "--at", then, "--yes")
 	if harness.Exported(t, c, n) != good {
 		t.Fatal("the restore is not undone")
 	}

@@ -270,8 +270,10 @@ func TestJournaled_FailsUnlessTheNodeConfirms(t *testing.T) {
 func TestTZ_InvalidZoneIsNeverTakenForUTC(t *testing.T) {
 	clitest.NewStubNode(t, nil)
 	t.Setenv("TZ", "Europe/Berln")
-	if r := clitest.Run(t, "", "undo", "a", "--to", "14:05", "--yes"); r.Status != 1 || !strings.Contains(r.Err, "cannot interpret a time without a time zone") {
-		t.Errorf("reading a time: %+v", r)
+	for _, flag := range []string{"--at", "--to"} {
+		if r := clitest.Run(t, "", "undo", "a", flag, "14:05", "--yes"); r.Status != 1 || !strings.Contains(r.Err, "cannot interpret a time without a time zone") {
+			t.Errorf("reading a time from %s: %+v", flag, r)
+		}
 	}
 	if r := clitest.Run(t, "", "kv", "history", "a"); r.Status != 0 || !strings.Contains(r.Err, "times are shown in UTC") {
 		t.Errorf("printing a time: %+v", r)

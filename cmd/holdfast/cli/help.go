@@ -91,7 +91,8 @@ func helpText(cmd *cobra.Command, width int) string {
 	if current := cmd.Root().Name() + " " + cliutil.CurrentName(cmd); cmd.HasParent() && current != cmd.CommandPath() {
 		b.WriteString(reflow(fmt.Sprintf("%q is now %q. The earlier name keeps working.", cmd.CommandPath(), current), width) + "\n")
 	}
-	b.WriteString(reflow(description(cmd), width))
+	summary, details := splitDescription(cmd)
+	b.WriteString(reflow(summary, width))
 	b.WriteString("\nUsage:\n")
 	for _, line := range usageLines(cmd) {
 		b.WriteString(display.Wrap(strings.Fields(line), "  ", "      ", "", width))
@@ -102,6 +103,9 @@ func helpText(cmd *cobra.Command, width int) string {
 	if cmd.Example != "" {
 		b.WriteString("\nExamples:\n" + wrapExamples(cmd.Example, width))
 	}
+	if details != "" {
+		b.WriteString("\n" + reflow(details, width))
+	}
 	for _, g := range groupedCommands(cmd) {
 		var rows [][2]string
 		for _, sub := range g.commands {
@@ -110,6 +114,10 @@ func helpText(cmd *cobra.Command, width int) string {
 		b.WriteString("\n" + g.title + ":\n" + columns(rows, cmd.Commands()[0].NamePadding(), width))
 	}
 	for _, section := range flagSections(cmd) {
+		if section.Title == cliutil.ConnectionFlags && cmd.HasParent() {
+			b.WriteString("\n" + reflow(section.Title+`: --http-addr, --token and others; see "holdfast --help".`, width))
+			continue
+		}
 		var rows [][2]string
 		widest := 0
 		for _, f := range section.Flags {
@@ -135,6 +143,20 @@ func description(cmd *cobra.Command) string {
 		return cmd.Long
 	}
 	return cmd.Short + "."
+}
+
+// splitDescription divides the description of cmd into what comes before its examples, and what comes after them. The
+// summary is the first paragraph, with the sample or list that it introduces.
+func splitDescription(cmd *cobra.Command) (summary, details string) {
+	if cmd.Example == "" {
+		return description(cmd), ""
+	}
+	summary, details, _ = strings.Cut(description(cmd), "\n\n")
+	if strings.HasSuffix(summary, ":") {
+		sample, rest, _ := strings.Cut(details, "\n\n")
+		return summary + "\n\n" + sample, rest
+	}
+	return summary, details
 }
 
 func usageLines(cmd *cobra.Command) (lines []string) {

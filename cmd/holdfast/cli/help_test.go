@@ -41,11 +41,29 @@ func TestHelp_PutsEveryCommandInAGroup(t *testing.T) {
 	}
 }
 
-func TestHelp_ListsConnectionFlagsSeparately(t *testing.T) {
-	own, connection, _ := strings.Cut(clitest.Run(t, "", "kv", "put", "--help").Out, "\nConnection flags:\n")
-	if !strings.Contains(own, "\n  --cas") || strings.Contains(own, "\n  --http-addr") || !strings.Contains(connection, "  --http-addr") {
+func TestHelp_DescribesConnectionFlagsOnlyAtTheRoot(t *testing.T) {
+	own, connection, _ := strings.Cut(clitest.Run(t, "", "kv", "put", "--help").Out, "\nConnection flags:")
+	if !strings.Contains(own, "\n  --cas") || strings.Contains(own, "\n  --http-addr") || strings.Count(connection, "\n") != 1 {
 		t.Errorf("own flags:\n%s\nconnection flags:\n%s", own, connection)
 	}
+	if root := clitest.Run(t, "", "--help").Out; !strings.Contains(root, "\n  --tls-server-name") {
+		t.Errorf("the root's help lacks the connection flags:\n%s", root)
+	}
+}
+
+func TestHelp_ShowsExamplesBeforeTheDetails(t *testing.T) {
+	const screen = 24 // lines
+	eachCommand(fullRoot(), func(cmd *cobra.Command) {
+		help := helpText(cmd, defaultHelpWidth)
+		if before, _, found := strings.Cut(help, "\nExamples:\n"); found && strings.Count(before, "\n") >= screen-4 {
+			t.Errorf("the examples of %s are not on the first screen:\n%s", cmd.CommandPath(), before)
+		}
+		for word := range strings.FieldsSeq(description(cmd)) {
+			if !strings.Contains(help, word) {
+				t.Errorf("the help of %s has lost %q", cmd.CommandPath(), word)
+			}
+		}
+	})
 }
 
 func TestHelp_FitsTheWidth(t *testing.T) {

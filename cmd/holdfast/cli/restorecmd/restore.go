@@ -99,7 +99,7 @@ and edges follow, use holdfast recover.`,
 			})
 		},
 	}
-	f.add(cmd, "at")
+	f.add(cmd)
 	f.files.AddTimeline(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
 	cmd.Flags().StringVar(&key, "key", "", "single key to restore, without the other keys that begin with its name")

@@ -45,11 +45,11 @@ type undoFlags struct {
 	effects     command.Plan   // those that follow from the source alone
 }
 
-func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
+func (f *undoFlags) add(cmd *cobra.Command) {
 	f.conn.Add(cmd)
 	f.conn.AddReason(cmd)
 	f.files.AddIdentity(cmd)
-	f.when.add(cmd, timeFlag)
+	f.when.add(cmd)
 	cmd.Flags().StringVar(&f.files.Location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
 	cmd.Flags().Bool("all", false, backupcmd.AllHelp)
 	addAllow(cmd)
@@ -70,7 +70,7 @@ func NewUndoCommand() *cobra.Command {
 serving. The command shows its plan and asks for confirmation. Old values come
 from history, from the cluster's backup if history is too short, or from --from.
 
---to and --rev go back to a point in time. Deleted keys are recreated. A value
+--at and --rev go back to a point in time. Deleted keys are recreated. A value
 is overwritten or deleted only if your own token wrote it, or if the prefix has
 had just one change since. Without ACLs there are no tokens, so going back over
 several writes needs --force.
@@ -85,7 +85,7 @@ Locked keys are always kept.
 
 Exit status: 0 on success, 1 if conflicts remain or the request was rejected, 2
 if the undo was interrupted or --journaled or --await was not satisfied.`,
-		Example: `  holdfast undo app/ --to 14:05
+		Example: `  holdfast undo app/ --at 14:05
   holdfast undo app/ --author deploy --since '30m ago'
   holdfast undo app/ --first-rev 120 --last-rev 180 --dry-run`,
 		Args: cliutil.Args(1, 1),
@@ -114,10 +114,11 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 			})
 		},
 	}
-	f.add(cmd, "to")
+	f.add(cmd)
 	f.files.AddTimeline(cmd)
 	f.waits.Add(cmd)
 	fs := cmd.Flags()
+	fs.StringVar(&f.when.text, "to", "", "the same as --at")
 	fs.Uint64Var(&o.Change, "change", 0, "single revision to undo, as holdfast kv history shows it")
 	fs.Uint64Var(&o.FirstRevision, "first-rev", 0, "first revision to undo")
 	fs.Uint64Var(&o.LastRevision, "last-rev", 0, "last revision to undo (default: the current one)")

@@ -35,7 +35,7 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 			return problem.New("use 1 or more", "--%s 0 is not a revision", name)
 		}
 	}
-	starts, ends := cliutil.GivenFlags(cmd, "to", "rev", "change", "first-rev", "since"), cliutil.GivenFlags(cmd, "change", "last-rev", "until")
+	starts, ends := cliutil.GivenFlags(cmd, "at", "to", "rev", "change", "first-rev", "since"), cliutil.GivenFlags(cmd, "change", "last-rev", "until")
 	switch {
 	case len(starts) > 1:
 		return problem.New("remove one of them", "%s and %s both set the start of the undo", starts[0], starts[1])
@@ -44,7 +44,7 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 	case len(starts) == 0 && len(ends) > 0 && o.Author == "":
 		return problem.New("add --first-rev or --since", "%s needs the start of the range", ends[0])
 	case len(starts) == 0 && o.Author == "" && f.files.Location == "":
-		return problem.New("specify --to with a time "+display.TimeHelp+", or --rev, --change, --first-rev, --since or --author", "nothing is selected to undo")
+		return problem.New("specify --at with a time "+display.TimeHelp+", or --rev, --change, --first-rev, --since or --author", "nothing is selected to undo")
 	case o.LastRevision > 0 && o.LastRevision < o.FirstRevision:
 		return problem.New("swap them", "--last-rev is below --first-rev")
 	case f.files.Timeline > 0 && f.files.Location == "":
@@ -76,7 +76,7 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 		by = fmt.Sprintf(" by %q", p.Selection.Author)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "undoing the changes%s in revisions %d to %d, from %s\n", by, p.Selection.First, p.Selection.Last, p.Source)
-	unbounded := len(cliutil.GivenFlags(cmd, "to", "rev", "change", "first-rev", "since")) == 0
+	unbounded := len(cliutil.GivenFlags(cmd, "at", "to", "rev", "change", "first-rev", "since")) == 0
 	if unbounded {
 		cliutil.Warner(cmd)("the range has no start, so this selects all of the author's changes, not only the latest; --since or --first-rev sets a start")
 	}
@@ -216,15 +216,18 @@ type pointInTimeFlags struct {
 	revision   uint64
 }
 
-func (f *pointInTimeFlags) add(cmd *cobra.Command, flag string) {
-	f.flag = flag
-	cmd.Flags().StringVar(&f.text, flag, "", "point in time to return to, "+display.TimeHelp)
+func (f *pointInTimeFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.text, "at", "", "point in time to return to, "+display.TimeHelp)
 	cmd.Flags().Uint64Var(&f.revision, "rev", 0, "revision to return to")
 }
 
 // parse validates the flags and prints how it interpreted the time. It rejects a flag with an empty
 // value, which would otherwise select the newest state.
 func (f *pointInTimeFlags) parse(cmd *cobra.Command) (err error) {
+	f.flag = "at"
+	if cmd.Flags().Changed("to") { // undo's other name for it
+		f.flag = "to"
+	}
 	byTime, byRevision := cmd.Flags().Changed(f.flag), cmd.Flags().Changed("rev")
 	switch f.time, err = display.ParseTimeFlag("--"+f.flag, f.text); {
 	case err != nil:
