@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"net/http/httptrace"
+	"sync/atomic"
 )
 
 // withheldError is the error of an attempt that Config.AllowServer has prevented.
@@ -18,10 +20,11 @@ func (c *Client) checkAllowed(ctx context.Context, s server, r *request) error {
 		return nil
 	}
 	cert, err := c.certificateOf(ctx, s)
-	if cert == nil {
+	if err != nil {
 		return err
 	}
 	if err := c.cfg.AllowServer(ctx, cert); err != nil {
+		c.endpoint(s).certificate.Store(nil) // AllowServer is asked again only if the server responds
 		return withheldError{err}
 	}
 	return nil
@@ -34,11 +37,20 @@ func (c *Client) certificateOf(ctx context.Context, s server) (*x509.Certificate
 	if cert := known.Load(); cert != nil {
 		return cert, nil
 	}
+	var seen atomic.Pointer[x509.Certificate]
 	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		if conn, ok := info.Conn.(*tls.Conn); ok {
-			known.Store(conn.ConnectionState().PeerCertificates[0])
+			seen.Store(conn.ConnectionState().PeerCertificates[0])
 		}
 	}}
 	_, err := c.readHeaders(httptrace.WithClientTrace(ctx, trace), s, getRequest("/healthz"))
-	return known.Load(), err
+	if _, responded := errors.AsType[*Error](err); err != nil && !responded {
+		return nil, err
+	}
+	cert := seen.Load()
+	if cert == nil {
+		return nil, errors.New("the custom HTTP client does not show the server's certificate")
+	}
+	known.Store(cert)
+	return cert, nil
 }

@@ -154,9 +154,6 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	if r.leading != nil {
 		*r.leading = nil // An earlier attempt may have left some.
 	}
-	if err := c.checkAllowed(ctx, s, &r); err != nil {
-		return multiplex.Answer{}, false, err
-	}
 	plain := func() (multiplex.Answer, bool, error) {
 		res, sent, err := c.sendOnce(ctx, s, r, nil)
 		if err != nil {
@@ -178,6 +175,9 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		case !slices.Contains(pool.Header[f.name], f.value):
 			return plain()
 		}
+	}
+	if err := c.checkAllowed(ctx, s, &r); err != nil {
+		return multiplex.Answer{}, false, err
 	}
 	monitor := func(pulse *heartbeat.Pulse) (context.Context, func()) {
 		m := c.startMonitor(ctx, s, pulse)

@@ -101,10 +101,11 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}
+	keeper := &tokenKeeper{cfg: client.Config{Addresses: addresses, Token: token, TLS: conf}}
 	c, err := client.New(client.Config{
 		Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout,
 		OnRootSiteNeeded: f.warnOfSite, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost, OnRightsGained: f.OnRightsGained,
-		AllowServer: keepTokenHome(client.Config{Addresses: addresses, Token: token, TLS: conf}),
+		AllowServer: keeper.allow,
 	})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)

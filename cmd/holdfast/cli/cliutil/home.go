@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -73,15 +74,21 @@ func findHome(ctx context.Context, cfg client.Config) *Home {
 		}
 		return askForHome(ctx, one, cfg)
 	}
+	var remote *Home // the first address, in case no voter responds
 	for a := range netdial.InTurn(ctx, cfg.Addresses, netdial.Preference, ask, nil) {
-		if a.Err == nil {
+		if a.Err != nil {
+			continue
+		}
+		if a.Result == nil || a.Result.IsHomeSite() {
 			return a.Result
 		}
+		remote = a.Result
 	}
-	return nil
+	return remote
 }
 
-// askForHome returns an error unless the node that asked reaches has verified the token. all is kept for later requests.
+// askForHome asks one node about the token. It returns nil for an ordinary token, and an error if the node cannot be the
+// Home. The Home uses all for its later requests.
 func askForHome(ctx context.Context, asked, all client.Config) (*Home, error) {
 	c, err := client.New(asked)
 	if err != nil {
@@ -95,7 +102,7 @@ func askForHome(ctx context.Context, asked, all client.Config) (*Home, error) {
 	h := &Home{cfg: all}
 	h.sites, h.Meta, err = c.Sites(ctx)
 	if !h.KnownLeader && !h.IsHomeSite() {
-		return nil, err
+		return nil, cmp.Or(err, error(command.ErrNoLeader))
 	}
 	return h, nil
 }
@@ -132,7 +139,7 @@ func (h *Home) glance(ctx context.Context, address string) (r Remote) {
 // node's certificate decide that. A promoted learner gets it only if the old home site has no leader.
 func (h *Home) Withholds(ctx context.Context, address string) *Remote {
 	complete := route.Given{}.Complete // addresses with TLS already have their scheme
-	if h == nil || complete(address) == complete(h.Address) {
+	if h == nil || complete(address) == complete(h.Address) || complete(address) == complete(h.cfg.Addresses[0]) {
 		return nil
 	}
 	r := h.glance(ctx, address)
@@ -179,31 +186,40 @@ func rejectRemote(conf *tls.Config, site string) *tls.Config {
 	})
 }
 
-// keepTokenHome returns the AllowServer function for cfg. It looks for a voter only when a request is about to go to a
-// learner or an edge. Once it has let the token go, there is nothing left to protect.
-func keepTokenHome(cfg client.Config) func(context.Context, *x509.Certificate) error {
-	var searches singleflight.Group
-	var released atomic.Bool
-	search := func() (any, error) {
-		h := findHome(context.Background(), cfg) // a request with a short deadline must not end it
-		released.CompareAndSwap(false, !h.IsHomeSite())
-		return h, nil
+// tokenKeeper decides for one client whether its token may go to a server.
+type tokenKeeper struct {
+	cfg      client.Config
+	searches singleflight.Group
+	home     *Home     // the result of the last search; used only inside searches
+	searched time.Time // when that ended; likewise
+	allowed  sync.Map  // the names of the remote nodes that have the token already
+}
+
+// allow implements client.Config.AllowServer. It looks for a voter only when a request is about to go to a learner or an edge.
+func (k *tokenKeeper) allow(ctx context.Context, cert *x509.Certificate) error {
+	name, remote := remoteName(cert)
+	if _, allowed := k.allowed.Load(name.Node); !remote || allowed {
+		return nil
 	}
-	return func(ctx context.Context, cert *x509.Certificate) error {
-		name, remote := remoteName(cert)
-		if !remote || released.Load() {
-			return nil
+	select {
+	case found := <-k.searches.DoChan("", k.search):
+		if h := found.Val.(*Home); h.IsHomeSite() && h.Site != name.Site {
+			return errWithheld
 		}
-		select {
-		case found := <-searches.DoChan("", search):
-			if h := found.Val.(*Home); h.IsHomeSite() && h.Site != name.Site {
-				return errWithheld
-			}
-			return nil
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+		k.allowed.Store(name.Node, true)
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
+}
+
+// search returns the Home. One that was found serves for a moment, so that a request which skips several sites searches once.
+func (k *tokenKeeper) search() (any, error) {
+	if !k.home.IsHomeSite() || time.Since(k.searched) > homeTimeout {
+		k.home = findHome(context.Background(), k.cfg) // a request with a short deadline must not end it
+		k.searched = time.Now()
+	}
+	return k.home, nil
 }
 
 // tokenTLS returns the TLS configuration for a job that sends the token without Open's client. It chooses once: if

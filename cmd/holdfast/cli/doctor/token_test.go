@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -34,6 +35,7 @@ type twoSites struct {
 	plain, unlisted    bool // no TLS; --http-addr lacks e1
 	noLeader, voterOff bool
 	promoted           bool
+	westFirst          bool          // the first address is that of another learner, w1
 	voterSlow          bool          // it accepts no connection before e1 has had a request
 	voterHidden        bool          // it never accepts a connection, as behind a firewall
 	roundTrip          time.Duration // of the link to each node
@@ -48,7 +50,11 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 	var addresses []string
 	unblock := func() {}
 	authorities, _ := pki.ParseSecrets([]byte(pki.NewSecret()))
-	for _, m := range []pki.Name{{Site: "home", Role: command.RoleVoter, Node: "n1"}, {Site: "east", Role: command.RoleLearner, Node: "e1"}} {
+	members := []pki.Name{{Site: "home", Role: command.RoleVoter, Node: "n1"}, {Site: "east", Role: command.RoleLearner, Node: "e1"}}
+	if s.westFirst {
+		members = slices.Insert(members, 0, pki.Name{Site: "west", Role: command.RoleLearner, Node: "w1"})
+	}
+	for _, m := range members {
 		home, leader := m.Node == "n1", "n1:8300"
 		if !home && s.promoted {
 			m.Role, leader = command.RoleVoter, "e1:8300"
@@ -56,7 +62,7 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			unblock()
 			token, path := r.Header.Get("X-Consul-Token"), r.URL.Path
-			leaked.CompareAndSwap(false, !home && token != "")
+			leaked.CompareAndSwap(false, m.Node == "e1" && token != "")
 			w.Header().Set("X-Holdfast-Node", m.Node)
 			w.Header().Set("X-Holdfast-Site", m.Site)
 			if !s.noLeader && !s.voterOff {
@@ -184,6 +190,8 @@ func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) 
 		"a slow voter, failover":  {twoSites{voterSlow: true}, "kv get a", management, false},
 		"bench":                   {twoSites{}, "bench --mix get --count 4 --warm-up 0s --keys 1", management, false},
 		"bench, another token":    {twoSites{}, "bench --mix get --count 4 --warm-up 0s --keys 1", "reader", true},
+		"a learner first":         {twoSites{westFirst: true}, "bench --mix get --count 4 --warm-up 0s --keys 1", management, false},
+		"a cut-off learner first": {twoSites{westFirst: true, noLeader: true}, "doctor", management, false},
 		"another token":           {twoSites{}, "doctor", "reader", true},
 		"another token, failover": {twoSites{noLeader: true}, "kv get a", "reader", true},
 		"no voter":                {twoSites{voterOff: true}, "doctor", management, true},

@@ -88,11 +88,15 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 				break
 			}
 		}
+		approved := false
 		if mayApprove && r.Unchanged && r.State == command.RolloutAwaitingApproval {
 			_, err := c.ControlRollout(ctx, r.ID, command.RolloutApprove, false) // The next status shows the result.
-			mayApprove = !errors.Is(err, command.ErrForbidden)
-		} else if line := p.next(r, time.Now()); line != "" && !conn.JSON {
-			fmt.Fprintln(cmd.ErrOrStderr(), line)
+			approved, mayApprove = err == nil, !errors.Is(err, command.ErrForbidden)
+		}
+		if !approved {
+			if line := p.next(r, time.Now()); line != "" && !conn.JSON {
+				fmt.Fprintln(cmd.ErrOrStderr(), line)
+			}
 		}
 		retry.Sleep(ctx, pollInterval)
 		next, err := persist(cmd, func() (command.Rollout, error) {
