@@ -164,7 +164,8 @@ func New(cfg Config) (*Client, error) {
 	cfg.Token = strings.TrimSpace(cfg.Token)
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize}
 	c.given = route.Given{Addresses: slices.Clone(cfg.Addresses), TLS: hasSettings(cfg.TLS)}
-	if c.rootSite.note(cfg.RootSite); cfg.RootSite == "" {
+	c.rootSite.note(cfg.RootSite)
+	if cfg.RootSite == "" {
 		c.rootSite.warn = cfg.OnRootSiteNeeded
 	}
 	c.cluster.surveyor, c.cluster.addresses = make(chan struct{}, 1), map[string]addressCluster{}
@@ -416,7 +417,8 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 			if !errors.Is(err, command.ErrOutcomeUnknown) {
 				failed++ // This error may be permanent, so each server gets only one attempt.
 			}
-			if unknown = err; failed >= len(*c.servers.Load()) || !retry.Sleep(ctx, minRetryDelay) {
+			unknown = err
+			if failed >= len(*c.servers.Load()) || !retry.Sleep(ctx, minRetryDelay) {
 				return a, err
 			}
 		case unknown == nil || decided(err):

@@ -74,7 +74,8 @@ func (c *Client) PlanKeys(ctx context.Context, change command.BulkChange) (plan 
 			_, _, err := callJSON[command.Plan](ctx, c, request{method: http.MethodPost, path: "/v1/keys", contentType: "application/json"}, change)
 			return err
 		})
-		if plan.Merge(part); err != nil || len(rest) == 0 {
+		plan.Merge(part)
+		if err != nil || len(rest) == 0 {
 			return plan, err
 		}
 	}

@@ -77,7 +77,8 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 			return err
 		})
 		if err = dog.cause(err); err != nil && started {
-			if ended = err; !stopped {
+			ended = err
+			if !stopped {
 				ended = cutOffError(s, "export", err)
 				c.skipServer(s)
 			}

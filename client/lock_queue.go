@@ -75,7 +75,8 @@ func (l *Lock) awaitTurn(ctx context.Context, value []byte, wait bool) (held boo
 	if err != nil {
 		return false, meta, err
 	}
-	if r.body = value; value == nil {
+	r.body = value
+	if value == nil {
 		r.query.Set("keep", "")
 	}
 	if wait {

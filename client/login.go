@@ -209,7 +209,8 @@ func (l *loginState) renew() {
 		l.discard(borrowedEarly)
 	}
 	borrows := err != nil && !l.rejected && l.mayBorrow()
-	if loginErr := err; borrows {
+	if borrows {
+		loginErr := err
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		if t, err = l.borrow(ctx); err != nil { // Wrapping loginErr keeps the callers waiting for a login.
@@ -247,7 +248,8 @@ func (l *loginState) publish(t Token, borrows bool, err error, pending chan stru
 			Message: fmt.Sprintf("the login now gives the root prefix %q instead of %q", t.Root, l.root), Hint: "restart the program to use the new root",
 		}
 	}
-	if l.err = err; err != nil {
+	l.err = err
+	if err != nil {
 		l.retryAt = now.Add(loginPause)
 	} else {
 		// The lifetime is measured locally, because the clocks of the client and the cluster may differ.

@@ -149,7 +149,8 @@ func Flags(n uint64) WriteOption {
 // removes the key's TTL. The option also applies to [Client.Increment] and [Client.Renew].
 func TTL(d time.Duration) WriteOption {
 	return func(o *writeOptions) {
-		if o.ttl = d; d == 0 {
+		o.ttl = d
+		if d == 0 {
 			o.query.Del("ttl")
 		} else {
 			o.query.Set("ttl", d.String())

@@ -90,7 +90,8 @@ func txnRequest(ops []TxnOp, o writeOptions) (request, error) {
 	for i, op := range ops {
 		kv := &wire[i].KV
 		kv.Verb, kv.Key, kv.Value, kv.Flags, kv.Index, kv.Session = op.Verb.String(), op.Key, op.Value, op.Flags, op.Index, op.Session
-		if kv.TTL, kv.Min, kv.Max = duration(op.TTL), op.Min, op.Max; op.Verb == command.VerbIncr || op.Delta != 0 {
+		kv.TTL, kv.Min, kv.Max = duration(op.TTL), op.Min, op.Max
+		if op.Verb == command.VerbIncr || op.Delta != 0 {
 			kv.Delta = &ops[i].Delta
 		}
 		writes = writes || op.Verb.Writes()

@@ -136,7 +136,8 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 				c.seen.note(sum.Index)
 				return bulkError(s, line.Errors)
 			case line.Plan != nil:
-				if plan = *line.Plan; o.Plan != nil {
+				plan = *line.Plan
+				if o.Plan != nil {
 					o.Plan(plan)
 				}
 			case line.Progress != nil:

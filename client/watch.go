@@ -199,7 +199,8 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		return otherSubsetError(s)
 	}
 	w.follower.awaited = 0
-	if dog.timer.Stop(); w.leavesStale(ctx, meta) {
+	dog.timer.Stop()
+	if w.leavesStale(ctx, meta) {
 		return nil
 	}
 	w.request.defaultMode = false     // Reconnects resume after the last event, so they need no monotonic read check.
@@ -218,7 +219,8 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		w.ended = subsetChangedError(s, meta.Applied)
 		return nil
 	}
-	if w.subset, w.edgeSite = subset, ""; meta.Held {
+	w.subset, w.edgeSite = subset, ""
+	if meta.Held {
 		w.edgeSite = meta.Site
 	}
 	dog.limit = heartbeatInterval + w.c.timeout
@@ -287,7 +289,8 @@ func (w *watcher) noteStaleness(m *Meta, comment string) bool {
 func (w *watcher) noteReplay(r *eventReader) bool {
 	f := w.follower
 	waited := f.awaited > 0
-	if f.awaited = 0; r.replaying {
+	f.awaited = 0
+	if r.replaying {
 		revision, _, _ := strings.Cut(r.id, ".")
 		f.awaited = number(revision) + 1
 	}

@@ -95,7 +95,8 @@ func (gs *watchGroups) enter(r request) *watchGroup {
 	defer gs.mu.Unlock()
 	g := gs.byTarget[name]
 	if g == nil {
-		if g = (&watchGroup{target: name}); gs.byTarget == nil {
+		g = (&watchGroup{target: name})
+		if gs.byTarget == nil {
 			gs.byTarget = map[string]*watchGroup{}
 		}
 		gs.byTarget[name] = g

@@ -107,7 +107,8 @@ func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLS
 		if m.Name == name {
 			mode = flags
 		}
-		if modes = append(modes, mode); mode != "" {
+		modes = append(modes, mode)
+		if mode != "" {
 			next.Flags[m.Name] = mode
 		}
 	}

@@ -36,7 +36,8 @@ func ParseJournaled(text string) (names []string, need int) {
 		list = count
 	}
 	names = slices.Compact(slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(list, ",", " "))))
-	if need = len(names); some {
+	need = len(names)
+	if some {
 		need, _ = strconv.Atoi(count)
 	}
 	if need < 1 || need > len(names) {

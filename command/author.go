@@ -116,7 +116,8 @@ func WithWritten(author []byte, written int64, keepPurpose bool) []byte {
 		return author
 	}
 	a := cmp.Or(DecodeAuthor(author), &Author{})
-	if a.Written = time.Unix(0, written); !keepPurpose {
+	a.Written = time.Unix(0, written)
+	if !keepPurpose {
 		a.Purpose = ""
 	}
 	return a.Encode()

@@ -107,7 +107,8 @@ func NarrowedSites(v View) (names []string, err error) {
 	sites, err := SitesWithKeptSubsets(v, nil)
 	for site, policy := range sites {
 		keys, keysErr := WithKeptSubset(v, site, policy.Subset(site))
-		if err = cmp.Or(err, keysErr); !keys.Includes(policy.Subset(site)) {
+		err = cmp.Or(err, keysErr)
+		if !keys.Includes(policy.Subset(site)) {
 			names = append(names, site)
 		}
 	}

@@ -124,7 +124,8 @@ func inheritRules(rows []SettingRules) []SettingRules {
 		if r.rebuildTakes == nil {
 			r.rebuildTakes = above.rebuildTakes
 		}
-		if r.Loss.Prefix = r.Name; r.Loss.Noun == "" {
+		r.Loss.Prefix = r.Name
+		if r.Loss.Noun == "" {
 			r.Loss.Noun, r.Loss.Prefix = above.Loss.Noun, above.Loss.Prefix
 		}
 		r.Loss.Restricts = r.Loss.Restricts || above.Loss.Restricts

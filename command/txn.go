@@ -270,7 +270,8 @@ func decodeTxn(body *reader) (*Txn, error) {
 	for range n {
 		verb := body.Byte()
 		op := TxnOp{Verb: Verb(verb &^ hasTTL), Flags: body.Uvarint(), Index: body.Uvarint(), Session: body.string(), Key: body.string(), Value: body.Bytes()}
-		if op.TTL = body.ttl(verb); op.Verb == VerbIncr {
+		op.TTL = body.ttl(verb)
+		if op.Verb == VerbIncr {
 			op.Incr = &Increment{Delta: body.Varint(), Min: body.Varint(), Max: body.Varint()}
 		}
 		if body.Err() == nil && !op.Verb.isDeclared() {

@@ -56,7 +56,8 @@ func (a *collector) add(op int, rec command.Record) (more bool) {
 	if a.stores {
 		// Test the length, because an empty value may be nil on one node and non-nil on another.
 		if value := rec.Value; len(value) > 0 {
-			if rec.Value = binary.AppendUvarint(nil, uint64(op)); a.counts && len(value) <= command.MaxCounterSize {
+			rec.Value = binary.AppendUvarint(nil, uint64(op))
+			if a.counts && len(value) <= command.MaxCounterSize {
 				rec.Value = append(rec.Value, value...)
 			}
 		}

@@ -387,7 +387,8 @@ func isFresh(b *store.Batch, arrived uint64) bool {
 }
 
 func setLockValue(rec *command.Record, value []byte) {
-	if rec.Value = value; rec.Flags != command.ConsulLockFlags {
+	rec.Value = value
+	if rec.Flags != command.ConsulLockFlags {
 		rec.Flags = 0
 	}
 }

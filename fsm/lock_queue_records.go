@@ -113,7 +113,8 @@ func (q *queue) enter(p phase, d time.Duration) {
 	if q.phase != phaseHeld {
 		q.b.Delete(store.DeadlineName(command.Stamp(q.deadline), q.key))
 	}
-	if q.phase, q.deadline = p, 0; p != phaseHeld {
+	q.phase, q.deadline = p, 0
+	if p != phaseHeld {
 		q.deadline = now(q.b) + uint64(d)
 		q.b.Put(command.Record{Key: store.DeadlineName(command.Stamp(q.deadline), q.key), CreateRevision: q.b.NextRevision()})
 	}

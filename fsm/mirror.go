@@ -99,7 +99,8 @@ func noteCursor(b *store.Batch, mirrors []command.Mirror, i int, encoded []byte)
 	}
 	_ = json.Unmarshal(encoded, &cursor) // An invalid cursor causes a resync.
 	next := mirrors[i].Copy
-	if next.Ephemeral = next.Ephemeral || cursor.Ephemeral; cursor.At.Revision != 0 {
+	next.Ephemeral = next.Ephemeral || cursor.Ephemeral
+	if cursor.At.Revision != 0 {
 		next.Unfinished = cursor.Incomplete
 	}
 	if next == mirrors[i].Copy || !useMirrorCopy(b) {

@@ -65,7 +65,8 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 	if res.Txn == nil {
 		return res, nil
 	}
-	if a.begin(0); !a.wanted {
+	a.begin(0)
+	if !a.wanted {
 		res.Txn.Records = nil
 		return res, nil
 	}

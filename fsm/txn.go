@@ -217,7 +217,8 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 			return nil, what, nil
 		}
 		// An existing TTL keeps running, so that a counter with a TTL covers a fixed period.
-		if changed = !bytes.Equal(rec.Value, old.Value); rec.TTL == 0 && op.TTL != 0 {
+		changed = !bytes.Equal(rec.Value, old.Value)
+		if rec.TTL == 0 && op.TTL != 0 {
 			d.renew(&rec, op.TTL)
 		}
 	case command.VerbRenew:
@@ -293,7 +294,8 @@ func (d *draft) renew(rec *command.Record, ttl time.Duration) {
 
 // expires returns the wall-clock time at which a record with a TTL expires.
 func (d *draft) expires(rec *command.Record) (time.Time, error) {
-	if _, wall := d.b.Stamp(); d.renewed[rec.Key] {
+	if d.renewed[rec.Key] {
+		_, wall := d.b.Stamp()
 		return wall.Add(rec.TTL).UTC(), nil
 	}
 	return d.b.Expires(rec.Key)

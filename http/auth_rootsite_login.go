@@ -23,7 +23,8 @@ func (x *Exchange) CheckLoginSite(named string, l *provenance.Login) (*LoginSite
 	}
 	s := &LoginSite{x: x, named: named, expected: headerValue(x.Request.Header, headerRootSite)}
 	if named == "" {
-		if s.rootErr = x.requireRootSite("name of the auth method"); s.expected == unknownRootSite {
+		s.rootErr = x.requireRootSite("name of the auth method")
+		if s.expected == unknownRootSite {
 			s.scopeErr = refusedHere("", "the auth method binds tokens to the site of the login, and the client's first address, which decides its site, "+
 				"did not serve the login; to use another node of the same site, name the site with --root-site (RootSite in the Go client)")
 		}

@@ -160,7 +160,8 @@ func (x *Exchange) visibleLineage(lineage string) string {
 // hashes. Like the functions below, it modifies a copy, because the node may share its values
 // between requests.
 func (x *Exchange) visibleSites(sites []command.Site) []command.Site {
-	if sites = condition.SitesWithoutHealth(sites); x.SeesEverything() {
+	sites = condition.SitesWithoutHealth(sites)
+	if x.SeesEverything() {
 		return sites
 	}
 	for i := range sites {
@@ -175,7 +176,8 @@ func (x *Exchange) visibleSites(sites []command.Site) []command.Site {
 }
 
 func (x *Exchange) VisibleReplicaStatus(s command.ReplicaStatus) command.ReplicaStatus {
-	if s.Health = nil; x.SeesEverything() {
+	s.Health = nil
+	if x.SeesEverything() {
 		return s
 	}
 	if s.UnprotectedKeys != "" {

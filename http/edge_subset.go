@@ -69,7 +69,8 @@ func (l *subsetListing) covered() command.Subset {
 
 // read is like store.Read, but fails if the edge does not hold the listed keys.
 func (l *subsetListing) read(ctx context.Context, store guard.Store, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
-	if o.Held = l.held; l.held {
+	o.Held = l.held
+	if l.held {
 		info, err := store.Read(ctx, o, fn)
 		if err == nil && !slices.Equal(l.covered(), l.began) {
 			err = errSubsetChanged

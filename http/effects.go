@@ -53,7 +53,8 @@ func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, a
 		return err
 	}
 	plan := command.Plan{Effects: []command.Effect{}}
-	if err = find(&plan); plan.Unchecked != "" {
+	err = find(&plan)
+	if plan.Unchecked != "" {
 		x.SetHeader("X-Holdfast-Unchecked", "true")
 	}
 	if err != nil || len(plan.Effects) == 0 && x.effects != onlyChecked {

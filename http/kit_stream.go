@@ -81,7 +81,8 @@ func (x *Exchange) SendLines(more bool) error {
 	x.extendWriteDeadline()
 	x.chargePiece(len(x.out))
 	err := cmp.Or(x.write(x.out), nethttp.NewResponseController(x.Writer).Flush())
-	if x.resetReply(); !more {
+	x.resetReply()
+	if !more {
 		return err
 	}
 	if err == nil && x.s.stopping.Err() != nil {

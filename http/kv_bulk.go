@@ -203,7 +203,8 @@ func (c *chunk) full() bool { return c.count >= chunkPairs || c.bytes >= chunkBy
 // add appends a record. A repeated key replaces the earlier record, because the last write would
 // win anyway.
 func (c *chunk) add(kv uploaded) {
-	if c.count++; kv.ephemeral {
+	c.count++
+	if kv.ephemeral {
 		c.notes.Ephemeral++
 		return
 	}
@@ -277,7 +278,8 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 				}
 			}
 			whole = false
-			if hand(); err == io.EOF {
+			hand()
+			if err == io.EOF {
 				return nil
 			}
 			return up.explain(err, count+1, p.Key)
@@ -377,7 +379,8 @@ func (up *upload) run(unread *error) error {
 		}
 		select {
 		case group, ok := <-in:
-			if up.rest = group; !ok {
+			up.rest = group
+			if !ok {
 				groups = nil
 			}
 		case <-oldest:
@@ -474,7 +477,8 @@ func (up *upload) checkReplaced(c *chunk) error {
 		for _, r := range c.records {
 			old, err := v.Get(r.Key)
 			differs := err == nil && !old.Copied().Equal(command.Content{Value: r.Value, Flags: r.Flags, TTL: r.ttl})
-			if old.Key = r.Key; differs {
+			old.Key = r.Key
+			if differs {
 				effect.Replace(&effects, &old, r.ttl)
 			}
 			if r.maybeEphemeral {
@@ -498,7 +502,8 @@ func (up *upload) checkReplaced(c *chunk) error {
 		return nil
 	})
 	found.Unchecked = err != nil && !isAbsentOrHidden(err)
-	if c.notes.Add(found); found.Unchecked && (strict || up.mustCheck) {
+	c.notes.Add(found)
+	if found.Unchecked && (strict || up.mustCheck) {
 		return err
 	}
 	up.caughtUp = true
@@ -508,7 +513,8 @@ func (up *upload) checkReplaced(c *chunk) error {
 		}
 	}
 	reviewed := len(up.effects.Effects)
-	if up.effects.Merge(effects); up.dryRun || len(up.effects.Effects) == reviewed {
+	up.effects.Merge(effects)
+	if up.dryRun || len(up.effects.Effects) == reviewed {
 		return nil
 	}
 	return up.review()
@@ -570,7 +576,8 @@ func (up *upload) acknowledge() error {
 func (up *upload) withLaterWrites(err error) error {
 	var written uint64
 	for _, c := range up.inFlight {
-		if <-c.decided; c.err == nil {
+		<-c.decided
+		if c.err == nil {
 			written += c.count
 		}
 	}

@@ -265,7 +265,8 @@ func (x *Exchange) discountReplay(info *command.ReadInfo, o command.ReadOptions,
 	if !x.awaitsReplay(info, prefix, after) {
 		return nil
 	}
-	if info.StalenessKnown, info.FreshAsOf = false, (time.Time{}); o.MaxStale > 0 {
+	info.StalenessKnown, info.FreshAsOf = false, (time.Time{})
+	if o.MaxStale > 0 {
 		return command.ErrTooStale.With("this edge has the current values, but is still fetching the changes after revision %d", after)
 	}
 	return nil

@@ -38,14 +38,16 @@ func (s *Server) getHistoryOfBackup(x *Exchange, key string, opts command.ReadOp
 	found, bound, err := s.backup.KeyHistoryOfBackup(x.Context(), x.Root()+key, c.from, max(c.to, 1), int(c.limit)+1)
 	x.extendWriteDeadline()
 	if err != nil {
-		if c.next = bound; bound > 0 { // the client can continue before the gap
+		c.next = bound
+		if bound > 0 { // the client can continue before the gap
 			c.nextHeader()
 		}
 		return err
 	}
 	c.begin()
 	for _, ch := range found {
-		if ch.Record.Key = key; ch.At.Revision < c.from {
+		ch.Record.Key = key
+		if ch.At.Revision < c.from {
 			break
 		}
 		if c.full(ch.At.Revision) {

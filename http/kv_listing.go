@@ -47,7 +47,8 @@ func (x *Exchange) readList(v command.View) (err error) {
 	if v, err = r.asOf(v); err != nil {
 		return err
 	}
-	if r.revision = r.past; r.past == 0 {
+	r.revision = r.past
+	if r.past == 0 {
 		r.revision = v.Revision()
 	}
 	// Finding the index of a prefix at a past revision may scan the whole prefix. That is too
@@ -96,7 +97,8 @@ func (x *Exchange) page(v command.View) error {
 		if r.hasNextPage = x.buffered() >= streamPiece; r.hasNextPage {
 			return false
 		}
-		if x.separate(r.to.count); rec != nil {
+		x.separate(r.to.count)
+		if rec != nil {
 			x.addKeyRead(rec, false)
 		} else {
 			x.addName(name)

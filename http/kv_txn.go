@@ -408,7 +408,8 @@ func (t *txn) evaluateOp(i int, v command.View) error {
 func (t *txn) openReply() {
 	x := t.x
 	x.resetReply()
-	if x.read.to, x.read.hasNextPage = x.read.from, false; x.read.from.count == 0 && !x.compact {
+	x.read.to, x.read.hasNextPage = x.read.from, false
+	if x.read.from.count == 0 && !x.compact {
 		x.out = append(x.out, `{"Results":[`...)
 	}
 }
@@ -419,7 +420,8 @@ func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	if x.read.hasNextPage = len(x.out) >= streamPiece; x.read.hasNextPage {
 		return false
 	}
-	if x.separate(x.read.to.count); x.compact {
+	x.separate(x.read.to.count)
+	if x.compact {
 		x.addRecord(rec)
 	} else {
 		x.out = append(kvjson.AppendEntry(append(x.out, `{"KV":`...), rec), '}')
@@ -433,7 +435,8 @@ func (t *txn) closeReply() {
 	if t.x.read.hasNextPage {
 		return
 	}
-	if t.x.closeList(); !t.x.compact {
+	t.x.closeList()
+	if !t.x.compact {
 		t.x.out = append(t.x.out, `,"Errors":null}`...)
 	}
 }

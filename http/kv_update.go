@@ -58,7 +58,8 @@ func (x *Exchange) update(put *command.Put) error {
 	if !rec.Expires.IsZero() {
 		x.SetHeader(headerExpires, rec.Expires.Format(time.RFC3339Nano))
 	}
-	if x.out = append(x.out[:0], rec.Value...); op.Verb == command.VerbRenew {
+	x.out = append(x.out[:0], rec.Value...)
+	if op.Verb == command.VerbRenew {
 		x.out = append(x.out, "true"...)
 	}
 	return x.replyJSON(nethttp.StatusOK)

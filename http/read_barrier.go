@@ -63,7 +63,8 @@ func (s *Server) runBarrier(ctx context.Context, b *readBarrier) {
 	ctx, cancel := context.WithTimeout(ctx, s.barriers.timeout)
 	defer cancel()
 	defer func() {
-		if _ = recover(); !b.passed {
+		_ = recover()
+		if !b.passed {
 			s.barriers.slow.Store(true)
 		}
 	}()

@@ -89,7 +89,8 @@ func (x *Exchange) admitBody(received, size, whole int64) error {
 			return errNoBodyMemory
 		}
 		err := x.waitFor(pool, whole, admissionTimeout, errNoBodyMemory)
-		if a.waiting.Release(x.user, received); err != nil {
+		a.waiting.Release(x.user, received)
+		if err != nil {
 			return err
 		}
 		m.waited = true

@@ -184,7 +184,8 @@ func (x *Exchange) drain() bool {
 		}
 		x.extendReadDeadline(pause)
 		n, err := x.Request.Body.Read(scrap)
-		if left -= n; err != nil {
+		left -= n
+		if err != nil {
 			return err == io.EOF
 		}
 	}

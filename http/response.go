@@ -85,7 +85,8 @@ func (x *Exchange) reply(status int, kind []string) error {
 
 // replyJSON sends the buffered body as JSON, indented if the request has the pretty parameter.
 func (x *Exchange) replyJSON(status int) error {
-	if x.indentReply(); x.indenter != nil && x.gathered == 0 && len(x.out) <= pieceSize {
+	x.indentReply()
+	if x.indenter != nil && x.gathered == 0 && len(x.out) <= pieceSize {
 		x.out = append(append(x.out[:0:0], x.indenter.Indent(x.out)...), '\n')
 		x.indenter = nil
 	}
@@ -210,7 +211,8 @@ func (x *Exchange) fail(err error) {
 	} else if p.Status >= 500 && x.s.log.IsDebug() {
 		x.Log().Debug("request failed", "method", x.Request.Method, "path", x.loggablePath(), "error", err)
 	}
-	if x.countQuotaRejection(p); x.overQuota || p.Code == command.ErrOnceFull.Code && x.account != nil {
+	x.countQuotaRejection(p)
+	if x.overQuota || p.Code == command.ErrOnceFull.Code && x.account != nil {
 		x.DelayRejection()
 	}
 	x.resetReply()

@@ -315,7 +315,8 @@ func (s *Server) Serve(l net.Listener) error {
 		defer close(s.handoffEnded)
 		_ = s.server.Serve(s.toNetHTTP) // ends with Shutdown
 	}()
-	if err := s.server.Serve(fastListener{l, s}); !s.closing.Load() {
+	err := s.server.Serve(fastListener{l, s})
+	if !s.closing.Load() {
 		return err
 	}
 	return nil

@@ -97,7 +97,8 @@ type stream struct {
 func (st *stream) SetReadDeadline(t time.Time) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.readBy = t; st.reading {
+	st.readBy = t
+	if st.reading {
 		return st.own.SetReadDeadline(t)
 	}
 	return nil
@@ -107,7 +108,8 @@ func (st *stream) Read(b []byte) (int, error) {
 	st.setReading(true)
 	defer st.setReading(false)
 	n, err := st.ReadCloser.Read(b)
-	if st.unread -= int64(n); err != nil {
+	st.unread -= int64(n)
+	if err != nil {
 		st.unread = 0
 	}
 	return n, err
@@ -117,7 +119,8 @@ func (st *stream) setReading(reading bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	var by time.Time
-	if st.reading = reading; reading {
+	st.reading = reading
+	if reading {
 		by = st.readBy
 	}
 	_ = st.own.SetReadDeadline(by)

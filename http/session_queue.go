@@ -23,7 +23,8 @@ func (s *Server) putLock(x *Exchange) error {
 	}
 	c := &command.Lock{Key: key, Session: session}
 	wait, err := x.Query.waiting()
-	if c.Wait = wait > 0; err == nil {
+	c.Wait = wait > 0
+	if err == nil {
 		c.Keep, err = x.Query.Boolean(ParamKeep)
 	}
 	if err == nil {

@@ -47,7 +47,8 @@ type connectionKey struct{}
 func (p *connectionPool) add(conn net.Conn, closed func(*countedConn)) *countedConn {
 	c := &countedConn{Conn: conn, opened: time.Now()}
 	c.closed = func() {
-		if p.remove(c); closed != nil {
+		p.remove(c)
+		if closed != nil {
 			closed(c)
 		}
 	}

@@ -61,7 +61,8 @@ func (x *Exchange) visibleConditions(all []command.Condition) []command.Conditio
 			cause = cause && everything
 			subject = operator || agent && (kind == condition.JournalFailing || kind == condition.RequiredJournalFailing)
 		}
-		if visible[i] = condition.Redact(c); subject {
+		visible[i] = condition.Redact(c)
+		if subject {
 			visible[i].Subject = c.Subject
 		}
 		if cause {

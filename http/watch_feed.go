@@ -85,7 +85,8 @@ func (s *Server) getFeed(x *Exchange, prefix string) error {
 		applied, reused = v.Revision(), f.resumed && f.Pos.Revision > 0 && f.Pos.Revision < v.Advanced()
 		x.clusterHeader(v.Cluster().ID)
 		if !placed {
-			if f.Pos = command.EndOf(applied); !f.listing {
+			f.Pos = command.EndOf(applied)
+			if !f.listing {
 				return nil
 			}
 		}

@@ -62,7 +62,8 @@ func (x *Exchange) findLock(t command.Target) *consulLock {
 	if err != nil || l.limit == 0 {
 		return nil // the consistent read reports an error
 	}
-	if l.staleness = l.info.Staleness; !l.info.StalenessKnown {
+	l.staleness = l.info.Staleness
+	if !l.info.StalenessKnown {
 		l.staleness = time.Since(x.s.status.Status().Started)
 	}
 	return &l

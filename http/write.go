@@ -124,7 +124,8 @@ func (x *Exchange) Await(w Waits, revision uint64) (a command.Awaited) {
 	a.Await = command.AwaitDone
 	if w.journals.need > 0 {
 		have := x.AwaitJournals(w.journals.names, w.journals.need, revision, w.journals.wait)
-		if a.Journaled = strings.Join(have, ","); len(have) < w.journals.need {
+		a.Journaled = strings.Join(have, ",")
+		if len(have) < w.journals.need {
 			a.Await = command.AwaitTimeout
 		}
 	}

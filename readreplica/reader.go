@@ -172,7 +172,8 @@ func (r *Reader) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 		history := r.node.Divergences() // before the view is opened, so that old data never gets a new number
 		revision, oldest, err := r.evaluateAwaitingRepair(ctx, fn)
 		info := r.info(asOf, known)
-		if info.History = history; err != nil {
+		info.History = history
+		if err != nil {
 			return info, err
 		}
 		info.Revision, info.Oldest = revision, oldest

@@ -186,7 +186,8 @@ func (r *Replica) probeOnce() {
 	// The leader's index goes down if all voters are rolled back. This response then replaces the
 	// earlier ones, whose indexes this node may never reach.
 	rewound := p.Index < r.awaited
-	if r.awaited = p.Index; rewound {
+	r.awaited = p.Index
+	if rewound {
 		r.abandon()
 		r.waits, r.abandon = context.WithCancel(r.ctx)
 	} else if r.waiting.Load() >= maxWaiting {

@@ -164,7 +164,8 @@ func (s *State) rewriteFrom(ctx context.Context, old *statefile.File, b *statefi
 		if err := source.history(from, m.Revision); err != nil {
 			return from, err
 		}
-		if from = (schema.Position{Rev: m.Revision + 1}); few {
+		from = (schema.Position{Rev: m.Revision + 1})
+		if few {
 			break
 		}
 	}
@@ -204,7 +205,8 @@ func (s *State) finishRewrite(old *statefile.File, b *statefile.Builder, from sc
 	if err != nil {
 		return err
 	}
-	if file.Origin = old.Origin; old.Local().Floor > 0 {
+	file.Origin = old.Origin
+	if old.Local().Floor > 0 {
 		file.Origin++ // the new file has more history, so readers must not mix the two
 	}
 	if err := s.install(file); err != nil {

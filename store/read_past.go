@@ -45,7 +45,8 @@ func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
 // it needs (see Batch.Away). The record's value is valid until the batch ends.
 func (b *Batch) GetAt(key string, rev uint64) (rec command.Record, ok bool, err error) {
 	l, ok, err := b.lookupKey(key)
-	if rev = max(rev, b.oldest); err == nil && ok {
+	rev = max(rev, b.oldest)
+	if err == nil && ok {
 		if l.at.Rev > rev && b.Away(rev) {
 			return command.Record{}, false, nil
 		}
@@ -366,7 +367,8 @@ func (o *overlay) walkBack(before schema.Position, fn func(c *schema.Change) boo
 			continue
 		}
 		for i := l.from(before) - 1; i >= 0; i-- {
-			if before = l.history[i].At; !fn(l.history[i]) {
+			before = l.history[i].At
+			if !fn(l.history[i]) {
 				return nil
 			}
 		}

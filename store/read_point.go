@@ -75,7 +75,8 @@ func (v *View) pointAt(t time.Time) (_ command.Found, err error) {
 		}
 		end := min(m.Reach(begin-1, m.Revision), m.Revision) // last revision of the epoch
 		low, high := last, at(max(begin, min(last.Revision+(end-begin)/timeSamples+1, end)))
-		if last = high; low.Time.After(t) || !high.Time.After(t) {
+		last = high
+		if low.Time.After(t) || !high.Time.After(t) {
 			continue
 		}
 		for err == nil && m.NextRevision(low.Revision) < high.Revision {

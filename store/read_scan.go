@@ -105,7 +105,8 @@ func (s *recordScanner) findDeadline(key string) (_ located, ok bool, err error)
 	if ok = err == nil && bytes.Equal(c.Key, s.name); ok {
 		p, err = schema.DecodePointerIn(false, c.Key, c.Value)
 	}
-	if s.deadlines = c; err != nil { // A lookup reports the corruption only if it affects this key.
+	s.deadlines = c
+	if err != nil { // A lookup reports the corruption only if it affects this key.
 		s.deadlines = nil
 		return s.v.find(string(s.name), false)
 	}

@@ -528,7 +528,8 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 		sources = append(sources, source{tree: o.replacement.Iter()})
 	} else {
 		keys := t.Idle
-		if t.Idle = nil; keys == nil {
+		t.Idle = nil
+		if keys == nil {
 			if keys, err = t.Cursor(schema.BucketKeys); err != nil {
 				return err
 			}

@@ -52,7 +52,8 @@ func (s *State) StagedRestore() (id string, pieces uint64, err error) {
 	}
 	defer v.Close()
 	err = v.scan(SpaceStage, "", false, func(key string, _ located) (bool, error) {
-		if pieces++; id == "" {
+		pieces++
+		if id == "" {
 			id = strings.Clone(key[len(SpaceStage):strings.LastIndexByte(key, '/')])
 		}
 		return true, nil
@@ -119,7 +120,8 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 			return fmt.Errorf("%v", err)
 		}
 		r := ahead
-		if ahead = nil; r == nil {
+		ahead = nil
+		if r == nil {
 			r = s.newRestorer(c, datadir.StateFile, b.newView)
 			if err := r.build(); err != nil {
 				return err
@@ -435,7 +437,8 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 	slices.Sort(r.holds)
 	for _, key := range r.holds {
 		hold, _, err := b.Get(key) // its flags say whether the lock outlasts a delete of its key
-		if b.endView(); err != nil {
+		b.endView()
+		if err != nil {
 			return err
 		}
 		add(schema.TableKV, command.Record{Key: key, Flags: hold.Flags, CreateRevision: m.Revision})

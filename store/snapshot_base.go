@@ -73,7 +73,8 @@ func (v *View) timelineStart(after command.PointInTime) (rev uint64) {
 		if start < v.floor {
 			continue
 		}
-		if rev = start; after.Revision > 0 && start > after.Revision {
+		rev = start
+		if after.Revision > 0 && start > after.Revision {
 			if at, err := v.pointOf(start); err == nil && at.Epoch >= after.Epoch {
 				break
 			}
@@ -118,7 +119,8 @@ func (s *State) TrialRestore(ctx context.Context, at command.PointInTime, open f
 	if err := r.buildFrom(func() error {
 		_, _, err := snapfile.Decode(pipe.WithContext(ctx, snapshot), snapfile.Visitor{
 			Begin: func(info *snapfile.Info) error {
-				if keys = info.Keys; 2*info.Bytes+256*info.Keys > uint64(scratch.Room) {
+				keys = info.Keys
+				if 2*info.Bytes+256*info.Keys > uint64(scratch.Room) {
 					return command.ErrDiskFull.With("there is not enough disk space for a trial restore")
 				}
 				return r.begin(info)

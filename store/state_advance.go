@@ -40,7 +40,8 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
 	if err := b.Scan(SpaceSessions, "", func(rec command.Record) bool {
 		s, invalid := schema.SessionOf(&rec)
-		if pause.Length = max(pause.Length, s.GiveUpTime()); invalid != nil {
+		pause.Length = max(pause.Length, s.GiveUpTime())
+		if invalid != nil {
 			pause.Length = max(pause.Length, command.MaxLockPause)
 		}
 		return true

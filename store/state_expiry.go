@@ -50,7 +50,8 @@ func (b *Batch) SetExpiring(key string, value []byte, flags uint64, ttl time.Dur
 func (b *Batch) Renew(key string, ttl time.Duration) error {
 	old, next := b.expiryOf(key), expiry{deadline: b.meta.Stamp + command.Stamp(ttl), wall: b.meta.Wall + int64(ttl)}
 	early := b.HasUsedLevel(command.LevelFleets) && old.deadline > b.meta.Stamp
-	if next.queued = next.deadline; early {
+	next.queued = next.deadline
+	if early {
 		next.queued = earlyTime(key, next.deadline, ttl)
 	}
 	if !early || old.queued != next.queued {
@@ -122,7 +123,8 @@ func (b *Batch) carryDeadline(key string, l located, keep bool) {
 	if b.fail(err) != nil {
 		return
 	}
-	if e = b.ifStarted(key, e); !keep {
+	e = b.ifStarted(key, e)
+	if !keep {
 		b.unqueue(key, e)
 		b.Delete(spaceExpiry + key)
 	} else if !e.stored && e.deadline != 0 {
@@ -181,7 +183,8 @@ func (v *View) addExpiry(rec *command.Record, cache *statefile.ReadCache, read f
 		return nil
 	}
 	e, err := read()
-	if rec.Expires = e.wallTime(m); err == nil && cache != nil {
+	rec.Expires = e.wallTime(m)
+	if err == nil && cache != nil {
 		value, flags := e.encode()
 		cache.Add(command.Record{Key: cachedExpiry + rec.Key, Value: value, Flags: flags})
 	}

@@ -83,7 +83,8 @@ func impliedExpiry(c *schema.Change) expiry {
 	}
 	e := expiry{deadline: h.Stamp + command.Stamp(c.Rec.TTL), wall: h.Wall + int64(c.Rec.TTL)}
 	// Many keys are written only once, so a new key is queued at its deadline.
-	if e.queued = e.deadline; c.Rec.CreateRevision != c.At.Rev {
+	e.queued = e.deadline
+	if c.Rec.CreateRevision != c.At.Rev {
 		e.queued = earlyTime(c.Rec.Key, e.deadline, c.Rec.TTL)
 	}
 	return e

@@ -244,7 +244,8 @@ func (b *Batch) QuotaRefusal(key string, size int) (*command.Error, error) {
 	}
 	for _, q := range containing {
 		after := q.QuotaUsage
-		if after.Bytes += uint64(size); exists && !l.deleted {
+		after.Bytes += uint64(size)
+		if exists && !l.deleted {
 			after.Bytes -= l.valueSize()
 		} else {
 			after.Keys, after.Bytes = after.Keys+1, after.Bytes+uint64(len(key))

@@ -39,7 +39,8 @@ func (a *allowances) containing(key string) iter.Seq2[string, int] {
 			if !ok || slices.Contains(seen, prefix) {
 				continue
 			}
-			if seen = append(seen, prefix); !yield(prefix, i) {
+			seen = append(seen, prefix)
+			if !yield(prefix, i) {
 				return
 			}
 		}

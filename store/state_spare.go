@@ -138,7 +138,8 @@ func (s *State) renewSpare() {
 		}
 		end()
 	}
-	if s.spare.written(); err != nil {
+	s.spare.written()
+	if err != nil {
 		s.spare.outdated.Store(true)
 		s.spare.failed = time.Now()
 		s.log.Debug("cannot write the spare copy of the cluster's settings", "error", err)

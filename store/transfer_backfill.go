@@ -82,7 +82,8 @@ func (s *State) admitBackfill(stop context.CancelFunc) bool {
 func (s *State) suspendBackfill() (resume func()) {
 	s.transfers.mu.Lock()
 	defer s.transfers.mu.Unlock()
-	if s.transfers.arriving = true; s.transfers.stopPast != nil {
+	s.transfers.arriving = true
+	if s.transfers.stopPast != nil {
 		s.transfers.stopPast()
 	}
 	return func() {

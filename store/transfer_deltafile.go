@@ -39,7 +39,8 @@ func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, st
 	var page []byte
 	for n, i := uint64(0), 0; i < len(l.history); i++ {
 		page = schema.AppendChange(page, l.history[i].At, l.history[i].Enc)
-		if n++; len(page) >= transfer.PageSize || i+1 == len(l.history) {
+		n++
+		if len(page) >= transfer.PageSize || i+1 == len(l.history) {
 			_ = out.WriteHistory(page, n) // out keeps the error for end
 			page, n = page[:0], 0
 		}

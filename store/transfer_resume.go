@@ -144,7 +144,8 @@ func (s *State) loadResumeFile() {
 	if s.isClosed() || !s.transfers.resumable.Swap(false) {
 		return
 	}
-	if err := s.replayResumeFile(); s.isClosed() {
+	err := s.replayResumeFile()
+	if s.isClosed() {
 		s.suspendIncoming()
 	} else if err != nil {
 		s.log.Info("cannot resume the state transfer from before the restart", "because", err)

@@ -292,7 +292,8 @@ func (b *Batch) Put(rec command.Record) {
 		_ = b.fail(err)
 		return
 	}
-	if b.putAt(rec, l, ok); ok && !l.deleted {
+	b.putAt(rec, l, ok)
+	if ok && !l.deleted {
 		b.carryDeadline(rec.Key, l, rec.TTL != 0)
 	}
 }
@@ -511,7 +512,8 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 		Stamp: b.meta.Stamp, Wall: b.meta.Wall, Changes: b.meta.Changes, Bytes: b.meta.ChangeBytes,
 	}, b.author))
 	b.meta.Authored = b.meta.Authored || len(b.author) > 0
-	if replaced := b.top.add(p); b.quotas.enforcing {
+	replaced := b.top.add(p)
+	if b.quotas.enforcing {
 		b.quotas.replaced = append(b.quotas.replaced, replaced)
 	}
 	if c.Table == schema.TableKV {

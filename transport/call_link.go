@@ -174,7 +174,8 @@ func (l *link) writeLoop(onTick func() (unused bool, err error)) error {
 			}
 			unused = unused && !l.receiving.Load()
 			skip := l.skipPing(unused) && silent == 0
-			if resting = skip && unused; !skip {
+			resting = skip && unused
+			if !skip {
 				l.ping()
 			}
 		}

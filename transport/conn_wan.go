@@ -107,7 +107,8 @@ func (c *conn) waitWindow(bytes int, idle time.Duration) error {
 			return nil
 		}
 		// left includes the overhead of TLS, so an exact comparison would waste a whole write's room.
-		if w.use(time.Now(), left+bytes); left == 0 || left+bytes-bytes/8 <= w.bytes() {
+		w.use(time.Now(), left+bytes)
+		if left == 0 || left+bytes-bytes/8 <= w.bytes() {
 			break
 		}
 		limited = true
@@ -257,7 +258,8 @@ func (w *window) adjust(at time.Time, now, shortest time.Duration, limited bool)
 	shortest = w.minRTT.note(at, shortest)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.floor = min(w.floor, now); at.Sub(w.floorAt) > minRTTLifetime {
+	w.floor = min(w.floor, now)
+	if at.Sub(w.floorAt) > minRTTLifetime {
 		w.floor = 0
 	}
 	if at.Sub(w.changed) < now {

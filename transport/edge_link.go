@@ -141,7 +141,8 @@ func (l *EdgeLink) Close() {
 func (l *EdgeLink) Retire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.retired = true; len(l.calls) == 0 {
+	l.retired = true
+	if len(l.calls) == 0 {
 		l.fail(errEdgeLinkClosed)
 	}
 }
@@ -204,7 +205,8 @@ func (l *EdgeLink) resultOf(f edgeFrame) ([]byte, error) {
 func (l *EdgeLink) forget(id uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if delete(l.calls, id); l.retired && len(l.calls) == 0 {
+	delete(l.calls, id)
+	if l.retired && len(l.calls) == 0 {
 		l.fail(errEdgeLinkClosed)
 	}
 }

@@ -245,7 +245,8 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 	p := c.purpose
 	mine := t.greeting("", IsEncrypted(c.Conn))
 	identityErr := verifyCertificate(c, &theirs.Hello)
-	if c.remote = theirs.Hello; identityErr == nil {
+	c.remote = theirs.Hello
+	if identityErr == nil {
 		identityErr = t.checkNotCopy(c, mine.Hello)
 	}
 	var forkErr error

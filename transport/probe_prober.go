@@ -90,7 +90,8 @@ func (p *prober) record(state peerproto.LinkState, err error, began time.Time) t
 		}
 		p.failures, p.size, r.Detail = 0, 0, ""
 	}
-	if r.State, r.Latest = state, began; state.Faulty() != was.Faulty() {
+	r.State, r.Latest = state, began
+	if state.Faulty() != was.Faulty() {
 		m.changed.Notify()
 	}
 	switch {

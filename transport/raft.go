@@ -495,7 +495,8 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args
 	}
 	stop := context.AfterFunc(ctx, func() { rc.Close() })
 	err = rc.install(args, resp, data)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		rc.Close()
 		return fmt.Errorf("send a Raft snapshot to %s: %w", to, err)
 	}

@@ -92,7 +92,8 @@ func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []
 	separate := func(e *raft.Log) bool { return inserts != nil && len(e.Data) >= largeEntry }
 	size := 0
 	for _, e := range m.Entries {
-		if size += len(e.Extensions) + maxEntryHead; !separate(e) {
+		size += len(e.Extensions) + maxEntryHead
+		if !separate(e) {
 			size += len(e.Data)
 		}
 	}

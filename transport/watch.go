@@ -73,7 +73,8 @@ func (w *watch) update(change func(p *peerproto.Liveness)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	old := w.liveness
-	if change(&w.liveness); w.liveness != old {
+	change(&w.liveness)
+	if w.liveness != old {
 		w.notify(w.liveness)
 	}
 }

@@ -40,7 +40,8 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := new(service).run(ctx, c, *listen); ctx.Err() == nil {
+	err := new(service).run(ctx, c, *listen)
+	if ctx.Err() == nil {
 		log.Fatal(err)
 	}
 }

@@ -37,7 +37,8 @@ func (s *Service) checkNightly(ctx context.Context, p *backupConfig, w *journal.
 		if ctx.Err() != nil || errors.Is(err, command.ErrCompacted) {
 			continue
 		}
-		if c.Seconds = time.Since(began).Seconds(); err == nil {
+		c.Seconds = time.Since(began).Seconds()
+		if err == nil {
 			s.log.Info("backup check passed", "revision", c.Revision, "keys", c.Keys, "restored", c.Restored)
 			last.Store(c)
 			backoff.Reset()
@@ -63,7 +64,8 @@ func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer,
 		c.UnencryptedUntil = since.Add(p.Keep)
 	}
 	c.Keys, err = s.trialRestore(ctx, r, revision)
-	if c.Restored = err == nil; errors.Is(err, journal.ErrNoKey) && p.IdentityFile == "" {
+	c.Restored = err == nil
+	if errors.Is(err, journal.ErrNoKey) && p.IdentityFile == "" {
 		err = r.VerifyNewest(ctx)
 	}
 	c.LacksKey = errors.Is(err, journal.ErrWrongKey)

@@ -73,7 +73,8 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 	p.HoldsLease = func(ctx context.Context) bool {
 		return s.awaitReadable(ctx, readConsistent) == nil && lease.Renew(ctx, nil)
 	}
-	if p.Cluster = s.cluster(); settings.Override {
+	p.Cluster = s.cluster()
+	if settings.Override {
 		p.Override = settings.Updated.Format(time.RFC3339Nano)
 	}
 	if last := s.reportFor(ctx, p.Store); last.Hung {

@@ -56,7 +56,8 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 // source.
 func withSource(name string, c command.Coverage) (all command.Coverage) {
 	for _, i := range c {
-		if i.Source, i.Name = command.SourceJournal, name; name == command.BackupJournal {
+		i.Source, i.Name = command.SourceJournal, name
+		if name == command.BackupJournal {
 			i.Source = command.SourceBackup
 		}
 		all = append(all, i)
@@ -119,7 +120,8 @@ func (s *Service) changeRecords(ctx context.Context, change func(*storedRecord) 
 			if err = cmp.Or(err, res.Err); err != nil {
 				return err
 			}
-			if again = again || !res.OK; res.OK {
+			again = again || !res.OK
+			if res.OK {
 				stored(&was)
 			}
 		}

@@ -131,7 +131,8 @@ func settingsAt(ctx context.Context, r *journal.Reader, p journal.Point) (s Sett
 	err = r.RetryWithoutCorruptFiles(func() error {
 		s = SettingValues{}
 		_, err := r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
-			if s.Apply(c); c.Record.Key == store.SpaceSettings+command.SettingRequiredJournals {
+			s.Apply(c)
+			if c.Record.Key == store.SpaceSettings+command.SettingRequiredJournals {
 				s[command.SettingRequiredJournals] = string(c.Record.Value)
 			}
 			return nil

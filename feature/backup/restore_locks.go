@@ -30,7 +30,8 @@ func (h *sourceHolders) cover(v command.View, p *command.LockPause, now command.
 		current, _ := v.Get(string(l.Key))
 		return current.Session != "" && current.Session == l.Session.ID && !l.Admitted
 	})
-	if needed = h.InDoubt() || len(holders) > 0; h.lost {
+	needed = h.InDoubt() || len(holders) > 0
+	if h.lost {
 		need := recovery.PauseFor(recovery.Evidence{Additional: true, Longest: h.Pause.Extension, Holders: holders})
 		p.Extension = max(p.Extension, need.Length)
 		recovery.Pause{Withheld: need.Withheld}.AddTo(p)

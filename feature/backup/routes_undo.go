@@ -405,7 +405,8 @@ func (u *undoRun) checkPlanInHistory() error {
 // review checks the effects of an uploaded file and, if the earlier state is an ancestor of the current one, those that history shows.
 func (u *undoRun) review(ofFile command.Plan, ancestor bool) error {
 	return u.x.Review(func(p *command.Plan) error {
-		if p.Merge(u.x.VisibleEffects(ofFile)); !ancestor {
+		p.Merge(u.x.VisibleEffects(ofFile))
+		if !ancestor {
 			return nil
 		}
 		r := u.req

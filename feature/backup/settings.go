@@ -32,7 +32,8 @@ func parseSettings(s *command.BackupSettings) (p backupConfig, err error) {
 	if dir, ok := p.Store.(journal.Dir); ok && !filepath.IsAbs(string(dir)) {
 		return wrong("invalid location", relative)
 	}
-	if p.IdentityFile = s.IdentityFile; s.IdentityFile != "" && !filepath.IsAbs(s.IdentityFile) {
+	p.IdentityFile = s.IdentityFile
+	if s.IdentityFile != "" && !filepath.IsAbs(s.IdentityFile) {
 		return wrong("invalid identity file", relative)
 	}
 	if p.BaseEvery, err = units.ParseSpan(s.BaseEvery); err != nil {

@@ -37,7 +37,8 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 			case <-ctx.Done():
 			}
 		}
-		if stop(); revision == 0 || revision == checked && time.Now().Before(next) {
+		stop()
+		if revision == 0 || revision == checked && time.Now().Before(next) {
 			continue
 		}
 		differs, err := s.differsFromWriter(ctx, journal.Dir(record.Location))
@@ -45,7 +46,8 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 			differs = differs || s.lacksAccess(ctx, record, self)
 			err = s.setUnshared(ctx, record, revision, self, differs) // a concurrent change causes another check
 		}
-		if checked, next = revision, time.Now().Add(sharingPeriod); differs || err != nil {
+		checked, next = revision, time.Now().Add(sharingPeriod)
+		if differs || err != nil {
 			next = time.Now().Add(sharingRetry)
 		}
 	}
@@ -72,7 +74,8 @@ func (s *Service) setUnshared(ctx context.Context, record backupcoverage.Coverag
 	if repeated && (last.err == nil || isRejection(last.err)) && time.Since(last.sent) < rejectionRetry {
 		return last.err
 	}
-	if record.Unshared = slices.DeleteFunc(record.Unshared, func(id string) bool { return id == self }); differs {
+	record.Unshared = slices.DeleteFunc(record.Unshared, func(id string) bool { return id == self })
+	if differs {
 		record.Unshared = append(record.Unshared, self)
 	}
 	if differs && !repeated {

@@ -113,7 +113,8 @@ func (a *api) writeAtOwner(x *http.Exchange, m *command.Mirror, w *forwardedWrit
 			_, _ = io.Copy(io.Discard, res.Body) // so that the connection can be used again
 			return nil
 		}
-		if err = link.ResponseError(res); res.StatusCode < nethttp.StatusInternalServerError {
+		err = link.ResponseError(res)
+		if res.StatusCode < nethttp.StatusInternalServerError {
 			return err
 		}
 	}
@@ -158,7 +159,8 @@ func (a *api) awaitEcho(x *http.Exchange, w *forwardedWrite) (shown bool) {
 		changed, stop := a.server.Unguarded().Watch(command.Target{Kind: command.TargetKey, Key: w.Key})
 		info, _ := a.server.Unguarded().Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 			rec, err := v.Get(w.Key)
-			if shown = errors.Is(err, command.ErrKeyNotFound); w.method == nethttp.MethodPut {
+			shown = errors.Is(err, command.ErrKeyNotFound)
+			if w.method == nethttp.MethodPut {
 				shown = err == nil && rec.Copied().Equal(command.Content{Value: w.Value, Flags: w.Flags})
 			}
 			return nil

@@ -52,7 +52,8 @@ func narrowJob(x *http.Exchange, j command.Job, prefix string) (command.Job, boo
 	}
 	for k, e := range stores {
 		stores[k] = command.Endpoint{System: e.System, Prefix: e.Prefix + rest}
-		if relative, inside := strings.CutPrefix(stores[k].Prefix, x.Root()); !e.Local() {
+		relative, inside := strings.CutPrefix(stores[k].Prefix, x.Root())
+		if !e.Local() {
 			stores[k].Addresses = []string{command.Hidden}
 		} else if inside && x.MayRead(stores[k].Prefix) {
 			stores[k].Prefix = relative

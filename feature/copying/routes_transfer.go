@@ -38,7 +38,8 @@ func (a *api) serveRemoteCopy(x *http.Exchange, r *remotecopy.Request) (*remotec
 	}
 	t := a.cfg.ServerFor(a.server, by)
 	store, identify := x.SelfAuthorized()
-	if t.Node = store; identify != nil {
+	t.Node = store
+	if identify != nil {
 		t.Who = identify
 	}
 	return t.Serve(x.Context(), r)

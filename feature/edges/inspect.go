@@ -34,7 +34,8 @@ func (a api) getEdgeStatus(x *http.Exchange) error {
 	}
 	status := result.Status
 	status.Edge.Health, status.Replica.Damaged = nil, http.OrNone(status.Replica.Damaged)
-	if status.Replica = x.VisibleReplicaStatus(status.Replica); !x.SeesEverything() {
+	status.Replica = x.VisibleReplicaStatus(status.Replica)
+	if !x.SeesEverything() {
 		http.RedactProblem(&status.Edge.Problem)
 	}
 	return x.ReplyValue(&status)

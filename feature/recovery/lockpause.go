@@ -46,7 +46,8 @@ func setLockPause(x *http.Exchange) error {
 			}
 			p.Cause = body.Cause
 		}
-		if p.Provisional = false; body.Extend {
+		p.Provisional = false
+		if body.Extend {
 			p.Extension = max(p.Extension, length)
 		} else {
 			p.Length, p.Until, p.Extension, p.Awaited = length, 0, 0, nil

@@ -144,7 +144,8 @@ func (a api) control(x *http.Exchange, q rollout.Request) (_ any, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if q.Spec = before.RolloutSpec; authorize(x, &q) != nil { // a more precise error would reveal the prefixes
+	q.Spec = before.RolloutSpec
+	if authorize(x, &q) != nil { // a more precise error would reveal the prefixes
 		return nil, command.ErrForbidden.With("the token may not read the source and write the targets of rollout %s", before.ID)
 	}
 	after, err := a.ask(x, q)

@@ -93,7 +93,8 @@ func checkKeys(x *http.Exchange, page *command.SchemaCheck, schemas *valueschema
 		} else if err != nil {
 			return err
 		}
-		if page.Checked++; time.Since(began) > checkPageTime {
+		page.Checked++
+		if time.Since(began) > checkPageTime {
 			page.After = rec.Key
 			break
 		}

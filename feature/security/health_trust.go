@@ -128,7 +128,8 @@ func (t Trust) addRotation(l *condition.List, members, all []peer) {
 	pending := namesOf(all, func(p peer) bool {
 		return slices.Index(p.Authorities, members[i].Authorities[0]) != 0
 	})
-	if l.AddFor(pending, condition.RotationPending, condition.Cluster, "%s"); pending == nil && (!t.HasEdges || len(t.Edges.Edges) > 0) {
+	l.AddFor(pending, condition.RotationPending, condition.Cluster, "%s")
+	if pending == nil && (!t.HasEdges || len(t.Edges.Edges) > 0) {
 		l.Add(condition.RotationReady, condition.Cluster, "")
 	}
 }

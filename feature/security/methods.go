@@ -165,7 +165,8 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 		case err == nil && name == "":
 			return nil, http.BadRequest(fmt.Sprintf("Invalid Auth Method: An Auth Method with Name %q already exists", m.Name))
 		case err == nil:
-			if m.Revisions = old.Revisions; r.TokenRateLimit == nil {
+			m.Revisions = old.Revisions
+			if r.TokenRateLimit == nil {
 				m.TokenRateLimit = old.TokenRateLimit
 			}
 			if r.TokenScope == "" {
@@ -341,7 +342,8 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 	b.Modify = at
 	b.Create = cmp.Or(b.Create, at)
 	reply := bindingReplyOf(b)
-	if reply.Warning = warning; warning != "" { // Consul's clients do not show it.
+	reply.Warning = warning
+	if warning != "" { // Consul's clients do not show it.
 		x.Log().Warn(warning)
 	}
 	return x.ReplyValue(reply)

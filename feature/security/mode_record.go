@@ -35,7 +35,8 @@ func (s *Service) recordACLModeLoop(serving context.Context) {
 				s.log.Debug("cannot record this node's ACL flags yet", "error", err)
 			}
 		}
-		if cancel(); !retry.Sleep(serving, aclModePeriod) {
+		cancel()
+		if !retry.Sleep(serving, aclModePeriod) {
 			return
 		}
 	}
@@ -113,7 +114,8 @@ func (s *Service) firstACLSetting(v command.View, self string) (command.SettingC
 	keys, _, sizeErr := v.TreeSize("")
 	setting.SinceBootstrap = true
 	// A cluster with keys has clients, which the flags of a single node must not lock out.
-	if setting.Mode = s.api.ACLFlags(); keys > 0 {
+	setting.Mode = s.api.ACLFlags()
+	if keys > 0 {
 		setting.Mode = command.ACLAllow
 	}
 	return putACLSetting(setting.WithFlags(members, self, s.api.ACLFlags()), at), cmp.Or(err, membersErr, sizeErr)

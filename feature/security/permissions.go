@@ -104,7 +104,8 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 		if !known && !acl.IsConsulOnly(a.Resource) {
 			return http.BadRequest(fmt.Sprintf("Invalid resource %q: must be key, key_prefix, session, agent, operator or acl", a.Resource))
 		}
-		if a.Site = site; !valid {
+		a.Site = site
+		if !valid {
 			a.Allow, a.Why = false, "the token is not valid at site "+site
 			continue
 		}
@@ -132,7 +133,8 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 			_, uniform := who.Uniform(access, r, a.Segment)
 			a.Partly = !uniform
 		}
-		if a.Allow = d.Allowed; d.Rule != nil {
+		a.Allow = d.Allowed
+		if d.Rule != nil {
 			a.Why = d.Rule.String()
 		}
 		if a.Allow && r == acl.Key && access == acl.Write {

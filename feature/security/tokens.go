@@ -65,7 +65,8 @@ func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 func (r *tokenReply) addLastUse(v command.View) error {
 	use, err := acl.UseOf(v, r.AccessorID)
 	if !use.At.IsZero() {
-		if r.LastUsed = &use.At; use.Address.IsValid() {
+		r.LastUsed = &use.At
+		if use.Address.IsValid() {
 			r.LastAddress = use.Address.String()
 		}
 	}
@@ -484,7 +485,8 @@ func (s *Service) putToken(x *http.Exchange) error {
 	}
 	x.NoteObject(t.Accessor, t.Description)
 	shown := reply.(*tokenReply)
-	if shown.ModifyIndex = at; shown.CreateIndex == 0 {
+	shown.ModifyIndex = at
+	if shown.CreateIndex == 0 {
 		shown.CreateIndex = at
 	}
 	shown.Warnings = s.rootWarnings(x.Context(), t)

@@ -102,7 +102,8 @@ func (g *gate) reserve(ctx context.Context, w *node.Write) (node.Hold, error) {
 	}
 	displaces, refusal := g.ledger.Reserve(&claim, quotas)
 	if refusal != nil { // it may rest on estimates or old figures, or the write may add nothing
-		if g.refresh(ctx); g.node.HasResultOf(w.Once) {
+		g.refresh(ctx)
+		if g.node.HasResultOf(w.Once) {
 			claim = ledger.Claim{}
 		} else if renewal.EveryPut(g.state, w.Command, keepsOrGivesUp) {
 			claim.Hourly = fair.Pool[string]{}
@@ -224,7 +225,8 @@ func (g *gate) resultSize(c command.Command) (size int64) {
 		return 0
 	}
 	for op := range command.Ops(c) {
-		if size += fields + int64(len(op.Key)); op.Verb != command.VerbGetTree {
+		size += fields + int64(len(op.Key))
+		if op.Verb != command.VerbGetTree {
 			continue
 		}
 		if view, err := g.state.View(); err == nil { // the write gate reports these errors

@@ -107,7 +107,8 @@ func (w *Response) begin(length int64) {
 	w.WriteHeaderNow()
 	fields := w.Fields()
 	declared := first(fields, "Content-Length")
-	if w.length = length; declared != "" {
+	w.length = length
+	if declared != "" {
 		w.length, _ = strconv.ParseInt(declared, 10, 64)
 	}
 	w.last = first(fields, "Connection") == "close"

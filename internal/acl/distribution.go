@@ -142,7 +142,8 @@ func under(prefix string, names []string) (all []string) {
 // replace gives a record new contents, and moves its references.
 func (d *Distribution) replace(next record) {
 	r := d.record(next.Name)
-	if delete(d.perSite, r); next.perSite {
+	delete(d.perSite, r)
+	if next.perSite {
 		d.perSite[r] = true
 	}
 	if _, everywhere := r.find(Everywhere); everywhere && (r.perSite || next.perSite) {
@@ -198,7 +199,8 @@ func (d *Distribution) countToken(r *record, by int) {
 func setMember(sets map[string]map[*record]bool, selector string, r *record, member bool) {
 	switch {
 	case !member:
-		if delete(sets[selector], r); len(sets[selector]) == 0 {
+		delete(sets[selector], r)
+		if len(sets[selector]) == 0 {
 			delete(sets, selector)
 		}
 	case sets[selector] == nil:
@@ -214,7 +216,8 @@ func (d *Distribution) PutSite(site string, labels command.Labels) {
 	if known && maps.Equal(old, labels) {
 		return
 	}
-	if d.sites[site] = labels; !known {
+	d.sites[site] = labels
+	if !known {
 		d.referToAll(site, 1, d.byName[site])
 		for r := range d.perSite {
 			if _, everywhere := r.find(Everywhere); everywhere {

@@ -26,7 +26,8 @@ func (r *Resolver) Effects(v command.View, c *command.SettingsChange, p *command
 		case strings.HasPrefix(name, spaceMethods):
 			w.noteReplacedTrust(p, name)
 		case strings.HasPrefix(name, spacePolicies), strings.HasPrefix(name, spaceRoles):
-			if mayDemote = true; change.Delete {
+			mayDemote = true
+			if change.Delete {
 				w.noteHolders(p, name)
 			}
 		}

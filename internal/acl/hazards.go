@@ -264,7 +264,8 @@ func (w *review) checkAllHolders() {
 	seen := map[string]bool{}
 	for _, t := range all {
 		if links := fmt.Sprint(t.Policies, t.Roles, t.needsSites()); !seen[links] && !(&Identity{Token: t}).Expired(w.resolver.Time()) {
-			if seen[links] = true; w.checkToken(t.Secret) {
+			seen[links] = true
+			if w.checkToken(t.Secret) {
 				return
 			}
 		}
@@ -304,7 +305,8 @@ func (w *review) checkLogins() {
 				ids.after = named[next.BindType][next.BindName].after
 			}
 			one := binding{to, w.grants(w.before, ids.before...), w.grants(w.after, ids.after...)}
-			if all = append(all, one); !templated {
+			all = append(all, one)
+			if !templated {
 				before[to], after[to] = union(before[to], one.before), union(after[to], one.after)
 			}
 		}

@@ -147,7 +147,8 @@ func (o *Overrides) dropUpTo(state position) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	before := len(o.settings)
-	if maps.DeleteFunc(o.settings, func(_ string, s override) bool { return !s.at.isAfter(state) }); len(o.settings) < before {
+	maps.DeleteFunc(o.settings, func(_ string, s override) bool { return !s.at.isAfter(state) })
+	if len(o.settings) < before {
 		o.changed.Notify()
 	}
 }

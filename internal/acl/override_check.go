@@ -156,7 +156,8 @@ func (t *TokenChanges) addChanges(r Records, history History, after uint64) (err
 			t.Until = after
 			return false
 		}
-		if after, seen = revision, seen+1; isOverridable(name) && !added[name] {
+		after, seen = revision, seen+1
+		if isOverridable(name) && !added[name] {
 			name = strings.Clone(name)
 			var n int
 			n, err = t.add(r, name)

@@ -56,7 +56,8 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 			return
 		}
 		if !more && len(p.uncompared)+len(p.differing) == 0 {
-			if o.SetLost(p.unreadable); !p.unreadable {
+			o.SetLost(p.unreadable)
+			if !p.unreadable {
 				o.SetIncomplete(false)
 				o.trustTokensOf(state)
 			}
@@ -123,7 +124,8 @@ func (o *Overrides) planComparison(m Member) error {
 		p.unreadable = p.unreadable || err != nil
 		r := settingRange{Space: space, Each: map[string][]byte{}}
 		for _, name := range slices.Sorted(maps.Keys(digests)) {
-			if r.Each[name] = digests[name]; len(r.Each) == settingsPerRange {
+			r.Each[name] = digests[name]
+			if len(r.Each) == settingsPerRange {
 				r.Last = name
 				p.uncompared = append(p.uncompared, r)
 				r = settingRange{Space: space, After: name, Each: map[string][]byte{}}
@@ -145,7 +147,8 @@ func (o *Overrides) digests(v command.View, space string) (map[string][]byte, er
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for name, s := range o.settings {
-		if delete(digests, name); exists(s.Setting) && strings.HasPrefix(name, space) {
+		delete(digests, name)
+		if exists(s.Setting) && strings.HasPrefix(name, space) {
 			digests[name] = digestOf(s.Value)
 		}
 	}

@@ -236,7 +236,8 @@ func Tokens(r Records) ([]*Token, error) {
 	}
 	all := []*Token{anonymous}
 	err = each(r, spaceTokens, func(t *Token) *Revisions { return &t.Revisions }, func(hash string, t *Token) {
-		if t.Secret = hash; t.Accessor != Anonymous {
+		t.Secret = hash
+		if t.Accessor != Anonymous {
 			all = append(all, t)
 		}
 	})

@@ -31,7 +31,8 @@ func OfOlderNode(self Subject, problem, reason string) (list []command.Condition
 	known := problem == ""
 	for _, t := range olderTexts {
 		inProblem := strings.Contains(problem, t.part)
-		if known = known || inProblem; inProblem || strings.Contains(reason, t.part) {
+		known = known || inProblem
+		if inProblem || strings.Contains(reason, t.part) {
 			// The rest of the sentence may name keys.
 			list = append(list, t.kind.At(self, "the node reports %q", strings.TrimSuffix(t.part, ": ")))
 		}

@@ -15,7 +15,8 @@ func Redact(c command.Condition) command.Condition {
 func ForSite(list []command.Condition, site string) []command.Condition {
 	visible := make([]command.Condition, len(list))
 	for i, c := range list {
-		if visible[i] = c; KindOf(c).Private && c.Site != site {
+		visible[i] = c
+		if KindOf(c).Private && c.Site != site {
 			visible[i] = Redact(c)
 		}
 	}

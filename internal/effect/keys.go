@@ -143,7 +143,8 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 			continue
 		}
 		b.expose(k.Key)
-		if name := strings.TrimPrefix(k.Key, change.Prefix); renaming != nil {
+		if renaming != nil {
+			name := strings.TrimPrefix(k.Key, change.Prefix)
 			if here, err := b.isFromHere(from + name); err != nil {
 				return p, err
 			} else if here && old.ModifyRevision == 0 {

@@ -219,7 +219,8 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 	}
 	for site, held := range t.sites {
 		if t.isAnonymous() {
-			if site = someSites; !entitled {
+			site = someSites
+			if !entitled {
 				break
 			}
 		}

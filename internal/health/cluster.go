@@ -66,7 +66,8 @@ func (f Facts) countVoters(isMissing func(command.Server) bool) (voters int, mis
 			if !s.Voter {
 				continue
 			}
-			if voters++; isMissing(s) {
+			voters++
+			if isMissing(s) {
 				missing = append(missing, s.Name)
 			}
 		}

@@ -21,7 +21,8 @@ type State interface {
 // locks without adding data.
 func Space(state State, c command.Command) (space uint64, ok bool) {
 	ok = EveryPut(state, c, func(op *command.TxnOp, rec *command.Record) bool {
-		if space += ExpirySpace; op.Verb == command.VerbUnlock || ChangesTTL(op, rec) {
+		space += ExpirySpace
+		if op.Verb == command.VerbUnlock || ChangesTTL(op, rec) {
 			space += uint64(len(rec.Value)) // the record is written again
 		}
 		return RenewsOrReleases(op, rec)

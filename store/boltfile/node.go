@@ -133,7 +133,8 @@ func (n *Node) Search(key []byte) bool {
 			high, exact = mid, exact || order == 0
 		}
 	}
-	if n.At = low; !n.Leaf && !exact && low > 0 {
+	n.At = low
+	if !n.Leaf && !exact && low > 0 {
 		n.At--
 	}
 	return valid

@@ -99,7 +99,8 @@ func (p *Path) push(by int, key []byte) (err error) {
 		n.At = n.Count - 1
 	}
 	valid := by != 0 || n.Search(key)
-	if p.Levels = append(p.Levels, n); !valid {
+	p.Levels = append(p.Levels, n)
+	if !valid {
 		return p.malformed(&n)
 	}
 	return nil
@@ -144,7 +145,8 @@ func (p *Path) Step(by int) (moved bool, err error) {
 		if to := n.At + by; to < 0 || to >= n.Count {
 			continue
 		}
-		if n.At += by; n.Leaf {
+		n.At += by
+		if n.Leaf {
 			return true, nil
 		}
 		p.Levels = p.Levels[:depth+1]

@@ -138,7 +138,8 @@ func (p *File) verifyTree(root uint64, used map[uint64]bool, depth int) error {
 			if c := bytes.Compare(low, e.Key); err != nil || c > 0 || c == 0 && i > 0 || high != nil && bytes.Compare(e.Key, high) >= 0 {
 				return ErrPage
 			}
-			if low = e.Key; e.Bucket {
+			low = e.Key
+			if e.Bucket {
 				if err := p.verifyBucket(&e, used, depth+len(path.Levels)); err != nil {
 					return err
 				}

@@ -222,7 +222,8 @@ func (d *Disk) BeginSteps(what string, factor int) (step, end func()) {
 	steps := 0
 	step = func() {
 		d.calls.renew(c)
-		if steps++; d.Stepped != nil {
+		steps++
+		if d.Stepped != nil {
 			d.Stepped(steps)
 		}
 	}

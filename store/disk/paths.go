@@ -68,7 +68,8 @@ func (d *Disk) UnwatchPath(path string) {
 func (d *Disk) pathsMoved() error {
 	path, err := d.displaced(d.missed)
 	again := path == d.missed
-	if d.missed = path; err == nil || !again {
+	d.missed = path
+	if err == nil || !again {
 		return nil
 	}
 	return fmt.Errorf("%s is no longer the file or directory that this node opened: %w", path, err)
@@ -88,7 +89,8 @@ func (d *Disk) displaced(prefer string) (path string, why error) {
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			err = ErrMoved
 		}
-		if path, why = name, err; name == prefer {
+		path, why = name, err
+		if name == prefer {
 			break
 		}
 	}

@@ -181,7 +181,8 @@ func (w *writer) compact(m *meta, n int) {
 			return false
 		}
 		current := c.version
-		if c.next(); c.err() != nil {
+		c.next()
+		if c.err() != nil {
 			return false
 		}
 		if c.isAt(key) {

@@ -113,7 +113,8 @@ func (c *cursor) decode(fn func(*bytesutil.Fields)) bool {
 			return c.corruptBody()
 		}
 		f := bytesutil.Fields{Left: c.value[sumsSize:]}
-		if fn(&f); f.Failed() || len(f.Left) > 0 {
+		fn(&f)
+		if f.Failed() || len(f.Left) > 0 {
 			return errFields
 		}
 		return nil

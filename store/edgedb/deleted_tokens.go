@@ -61,7 +61,8 @@ func (r *Replica) noteDeletedTokens(old, next *Catalog) {
 func (r *Replica) saveDeletedTokens() {
 	// The file is not truncated, so that it keeps its space on a full disk.
 	err := sumfile.Overwrite(r.path(deletedName), *r.deleted.Load(), sumfile.Options{Create: true})
-	if r.deletedUnsaved = err != nil; err != nil {
+	r.deletedUnsaved = err != nil
+	if err != nil {
 		r.log.Debug("cannot save the list of deleted tokens", "error", err)
 	}
 }

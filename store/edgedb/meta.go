@@ -114,7 +114,8 @@ func checkFormat(number uint64) error {
 // decodeSingle decodes the only record of a table.
 func (t *tree) decodeSingle(table byte, fn func(*bytesutil.Fields)) error {
 	c, key := t.cursor(), []byte{table}
-	if c.seek(key); c.err == nil && (!c.ok || !bytes.Equal(c.key, key)) {
+	c.seek(key)
+	if c.err == nil && (!c.ok || !bytes.Equal(c.key, key)) {
 		return t.file.corrupt(fmt.Errorf("record %q is missing", key))
 	}
 	c.decode(fn)

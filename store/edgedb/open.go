@@ -72,7 +72,8 @@ func (r *Replica) open() error {
 	r.setDiskError(cmp.Or(cause, checkDisk(r.dir)))
 	r.headFile = headFile{path: r.path(headName)}
 	p, ok := r.headFile.read()
-	if r.headAtOpen = p.head; spare != nil && spare.meta.head.Revision > p.head.Revision {
+	r.headAtOpen = p.head
+	if spare != nil && spare.meta.head.Revision > p.head.Revision {
 		r.headAtOpen = spare.meta.head
 	}
 	if ok && p.commit == s.meta.commit {

@@ -21,7 +21,8 @@ func (t *tree) corruptVersions(want totals) (corrupt []version, err error) {
 	c := t.cursor()
 	err = boltfile.Guard(replicaName, func() error {
 		for c.seek(nil); c.ok && c.value != nil; c.next() {
-			if found.add(1, c.key, c.value); isBodyIntact(c.value) {
+			found.add(1, c.key, c.value)
+			if isBodyIntact(c.value) {
 				continue
 			}
 			var v version
@@ -87,7 +88,8 @@ func (r *Replica) Patch(head Head, fetch func(command.Versions) ([]command.Chang
 	}
 	head = view.s.successor(head)
 	corrupt, err := view.s.reader.corruptVersions(view.s.meta.totals)
-	if view.Close(); err != nil {
+	view.Close()
+	if err != nil {
 		return err
 	}
 	intact := map[version]*command.Change{} // nil for a version that is withdrawn or compacted

@@ -89,7 +89,8 @@ func (res *rescued) describeLosses(entries gaps) (text string) {
 // accepting withdrawn tokens at once. The next commit, or the Sync that repairs the file, stores them.
 func (r *Replica) applyInMemory(head Head, d CatalogDiff) {
 	old := r.current.Load().Catalog
-	if r.setInMemory(head, d); withdraws(old, r.current.Load().Catalog) {
+	r.setInMemory(head, d)
+	if withdraws(old, r.current.Load().Catalog) {
 		r.saveUnstored()
 	}
 }

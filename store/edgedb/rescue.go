@@ -171,13 +171,15 @@ func (res *rescued) reconcile(found []foundRecord, spare *spare, unlisted bool) 
 		// Neither the gaps nor the count is reliable: an outdated page lacks new versions, and still has compacted ones.
 		return errInconsistent
 	}
-	if res.confirmed = spare != nil; !whole {
+	res.confirmed = spare != nil
+	if !whole {
 		// An orphan may be an old page, with a token that has since been deleted.
 		records, missing := usable(found, false)
 		if spare != nil && !missing.touch(tableCatalog) {
 			records, missing = nil, gaps{{}} // the digest shows that some page is out of date
 		}
-		if res.catalog = withLosses(catalogOf(records), missing, spare); missing.touch(tableCatalog) {
+		res.catalog = withLosses(catalogOf(records), missing, spare)
+		if missing.touch(tableCatalog) {
 			return nil
 		}
 	}
@@ -253,7 +255,8 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 				res.indexIsWhole = false
 			}
 		}
-		if delete(indexed, v.at); !rec.intact {
+		delete(indexed, v.at)
+		if !rec.intact {
 			res.lostVersions++
 		}
 	}
@@ -327,7 +330,8 @@ func correctOneByte(value []byte) (body string, ok bool) {
 	keySum, want, b := binary.BigEndian.Uint32(value), binary.BigEndian.Uint32(value[4:]), bytes.Clone(value[sumsSize:])
 	for i := range b {
 		for range 256 {
-			if b[i]++; bytesutil.CRC32C(keySum, b) == want {
+			b[i]++
+			if bytesutil.CRC32C(keySum, b) == want {
 				return string(b), true
 			}
 		}

@@ -43,7 +43,8 @@ func (r *Replica) rewriteFrom(m meta, catalog *Catalog, origins ...origin) (*sna
 		return nil, err
 	}
 	err = build(f, origins, &m, catalog)
-	if f.release(); err != nil {
+	f.release()
+	if err != nil {
 		return nil, err
 	}
 	rd, err := r.install(f.pages)

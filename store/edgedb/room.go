@@ -42,7 +42,8 @@ func (r *Replica) ifRoom(wait *RoomWait, write func(*snapshot) error) func(*snap
 			return err
 		}
 		err := write(s)
-		if wait.Reset(); disk.Full(err) {
+		wait.Reset()
+		if disk.Full(err) {
 			wait.Begin(r, err, RoomRetry{FreeAbove: r.FreeSpace() + growthStep, MinPause: noRoomPause, MaxPause: noRoomPause})
 		}
 		return err

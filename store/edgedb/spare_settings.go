@@ -109,7 +109,8 @@ func readSettings(path string) settingsFile {
 	}
 	entries, f := map[string]Entry{}, &bytesutil.Fields{Left: b[1:]}
 	for e := DecodeEntry(f); !f.Failed() && e.Name != ""; e = DecodeEntry(f) {
-		if file.size = len(b) - len(f.Left); e.Name == entryDeleted {
+		file.size = len(b) - len(f.Left)
+		if e.Name == entryDeleted {
 			delete(entries, string(e.Value))
 		} else {
 			entries[e.Name] = e

@@ -92,7 +92,8 @@ func decodeUnstored(b []byte) *unstored {
 // it only reserves the space. The caller holds writing.
 func (r *Replica) saveUnstored() {
 	var record []byte
-	if s := r.current.Load(); r.stored != nil {
+	if r.stored != nil {
+		s := r.current.Load()
 		u := unstored{commit: s.meta.commit, base: r.stored.Digest(), head: s.Head, diff: s.Catalog.DiffFrom(r.stored.Catalog)}
 		record = u.encodeToFit(r.revocations.Fits, r.stored.Catalog)
 	}

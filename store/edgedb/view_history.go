@@ -220,7 +220,8 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 		if c.At.Revision <= oldest || created && c.Prev.Revision < oldest {
 			c.Prev = command.Position{}
 		}
-		if missing = c.Prev; !fn(c) {
+		missing = c.Prev
+		if !fn(c) {
 			missing = command.Position{}
 		}
 		return missing.Revision > 0

@@ -181,7 +181,8 @@ func salvage(t *tree, want totals, fn func(command.Change) bool) {
 	c := t.versions()
 	c.records.seek(nil)
 	for range want.records + 2 { // the format and the meta are not counted
-		if c.moved(); c.ok {
+		c.moved()
+		if c.ok {
 			if change, ok := c.change(0); ok && !fn(change) {
 				return
 			}

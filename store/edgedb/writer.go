@@ -85,7 +85,8 @@ func (s verifiedOnce) Page(id uint64) (page []byte, err error) {
 
 // put stores a record, and reports whether it has replaced another.
 func (w *writer) put(key, body []byte) (replaced bool) {
-	if replaced = w.remove(key); w.err == nil {
+	replaced = w.remove(key)
+	if w.err == nil {
 		value := seal(key, body)
 		w.totals.add(1, key, value)
 		w.err = w.bucket.Put(key, value)

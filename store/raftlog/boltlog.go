@@ -97,7 +97,8 @@ func (s *boltLog) GetLog(index uint64, log *raft.Log) error {
 	n := len(log.Extensions) - entrySumSize
 	if n >= 0 {
 		want := binary.BigEndian.Uint32(log.Extensions[n:])
-		if log.Extensions = log.Extensions[:n:n]; n == 0 {
+		log.Extensions = log.Extensions[:n:n]
+		if n == 0 {
 			log.Extensions = nil
 		}
 		if got, err := entrySum(log); err == nil && got == want {

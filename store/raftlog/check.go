@@ -69,7 +69,8 @@ func CheckStable(dir, node string, report func(Finding)) (term uint64) {
 				return err
 			}
 		}
-		if term = r.Term; r.VoteTerm > r.Term {
+		term = r.Term
+		if r.VoteTerm > r.Term {
 			return fmt.Errorf("it voted in term %d, but its current term is %d", r.VoteTerm, r.Term)
 		}
 		return nil

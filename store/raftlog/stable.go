@@ -335,7 +335,8 @@ func (s *stableStore) setPeer(id string, v peerproto.PeerSeen) error {
 		if peers == nil {
 			peers = map[string]peerproto.PeerSeen{}
 		}
-		if peers[id] = v; v == (peerproto.PeerSeen{}) {
+		peers[id] = v
+		if v == (peerproto.PeerSeen{}) {
 			delete(peers, id)
 		}
 		r.Peers = peers

@@ -24,7 +24,8 @@ func (p *PastLocks) Observe(rec *command.Record) {
 	switch id, isSession := strings.CutPrefix(rec.Key, schema.SpaceSessions); {
 	case isSession:
 		s, _ := schema.SessionOf(rec) // snapfile.CheckRecord has rejected an invalid session
-		if e.Longest = s.GiveUpTime(); s.Lifetime() == 0 {
+		e.Longest = s.GiveUpTime()
+		if s.Lifetime() == 0 {
 			if p.endless == nil {
 				p.endless = map[string]bool{}
 			}
@@ -79,7 +80,8 @@ func LockPause(v TimedView) (command.LockPause, error) {
 	var e recovery.Evidence
 	used := command.HasUsedSessions(v) || len(p.Keys) > 0
 	err = v.Sessions(func(s command.Session) bool { used, e.Longest = true, max(e.Longest, s.GiveUpTime()); return true })
-	if p = p.Next(now); used {
+	p = p.Next(now)
+	if used {
 		recovery.PauseFor(e).AddTo(&p)
 	}
 	return p, err

@@ -263,7 +263,8 @@ func preserve(s State) (p preservedState, err error) {
 		p.add(p.semaphores[key])
 	}
 	for _, setting := range command.PreservedSettings() {
-		if key := schema.SpaceSettings + setting.Name; setting.IsPrefix {
+		key := schema.SpaceSettings + setting.Name
+		if setting.IsPrefix {
 			if err := v.Scan(key, "", func(rec command.Record) bool { p.add(rec); return true }); err != nil {
 				return p, err
 			}
@@ -328,7 +329,8 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 		return present(fn)
 	}
 	t, uncounted := snapfile.Totals{Info: info}, all
-	if kept := &a.totals; len(p.held.Keys) == 0 {
+	if len(p.held.Keys) == 0 {
+		kept := &a.totals
 		t.Size, t.Info.Keys, t.Info.Bytes, t.Info.Settings = kept.Size, kept.Info.Keys, kept.Info.Bytes, kept.Info.Settings
 		t.Info.Format = max(t.Info.Format, kept.Info.Format)
 		uncounted = present

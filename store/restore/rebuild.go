@@ -179,7 +179,8 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 	d.hasMode = d.hasMode || rec.Key == aclModeKey
 	d.locks.Observe(rec)
 	snapfile.NoteMirrored(rec, &r.Mirrored)
-	if d.sessions.Observe(rec); d.sessions.IsEphemeral(rec) {
+	d.sessions.Observe(rec)
+	if d.sessions.IsEphemeral(rec) {
 		r.Ephemeral++
 		return nil
 	}
@@ -201,7 +202,8 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 	} else if !Restorable(rec.Key) {
 		return nil
 	}
-	if r.Count(rec); r.Records()%progressRecords == 0 {
+	r.Count(rec)
+	if r.Records()%progressRecords == 0 {
 		if d.to.Progress != nil {
 			d.to.Progress(r.Keys, r.Bytes)
 		}

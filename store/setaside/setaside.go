@@ -101,7 +101,8 @@ func Create(dir, path string, after uint64, fill func(*Writer) error) (a Summary
 	if w.last == nil { // all lost changes may have been deletes
 		w.last = &Change{Revision: w.Compacted, Op: NoChange, After: w.after, Cluster: w.cluster}
 	}
-	if w.last.Incomplete = w.Incomplete || w.Compacted > 0; !w.Incomplete {
+	w.last.Incomplete = w.Incomplete || w.Compacted > 0
+	if !w.Incomplete {
 		w.last.Compacted = w.Compacted
 	}
 	if err := cmp.Or(w.writeLast(), w.out.Flush()); err != nil {

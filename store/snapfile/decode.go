@@ -257,7 +257,8 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 			}
 			last = at
 			found.Count(&rec)
-			if sessions.Observe(&rec); sessions.IsEphemeral(&rec) {
+			sessions.Observe(&rec)
+			if sessions.IsEphemeral(&rec) {
 				a.info.EphemeralKeys++
 			}
 			NoteMirrored(&rec, &a.info.Mirrored)

@@ -74,7 +74,8 @@ func (s *SourceLocks) Under(prefix string) SourceLocks {
 	}
 	inDoubt := len(under.Elsewhere) > 0
 	for _, k := range s.Pause.Keys {
-		if key := string(k.Key); k.IsPrefix {
+		key := string(k.Key)
+		if k.IsPrefix {
 			inDoubt = inDoubt || overlaps(key)
 		} else if strings.HasPrefix(key, prefix) {
 			under.Holders = append(under.Holders, command.WitnessedLock{Key: k.Key, Unknown: true})

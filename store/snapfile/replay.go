@@ -52,7 +52,8 @@ func ReadWithTimes(r io.Reader, fn func(rec command.Record, written time.Time) e
 				written = time.Unix(unix, 0)
 			}
 			NoteACLMode(rec, &mode)
-			if sessions.Observe(rec); schema.IsSystem(rec.Key) {
+			sessions.Observe(rec)
+			if schema.IsSystem(rec.Key) {
 				return nil
 			}
 			marked := *rec
@@ -94,7 +95,8 @@ func Write(ctx context.Context, w io.Writer, info *Info, tmp disk.Scratch, repla
 		var sessions Sessions
 		return spool.each(ctx, replaced.Skip(func(at schema.Position, rec *command.Record) error {
 			info.Count(rec)
-			if sessions.Observe(rec); sessions.IsEphemeral(rec) {
+			sessions.Observe(rec)
+			if sessions.IsEphemeral(rec) {
 				info.EphemeralKeys++
 			}
 			return fn(at, rec)

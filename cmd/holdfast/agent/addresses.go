@@ -116,7 +116,8 @@ func (l *lateListener) record(opened net.Listener, err error) bool {
 		}
 		return false
 	}
-	if l.err = err; err == nil {
+	l.err = err
+	if err == nil {
 		l.opened = opened
 		close(l.settled)
 	}
@@ -147,7 +148,8 @@ func (l *lateListener) Close() error {
 	if l.closed {
 		return nil
 	}
-	if l.closed = true; l.opened != nil {
+	l.closed = true
+	if l.opened != nil {
 		return l.opened.Close()
 	}
 	close(l.settled)

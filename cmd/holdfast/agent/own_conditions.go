@@ -57,7 +57,8 @@ func (r *nodeRun) memberHealth(s *command.ReplicaStatus, n nodestatus.NodeStatus
 func (r *nodeRun) memberReport() command.NodeHealth {
 	s := r.front.ReplicaStatus()
 	h := *s.Health
-	if h.Conditions = health.OfNode(r.ownSubject(), s); s.Status == "cut-off" { // that will be over when the report arrives
+	h.Conditions = health.OfNode(r.ownSubject(), s)
+	if s.Status == "cut-off" { // that will be over when the report arrives
 		h.Conditions = slices.DeleteFunc(h.Conditions, condition.NotReady.Is)
 	}
 	return h

@@ -297,7 +297,8 @@ func (r *nodeRun) preventSecondCluster() error {
 	}
 	err := problem.New("set --role learner and --join with a node of the new home site, and remove --home; for a new cluster, use another --data-dir",
 		"holdfast rejoin has emptied %s, so --bootstrap-expect could form a second, empty cluster", r.cfg.DataDir)
-	if r.cfg.BootstrapExpect = 0; len(r.cfg.Join) == 0 {
+	r.cfg.BootstrapExpect = 0
+	if len(r.cfg.Join) == 0 {
 		return err
 	}
 	r.log.Warn("ignoring --bootstrap-expect", "because", err)

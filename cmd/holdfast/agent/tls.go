@@ -526,7 +526,8 @@ func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 	}
 	if file := r.cfg.TLS.ClientCAFile; file != "" {
 		r.recovery.clientCA.Require(r.ctx, conf, file, r.admitClient, r.log.Named("tls"))
-		if good := r.lastGoodClientCAs(); !r.cfg.Role.MayVote() {
+		good := r.lastGoodClientCAs()
+		if !r.cfg.Role.MayVote() {
 			go retry.Every(r.ctx, tlsnet.RecheckPeriod, func() { r.recovery.clientCA.Save(good) })
 		}
 	}

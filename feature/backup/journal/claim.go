@@ -49,7 +49,8 @@ func (w *Writer) claim(ctx context.Context, v *locationState, cluster string) er
 	if v.manifest != nil {
 		m.Overrides, m.End, m.Base, m.Departures = v.manifest.Overrides, v.manifest.End, v.manifest.Base, v.manifest.Departures
 	}
-	if m.Damaged = w.knownCorrupt(v); w.cfg.Home != nil {
+	m.Damaged = w.knownCorrupt(v)
+	if w.cfg.Home != nil {
 		m.Members = w.cfg.Home().Members
 	}
 	if s := v.newest(); s != nil && (m.End == nil || !m.End.after(s.end())) {

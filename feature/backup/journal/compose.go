@@ -111,7 +111,8 @@ func (c *composer) add(ctx context.Context, changes []command.Change) error {
 		}
 		for _, key := range keys {
 			was := c.keys[key]
-			if ch.Record.Key, ch.Prev, ch.Record.CreateRevision = key, was.at, cmp.Or(was.created, revision); ch.Deleted {
+			ch.Record.Key, ch.Prev, ch.Record.CreateRevision = key, was.at, cmp.Or(was.created, revision)
+			if ch.Deleted {
 				delete(c.keys, key)
 			} else {
 				c.keys[key] = composedKey{command.Position{Revision: revision, K: uint32(len(made))}, ch.Record.CreateRevision}

@@ -56,7 +56,8 @@ func (w *Writer) excludeCorrupt(ctx context.Context, v *locationState) error {
 	var excluded []Object
 	reported, listed := w.knownCorrupt(v), map[string]bool{}
 	for _, f := range v.files {
-		if listed[f.Name] = true; !f.hasChanges() {
+		listed[f.Name] = true
+		if !f.hasChanges() {
 			continue
 		}
 		w.mu.Lock()
@@ -105,7 +106,8 @@ func (w *Writer) verifySuspect(ctx context.Context, c *Catalog, f File) bool {
 	defer w.mu.Unlock()
 	settled := corrupt && ctx.Err() == nil
 	w.states[f.Name] = fileState{size: f.Size, suspect: !settled, unusable: settled}
-	if w.checked = true; corrupt && !slices.Contains(w.corrupt, f.Name) {
+	w.checked = true
+	if corrupt && !slices.Contains(w.corrupt, f.Name) {
 		w.corrupt = append(slices.Clone(w.corrupt), f.Name)
 	}
 	return false

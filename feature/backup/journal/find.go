@@ -32,7 +32,8 @@ func (r *Reader) Newest() (Point, error) {
 	}
 	p := Point{command.Found{Moment: s.Last}, s}
 	var err *command.Error
-	if missing := r.describeMissingEnd(); len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.orphaned, func(f File) bool {
+	missing := r.describeMissingEnd()
+	if len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.orphaned, func(f File) bool {
 		return f.compareEnd(&File{Timeline: s.Timeline, To: s.Last}) > 0 && (r.Timeline == 0 || f.Timeline == s.Timeline)
 	}) {
 		errors.As(r.Err(), &err)

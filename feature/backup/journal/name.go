@@ -77,7 +77,8 @@ func (f *File) checksum(contents hash.Hash) string {
 // name sets the file's checksum and name, given the running hash of its contents.
 func (f *File) name(contents hash.Hash) {
 	f.sum = f.checksum(contents)
-	if f.Name = f.as(f.Kind); f.Encrypted {
+	f.Name = f.as(f.Kind)
+	if f.Encrypted {
 		f.Name += ".age"
 	}
 }

@@ -128,7 +128,8 @@ func (d *download) Read(b []byte) (n int, err error) {
 		if d.err = d.ctx.Err(); d.err != nil {
 			break
 		}
-		if n, err = 0, io.ErrUnexpectedEOF; d.body != nil {
+		n, err = 0, io.ErrUnexpectedEOF
+		if d.body != nil {
 			n, err = d.body.Read(b)
 		}
 		if d.sum != nil {

@@ -61,7 +61,8 @@ func (a *readAhead) blocks(f *File, later []File) ([]block, error) {
 	a.given.release()
 	a.given = a.queue[0]
 	a.queue, a.queued = slices.Delete(a.queue, 0, 1), a.queued-f.Size
-	if a.given.done.Wait(); a.given.err == nil {
+	a.given.done.Wait()
+	if a.given.err == nil {
 		a.fill()
 	}
 	return a.given.read, a.given.err
@@ -93,7 +94,8 @@ func (f *fetch) release() {
 	if f == nil {
 		return
 	}
-	if f.done.Wait(); f.Size > aheadBytes {
+	f.done.Wait()
+	if f.Size > aheadBytes {
 		segmentBuffers.Put(f.data)
 	}
 }

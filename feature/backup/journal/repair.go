@@ -63,7 +63,8 @@ func (r *Reader) Repair(ctx context.Context, v VerifyResult) error {
 	if err != nil || m == nil || m.Format > manifestFormat || (&locationState{Catalog: v.Left, manifest: m}).describeMissingEnd() == "" {
 		return err
 	}
-	if m.End = nil; v.Left.newest() != nil {
+	m.End = nil
+	if v.Left.newest() != nil {
 		m.End = v.Left.newest().end()
 	}
 	return putBytes(ctx, r.store, manifestName, m.encode())

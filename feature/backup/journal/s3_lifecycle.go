@@ -25,7 +25,8 @@ func (b *bucket) expiresAfter(ctx context.Context) (lifetime time.Duration) {
 		return 0
 	}
 	expires := func(at time.Time) {
-		if after := max(at.Sub(last.LastModified), time.Second); !at.IsZero() {
+		if !at.IsZero() {
+			after := max(at.Sub(last.LastModified), time.Second)
 			lifetime = min(cmp.Or(lifetime, after), after)
 		}
 	}

@@ -62,7 +62,8 @@ func briefCoverage(c *Catalog) command.Coverage {
 // from its coverage and replaces them.
 func (w *Writer) SetCorrupt(names []string) {
 	w.update(func(*command.JournalAck) {
-		if w.corrupt, w.checked = names, true; w.listed != nil {
+		w.corrupt, w.checked = names, true
+		if w.listed != nil {
 			w.updateStatus(w.listed)
 		}
 	})

@@ -318,7 +318,8 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 	f, err := storeBaseSnapshot(ctx, w.cfg.Store, tmp, w.cfg.Recipients, func(f *File, out io.Writer) error {
 		var base command.Base
 		err := w.cfg.Source.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return io.MultiWriter(out, meter{ctx, snapshotting}) })
-		if f.From, f.To = base.Follows, base.Moment; err == nil {
+		f.From, f.To = base.Follows, base.Moment
+		if err == nil {
 			f.Timeline, err = place(base)
 		}
 		return err
@@ -367,7 +368,8 @@ func (w *Writer) fetch(ctx context.Context, at command.PointInTime, pages chan<-
 		if err != nil {
 			return
 		}
-		if raised := w.wantedRaised.Wait(); len(changes) < blockSize && w.wanted.Load() <= at.Revision {
+		raised := w.wantedRaised.Wait()
+		if len(changes) < blockSize && w.wanted.Load() <= at.Revision {
 			retry.SleepOr(ctx, gatherPause, raised)
 		}
 	}

@@ -43,7 +43,8 @@ func (c *committer) wait() error {
 func (c *committer) commit(ctx context.Context, batch []item) error {
 	for tried, why := -1, ""; ; {
 		ops, _ := c.operations(batch, nil)
-		if planned := len(ops); !c.trusting {
+		if !c.trusting {
+			planned := len(ops)
 			if _, err := c.cluster.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
 				ops, err = c.operations(batch, v)
 				return err

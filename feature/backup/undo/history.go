@@ -65,7 +65,8 @@ func HistoryLog(ctx context.Context, c Reader, prefix string, after, through uin
 					return err
 				}
 			}
-			if reading.Wait(); err != nil {
+			reading.Wait()
+			if err != nil {
 				return err
 			}
 		}
@@ -88,7 +89,8 @@ func (p *logPage) read(v command.View) error {
 	p.changes, p.bytes, p.reached = p.changes[:0], 0, command.EndOf(last)
 	var failed error
 	err := v.ChangesAfter(p.prefix, p.from, last, func(ch command.Change) bool {
-		if failed = p.take(v, ch); p.bytes >= pageBytes {
+		failed = p.take(v, ch)
+		if p.bytes >= pageBytes {
 			p.reached = ch.At
 		}
 		return failed == nil && p.bytes < pageBytes
@@ -236,7 +238,8 @@ func newCursor(records func(fn func(command.Record) error) error) *cursor {
 func (r *cursor) seek(key string, passed func(command.Record) error) (*command.Record, error) {
 	for r.more && r.head.Key <= key {
 		rec := r.head
-		if r.head, r.more = r.next(); rec.Key == key {
+		r.head, r.more = r.next()
+		if rec.Key == key {
 			return &rec, nil
 		}
 		if err := passed(rec); err != nil {

@@ -243,7 +243,8 @@ func (r *run) add(ctx context.Context, it item) error {
 	// An ephemeral key that has been deleted since is not written again, because it would be permanent.
 	if it.hasEnded() {
 		r.sum.Ephemeral++
-		if it.then = nil; it.now == nil {
+		it.then = nil
+		if it.now == nil {
 			return nil
 		}
 	}
@@ -306,7 +307,8 @@ func (r *run) flush(ctx context.Context) error {
 // its steps.
 func (r *run) finish() error {
 	err, batch := r.committer.wait(), r.sent
-	if r.sent = r.sent[:0]; err != nil || len(batch) == 0 {
+	r.sent = r.sent[:0]
+	if err != nil || len(batch) == 0 {
 		return err
 	}
 	r.sum.Transactions, r.sum.Index = r.committer.transactions, r.committer.index
@@ -374,7 +376,8 @@ func (r *run) checkConflicts(v command.View) error {
 			count = &listed.conflicts
 		}
 		it.listed = !r.Brief || *count < r.MaxSteps || s.Conflict == command.ConflictMeanwhile
-		if *count++; it.listed && !needed {
+		*count++
+		if it.listed && !needed {
 			if err := r.readLastChange(v, it); err != nil {
 				return err
 			}

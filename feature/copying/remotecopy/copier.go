@@ -116,11 +116,13 @@ func (c *copier) deleteConfirmed(ctx context.Context, absent []pair) error {
 // found at the target for the same key, or nil. Except in a mirror, the write succeeds only if the
 // target's key has not changed since the comparison.
 func (c *copier) add(ctx context.Context, it Item, seen *Item) {
-	if it.Revision = 0; seen != nil && c.next.Mirror == "" {
+	it.Revision = 0
+	if seen != nil && c.next.Mirror == "" {
 		it.Revision = seen.Revision
 	}
 	c.next.Items = append(c.next.Items, it)
-	if c.size.Add(int(it.bytes())); c.size.Reaches(batchLimit) {
+	c.size.Add(int(it.bytes()))
+	if c.size.Reaches(batchLimit) {
 		c.flush(ctx)
 	}
 }

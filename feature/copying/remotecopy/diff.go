@@ -183,7 +183,8 @@ func (l *listing) fill(ctx context.Context) error {
 		return nil
 	}
 	p, err := l.s.read(ctx, l.q)
-	if l.items, l.ended = p.Items, !p.More; len(p.Items) > 0 {
+	l.items, l.ended = p.Items, !p.More
+	if len(p.Items) > 0 {
 		l.q.From = boundAfter(p.Items[len(p.Items)-1].Key)
 	} else if p.More {
 		return errBadPage

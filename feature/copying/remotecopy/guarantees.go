@@ -18,7 +18,8 @@ import (
 // readGuarantees sets LockPause and Journaled.
 func (i *Info) readGuarantees(v command.View) error {
 	pause, _, pauseErr := command.ReadLockPause(v)
-	if i.LockPause = pause.Longest; command.HasUsedSessions(v) {
+	i.LockPause = pause.Longest
+	if command.HasUsedSessions(v) {
 		i.LockPause = recovery.PauseFor(recovery.Evidence{Longest: pause.Longest}).Length
 	}
 	required, _, err := command.ReadJournalRequirements(v)
@@ -169,7 +170,8 @@ func (m *Mirror) handOverGuarantees(ctx context.Context) (err error) {
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {
 		return err
 	}
-	if m.fromInfo.LockPause = recovery.PauseFor(recovery.Evidence{Longest: max(m.fromInfo.LockPause, known)}).Length; !m.locked {
+	m.fromInfo.LockPause = recovery.PauseFor(recovery.Evidence{Longest: max(m.fromInfo.LockPause, known)}).Length
+	if !m.locked {
 		m.fromInfo.LockPause = 0
 	}
 	if err = m.checkJournaled(); err == nil && len(m.toInfo.Journaled) > 0 {

@@ -59,7 +59,8 @@ func (m *meter) setApplied(at HistoryPoint) {
 	if m.applied.Before(at.Position) {
 		m.progressed = time.Now()
 	}
-	if m.applied = at; m.counted.Before(at.Position) {
+	m.applied = at
+	if m.counted.Before(at.Position) {
 		m.counted = at
 	}
 	for len(m.pending) > 0 && !at.Before(m.pending[0].end) {
@@ -134,7 +135,8 @@ func (m *meter) count(ctx context.Context, source Store) (more bool) {
 		return false
 	}
 	if m.counted.Before(c.Reached.Position) {
-		if m.counted = c.Reached; c.Count > 0 {
+		m.counted = c.Reached
+		if c.Count > 0 {
 			m.pending = append(m.pending, pendingRange{c.Reached.Position, c.Count, cmp.Or(c.First, m.complete, asked)})
 		}
 	}
@@ -145,7 +147,8 @@ func (m *meter) count(ctx context.Context, source Store) (more bool) {
 		c.Unconfirmed, c.AsOf = true, time.Time{}
 	}
 	asOf := asked
-	if m.measured = asked; c.Unconfirmed {
+	m.measured = asked
+	if c.Unconfirmed {
 		m.measured, asOf = time.Time{}, c.AsOf
 	}
 	if asOf.After(m.complete) {

@@ -130,7 +130,8 @@ func (q *Query) list(t table) (p Page, err error) {
 func (q *Query) split(t table) (p Page, err error) {
 	h := partHash{hash: sha256.New(), noFlags: q.NoFlags}
 	err = t.scan(q.From, func(it *Item) bool {
-		if h.add(it); h.full() {
+		h.add(it)
+		if h.full() {
 			p.Parts = append(p.Parts, h.end(boundAfter(it.Key)))
 		}
 		return len(p.Parts) < pageParts
@@ -189,7 +190,8 @@ func (h *partHash) add(it *Item) {
 	if h.noFlags {
 		flags = 0
 	}
-	if h.head = h.head[:0]; it.expires() {
+	h.head = h.head[:0]
+	if it.expires() {
 		h.head = binary.AppendUvarint(binary.AppendUvarint(h.head, lifetimeMark), uint64(it.TTL))
 		h.head = strconv.AppendBool(h.head, it.Locked)
 	}

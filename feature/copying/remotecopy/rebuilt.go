@@ -134,7 +134,8 @@ func (m *Mirror) checkWithoutCursor(ctx context.Context, from *Snapshot) error {
 		for _, it := range changes.Items { // a missing key with any change in history was deleted there
 			delete(unexplained, it.Key)
 		}
-		if at = changes.Reached; !changes.More {
+		at = changes.Reached
+		if !changes.More {
 			break
 		}
 	}

@@ -97,7 +97,8 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item, invalid []Reje
 	if err != nil || !res.OK {
 		return Applied{}, err == nil, err
 	}
-	if a.Cursor = t.Cursor; res.Txn != nil {
+	a.Cursor = t.Cursor
+	if res.Txn != nil {
 		for _, failed := range res.Txn.Errors {
 			a.Rejected = append(a.Rejected, Rejection{Index: indexes[failed.Op]})
 		}

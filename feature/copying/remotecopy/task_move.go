@@ -136,7 +136,8 @@ func (t *Task) touchCopies(ctx context.Context, target int, old uint64, pairs []
 				return nil, errBadPage
 			}
 			key, outcome := b.Items[r.Index].Key, command.OutcomeConflict
-			if unsafe[key] = true; r.Reason != "" {
+			unsafe[key] = true
+			if r.Reason != "" {
 				outcome = command.OutcomeRefused
 			}
 			t.Counter.add(command.KeyResult{Key: key, Target: target, Outcome: outcome, Detail: cmp.Or(r.Reason, lostAtTarget)}, 0)

@@ -80,7 +80,8 @@ func envValue(source string, line int) (value, rest string, err error) {
 	if after = strings.TrimSpace(after); after != "" && after[0] != '#' {
 		return "", "", problem.New(`check that the value has a closing quote, and write \" for a quote within double quotes`, "line %d: text follows the quoted value", line)
 	}
-	if value = quoted[1 : len(quoted)-1]; quoted[0] == '"' {
+	value = quoted[1 : len(quoted)-1]
+	if quoted[0] == '"' {
 		value = envUnescaper.Replace(value)
 	}
 	return value, rest, nil

@@ -42,7 +42,8 @@ func (w *Writer) rememberPermissions(root *os.Root, name string) {
 		return
 	}
 	entry := name
-	if _, known := w.known[name]; info.IsDir() {
+	_, known := w.known[name]
+	if info.IsDir() {
 		entry += "/"
 	} else if !info.Mode().IsRegular() || !known && (w.Pulled == nil || !w.Pulled(name)) {
 		return

@@ -90,7 +90,8 @@ func (w *Writer) Holds(name string, value []byte) bool { return w.known[name] ==
 
 // SetHolds sets the result of Holds for a file that the caller has restored or removed.
 func (w *Writer) SetHolds(name string, value []byte, holds bool) {
-	if w.init(); holds {
+	w.init()
+	if holds {
 		w.known[name] = sha256.Sum256(value)
 	} else {
 		delete(w.known, name)
@@ -294,7 +295,8 @@ func (p *pass) deleteFile(name string) bool {
 	if err == nil {
 		err = p.remove(name)
 	}
-	if p.check(name, err); err == nil {
+	p.check(name, err)
+	if err == nil {
 		p.Deleted = append(p.Deleted, name)
 		delete(p.known, name)
 	}

@@ -123,7 +123,8 @@ func (p *Plan) Apply(ctx context.Context, w Writer, last ...client.WriteOption) 
 }
 
 func (s *step) apply(ctx context.Context, w Writer, opts []client.WriteOption) (client.Meta, error) {
-	if op := s.ops[0]; s.size.Bytes > MaxTxnBytes {
+	op := s.ops[0]
+	if s.size.Bytes > MaxTxnBytes {
 		ok, meta, err := w.Put(ctx, op.Key, op.Value, append(opts, client.CAS(op.Index), client.Flags(op.Flags))...)
 		if err == nil && !ok {
 			err = &ConflictError{Key: op.Key}

@@ -42,7 +42,8 @@ func PlanReplacement(file io.Reader, previous, next command.BulkSource, after Co
 		if err != nil {
 			break
 		}
-		if before.Add(p); !strings.HasPrefix(p.Key, next.Prefix) {
+		before.Add(p)
+		if !strings.HasPrefix(p.Key, next.Prefix) {
 			plan.Note(command.EffectMismatch, fmt.Sprintf("the previous file has keys outside %q", next.Prefix), p.Key)
 		}
 	}

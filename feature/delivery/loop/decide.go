@@ -142,7 +142,8 @@ func (s *State[T]) started(p Policy, e Event[T]) Action {
 
 func (s *State[T]) offered(p Policy, e Event[T], now time.Time) Action {
 	v := e.Version
-	if s.run.offer = e; s.Refused.ID != v.ID {
+	s.run.offer = e
+	if s.Refused.ID != v.ID {
 		s.Refused, s.run.refusal = setback{}, nil
 	}
 	switch failed, due := s.Retry(p, v.ID, now); {
@@ -192,7 +193,8 @@ func (s *State[T]) written(p Policy, e Event[T], now time.Time) Action {
 }
 
 func (s *State[T]) observe(err error) {
-	if s.run.health = ill; err == nil {
+	s.run.health = ill
+	if err == nil {
 		s.run.health, s.run.wasWell = well, true
 	}
 }
@@ -263,7 +265,8 @@ func (s *State[T]) idle(p Policy, e Event[T], now time.Time) Action {
 		return Restore
 	case e.Emptied || s.Current.ID == "" && s.Step == Settled:
 	case s.run.unhealthy != nil && reloadPauses.over(s.Down.Probes, s.Down.At, now):
-		if s.Down.At, s.Down.Probes = now, s.Down.Probes+1; p.Reloads {
+		s.Down.At, s.Down.Probes = now, s.Down.Probes+1
+		if p.Reloads {
 			s.run.lastReload = s.Down
 			return Reload
 		}

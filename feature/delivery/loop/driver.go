@@ -71,10 +71,12 @@ func (d *Driver[T]) Handle(ctx context.Context, e Event[T]) error {
 		e.Emptied = d.Target.Emptied()
 		before := d.State
 		next, action := before.Next(d.Policy, e, time.Now())
-		if d.State = next; next.progress() != before.progress() {
+		d.State = next
+		if next.progress() != before.progress() {
 			if err := d.Target.Save(); err != nil {
 				// A write could not be undone after a kill. Any other step would only be repeated.
-				if d.Warn(err); action == Write && next.Step == Restoring {
+				d.Warn(err)
+				if action == Write && next.Step == Restoring {
 					e = Event[T]{Kind: Written, Err: err}
 					continue
 				}
@@ -164,7 +166,8 @@ func (d *Driver[T]) AwaitVerdict(ctx context.Context) {
 		d.Lock()
 		s, handled := d.State, d.handled.Wait()
 		open := d.stopMonitor != nil && len(s.Earlier) > 0 && s.run.health != well && s.Step != Restoring && !d.Target.Emptied()
-		if d.Unlock(); !open {
+		d.Unlock()
+		if !open {
 			return
 		}
 		select {

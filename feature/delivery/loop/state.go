@@ -109,7 +109,8 @@ type run[T any] struct {
 
 // begin makes next the current version. If revertible is not set, there is nothing to go back to.
 func (s *State[T]) begin(next Version[T], revertible bool, now time.Time) {
-	switch s.dropUndoneBy(next); {
+	s.dropUndoneBy(next)
+	switch {
 	case !revertible:
 		s.Earlier = nil
 	case s.Current.RolledBack && (len(s.Earlier) > 0 || !s.Current.LastResort):

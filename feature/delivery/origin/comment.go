@@ -44,7 +44,8 @@ func (o Record) Commented(path string, format document.Format, text []byte) ([]b
 	current := RegularContents(path)
 	if _, found := CutComments(current); len(found) == 1 && found[0].Newest <= o.Newest {
 		earlier := o
-		if earlier.Newest = found[0].Newest; bytes.Equal(earlier.withComments(format, text), current) {
+		earlier.Newest = found[0].Newest
+		if bytes.Equal(earlier.withComments(format, text), current) {
 			return current, earlier.Newest
 		}
 	}

@@ -154,7 +154,8 @@ func Reader(ctx context.Context, c *client.Client, hasToken bool, path string) f
 		}
 		if o.Cluster != asked {
 			o.Mode = SourceMode(ctx, c, hasToken, o.Mode)
-			if last.Root = ""; o.Mode.Enforces() {
+			last.Root = ""
+			if o.Mode.Enforces() {
 				last.Root, _ = TokenRoot(ctx, c)
 			}
 		}

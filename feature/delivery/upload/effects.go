@@ -150,7 +150,8 @@ func (p *Plan) addRenamedValues(ctx context.Context, o *part, all *command.Plan)
 	}
 	for _, c := range o.changes {
 		name, from := o.nameOf(c.Key), o.Record
-		if from.Prefix = variables[name]; !p.source.IsDocument() {
+		from.Prefix = variables[name]
+		if !p.source.IsDocument() {
 			from = origin.OfValue(filepath.Join(o.path, name), c.New.Value)
 		}
 		renamed := variables[name] != "" || !p.source.IsDocument() && from.Mode.Enforces() && (from.Cluster != o.Cluster || from.Prefix != o.Prefix+name)

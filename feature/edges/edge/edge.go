@@ -201,7 +201,8 @@ func (e *Edge) replicate(ctx context.Context) error {
 	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 	for ctx.Err() == nil {
 		u, err := next, error(nil)
-		if next = nil; u == nil {
+		next = nil
+		if u == nil {
 			if u, err = e.finder.find(ctx); u == nil {
 				return err
 			}

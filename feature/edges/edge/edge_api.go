@@ -32,12 +32,14 @@ func (e *Edge) Read(ctx context.Context, o command.ReadOptions, fn func(command.
 	info, err := e.reader.Read(ctx, o, func(v command.View) error {
 		view := v.(*edgedb.View)
 		deferred = view.Deferred()
-		if history = min(e.rewritten.Load(), view.State().Generation); o.Held {
+		history = min(e.rewritten.Load(), view.State().Generation)
+		if o.Held {
 			view.AllowPartial()
 		}
 		return fn(v)
 	})
-	if info.History = history; deferred.Until > 0 {
+	info.History = history
+	if deferred.Until > 0 {
 		info.Replay = new(deferred)
 	}
 	return info, err

@@ -327,7 +327,8 @@ func (f *finder) connect(ctx context.Context, address string, accepted *atomic.I
 		}
 		return nil, fmt.Errorf("%s did not respond", u.link.Peer.Name)
 	}
-	if u.route.Store(&u.welcome.Route); u.link.PeerIsEdge {
+	u.route.Store(&u.welcome.Route)
+	if u.link.PeerIsEdge {
 		e.relay.NoteLevel(u.link.Peer.ID, u.welcome.Level)
 	}
 	if len(u.welcome.Siblings) > 0 && f.edge.cfg.Replica.State().Catalog.Digest() == 0 {

@@ -93,7 +93,8 @@ func (f *finder) mayVote(address string) bool {
 func (f *finder) candidates() (addresses []string) {
 	groups := [3][]string{slices.Clone(f.edge.cfg.Join), slices.DeleteFunc(slices.Clone(f.known().Addresses), f.isListed)}
 	for _, m := range f.edge.cluster().Members {
-		if i := 2; !slices.Contains(groups[0], m.RaftAddr) {
+		if !slices.Contains(groups[0], m.RaftAddr) {
+			i := 2
 			if m.Role.MayVote() {
 				i = 1
 			}
@@ -149,7 +150,8 @@ func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplin
 		select {
 		case a := <-attempts:
 			running--
-			if rank := f.rank(a); a.err != nil {
+			rank := f.rank(a)
+			if a.err != nil {
 				failures = append(failures, a)
 			} else if rank > bestRank {
 				best.close()

@@ -64,7 +64,8 @@ func (s *statusLog) rerouted(u *uplink) {
 	default:
 		s.log.Info("following the cluster", "path", path)
 	}
-	if s.path = path; path != "" {
+	s.path = path
+	if path != "" {
 		s.failures, s.failure = 0, nil
 	}
 }

@@ -171,7 +171,8 @@ func (f *follower) begin(ctx context.Context) error {
 		if plan.Later {
 			continue
 		}
-		if f.synced = false; plan.Target == nil {
+		f.synced = false
+		if plan.Target == nil {
 			f.page.shrinkTo(protocol.InitialPage)
 			f.from.placed.Store(true)
 			f.rerouted.Notify()
@@ -258,7 +259,8 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			replica.DiscardWork() // no synchronization will resume an interrupted download
 		}
 		noRoom := f.roomForPrefixes.Check(replica)
-		if caughtUp = true; !replica.State().Held.Includes(f.offered) && f.from.interleaves() && (noRoom == nil || f.once) {
+		caughtUp = true
+		if !replica.State().Held.Includes(f.offered) && f.from.interleaves() && (noRoom == nil || f.once) {
 			if err := f.extend(ctx); err != nil {
 				return fmt.Errorf("fetch the added prefixes from %s: %w", f.from.link.Peer.Name, err)
 			}
@@ -269,7 +271,8 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			f.copying.Store(false)
 			f.interrupted.Store(false)
 		}
-		if f.status.setLevel(noRoom == nil); f.status.writeProblem() != "" {
+		f.status.setLevel(noRoom == nil)
+		if f.status.writeProblem() != "" {
 			f.status.noteWrite(nil) // the edge has caught up, so its disk accepts writes again
 			f.rerouted.Notify()
 		}
@@ -393,7 +396,8 @@ func (f *follower) apply(ctx context.Context, u *protocol.Update) error {
 // wholeRevisions returns the head that follows from an update, and the changes up to it. It keeps the
 // others for the next call.
 func (f *follower) wholeRevisions(old edgedb.Head, u *protocol.Update) (head edgedb.Head, changes []command.Change) {
-	if head = old; u.Head != nil {
+	head = old
+	if u.Head != nil {
 		head = *u.Head
 		protocol.Compaction{Oldest: old.Oldest, Buried: old.Buried}.ApplyTo(&head)
 	}
@@ -402,7 +406,8 @@ func (f *follower) wholeRevisions(old edgedb.Head, u *protocol.Update) (head edg
 	for whole > 0 && all[whole-1].At.Revision > head.Revision {
 		whole--
 	}
-	if f.unfinished.changes = all; whole > 0 {
+	f.unfinished.changes = all
+	if whole > 0 {
 		changes, f.unfinished.changes = all[:whole], slices.Clone(all[whole:])
 	}
 	return head, changes

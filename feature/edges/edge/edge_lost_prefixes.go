@@ -29,7 +29,8 @@ func (f *follower) losesPrefixes(next *edgedb.Catalog) bool {
 
 // awaitKeyChoice follows only the catalog for as long as the edge keeps lost prefixes.
 func (f *follower) awaitKeyChoice(ctx context.Context) error {
-	if f.status.setLevel(false); f.once {
+	f.status.setLevel(false)
+	if f.once {
 		return errors.New(f.lostPrefixesReason())
 	}
 	f.log.Error(f.lostPrefixesReason())

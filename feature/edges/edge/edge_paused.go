@@ -27,7 +27,8 @@ func (e *Edge) standBy(ctx context.Context) error {
 		}
 		for u != nil {
 			began := time.Now()
-			if u, err = e.standByUntilBetter(ctx, u); time.Since(began) > protocol.SilentAfter {
+			u, err = e.standByUntilBetter(ctx, u)
+			if time.Since(began) > protocol.SilentAfter {
 				redial.Reset()
 			}
 			if errors.Is(err, command.ErrRemoved) {
@@ -90,7 +91,8 @@ func (e *Edge) reportPause(ctx context.Context, u *uplink) error {
 			continue
 		}
 		sibling := e.finder.siblingWithPath(ctx)
-		if sibling.close(); sibling != nil && (sibling.currentRoute().Fresh || !u.currentRoute().Fresh) {
+		sibling.close()
+		if sibling != nil && (sibling.currentRoute().Fresh || !u.currentRoute().Fresh) {
 			return nil // the site needs only one link over the WAN
 		}
 	}

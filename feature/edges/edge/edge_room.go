@@ -35,7 +35,8 @@ func (f *follower) abandon(wait *edgedb.RoomWait, problem string, cause error) e
 	free := f.cfg.Replica.FreeSpace()
 	wait.Begin(f.cfg.Replica, err, edgedb.RoomRetry{FreeAbove: free + free/8 + minSpaceGain, MinPause: minNoRoomPause, MaxPause: maxNoRoomPause})
 	f.log.Error("removed a download that does not fit on the disk", "error", err)
-	if f.rerouted.Notify(); f.once {
+	f.rerouted.Notify()
+	if f.once {
 		return err
 	}
 	return errRestart
@@ -67,7 +68,8 @@ func (f *follower) patch(ctx context.Context, head edgedb.Head) bool {
 		p, err := f.nextPage(ctx, []command.Versions{sel}, false)
 		return p.changes, err
 	})
-	if f.patching = false; err != nil {
+	f.patching = false
+	if err != nil {
 		f.log.Warn("cannot repair the replica in place", "error", err)
 		return false
 	}

@@ -71,7 +71,8 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 			return err
 		}
 		compacted := seen.Oldest > target.Oldest
-		if seen.ApplyTo(&target); equal {
+		seen.ApplyTo(&target)
+		if equal {
 			f.status.verified()
 			return f.commit(ctx, old, target, func() error { return replica.Adopt(target, keys) })
 		}
@@ -115,7 +116,8 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 		}
 		return replica.BeginSync()
 	}
-	if err := s.run(ctx, begin, keys, segments(keys, old.Held)); s.overflowed {
+	err := s.run(ctx, begin, keys, segments(keys, old.Held))
+	if s.overflowed {
 		return f.abandon(&f.roomForSync, command.NoRoom+" for a synchronization", err)
 	} else if err != nil {
 		return err
@@ -141,7 +143,8 @@ func (f *follower) extend(ctx context.Context) error {
 	s := &syncer{follower: f, head: state.Head, newest: true, advancesReplica: true, shared: true}
 	f.expendable = true // waiting for space at any step would stop the updates of the other keys
 	err := s.run(ctx, f.cfg.Replica.BeginExtension, f.offered, f.offered.Except(state.Held))
-	if f.expendable = false; disk.Full(err) {
+	f.expendable = false
+	if disk.Full(err) {
 		added := slices.DeleteFunc(slices.Clone(f.offered), state.Held.Covers)
 		return f.abandon(&f.roomForPrefixes, command.NoRoomForPrefixes+" ("+added.String()+")", err)
 	}
@@ -173,7 +176,8 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 	if err == nil {
 		err = s.reconcileAll(ctx, ranges)
 	}
-	if s.expendable, s.overflowed = expendable, disk.Full(err); err != nil {
+	s.expendable, s.overflowed = expendable, disk.Full(err)
+	if err != nil {
 		return err
 	}
 	s.unfinished.page, s.unfinished.pageAt = nil, protocol.ResumePoint{}
@@ -273,7 +277,8 @@ func (s *syncer) apply(ctx context.Context, u *protocol.Update) error {
 	if err := s.persist(ctx, func() error { return s.addUpdates(changes) }); err != nil {
 		return err
 	}
-	if s.head = head; s.advancesReplica {
+	s.head = head
+	if s.advancesReplica {
 		err := s.store(ctx, head, changes, u)
 		if !errors.Is(err, command.ErrCorrupt) || s.from.placed.Load() {
 			return err

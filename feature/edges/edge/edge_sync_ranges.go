@@ -155,7 +155,8 @@ func (s *syncer) differing(ctx context.Context, ranges []hashedRange) ([]hashedR
 	for _, r := range ranges {
 		if r.hash != empty {
 			equal := r.hash == theirs[0]
-			if theirs = theirs[1:]; equal {
+			theirs = theirs[1:]
+			if equal {
 				continue
 			}
 		}
@@ -278,7 +279,8 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 	if p.changes = protocol.DecodeChanges(fields); fields.Failed() || complete > uint64(n) || complete == 0 && len(p.changes) == 0 {
 		return p, fmt.Errorf("%s sent an invalid page of keys", f.from.link.Peer.Name)
 	}
-	if p.remaining = ranges[complete:]; complete < uint64(n) {
+	p.remaining = ranges[complete:]
+	if complete < uint64(n) {
 		f.page.note(took, f.from.link.RoundTrip())
 		if last := len(p.changes) - 1; last >= 0 && p.changes[last].Record.Key >= p.remaining[0].From {
 			p.remaining[0] = p.remaining[0].After(&p.changes[last])
@@ -300,7 +302,8 @@ func (f *follower) callWhileFollowing(ctx context.Context, method uint8, req []b
 	}()
 	failure := f.followUntil(ctx, done)
 	cancel()
-	if <-done; failure != nil {
+	<-done
+	if failure != nil {
 		return nil, 0, failure
 	}
 	return response, took, err

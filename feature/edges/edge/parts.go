@@ -66,7 +66,8 @@ func (f *follower) receiveParts(ctx context.Context, b []byte, took time.Duratio
 		if part.Failed() || offset != uint64(len(page)) || remaining > 0 && len(part.Left) == 0 || len(page) > protocol.MaxParted {
 			return nil, 0, fmt.Errorf("%s sent an invalid part of a page of keys", f.from.link.Peer.Name)
 		}
-		if page = append(page, part.Left...); remaining == 0 {
+		page = append(page, part.Left...)
+		if remaining == 0 {
 			return page, took, nil
 		}
 		f.page.note(took, f.from.link.RoundTrip())

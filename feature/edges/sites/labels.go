@@ -108,7 +108,8 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 		return plan, err
 	}
 	lifted := rules.liftedBy(writeRules{rules.policies, command.SiteLabels{site: plan.Labels}, rules.kept})
-	if meter.noteWider(lifted...); len(lifted) > 0 && !change.AllowWider {
+	meter.noteWider(lifted...)
+	if len(lifted) > 0 && !change.AllowWider {
 		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", lifted...))
 	}
 	was := policies.Select(site, old)

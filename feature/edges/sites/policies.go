@@ -67,7 +67,8 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 		if err == nil {
 			plan, err = planSitePolicy(meter, name, change)
 		}
-		if plan.Index = guard.Index; err != nil || dryRun {
+		plan.Index = guard.Index
+		if err != nil || dryRun {
 			return nil, err
 		}
 		if err := reviewSitePolicy(x, meter, plan, force); err != nil {

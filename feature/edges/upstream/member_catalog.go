@@ -351,7 +351,8 @@ func (c *catalogs) updateSession(v MemberView, id string) error {
 	}
 	if node, known := c.nodeOfSession[id]; known && (err != nil || node != s.Node) {
 		delete(c.nodeOfSession, id)
-		if delete(c.sessions[node], id); len(c.sessions[node]) == 0 {
+		delete(c.sessions[node], id)
+		if len(c.sessions[node]) == 0 {
 			delete(c.sessions, node)
 		}
 		if site := c.siteOfSetting[command.SettingsOfEdges+node]; site != "" {

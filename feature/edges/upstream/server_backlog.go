@@ -49,7 +49,8 @@ func (ss *session) startBacklog(ctx context.Context, o *Offer, after command.Pos
 				return
 			}
 			continues := o.Generation == generation && slices.Equal(o.Subset, keys) && b.fill(o) == nil
-			if o.View.Close(); !continues {
+			o.View.Close()
+			if !continues {
 				return // the next fetch finds out why
 			}
 			select {
@@ -82,7 +83,8 @@ func (b *backlog) fill(o *Offer) error {
 		if err != nil {
 			return err
 		}
-		if b.end = reached; len(next.encoded) > 0 {
+		b.end = reached
+		if len(next.encoded) > 0 {
 			b.chunks, b.bytes = append(b.chunks, chunk{next.encoded, reached}), b.bytes+len(next.encoded)+chunkCost
 		}
 	}

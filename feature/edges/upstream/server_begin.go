@@ -51,7 +51,8 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	}
 	if errors.Is(err, command.ErrNotReady) || err == nil && result.Later {
 		// The edge waits for this relay and asks again, so it must not appear to be unreachable.
-		if ss.feed.acked, ss.feed.offered = (Progress{}), (Progress{}); !ss.waiting {
+		ss.feed.acked, ss.feed.offered = (Progress{}), (Progress{})
+		if !ss.waiting {
 			ss.waiting = ss.trackReport(&p.Report) == nil
 		}
 		return protocol.ToJSON(result, err)
@@ -71,7 +72,8 @@ func (ss *session) awaitCatalogChange(ctx context.Context, p *protocol.FollowSta
 			return // plan reports it
 		}
 		differs := o.Catalog.Digest() != p.Catalog
-		if o.View.Close(); differs || !retry.SleepOr(ctx, time.Until(end), o.Changed) {
+		o.View.Close()
+		if differs || !retry.SleepOr(ctx, time.Until(end), o.Changed) {
 			return
 		}
 	}
@@ -120,7 +122,8 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 		}
 	}
 	keys, earlier, sent := f.subset, f.backlog, f.sent
-	if *f = (feed{head: p.Head, subset: o.Subset, held: o.Subset}); ss.interleaves() {
+	*f = (feed{head: p.Head, subset: o.Subset, held: o.Subset})
+	if ss.interleaves() {
 		f.held = o.Subset.Intersect(p.Held)
 	}
 	if result.Target != nil {
@@ -136,7 +139,8 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 	} else if earlier.close(); !f.complete && ss.interleaves() {
 		f.backlog = ss.startBacklog(ctx, o, f.sent)
 	}
-	if result.HistoryFrom = max(o.unfilledUpTo(o.Subset), o.Deferred.Until); o.Partial {
+	result.HistoryFrom = max(o.unfilledUpTo(o.Subset), o.Deferred.Until)
+	if o.Partial {
 		result.Subset = o.Subset
 	}
 	u := ss.catalog.begin(p, o)

@@ -91,7 +91,8 @@ func (ss *session) scanner(ctx context.Context, seen *protocol.Compaction) proto
 			return command.ErrOutsideSubset.With("site %s no longer holds %q", ss.peer.Site, sel.Prefix)
 		}
 		*seen = protocol.Compaction{Oldest: o.Head.Oldest, Buried: o.Head.Buried}
-		if sel.Oldest = max(sel.Oldest, o.Head.Oldest); ss.interleaves() {
+		sel.Oldest = max(sel.Oldest, o.Head.Oldest)
+		if ss.interleaves() {
 			sel.Revision = max(sel.Revision, o.Head.Oldest) // the edge gets the changes in between as updates
 		}
 		return o.View.ScanVersions(sel, fn)

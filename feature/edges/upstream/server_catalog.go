@@ -73,7 +73,8 @@ func (c *catalogFeed) begin(p *protocol.FollowStart, o *Offer) protocol.Update {
 func (c *catalogFeed) advance(o *Offer, maxBytes int) (d edgedb.CatalogDiff, gap protocol.CatalogGap) {
 	old := c.sent
 	c.sent, c.head = o.Catalog, o.Head
-	if d = o.Catalog.DiffFrom(old); !c.reconciles {
+	d = o.Catalog.DiffFrom(old)
+	if !c.reconciles {
 		return d, protocol.GapNone
 	}
 	urgent := 0

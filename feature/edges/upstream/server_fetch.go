@@ -83,7 +83,8 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 			u.Proof, u.HasProof, ss.feed.offered.proof = held-held/driftShare-proof.Age(now), true, proof
 			fallthrough
 		case u != nil:
-			if f := &ss.feed; req.Wait > 0 && !u.More { // the edge has nothing else to do
+			if req.Wait > 0 && !u.More { // the edge has nothing else to do
+				f := &ss.feed
 				f.backlog.close()
 				f.backlog = nil
 			}
@@ -162,7 +163,8 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	if ss.interleaves() && ss.isPlaced(o) && !ss.inOrder.Load() {
 		f.considerShortcut(o, maxBytes)
 	}
-	if f.shortcut.inherit(o, f.sent); f.shortcut.Until > 0 && !ss.interleaves() {
+	f.shortcut.inherit(o, f.sent)
+	if f.shortcut.Until > 0 && !ss.interleaves() {
 		return &protocol.Update{Restart: true}, nil, nil // an older edge needs another upstream until this relay has all changes
 	}
 	b := batch{held: f.held, maxBytes: maxBytes, omits: f.shortcut.omits}

@@ -128,7 +128,8 @@ func (s *survey) add(c *command.Change) {
 func (ss *session) replay(ctx context.Context, encoded []byte) ([]byte, error) {
 	f := &bytesutil.Fields{Left: encoded}
 	req, d := protocol.RangeRequest{MaxBytes: protocol.DecodePageSize(f)}, edgedb.DecodeDeferred(f)
-	if req.Resume = (protocol.ResumePoint{Size: int(min(f.Uvarint(), protocol.MaxParted)), Hash: f.Bytes()}); f.Failed() {
+	req.Resume = (protocol.ResumePoint{Size: int(min(f.Uvarint(), protocol.MaxParted)), Hash: f.Bytes()})
+	if f.Failed() {
 		return nil, f.Err()
 	}
 	done, err := ss.scanning(ctx)

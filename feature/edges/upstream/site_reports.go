@@ -24,7 +24,8 @@ func (m *memberSource) listReports(ctx context.Context, site, prefix string) ([]
 	if err != nil {
 		return nil, err
 	}
-	if o.View.Close(); !o.Subset.Covers(prefix) {
+	o.View.Close()
+	if !o.Subset.Covers(prefix) {
 		return nil, command.ErrOutsideSubset.With("site %s does not hold %q", site, prefix)
 	}
 	return protocol.ToJSON(m.member.ListReports(ctx, prefix))

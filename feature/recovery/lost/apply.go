@@ -30,7 +30,8 @@ func (p *Plan) Apply(ctx context.Context) error {
 		} else if err != nil {
 			return interruptedAt(k, err)
 		}
-		if k.written = k.Conflict == ""; k.Conflict != planned {
+		k.written = k.Conflict == ""
+		if k.Conflict != planned {
 			p.warn(fmt.Sprintf("%q was not recovered: %s", k.Key, k.Conflict))
 		}
 	}

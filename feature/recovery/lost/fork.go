@@ -63,7 +63,8 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 		if lost, err = rollbackForks(ctx, c, r, selected); err != nil {
 			return nil, err
 		}
-		if forks = lost; f.opt.After > 0 {
+		forks = lost
+		if f.opt.After > 0 {
 			forks = []fork{lost[selected-lost[0].span]}
 		}
 	}
@@ -72,8 +73,10 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 	} else if err != nil {
 		fmt.Fprintln(f.opt.Notes, "warning: the lost writes continue in a later timeline, which is not recovered; holdfast backup journal verify lists it")
 	}
-	if found := forks[0].kept; f.opt.After > 0 {
-		if forks[0].kept, forks[0].found = f.opt.After, found; found >= coverage[forks[0].span].First.Revision && found != f.opt.After {
+	if f.opt.After > 0 {
+		found := forks[0].kept
+		forks[0].kept, forks[0].found = f.opt.After, found
+		if found >= coverage[forks[0].span].First.Revision && found != f.opt.After {
 			fmt.Fprintf(f.opt.Notes, "warning: the cluster has this timeline up to revision %d, not %d\n", found, f.opt.After)
 		}
 	}
@@ -180,7 +183,8 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 		case span.First.Lineage == next.First.Lineage:
 			next = span
 		case beginsEpoch(&next) && next.First.Epoch > 1 && (span.First.Epoch < next.First.Epoch || beginsEpoch(&span)):
-			if forks = append(forks, fork{span: i, kept: next.Follows, abandoned: next.First.Time}); span.First.Revision <= next.Follows {
+			forks = append(forks, fork{span: i, kept: next.Follows, abandoned: next.First.Time})
+			if span.First.Revision <= next.Follows {
 				next = span
 			}
 		// A promotion followed this span, but its revision is unknown: history no longer reaches

@@ -95,7 +95,8 @@ func (p *Plan) gatherJournal(ctx context.Context, name, location string) error {
 	for i, span := range coverage {
 		reported := slices.ContainsFunc(p.backup.Unrecovered, func(l command.Loss) bool { return samePoint(l.Last, span.Last) })
 		left := i == len(coverage)-1 && slices.ContainsFunc(forks, func(k fork) bool { return k.span == i && k.kept < span.Last.Revision })
-		if r.Timeline = span.Timeline; (reported || left) && !p.hasRead(span.Last) {
+		r.Timeline = span.Timeline
+		if (reported || left) && !p.hasRead(span.Last) {
 			if err := p.AddJournal(ctx, name, r); err != nil {
 				return err
 			}

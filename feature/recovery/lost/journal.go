@@ -91,7 +91,8 @@ func (f *journalSource) readForks(ctx context.Context, c *client.Client, r *jour
 			f.whole = append(f.whole, span.Last)
 		}
 	}
-	if slices.Sort(f.skipped); len(f.skipped) > 0 {
+	slices.Sort(f.skipped)
+	if len(f.skipped) > 0 {
 		fmt.Fprintf(f.opt.Notes, "warning: --after-rev leaves out lost writes to %s, and any lost deletes and locks up to that revision; holdfast backup journal print shows the values\n",
 			phrase.Some(slices.Compact(f.skipped), keysShown))
 	}
@@ -157,7 +158,8 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 		}
 		_, err = r.Replay(ctx, fork.Point, fork.Revision, &f.opt.Prefix, func(c *command.Change) error {
 			if k := lost[c.Record.Key]; k != nil && !k.proven {
-				if k.shared = c.At.Revision; c.Deleted {
+				k.shared = c.At.Revision
+				if c.Deleted {
 					k.shared = 0
 				}
 			} else if k == nil && fork.found > 0 && c.At.Revision > fork.found {

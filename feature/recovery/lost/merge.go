@@ -53,7 +53,8 @@ func (p *Plan) merge(w *source, keys map[string]*Key) {
 			known.disputed = conflictDisagree
 		default:
 			if known != nil && !k.proven {
-				if k.fork, k.Replaces = min(k.fork, known.fork), known.Replaces; known.proven {
+				k.fork, k.Replaces = min(k.fork, known.fork), known.Replaces
+				if known.proven {
 					k.Replaces = strings.Join(known.Sources, ", ")
 				}
 			}

@@ -64,7 +64,8 @@ func (k *Key) checkOrigin(ctx context.Context, c *client.Client) error {
 // recovery, so an earlier change of the key can then no longer replace it.
 func (k *Key) rewriteUnchanged(ctx context.Context, c *client.Client) (err error) {
 	again := *k
-	if again.Action = "put"; k.Current == 0 {
+	again.Action = "put"
+	if k.Current == 0 {
 		again.Action = "delete"
 	}
 	if k.Current == 0 || k.Last.TTL > 0 || k.isShared(k.Current) {

@@ -115,7 +115,8 @@ func (p *Plan) Compare(ctx context.Context) error {
 	p.locks.Describe(p.opt.Notes)
 	same := p.required.compare(ctx, p.c, p.opt.Notes)
 	for _, j := range p.journals {
-		if j.partial = !same; len(j.elsewhere) > 0 {
+		j.partial = !same
+		if len(j.elsewhere) > 0 {
 			p.Incomplete = cmp.Or(p.Incomplete, j.checkOtherJournals(ctx, p.c))
 		}
 	}

@@ -18,7 +18,8 @@ func (d *round) maintain(r *record) ([]*step, error) {
 		return nil, err
 	}
 	p := d.memory[r.ID]
-	if p.failing = failing.count; failing.count > healthy {
+	p.failing = failing.count
+	if failing.count > healthy {
 		return d.wait(r, false, fmt.Sprintf("the version is failing at %s, so new sites do not get it", &failing))
 	}
 	steps, err := d.serveNewSites(r)
@@ -36,12 +37,14 @@ func (d *round) currentHealth(r *record) (failing sample, healthy int, _ error) 
 		rec, reports := r.sites[site], d.reports(site)
 		for _, rep := range reports {
 			if overlap(rep.Prefix, r.prefix(site)) && rep.Index >= rec.Index && !rec.alreadyFailing(rep, reports) {
-				if applied = applied || rep.State == command.SiteApplied; rep.State == command.SiteFailed {
+				applied = applied || rep.State == command.SiteApplied
+				if rep.State == command.SiteFailed {
 					since = max(since, rep.Index)
 				}
 			}
 		}
-		if p := d.memory[r.ID].site(site); since > 0 {
+		p := d.memory[r.ID].site(site)
+		if since > 0 {
 			if err := d.examine(r, site, p); err != nil {
 				return failing, 0, err
 			}

@@ -52,7 +52,8 @@ func (d *round) decide(r *record) ([]*step, error) {
 // wait records why r has no next step, and returns none.
 func (d *round) wait(r *record, stuck bool, reason string) ([]*step, error) {
 	p := d.memory[r.ID]
-	if p.waitsFor, p.stuckSince = reason, cmp.Or(p.stuckSince, d.now); !stuck {
+	p.waitsFor, p.stuckSince = reason, cmp.Or(p.stuckSince, d.now)
+	if !stuck {
 		p.stuckSince = time.Time{}
 	}
 	return nil, nil
@@ -186,7 +187,8 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 		}
 		if v.state == command.SiteAlreadyFailing {
 			// It has the bake time to recover, and its healthy programs have that time to fail.
-			if t.alreadyFailing++; v.checking || d.now.Sub(d.memory[r.ID].site(site).written) < bake {
+			t.alreadyFailing++
+			if v.checking || d.now.Sub(d.memory[r.ID].site(site).written) < bake {
 				t.checking++
 			}
 			if r.Keyless == needsKeys && r.sites[site].Previous == emptyVersion && d.online[site] {
@@ -202,7 +204,8 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 		case v.checking:
 			t.checking++
 		case v.state == command.SiteApplied:
-			if t.applied++; v.heard.Sub(p.applied) >= bake {
+			t.applied++
+			if v.heard.Sub(p.applied) >= bake {
 				t.baked++
 			}
 		case v.state == command.SiteOffline:

@@ -217,7 +217,8 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 	default:
 		v, err = d.weighReports(r, site, p)
 	}
-	if p.applied = cmp.Or(p.applied, d.now); v.state != command.SiteApplied {
+	p.applied = cmp.Or(p.applied, d.now)
+	if v.state != command.SiteApplied {
 		p.applied = time.Time{}
 	}
 	return v, err
@@ -256,7 +257,8 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 			prior = describePriorFailure(rep)
 			v.checking = v.checking || rec.Previous == emptyVersion && rep.Index < first && d.now.Sub(p.written) < startTimeout
 		case rep.State == command.SiteApplied && rep.Index >= first:
-			if applied = true; heard.Before(v.heard) {
+			applied = true
+			if heard.Before(v.heard) {
 				v.heard = heard
 			}
 			if rep.TTL == "" {

@@ -35,7 +35,8 @@ func (d *round) findSilence(r *record) (s silence, _ error) {
 			s.sites = append(s.sites, site)
 		}
 		if r.sites[site].Wave <= r.Passed {
-			if s.earlier++; v.state != command.SiteApplied {
+			s.earlier++
+			if v.state != command.SiteApplied {
 				s.lost.add(site)
 			}
 		}

@@ -126,7 +126,8 @@ func (d *round) addWrittenSites(r *record, status *command.Rollout) error {
 			if v.caveat, reason, err = d.verifyRollback(r, site); err != nil {
 				return err
 			}
-			if v.reason = cmp.Or(v.reason, reason); v.caveat == restoreFailed {
+			v.reason = cmp.Or(v.reason, reason)
+			if v.caveat == restoreFailed {
 				failure = cmp.Or(failure, reason)
 			}
 		}
@@ -167,7 +168,8 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 	}
 	if p.modified {
 		later, err := d.writers(r, site, d.after(r))
-		if v.reason = cmp.Or(v.reason, "its keys have been changed"); len(later) > 0 {
+		v.reason = cmp.Or(v.reason, "its keys have been changed")
+		if len(later) > 0 {
 			v.reason = "it has the version of rollout " + later[len(later)-1].ID
 		}
 		return v, err

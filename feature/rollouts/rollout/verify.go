@@ -40,7 +40,8 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 		case err != nil:
 			return 0, "", err
 		case rep.Index >= restored && rep.State == command.SiteApplied:
-			if confirmed = true; rep.TTL != "" && !offline && d.now.Before(d.memory[r.ID].settled) {
+			confirmed = true
+			if rep.TTL != "" && !offline && d.now.Before(d.memory[r.ID].settled) {
 				note(unconfirmed, reporter(rep)+" has only just applied the restored keys")
 			}
 		case rep.FailedIndex >= max(restored, rep.Index, 1), rep.Index >= restored && rep.State == command.SiteFailed:

@@ -65,7 +65,8 @@ func (k *kept) expired(now time.Duration) bool { return k.ttl > 0 && now-k.renew
 func (k *kept) noteRun(now time.Duration) {
 	period := now - k.renewed
 	regular := (period - k.period).Abs() <= period/10
-	if k.period = period; period <= shortPeriod || regular {
+	k.period = period
+	if period <= shortPeriod || regular {
 		k.recursUntil = max(k.recursUntil, now+missedRuns*period)
 	}
 	k.renewed = now
@@ -154,7 +155,8 @@ func (o *Outbox) keepBelow(limit int, matches func(*kept) bool) bool {
 		if !matches(k) {
 			continue
 		}
-		if count++; k.expendable(now) && (oldest == nil || k.renewed < oldest.renewed) {
+		count++
+		if k.expendable(now) && (oldest == nil || k.renewed < oldest.renewed) {
 			oldest = k
 		}
 	}
@@ -246,7 +248,8 @@ func (o *Outbox) deliver(ctx context.Context) (interval time.Duration, ok bool) 
 		if err != nil {
 			break
 		}
-		if o.ticket, o.ticketAt = res.Ticket, o.now(); res.Interval > 0 {
+		o.ticket, o.ticketAt = res.Ticket, o.now()
+		if res.Interval > 0 {
 			o.noteDelivery(sent, res.Refused)
 			return res.Interval, true
 		}

@@ -81,7 +81,8 @@ func (t *Table) Receive(m Message, urgent bool) (Response, error) {
 		return res, nil
 	}
 	s.last[m.Node] = lastMessage{m.Ticket.Serial, m.Sequence, now}
-	if res.Interval = idleInterval; urgent {
+	res.Interval = idleInterval
+	if urgent {
 		res.Interval = urgentInterval
 	}
 	sent := min(now, m.Ticket.Issued+m.Held-m.Held/driftShare)

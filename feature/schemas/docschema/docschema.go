@@ -34,7 +34,8 @@ func CheckChanges(ctx context.Context, c *client.Client, s command.Schema, chang
 	affected := documents{}
 	for _, change := range changes {
 		if root, ok := rootOf(s, change.Key); ok {
-			if affected[root] = stored.at(root); change.Action == keysync.Delete {
+			affected[root] = stored.at(root)
+			if change.Action == keysync.Delete {
 				delete(affected[root], change.Key)
 			} else {
 				affected[root][change.Key] = change.New
@@ -91,7 +92,8 @@ func check(s command.Schema, all documents) (result command.SchemaCheck, _ error
 		} else {
 			v = validate(text)
 		}
-		if result.Checked += len(records); v != nil {
+		result.Checked += len(records)
+		if v != nil {
 			v.Key = root
 			result.Violations = append(result.Violations, *v)
 		}

@@ -65,7 +65,8 @@ func checkSize(text []byte, document any) (extended bool, _ error) {
 	}
 	size := compact.Len() - 5*bytes.Count(text, []byte(`\u`)) // an escape counts once, because encoders add them
 	var e extent
-	switch e.add(document, 0); {
+	e.add(document, 0)
+	switch {
 	case size <= version8Bytes && e.elements <= version8Elements:
 		return false, nil
 	case size > maxSchemaBytes:

@@ -13,7 +13,8 @@ func parseJSON(text []byte, l *limits) ([]any, *command.Violation) {
 	r := jsonReader{text: string(text), limits: l}
 	value, v := r.value(0)
 	if v == nil {
-		if r.skipSpace(); r.at == len(text) {
+		r.skipSpace()
+		if r.at == len(text) {
 			return []any{value}, nil
 		}
 		v = invalidJSON()
@@ -43,7 +44,8 @@ func (r *jsonReader) skipSpace() {
 
 // skip consumes the next token if it is the given character.
 func (r *jsonReader) skip(c byte) bool {
-	if r.skipSpace(); r.at == len(r.text) || r.text[r.at] != c {
+	r.skipSpace()
+	if r.at == len(r.text) || r.text[r.at] != c {
 		return false
 	}
 	r.at++
@@ -51,7 +53,8 @@ func (r *jsonReader) skip(c byte) bool {
 }
 
 func (r *jsonReader) value(depth int) (any, *command.Violation) {
-	if r.skipSpace(); r.at == len(r.text) {
+	r.skipSpace()
+	if r.at == len(r.text) {
 		return nil, invalidJSON()
 	}
 	r.at++
@@ -94,7 +97,8 @@ func (r *jsonReader) quoted() (string, *command.Violation) {
 		case '\\':
 			i, escaped = i+1, true
 		case '"':
-			if r.at = i + 1; !escaped {
+			r.at = i + 1
+			if !escaped {
 				return text[begin:i], nil
 			}
 			var s string

@@ -107,7 +107,8 @@ func (r *rules) checkValue(value []byte) (v *command.Violation) {
 			return violation("", "validation would take more than %d steps; split the value, or simplify the JSON Schema", maxSteps)
 		}
 		if err := r.schema.Validate(document); err != nil {
-			if v = explain(err); len(documents) > 1 {
+			v = explain(err)
+			if len(documents) > 1 {
 				v.Reason += fmt.Sprintf(" (in document %d)", i+1)
 			}
 			return v

@@ -118,7 +118,8 @@ func (r *remoteKeys) update() {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.err, r.ended = err, time.Now(); err == nil || errors.Is(err, errKeysWithdrawn) {
+	r.err, r.ended = err, time.Now()
+	if err == nil || errors.Is(err, errKeysWithdrawn) {
 		r.set = set
 	}
 	close(r.pending)

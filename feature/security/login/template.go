@@ -15,7 +15,8 @@ type template struct{ literals, variables []string }
 func parseTemplate(text string, known map[string]string) (t template, err error) {
 	for {
 		literal, rest, found := strings.Cut(text, "${")
-		if t.literals = append(t.literals, literal); !found {
+		t.literals = append(t.literals, literal)
+		if !found {
 			return t, nil
 		}
 		var name string

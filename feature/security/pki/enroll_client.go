@@ -237,12 +237,14 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 			}
 			if errors.Is(err, errRejected) {
 				// A member that runs an earlier version rejects every certificate with wrong dates.
-				if rejection = fmt.Errorf("%w (asked %s)", err, address); s.have == nil || s.have.valid.contains(now) {
+				rejection = fmt.Errorf("%w (asked %s)", err, address)
+				if s.have == nil || s.have.valid.contains(now) {
 					break
 				}
 				continue
 			}
-			if last = fmt.Errorf("the certificate request to %s failed: %w", address, err); ctx.Err() != nil {
+			last = fmt.Errorf("the certificate request to %s failed: %w", address, err)
+			if ctx.Err() != nil {
 				break
 			}
 			continue

@@ -87,7 +87,8 @@ func (k *Keeper) watchClock(ctx context.Context) {
 			}
 		}
 		before, began := k.Now(), time.Now()
-		if k.correctClock(ctx); (k.Now().Sub(before) - time.Since(began)).Abs() > homeclock.Tolerance {
+		k.correctClock(ctx)
+		if (k.Now().Sub(before) - time.Since(began)).Abs() > homeclock.Tolerance {
 			wake.TrySend(k.corrected, struct{}{})
 		}
 		backoff.Wait(ctx)

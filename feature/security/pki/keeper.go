@@ -148,7 +148,8 @@ func New(cfg Config) *Keeper {
 // Begin obtains the first credentials. It returns an error only if there are none, because the
 // files are unusable or no node has issued a certificate.
 func (k *Keeper) Begin(ctx context.Context) error {
-	if err := k.refresh(ctx, false); k.current.Load() == nil {
+	err := k.refresh(ctx, false)
+	if k.current.Load() == nil {
 		return err
 	}
 	return nil

@@ -100,7 +100,8 @@ func removeCopy(path string) (failed error) {
 
 func newFileSource(cfg *Config) *fileSource {
 	s := &fileSource{cfg: cfg}
-	if dir := filepath.Dir(cfg.KeptFile); cfg.KeptFile != "" && !cfg.Role.MayVote() {
+	if cfg.KeptFile != "" && !cfg.Role.MayVote() {
+		dir := filepath.Dir(cfg.KeptFile)
 		s.goodPair = NewLastGood(filepath.Join(dir, lastGoodPair), cfg.CertFile)
 		s.goodCA = NewLastGood(filepath.Join(dir, lastGoodCA), cfg.CAFile)
 	}

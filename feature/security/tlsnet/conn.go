@@ -127,7 +127,8 @@ func (p *bufferingConn) Write(b []byte) (int, error) {
 func (p *bufferingConn) flush() error {
 	for len(p.pending) > 0 {
 		n, err := p.Conn.Write(p.pending)
-		if p.pending = p.pending[n:]; err != nil {
+		p.pending = p.pending[n:]
+		if err != nil {
 			return err
 		}
 	}

@@ -43,7 +43,8 @@ func (n *Network) Recheck() {
 				return true
 			}
 		}
-		if c.rejected = false; err != nil {
+		c.rejected = false
+		if err != nil {
 			n.cfg.Log.Warn("closing a peer connection", "peer", c.credential.Node, "address", c.RemoteAddr(), "reason", err)
 			_ = c.Close()
 		}

@@ -95,7 +95,8 @@ func (n *count) add(c *accounting.Charge, quotas *Quotas) {
 
 func (n *count) addToken(t *accounting.StoredToken, size int64) {
 	owner := t.Accessor.Owner()
-	if n.tokens.Add(owner, size); t.AuthMethod != "" {
+	n.tokens.Add(owner, size)
+	if t.AuthMethod != "" {
 		n.held[accounting.ResourceLogins].Add(owner, size)
 	}
 	if size > 0 || n.tokens.Of(owner) == 0 {

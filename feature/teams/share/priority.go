@@ -119,7 +119,8 @@ func (p *Priority) Arrive(team command.Owner, now time.Time) {
 // cpuDelay returns cpuWait if no CPU is idle. A request's own wait cannot be timed, because it is over before the node sees it.
 func cpuDelay() time.Duration {
 	s := []metrics.Sample{{Name: "/sched/goroutines/running:goroutines"}, {Name: "/sched/goroutines/runnable:goroutines"}, {Name: "/sched/gomaxprocs:threads"}}
-	if metrics.Read(s); s[0].Value.Uint64()+s[1].Value.Uint64() < s[2].Value.Uint64() {
+	metrics.Read(s)
+	if s[0].Value.Uint64()+s[1].Value.Uint64() < s[2].Value.Uint64() {
 		return 0
 	}
 	return cpuWait
@@ -131,10 +132,12 @@ func (p *Priority) observe(team command.Owner, began time.Time, delay func() tim
 	now := time.Now()
 	for other, w := range p.workers {
 		worked := w.running > 0 || w.worked.After(began)
-		if overlapped = overlapped || worked; !worked && now.Sub(w.worked) > tolerated*fading && now.Sub(w.pausedAt) > LongPause {
+		overlapped = overlapped || worked
+		if !worked && now.Sub(w.worked) > tolerated*fading && now.Sub(w.pausedAt) > LongPause {
 			delete(p.workers, other)
 		} else if other != team {
-			if w.othersAt = now; worked && w.pausedAt.IsZero() {
+			w.othersAt = now
+			if worked && w.pausedAt.IsZero() {
 				w.blame(delay(), now)
 			}
 		}

@@ -51,7 +51,8 @@ func Scan(v command.View, prefix string, after command.Position, to uint64, bega
 		if err = cmp.Or(err, failed); err != nil || !more {
 			return reached, err
 		}
-		if reached = command.EndOf(last); time.Since(began) > ScanTime {
+		reached = command.EndOf(last)
+		if time.Since(began) > ScanTime {
 			break
 		}
 	}

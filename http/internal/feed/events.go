@@ -116,11 +116,13 @@ func (e *event) appendFor(b []byte, root string, asItem bool) ([]byte, error) {
 	if err := compact.DecodeChange(item[compact.SizeLen:len(item)-1], &c); err != nil {
 		return b, err
 	}
-	if c.Record.Key = c.Record.Key[len(root):]; c.Prev != nil {
+	c.Record.Key = c.Record.Key[len(root):]
+	if c.Prev != nil {
 		c.Prev.Key = c.Record.Key
 	}
 	start := len(b)
-	if b = AppendChange(b, e.at, &c, asItem); root == "" {
+	b = AppendChange(b, e.at, &c, asItem)
+	if root == "" {
 		e.json = bytes.Clone(b[start:])
 	}
 	return b, nil

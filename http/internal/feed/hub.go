@@ -161,7 +161,8 @@ func (h *Hub) Leave(f *Cursor) {
 	h.endWait(f)
 	delete(h.feeds, f)
 	delete(h.newcomers, f)
-	if delete(h.prefixes[f.FullPrefix], f); len(h.prefixes[f.FullPrefix]) == 0 {
+	delete(h.prefixes[f.FullPrefix], f)
+	if len(h.prefixes[f.FullPrefix]) == 0 {
 		delete(h.prefixes, f.FullPrefix)
 		h.wanted = nil
 	}
@@ -366,7 +367,8 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 			f.since = reached // it joined after this read began, so its prefix was not included
 		}
 	}
-	if woken = h.wakeWaiting(h.newcomers); lost {
+	woken = h.wakeWaiting(h.newcomers)
+	if lost {
 		woken += h.wakeWaiting(h.feeds)
 		h.reset(reached)
 		return woken, nil

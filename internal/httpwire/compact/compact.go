@@ -89,7 +89,8 @@ func AppendRecord(b []byte, r *command.Record) []byte {
 	b = binary.AppendUvarint(b, r.LockIndex)
 	b = binary.AppendUvarint(b, r.CreateRevision)
 	b = binary.AppendUvarint(b, r.ModifyRevision)
-	if b = bytesutil.AppendText(b, r.Session); r.TTL != 0 {
+	b = bytesutil.AppendText(b, r.Session)
+	if r.TTL != 0 {
 		b = command.AppendExpiry(b, r)
 	}
 	return finish(b, start)

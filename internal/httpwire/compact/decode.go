@@ -33,7 +33,8 @@ func ReadRecords(r io.Reader, room []byte, expected int) (leading []command.Reco
 	for rest = room[:0]; ; {
 		buffer := bytes.NewBuffer(rest)
 		n, err := buffer.ReadFrom(io.LimitReader(r, partSize))
-		if rest = buffer.Bytes(); err != nil || n < partSize {
+		rest = buffer.Bytes()
+		if err != nil || n < partSize {
 			return leading, rest, err
 		}
 		count, size := wholeItems(rest)
@@ -60,7 +61,8 @@ func Names(list []byte) ([]string, error) {
 	d := decoder{left: len(list)}
 	return decodeList(list, func(item []byte, name *string) error {
 		f, err := payload(item, kindName)
-		if *name = d.text(f.Bytes()); err != nil {
+		*name = d.text(f.Bytes())
+		if err != nil {
 			return err
 		}
 		return f.Err()
@@ -143,7 +145,8 @@ func (d *decoder) record(item []byte, r *command.Record) error {
 	}
 	r.Key, r.Value = d.text(f.Bytes()), d.copy(f.Bytes())
 	r.Flags, r.LockIndex, r.CreateRevision, r.ModifyRevision = f.Uvarint(), f.Uvarint(), f.Uvarint(), f.Uvarint()
-	if r.Session = string(f.Bytes()); len(f.Left) > 0 {
+	r.Session = string(f.Bytes())
+	if len(f.Left) > 0 {
 		command.DecodeExpiry(&f, r)
 	}
 	return f.Err()
@@ -154,7 +157,8 @@ func (d *decoder) record(item []byte, r *command.Record) error {
 func decodeList[T any](list []byte, decode func(item []byte, into *T) error) ([]T, error) {
 	n, size := wholeItems(list)
 	f := bytesutil.Fields{Left: list[size:]}
-	if nextItem(&f); f.Failed() {
+	nextItem(&f)
+	if f.Failed() {
 		return nil, f.Err()
 	}
 	if len(f.Left) > 0 {

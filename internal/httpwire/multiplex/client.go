@@ -360,7 +360,8 @@ func (c *call) decode() (a Answer, err error) {
 	if err := f.Err(); err != nil {
 		return Answer{}, fmt.Errorf("malformed response: %w", err)
 	}
-	if a.Body = f.Left; c.chunks != nil {
+	a.Body = f.Left
+	if c.chunks != nil {
 		a.Body = append(c.chunks, f.Left...)
 	}
 	return a, nil

@@ -17,7 +17,8 @@ type declinedReads struct{ lists, keys [256]atomic.Int32 }
 func (d *declinedReads) counter(target string, lists bool) *atomic.Int32 {
 	path, _, _ := strings.Cut(target, "?")
 	h, counters := fnv.New32a(), &d.keys
-	if _, _ = h.Write([]byte(path)); lists {
+	_, _ = h.Write([]byte(path))
+	if lists {
 		counters = &d.lists
 	}
 	return &counters[h.Sum32()%uint32(len(counters))]

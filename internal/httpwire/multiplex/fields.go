@@ -51,7 +51,8 @@ func (f Fields) All() iter.Seq2[string, string] {
 func (f *Fields) next() (name, value string) {
 	n := int((*f)[0])
 	ok := n < len(knownNames)
-	if *f = (*f)[1:]; n == 0 {
+	*f = (*f)[1:]
+	if n == 0 {
 		name, ok = f.text()
 	} else if ok {
 		name = knownNames[n]

@@ -163,7 +163,8 @@ func (w *worker) next() (t task, ok bool) {
 	if w.r == nil || w.r.Context().Err() != nil {
 		w.begin()
 	}
-	if w.id = t.id; t.cancelled {
+	w.id = t.id
+	if t.cancelled {
 		w.cancel()
 	}
 	s.wakeWorker(w.parent)
@@ -190,7 +191,8 @@ func (w *worker) parse(payload []byte) error {
 	}
 	r := w.r
 	r.Method, r.RequestURI, r.Header, r.Pattern = method, target, w.s.Base.Header, ""
-	if r.URL = &w.url; strings.IndexByte(target, '%') < 0 {
+	r.URL = &w.url
+	if strings.IndexByte(target, '%') < 0 {
 		w.url = url.URL{}
 		w.url.Path, w.url.RawQuery, _ = strings.Cut(target, "?")
 	} else {
@@ -263,7 +265,8 @@ type body struct{ left []byte }
 
 func (b *body) Read(p []byte) (int, error) {
 	n := copy(p, b.left)
-	if b.left = b.left[n:]; n == 0 && len(p) > 0 {
+	b.left = b.left[n:]
+	if n == 0 && len(p) > 0 {
 		return 0, io.EOF
 	}
 	return n, nil

@@ -43,7 +43,8 @@ func KeptPoliciesOf(v command.SettingsReader, w command.Witness) (k KeptPolicies
 		k.setting = command.FitSettingName(settingsOfKeptPolicies, "edges/"+w.Site)
 	}
 	value, at, err := v.Setting(k.setting)
-	if k.revision = at; at > 0 {
+	k.revision = at
+	if at > 0 {
 		err = json.Unmarshal(value, &k)
 	}
 	return k, at <= w.Revision, err

@@ -73,7 +73,8 @@ func witnessOf(v command.View, common uint64) (command.Witness, error) {
 			}
 		}
 		list, _ := v.Get(l.Name()) // a semaphore may have no list yet
-		if l.NoteAdmission(list); l.Revision > common {
+		l.NoteAdmission(list)
+		if l.Revision > common {
 			w.Locks = append(w.Locks, l)
 		}
 	}

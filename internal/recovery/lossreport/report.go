@@ -22,7 +22,8 @@ func ReportLoss(ctx context.Context, open func() (command.View, error), name str
 		return err
 	}
 	if modeErr := ReportACLMode(ctx, open, name, common, report); modeErr != nil {
-		if err = errors.Join(err, fmt.Errorf("the ACL mode may be lost, so check holdfast acl mode: %w", modeErr)); command.IsUnheard(modeErr) {
+		err = errors.Join(err, fmt.Errorf("the ACL mode may be lost, so check holdfast acl mode: %w", modeErr))
+		if command.IsUnheard(modeErr) {
 			return err
 		}
 	}
@@ -42,7 +43,8 @@ func ReportACLMode(ctx context.Context, open func() (command.View, error), name 
 	kept, keptErr := command.ReadKeptMode(v, keptrules.KeptModeOfLearner(name), setting)
 	w := command.Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision(), Restrictions: command.Restrictions{Mode: setting.Mode.AtLeast(kept)}}
 	w.Trusted = w.Revision > common && w.Restrictions.Mode == setting.Mode // a kept mode comes from an untrusted report
-	if v.Close(); !w.Restrictions.Mode.Enforces() {
+	v.Close()
+	if !w.Restrictions.Mode.Enforces() {
 		return cmp.Or(err, keptErr)
 	}
 	return w.Send(ctx, report)

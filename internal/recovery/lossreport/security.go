@@ -21,7 +21,8 @@ func reportAllRecords(ctx context.Context, open func() (command.View, error), na
 	}
 	w := command.Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision(), Trusted: true, Common: common}
 	all, err := readWitnessedRecords(v, common)
-	if v.Close(); err != nil && !errors.Is(err, command.ErrCorrupt) || w.Revision <= common {
+	v.Close()
+	if err != nil && !errors.Is(err, command.ErrCorrupt) || w.Revision <= common {
 		return err
 	}
 	w.Trusted = err == nil // the leader must not delete a token that is only unreadable
@@ -36,7 +37,8 @@ func readWitnessedRecords(v command.SettingsReader, common uint64) (all []comman
 		if s.ModifyRevision > common {
 			next.AddValue(s.Name, s.Value)
 		}
-		if next.Versions[s.Name], next.Through = s.Version(), s.Name; len(next.Versions) == RecordsPerReport {
+		next.Versions[s.Name], next.Through = s.Version(), s.Name
+		if len(next.Versions) == RecordsPerReport {
 			all, next = append(all, next), command.WitnessedRecords{Versions: map[string]command.RecordVersion{}, After: s.Name}
 		}
 		return true

@@ -91,7 +91,8 @@ func (c *lazy) start() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.timed == nil {
-		if c.timed, c.cancel = context.WithDeadlineCause(c.parent, c.at, c.cause); c.released {
+		c.timed, c.cancel = context.WithDeadlineCause(c.parent, c.at, c.cause)
+		if c.released {
 			c.cancel()
 		}
 	}
@@ -101,7 +102,8 @@ func (c *lazy) start() context.Context {
 func (c *lazy) release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.released = true; c.timed != nil {
+	c.released = true
+	if c.timed != nil {
 		c.cancel()
 	}
 }

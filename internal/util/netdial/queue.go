@@ -44,7 +44,8 @@ func NewQueue(n, first int, address func(int) string) Queue {
 // have received a request that must not be repeated.
 func (q *Queue) Try(attempt func(i int, rivals Rivals) (sent bool, err error)) (i int, sent bool, err error) {
 	next := q.left[0]
-	if q.left = q.left[1:]; q.failed[next.address] != nil {
+	q.left = q.left[1:]
+	if q.failed[next.address] != nil {
 		return next.index, false, q.failed[next.address]
 	}
 	sent, err = attempt(next.index, q.left)

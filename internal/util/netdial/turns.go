@@ -58,7 +58,8 @@ func InTurn[T any](
 			}
 			if len(ready) > 0 && (ready[0] == yielded || !ordered) {
 				next := attempts[ready[0]]
-				if ready, yielded = ready[1:], yielded+1; !yield(next) {
+				ready, yielded = ready[1:], yielded+1
+				if !yield(next) {
 					return
 				}
 				continue

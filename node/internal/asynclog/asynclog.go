@@ -233,7 +233,8 @@ func (l *Log) Run() {
 			l.mu.Unlock()
 			err := l.LogStore.StoreLogs(batch)
 			l.mu.Lock()
-			if l.err = err; err == nil {
+			l.err = err
+			if err == nil {
 				l.unsynced = slices.Delete(l.unsynced, 0, len(batch))
 				if len(l.unsynced) > 0 {
 					l.first.Store(l.unsynced[0].Index)

@@ -107,7 +107,8 @@ type awaitedIndex struct {
 func (av *Availability) RecordProbe(began time.Time, index uint64, leaderSays string, err error) {
 	av.mu.Lock()
 	defer av.mu.Unlock()
-	if av.failure, av.leaderSays = err, leaderSays; err != nil {
+	av.failure, av.leaderSays = err, leaderSays
+	if err != nil {
 		av.failingSince = cmp.Or(av.failingSince, began)
 		return
 	}

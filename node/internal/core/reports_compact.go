@@ -34,7 +34,8 @@ func (r *Report) EncodeCompact() []byte {
 		problem = compactNoRoom
 	}
 	b = bytesutil.AppendText(append(b, noEdges), problem)
-	if b = append(b, 0); r.FeedsJournal {
+	b = append(b, 0)
+	if r.FeedsJournal {
 		b[len(b)-1] = 1
 	}
 	if r.HasDiverged { // as the last field, it can be left out

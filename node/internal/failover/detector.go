@@ -90,7 +90,8 @@ func (fd *FailureDetector) Run() {
 	for {
 		changed := fd.cluster.Changes()
 		var now subject
-		if now.term, now.leader = fd.observeTerm(); !fd.cluster.Votes() {
+		now.term, now.leader = fd.observeTerm()
+		if !fd.cluster.Votes() {
 			now.leader = "" // only voters monitor the leader
 		}
 		if now != watched {

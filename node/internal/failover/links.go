@@ -118,7 +118,8 @@ func (lw *LinkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Tim
 			w.nextConnect = now.Add(lw.cluster.RemoteTimeout(lw.Cfg.Wait, 4))
 			lw.connectToVoters(links.Voters)
 		}
-		if others = links.Voters; leader != "" && leader != lw.ID { // links may be from before the bootstrap
+		others = links.Voters
+		if leader != "" && leader != lw.ID { // links may be from before the bootstrap
 			others = []string{leader}
 		}
 		if now.After(w.probeUntil) {

@@ -96,7 +96,8 @@ type stall struct {
 // Run checks the progress of the members and of this node while it leads, until the node stops.
 func (wd *Watchdog) Run() {
 	retry.Every(wd.Ctx, wd.Cfg.Heartbeat/4, func() {
-		if term := wd.cluster.CurrentTerm(); wd.cluster.IsLeader() && !wd.disk.Disk().State.Down() {
+		term := wd.cluster.CurrentTerm()
+		if wd.cluster.IsLeader() && !wd.disk.Disk().State.Down() {
 			wd.checkProgress(term)
 		} else {
 			wd.forget()

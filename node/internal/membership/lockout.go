@@ -219,7 +219,8 @@ func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	if replaced >= 0 {
 		e := edges[replaced]
 		e.Replaced, e.Barred = slices.DeleteFunc(slices.Clone(e.Replaced), func(id string) bool { return id == l.Node }), append(e.Barred, l.Node)
-		if changes = append(changes, e.ReplaceWith(e.EdgeRecord)); !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
+		changes = append(changes, e.ReplaceWith(e.EdgeRecord))
+		if !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
 			result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s, like that of its replacement, and stays valid. Lock out %s too, and add it again with a new certificate.", e.Name, e.ID))
 		}
 	}
@@ -297,7 +298,8 @@ func (lo *Lockouts) sessionsWarning(nodes []command.Member) (string, error) {
 	lasting := 0
 	err = view.Sessions(func(s command.Session) bool {
 		if slices.ContainsFunc(nodes, func(m command.Member) bool { return m.Name == s.Node }) {
-			if ids = append(ids, s.ID); s.Lifetime() == 0 {
+			ids = append(ids, s.ID)
+			if s.Lifetime() == 0 {
 				lasting++
 			}
 		}

@@ -145,7 +145,8 @@ func (a *admission) reserveRoom() error {
 		if err != nil {
 			return err
 		}
-		if need += bytes; bytes > d.Reserve/deleteRoundShare {
+		need += bytes
+		if bytes > d.Reserve/deleteRoundShare {
 			tooLarge = "first delete some of the keys that the session holds"
 		}
 	}

@@ -186,7 +186,8 @@ func examineLocks(view command.View, c command.Command, p *command.LockPause, no
 			left, giveUp = max(left, rest), max(giveUp, s.GiveUpTime())
 		}
 		if rec, _ := view.Get(op.Key); rec.Session == op.Session && op.Session != "" {
-			if left = max(left, rest); rec.Semaphore() != "" {
+			left = max(left, rest)
+			if rec.Semaphore() != "" {
 				left = max(left, time.Duration(p.End(rec.Semaphore())-now))
 			}
 			if p.Expires(s) {

@@ -32,7 +32,8 @@ func (a *admission) awaitSchemas() error {
 		err := errSchemasChanging
 		switch version := a.schemaVersion.Load(); {
 		case !a.cluster.Leads(w.Term):
-			if err = command.ErrNotLeader; !a.cluster.IsLeader() || a.cluster.CurrentTerm() != w.Term {
+			err = command.ErrNotLeader
+			if !a.cluster.IsLeader() || a.cluster.CurrentTerm() != w.Term {
 				return err
 			}
 		case version%2 == 0: // another change is in flight

@@ -131,7 +131,8 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if provenance.EdgeIn(ctx) != nil {
 		res = resultForEdge(c, res)
 	}
-	if pr.markIfRequired(c, &res); err == nil && res.OK && res.NeedsJournal {
+	pr.markIfRequired(c, &res)
+	if err == nil && res.OK && res.NeedsJournal {
 		res.Err = cmp.Or(pr.journals.AwaitRequired(ctx, c, res.Revision), res.Err)
 	}
 	return res, notWritten(err)

@@ -64,7 +64,8 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 			continue
 		}
 		_, at, readErr := v.Setting(r.Setting)
-		if err = cmp.Or(err, readErr); at <= w.Revision && (earlier || k.Policies.Named(p.Site) == nil) {
+		err = cmp.Or(err, readErr)
+		if at <= w.Revision && (earlier || k.Policies.Named(p.Site) == nil) {
 			k.Policies, changed = k.Policies.With(p.Site, &p), true
 		}
 	}

@@ -23,7 +23,8 @@ func (rb *Detector) noteFenced(w command.Witness) error {
 		if p.FencedIn == nil {
 			p.FencedIn = map[string]uint64{}
 		}
-		if p.FencedIn[w.Name] = w.Epoch; len(p.FencedIn) > maxFenced {
+		p.FencedIn[w.Name] = w.Epoch
+		if len(p.FencedIn) > maxFenced {
 			maps.DeleteFunc(p.FencedIn, func(name string, _ uint64) bool { return !slices.Contains(p.Fenced, name) })
 		}
 		return true

@@ -86,7 +86,8 @@ func (rb *Detector) CoverSilentJournals(clock *core.ClusterTime) {
 				emptied, p.Unknown = append(emptied, name), true
 			}
 		}
-		if p.Awaited = nil; len(silent)+len(emptied) > 0 {
+		p.Awaited = nil
+		if len(silent)+len(emptied) > 0 {
 			recovery.PauseFor(recovery.Evidence{Incomplete: true}).Lengthen(p, clock.Now())
 		}
 		return true

@@ -192,7 +192,8 @@ func (rb *Detector) RecordUnrecovered(w command.Witness, has command.Coverage) e
 		view.Close()
 		var added bool
 		for _, span := range lost {
-			if span.Source, span.Name = command.SourceJournal, w.Name; w.Name == command.BackupJournal {
+			span.Source, span.Name = command.SourceJournal, w.Name
+			if w.Name == command.BackupJournal {
 				span.Source = command.SourceBackup
 			}
 			added = record.AddUnrecovered(command.Loss{Interval: span, Noticed: rb.Cfg.Clock.Wall().UTC(), Location: w.Location}) || added

@@ -37,7 +37,8 @@ func (rb *Detector) examineRecords(ctx context.Context, w command.Witness) error
 // listLostRecords logs the lost records that are not in the list yet, and adds them.
 func (rb *Detector) listLostRecords(w command.Witness, list command.LostSecurity, lost []command.LostRecord) error {
 	noted := noteRemoved(&list, w, lost)
-	if lost = slices.Clone(lost); w.Records.Incomplete {
+	lost = slices.Clone(lost)
+	if w.Records.Incomplete {
 		lost = append(lost, lossreport.UnknownRecords(w.Name))
 	}
 	lost = slices.DeleteFunc(lost, func(r command.LostRecord) bool { return slices.Contains(list.Records, r) })

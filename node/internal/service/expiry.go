@@ -98,7 +98,8 @@ func (ex *Expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err e
 	}); err != nil {
 		return expiryPoll, err
 	}
-	if tick := ex.untilTick(clock, left); len(c.Deadlines) == 0 && left == 0 {
+	tick := ex.untilTick(clock, left)
+	if len(c.Deadlines) == 0 && left == 0 {
 		return 0, nil
 	} else if len(c.Deadlines) == 0 && tick > 0 {
 		return min(left, tick, expiryPoll), nil

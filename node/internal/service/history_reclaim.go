@@ -45,7 +45,8 @@ func (cp *Compactor) ReclaimLoop() {
 			since = now
 		case err == nil && (now-since >= reclaimSettle || cp.deletes.IsExhausted()):
 			before := cp.state.OldestRevision()
-			if err = cp.dropHistory(want, least); cp.state.OldestRevision() > before {
+			err = cp.dropHistory(want, least)
+			if cp.state.OldestRevision() > before {
 				dropped = cp.state.OldestRevision()
 			} else if err == nil {
 				cp.deletes.NextRound()

@@ -135,7 +135,8 @@ func (ev *EventLog) recordLeader(leader namedLeader) {
 	if ev.leader.name != "" && ev.leader.name != leader.name {
 		fields = append(fields, "previous", ev.leader.name)
 	}
-	if ev.leader = leader; leader.name == ev.Cfg.Self.Name {
+	ev.leader = leader
+	if leader.name == ev.Cfg.Self.Name {
 		ev.Log.Info("this node is now the leader", fields...)
 	} else {
 		ev.Log.Info("following a new leader", fields...)
@@ -282,7 +283,8 @@ func (ev *EventLog) recordMember(m memberLink, now time.Time) {
 	if m.paused == c.paused {
 		return
 	}
-	if c.paused = m.paused; m.paused {
+	c.paused = m.paused
+	if m.paused {
 		ev.Log.Info("replication to a learner is paused", "name", m.Name, "site", m.Site)
 	} else if !c.lost {
 		ev.Log.Info("replication to a learner is no longer paused", "name", m.Name, "site", m.Site)

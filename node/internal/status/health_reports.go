@@ -119,7 +119,8 @@ func (re *Reporter) healthOf(m command.Member, v *memberView) (r core.HealthRepo
 	if !ok || m.Level < command.LevelLockRules || v.detached || !v.heard && !v.link.Paused {
 		return r
 	}
-	if r = stored.(core.HealthReport); v.silent && !v.link.Paused {
+	r = stored.(core.HealthReport)
+	if v.silent && !v.link.Paused {
 		r.Health = condition.Settings(r.Health)
 	}
 	return r

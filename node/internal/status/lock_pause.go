@@ -60,7 +60,8 @@ func (ev *EventLog) recordLockPause() {
 	ev.logLockPause(t.KnownLockPause(), until)
 	unheard := strings.Join(ev.rollbacks.UnheardJournals(t, &ev.unheard), ", ")
 	if was, _ := t.UnheardJournals.Load().(string); unheard != was {
-		if t.UnheardJournals.Store(unheard); unheard != "" {
+		t.UnheardJournals.Store(unheard)
+		if unheard != "" {
 			ev.Log.Warn(command.UnheardJournals, "journals", unheard, "remedy", command.UnheardJournalsRemedy)
 		}
 	}

@@ -239,7 +239,8 @@ func (dm *DiskMonitor) forceHandover() {
 			}
 			dm.Log.Warn("transferred leadership because of a disk fault", "to", dm.cluster.NameOf(id))
 			for began := time.Now(); time.Since(began) < handover.ElectionWait; {
-				if dm.findLeader(); dm.cluster.HasLeaderHint() || core.AwaitRetry(dm.Ctx) != nil {
+				dm.findLeader()
+				if dm.cluster.HasLeaderHint() || core.AwaitRetry(dm.Ctx) != nil {
 					return
 				}
 			}

@@ -79,7 +79,8 @@ func (p *pipe) Write(b []byte) (done int, err error) {
 		}
 		n := min(len(b)-done, streamChunk-len(p.filling))
 		p.filling = append(p.filling, b[done:done+n]...)
-		if done += n; len(p.filling) == streamChunk {
+		done += n
+		if len(p.filling) == streamChunk {
 			p.flush()
 		}
 	}

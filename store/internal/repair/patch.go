@@ -242,7 +242,8 @@ func (t *Patch) repairPointers(f *statefile.File, tx *statefile.WriteTx, r *tran
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(t.keys)) {
-		if p := t.keys[key]; r.Has([]byte(key)) {
+		if r.Has([]byte(key)) {
+			p := t.keys[key]
 			if err := statefile.PutPointer(keys, tombs, []byte(key), p.encoded, p.deleted, false); err != nil {
 				return err
 			}

@@ -138,7 +138,8 @@ func linkPartialFlush(t *statefile.Tx, revision uint64) (found bool, err error) 
 		if err == nil {
 			err = c.Decode(at, cursor.Value, "")
 		}
-		if found = true; err != nil {
+		found = true
+		if err != nil {
 			return found, err
 		}
 		if c.Table != schema.TableKV {

@@ -236,7 +236,8 @@ func (c *Change) Decode(at Position, enc []byte, key string) error {
 		c.Rec.Key = key
 		return err
 	}
-	if c.Rec.Key = strings.Clone(c.Rec.Key); err == nil && key != "" {
+	c.Rec.Key = strings.Clone(c.Rec.Key)
+	if err == nil && key != "" {
 		return command.ErrCorrupt.With("revision %d.%d belongs to key %q, not %q", at.Rev, at.K, c.Rec.Key, key)
 	}
 	return err

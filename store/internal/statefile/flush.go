@@ -96,7 +96,8 @@ func (f *File) Flush(l Changes, m *schema.Meta, members []schema.Member, setMemb
 		if err != nil {
 			return err
 		}
-		if *done += n + put; last {
+		*done += n + put
+		if last {
 			return nil
 		}
 	}

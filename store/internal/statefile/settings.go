@@ -57,7 +57,8 @@ func (t *Tx) addSettings(keys *KeyTree, from schema.Position, revision uint64) e
 		return err
 	}
 	var first []byte
-	if b := from.Bytes(); !from.IsZero() {
+	if !from.IsZero() {
+		b := from.Bytes()
 		first = b[:]
 	}
 	for err = cursor.Seek(first); err == nil && cursor.Key != nil; err = cursor.Next() {

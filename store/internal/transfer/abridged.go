@@ -134,7 +134,8 @@ func (r *HeldRecords) get(at schema.Position) []byte {
 	}
 	for r.last.Less(at) {
 		kind, page, err := r.in.frame(nil)
-		if clear(r.page); err == nil && kind == FrameHistory {
+		clear(r.page)
+		if err == nil && kind == FrameHistory {
 			err = schema.EachChange(page, func(at schema.Position, enc []byte) error {
 				r.page[at], r.last = enc, at
 				return nil

@@ -98,7 +98,8 @@ To let them start while their site is cut off, give them that file as
 			if !renew || err != nil && !cliutil.IsUnavailable(err) {
 				return err
 			}
-			if keepLoggedIn(cmd, life, login); root == nil {
+			keepLoggedIn(cmd, life, login)
+			if root == nil {
 				return err // No login has succeeded.
 			}
 			return nil

@@ -32,7 +32,8 @@ func checkFleetSupport(ctx context.Context, c *client.Client, feature string) er
 	known := false
 	for _, site := range sites {
 		for _, s := range site.Servers {
-			if known = true; s.Level < command.LevelFleets {
+			known = true
+			if s.Level < command.LevelFleets {
 				return problem.New("upgrade all members first", "%s needs protocol version %d, but %s has version %d and would match it literally",
 					feature, command.LevelFleets, s.Name, s.Level)
 			}

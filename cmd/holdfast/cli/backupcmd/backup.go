@@ -194,7 +194,8 @@ func ignoringPlacement(b command.Backup) *command.Backup {
 		return &b
 	}
 	j := *b.Journal
-	if j.Problem, j.State = "", "level"; j.Lag < 0 || j.LagSeconds > reportLimit.Seconds() {
+	j.Problem, j.State = "", "level"
+	if j.Lag < 0 || j.LagSeconds > reportLimit.Seconds() {
 		j.State = "behind"
 	}
 	b.Journal = &j

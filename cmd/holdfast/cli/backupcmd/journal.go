@@ -265,7 +265,8 @@ func checkCanFollow(ctx context.Context, c *client.Client, files *JournalFlags, 
 	}
 	defer r.Close()
 	if err := cmp.Or(r.Err(), r.VerifyNewest(ctx)); err != nil {
-		if report := *cfg; errors.Is(err, command.ErrJournal) {
+		if errors.Is(err, command.ErrJournal) {
+			report := *cfg
 			ctx, cancel := context.WithTimeout(ctx, reportLimit)
 			defer cancel()
 			report.Source = c

@@ -52,7 +52,8 @@ was rejected, 2 if the recovery was interrupted.`,
 		Example: "  holdfast backup journal recover /srv/journal --dry-run",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if f.files.Location = args[0]; cmd.Flags().Changed("prefix") {
+			f.files.Location = args[0]
+			if cmd.Flags().Changed("prefix") {
 				if err := CheckPrefix(cmd, f.prefix, nil); err != nil {
 					return err
 				}

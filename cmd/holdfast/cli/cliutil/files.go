@@ -228,7 +228,8 @@ func WholeText(file []byte) ([]byte, error) {
 	text, err := io.ReadAll(in)
 	number := 0
 	for line := range bytes.Lines(text) {
-		if number++; !utf8.Valid(line) {
+		number++
+		if !utf8.Valid(line) {
 			return nil, fmt.Errorf("line %d is not UTF-8", number)
 		}
 	}

@@ -94,7 +94,8 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 			return e, problem.File(f.agentConfig, err)
 		}
 		cfg, flags, err := agentcmd.ReadConfig(cmd.Context(), []string{"agent", "--config", f.agentConfig})
-		if e.host.BadSettings = err != nil; err == nil {
+		e.host.BadSettings = err != nil
+		if err == nil {
 			e.settings, local = flags, hostSettings(cfg)
 			e.host.address = f.useNode(cfg, !cmd.Flags().Changed("http-addr"))
 		}

@@ -37,7 +37,8 @@ func (c *Cluster) redact() {
 		for j, d := range s.Damaged {
 			s.Damaged[j] = command.Corruption{Table: d.Table, Found: d.Found}
 		}
-		if s.Health = nil; s.Edge != nil {
+		s.Health = nil
+		if s.Edge != nil {
 			s.Edge.Subset, s.Edge.Fetching = nil, nil
 			omit(&s.Problem)
 			omit(&s.Degraded)

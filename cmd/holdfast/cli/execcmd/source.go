@@ -168,7 +168,8 @@ func (s *envSource) isOutdated() bool {
 func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, revision uint64) ([]iter.Seq[command.Record], error) {
 	records := make([]iter.Seq[command.Record], len(views))
 	for i, view := range views {
-		if records[i] = view.List(""); view.Revision() == revision {
+		records[i] = view.List("")
+		if view.Revision() == revision {
 			continue
 		}
 		listed, meta, err := s.c.List(ctx, s.flags.prefixes[i], client.AtRevision(revision, 0))
@@ -232,7 +233,8 @@ func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-c
 		case <-again:
 			s.views = nil
 		}
-		if debounce(ctx, changed, s.flags.debounce); !s.isOutdated() {
+		debounce(ctx, changed, s.flags.debounce)
+		if !s.isOutdated() {
 			continue
 		}
 		next := s.readConfirmed(ctx)

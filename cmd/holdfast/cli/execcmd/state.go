@@ -89,7 +89,8 @@ func (v *versions) open(dir, identity string) error {
 		if hooks.ReadState(dir, name(n), &found) != nil || found.Owner == "" { // An error recurs below if it matters.
 			break
 		}
-		if v.State = found.History; found.Owner == v.owner && v.take(dir, name(n)) == nil {
+		v.State = found.History
+		if found.Owner == v.owner && v.take(dir, name(n)) == nil {
 			return nil
 		}
 	}

@@ -104,7 +104,8 @@ func (v *versions) env() []string {
 }
 
 func (v *versions) close() {
-	if v.Close(); v.store != nil {
+	v.Close()
+	if v.store != nil {
 		v.store.Close()
 	}
 }
@@ -120,7 +121,8 @@ func (v *versions) handle(ctx context.Context, e event) error {
 func (v *versions) offer(ctx context.Context, c change) error {
 	v.Lock()
 	defer v.Unlock()
-	if ctx = context.WithoutCancel(ctx); v.Policy.Monitors {
+	ctx = context.WithoutCancel(ctx)
+	if v.Policy.Monitors {
 		changed, err := hooks.DropRolledBack(ctx, v.client, &v.State, c.indexes)
 		if changed {
 			err = cmp.Or(err, v.Save())

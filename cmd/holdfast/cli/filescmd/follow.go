@@ -212,7 +212,8 @@ func (f *follower) read(ctx context.Context) error {
 			return err
 		}
 		f.installer.allowRetry(v)
-		if err = f.update(v); f.written && f.bypasses {
+		err = f.update(v)
+		if f.written && f.bypasses {
 			f.reportUntested(v, errors.New("--rev has installed this version without the hooks"))
 		}
 		return err
@@ -390,7 +391,8 @@ func (f *follower) write(v version) (outlasts bool, err error) {
 		return true, f.installer.apply(f.cmd.Context(), v, write)
 	}
 	err = write()
-	if f.reporter.Set(v.indexes, err); errors.As(err, new(incompleteError)) {
+	f.reporter.Set(v.indexes, err)
+	if errors.As(err, new(incompleteError)) {
 		return true, nil
 	}
 	return false, err

@@ -31,7 +31,8 @@ func (f *follower) checkAccess(l *layer, v version) error {
 		if err != nil {
 			return f.listAgain(err)
 		}
-		if l.partial = hidden; hidden && !f.written && !f.target.complete {
+		l.partial = hidden
+		if hidden && !f.written && !f.target.complete {
 			hazard := fmt.Sprintf("the token cannot read all keys under %q, so the output may be incomplete", cmp.Or(l.prefix, "/"))
 			err = needFlag(f.cmd, "partial", hazard, "set --token to a token that can")
 		} else {
@@ -51,7 +52,8 @@ func (f *follower) checkAccess(l *layer, v version) error {
 		}
 	}
 	if copying := l.isCopying(); !l.partial && (!f.written || copying) {
-		if l.gaps = consistency.FindMirrorGaps(ctx, f.conn, f.client, l.prefix, l.meta.Address); first {
+		l.gaps = consistency.FindMirrorGaps(ctx, f.conn, f.client, l.prefix, l.meta.Address)
+		if first {
 			consistency.WarnOfMirrorGaps(f.cmd, l.gaps, l.prefix)
 		} else if copying && !l.isCopying() {
 			return client.ErrListAgain // The listing may be older than the end of the copy.

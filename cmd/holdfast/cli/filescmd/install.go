@@ -92,7 +92,8 @@ func (f *follower) openInstaller() error {
 			w.Former = n.stored.Former
 		}
 	}
-	if f.installer = n; !n.stored.Reports && f.reads.Rev == 0 {
+	f.installer = n
+	if !n.stored.Reports && f.reads.Rev == 0 {
 		n.stored.Reports = true
 		n.save()
 	}

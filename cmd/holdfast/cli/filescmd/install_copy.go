@@ -13,7 +13,8 @@ import (
 
 // readCopy returns the files of the version that plan has written, or nil if they cannot be read.
 func (n *installer) readCopy(plan filePlan) savedFiles {
-	if plan.names = append([]string{".", keydir.OriginFile}, plan.all...); !n.target.directory {
+	plan.names = append([]string{".", keydir.OriginFile}, plan.all...)
+	if !n.target.directory {
 		plan.names = []string{filepath.Base(realPath(n.target.path))}
 	}
 	files := savedFiles{}

@@ -81,7 +81,8 @@ func (n *installer) Write() fileEvent {
 
 func (n *installer) Restore() error {
 	s, saved := &n.stored, n.State.Current.Saved
-	if s.Undo, n.State.Current.Saved = s.Undo.overlaid(saved), nil; s.Copy != nil {
+	s.Undo, n.State.Current.Saved = s.Undo.overlaid(saved), nil
+	if s.Copy != nil {
 		s.Copy = s.Copy.overlaid(saved)
 	}
 	var err error

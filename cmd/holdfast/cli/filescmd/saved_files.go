@@ -41,7 +41,8 @@ func (s savedFiles) add(dir string, plan filePlan) error {
 		at, inDirectory := "", true
 		for segment := range strings.SplitSeq(name, "/") {
 			var file savedFile
-			if at = filepath.Join(at, segment); inDirectory {
+			at = filepath.Join(at, segment)
+			if inDirectory {
 				if err := file.read(filepath.Join(dir, at)); err != nil {
 					return fmt.Errorf("cannot save the last good version: %w", err)
 				}
@@ -152,7 +153,8 @@ func (f savedFile) write(root *os.Root, name string) (err error) {
 	}
 	mode := f.Mode
 	if root.Lchown(name, f.UID, f.GID) != nil { // Only root can give a file away.
-		if mode &= fs.ModePerm; root.Lchown(name, -1, f.GID) != nil {
+		mode &= fs.ModePerm
+		if root.Lchown(name, -1, f.GID) != nil {
 			mode &= 0o707 | mode&0o007<<3 // The rights of the old group must not pass to another one.
 		}
 	}

@@ -46,7 +46,8 @@ func (p *puller) plan(records []command.Record, _ client.Meta) (filePlan, error)
 		if entry == "" || p.writer.Filter.Skips(name) {
 			continue
 		}
-		if all = append(all, entry); folder {
+		all = append(all, entry)
+		if folder {
 			if _, err := os.Lstat(p.path(name)); err != nil {
 				names = append(names, name)
 			}

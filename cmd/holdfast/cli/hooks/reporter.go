@@ -96,7 +96,8 @@ func (r *Reporter) set(o *outcome, repeat bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.latest, r.due, r.repeat = o, true, repeat; o.failure != nil {
+	r.latest, r.due, r.repeat = o, true, repeat
+	if o.failure != nil {
 		r.undelivered = o
 	}
 	wake.TrySend(r.changed, struct{}{})

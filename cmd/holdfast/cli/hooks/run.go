@@ -58,7 +58,8 @@ func runShell(ctx context.Context, shell *exec.Cmd) error {
 	defer func() { _ = r.Close() }()
 	shell.ExtraFiles, shell.SysProcAttr = []*os.File{w}, &syscall.SysProcAttr{Setsid: true}
 	err = shell.Start()
-	if _ = w.Close(); err != nil {
+	_ = w.Close()
+	if err != nil {
 		return err
 	}
 	defer func() { _ = shell.Wait() }()

@@ -92,7 +92,8 @@ func (c *cluster) adminAddresses(listed []string, added config) []string {
 		current = append(current, added)
 	}
 	for _, n := range current {
-		if ranks[n.url()] = rankOf(n); !slices.Contains(listed, n.url()) {
+		ranks[n.url()] = rankOf(n)
+		if !slices.Contains(listed, n.url()) {
 			listed = append(listed, n.url())
 		}
 	}

@@ -186,7 +186,8 @@ func (c *cluster) checkNew(n node, role command.Role) (err error) {
 			if sharesNetwork && s.Address == n.Peer() {
 				err = cmp.Or(err, problem.New("use another address, or if that node is lost, first run holdfast operator remove-peer --id "+s.Name, "%s is the address of %s", s.Address, s.Name))
 			}
-			if err = cmp.Or(err, n.checkName(s.Name)); sharesNetwork {
+			err = cmp.Or(err, n.checkName(s.Name))
+			if sharesNetwork {
 				err = cmp.Or(err, n.checkAddresses(s.Name, s.Address, strings.TrimPrefix(s.HTTP, "https://")), n.checkReaches(first.Name, first.Host))
 			}
 		}

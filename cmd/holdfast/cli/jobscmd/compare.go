@@ -142,7 +142,8 @@ func rejectUnusedCompareFlags(cmd *cobra.Command, a, b *compareSide, repair bool
 func (c *compareSide) isHoldfast() bool { return c.file == "" && c.endpoint.System == "" }
 
 func (c *compareSide) parse(cmd *cobra.Command, text, prefix string, given route.Given) (err error) {
-	if c.endpoint.Prefix = prefix; namesFile(text) {
+	c.endpoint.Prefix = prefix
+	if namesFile(text) {
 		c.file = text
 		return c.flags.rejectAll(cmd, "on a file")
 	}
@@ -152,7 +153,8 @@ func (c *compareSide) parse(cmd *cobra.Command, text, prefix string, given route
 	}
 	// The credential and TLS flags of a side are normally used only for remote stores. But compare
 	// opens its own connection to the local cluster, so it uses them there too.
-	if c.hasPrefix = namesPrefix(text); !c.endpoint.Local() {
+	c.hasPrefix = namesPrefix(text)
+	if !c.endpoint.Local() {
 		err = c.flags.rejectUnused(cmd, c.endpoint)
 	}
 	return cmp.Or(err, c.flags.fill(&c.endpoint, 0, 1))

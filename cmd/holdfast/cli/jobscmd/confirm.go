@@ -153,7 +153,8 @@ func hasEarlierName(cmd *cobra.Command) bool {
 func (f *jobFlags) listChanges(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (command.JobCounts, error) {
 	comparison := remotecopy.PreviewOf(spec)
 	r := newJobReport(cmd, &f.conn, &comparison, false)
-	if r.heading = "preview"; !f.dryRun { // standard output is for the results of the job itself
+	r.heading = "preview"
+	if !f.dryRun { // standard output is for the results of the job itself
 		r.out, r.json = bufio.NewWriter(cmd.ErrOrStderr()), false
 	}
 	switch err := preview(r); {

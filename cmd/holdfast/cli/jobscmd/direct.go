@@ -89,7 +89,8 @@ func (d *directTask) openScope(e command.Endpoint, scope command.Scope, under st
 	if err != nil {
 		return nil, err
 	}
-	if d.closers = append(d.closers, link.Close); e.System == "" {
+	d.closers = append(d.closers, link.Close)
+	if e.System == "" {
 		return &remotecopy.Cluster{Scope: scope, Call: link.Call, Stale: d.stale}, nil
 	}
 	store, err := foreign.Open(link, foreign.Names{Scope: scope, Under: under}, "")
@@ -151,7 +152,8 @@ func (d *directTask) effects(ctx context.Context) (plan command.Plan, err error)
 	}
 	if i := slices.IndexFunc(stores, command.Endpoint.Local); i >= 0 { // The plan of an empty change says whether the cluster enforces safeguards.
 		empty, err := planKeys(ctx, command.BulkChange{Prefix: stores[i].Prefix})
-		if plan.Merge(empty); err != nil {
+		plan.Merge(empty)
+		if err != nil {
 			plan.Unchecked = err.Error()
 		}
 	}

@@ -38,7 +38,8 @@ func parseEndpoint(text, same string, given route.Given) (e command.Endpoint, er
 	}
 	switch system, secure := strings.CutSuffix(scheme, "+https"); command.System(system) {
 	case command.SystemConsul, command.SystemEtcd:
-		if e.System, scheme = command.System(system), "http"; secure {
+		e.System, scheme = command.System(system), "http"
+		if secure {
 			scheme = "https"
 		}
 	}

@@ -150,7 +150,8 @@ func (f *migrateFlags) setSource(cmd *cobra.Command, from, prefix string) error 
 	if err != nil {
 		return err
 	}
-	if f.spec.From = source[0]; namesPrefix(from) {
+	f.spec.From = source[0]
+	if namesPrefix(from) {
 		err = rejectGiven(cmd, "when the address of the source includes a prefix", "from-prefix")
 	}
 	return cmp.Or(err, f.side.rejectUnused(cmd, source...))
@@ -192,7 +193,8 @@ func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 		if err := rejectGiven(cmd, "without --once", allowPermanent); err != nil {
 			return err
 		}
-		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {
+		f.spec.Kind = command.JobMirror
+		if f.spec.Mode != "" {
 			return problem.New("add --once, or use --replace", "--mode only applies to --once")
 		}
 	} else if f.spec.Replace {

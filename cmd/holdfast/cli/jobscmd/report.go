@@ -47,7 +47,8 @@ func newJobReport(cmd *cobra.Command, conn *cliutil.Conn, spec *command.JobSpec,
 
 // notice prints a message that is not a result to standard error. It prints nothing with --json.
 func (r *jobReport) notice(format string, args ...any) {
-	if _ = r.out.Flush(); !r.json {
+	_ = r.out.Flush()
+	if !r.json {
 		_, _ = fmt.Fprintln(r.cmd.ErrOrStderr(), cliutil.Printable(fmt.Sprintf(format, args...)))
 	}
 }
@@ -62,7 +63,8 @@ func (r *jobReport) result(k command.KeyResult) error {
 	}
 	r.listed++
 	targetKey := r.targetKey(k)
-	if k.Key = r.spec.From.Prefix + k.Key; r.json {
+	k.Key = r.spec.From.Prefix + k.Key
+	if r.json {
 		return json.NewEncoder(r.out).Encode(struct {
 			command.KeyResult
 			TargetKey string `json:",omitempty"`
@@ -148,7 +150,8 @@ func lagText(l *command.MirrorLag) string {
 // summary prints the state and totals of a job. It returns cliutil.ErrNo if any keys are left
 // unsettled, such as differences and conflicts.
 func (r *jobReport) summary(job command.Job) error {
-	if r.counts = job.Counts; r.json {
+	r.counts = job.Counts
+	if r.json {
 		_ = json.NewEncoder(r.out).Encode(job) // Flush reports the error
 	} else {
 		for _, note := range job.Notes {
@@ -186,7 +189,8 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 			r.notice("not all keys are listed: %v", why)
 		},
 		Until: func(job command.Job) bool {
-			if _ = r.out.Flush(); job.State == command.JobPaused {
+			_ = r.out.Flush()
+			if job.State == command.JobPaused {
 				job.Problem = "continue with holdfast copy jobs resume " + id
 			}
 			if job.Problem != problem && job.Problem != "" && !job.State.Over() {

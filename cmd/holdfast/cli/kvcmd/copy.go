@@ -149,7 +149,8 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		progress.Show(cliutil.ProgressState{Records: r.Keys, Bytes: r.Bytes, Done: int64(r.Keys), Total: int64(r.Total)})
 	}
 	res, meta, err := f.run(c, ctx, from, to, o)
-	if progress.Clear(); errors.Is(err, client.ErrSourceChanged) {
+	progress.Clear()
+	if errors.Is(err, client.ErrSourceChanged) {
 		return f.explainChange(cmd.Context(), c, from, res)
 	} else if err != nil {
 		return f.explain(err, res)

@@ -119,7 +119,8 @@ func (k *importCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[clien
 			if err != nil || len(change.Keys) == batch {
 				warn()
 			}
-			if change.Keys = append(change.Keys, command.BulkKey{Key: strings.TrimLeft(k.prefix+p.Key, "/")}); !yield(p, err) {
+			change.Keys = append(change.Keys, command.BulkKey{Key: strings.TrimLeft(k.prefix+p.Key, "/")})
+			if !yield(p, err) {
 				return
 			}
 		}

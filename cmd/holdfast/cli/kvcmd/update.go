@@ -63,7 +63,8 @@ unknown.`,
 			if err != nil {
 				return err
 			}
-			if opts = append(opts, client.TTL(time.Duration(ttl)), client.Once()); once != "" {
+			opts = append(opts, client.TTL(time.Duration(ttl)), client.Once())
+			if once != "" {
 				opts = append(opts, client.IdempotencyKey(once))
 			}
 			if cmd.Flags().Changed("min") {

@@ -200,7 +200,8 @@ func (w *keyWatch) watch(ctx context.Context, start client.Start, before func())
 	ctx, w.interrupt = context.WithCancelCause(ctx)
 	defer w.interrupt(nil)
 	return w.c.Watch(ctx, w.prefix, start, func(e client.Event) error {
-		if before(); e.Op == client.OpSync {
+		before()
+		if e.Op == client.OpSync {
 			if err := w.printDeletes(ctx, e.Index); err != nil {
 				return err
 			}
@@ -311,7 +312,8 @@ func printEvent(w io.Writer, e client.Event) error {
 	switch e.Op {
 	case client.OpSync:
 	case client.OpDelete:
-		if line += "  " + e.Record.Key; e.Expired() {
+		line += "  " + e.Record.Key
+		if e.Expired() {
 			line += " (expired)"
 		}
 	default:

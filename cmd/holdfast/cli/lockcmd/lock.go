@@ -246,7 +246,8 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 		dog.Watch(child.Process.Pid)
 		// Forward an interrupt of this process to the child command.
 		stop := context.AfterFunc(cmd.Context(), func() { proctree.Signal(syscall.SIGTERM) })
-		if err = child.Wait(); cmd.Context().Err() == nil && l.Context().Err() == nil {
+		err = child.Wait()
+		if cmd.Context().Err() == nil && l.Context().Err() == nil {
 			handleLeftovers(cmd, line[0], child.ProcessState.ExitCode() < 0)
 		}
 		if !stop() || l.Context().Err() != nil {

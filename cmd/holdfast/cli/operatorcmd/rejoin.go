@@ -269,7 +269,8 @@ func findOwnRejoin(dir, out string, forks []epochs.Fork) (rejoinReport, error) {
 			if c.Incomplete && c.Compacted == 0 {
 				return r, fmt.Errorf("only the intact changes could be saved in %s: %w", r.File, command.ErrCorrupt)
 			}
-			if r.Common, r.Compacted = c.After, c.Compacted; c.Op == setaside.NoChange {
+			r.Common, r.Compacted = c.After, c.Compacted
+			if c.Op == setaside.NoChange {
 				continue
 			}
 			keys[c.Key] = true

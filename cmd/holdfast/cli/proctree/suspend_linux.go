@@ -46,7 +46,8 @@ func LimitSuspension(limit time.Duration) (end func() (killed bool)) {
 			case <-time.After(limit / 20):
 			}
 			previous := last
-			if last = postpone(); time.Since(previous) >= limit && slices.ContainsFunc(descendantsExcept(Inherited()), func(p process) bool { return p.stopped }) {
+			last = postpone()
+			if time.Since(previous) >= limit && slices.ContainsFunc(descendantsExcept(Inherited()), func(p process) bool { return p.stopped }) {
 				killed = true
 				Signal(syscall.SIGKILL)
 			}

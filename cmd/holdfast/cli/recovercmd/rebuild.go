@@ -60,7 +60,8 @@ func (r *run) rebuild() error {
 		r.say("The cluster secret could not be checked against a node or --ca-file. Sites will follow only if it is the lost voters' latest secret.")
 	}
 	files := r.files
-	if files.Location = choice.Source; files.IsSnapshotFile() {
+	files.Location = choice.Source
+	if files.IsSnapshotFile() {
 		r.revision = cmp.Or(r.revision, choice.Revision) // the one confirmation covers the loss of later writes
 	}
 	target := restore.Target{Dir: cfg.DataDir, Node: cfg.Node, Site: cfg.Site, Datacenter: cfg.Datacenter, Succeed: true, PauseLocks: cfg.Strict, AfterEpoch: r.result.LatestEpoch}

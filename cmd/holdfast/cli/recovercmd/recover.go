@@ -174,7 +174,8 @@ func (r *run) readFlags() error {
 		return problem.New("give a voter's configuration, or omit --config to promote a learner", "%s has the role %s", cfg.Node, cfg.Role)
 	}
 	r.config = &cfg
-	if r.secret = r.readSecret(); cfg.TLS.Mode == agent.TLSAuto {
+	r.secret = r.readSecret()
+	if cfg.TLS.Mode == agent.TLSAuto {
 		return r.secret.err
 	}
 	return nil

@@ -139,7 +139,8 @@ func (r *run) askEdges(home string) (map[string]map[string]bool, error) {
 }
 
 func (r *run) missingSites(sites []string, text string) {
-	if slices.Sort(sites); len(sites) > 0 {
+	slices.Sort(sites)
+	if len(sites) > 0 {
 		r.missing(text + ": " + strings.Join(sites, ", "))
 	}
 }

@@ -203,7 +203,8 @@ func isSilence(err error) bool {
 // inspect finds the end of a backup or journal. A rebuild or a dry run also reads its data, which checks the files and the key.
 func (r *run) inspect(ctx context.Context, location string) (a recovery.Archive) {
 	files, named := r.files, slices.Contains(r.from, location)
-	if files.Location = location; files.IsSnapshotFile() {
+	files.Location = location
+	if files.IsSnapshotFile() {
 		return r.inspectFile(files)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -213,7 +214,8 @@ func (r *run) inspect(ctx context.Context, location string) (a recovery.Archive)
 		limit.Stop()
 	}
 	reader, err := files.Open(ctx)
-	if limit.Stop(); err != nil {
+	limit.Stop()
+	if err != nil {
 		return recovery.Archive{Problem: err.Error()}
 	}
 	defer reader.Close()
@@ -227,7 +229,8 @@ func (r *run) inspect(ctx context.Context, location string) (a recovery.Archive)
 	if err != nil {
 		a.Problem = backupcmd.WithKeyRemedy(err).Error()
 	}
-	if a.Last = p.Moment; p.Span != nil {
+	a.Last = p.Moment
+	if p.Span != nil {
 		a.Last.Cluster, a.Last.Epoch = p.Span.Last.Cluster, p.Span.Timeline.Epoch
 	}
 	if d := reader.DepartureFrom(p.Span); d != nil {

@@ -150,7 +150,8 @@ func (f *undoFlags) writeDir(cmd *cobra.Command, begin func(command.Plan) error)
 	progress, to := cliutil.NewProgress(cmd.ErrOrStderr()), f.target
 	to.Progress = func(keys, bytes uint64) { progress.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
 	confirm := func(err error) error {
-		if progress.Clear(); err == nil {
+		progress.Clear()
+		if err == nil {
 			err = f.confirmEffects(cmd)
 		}
 		return err

@@ -75,7 +75,8 @@ func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix
 	}
 	locks := lost.Locks{Cause: a.PauseCause(prefix)}
 	locks.Cover(e, 0)
-	if locks.Describe(cmd.ErrOrStderr()); dryRun {
+	locks.Describe(cmd.ErrOrStderr())
+	if dryRun {
 		return nil
 	}
 	return locks.ExtendPause(cmd.Context(), c, cmd.ErrOrStderr(), cliutil.Strict())

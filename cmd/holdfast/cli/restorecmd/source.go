@@ -145,7 +145,8 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	printPointInTime(cmd, p.Found, source)
 	if !f.when.given() {
 		accept := fmt.Sprint(", or accept the loss with --rev ", p.Revision)
-		if d := r.DepartureFrom(p.Span); r.EndUnknown() {
+		d := r.DepartureFrom(p.Span)
+		if r.EndUnknown() {
 			f.omitsWrites(lost.EndUnknown, "use a complete copy"+accept)
 		} else if d != nil && f.output == "" {
 			f.omitsWrites(d.String(), "restore from a later source"+accept)

@@ -319,7 +319,8 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			if len(preview.firstKeys) < cliutil.StepsShown {
 				preview.firstKeys = append(preview.firstKeys, s.Key)
 			}
-			if shown[s.Conflict != ""]++; s.Conflict != "" {
+			shown[s.Conflict != ""]++
+			if s.Conflict != "" {
 				preview.lastConflict = s.Key
 			}
 			if s.Conflict == command.ConflictMeanwhile {
@@ -343,7 +344,8 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 		if sum.Ephemeral > 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(sum.Ephemeral))
 		}
-		if preview.plan, preview.sum = plan, sum; err != nil || f.conn.JSON {
+		preview.plan, preview.sum = plan, sum
+		if err != nil || f.conn.JSON {
 			return err
 		}
 		if hidden := sum.Changes() + sum.Conflicts - shown[false] - shown[true]; hidden > 0 {
@@ -365,7 +367,8 @@ func (f *undoFlags) applyPlan(ctx context.Context, cmd *cobra.Command, c *client
 	o.Step = func(s command.UndoStep) error {
 		far.Records, far.Done, far.Bytes = far.Records+1, far.Done+1, far.Bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
 		unseen := preview.partial && s.Conflict != "" && s.Key > preview.lastConflict
-		if p.Show(far); preview.meanwhile[s.Key] || s.Conflict != command.ConflictMeanwhile && !unseen {
+		p.Show(far)
+		if preview.meanwhile[s.Key] || s.Conflict != command.ConflictMeanwhile && !unseen {
 			return nil
 		}
 		if s.Conflict == command.ConflictMeanwhile {
@@ -430,7 +433,8 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	} else if f.when.text != "" { // "10m ago" would mean another time later
 		again += fmt.Sprintf(" and --%s %s", f.when.flag, f.when.time.Format(time.RFC3339Nano))
 	}
-	if again += " to finish"; command.ClassNoSpace.Has(cause) {
+	again += " to finish"
+	if command.ClassNoSpace.Has(cause) {
 		again = "free some space, then " + again
 	} else if errors.Is(cause, command.ErrQuotaExceeded) {
 		again = "raise the quota or delete other keys under its prefix, then " + again

@@ -166,7 +166,8 @@ func (f *undoFlags) writeSelectable(cmd *cobra.Command, c *client.Client, r *jou
 		}
 		if saved = saved.AtLeast(base.ACLMode); saved.Enforces() {
 			current, _, err := c.ACLMode(ctx)
-			if f.effects.Add(backup.ModeEffects(saved, current)...); err != nil && !cliutil.IsUnreadable(err) {
+			f.effects.Add(backup.ModeEffects(saved, current)...)
+			if err != nil && !cliutil.IsUnreadable(err) {
 				f.effects.Unchecked = err.Error()
 			}
 		}

@@ -65,7 +65,8 @@ Only holdfast kv load and holdfast schema check apply such a schema.`,
 		if err != nil {
 			return problem.New("run holdfast schema check", "the schema is set, but the existing keys could not be checked: %w", err)
 		}
-		if r.Index = meta.Index; r.Invalid > 0 {
+		r.Index = meta.Index
+		if r.Invalid > 0 {
 			cliutil.Warner(cmd)("the invalid keys stay until you correct or delete them")
 		}
 		return r.print(cmd, conn, fmt.Sprintf("set the schema of %s at index %d: ", nameOf(s), meta.Index))

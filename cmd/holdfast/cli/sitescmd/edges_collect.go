@@ -62,7 +62,8 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 			if filepath.Ext(path) == datadir.KeptSuffix {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the changes that %s has set aside may be incomplete, because its replica was corrupt; search %s for the values that you miss\n", edge, path)
 			}
-			if saved = append(saved, path); remove {
+			saved = append(saved, path)
+			if remove {
 				if _, _, err := c.EdgeSetAside(ctx, edge, command.SetAsideRequest{File: file.Name, Delete: true}); err != nil {
 					return fmt.Errorf("delete %s at the edge: %w", file.Name, err)
 				}

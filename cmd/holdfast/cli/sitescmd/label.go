@@ -179,7 +179,8 @@ func labelSites(ctx context.Context, cmd *cobra.Command, conn *cliutil.Conn, c *
 	rows := [][]string{{"SITE", "LABELS", "POLICY", "ALLOWS"}}
 	for _, name := range sites {
 		site, _, err := c.LabelSite(ctx, name, change)
-		if failure = err; err != nil {
+		failure = err
+		if err != nil {
 			break
 		}
 		policy, allows := "none", "everything"

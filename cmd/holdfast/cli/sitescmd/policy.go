@@ -218,7 +218,8 @@ func applySitePolicy(cmd *cobra.Command, c *client.Client, name string, change *
 	for site, policy := range preview.Overridden {
 		missed = append(missed, fmt.Sprintf("%s (policy %s)", site, policy))
 	}
-	if slices.Sort(missed); len(missed) > 0 {
+	slices.Sort(missed)
+	if len(missed) > 0 {
 		cliutil.Warner(cmd)("the change does not apply to " + cliutil.Some(missed, cliutil.SitesShown) + "; repeat it for each policy that takes precedence")
 	}
 	ctx, err := review.Confirm(cmd, plan, "")

@@ -40,7 +40,8 @@ func (u *Hint) Start(ctx context.Context, c *client.Client, prefix string) {
 
 // Add records a key that the command writes.
 func (u *Hint) Add(key string) {
-	if u.Extent.Add(key); u.keys == nil {
+	u.Extent.Add(key)
+	if u.keys == nil {
 		u.keys = map[string]bool{}
 	}
 	if len(u.keys) < maxHintKeys {
@@ -93,7 +94,8 @@ func (u *Hint) ownRevisions(ctx context.Context, c *client.Client, prefix string
 		return nil
 	}, client.Consistent())
 	for _, revision := range slices.Sorted(maps.Keys(foreign)) {
-		if mixed = mixed || foreign[revision]; !foreign[revision] {
+		mixed = mixed || foreign[revision]
+		if !foreign[revision] {
 			own = append(own, strconv.FormatUint(revision, 10))
 		}
 	}
@@ -110,7 +112,8 @@ func undoCommand(cmd *cobra.Command, prefix string) string {
 	if prefix == "" {
 		undo += " --all"
 	}
-	if addresses, _ := cmd.Flags().GetStringSlice("http-addr"); cmd.Flags().Changed("http-addr") {
+	if cmd.Flags().Changed("http-addr") {
+		addresses, _ := cmd.Flags().GetStringSlice("http-addr")
 		undo += " --http-addr " + cliutil.ShellQuote(strings.Join(addresses, ","))
 	}
 	return undo

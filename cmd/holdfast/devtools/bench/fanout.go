@@ -64,7 +64,8 @@ func (f *fanOut) expect(r *request) {
 	for _, key := range r.keys {
 		// All prefixes have the same length.
 		if expected := f.expected[string(key[:len(f.prefixes[0])])]; expected != nil {
-			if expected.Add(1); r.op.writesTwice() {
+			expected.Add(1)
+			if r.op.writesTwice() {
 				expected.Add(1)
 			}
 		}

@@ -223,7 +223,8 @@ func (c *consul) Snapshot(ctx context.Context, _ remotecopy.SnapshotOptions) (*r
 		add = c.names.Adding(distinct(add))
 		at, _, err = c.read(ctx, c.names.Prefix, "&recurse", func(d *json.Decoder) error {
 			return eachListed(c.link, d, func(e consulEntry) (err error) {
-				if keys++; e.Session != "" && sessions == nil {
+				keys++
+				if e.Session != "" && sessions == nil {
 					if sessions, err = c.sessions(ctx); err != nil {
 						return err
 					}

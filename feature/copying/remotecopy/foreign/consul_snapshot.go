@@ -116,11 +116,13 @@ func readConsulState(r *bufio.Reader, add func(remotecopy.Item) error, left left
 			left.add("sessions", "")
 		case kind == consulRegistration:
 			var reg struct{ Service *struct{ ID string } }
-			if err = d.Decode(&reg); reg.Service != nil {
+			err = d.Decode(&reg)
+			if reg.Service != nil {
 				left.add("services", reg.Service.ID)
 			}
 		default:
-			if err = d.Decode(new(codec.Raw)); consulKinds[kind] != "" {
+			err = d.Decode(new(codec.Raw))
+			if consulKinds[kind] != "" {
 				left.add(consulKinds[kind], "")
 			}
 		}

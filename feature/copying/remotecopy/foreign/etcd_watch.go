@@ -223,7 +223,8 @@ func (e *etcd) deliver(w *etcdWatch, m *etcdWatchMessage) error {
 		at     command.Position
 	)
 	for _, event := range r.Events {
-		if at.K++; event.KV.Revision != at.Revision {
+		at.K++
+		if event.KV.Revision != at.Revision {
 			at = command.Position{Revision: event.KV.Revision}
 		}
 		it, ours := event.KV.item(), false

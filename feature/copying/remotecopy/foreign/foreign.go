@@ -134,7 +134,8 @@ func (l leftovers) add(kind, name string) {
 		l[kind] = &leftover{}
 	}
 	o := l[kind]
-	if o.count++; name != "" && len(o.names) < namesShown {
+	o.count++
+	if name != "" && len(o.names) < namesShown {
 		o.names = append(o.names, name)
 	}
 }

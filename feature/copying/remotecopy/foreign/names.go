@@ -86,7 +86,8 @@ func (n Names) escape(key string) (escaped string, odd bool) {
 	for i := len(n.Under); i < len(full); {
 		r, size := utf8.DecodeRuneInString(full[i:])
 		invalid := r == utf8.RuneError && size == 1 || unicode.IsControl(r) || r == '/' && i == 0 || r == '.' && inDotSegment(full, i)
-		if odd = odd || invalid; invalid || r == '%' {
+		odd = odd || invalid
+		if invalid || r == '%' {
 			for _, c := range []byte(full[i : i+size]) {
 				fmt.Fprintf(&b, "%%%02X", c)
 			}

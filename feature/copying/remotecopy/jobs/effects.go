@@ -36,7 +36,8 @@ func (m *Manager) Effects(ctx context.Context, p *command.Plan, by command.Autho
 	if err != nil {
 		return err
 	}
-	if r.Stores = remotecopy.Identify(from, to...); spec.Mode == command.ModeMove {
+	r.Stores = remotecopy.Identify(from, to...)
+	if spec.Mode == command.ModeMove {
 		all, err := read(ctx, m.Node, command.ReadConsistent, readRecords)
 		if err := cmp.Or(err, r.conflictWith(all)); err != nil {
 			return err

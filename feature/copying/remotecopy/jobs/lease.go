@@ -49,7 +49,8 @@ func (m *Manager) Run(ctx context.Context) {
 func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, records []*record, before map[string]context.CancelFunc) map[string]context.CancelFunc {
 	now := map[string]context.CancelFunc{}
 	for _, r := range records {
-		if taskLease := r.leaseName(); r.outcome.State.Over() {
+		taskLease := r.leaseName()
+		if r.outcome.State.Over() {
 			continue
 		} else if now[taskLease] = before[taskLease]; now[taskLease] == nil {
 			ctx, stop := context.WithCancel(ctx)
@@ -106,7 +107,8 @@ func (m *Manager) runWithLease(ctx context.Context, rec *record, lease *taskleas
 			// still be overwriting keys with an older state.
 			retry.Sleep(ctx, tasklease.Duration)
 		}
-		if r.work(ctx); ctx.Err() == nil {
+		r.work(ctx)
+		if ctx.Err() == nil {
 			m.storeOutcome(ctx, r)
 		}
 	}()

@@ -63,7 +63,8 @@ func (r *record) job(leases []command.TaskLease) command.Job {
 	if i := slices.IndexFunc(leases, func(d command.TaskLease) bool { return d.Name == r.leaseName() }); i >= 0 {
 		_ = json.Unmarshal(leases[i].Report, &j.JobProgress) // a new holder has not reported yet
 		if !leases[i].Held {
-			if j.State = command.JobPending; j.Lag != nil {
+			j.State = command.JobPending
+			if j.Lag != nil {
 				j.Lag.Changes, j.Lag.Seconds = -1, j.Lag.Seconds+leases[i].Silent.Seconds()
 			}
 		}
@@ -78,7 +79,8 @@ func readRecord(v command.View, id string) (*record, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.revision = revision; revision == 0 {
+	r.revision = revision
+	if revision == 0 {
 		return nil, command.ErrJobNotFound.With("%q", id)
 	}
 	if err := json.Unmarshal(value, r); err != nil {

@@ -135,7 +135,8 @@ func (m *Manager) logJob(message string, r *record, args ...any) {
 // the job is a mirror.
 func (m *Manager) prepareNew(ctx context.Context, r *record) error {
 	all, err := read(ctx, m.Node, command.ReadConsistent, func(v command.View) ([]*record, error) {
-		if id := v.Cluster().ID; r.Spec.Kind == command.JobMirror {
+		if r.Spec.Kind == command.JobMirror {
+			id := v.Cluster().ID
 			r.Mirror = r.Spec.ID + "@" + id[:min(len(id), 8)]
 		}
 		all, err := readRecords(v)
@@ -270,7 +271,8 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 // mirror makes its target writable for other clients and finishes. strict and pauseLocks are as in remotecopy.Mirror.
 func (m *Manager) Switch(ctx context.Context, id string, strict, pauseLocks bool) (command.Job, error) {
 	return m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
-		if r.Paused, r.Switch, r.StrictSwitch, r.PauseLocks = false, true, strict, pauseLocks; r.Spec.Kind != command.JobMirror {
+		r.Paused, r.Switch, r.StrictSwitch, r.PauseLocks = false, true, strict, pauseLocks
+		if r.Spec.Kind != command.JobMirror {
 			err = command.ErrInvalidJob.With("job %s is not a mirror", id)
 		}
 		return p, err

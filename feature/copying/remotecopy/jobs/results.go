@@ -49,7 +49,8 @@ type resultLog struct {
 func (l *resultLog) add(r command.KeyResult) {
 	room := int64(maxResultBytes)
 	if r.Plain() {
-		if room /= 2; l.skipSuccesses {
+		room /= 2
+		if l.skipSuccesses {
 			return
 		}
 	}

@@ -146,7 +146,8 @@ func (r *run) perform(ctx context.Context, t *remotecopy.Task) error {
 		r.mirror.SaveReplaced = func(ctx context.Context) error { return r.m.saveReplaced(ctx, r.record) }
 		return r.mirror.Run(ctx)
 	}
-	if t.UseRetry(r.retry); t.Spec.Kind == command.JobCompare {
+	t.UseRetry(r.retry)
+	if t.Spec.Kind == command.JobCompare {
 		return t.Compare(ctx, remotecopy.SnapshotOptions{})
 	}
 	return t.Send(ctx)
@@ -180,7 +181,8 @@ func (r *run) retry(ctx context.Context, do func() error) error {
 		if err == nil || remotecopy.IsPermanent(err) || ctx.Err() != nil {
 			return err
 		}
-		if r.fail(err, !failed); !failed {
+		r.fail(err, !failed)
+		if !failed {
 			failed = true
 			defer r.endRetry()
 		}
@@ -209,7 +211,8 @@ func (r *run) checkAuthor(ctx context.Context) error {
 func (r *run) fail(err error, first bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.problem = err; !first {
+	r.problem = err
+	if !first {
 		return
 	}
 	if r.failing++; r.failing == 1 {
@@ -252,7 +255,8 @@ func (r *run) progress() command.JobProgress {
 	problem := r.problem
 	if r.mirror != nil && r.outcome == "" {
 		lag, note := r.mirror.Status()
-		if p.Lag = &lag; note != "" {
+		p.Lag = &lag
+		if note != "" {
 			p.Notes = append(slices.Clip(p.Notes), note)
 		}
 		if r.record.Switch {
@@ -276,7 +280,8 @@ func (r *run) progress() command.JobProgress {
 	if r.failing > 0 {
 		p.State = command.JobWaiting
 	}
-	if p.State = cmp.Or(r.outcome, p.State); problem != nil {
+	p.State = cmp.Or(r.outcome, p.State)
+	if problem != nil {
 		p.Problem = problem.Error()
 	}
 	return p

@@ -20,7 +20,8 @@ var (
 // Complete fills in the defaults of a job spec and validates it, without contacting any store.
 func Complete(s *command.JobSpec) error {
 	send, mirror, ranged := s.Kind == command.JobSend || s.IsPreview(), s.Kind == command.JobMirror, s.FirstRevision != 0 || s.LastRevision != 0
-	if s.ID = cmp.Or(s.ID, randomName()); send {
+	s.ID = cmp.Or(s.ID, randomName())
+	if send {
 		s.Mode = cmp.Or(s.Mode, command.ModeKeep)
 	}
 	reject := command.ErrInvalidJob.With
