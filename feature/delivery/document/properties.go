@@ -38,7 +38,10 @@ func parseProperties(source string, warn func(string)) (*node, error) {
 		if i, ok := root.positions[m.name]; ok {
 			warn(fmt.Sprintf("line %d: %q replaces the value from line %d", entry.first, m.name, root.members[i].line))
 			root.members[i] = m
-		} else if root.push(m); len(root.members) > maxKeys {
+			continue
+		}
+		root.push(m)
+		if len(root.members) > maxKeys {
 			return nil, errTooLarge
 		}
 	}

@@ -356,8 +356,11 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 	}
 	if s := f.syncing; s == nil {
 		err = f.apply(ctx, &u)
-	} else if err = s.apply(ctx, &u); !s.advancesReplica || s.rewrites {
-		return u, err // the update proves nothing about what clients read
+	} else {
+		err = s.apply(ctx, &u)
+		if !s.advancesReplica || s.rewrites {
+			return u, err // the update proves nothing about what clients read
+		}
 	}
 	if err != nil {
 		return u, err

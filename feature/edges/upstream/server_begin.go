@@ -136,8 +136,11 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 	result.Resumes = result.Target == nil && f.resume(o, p.Resume)
 	if p.Synced && result.Target == nil && !result.Resumes && f.sent == sent && ss.inGeneration(o) && slices.Equal(o.Subset, keys) {
 		f.backlog = earlier // it may have changes that have been compacted since
-	} else if earlier.close(); !f.complete && ss.interleaves() {
-		f.backlog = ss.startBacklog(ctx, o, f.sent)
+	} else {
+		earlier.close()
+		if !f.complete && ss.interleaves() {
+			f.backlog = ss.startBacklog(ctx, o, f.sent)
+		}
 	}
 	result.HistoryFrom = max(o.unfilledUpTo(o.Subset), o.Deferred.Until)
 	if o.Partial {

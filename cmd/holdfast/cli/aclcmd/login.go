@@ -240,7 +240,10 @@ func keepLoggedIn(cmd *cobra.Command, life time.Duration, login func() (time.Dur
 			pause = life / 2
 			backoff.Reset()
 			warnings.Succeeded()
-		} else if pause = backoff.Next(); !errors.Is(err, context.Canceled) {
+			continue
+		}
+		pause = backoff.Next()
+		if !errors.Is(err, context.Canceled) {
 			warnings.Warn(err)
 		}
 	}
