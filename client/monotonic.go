@@ -100,7 +100,8 @@ func (c *Client) tryMonotonic(ctx context.Context, s server, r *request, try fun
 		if index, applied, err = revisions(); 0 < applied && applied < seen {
 			c.seen.revision.CompareAndSwap(seen, applied)
 		} else if failed, ok := errors.AsType[*Error](err); ok && errors.Is(err, command.ErrNoLeader) {
-			failed.Message += fmt.Sprintf(" (the read needed the leader because %s is at revision %d, and this client has seen revision %d)", failed.Address, had, seen)
+			failed.Message += fmt.Sprintf(" (the read needed the leader because %s is at revision %d, and this client has seen revision %d)",
+				failed.Address, had, seen)
 		}
 	}
 	c.seen.note(index)

@@ -357,8 +357,9 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 		}
 		return &Error{
 			Address: s.address, Code: command.ErrCompacted.Code, Oldest: at.Oldest, sentinel: command.ErrCompacted,
-			Message: fmt.Sprintf("%s: cannot resume from %s, because the oldest retained revision is %d", command.ErrCompacted.Message, w.position(), at.Oldest),
-			Hint:    "restart the watch from the current state",
+			Message: fmt.Sprintf("%s: cannot resume from %s, because the oldest retained revision is %d",
+				command.ErrCompacted.Message, w.position(), at.Oldest),
+			Hint: "restart the watch from the current state",
 		}, nil
 	}
 	e := Event{ID: r.id}

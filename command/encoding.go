@@ -345,7 +345,13 @@ func AppendResult(b []byte, r Result) []byte {
 func DecodeResult(b []byte) (Result, error) {
 	r := fieldsOf(b)
 	has := r.Byte()
-	res := Result{OK: has&resultOK != 0, Queued: has&resultQueued != 0, Fresh: has&resultFresh != 0, NeedsJournal: has&resultNeedsJournal != 0, Revision: r.Uvarint()}
+	res := Result{
+		OK:           has&resultOK != 0,
+		Queued:       has&resultQueued != 0,
+		Fresh:        has&resultFresh != 0,
+		NeedsJournal: has&resultNeedsJournal != 0,
+		Revision:     r.Uvarint(),
+	}
 	if has&resultTxn != 0 {
 		res.Txn = r.txnResult()
 	}

@@ -95,13 +95,16 @@ var (
 	ErrInvalidSession = sentinel("invalid_session", ClassFailed, "invalid session", "the session may have expired or been destroyed; create a new session")
 	// ErrForbidden means that the client's token does not allow the request or no longer exists, or
 	// that a site policy forbids the request.
-	ErrForbidden = sentinel("forbidden", ClassFailed, "Permission denied", "check the token's permissions with holdfast acl can, and the site's policy with holdfast sites policies")
+	ErrForbidden = sentinel("forbidden", ClassFailed, "Permission denied",
+		"check the token's permissions with holdfast acl can, and the site's policy with holdfast sites policies")
 	// ErrIssuer means that a login failed because the keys of the JWT's issuer could not be fetched.
-	ErrIssuer = sentinel("issuer_unavailable", ClassFailed, "cannot fetch the signing keys of the JWT's issuer", "try again later; the leader's log has the cause")
+	ErrIssuer = sentinel("issuer_unavailable", ClassFailed, "cannot fetch the signing keys of the JWT's issuer",
+		"try again later; the leader's log has the cause")
 	// ErrSessionNotFound means that the session does not exist.
 	ErrSessionNotFound = sentinel("session_not_found", ClassFailed, "session not found", "the session has expired or was destroyed; create a new session")
 	// ErrKeyReused means that the idempotency key was already used for a different request.
-	ErrKeyReused = sentinel("idempotency_key_reused", ClassFailed, "idempotency key was already used for a different request", "use a new idempotency key for each request")
+	ErrKeyReused = sentinel("idempotency_key_reused", ClassFailed, "idempotency key was already used for a different request",
+		"use a new idempotency key for each request")
 	// ErrOnceFull means that the stored results of writes with idempotency keys have reached their
 	// size limit.
 	ErrOnceFull = sentinel("idempotency_full", ClassFailed, "stored results of writes with idempotency keys have reached their size limit",
@@ -115,13 +118,16 @@ var (
 		"promote a site only when the voters of the home site are lost; otherwise repair the home site or transfer leadership")
 	// ErrPlanChanged means that the confirmation text does not match the current promotion plan.
 	// Nothing was changed.
-	ErrPlanChanged = sentinel("plan_changed", ClassFailed, "confirmation does not match the current plan", "request the plan again, review it, and confirm the new plan")
+	ErrPlanChanged = sentinel("plan_changed", ClassFailed, "confirmation does not match the current plan",
+		"request the plan again, review it, and confirm the new plan")
 	// ErrSnapshotFile means that a snapshot file is corrupt or incomplete, or was not written by
 	// Holdfast. Nothing was changed.
-	ErrSnapshotFile = sentinel("invalid_archive", ClassFailed, "snapshot file cannot be restored", "use a complete, unmodified snapshot file written by Holdfast, and run only one restore at a time")
+	ErrSnapshotFile = sentinel("invalid_archive", ClassFailed, "snapshot file cannot be restored",
+		"use a complete, unmodified snapshot file written by Holdfast, and run only one restore at a time")
 	// ErrJournal means that files of a journal are corrupt or missing, or belong to another
 	// cluster.
-	ErrJournal = sentinel("broken_journal", ClassFailed, "journal is corrupt or incomplete", "run holdfast backup journal verify to list the affected files, and holdfast backup journal --repair to set them aside")
+	ErrJournal = sentinel("broken_journal", ClassFailed, "journal is corrupt or incomplete",
+		"run holdfast backup journal verify to list the affected files, and holdfast backup journal --repair to set them aside")
 	// ErrNotJournaled means that a write was committed, but that the journals which its prefix requires
 	// have not confirmed it in time.
 	ErrNotJournaled = sentinel("not_journaled", ClassFailed, "the write is committed, but not journaled",
@@ -133,7 +139,8 @@ var (
 	// ErrUnknownJournal means that no journal has the given name. Nothing was changed.
 	ErrUnknownJournal = sentinel("unknown_journal", ClassFailed, "no such journal", "list the journals with holdfast backup journals")
 	// ErrNoPointInTime means that neither history nor a backup contains the requested point in time.
-	ErrNoPointInTime = sentinel("no_moment", ClassFailed, "cannot restore that point in time", "choose a time or revision that history or the backup covers, or restore from a journal that covers it")
+	ErrNoPointInTime = sentinel("no_moment", ClassFailed, "cannot restore that point in time",
+		"choose a time or revision that history or the backup covers, or restore from a journal that covers it")
 	// ErrInvalidCommand means that the state machine cannot apply a command. It indicates a bug,
 	// and is never caused by a client.
 	ErrInvalidCommand = sentinel("invalid_command", ClassFailed, "invalid command", "this is a bug in Holdfast; please report it")
@@ -192,19 +199,23 @@ var (
 
 	// ErrMirrored means that the keys belong to another store, and only the mirror of that store
 	// may change them here. Nothing was written.
-	ErrMirrored = sentinel("mirrored", ClassImpossible, "keys are a read-only mirror", "write to the cluster that owns the keys; holdfast copy mirrors lists the sources")
+	ErrMirrored = sentinel("mirrored", ClassImpossible, "keys are a read-only mirror",
+		"write to the cluster that owns the keys; holdfast copy mirrors lists the sources")
 	// ErrInvalidJob means that a job cannot run as specified. Retrying does not help.
-	ErrInvalidJob = sentinel("invalid_job", ClassImpossible, "job cannot run", "check the existing jobs and mirrors with holdfast copy jobs and holdfast copy mirrors")
+	ErrInvalidJob = sentinel("invalid_job", ClassImpossible, "job cannot run",
+		"check the existing jobs and mirrors with holdfast copy jobs and holdfast copy mirrors")
 	// ErrJobNotFound means that no job or mirror has the given ID.
 	ErrJobNotFound = sentinel("job_not_found", ClassFailed, "no such job or mirror", "list them with holdfast copy jobs and holdfast copy mirrors")
 	// ErrRemote means that the other store of a job did not respond, or sent an unexpected
 	// response.
-	ErrRemote = sentinel("remote_failed", ClassFailed, "request to the other store failed", "check the store's address and CA, and that the node that runs the job can reach it")
+	ErrRemote = sentinel("remote_failed", ClassFailed, "request to the other store failed",
+		"check the store's address and CA, and that the node that runs the job can reach it")
 
 	// Errors of reads.
 
 	// ErrInvalidRollout means that a rollout cannot start as specified.
-	ErrInvalidRollout = sentinel("invalid_rollout", ClassFailed, "rollout cannot start", "nothing was changed; correct the rollout, and check it with --dry-run")
+	ErrInvalidRollout = sentinel("invalid_rollout", ClassFailed, "rollout cannot start",
+		"nothing was changed; correct the rollout, and check it with --dry-run")
 	// ErrRolloutNotFound means that no rollout has the given ID.
 	ErrRolloutNotFound = sentinel("rollout_not_found", ClassFailed, "no such rollout", "list the rollouts with holdfast rollout status")
 	// ErrRolloutConflict means that the state of a rollout does not allow the request.
@@ -214,21 +225,26 @@ var (
 	ErrKeyNotFound = sentinel("not_found", ClassFailed, "key not found", "")
 	// ErrTooStale means that the node could not obtain a state within the requested staleness
 	// bound.
-	ErrTooStale = sentinel("too_stale", ClassUnavailable, "node cannot serve data within the staleness limit", "allow more staleness, or repair the link to the leader")
+	ErrTooStale = sentinel("too_stale", ClassUnavailable, "node cannot serve data within the staleness limit",
+		"allow more staleness, or repair the link to the leader")
 	// ErrRevisionNotReached means that the node did not apply the requested revision (min_index or
 	// rev) within the wait time.
-	ErrRevisionNotReached = sentinel("revision_not_reached", ClassUnavailable, "revision was not reached in time", "allow a longer wait, or check this node's replication lag")
+	ErrRevisionNotReached = sentinel("revision_not_reached", ClassUnavailable, "revision was not reached in time",
+		"allow a longer wait, or check this node's replication lag")
 	// ErrCompacted means that the requested revision is no longer in history.
 	ErrCompacted = sentinel("compacted", ClassImpossible, "revision has been compacted", "read at a newer revision")
 	// ErrHistoryAway means that the cluster still has the requested revision, but this node is a
 	// new replica that has not fetched that part of history yet.
-	ErrHistoryAway = sentinel("history_away", ClassUnavailable, "node has not fetched this part of history yet", "try another node, or retry when this node has fetched its history")
+	ErrHistoryAway = sentinel("history_away", ClassUnavailable, "node has not fetched this part of history yet",
+		"try another node, or retry when this node has fetched its history")
 	// ErrCorrupt means that a stored record does not match its checksum. Such a record is never
 	// served.
-	ErrCorrupt = sentinel("damaged", ClassUnavailable, "stored record is corrupt", "try another node; if this node does not repair itself from its peers, replace it")
+	ErrCorrupt = sentinel("damaged", ClassUnavailable, "stored record is corrupt",
+		"try another node; if this node does not repair itself from its peers, replace it")
 	// ErrDiverged means that this node's data differs from the leader's at the same revision. The
 	// node serves nothing until a full state transfer has replaced its data.
-	ErrDiverged = sentinel("diverged", ClassUnavailable, "node's data has diverged from the leader's", "try another node; this node repairs itself with a full state transfer")
+	ErrDiverged = sentinel("diverged", ClassUnavailable, "node's data has diverged from the leader's",
+		"try another node; this node repairs itself with a full state transfer")
 	// ErrBehind means that there is a leader, but this node did not catch up far enough for the
 	// read within the time that a request may wait.
 	ErrBehind = sentinel("behind", ClassUnavailable, "node has not caught up with the leader in time",
@@ -239,10 +255,12 @@ var (
 		"resume replication with holdfast replica resume, allow a stale read, or try another node")
 	// ErrNotStored means that a node cannot pause or resume replication, because it cannot write to
 	// its disk. Nothing was changed.
-	ErrNotStored = sentinel("not_stored", ClassFailed, "this node cannot store the change on its disk", "free space on this node's disk or repair it, and retry")
+	ErrNotStored = sentinel("not_stored", ClassFailed, "this node cannot store the change on its disk",
+		"free space on this node's disk or repair it, and retry")
 	// ErrNotLearner means that a request that applies only to learners was sent to a voter. Nothing
 	// was changed.
-	ErrNotLearner = sentinel("not_learner", ClassFailed, "only a learner can be paused", "send the request to a learner; pausing a voter could cost the cluster its quorum")
+	ErrNotLearner = sentinel("not_learner", ClassFailed, "only a learner can be paused",
+		"send the request to a learner; pausing a voter could cost the cluster its quorum")
 	// ErrOutsideSubset means that a request to an edge reads keys or sessions that its site does not
 	// hold. Nothing is known about whether they exist.
 	ErrOutsideSubset = sentinel("outside_subset", ClassUnavailable, "this edge does not hold the requested data",
@@ -279,17 +297,21 @@ var (
 	// ErrWentBack means that the node's data directory is older than the state that its peers have
 	// seen it in, for example because it was restored from a disk image.
 	ErrWentBack = sentinel("went_back", ClassOutdated, "data directory is older than what peers have seen of this node",
-		"the node may have lost votes and writes; it joins as a new member once a majority of the voters is running without it, or you can move the data directory away and start it again"+KeepDataDir)
+		"the node may have lost votes and writes; it joins as a new member once a majority of the voters is running without it, or you can move the data directory away and start it again"+
+			KeepDataDir)
 	// ErrAhead means that the node has applied entries that, according to the leader, the cluster
 	// never committed. This happens if the voters' disks were rolled back or lost a write.
-	ErrAhead = sentinel("ahead", ClassUnavailable, "node has writes that the cluster does not have", "try another node; this node saves those writes to a file and then replaces its data with a full state transfer")
+	ErrAhead = sentinel("ahead", ClassUnavailable, "node has writes that the cluster does not have",
+		"try another node; this node saves those writes to a file and then replaces its data with a full state transfer")
 	// ErrStaleEpoch means that the peer is still in an older epoch of the cluster.
-	ErrStaleEpoch = sentinel("stale_epoch", ClassOutdated, "peer is from an older epoch of the cluster", "another site was promoted to home site; see holdfast rejoin --help")
+	ErrStaleEpoch = sentinel("stale_epoch", ClassOutdated, "peer is from an older epoch of the cluster",
+		"another site was promoted to home site; see holdfast rejoin --help")
 	// ErrTLSRequired means that a node without TLS connected to a cluster that requires it.
 	ErrTLSRequired = sentinel("tls_required", ClassUnavailable, "cluster requires TLS between nodes", "start the node with --tls")
 	// ErrWrongCertificate means that a node's certificate does not match its identity, or does not
 	// allow its request.
-	ErrWrongCertificate = sentinel("wrong_certificate", ClassUnavailable, "node certificate does not allow this request", "give the node its own certificate; see holdfast operator join-token --help")
+	ErrWrongCertificate = sentinel("wrong_certificate", ClassUnavailable, "node certificate does not allow this request",
+		"give the node its own certificate; see holdfast operator join-token --help")
 	// ErrRemoved means that the cluster has removed this node.
 	ErrRemoved = sentinel("removed", ClassExcluded, "node was removed from the cluster", "use an empty --data-dir to join again"+KeepDataDir)
 )

@@ -9,7 +9,8 @@ import (
 )
 
 // ErrLocksUndecided is the [ErrBusy] of a leader that has yet to hear the witnesses of a possible rollback.
-var ErrLocksUndecided = ErrBusy.With("%s yet, because the voters have just started and are waiting to hear from the sites and the backup", LocksPaused).Because(ReasonLocksUndecided)
+var ErrLocksUndecided = ErrBusy.With("%s yet, because the voters have just started and are waiting to hear from the sites and the backup", LocksPaused).
+	Because(ReasonLocksUndecided)
 
 // LockPauseReason explains a pause in errors, logs and diagnostics.
 const LockPauseReason = "holders from before a restore, a rollback, a site promotion or the end of a mirror may still be running"
@@ -234,7 +235,8 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	}
 	return LockPause{
 		Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys,
-		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard, Fenced: p.Fenced, FencedIn: p.FencedIn, Awaited: p.Awaited,
+		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached,
+		Heard: p.Heard, Fenced: p.Fenced, FencedIn: p.FencedIn, Awaited: p.Awaited,
 	}
 }
 

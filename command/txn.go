@@ -305,7 +305,15 @@ func (t *TxnResult) append(b []byte) []byte {
 func (r *reader) txnResult() *TxnResult {
 	t := &TxnResult{}
 	for n := r.Uvarint(); n > 0 && !r.Failed(); n-- {
-		rec := Record{Key: r.string(), Flags: r.Uvarint(), LockIndex: r.Uvarint(), CreateRevision: r.Uvarint(), ModifyRevision: r.Uvarint(), Session: r.string(), Value: r.Bytes()}
+		rec := Record{
+			Key:            r.string(),
+			Flags:          r.Uvarint(),
+			LockIndex:      r.Uvarint(),
+			CreateRevision: r.Uvarint(),
+			ModifyRevision: r.Uvarint(),
+			Session:        r.string(),
+			Value:          r.Bytes(),
+		}
 		t.Records = append(t.Records, rec)
 	}
 	for n := r.Uvarint(); n > 0 && !r.Failed(); n-- {

@@ -109,7 +109,8 @@ func needsNoToken(f *provenance.Forwarded) bool {
 // no token.
 func (s *Server) isFirstBootstrap(ctx context.Context, f *provenance.Forwarded) bool {
 	change, ok := f.Command.(*command.SettingsChange)
-	if !ok || f.Proof != nil || slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
+	if !ok || f.Proof != nil ||
+		slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
 		return false
 	}
 	return s.storeInitialToken == nil && awaitsBootstrap(ctx, s.unguarded)
@@ -159,8 +160,10 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *provenanc
 	} else if !valid {
 		return command.ErrForbidden.With("token with AccessorID '%s' is not valid at site %s", who.Accessor, f.Site)
 	}
-	if len(who.Addresses) > 0 && f.Action == provenance.ActionWrite && command.IsData(f.Command) && (f.Author == nil || !within(who.Addresses, f.Author.Address)) {
-		return command.ErrForbidden.With("token with AccessorID '%s' is bound to addresses, and %s did not report one of them as the client's address; check that the node runs with --acl", who.Accessor, f.Node)
+	if len(who.Addresses) > 0 && f.Action == provenance.ActionWrite && command.IsData(f.Command) &&
+		(f.Author == nil || !within(who.Addresses, f.Author.Address)) {
+		return command.ErrForbidden.With("token with AccessorID '%s' is bound to addresses, and %s did not report one of them as the client's address; check that the node runs with --acl",
+			who.Accessor, f.Node)
 	}
 	for key := range command.NamedKeys(f.Command) {
 		if !strings.HasPrefix(key, who.Root) {

@@ -169,7 +169,8 @@ func (x *Exchange) presentedSecret() string {
 // has not expired and no cluster setting has changed since the token was looked up.
 func (tok *requestToken) current() bool {
 	who := tok.admitted.Load()
-	return who != nil && who == tok.guard.Identity() && who.Changed == tok.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Expired(tok.x.s.tokens.Time()))
+	return who != nil && who == tok.guard.Identity() && who.Changed == tok.x.s.status.SettingsChanged() &&
+		(who.Expires.IsZero() || !who.Expired(tok.x.s.tokens.Time()))
 }
 
 // Identify resolves the client's token, and checks its bindings and the route's rule. It does
@@ -205,7 +206,8 @@ func (tok *requestToken) Identify() error {
 	if errors.Is(err, command.ErrNoLeader) {
 		return &Problem{
 			Status: nethttp.StatusInternalServerError, Code: command.ErrNoLeader.Code, reason: command.ReasonUnverifiedToken,
-			Text: command.ErrNoLeader.Message + ": this node " + command.TokenNotKnownHere + ", and cannot reach the leader to look it up", Hint: "check the token; a recently created token works here once this node can reach the leader again",
+			Text: command.ErrNoLeader.Message + ": this node " + command.TokenNotKnownHere + ", and cannot reach the leader to look it up",
+			Hint: "check the token; a recently created token works here once this node can reach the leader again",
 		}
 	}
 	if err != nil {

@@ -64,7 +64,15 @@ func (s *Server) putBulk(x *Exchange) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(x.Context()))
 	release := context.AfterFunc(s.requests, cancel)
 	hasSchemas := x.uploadMeetsSchemas(prefix)
-	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, window: x.uploadWindow(x.Root()+prefix, hasSchemas), groups: make(chan []uploaded), ended: make(chan struct{})}
+	up := &upload{
+		x:      x,
+		waits:  waits,
+		ctx:    ctx,
+		cancel: cancel,
+		window: x.uploadWindow(x.Root()+prefix, hasSchemas),
+		groups: make(chan []uploaded),
+		ended:  make(chan struct{}),
+	}
 	up.dryRun = x.effects == onlyChecked
 	up.mustCheck = asked || up.dryRun
 	var unread error // the reader's error; valid once groups is closed
@@ -455,7 +463,9 @@ func (up *upload) checkSemaphores(write command.Command) error {
 			continue
 		}
 		key := op.Key
-		_, err := up.x.Store.Read(up.ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { return command.CheckSemaphoreIdle(v, key) })
+		_, err := up.x.Store.Read(up.ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+			return command.CheckSemaphoreIdle(v, key)
+		})
 		if errors.Is(err, command.ErrKeyLocked) {
 			return err
 		}

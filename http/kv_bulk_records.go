@@ -121,7 +121,8 @@ func (rr *recordReader) next() (p pair, err error) {
 		// A record may omit an empty value. But if it has an unknown field, the value may be
 		// misspelled, and accepting the record would erase the key's value.
 		if name, found := unknownField(object, pairFields); found {
-			return p, BadRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).Advise("the fields of a record are key, flags, value and ttl")
+			return p, BadRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).
+				Advise("the fields of a record are key, flags, value and ttl")
 		}
 		p.Value = nil
 	}

@@ -206,7 +206,8 @@ func (s *Server) getChanges(x *Exchange) error {
 			return err
 		})
 		if err == nil && c.from-1 > info.Revision && x.neverIssued(c.from-1) {
-			err = command.ErrCompacted.With("revision %d does not exist in this cluster, which is at revision %d: the cluster was rebuilt or reverted to an older state", c.from-1, info.Revision)
+			err = command.ErrCompacted.With("revision %d does not exist in this cluster, which is at revision %d: the cluster was rebuilt or reverted to an older state",
+				c.from-1, info.Revision)
 		}
 		if err == nil {
 			err = x.discountReplay(&info, opts, prefix, index)

@@ -50,7 +50,8 @@ func (x *Exchange) KeyOf(name string) string {
 // which the caller must check separately.
 func CheckKey(key string) error {
 	if len(key) > command.MaxKey {
-		return BadRequest("Key is too long (" + strconv.Itoa(len(key)) + " > " + strconv.Itoa(command.MaxKey) + " bytes)").Advise("shorten the key, or put part of it into the value")
+		return BadRequest("Key is too long (" + strconv.Itoa(len(key)) + " > " + strconv.Itoa(command.MaxKey) + " bytes)").
+			Advise("shorten the key, or put part of it into the value")
 	}
 	segment := 0 // where the current segment starts
 	for i := 0; i <= len(key); i++ {

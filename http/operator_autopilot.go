@@ -47,7 +47,8 @@ func (a *autopilot) setting() nodestatus.Autopilot {
 		CleanupDeadServers: a.CleanupDeadServers, LastContactThreshold: time.Duration(a.LastContactThreshold),
 		MaxTrailingLogs: a.MaxTrailingLogs, MinQuorum: a.MinQuorum, ServerStabilizationTime: time.Duration(a.ServerStabilizationTime),
 		RedundancyZoneTag: a.RedundancyZoneTag, DisableUpgradeMigration: a.DisableUpgradeMigration, UpgradeVersionTag: a.UpgradeVersionTag,
-		DeadServerTime: time.Duration(a.DeadServerTime), VoterCleanupTime: time.Duration(a.VoterCleanupTime), LearnerCleanupTime: time.Duration(a.LearnerCleanupTime),
+		DeadServerTime: time.Duration(a.DeadServerTime), VoterCleanupTime: time.Duration(a.VoterCleanupTime),
+		LearnerCleanupTime: time.Duration(a.LearnerCleanupTime),
 	}
 }
 

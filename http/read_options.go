@@ -24,7 +24,8 @@ func (x *Exchange) ReadOptions() (o command.ReadOptions, err error) {
 	}
 	switch {
 	case stale && consistent:
-		return o, BadRequest("Cannot specify ?stale with ?consistent, conflicting semantics.").Advise("use ?consistent for the latest data, or ?stale for this node's local data")
+		return o, BadRequest("Cannot specify ?stale with ?consistent, conflicting semantics.").
+			Advise("use ?consistent for the latest data, or ?stale for this node's local data")
 	case stale:
 		o.Mode = command.ReadStale
 	case consistent:

@@ -209,7 +209,15 @@ func (p *Problem) Because(r command.Reason) *Problem {
 // AsProblem returns the problem that err wraps, or the one for an error of package guard.
 func AsProblem(err error) (*Problem, bool) {
 	if d, ok := errors.AsType[*guard.Denial](err); ok {
-		return &Problem{Status: nethttp.StatusForbidden, Code: codeForbidden, reason: d.Reason, Text: d.Text, Hint: d.Hint, HintInText: true, local: d.Local}, true
+		return &Problem{
+			Status:     nethttp.StatusForbidden,
+			Code:       codeForbidden,
+			reason:     d.Reason,
+			Text:       d.Text,
+			Hint:       d.Hint,
+			HintInText: true,
+			local:      d.Local,
+		}, true
 	}
 	if e, ok := errors.AsType[*guard.KeyTooLongError](err); ok {
 		return BadRequest(e.Error()), true

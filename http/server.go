@@ -255,7 +255,15 @@ type Server struct {
 // New returns a Server for the node n. It panics if two of cfg.Metrics have the same name.
 func New(cfg Config, n Node) *Server {
 	cfg.fill()
-	s := &Server{cfg: cfg, unguarded: n, status: n, operator: n, log: cfg.Log, limiter: connlimit.New(nethttp.Header{headerError: {codeTooManyConns}}), clients: clients{of: map[netip.Addr]*client{}}}
+	s := &Server{
+		cfg:       cfg,
+		unguarded: n,
+		status:    n,
+		operator:  n,
+		log:       cfg.Log,
+		limiter:   connlimit.New(nethttp.Header{headerError: {codeTooManyConns}}),
+		clients:   clients{of: map[netip.Addr]*client{}},
+	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.requests, s.abandon = context.WithCancel(context.Background())
 	s.connections, s.disconnect = context.WithCancel(context.Background())
@@ -268,7 +276,15 @@ func New(cfg Config, n Node) *Server {
 	s.openConns.capacity = s.connectionCapacity
 	fill[ConditionSource](&s.cfg.Conditions, noConditions{})
 	if cfg.ACL != nil {
-		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: s.defaultAccess, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}
+		s.tokens = &acl.Resolver{
+			Read:    s.lookUpTokens,
+			Changed: n.SettingsChanged,
+			Records: cfg.ACL.Records,
+			Default: s.defaultAccess,
+			Now:     cfg.ACL.Now,
+			Expired: cfg.ACL.Expired,
+			Site:    n.Status().Site,
+		}
 	}
 	s.metrics = newMetrics(&s.cfg)
 	AddMetrics(s, s.scrapeNode, nodeMetrics)
@@ -328,13 +344,19 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		Handlers: handlers,
 		Prepare:  s.joinBarrier,
 		Prefix:   keyPath,
-		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, ifUnmodifiedSince, headerIdempotencyKey, "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", HeaderReason, command.HeaderPurpose, headerRequestID, headerMinIndex, headerRootSite, "Forwarded", "Via"},
+		Fields: []string{
+			"Accept", "Authorization", ifMatch, ifNoneMatch, ifUnmodifiedSince, headerIdempotencyKey, "X-Consul-Namespace", "X-Consul-Partition",
+			"X-Consul-Token", "X-Forwarded-For", HeaderReason, command.HeaderPurpose, headerRequestID, headerMinIndex, headerRootSite, "Forwarded", "Via",
+		},
 
 		ReadHeaderTimeout: s.cfg.ReadHeaderTimeout, WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout,
 		BaseContext: s.requests, ConnContext: withConn, Foreign: otherProtocol,
 		HandOff: func(c net.Conn, read []byte) {
 			if otherProtocol(read) {
-				s.limiter.Reject(c, connlimit.Rejection{Status: nethttp.StatusBadRequest, Text: "this is the client port, which serves plain HTTP: nodes must connect to the peer port (--raft), and TLS clients to --https"})
+				s.limiter.Reject(c, connlimit.Rejection{
+					Status: nethttp.StatusBadRequest,
+					Text:   "this is the client port, which serves plain HTTP: nodes must connect to the peer port (--raft), and TLS clients to --https",
+				})
 				return
 			}
 			if s.cfg.HTTP2 && bytes.HasPrefix(read, []byte(http2Preface)) {

@@ -96,7 +96,10 @@ func (s *Server) admit(conn net.Conn) (*countedConn, *connlimit.Rejection) {
 		return s.openConns.add(conn, nil), nil
 	}
 	if !access.admits(address) {
-		return nil, &connlimit.Rejection{Status: nethttp.StatusForbidden, Text: fmt.Sprintf("%s is not allowed to use this node: the address is not in --allow-clients", address)}
+		return nil, &connlimit.Rejection{
+			Status: nethttp.StatusForbidden,
+			Text:   fmt.Sprintf("%s is not allowed to use this node: the address is not in --allow-clients", address),
+		}
 	}
 	c := &s.clients
 	c.mu.Lock()
@@ -104,9 +107,16 @@ func (s *Server) admit(conn net.Conn) (*countedConn, *connlimit.Rejection) {
 	one := c.of[address]
 	switch {
 	case access.Connections > 0 && c.open >= access.Connections:
-		return nil, &connlimit.Rejection{Status: nethttp.StatusServiceUnavailable, Text: fmt.Sprintf("too many connections: %d are open, which is the limit (--max-connections); try another node", c.open)}
+		return nil, &connlimit.Rejection{
+			Status: nethttp.StatusServiceUnavailable,
+			Text:   fmt.Sprintf("too many connections: %d are open, which is the limit (--max-connections); try another node", c.open),
+		}
 	case access.PerAddress > 0 && one != nil && one.open >= access.PerAddress:
-		return nil, &connlimit.Rejection{Status: nethttp.StatusTooManyRequests, Text: fmt.Sprintf("too many connections from %s: %d are open, which is the limit (--max-connections-per-address); close or reuse connections", address, one.open)}
+		return nil, &connlimit.Rejection{
+			Status: nethttp.StatusTooManyRequests,
+			Text: fmt.Sprintf("too many connections from %s: %d are open, which is the limit (--max-connections-per-address); close or reuse connections",
+				address, one.open),
+		}
 	}
 	if one == nil {
 		one = &client{}
@@ -300,7 +310,12 @@ func (x *Exchange) checkAccess() *Problem {
 		if address, local := access.clientAddress(x.Request); !local {
 			if wait := x.s.clients.take(address, access.Rate, x.start); wait > 0 {
 				x.SetHeader("Retry-After", fmt.Sprint(wait))
-				return &Problem{Status: nethttp.StatusTooManyRequests, Code: CodeTooMany, Text: fmt.Sprintf("too many requests from %s", address), Hint: fmt.Sprintf("--rate-per-address allows %g requests per second", access.Rate)}
+				return &Problem{
+					Status: nethttp.StatusTooManyRequests,
+					Code:   CodeTooMany,
+					Text:   fmt.Sprintf("too many requests from %s", address),
+					Hint:   fmt.Sprintf("--rate-per-address allows %g requests per second", access.Rate),
+				}
 			}
 		}
 	}
@@ -316,7 +331,13 @@ func (x *Exchange) checkAddress(access *Access) *Problem {
 	if local || within(access.Allow, address) {
 		return nil
 	}
-	return &Problem{Status: nethttp.StatusForbidden, Code: codeForbidden, local: true, Text: fmt.Sprintf("%s is not allowed to use this node", address), Hint: "add the address to the node's --allow-clients"}
+	return &Problem{
+		Status: nethttp.StatusForbidden,
+		Code:   codeForbidden,
+		local:  true,
+		Text:   fmt.Sprintf("%s is not allowed to use this node", address),
+		Hint:   "add the address to the node's --allow-clients",
+	}
 }
 
 // checkOrigin rejects writes from web pages other than this node's web UI. Any page can make a

@@ -84,8 +84,10 @@ func (rt *route) hasDryRun() bool {
 
 // The sets of parameters that routeTable uses, in addition to those of reads and waits.
 var (
-	paramsOfGetKey = ParamsOfReads | ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
-	paramsOfPutKey = ParamsOfWaits | ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
+	paramsOfGetKey = ParamsOfReads | ParamSet(ParamRecurse, ParamKeys,
+		ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
+	paramsOfPutKey = ParamsOfWaits | ParamSet(ParamCAS, ParamFlags,
+		ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
 	// Consul's clients send paramsOfConsulStatus to the status routes. Consul does not apply them there either.
 	paramsOfConsulStatus = ParamSet(ParamConsistent, ParamIndex)
 )
@@ -96,14 +98,31 @@ func (s *Server) routeTable() []route {
 		// Keys.
 		{"GET", "/v1/kv/*key", s.getKey, RuleData, Options{Params: paramsOfGetKey, conditional: true, Edge: true, fast: true}},
 		{"PUT", "/v1/kv/*key", s.putKey, RuleData, Options{Params: paramsOfPutKey, conditional: true, Idempotent: true, Edge: true, fast: true}},
-		{"DELETE", "/v1/kv/*key", s.deleteKey, RuleData, Options{Params: ParamsOfWaits | ParamSet(ParamCAS, ParamRecurse, ParamStrict), conditional: true, Idempotent: true, Tolerated: ParamSet(ParamFlags), Edge: true, fast: true, Effects: CheckedOnRequest}},
-		{"PUT", "/v1/txn", s.putTxn, RuleData, Options{Params: ParamsOfConsistency | ParamsOfWaits, Idempotent: true, Edge: true, Effects: CheckedOnRequest}}, // a transaction does not block
+		{"DELETE", "/v1/kv/*key", s.deleteKey, RuleData, Options{
+			Params:      ParamsOfWaits | ParamSet(ParamCAS, ParamRecurse, ParamStrict),
+			conditional: true,
+			Idempotent:  true,
+			Tolerated:   ParamSet(ParamFlags),
+			Edge:        true,
+			fast:        true,
+			Effects:     CheckedOnRequest,
+		}},
+		// a transaction does not block
+		{"PUT", "/v1/txn", s.putTxn, RuleData, Options{Params: ParamsOfConsistency | ParamsOfWaits, Idempotent: true, Edge: true, Effects: CheckedOnRequest}},
 		{"POST", "/v1/plan/keys", asDryRun(s.planKeys), RuleData, Options{Edge: true, Effects: onlyChecked}},
-		{"GET", "/v1/search/*prefix", s.getSearch, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamQ, ParamIn, ParamMatch, ParamSeparator, ParamRev, ParamLimit, ParamAfter, ParamHeld), Edge: true}},
+		{"GET", "/v1/search/*prefix", s.getSearch, RuleData, Options{
+			Params: ParamsOfReads | ParamSet(ParamQ, ParamIn, ParamMatch, ParamSeparator, ParamRev, ParamLimit, ParamAfter, ParamHeld),
+			Edge:   true,
+		}},
 		{"GET", "/v1/bulk/*prefix", s.getBulk, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamRev, ParamPartial, ParamHeld), Edge: true}},
 		{"PUT", "/v1/bulk/*prefix", s.putBulk, RuleData, Options{Params: ParamsOfWaits, Edge: true, Effects: AlwaysChecked}},
-		{"GET", "/v1/history/*key", s.getHistory, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamIn, ParamRecurse), Edge: true}},
-		{"GET", "/v1/changes/*prefix", s.getChanges, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamStream, ParamInit, ParamHeld), Edge: true}},
+		{"GET", "/v1/history/*key", s.getHistory, RuleData, Options{
+			Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamIn, ParamRecurse), Edge: true,
+		}},
+		{"GET", "/v1/changes/*prefix", s.getChanges, RuleData, Options{
+			Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamStream, ParamInit, ParamHeld),
+			Edge:   true,
+		}},
 
 		// Locks and sessions.
 		{"GET", "/v1/locks/*prefix", s.getLocks, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamHeld), Edge: true}},
@@ -111,7 +130,8 @@ func (s *Server) routeTable() []route {
 		{"DELETE", "/v1/lock/*key", s.deleteLock, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
 		{"DELETE", "/v1/lock-queue/*key", s.deleteWaiter, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
 		{"PUT", "/v1/session/create", s.createSession, RuleData, Options{Params: ParamsOfWaits, Idempotent: true, Edge: true}},
-		{"PUT", "/v1/session/destroy/*id", s.destroySession, RuleData, Options{Params: ParamsOfWaits, Idempotent: true, Edge: true}}, // naturally idempotent, as are revoke and renew
+		// naturally idempotent, as are revoke and renew
+		{"PUT", "/v1/session/destroy/*id", s.destroySession, RuleData, Options{Params: ParamsOfWaits, Idempotent: true, Edge: true}},
 		{"PUT", "/v1/session/revoke/*id", s.revokeSession, RuleData, Options{Params: ParamsOfWaits | ParamSet(ParamMatch), Idempotent: true, Edge: true}},
 		{"PUT", "/v1/session/renew/*id", s.renewSession, RuleData, Options{Idempotent: true, Edge: true}},
 		{"GET", "/v1/session/info/*id", s.getSession, RuleData, Options{Params: ParamsOfReads, Edge: true}},
@@ -133,10 +153,16 @@ func (s *Server) routeTable() []route {
 
 		// Cluster operations.
 		{"GET", "/v1/operator/raft/configuration", s.getRaftConfiguration, RuleOperatorRead, Options{Params: ParamsOfReads, ReadBarrier: true, Edge: true}},
-		{"DELETE", "/v1/operator/raft/peer", s.deleteRaftPeer, RuleOperatorWrite, Options{Params: ParamSet(ParamID, ParamAddress), Action: "an operator removed a member"}},
-		{"POST", "/v1/operator/raft/transfer-leader", s.transferLeader, RuleOperatorWrite, Options{Params: ParamSet(ParamID), Action: "an operator transferred leadership"}},
+		{"DELETE", "/v1/operator/raft/peer", s.deleteRaftPeer, RuleOperatorWrite, Options{
+			Params: ParamSet(ParamID, ParamAddress), Action: "an operator removed a member",
+		}},
+		{"POST", "/v1/operator/raft/transfer-leader", s.transferLeader, RuleOperatorWrite, Options{
+			Params: ParamSet(ParamID), Action: "an operator transferred leadership",
+		}},
 		{"GET", "/v1/operator/autopilot/configuration", SettingsHandler(readAutopilot), RuleOperatorRead, Options{Params: ParamsOfReads}},
-		{"PUT", "/v1/operator/autopilot/configuration", s.putAutopilot, RuleOperatorWrite, Options{Params: ParamSet(ParamCAS), Idempotent: true, Action: "changed the autopilot configuration"}},
+		{"PUT", "/v1/operator/autopilot/configuration", s.putAutopilot, RuleOperatorWrite, Options{
+			Params: ParamSet(ParamCAS), Idempotent: true, Action: "changed the autopilot configuration",
+		}},
 		{"GET", "/v1/operator/autopilot/health", s.getAutopilotHealth, RuleOperatorRead, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
 		{"GET", "/v1/operator/autopilot/state", s.getAutopilotState, RuleOperatorRead, Options{Tolerated: paramsOfConsulStatus}},
 		{"GET", "/v1/operator/safeguards", SettingsHandler(getSafeguards), RuleOperatorRead, Options{Params: ParamsOfConsistency, Edge: true}},
@@ -147,7 +173,8 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/sites/:name/applied", s.getApplied, RuleToken, Options{Params: ParamSet(ParamIndex, ParamWait), Edge: true}},
 		{"GET", "/v1/lag", s.getLag, RuleToken, Options{Edge: true}},
 		{"GET", "/v1/replica/status", s.getReplicaStatus, ruleStatus, Options{Edge: true}},
-		{"PUT", "/v1/replica/pause", s.pauseReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}}, // naturally idempotent, as is resume
+		// naturally idempotent, as is resume
+		{"PUT", "/v1/replica/pause", s.pauseReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}},
 		{"PUT", "/v1/replica/resume", s.resumeReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}},
 		{"GET", "/v1/replicas", s.getReplicas, RuleToken, Options{Params: ParamsOfConsistency, ReadBarrier: true, Edge: true}},
 

@@ -165,7 +165,9 @@ func (x *Exchange) AwaitInHeaders(w Waits, revision uint64) {
 		h := x.Writer.Header()
 		h["X-Holdfast-Journaled"] = []string{a.Journaled}
 		if have := len(strings.FieldsFunc(a.Journaled, func(r rune) bool { return r == ',' })); have < j.need {
-			h["X-Holdfast-Journal-Timeout"] = []string{fmt.Sprintf("%v; the write is committed, and is on the disks of %d of the %d required journals", j.wait, have, j.need)}
+			h["X-Holdfast-Journal-Timeout"] = []string{
+				fmt.Sprintf("%v; the write is committed, and is on the disks of %d of the %d required journals", j.wait, have, j.need),
+			}
 		}
 	}
 }

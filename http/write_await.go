@@ -178,7 +178,8 @@ func (s *Server) awaitSites(ctx context.Context, set siteSet, revision uint64, w
 		}
 		switch late := time.Until(deadline) <= 0; {
 		case late && last.byNode != nil:
-			return last, command.ErrRevisionNotReached.With("waited for revision %d, but the nodes of site %s are at %d", revision, strings.Join(set, ","), last.applied())
+			return last, command.ErrRevisionNotReached.With("waited for revision %d, but the nodes of site %s are at %d",
+				revision, strings.Join(set, ","), last.applied())
 		case late:
 			return last, command.ErrRevisionNotReached.With("waited for revision %d, but the progress of the nodes is unknown: %v", revision, err)
 		}
@@ -208,7 +209,13 @@ type siteProgress struct {
 }
 
 func newSiteProgress() siteProgress {
-	return siteProgress{byNode: map[string]uint64{}, bySite: map[string]uint64{}, labels: command.SiteLabels{}, cloned: map[string]bool{}, withEdges: map[string]bool{}}
+	return siteProgress{
+		byNode:    map[string]uint64{},
+		bySite:    map[string]uint64{},
+		labels:    command.SiteLabels{},
+		cloned:    map[string]bool{},
+		withEdges: map[string]bool{},
+	}
 }
 
 func (p siteProgress) add(site string, labels command.Labels, id string, applied uint64) {

@@ -122,7 +122,9 @@ func (e *excludedSites) list() string {
 
 // emptySites returns the value of command.Awaited.EmptySites after a wait that ended with progress p.
 func (x *Exchange) emptySites(set siteSet, p siteProgress) string {
-	labels, _, _ := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
+	labels, _, _ := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.SiteLabels, error) {
+		return command.ReadSiteLabels(v)
+	})
 	return joinFirst(slices.DeleteFunc(labels.Names(), func(site string) bool {
 		_, hasNodes := p.bySite[site]
 		return hasNodes || !set.has(site, labels[site])

@@ -29,7 +29,8 @@ func (x *Exchange) parseJournaled() (a awaitedJournals, err error) {
 		return a, command.ErrUnknownJournal
 	}
 	if a.names, a.need = command.ParseJournaled(x.Query.Get(ParamJournaled)); a.need == 0 {
-		return a, BadRequest("Invalid journaled: " + strconv.Quote(x.Query.Get(ParamJournaled))).Advise("use vault,offsite to wait for both journals, or 2:a,b,c to wait for any two of three")
+		return a, BadRequest("Invalid journaled: " + strconv.Quote(x.Query.Get(ParamJournaled))).
+			Advise("use vault,offsite to wait for both journals, or 2:a,b,c to wait for any two of three")
 	}
 	if a.wait, err = x.siteWait(); err != nil {
 		return a, err

@@ -104,5 +104,10 @@ const CodeChanged = "changed"
 
 // ErrChanged returns the error for a failed check-and-set.
 func ErrChanged() error {
-	return &Problem{Status: nethttp.StatusConflict, Code: CodeChanged, Text: "The object was modified after the given index", Hint: "read it again and retry the change"}
+	return &Problem{
+		Status: nethttp.StatusConflict,
+		Code:   CodeChanged,
+		Text:   "The object was modified after the given index",
+		Hint:   "read it again and retry the change",
+	}
 }

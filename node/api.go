@@ -139,7 +139,12 @@ type Counts struct {
 
 // Counts returns the current values of this node's counters.
 func (n *Node) Counts() Counts {
-	return Counts{IndexRequests: n.stack.Reads.IndexRequests.Load(), Rounds: n.stack.Reads.RoundCount.Load(), HandOvers: n.stack.Handover.Count.Load(), Unblocked: n.stack.Watchdog.Steps.Load()}
+	return Counts{
+		IndexRequests: n.stack.Reads.IndexRequests.Load(),
+		Rounds:        n.stack.Reads.RoundCount.Load(),
+		HandOvers:     n.stack.Handover.Count.Load(),
+		Unblocked:     n.stack.Watchdog.Steps.Load(),
+	}
 }
 
 // Watch returns a channel that is closed when the next change of t becomes visible to views, or

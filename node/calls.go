@@ -61,7 +61,13 @@ func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, er
 }
 
 // voterOnlyMethods lists the methods that a peer with a learner's certificate may not call.
-var voterOnlyMethods = []uint8{peerproto.MethodPromise, peerproto.MethodFetch, peerproto.MethodHandover, peerproto.MethodRemove, peerproto.MethodRemoveEdge, peerproto.MethodAssessLeader, peerproto.MethodReserveTerm, peerproto.MethodPromote, peerproto.MethodClaim, peerproto.MethodTraceEntry, peerproto.MethodRestart, peerproto.MethodOfferLineage, peerproto.MethodDiagnostics}
+var voterOnlyMethods = []uint8{
+	peerproto.MethodPromise,
+	peerproto.MethodFetch,
+	peerproto.MethodHandover,
+	peerproto.MethodRemove, peerproto.MethodRemoveEdge, peerproto.MethodAssessLeader, peerproto.MethodReserveTerm, peerproto.MethodPromote,
+	peerproto.MethodClaim, peerproto.MethodTraceEntry, peerproto.MethodRestart, peerproto.MethodOfferLineage, peerproto.MethodDiagnostics,
+}
 
 // answer authorizes a request and routes it to the component that serves its method.
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {

@@ -235,7 +235,8 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 		// catch-up and lack any amount of data.
 		t, err := r.awaitReadIndex(ctx, true)
 		if err != nil {
-			return asOf, false, command.ErrNotReady.With("it has no complete replica, because it is new or has lost its data (see holdfast status), and cannot get one yet: %v", err)
+			return asOf, false, command.ErrNotReady.With("it has no complete replica, because it is new or has lost its data (see holdfast status), and cannot get one yet: %v",
+				err)
 		}
 		return t, true, nil
 	}
@@ -345,7 +346,14 @@ const contactSlack = 3 * time.Second
 
 func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	self := r.node.Self()
-	info := command.ReadInfo{Node: self.Name, Site: self.Site, Revision: r.state.Revision(), Oldest: r.state.OldestRevision(), StalenessKnown: known, KnownLeader: r.node.KnowsLeader()}
+	info := command.ReadInfo{
+		Node:           self.Name,
+		Site:           self.Site,
+		Revision:       r.state.Revision(),
+		Oldest:         r.state.OldestRevision(),
+		StalenessKnown: known,
+		KnownLeader:    r.node.KnowsLeader(),
+	}
 	info.History, info.WrongCluster = r.node.Divergences(), !info.KnownLeader && r.node.WrongCluster()
 	contact, heard := r.node.LastContact()
 	if known {

@@ -204,7 +204,11 @@ func (r *Replica) probeOnce() {
 		if r.node.Await(ctx, p) == nil && r.node.Diverged() == 0 {
 			r.Prove(p.AsOf)
 			if first || !r.returning.Load() {
-				r.recordCatchUp(first && p.Index > had, command.CatchUp{Kind: command.CatchUpLog, Records: p.Index - min(had, p.Index), Seconds: (r.clock.Monotonic() - began).Seconds()})
+				r.recordCatchUp(first && p.Index > had, command.CatchUp{
+					Kind:    command.CatchUpLog,
+					Records: p.Index - min(had, p.Index),
+					Seconds: (r.clock.Monotonic() - began).Seconds(),
+				})
 			}
 		}
 		if first && ctx.Err() == nil {

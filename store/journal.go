@@ -44,13 +44,14 @@ func (s *State) ChangesAfter(after command.PointInTime) (page []byte, err error)
 	case after.Revision == m.Revision:
 		return nil, nil
 	}
-	err = v.walk(schema.Position{Rev: after.Revision + 1}, min(m.Reach(after.Revision, journalPage), m.Revision), func(at schema.Position, enc []byte) (bool, error) {
-		if at.K == 0 && len(page) >= journalPage {
-			return false, nil
-		}
-		page = schema.AppendChange(page, at, enc)
-		return true, nil
-	})
+	err = v.walk(schema.Position{Rev: after.Revision + 1}, min(m.Reach(after.Revision, journalPage), m.Revision),
+		func(at schema.Position, enc []byte) (bool, error) {
+			if at.K == 0 && len(page) >= journalPage {
+				return false, nil
+			}
+			page = schema.AppendChange(page, at, enc)
+			return true, nil
+		})
 	return page, err
 }
 
@@ -61,7 +62,9 @@ func (s *State) ChangesAfter(after command.PointInTime) (page []byte, err error)
 // Both callbacks may be nil. The change callback receives each change of a key that belongs in a
 // snapshot file. The change is valid only during the call and must not be trusted until ReadPage
 // has returned without an error. The revision callback is called for each verified revision.
-func ReadPage(page []byte, after command.PointInTime, through uint64, change func(*command.Change) error, revision func(command.PointInTime)) (command.PointInTime, error) {
+func ReadPage(
+	page []byte, after command.PointInTime, through uint64, change func(*command.Change) error, revision func(command.PointInTime),
+) (command.PointInTime, error) {
 	r := pageReader{of: after, rev: after.Revision, sum: sha256.New(), change: change, revision: revision}
 	if err := (*schema.Digest)(&r.header.Lineage).UnmarshalText([]byte(after.Lineage)); err != nil {
 		return after, err
@@ -173,7 +176,12 @@ func AppendRevision(page []byte, after command.PointInTime, wall time.Time, chan
 	rev, h := after.Revision+1, schema.Header{Wall: wall.UnixNano()}
 	made := make([]*schema.Change, len(changes))
 	for k, c := range changes {
-		made[k] = &schema.Change{At: schema.Position{Rev: rev, K: uint32(k)}, Prev: schema.Position{Rev: c.Prev.Revision, K: c.Prev.K}, Deleted: c.Deleted, Rec: c.Record}
+		made[k] = &schema.Change{
+			At:      schema.Position{Rev: rev, K: uint32(k)},
+			Prev:    schema.Position{Rev: c.Prev.Revision, K: c.Prev.K},
+			Deleted: c.Deleted,
+			Rec:     c.Record,
+		}
 		made[k].Encode(nil, h, c.Author)
 	}
 	h.Lineage = command.Lineage(schema.ExtendLineage(before, rev, made))

@@ -62,7 +62,9 @@ func (s *State) StagedRestore() (id string, pieces uint64, err error) {
 }
 
 // SpoolRestore merges an uploaded snapshot file with this state; see restore.Merge.
-func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error) error {
+func (s *State) SpoolRestore(
+	ctx context.Context, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error,
+) error {
 	return restore.Merge(ctx, mergeState{s}, r, ready, use)
 }
 
@@ -539,7 +541,8 @@ func (s *State) HasLost(file *snapfile.Info) bool {
 	if file.Cluster != v.Cluster().ID {
 		return false
 	}
-	if h := recovery.HistoryOf(v); h.Compare(recovery.LastWrite{Revision: file.Revision}).IsMissing() || h.Compare(recovery.LastWrite{Revision: file.Reached()}).IsMissing() {
+	if h := recovery.HistoryOf(v); h.Compare(recovery.LastWrite{Revision: file.Revision}).IsMissing() ||
+		h.Compare(recovery.LastWrite{Revision: file.Reached()}).IsMissing() {
 		return true
 	}
 	own, err := v.pointOf(file.Revision)

@@ -32,7 +32,9 @@ type raftSnapshotStore struct{ s *State }
 func (s *State) Snapshots() raft.SnapshotStore { return raftSnapshotStore{s} }
 
 // Create implements raft.SnapshotStore.
-func (st raftSnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+func (st raftSnapshotStore) Create(
+	version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
 	if version != 1 {
 		return nil, fmt.Errorf("snapshot version %d is not supported", version)
 	}

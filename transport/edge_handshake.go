@@ -102,7 +102,8 @@ func checkEdgePeer(nc net.Conn, mine, theirs *greeting) error {
 	case mine.ClusterID != "" && theirs.ClusterID != "" && mine.ClusterID != theirs.ClusterID:
 		return command.ErrWrongCluster.With("%s is in cluster %s, and %s is in cluster %s", mine.Name, mine.ClusterID, theirs.Name, theirs.ClusterID)
 	case mine.Edge && theirs.Edge && mine.Site != theirs.Site:
-		return fmt.Errorf("%s is an edge of site %s and %s an edge of site %s, but an edge feeds only its own site", mine.Name, mine.Site, theirs.Name, theirs.Site)
+		return fmt.Errorf("%s is an edge of site %s and %s an edge of site %s, but an edge feeds only its own site",
+			mine.Name, mine.Site, theirs.Name, theirs.Site)
 	}
 	return nil
 }

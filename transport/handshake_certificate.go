@@ -38,7 +38,8 @@ func verifyCredential(nc net.Conn, peer *command.Hello, asEdge bool) error {
 	case credential == command.Credential{}:
 		return nil // a node without TLS, which is currently allowed
 	case !credential.Is(*peer):
-		return command.ErrWrongCertificate.With("%s at site %s presented the certificate of %s at site %s", peer.ID, peer.Site, credential.Node, credential.Site)
+		return command.ErrWrongCertificate.With("%s at site %s presented the certificate of %s at site %s",
+			peer.ID, peer.Site, credential.Node, credential.Site)
 	case credential.Edge && !asEdge:
 		return command.ErrWrongCertificate.With("%s has an edge's certificate, so it cannot be a member", peer.Name)
 	}

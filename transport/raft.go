@@ -468,7 +468,9 @@ func (rc *raftConn) exchange(kind raftKind, args, resp any) error {
 
 // InstallSnapshot implements raft.Transport. It calls Node.BeforeInstall before it sends the
 // request. Heartbeats to the peer continue in the meantime.
-func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	to := string(id)
 	p := t.peer(to)
 	p.progress.startTransfer()

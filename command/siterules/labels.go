@@ -30,7 +30,8 @@ func (l Labels) Validate() error {
 
 func validateLabel(key, value string) error {
 	if !NamePattern.MatchString(key) || !NamePattern.MatchString(value) {
-		return fmt.Errorf("%.140q is not a label: write KEY=VALUE, each with up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or a digit", key+"="+value)
+		return fmt.Errorf("%.140q is not a label: write KEY=VALUE, each with up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or a digit",
+			key+"="+value)
 	}
 	return nil
 }

@@ -36,7 +36,8 @@ func ValidateSiteSelector(selector string) error {
 				return err
 			}
 		case !NamePattern.MatchString(strings.ReplaceAll(term, "*", "x")):
-			return fmt.Errorf("%.80q is not a site name or pattern: use up to 63 letters, digits, dots, dashes, underscores and *, beginning with a letter, a digit or *, or a label such as region=north", term)
+			return fmt.Errorf("%.80q is not a site name or pattern: use up to 63 letters, digits, dots, dashes, underscores and *, beginning with a letter, a digit or *, or a label such as region=north",
+				term)
 		default:
 			key = ""
 		}

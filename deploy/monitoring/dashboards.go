@@ -34,7 +34,8 @@ func (d dashboard) grafana() ([]byte, error) {
 				"gridPos":     object{"x": i % perRow * width, "y": top + i/perRow*height, "w": width, "h": height},
 				"fieldConfig": object{"defaults": object{"unit": cmp.Or(p.Unit, "short"), "color": object{"mode": "palette-classic"}}},
 				"targets": []object{{
-					"refId": "A", "expr": strings.ReplaceAll(p.Expr, "$here", selector), "legendFormat": cmp.Or(p.Legend, "{{instance}}"), "instant": kind == "stat",
+					"refId": "A", "expr": strings.ReplaceAll(p.Expr, "$here", selector),
+					"legendFormat": cmp.Or(p.Legend, "{{instance}}"), "instant": kind == "stat",
 				}},
 			})
 		}

@@ -133,12 +133,14 @@ func (b *Overview) addLosses(l *condition.List) {
 func (b *Overview) howToRecover(loss command.Loss) string {
 	const run = "run holdfast backup journal recover"
 	if loss.Location != "" {
-		return fmt.Sprintf("the backup had been moved, so recover its earlier location first, then %s %q --timeline %d --after-rev %d", run, loss.Location, loss.Timeline, loss.First.Revision)
+		return fmt.Sprintf("the backup had been moved, so recover its earlier location first, then %s %q --timeline %d --after-rev %d",
+			run, loss.Location, loss.Timeline, loss.First.Revision)
 	}
 	how := fmt.Sprintf("%s LOCATION --timeline %d", run, loss.Timeline)
 	for _, h := range b.Coverage {
 		if h.Source == command.SourceHistory && h.First.Time.After(loss.Noticed) {
-			return "history no longer reaches back to the loss, so unless you have restored that timeline, find the last revision that the cluster kept with holdfast backup journal print, and " + how + " --after-rev REVISION"
+			return "history no longer reaches back to the loss, so unless you have restored that timeline, find the last revision that the cluster kept with holdfast backup journal print, and " +
+				how + " --after-rev REVISION"
 		}
 	}
 	return how

@@ -39,7 +39,9 @@ func (s *Service) findTime(at time.Time, abandoned command.Coverage) (command.Fo
 // changes up to and including the revision passed as selected. If the backup ends before that
 // revision, history must contain the remaining changes. It returns command.ErrNoPointInTime if the
 // cluster has no backup.
-func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error {
+func (s *Service) ChangesOfBackup(
+	ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error,
+) error {
 	r, err := s.openBackup(ctx)
 	if err != nil {
 		return err
@@ -54,7 +56,8 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	case p.Cluster != s.cluster():
 		return command.ErrJournal.With("the backup belongs to cluster %s", p.Cluster)
 	case selected > last.Revision && !s.historyContinues(last):
-		return command.ErrNoPointInTime.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
+		return command.ErrNoPointInTime.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier",
+			last.Revision, last.Time.Format(time.RFC3339))
 	}
 	// Read the backup at least up to the oldest revision in this node's history, so that the undo
 	// learns who deleted each key. The authors of later deletes are available from history.
@@ -153,7 +156,10 @@ func wrapReadError(err error) error {
 // if the cluster has keys under prefix that the file does not cover.
 //
 // review is nil for a preview. Otherwise it must accept the effects before anything changes. mode is the cluster's ACL mode.
-func (s *Service) PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, prefix string, mode command.ACLMode, review func(effects command.Plan, ancestor bool) error, plan *command.UndoPlan) undo.Past {
+func (s *Service) PastOfSnapshot(
+	ctx context.Context, snapshotFile io.Reader, prefix string,
+	mode command.ACLMode, review func(effects command.Plan, ancestor bool) error, plan *command.UndoPlan,
+) undo.Past {
 	ancestor, apply := false, review != nil
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
 		locks, emit := journal.NewLocks(), snapfile.MarkEphemeral(snapfile.Under(&prefix, fn))

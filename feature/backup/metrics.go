@@ -61,20 +61,31 @@ func ofBackupCheck(name, help string, value func(*command.BackupCheck) float64) 
 
 // Metrics are the metrics of the feature.
 var Metrics = []http.MetricOf[*scrape]{
-	ofJournals("journal_level", "1 while the journal is within 10 seconds of the cluster and reports no problem. Leader only.", func(j *command.Journal) float64 { return http.OneIf(j.State == "level") }),
-	ofJournals("journal_lag_revisions", "Number of revisions that the journal has not yet written to disk. Leader only.", func(j *command.Journal) float64 { return float64(j.Lag) }),
-	ofJournals("journal_lag_seconds", "Age of the oldest revision that the journal has not yet written to disk. Leader only.", func(j *command.Journal) float64 { return j.LagSeconds }),
-	ofJournals("journal_silent_seconds", "Time since the journal last reported to the leader. Leader only.", func(j *command.Journal) float64 { return j.SilentSeconds }),
+	ofJournals("journal_level", "1 while the journal is within 10 seconds of the cluster and reports no problem. Leader only.",
+		func(j *command.Journal) float64 { return http.OneIf(j.State == "level") }),
+	ofJournals("journal_lag_revisions", "Number of revisions that the journal has not yet written to disk. Leader only.",
+		func(j *command.Journal) float64 { return float64(j.Lag) }),
+	ofJournals("journal_lag_seconds", "Age of the oldest revision that the journal has not yet written to disk. Leader only.",
+		func(j *command.Journal) float64 { return j.LagSeconds }),
+	ofJournals("journal_silent_seconds",
+		"Time since the journal last reported to the leader. Leader only.", func(j *command.Journal) float64 { return j.SilentSeconds }),
 	ofJournals("journal_size_bytes", "Total size of the journal's files. Leader only.", func(j *command.Journal) float64 { return float64(j.Bytes) }),
-	ofCoverage("coverage_start_timestamp_seconds", "Earliest point in time that the source can restore (Unix time). Leader only.", func(c command.Coverage) float64 { return float64(c[0].First.Time.Unix()) }),
-	ofCoverage("coverage_end_timestamp_seconds", "Latest point in time that the source is known to be able to restore (Unix time). Leader only.", func(c command.Coverage) float64 { return float64(c[len(c)-1].Until.Unix()) }),
-	http.OptionalGauge("coverage_losses", "Number of unacknowledged intervals that became unrestorable before their retention expired. Leader only.", func(s *scrape) float64 {
-		if s.backup.Coverage == nil {
-			return -1
-		}
-		return float64(len(s.backup.Losses))
-	}),
-	ofBackupCheck("backup_check_timestamp_seconds", "Time of the last backup check (Unix time), or 0 before the first check. Leader only.", func(c *command.BackupCheck) float64 { return float64(c.Time.Unix()) }),
-	ofBackupCheck("backup_check_failed", "1 if the last backup check found a problem. Leader only.", func(c *command.BackupCheck) float64 { return http.OneIf(c.Problem != "") }),
-	ofBackupCheck("backup_check_restored", "1 if the last backup check restored the backup, and 0 if it could only verify checksums because it had no decryption key. Leader only.", func(c *command.BackupCheck) float64 { return http.OneIf(c.Restored) }),
+	ofCoverage("coverage_start_timestamp_seconds", "Earliest point in time that the source can restore (Unix time). Leader only.",
+		func(c command.Coverage) float64 { return float64(c[0].First.Time.Unix()) }),
+	ofCoverage("coverage_end_timestamp_seconds", "Latest point in time that the source is known to be able to restore (Unix time). Leader only.",
+		func(c command.Coverage) float64 { return float64(c[len(c)-1].Until.Unix()) }),
+	http.OptionalGauge("coverage_losses", "Number of unacknowledged intervals that became unrestorable before their retention expired. Leader only.",
+		func(s *scrape) float64 {
+			if s.backup.Coverage == nil {
+				return -1
+			}
+			return float64(len(s.backup.Losses))
+		}),
+	ofBackupCheck("backup_check_timestamp_seconds", "Time of the last backup check (Unix time), or 0 before the first check. Leader only.",
+		func(c *command.BackupCheck) float64 { return float64(c.Time.Unix()) }),
+	ofBackupCheck("backup_check_failed", "1 if the last backup check found a problem. Leader only.",
+		func(c *command.BackupCheck) float64 { return http.OneIf(c.Problem != "") }),
+	ofBackupCheck("backup_check_restored",
+		"1 if the last backup check restored the backup, and 0 if it could only verify checksums because it had no decryption key. Leader only.",
+		func(c *command.BackupCheck) float64 { return http.OneIf(c.Restored) }),
 }

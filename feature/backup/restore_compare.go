@@ -107,8 +107,12 @@ func LaterRestrictions(ctx context.Context, r *journal.Reader, p journal.Point) 
 		plan.Add(revocationEffects(latest.RestrictionsSince(restored))...)
 		plan.Add(laterRequirements(restored, latest)...)
 	}
-	if incomplete != nil && (latest.HasAny(command.SettingsOfSecrets) || restored.HasAny(command.SettingsOfSecrets) || len(restore.SitePoliciesIn(restored)) > 0) {
-		plan.Add(command.Effect{Kind: command.EffectExpose, Summary: "the restore may bring back revoked access, because the later changes cannot be read: " + incomplete.Error()})
+	if incomplete != nil &&
+		(latest.HasAny(command.SettingsOfSecrets) || restored.HasAny(command.SettingsOfSecrets) || len(restore.SitePoliciesIn(restored)) > 0) {
+		plan.Add(command.Effect{
+			Kind:    command.EffectExpose,
+			Summary: "the restore may bring back revoked access, because the later changes cannot be read: " + incomplete.Error(),
+		})
 	}
 	return plan, context.Cause(ctx)
 }
@@ -120,7 +124,8 @@ func laterRequirements(restored, latest SettingValues) (effects []command.Effect
 	for _, r := range after {
 		if !slices.ContainsFunc(before, func(o command.JournalRequirement) bool { return o.Prefix == r.Prefix && o.Journaled == r.Journaled }) {
 			effects = append(effects, command.Effect{Kind: command.EffectWeakenBackup, Summary: fmt.Sprintf(
-				"a requirement was set after the restored point in time, so a rebuilt cluster lacks it until you run holdfast backup require %q --journaled %s", r.Prefix, r.Journaled)})
+				"a requirement was set after the restored point in time, so a rebuilt cluster lacks it until you run holdfast backup require %q --journaled %s",
+				r.Prefix, r.Journaled)})
 		}
 	}
 	return effects

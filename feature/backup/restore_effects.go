@@ -111,7 +111,8 @@ func (r *restoration) replacedKeys(mode, saved command.ACLMode) error {
 	}
 	slices.Sort(r.keys)
 	if r.foreign && current > 0 {
-		r.add(command.EffectMismatch, "the data is from cluster %s, and replaces keys of cluster %s", command.ShortID(r.Cluster), command.ShortID(r.view.Cluster().ID))
+		r.add(command.EffectMismatch, "the data is from cluster %s, and replaces keys of cluster %s",
+			command.ShortID(r.Cluster), command.ShortID(r.view.Cluster().ID))
 		if err := r.unmirroredKeys(); err != nil {
 			return err
 		}
@@ -165,7 +166,10 @@ func ModeEffects(saved, current command.ACLMode) []command.Effect {
 	if !saved.Enforces() || !current.Valid() || saved.Compare(current) <= 0 {
 		return nil
 	}
-	return []command.Effect{{Kind: command.EffectExpose, Summary: fmt.Sprintf("the keys were saved in the ACL mode %s, but this cluster's mode is %s, so they need no token", saved, current)}}
+	return []command.Effect{{
+		Kind:    command.EffectExpose,
+		Summary: fmt.Sprintf("the keys were saved in the ACL mode %s, but this cluster's mode is %s, so they need no token", saved, current),
+	}}
 }
 
 // mirrors compares the mirrors of both sides. The loss of a timeline may have undone a mirror's switchover.
@@ -181,7 +185,8 @@ func (r *restoration) mirrors(lostTimeline bool) error {
 	}
 	for _, m := range current {
 		if lostTimeline && !slices.ContainsFunc(r.Mirrored, func(o mirrorscope.MirroredScope) bool { return o.Prefix == m.Prefix }) {
-			r.plan.Note(command.EffectOverwrite, "mirrors that the lost timeline lacks overwrite the restored keys, unless you run holdfast copy mirrors release first", m.Prefix)
+			r.plan.Note(command.EffectOverwrite,
+				"mirrors that the lost timeline lacks overwrite the restored keys, unless you run holdfast copy mirrors release first", m.Prefix)
 		}
 	}
 	return err
@@ -193,7 +198,8 @@ func (r *restoration) leftBehind() error {
 		return nil
 	}
 	if len(r.keys) > 0 && (r.everLocked || len(r.Held()) > 0 || r.Locks.Pause.Unknown) && r.view.Revision() < r.Reached() {
-		r.add(command.EffectBreakLock, "this cluster repeats the fencing tokens of the source's locks, unless you run holdfast operator advance-revision --after-rev %d first", r.Reached())
+		r.add(command.EffectBreakLock, "this cluster repeats the fencing tokens of the source's locks, unless you run holdfast operator advance-revision --after-rev %d first",
+			r.Reached())
 	}
 	required, _, err := command.ReadJournalRequirements(r.view)
 	for _, prefix := range r.Locks.Required {

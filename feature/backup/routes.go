@@ -25,7 +25,10 @@ type Backend interface {
 	ForgetCoverage(ctx context.Context, name string) error
 
 	FindInHistory(revision uint64, at time.Time) (command.Found, error)
-	PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, prefix string, mode command.ACLMode, review func(effects command.Plan, ancestor bool) error, plan *command.UndoPlan) undo.Past
+	PastOfSnapshot(
+		ctx context.Context, snapshotFile io.Reader, prefix string, mode command.ACLMode,
+		review func(effects command.Plan, ancestor bool) error, plan *command.UndoPlan,
+	) undo.Past
 	ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error
 	SortChanges(ctx context.Context, log undo.Log) undo.Past
 	MarkIfEphemeral(c *command.Change) error
@@ -39,8 +42,9 @@ type api struct {
 }
 
 var (
-	paramsOfRestore = http.ParamsOfWaits | http.ParamSet(http.ParamIndex, http.ParamForce, http.ParamMaxSteps, http.ParamStrict, http.ParamAuthor, http.ParamFirstRev, http.ParamLastRev)
-	paramsOfUndo    = paramsOfRestore | http.ParamsOfSelection | http.ParamSet(http.ParamAt, http.ParamRev, http.ParamChange)
+	paramsOfRestore = http.ParamsOfWaits | http.ParamSet(http.ParamIndex, http.ParamForce,
+		http.ParamMaxSteps, http.ParamStrict, http.ParamAuthor, http.ParamFirstRev, http.ParamLastRev)
+	paramsOfUndo = paramsOfRestore | http.ParamsOfSelection | http.ParamSet(http.ParamAt, http.ParamRev, http.ParamChange)
 )
 
 // AddRoutes serves the routes of journals, the backup, undo and restore. An edge needs no backend.
@@ -54,16 +58,35 @@ func AddRoutes(s *http.Server, backend Backend) {
 	s.Handle("GET", "/v1/journal/base", a.getJournalBase, http.RuleACLWrite, http.Options{Params: http.ParamSet(http.ParamRev, http.ParamAfter)})
 	s.Handle("GET", "/v1/journals", a.getJournals, http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("PUT", "/v1/journal/state/*name", a.ackJournal, http.RuleACLWrite, http.Options{Routine: true})
-	s.Handle("DELETE", "/v1/journal/state/*name", a.forgetJournal, http.RuleOperatorWrite, http.Options{Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
+	s.Handle("DELETE", "/v1/journal/state/*name",
+		a.forgetJournal, http.RuleOperatorWrite, http.Options{Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
 	s.Handle("GET", "/v1/backup", a.getBackup, http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
-	s.Handle("PUT", "/v1/backup", a.putBackup, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Params: http.ParamSet(http.ParamStrict, http.ParamCAS), Idempotent: true, Action: http.LoggedElsewhere})
-	s.Handle("DELETE", "/v1/backup", a.deleteBackup, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Params: http.ParamSet(http.ParamCAS), Idempotent: true, Action: http.LoggedElsewhere})
-	s.Handle("PUT", "/v1/backup/required/*prefix", a.putJournalRequirement, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Params: http.ParamSet(http.ParamCAS), Action: http.LoggedElsewhere})
-	s.Handle("DELETE", "/v1/backup/required/*prefix", a.deleteJournalRequirement, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/backup", a.putBackup, http.RuleACLWrite, http.Options{
+		Effects:    http.AlwaysChecked,
+		Params:     http.ParamSet(http.ParamStrict, http.ParamCAS),
+		Idempotent: true,
+		Action:     http.LoggedElsewhere,
+	})
+	s.Handle("DELETE", "/v1/backup", a.deleteBackup, http.RuleACLWrite, http.Options{
+		Effects:    http.AlwaysChecked,
+		Params:     http.ParamSet(http.ParamCAS),
+		Idempotent: true,
+		Action:     http.LoggedElsewhere,
+	})
+	s.Handle("PUT", "/v1/backup/required/*prefix", a.putJournalRequirement, http.RuleACLWrite, http.Options{
+		Effects: http.AlwaysChecked, Params: http.ParamSet(http.ParamCAS), Action: http.LoggedElsewhere,
+	})
+	s.Handle("DELETE", "/v1/backup/required/*prefix",
+		a.deleteJournalRequirement, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
 	s.Handle("DELETE", "/v1/backup/losses/*name", a.acknowledgeLosses, http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
 	s.Handle("GET", "/v1/revision", a.getRevision, http.RuleToken, http.Options{Params: http.ParamsOfConsistency | http.ParamSet(http.ParamAt, http.ParamIn)})
 	s.Handle("GET", "/v1/undo/*prefix", a.undo, http.RuleData, http.Options{Params: paramsOfUndo | http.ParamsOfConsistency})
-	s.Handle("PUT", "/v1/undo/*prefix", a.undo, http.RuleData, http.Options{Effects: http.AlwaysChecked, Params: paramsOfUndo, Tolerated: http.ParamsOfConsistency})
-	s.Handle("POST", "/v1/restore/*prefix", a.restorePrefix, http.RuleACLWrite, http.Options{Params: paramsOfRestore, Action: http.LoggedElsewhere}) // only a preview, which is not logged
-	s.Handle("PUT", "/v1/restore/*prefix", a.restorePrefix, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Params: paramsOfRestore, Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/undo/*prefix", a.undo, http.RuleData, http.Options{
+		Effects: http.AlwaysChecked, Params: paramsOfUndo, Tolerated: http.ParamsOfConsistency,
+	})
+	// only a preview, which is not logged
+	s.Handle("POST", "/v1/restore/*prefix", a.restorePrefix, http.RuleACLWrite, http.Options{Params: paramsOfRestore, Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/restore/*prefix", a.restorePrefix, http.RuleACLWrite, http.Options{
+		Effects: http.AlwaysChecked, Params: paramsOfRestore, Action: http.LoggedElsewhere,
+	})
 }

@@ -18,8 +18,10 @@ import (
 // journalPosition parses the after parameter.
 func journalPosition(x *http.Exchange) (command.PointInTime, error) {
 	var after command.PointInTime
-	if _, err := fmt.Sscan(strings.ReplaceAll(x.Query.Get(http.ParamAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
-		return after, http.BadRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").Advise("this endpoint is meant for the holdfast backup journal command")
+	if _, err := fmt.Sscan(strings.ReplaceAll(x.Query.Get(http.ParamAfter), "-", " "),
+		&after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
+		return after, http.BadRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").
+			Advise("this endpoint is meant for the holdfast backup journal command")
 	}
 	return after, nil
 }
@@ -79,7 +81,8 @@ func (a *api) getJournals(x *http.Exchange) error {
 func namedJournal(x *http.Exchange) (string, error) {
 	name := x.PathArg()
 	if name == command.BackupJournal {
-		return "", http.BadRequest(`The journal name "backup" is reserved for the cluster's own backup`).Advise("manage the backup with holdfast backup, or choose another name")
+		return "", http.BadRequest(`The journal name "backup" is reserved for the cluster's own backup`).
+			Advise("manage the backup with holdfast backup, or choose another name")
 	}
 	return name, command.CheckJournalName(name)
 }

@@ -34,7 +34,8 @@ func (a *api) putJournalRequirement(x *http.Exchange) error {
 		return err
 	}
 	if have := x.AwaitJournals(names, need, info.Revision, r.Timeout()); len(have) < need {
-		return http.BadRequest(fmt.Sprintf("Invalid requirement: %s did not confirm the latest revision within %s, so every write would fail", r.Journaled, r.Wait)).
+		return http.BadRequest(fmt.Sprintf("Invalid requirement: %s did not confirm the latest revision within %s, so every write would fail",
+			r.Journaled, r.Wait)).
 			Advise("check the journals with holdfast backup journals")
 	}
 	return changeJournalRequirement(x, r.Prefix, &r)
@@ -52,7 +53,10 @@ func changeJournalRequirement(x *http.Exchange, prefix string, r *command.Journa
 			all, _, err := command.ReadJournalRequirements(v)
 			for _, old := range all {
 				if old.Prefix == prefix && (r == nil || !impliesJournals(r.Journaled, old.Journaled)) {
-					p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: fmt.Sprintf("writes under %q no longer wait for %s", prefix, old.Journaled)})
+					p.Add(command.Effect{
+						Kind:    command.EffectWeakenBackup,
+						Summary: fmt.Sprintf("writes under %q no longer wait for %s", prefix, old.Journaled),
+					})
 				}
 			}
 			return err
@@ -74,7 +78,8 @@ func changeJournalRequirement(x *http.Exchange, prefix string, r *command.Journa
 		case exists:
 			all[i] = *r
 		case len(all) >= command.MaxJournalRequirements:
-			return nil, http.BadRequest(fmt.Sprintf("Invalid requirement: the cluster has %d, which is the limit", len(all))).Advise("replace several of them by a shorter prefix")
+			return nil, http.BadRequest(fmt.Sprintf("Invalid requirement: the cluster has %d, which is the limit", len(all))).
+				Advise("replace several of them by a shorter prefix")
 		default:
 			all = slices.Insert(all, i, *r)
 		}

@@ -94,7 +94,9 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 	case err == nil:
 		return nil, s.awaitReadable(ctx, readRecent)
 	}
-	if err := s.ReportWitness(ctx, command.Witness{Name: "a backup or journal", Epoch: after.Epoch, Revision: after.Revision, Lineage: after.Lineage}); err != nil {
+	if err := s.ReportWitness(ctx, command.Witness{
+		Name: "a backup or journal", Epoch: after.Epoch, Revision: after.Revision, Lineage: after.Lineage,
+	}); err != nil {
 		return nil, err
 	}
 	if err := s.awaitReadable(ctx, readConsistent); err != nil {

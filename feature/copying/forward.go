@@ -88,7 +88,8 @@ func (a *api) checkNeedsNoJournal(x *http.Exchange, c command.Command, rejection
 		all, _, err := command.ReadJournalRequirements(v)
 		for _, r := range all {
 			if r.AppliesTo(c) {
-				return http.Reworded(command.ErrMirrored, rejection.Error()+"; the write is not forwarded, because its prefix requires journals in this cluster")
+				return http.Reworded(command.ErrMirrored,
+					rejection.Error()+"; the write is not forwarded, because its prefix requires journals in this cluster")
 			}
 		}
 		return err

@@ -151,7 +151,8 @@ func checkCopy(x *http.Exchange, req *command.CopyRequest) error {
 			Advise("end both prefixes with a slash")
 	case req.Recurse && !x.MayReadTree(req.From):
 		// Leaving out the unreadable keys would make an incomplete copy look complete.
-		denied := http.Forbidden(fmt.Sprintf("Permission denied: the token may not read all keys under %q", req.From), "use a narrower prefix, or another token")
+		denied := http.Forbidden(fmt.Sprintf("Permission denied: the token may not read all keys under %q", req.From),
+			"use a narrower prefix, or another token")
 		denied.HintInText = true
 		return denied
 	}
@@ -161,13 +162,15 @@ func checkCopy(x *http.Exchange, req *command.CopyRequest) error {
 // checkTargetKey returns an error unless a copy may create key.
 func checkTargetKey(key string) error {
 	if key == "" {
-		return http.BadRequest("Invalid key: the source prefix is itself a key with a value, flags or a TTL, and its name would be empty at the top level").Advise("rename or delete that key first")
+		return http.BadRequest("Invalid key: the source prefix is itself a key with a value, flags or a TTL, and its name would be empty at the top level").
+			Advise("rename or delete that key first")
 	}
 	if key[0] == '/' {
 		return http.BadRequest("Invalid key: the target " + strconv.Quote(key) + " begins with a slash").Advise("choose another target prefix")
 	}
 	if len(key) > command.MaxKey {
-		return http.BadRequest(fmt.Sprintf("Key is too long: the target that ends with %q has %d bytes, and the limit is %d", key[len(key)-40:], len(key), command.MaxKey)).
+		return http.BadRequest(fmt.Sprintf("Key is too long: the target that ends with %q has %d bytes, and the limit is %d",
+			key[len(key)-40:], len(key), command.MaxKey)).
 			Advise("choose a shorter target prefix")
 	}
 	return http.CheckKey(key)

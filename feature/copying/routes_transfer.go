@@ -13,7 +13,15 @@ import (
 // ServerFor returns a remotecopy.Server through which a job on this node accesses this cluster. Each
 // call to that server is authorized with the current permissions of the given author's token.
 func (c Config) ServerFor(s *http.Server, a command.Author) *remotecopy.Server {
-	t := &remotecopy.Server{Node: s.Unguarded(), Author: a, MaxValue: uint64(s.MaxValue()), CheckKey: http.CheckKey, Schemas: c.Schemas, Slots: s.PageSlots(), Log: c.Log.Named("http")}
+	t := &remotecopy.Server{
+		Node:     s.Unguarded(),
+		Author:   a,
+		MaxValue: uint64(s.MaxValue()),
+		CheckKey: http.CheckKey,
+		Schemas:  c.Schemas,
+		Slots:    s.PageSlots(),
+		Log:      c.Log.Named("http"),
+	}
 	if s.ChecksTokens() {
 		t.Anonymous = func(v command.View) (*acl.Identity, error) { return s.Tokens().ByAccessor(v, acl.Anonymous) }
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {

@@ -23,7 +23,9 @@ import (
 )
 
 // Add adds the feature to a member. The caller passes the links of edges to the returned server.
-func Add(n *node.Node, s *http.Server, monitor *health.Monitor, member upstream.Member, files fleet.SetAsideFiles, log hclog.Logger) (*upstream.MemberServer, *fleet.Survey) {
+func Add(
+	n *node.Node, s *http.Server, monitor *health.Monitor, member upstream.Member, files fleet.SetAsideFiles, log hclog.Logger,
+) (*upstream.MemberServer, *fleet.Survey) {
 	registry := fleet.Add(n)
 	server := upstream.NewMemberServer(member, registry, log)
 	registry.Feed, registry.Files = server, files

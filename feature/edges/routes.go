@@ -30,14 +30,20 @@ const edgesPath = "/v1/edges"
 // AddRoutes serves the routes and metrics of edges and sites. An edge needs no registry, because it only lists edges.
 func AddRoutes(s *http.Server, survey http.EdgeSurvey, registry Registry) {
 	a := api{survey, registry}
-	s.Handle("GET", edgesPath, a.getEdges, http.RuleToken, http.Options{Params: http.ParamsOfConsistency | http.ParamSet(http.ParamSite, http.ParamBehind, http.ParamMatch), ReadBarrier: true, Edge: true})
+	s.Handle("GET", edgesPath, a.getEdges, http.RuleToken, http.Options{
+		Params:      http.ParamsOfConsistency | http.ParamSet(http.ParamSite, http.ParamBehind, http.ParamMatch),
+		ReadBarrier: true,
+		Edge:        true,
+	})
 	s.Handle("GET", "/v1/edges/:name/status", a.getEdgeStatus, http.RuleEdgeRead, http.Options{})
 	s.Handle("GET", "/v1/edges/:name/reach", a.getEdgeReach, http.RuleOperatorWrite, http.Options{})
 	s.Handle("GET", "/v1/edges/:name/log", a.getEdgeLog, http.RuleEdgeRead, http.Options{Params: http.ParamSet(http.ParamLimit)})
 	s.Handle("GET", "/v1/edges/:name/set-aside", a.edgeSetAside, http.RuleACLWrite, http.Options{})
 	s.Handle("GET", "/v1/edges/:name/set-aside/:id", a.edgeSetAside, http.RuleACLWrite, http.Options{Params: http.ParamSet(http.ParamFrom)})
-	s.Handle("PUT", "/v1/edges/:name/set-aside/:id/delete", a.edgeSetAside, http.RuleACLWrite, http.Options{Action: "an operator deleted a file that an edge had set aside"})
-	s.Handle("PUT", "/v1/edges/:name/set-aside/:id/settle", a.edgeSetAside, http.RuleACLWrite, http.Options{Action: "an operator settled a file that a node had set aside"})
+	s.Handle("PUT", "/v1/edges/:name/set-aside/:id/delete",
+		a.edgeSetAside, http.RuleACLWrite, http.Options{Action: "an operator deleted a file that an edge had set aside"})
+	s.Handle("PUT", "/v1/edges/:name/set-aside/:id/settle",
+		a.edgeSetAside, http.RuleACLWrite, http.Options{Action: "an operator settled a file that a node had set aside"})
 	s.Handle("DELETE", "/v1/edges/*name", a.deleteEdge, http.RuleOperatorWrite, http.Options{Action: "an operator removed an edge"})
 	sites.AddRoutes(s)
 

@@ -39,10 +39,13 @@ func conditions(all []rollout.Summary) []command.Condition {
 var Metrics = []http.MetricOf[rollout.Metrics]{
 	http.Gauge("rollouts_active", "Number of rollouts that are not over. It is 0 except on the leader.",
 		func(m rollout.Metrics) float64 { return float64(m.Active) }),
-	http.Gauge("rollouts_halted", "Rollouts that a failure has halted, until they are deleted or a later one completes at their target. It is 0 except on the leader.",
+	http.Gauge("rollouts_halted",
+		"Rollouts that a failure has halted, until they are deleted or a later one completes at their target. It is 0 except on the leader.",
 		func(m rollout.Metrics) float64 { return float64(m.Halted) }),
-	http.Gauge("rollouts_waiting_seconds", "Longest time for which a rollout has waited for reports or an operator, without bake times. It is 0 except on the leader.",
+	http.Gauge("rollouts_waiting_seconds",
+		"Longest time for which a rollout has waited for reports or an operator, without bake times. It is 0 except on the leader.",
 		func(m rollout.Metrics) float64 { return m.Waiting.Seconds() }),
-	http.Gauge("rollout_sites_failed", "Sites whose failure has halted the rollouts in holdfast_rollouts_halted, or at which the version of a completed rollout is failing.",
+	http.Gauge("rollout_sites_failed",
+		"Sites whose failure has halted the rollouts in holdfast_rollouts_halted, or at which the version of a completed rollout is failing.",
 		func(m rollout.Metrics) float64 { return float64(m.FailedSites) }),
 }

@@ -32,14 +32,21 @@ func AddRoutes(s *http.Server, leader Leader, reports Reporter) {
 
 	// These handlers check the token themselves, because it needs either an operator's rights or those to a rollout's keys.
 	s.Handle("GET", "/v1/rollouts", handler(rollout.List, a.list), http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
-	s.Handle("POST", "/v1/rollouts", handler(rollout.Start, a.start), http.RuleData, http.Options{Audit: true, Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
+	s.Handle("POST", "/v1/rollouts", handler(rollout.Start, a.start), http.RuleData, http.Options{
+		Audit: true, Effects: http.AlwaysChecked, Action: http.LoggedElsewhere,
+	})
 	s.Handle("POST", "/v1/rollouts/plan", handler(rollout.Plan, a.start), http.RuleData, http.Options{Audit: true, Action: "planned a rollout"})
 	s.Handle("GET", "/v1/rollouts/:id", handler(rollout.Get, a.get), http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("DELETE", "/v1/rollouts/:id", handler(rollout.Delete, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
 	s.Handle("PUT", "/v1/rollouts/:id/pause", handler(command.RolloutPause, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
-	s.Handle("PUT", "/v1/rollouts/:id/resume", handler(command.RolloutResume, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
-	s.Handle("PUT", "/v1/rollouts/:id/approve", handler(command.RolloutApprove, a.control), http.RuleData, http.Options{Audit: true, Params: http.ParamSet(http.ParamForce), Action: "approved a wave of a rollout"})
-	s.Handle("PUT", "/v1/rollouts/:id/rollback", handler(command.RolloutRollBack, a.control), http.RuleData, http.Options{Audit: true, Params: http.ParamSet(http.ParamForce), Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/rollouts/:id/resume",
+		handler(command.RolloutResume, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/rollouts/:id/approve", handler(command.RolloutApprove, a.control), http.RuleData, http.Options{
+		Audit: true, Params: http.ParamSet(http.ParamForce), Action: "approved a wave of a rollout",
+	})
+	s.Handle("PUT", "/v1/rollouts/:id/rollback", handler(command.RolloutRollBack, a.control), http.RuleData, http.Options{
+		Audit: true, Params: http.ParamSet(http.ParamForce), Action: http.LoggedElsewhere,
+	})
 }
 
 const rolloutsPath = "/v1/rollouts"

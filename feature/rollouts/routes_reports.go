@@ -77,7 +77,8 @@ func normalizeReport(r *command.Report) (ttl time.Duration, err error) {
 	case r.Index == 0:
 		return 0, http.BadRequest("Invalid report: it has no Index").Advise("set Index to the X-Consul-Index of the read of the prefix")
 	case r.State != command.SiteApplied && r.State != command.SiteFailed && r.State != command.SiteSilent:
-		return 0, http.BadRequest(fmt.Sprintf("Invalid report: State must be %q, %q or %q, not %.40q", command.SiteApplied, command.SiteFailed, command.SiteSilent, r.State))
+		return 0, http.BadRequest(fmt.Sprintf("Invalid report: State must be %q, %q or %q, not %.40q",
+			command.SiteApplied, command.SiteFailed, command.SiteSilent, r.State))
 	case len(r.Name) > sitereport.MaxName || strings.ContainsFunc(r.Name, termsafe.IsControl):
 		return 0, http.BadRequest(fmt.Sprintf("Invalid report: Name must have at most %d bytes, and no control characters", sitereport.MaxName))
 	}

@@ -73,10 +73,13 @@ func (ro *service) summaries() []rollout.Summary {
 func (ro *service) ServeRollouts(ctx context.Context, q rollout.Request) ([]command.Rollout, error) {
 	if level := ro.node.State().Level(); level != 0 && level < command.LevelFleets {
 		return nil, command.ErrCommandLevel.With("rollouts require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
-	} else if level < command.LevelRolloutTolerance && (q.Action == rollout.Plan || q.Action == rollout.Start) && (q.Spec.MaxFailures != "" || len(q.Spec.Exclude) > 0) {
-		return nil, command.ErrCommandLevel.With("--max-failures and --exclude (MaxFailures and Exclude in the API) require protocol version %d on all members", command.LevelRolloutTolerance)
+	} else if level < command.LevelRolloutTolerance && (q.Action == rollout.Plan || q.Action == rollout.Start) &&
+		(q.Spec.MaxFailures != "" || len(q.Spec.Exclude) > 0) {
+		return nil, command.ErrCommandLevel.With("--max-failures and --exclude (MaxFailures and Exclude in the API) require protocol version %d on all members",
+			command.LevelRolloutTolerance)
 	} else if q.Limited && level < command.LevelRolloutTolerance { // an older leader would ignore the limit
-		return nil, command.ErrForbidden.With("until all members support protocol version %d, rollouts need operator rights and access to all possible targets", command.LevelRolloutTolerance)
+		return nil, command.ErrForbidden.With("until all members support protocol version %d, rollouts need operator rights and access to all possible targets",
+			command.LevelRolloutTolerance)
 	}
 	method := peerproto.MethodReadRollouts
 	if q.Changes() {

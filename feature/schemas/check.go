@@ -61,7 +61,9 @@ func (a *api) schemasToCheck(x *http.Exchange, schema command.Schema) (*valuesch
 
 // readValues returns the selected records of the next page under prefix, and the key after which to continue, if any.
 // It copies them, because validation may take too long to hold a view.
-func readValues(x *http.Exchange, mode command.ReadMode, prefix, after string, selects func(command.View, command.Record) bool) (values []command.KV, next string, err error) {
+func readValues(
+	x *http.Exchange, mode command.ReadMode, prefix, after string, selects func(command.View, command.Record) bool,
+) (values []command.KV, next string, err error) {
 	_, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
 		values, next = nil, ""
 		count, size := 0, 0

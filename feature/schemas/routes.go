@@ -37,8 +37,12 @@ func AddRoutes(s *http.Server, upstream Upstream) *valueschema.Cache {
 	s.SetValidator(a)
 	s.Handle("GET", http.SchemasPath, a.getSchemas, http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("GET", "/v1/schemas-for/*prefix", a.getSchemasFor, http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
-	s.Handle("PUT", "/v1/schemas/*prefix", a.putSchema, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere})
-	s.Handle("DELETE", "/v1/schemas/*prefix", a.deleteSchema, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/schemas/*prefix", a.putSchema, http.RuleOperatorWrite, http.Options{
+		Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere,
+	})
+	s.Handle("DELETE", "/v1/schemas/*prefix", a.deleteSchema, http.RuleOperatorWrite, http.Options{
+		Params: http.ParamSet(http.ParamCAS, http.ParamMatch), Action: http.LoggedElsewhere,
+	})
 	s.Handle("POST", "/v1/schema-check/*prefix", a.postSchemaCheck, http.RuleData, http.Options{Params: http.ParamSet(http.ParamMatch, http.ParamAfter)})
 	s.Handle("POST", "/v1/validate/*prefix", a.postValidate, http.RuleData, http.Options{Edge: true})
 	return &a.compiled
@@ -181,7 +185,8 @@ func (a *api) changeSchema(x *http.Exchange, schema command.Schema, change comma
 	case len(schema.JSONSchema) > http.MaxSettingBody && total > maxTotalBytes:
 		return http.BadRequest(fmt.Sprintf("Invalid schema: all schemas together are limited to %d MiB", maxTotalBytes>>20)).Advise("remove a schema first")
 	case change.Index == 0 && len(all) >= command.MaxSchemas:
-		return http.BadRequest(fmt.Sprintf("Invalid schema: the cluster has %d schemas, which is the limit", command.MaxSchemas)).Advise("remove a schema first")
+		return http.BadRequest(fmt.Sprintf("Invalid schema: the cluster has %d schemas, which is the limit", command.MaxSchemas)).
+			Advise("remove a schema first")
 	}
 	x.NoteObject(schema.Prefix, schema.Match)
 	switch res, err := x.Propose(&command.SettingsChange{Changes: []command.SettingChange{change}}); {

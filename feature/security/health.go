@@ -61,7 +61,8 @@ func Restrictions(status command.ACLStatus, lost command.LostSecurity) []command
 	}
 	l.AddFor(status.DenyingNodes, condition.ACLModesDiffer, condition.Cluster, "the cluster's ACL mode is allow, so clients need a token only at %s")
 	if status.LostMode != "" {
-		l.Add(condition.ACLModeLost, condition.Cluster, "the nodes that had the mode %s keep it, but the others are in the mode %s", status.LostMode, status.Mode)
+		l.Add(condition.ACLModeLost, condition.Cluster,
+			"the nodes that had the mode %s keep it, but the others are in the mode %s", status.LostMode, status.Mode)
 	}
 	var records []string
 	for _, r := range lost.Records {

@@ -59,7 +59,8 @@ func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) (
 			perSite = append(perSite, nil)
 		}
 		if bindsNothing(v, b) {
-			missing = append(missing, fmt.Sprintf("a binding rule of auth method %s names the %s %q, which does not exist", b.AuthMethod, b.BindType, b.BindName))
+			missing = append(missing, fmt.Sprintf("a binding rule of auth method %s names the %s %q, which does not exist",
+				b.AuthMethod, b.BindType, b.BindName))
 		}
 	}
 	var rejecting []string

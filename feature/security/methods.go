@@ -189,7 +189,8 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 		}
 		for _, b := range rules {
 			if err := config.CheckRule(b); err != nil {
-				return nil, http.BadRequest(fmt.Sprintf("Invalid Auth Method: it would break binding rule %s: %v", b.ID, err)).Advise("change or delete that rule first")
+				return nil, http.BadRequest(fmt.Sprintf("Invalid Auth Method: it would break binding rule %s: %v", b.ID, err)).
+					Advise("change or delete that rule first")
 			}
 		}
 		warnings = openRules(v, m)
@@ -369,7 +370,8 @@ func checkBindingRule(v command.View, b *acl.BindingRule) (warning string, _ err
 	}
 	others, err := acl.BindingRules(v, m.Name)
 	if b.Modify == 0 && len(others) >= maxBindingRules {
-		return "", http.BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).Advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
+		return "", http.BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).
+			Advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
 	}
 	open := login.OpenRules(m, append(slices.DeleteFunc(others, func(o *acl.BindingRule) bool { return o.ID == b.ID }), b))
 	if b.BindType == "root" { // It can let strangers in through the other rules.

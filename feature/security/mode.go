@@ -55,7 +55,10 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 			}
 			mirrored, err := mirrorscope.ReadMirroredScopes(v)
 			if relaxes && len(mirrored) > 0 {
-				p.Add(command.Effect{Kind: command.EffectExpose, Summary: "the keys that mirrors copy to this cluster need no token here, even if they do at their source"})
+				p.Add(command.Effect{
+					Kind:    command.EffectExpose,
+					Summary: "the keys that mirrors copy to this cluster need no token here, even if they do at their source",
+				})
 			}
 			return err
 		})

@@ -76,9 +76,11 @@ func (s *Service) findOrphans(v command.View) (ids []string, err error) {
 	for _, session := range endless {
 		mayUse := func(accessor string) bool {
 			who, err := s.api.Tokens().ByAccessor(v, accessor)
-			return !errors.Is(err, acl.ErrNotFound) && (err != nil || !who.Expired(s.api.Tokens().Time()) && (who.DependsOnSite() || who.May(acl.Write, acl.Session, session.Node)))
+			return !errors.Is(err, acl.ErrNotFound) &&
+				(err != nil || !who.Expired(s.api.Tokens().Time()) && (who.DependsOnSite() || who.May(acl.Write, acl.Session, session.Node)))
 		}
-		if creator := acl.CreatorOf(v, session.ID); creator != nil && isIdle(v, session.ID) && !slices.ContainsFunc(accessors[creator.Accessor.Owner()], mayUse) {
+		if creator := acl.CreatorOf(v, session.ID); creator != nil && isIdle(v, session.ID) &&
+			!slices.ContainsFunc(accessors[creator.Accessor.Owner()], mayUse) {
 			ids = append(ids, session.ID)
 		}
 	}

@@ -187,7 +187,8 @@ func (s *Service) putPolicy(x *http.Exchange) error {
 	reply := policyReplyOf(p)
 	reply.Warnings = notes
 	if !p.AppliesIn(s.api.Datacenter()) {
-		reply.Warnings = append(notes, fmt.Sprintf("the policy applies only to the datacenters %q, so it has no effect in %s", p.Datacenters, s.api.Datacenter()))
+		reply.Warnings = append(notes, fmt.Sprintf("the policy applies only to the datacenters %q, so it has no effect in %s",
+			p.Datacenters, s.api.Datacenter()))
 	}
 	return x.ReplyValue(reply)
 }
@@ -222,8 +223,9 @@ type roleReply struct {
 func roleReplyOf(r *acl.Role, policies map[string]string) *roleReply {
 	return &roleReply{
 		ID: r.ID, Name: r.Name, Description: r.Description, Policies: linksOf(r.Policies, policies),
-		ServiceIdentities: r.Identities["ServiceIdentities"], NodeIdentities: r.Identities["NodeIdentities"], TemplatedPolicies: r.Identities["TemplatedPolicies"],
-		Hash: hashOf(r), CreateIndex: r.Create, ModifyIndex: r.Modify,
+		ServiceIdentities: r.Identities["ServiceIdentities"], NodeIdentities: r.Identities["NodeIdentities"],
+		TemplatedPolicies: r.Identities["TemplatedPolicies"],
+		Hash:              hashOf(r), CreateIndex: r.Create, ModifyIndex: r.Modify,
 	}
 }
 
@@ -274,7 +276,11 @@ func (s *Service) putRole(x *http.Exchange) error {
 	}
 	role := &acl.Role{
 		ID: id, Name: r.Name, Description: r.Description,
-		Identities: identitiesOf(map[string]json.RawMessage{"ServiceIdentities": r.ServiceIdentities, "NodeIdentities": r.NodeIdentities, "TemplatedPolicies": r.TemplatedPolicies}),
+		Identities: identitiesOf(map[string]json.RawMessage{
+			"ServiceIdentities": r.ServiceIdentities,
+			"NodeIdentities":    r.NodeIdentities,
+			"TemplatedPolicies": r.TemplatedPolicies,
+		}),
 	}
 	role.ID = cmp.Or(role.ID, http.NewUUID())
 	x.NoteObject(role.ID, role.Name)

@@ -51,8 +51,10 @@ type tokenReply struct {
 func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 	r := tokenReply{
 		AccessorID: t.Accessor, SecretID: command.Hidden, Description: t.Description, Policies: linksOf(t.Policies, policies), Roles: linksOf(t.Roles, roles),
-		ServiceIdentities: t.Identities["ServiceIdentities"], NodeIdentities: t.Identities["NodeIdentities"], TemplatedPolicies: t.Identities["TemplatedPolicies"],
-		Local: t.Local, Sites: t.Sites, Addresses: rangesOf(t.Addresses), Root: t.Root, PerSite: t.PerSite, RateLimit: t.RateLimit, Certificates: t.Certificates, CreateTime: t.Created, Hash: hashOf(t), CreateIndex: t.Create, ModifyIndex: t.Modify,
+		ServiceIdentities: t.Identities["ServiceIdentities"], NodeIdentities: t.Identities["NodeIdentities"],
+		TemplatedPolicies: t.Identities["TemplatedPolicies"],
+		Local:             t.Local, Sites: t.Sites, Addresses: rangesOf(t.Addresses), Root: t.Root, PerSite: t.PerSite, RateLimit: t.RateLimit,
+		Certificates: t.Certificates, CreateTime: t.Created, Hash: hashOf(t), CreateIndex: t.Create, ModifyIndex: t.Modify,
 		AuthMethod: t.AuthMethod, Name: t.Name,
 	}
 	if !t.Expires.IsZero() {
@@ -183,7 +185,11 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 		return err
 	}
 	t.Description, t.Local = r.Description, r.Local
-	t.Identities = identitiesOf(map[string]json.RawMessage{"ServiceIdentities": r.ServiceIdentities, "NodeIdentities": r.NodeIdentities, "TemplatedPolicies": r.TemplatedPolicies})
+	t.Identities = identitiesOf(map[string]json.RawMessage{
+		"ServiceIdentities": r.ServiceIdentities,
+		"NodeIdentities":    r.NodeIdentities,
+		"TemplatedPolicies": r.TemplatedPolicies,
+	})
 	switch {
 	case r.ExpirationTTL != 0 && r.ExpirationTime != nil:
 		return http.BadRequest("Invalid token: only one of ExpirationTTL and ExpirationTime may be given")
@@ -452,7 +458,8 @@ func (s *Service) putToken(x *http.Exchange) error {
 		}
 		switch {
 		case clone && r.differsFrom(v, old):
-			return nil, http.BadRequest("Invalid Token: a clone has the access and the lifetime of the original, and only its Description can be set").Advise("create a new token instead")
+			return nil, http.BadRequest("Invalid Token: a clone has the access and the lifetime of the original, and only its Description can be set").
+				Advise("create a new token instead")
 		case clone:
 			like := *old
 			like.Description = cmp.Or(r.Description, "Clone of "+old.Description)

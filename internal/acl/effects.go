@@ -129,5 +129,8 @@ func (w *review) noteReplacedTrust(p *command.Plan, setting string) {
 	default:
 		return
 	}
-	p.Add(command.Effect{Kind: command.EffectExpose, Summary: field + " is removed or replaced, so other workloads may get the access that the binding rules give"})
+	p.Add(command.Effect{
+		Kind:    command.EffectExpose,
+		Summary: field + " is removed or replaced, so other workloads may get the access that the binding rules give",
+	})
 }

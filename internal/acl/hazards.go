@@ -45,7 +45,9 @@ func (r *Resolver) Review(v command.View, c *command.SettingsChange) []string {
 
 // affectsLogins reports whether c changes a record that UnscopedLogins reads.
 func affectsLogins(c command.SettingChange) bool {
-	return slices.ContainsFunc([]string{spaceMethods, spaceBindings, spacePolicies, spaceRoles}, func(space string) bool { return strings.HasPrefix(c.Name, space) })
+	return slices.ContainsFunc([]string{spaceMethods, spaceBindings, spacePolicies, spaceRoles}, func(space string) bool {
+		return strings.HasPrefix(c.Name, space)
+	})
 }
 
 // UnscopedLogins returns, by auth method, a sentence for each policy, role or root prefix with {site} that a
@@ -166,7 +168,8 @@ func (w *review) grantsOf(r Records, hash string) grants {
 // checkToken calls checkHolder for an existing token. It also warns if a token comes to use {site} without naming its sites.
 func (w *review) checkToken(hash string) bool {
 	if t := unboundToken(w.after, hash); t != nil && unboundToken(w.before, hash) == nil {
-		w.warn("the token %q uses {site}, but is valid at every site, including the home site (bind it with --site, which may be '*')", cmp.Or(t.Description, t.Accessor))
+		w.warn("the token %q uses {site}, but is valid at every site, including the home site (bind it with --site, which may be '*')",
+			cmp.Or(t.Description, t.Accessor))
 	}
 	t, err := TokenBySecret(w.before, hash)
 	return err == nil && w.checkHolder(fmt.Sprintf("the token %q", cmp.Or(t.Description, t.Accessor)), w.grantsOf(w.before, hash), w.grantsOf(w.after, hash))
@@ -291,7 +294,9 @@ func (w *review) checkLogins() {
 	var all []binding
 	before, after := map[audience]grants{}, map[audience]grants{}
 	named, rules := w.policiesByBindName(), map[string]*BindingRule{}
-	_ = each(w.before, spaceBindings, func(b *BindingRule) *Revisions { return &b.Revisions }, func(name string, b *BindingRule) { rules[spaceBindings+name] = b })
+	_ = each(w.before, spaceBindings, func(b *BindingRule) *Revisions { return &b.Revisions }, func(name string, b *BindingRule) {
+		rules[spaceBindings+name] = b
+	})
 	for setting, b := range rules {
 		var next BindingRule // empty if the rule is deleted
 		_ = load(w.after, setting, &next, &next.Revisions)

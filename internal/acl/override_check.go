@@ -139,7 +139,8 @@ func (t *TokenChanges) addToken(r Records, hash string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range slices.Concat(under(spacePolicies, policies), under(spaceRoles, token.Roles), under(spaceNames, token.Certificates), []string{spaceTokens + hash}) {
+	for _, name := range slices.Concat(under(spacePolicies, policies),
+		under(spaceRoles, token.Roles), under(spaceNames, token.Certificates), []string{spaceTokens + hash}) {
 		if _, err := t.add(r, name); err != nil {
 			return err
 		}

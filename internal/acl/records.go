@@ -486,5 +486,7 @@ func DeleteRole(r *Role) *command.SettingsChange {
 }
 
 func deleteNamed(space, id, name string, at uint64) *command.SettingsChange {
-	return &command.SettingsChange{Changes: []command.SettingChange{{Name: space + id, Delete: true, CAS: true, Index: at}, {Name: nameOf(space, name), Delete: true}}}
+	return &command.SettingsChange{
+		Changes: []command.SettingChange{{Name: space + id, Delete: true, CAS: true, Index: at}, {Name: nameOf(space, name), Delete: true}},
+	}
 }

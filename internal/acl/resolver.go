@@ -234,7 +234,12 @@ func (r *Resolver) currentCache() *identityCache {
 	changed := r.Changed()
 	known := r.cache.Load()
 	if known == nil || known.changed != changed {
-		known = &identityCache{changed: changed, bySecret: map[[sha256.Size]byte]*Identity{}, byID: map[command.UUID]*Identity{}, byName: map[string]*Identity{}}
+		known = &identityCache{
+			changed:  changed,
+			bySecret: map[[sha256.Size]byte]*Identity{},
+			byID:     map[command.UUID]*Identity{},
+			byName:   map[string]*Identity{},
+		}
 		r.cache.Store(known)
 	}
 	return known

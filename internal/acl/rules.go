@@ -318,14 +318,16 @@ func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) 
 	rule.Name = names[1]
 	at := value.Pos()
 	if strings.Contains(rule.Name, "*") {
-		p.notes = append(p.notes, errorAt(at, `"*" in %q is matched literally, not as a wildcard; to match a prefix, use %v_prefix without the "*"`, rule.Name, r).Error())
+		p.notes = append(p.notes, errorAt(at,
+			`"*" in %q is matched literally, not as a wildcard; to match a prefix, use %v_prefix without the "*"`, rule.Name, r).Error())
 	}
 	switch name := strings.TrimLeft(rule.Name, "/"); {
 	case r != Key || name == rule.Name:
 	case access == Deny:
 		p.notes = append(p.notes, errorAt(at, "keys do not begin with a slash; unlike in Consul, this rule also denies %q", name).Error())
 	default:
-		p.reject(errorAt(at, "the rule for %q matches nothing, because keys do not begin with a slash; remove the rule, or write %q if that is what you mean", rule.Name, name))
+		p.reject(errorAt(at, "the rule for %q matches nothing, because keys do not begin with a slash; remove the rule, or write %q if that is what you mean",
+			rule.Name, name))
 	}
 	return rule, nil
 }
@@ -362,7 +364,8 @@ func (p *policyParser) item(names []string, value ast.Node) error {
 	r, _, known := ResourceNamed(names[0])
 	switch {
 	case slices.Contains(enterpriseBlocks, names[0]):
-		return errorAt(at, "%s blocks are a Consul Enterprise feature, and Holdfast has only one namespace and one partition; move the rules that apply out of the block", names[0])
+		return errorAt(at, "%s blocks are a Consul Enterprise feature, and Holdfast has only one namespace and one partition; move the rules that apply out of the block",
+			names[0])
 	case !known:
 		return errorAt(at, "unknown resource type %s", names[0])
 	case isAssignment(r, names):

@@ -40,7 +40,10 @@ func declare(k Kind) *Kind {
 }
 
 // Areas lists the values of Kind.Area, with likely causes before their effects.
-var Areas = []string{"settings", "disks", "certificates", "ports", "links", "limits", "clocks", "members", "quorum", "copies", "lag", "locks", "access", "versions", "backups", "jobs", "rollouts"}
+var Areas = []string{
+	"settings", "disks", "certificates", "ports", "links", "limits", "clocks",
+	"members", "quorum", "copies", "lag", "locks", "access", "versions", "backups", "jobs", "rollouts",
+}
 
 // Kinds returns all kinds, ordered by area and code.
 func Kinds() (all []*Kind) {

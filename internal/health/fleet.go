@@ -37,7 +37,8 @@ func ofEdgeSite(site string, edges []command.Edge, doubt string) (list []command
 		case e.Cloned:
 			list = append(list, condition.EdgeCloned.At(at, "%s", e.Problem))
 		case !e.Connected():
-			list = append(list, lasting(condition.EdgeUnreachable.At(at, "%s has lost its connection to %s%s", e.Name, cmp.Or(e.Upstream, "the cluster"), doubt), e.LastContact))
+			list = append(list, lasting(condition.EdgeUnreachable.At(at, "%s has lost its connection to %s%s",
+				e.Name, cmp.Or(e.Upstream, "the cluster"), doubt), e.LastContact))
 		default:
 			list = append(list, OfNode(at, command.ReplicaStatus{Mode: string(command.RoleEdge), Status: e.State, Problem: e.Problem, Health: e.Health})...)
 			if e.Staleness < 0 || e.Staleness > maxReplicaAge.Seconds() {

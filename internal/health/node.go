@@ -79,7 +79,8 @@ func ofCertificate(self condition.Subject, tls *command.TLSState) (list []comman
 		list = append(list, condition.CertificateNotRenewed.At(self, "%s", tls.Problem))
 	}
 	if !tls.Expires.IsZero() && time.Until(tls.Expires) < minCertificateLife {
-		list = append(list, condition.CertificateExpiring.At(self, "it is valid until %s; %s", tls.Expires.UTC().Format(time.RFC3339), cmp.Or(tls.Problem, "it has not been renewed yet")))
+		list = append(list, condition.CertificateExpiring.At(self, "it is valid until %s; %s",
+			tls.Expires.UTC().Format(time.RFC3339), cmp.Or(tls.Problem, "it has not been renewed yet")))
 	}
 	return list
 }
@@ -118,7 +119,8 @@ func ofOutsiders(self condition.Subject, s command.ReplicaStatus) (list []comman
 		return condition.Node(name, "")
 	}
 	if r := s.Rival; r != nil {
-		list = append(list, condition.CompetingHome.At(condition.Site(r.Home), "%s has recently reported %s as the home site, at revision %d", r.Node, r.Home, r.Revision))
+		list = append(list, condition.CompetingHome.At(condition.Site(r.Home),
+			"%s has recently reported %s as the home site, at revision %d", r.Node, r.Home, r.Revision))
 	}
 	for _, name := range s.FencedNodes {
 		list = append(list, condition.FencedNode.At(named(name), "it has contacted the new home site"))

@@ -30,14 +30,16 @@ func (c *Clock) Problem() string {
 		return fmt.Sprintf("the host's clock is about %s behind the time that it showed before a restart, by which tokens still expire: "+
 			"set the clock, or, if it is right, confirm it by setting it back 10 seconds while the node runs", roughly(correction))
 	}
-	direction, reference, risk := "behind", "the last time that this node knew", ", and may accept tokens that expired while it was off or could not write to its disk"
+	direction, reference, risk := "behind", "the last time that this node knew",
+		", and may accept tokens that expired while it was off or could not write to its disk"
 	if correction < 0 {
 		direction = "ahead of"
 	}
 	if s.checked(host) {
 		reference, risk = "the home site's", ""
 	}
-	return fmt.Sprintf("the host's clock is about %s %s %s, so the node does not use it%s: set the clock, and run NTP", roughly(correction.Abs()), direction, reference, risk)
+	return fmt.Sprintf("the host's clock is about %s %s %s, so the node does not use it%s: set the clock, and run NTP",
+		roughly(correction.Abs()), direction, reference, risk)
 }
 
 // suspicion describes an unconfirmed jump of a host's clock that the node follows, or returns "".

@@ -27,9 +27,11 @@ func CheckFeeder(feeder command.Member, voter bool, policy *command.SitePolicy, 
 	switch {
 	case voter:
 	case policy.RestrictsMembers():
-		return command.ErrForbidden.With("%s may not feed edges, because the site policy %q restricts its site %s; connect the edge to a node at another site", feeder.Name, policy.Site, feeder.Site)
+		return command.ErrForbidden.With("%s may not feed edges, because the site policy %q restricts its site %s; connect the edge to a node at another site",
+			feeder.Name, policy.Site, feeder.Site)
 	case site != feeder.Site && slices.ContainsFunc(members, func(m command.Member) bool { return m.Site == site }):
-		return command.ErrForbidden.With("%s may not feed the edges of site %s, which has members of its own; connect the edge to one of those, or to a voter", feeder.Name, site)
+		return command.ErrForbidden.With("%s may not feed the edges of site %s, which has members of its own; connect the edge to one of those, or to a voter",
+			feeder.Name, site)
 	}
 	return nil
 }

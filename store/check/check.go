@@ -41,8 +41,10 @@ type Stats struct {
 }
 
 const (
-	hintState    = "start the node, which repairs its replica from another node; if that fails, move the directory away so that the node joins as a new member" + hintLastCopy
-	hintRejoin   = "start the node if it is a learner, which fetches a new copy by itself; otherwise move the directory away so that the node joins as a new member" + hintLastCopy
+	hintState = "start the node, which repairs its replica from another node; if that fails, move the directory away so that the node joins as a new member" +
+		hintLastCopy
+	hintRejoin = "start the node if it is a learner, which fetches a new copy by itself; otherwise move the directory away so that the node joins as a new member" +
+		hintLastCopy
 	hintLastCopy = `, but only while this host can reach a leader on another node; without one, keep the directory, which may be the last copy, and see "If the seed is corrupt" in docs/recover/special-cases.md`
 )
 
@@ -150,7 +152,8 @@ func (c *checker) identity() error {
 		return &datadir.Error{Path: c.dir, Cause: "belongs to an edge, and only a member's can be checked",
 			Remedy: "start the edge, which verifies its whole replica and fetches it again if it is corrupt"}
 	case id.Format > datadir.ACLFormat:
-		return &datadir.Error{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, datadir.ACLFormat),
+		return &datadir.Error{Path: c.dir,
+			Cause:  fmt.Sprintf("was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, datadir.ACLFormat),
 			Remedy: "check it with that release"}
 	default:
 		c.id = id
@@ -179,7 +182,11 @@ func (c *checker) marker() {
 		p.What = "has no valid slot"
 		c.add(p)
 	case bad > 0:
-		c.add(Problem{File: datadir.MarkerFile, Note: true, What: "one of its two slots is invalid, which is normal after an interrupted write; the other slot is used"})
+		c.add(Problem{
+			File: datadir.MarkerFile,
+			Note: true,
+			What: "one of its two slots is invalid, which is normal after an interrupted write; the other slot is used",
+		})
 	}
 }
 

@@ -20,7 +20,8 @@ import (
 
 // The remedies for an incomplete directory, and for a corrupt identity.
 const (
-	copyRemedy     = "copy the whole directory again from the stopped node, or start with an empty --data-dir so that the node joins as a new member" + command.KeepDataDir
+	copyRemedy = "copy the whole directory again from the stopped node, or start with an empty --data-dir so that the node joins as a new member" +
+		command.KeepDataDir
 	identityRemedy = "restore the file from a copy, or start with an empty --data-dir so that the node joins as a new member" + command.KeepDataDir
 )
 
@@ -85,7 +86,8 @@ func inspectOnce(path string) (Identity, bool, error) {
 			switch name := e.Name(); name {
 			case StateFile, MarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile, IncomingDir, DeltaFile, ScratchDir:
 				ours = append(ours, name)
-			case LockFile, IdentityTmpFile, disk.BallastName, disk.BallastName + ".new", disk.ProbeName, UnsyncedFile, StateFile + pages.ChecksumSuffix, StateSpareFile, StateSpareFile + ".new", "lost+found":
+			case LockFile, IdentityTmpFile, disk.BallastName, disk.BallastName + ".new", disk.ProbeName,
+				UnsyncedFile, StateFile + pages.ChecksumSuffix, StateSpareFile, StateSpareFile + ".new", "lost+found":
 				// These are left by an interrupted first start, or by the file system.
 			default:
 				if !strings.HasPrefix(name, ".") && !strings.HasPrefix(name, AsidePrefix) && (!used || isNodeData(name)) {
@@ -109,7 +111,8 @@ func inspectOnce(path string) (Identity, bool, error) {
 	case err != nil:
 		return fail(err, identityRemedy, "has a corrupt %s", IdentityFile)
 	case id.Format > ACLFormat:
-		return fail(nil, "run the newer release instead", "was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, ACLFormat)
+		return fail(nil, "run the newer release instead",
+			"was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, ACLFormat)
 	}
 	if id.Emptied {
 		return fail(nil, "run holdfast rejoin again to complete it", "was only partly reset, because a rejoin was interrupted")

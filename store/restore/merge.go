@@ -64,7 +64,8 @@ func Restorable(key string) bool {
 // derive from it which keys are ephemeral, which locks must pause, which writes must wait for journals, and
 // whether the data was protected by TLS and encrypted backups.
 func InformsRestore(key string) bool {
-	return Restorable(key) || strings.HasPrefix(key, schema.SpaceSessions) || key == schema.LockPauseKey || key == schema.RequiredJournalsKey || key == tlsSettingKey || key == backupKey
+	return Restorable(key) || strings.HasPrefix(key, schema.SpaceSessions) || key == schema.LockPauseKey ||
+		key == schema.RequiredJournalsKey || key == tlsSettingKey || key == backupKey
 }
 
 // replacedByRestore reports whether the snapshot file alone determines a record.
@@ -150,7 +151,9 @@ type State interface {
 // callback, which must bring s up to date. It then passes the merged file, and the locks
 // in that file, to the use callback. The callback also gets a function, sum, that returns the
 // merged file's checksum once the file has been read to its end.
-func Merge(ctx context.Context, s State, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error) error {
+func Merge(
+	ctx context.Context, s State, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error,
+) error {
 	return spoolUpload(ctx, s, r, func(a *spooledSnapshot) error {
 		if err := ready(); err != nil {
 			return err
@@ -159,11 +162,13 @@ func Merge(ctx context.Context, s State, r io.Reader, ready func() error, use fu
 			return err
 		}
 		if level := s.Level(); a.info.Format == snapfile.ExpiryFormat && level < command.LevelExpiry {
-			return command.ErrCommandLevel.With("the snapshot file has keys with a TTL, which require protocol version %d, but a member supports only version %d", command.LevelExpiry, level)
+			return command.ErrCommandLevel.With("the snapshot file has keys with a TTL, which require protocol version %d, but a member supports only version %d",
+				command.LevelExpiry, level)
 		}
 		// The totals reveal such settings also in a file that an older build has made from a journal.
 		if level := s.Level(); max(a.info.Format, a.totals.Info.Format) == snapfile.FleetsFormat && level < command.LevelFleets {
-			return command.ErrCommandLevel.With("the snapshot file has settings for many sites, such as site labels or {site}, which require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
+			return command.ErrCommandLevel.With("the snapshot file has settings for many sites, such as site labels or {site}, which require protocol version %d, but a member supports only version %d",
+				command.LevelFleets, level)
 		}
 		p, err := preserve(s)
 		if err != nil {

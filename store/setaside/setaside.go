@@ -139,7 +139,17 @@ func (w *Writer) Has(key string, at command.Position) bool { return !w.keys[key]
 
 // Write adds a change, which need only be valid during the call.
 func (w *Writer) Write(c *command.Change) error {
-	line := Change{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value, TTL: command.FormatTTL(c.Record.TTL), After: w.after, Cluster: w.cluster}
+	line := Change{
+		Revision: c.At.Revision,
+		At:       c.Wall.UTC(),
+		Op:       "put",
+		Key:      c.Record.Key,
+		Flags:    c.Record.Flags,
+		Value:    c.Record.Value,
+		TTL:      command.FormatTTL(c.Record.TTL),
+		After:    w.after,
+		Cluster:  w.cluster,
+	}
 	line.Ephemeral = c.Record.Session == command.EphemeralSession
 	line.MaybeEphemeral = w.SessionsUnknown && !c.Deleted && c.Record.Session != ""
 	if c.Deleted {

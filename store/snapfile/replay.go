@@ -88,7 +88,17 @@ func Write(ctx context.Context, w io.Writer, info *Info, tmp disk.Scratch, repla
 		return err
 	}
 	defer replaced.Close()
-	empty := Info{Format: Format, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix, ACLMode: info.ACLMode, Mirrored: info.Mirrored, Locks: info.Locks}
+	empty := Info{
+		Format:     Format,
+		Cluster:    info.Cluster,
+		Datacenter: info.Datacenter,
+		Revision:   info.Revision,
+		Wall:       info.Wall,
+		Prefix:     info.Prefix,
+		ACLMode:    info.ACLMode,
+		Mirrored:   info.Mirrored,
+		Locks:      info.Locks,
+	}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
 	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty

@@ -64,7 +64,8 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 		if removed, _ := v.WasRemoved(c.Node); removed || isRemovedEdge(v, c.Node) || isRemovedEdge(v, e.Predecessor) {
 			rejection = command.ErrRemoved.With("%s", c.Node)
 		} else if tokenRevoked(v, c, e) {
-			rejection = command.ErrRemoved.With("join token %s was revoked before %s joined: the node needs an empty data directory and a new join token", e.Token, c.Node)
+			rejection = command.ErrRemoved.With("join token %s was revoked before %s joined: the node needs an empty data directory and a new join token",
+				e.Token, c.Node)
 		} else if e.Predecessor != "" {
 			removed, _ := v.WasRemoved(e.Predecessor)
 			members, _ := v.Members()
@@ -72,7 +73,8 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 				// The certificate was obtained with the certificate of a removed member, and its
 				// holder is not a member yet. A node that replaces the removed member is briefly in
 				// this state, so do not return ErrRemoved, which is final.
-				rejection = command.ErrWrongCertificate.With("the certificate of %s was obtained with the certificate of %s, which was removed", c.Node, e.Predecessor)
+				rejection = command.ErrWrongCertificate.With("the certificate of %s was obtained with the certificate of %s, which was removed",
+					c.Node, e.Predecessor)
 			}
 		}
 		return nil
@@ -138,7 +140,8 @@ func (a *nodeAdmission) UseToken(ctx context.Context, t command.JoinTokenRecord)
 		return fmt.Errorf("%w: %w", pki.ErrTryElsewhere, err)
 	}
 	if l, revoked := t.RevokedBy(lockouts); revoked {
-		return fmt.Errorf("the join token was revoked when %s was locked out at %s: create a new one with the current version of holdfast", l.Name(), l.Time.Format(time.RFC3339))
+		return fmt.Errorf("the join token was revoked when %s was locked out at %s: create a new one with the current version of holdfast",
+			l.Name(), l.Time.Format(time.RFC3339))
 	}
 	if slices.ContainsFunc(records, func(r command.JoinTokenRecord) bool { return r.ID == t.ID && r.Revoked }) {
 		return fmt.Errorf("join token %s was revoked", t.ID)

@@ -51,7 +51,8 @@ func runEdge(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.background.Wait()
 		err = r.closeParts()
 	}()
-	if r.start(r.listenForClients, r.identify, r.loadMembers, r.checkAddresses, r.obtainCertificate, r.openDir, r.openReplica, r.checkMissingCertificate, r.newEdge) {
+	if r.start(r.listenForClients, r.identify, r.loadMembers, r.checkAddresses,
+		r.obtainCertificate, r.openDir, r.openReplica, r.checkMissingCertificate, r.newEdge) {
 		r.serve()
 	}
 	return r.err
@@ -74,7 +75,8 @@ func (r *edgeRun) identify() error {
 	}
 	r.closers = append(r.closers, func() { r.keepFirst(r.dir.Close()) })
 	id := r.dir.Identity()
-	r.log.Warn(datadir.IdentityFile+" and its spare copy are missing or corrupt; using the identity in the replica, and restoring them if the disk allows", "id", id.ID)
+	r.log.Warn(datadir.IdentityFile+" and its spare copy are missing or corrupt; using the identity in the replica, and restoring them if the disk allows",
+		"id", id.ID)
 	r.info.identity, r.info.self, r.identityUnsaved = id, selfOf(r.cfg, id.ID), true
 	return r.loadClock()
 }
@@ -206,7 +208,8 @@ func (r *edgeRun) serve() {
 	defer stopFollowing()
 	r.background.Go(func() { r.monitor.Run(r.ctx) })
 	go func() { served <- r.api.Serve(r.clients.Release()) }()
-	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role, "http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
+	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role,
+		"http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
 	if r.host.Serving != nil {
 		defer r.host.Serving(r.edge.Status)()
 	}

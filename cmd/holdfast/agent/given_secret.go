@@ -30,7 +30,8 @@ func (r *nodeRun) useGivenSecret() {
 	case file == "":
 	case t.Mode == TLSAuto && !t.HasSecret():
 		t.SecretFile, t.Lifetime = file, lifetime
-		r.log.Info("using the cluster secret from holdfast recover; edit this file when you rotate the secret, or delete it and restart if this node was not promoted", "file", file)
+		r.log.Info("using the cluster secret from holdfast recover; edit this file when you rotate the secret, or delete it and restart if this node was not promoted",
+			"file", file)
 	case t.HasSecret() && !isSameFile(t.SecretFile, file):
 		_ = pki.EraseStoredSecret(r.certificatesDir()) // the next start tries again
 	}

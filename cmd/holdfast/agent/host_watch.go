@@ -83,7 +83,8 @@ func (r *nodeRun) scarceResources() (list []command.Condition) {
 	case limit.Cur < needFiles:
 		list = append(list, condition.OpenFilesLow.At(self, "the limit on open files and connections is %d, and should be at least %d", limit.Cur, needFiles))
 	case float64(countOpenFiles()) > maxOpenFilesUsed*float64(limit.Cur):
-		list = append(list, condition.OpenFilesLow.At(self, "the limit on open files and connections is %d, and more than %.0f%% are in use", limit.Cur, 100*maxOpenFilesUsed))
+		list = append(list, condition.OpenFilesLow.At(self,
+			"the limit on open files and connections is %d, and more than %.0f%% are in use", limit.Cur, 100*maxOpenFilesUsed))
 	}
 	if !isEdge && syscall.Getrlimit(syscall.RLIMIT_AS, &limit) == nil && limit.Cur < minAddressSpace {
 		list = append(list, condition.AddressSpaceLow.At(self, "the limit is %s", units.Bytes(limit.Cur)))

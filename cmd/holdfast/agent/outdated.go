@@ -43,7 +43,8 @@ func (s *startup) resetOutdated(old datadir.Identity, cfg node.Config, t node.Tr
 			s.log.Error("the data directory is outdated; this node will rejoin automatically once a majority of the voters is running without it; "+
 				"if the disks of all voters were reverted, see docs/recover/special-cases.md", "because", why, "still", text)
 		}
-		s.clients.SetStatus(nodestatus.Disk{}, fmt.Sprintf("%v (waiting for a majority of the voters in order to rejoin; if the disks of all voters were reverted, see docs/recover/special-cases.md)", why))
+		s.clients.SetStatus(nodestatus.Disk{}, fmt.Sprintf("%v (waiting for a majority of the voters in order to rejoin; if the disks of all voters were reverted, see docs/recover/special-cases.md)",
+			why))
 		retry.Sleep(s.ctx, resetPause)
 	}
 	return false

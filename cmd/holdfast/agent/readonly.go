@@ -112,7 +112,8 @@ func (r *readOnlyRun) run() (err error) {
 		r.background.Wait()
 		err = r.closeParts()
 	}()
-	if !r.start(r.listenForClients, r.openDir, r.openState, r.identify, r.loadMembers, r.checkAddresses, r.diagnose, r.obtainCertificate, r.checkMissingCertificate, r.listenForNodes, r.configureNode) {
+	if !r.start(r.listenForClients, r.openDir, r.openState, r.identify, r.loadMembers, r.checkAddresses,
+		r.diagnose, r.obtainCertificate, r.checkMissingCertificate, r.listenForNodes, r.configureNode) {
 		return r.err
 	}
 	if r.state == nil {
@@ -167,7 +168,8 @@ func (r *readOnlyRun) openState() error {
 		marker, _ := state.Marker()
 		r.replay(state, marker)
 		if applied, _ := state.Applied(); applied < marker {
-			r.log.Warn("the latest changes cannot be recovered from this disk, so reads may return older data than before", "applied", applied, "known-index", marker)
+			r.log.Warn("the latest changes cannot be recovered from this disk, so reads may return older data than before",
+				"applied", applied, "known-index", marker)
 		}
 		return nil
 	}); err != nil {

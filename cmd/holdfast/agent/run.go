@@ -455,7 +455,8 @@ func (r *nodeRun) openState() (err error) {
 		}
 	}
 	if stored := r.state.Head().Cluster.Datacenter; stored != "" && stored != r.cfg.Datacenter {
-		r.log.Warn("--datacenter differs from the cluster's datacenter, which joining nodes and Consul's clients expect", "given", r.cfg.Datacenter, "cluster", stored)
+		r.log.Warn("--datacenter differs from the cluster's datacenter, which joining nodes and Consul's clients expect",
+			"given", r.cfg.Datacenter, "cluster", stored)
 	}
 	r.info.disk.Store(&openDisk{dir: r.dir, state: r.state, logs: r.logs})
 	return nil
@@ -470,7 +471,9 @@ func (r *nodeRun) newNode() (err error) {
 	}
 	var n *node.Node
 	if r.readOnly != nil {
-		n, err = node.NewReadOnly(r.nodeConfig, parts, node.ReadOnly{Why: r.readOnly, Replacing: r.info.replacing, Unapplied: r.salvageLog(r.state, raftlog.End)})
+		n, err = node.NewReadOnly(r.nodeConfig, parts, node.ReadOnly{
+			Why: r.readOnly, Replacing: r.info.replacing, Unapplied: r.salvageLog(r.state, raftlog.End),
+		})
 	} else {
 		n, err = r.startRaft(parts)
 	}
@@ -546,7 +549,8 @@ func (r *nodeRun) serve(watch func() error) {
 	watched, served := make(chan error, 1), make(chan error, 1)
 	r.background.Go(func() { watched <- watch() })
 	go func() { served <- r.api.Serve(r.clients.Release()) }()
-	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role, "http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
+	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role,
+		"http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
 	if r.host.Serving != nil {
 		ended := r.host.Serving(r.node.Status)
 		defer ended()
@@ -719,7 +723,8 @@ func identify(cfg Config) (datadir.Identity, error) {
 	case !ok && isEdge:
 		return datadir.NewEdgeIdentity(cfg.Node, cfg.Site), nil
 	case (!ok || id.ClusterID == "") && len(cfg.Join) == 0 && cfg.BootstrapExpect == 0:
-		return id, problem.New("set --join to the address of a member, or set --bootstrap-expect on the initial voters (1 for a single node)", "%s is not in a cluster and has no way to find one", cfg.Node)
+		return id, problem.New("set --join to the address of a member, or set --bootstrap-expect on the initial voters (1 for a single node)",
+			"%s is not in a cluster and has no way to find one", cfg.Node)
 	case !ok:
 		return datadir.NewIdentity(cfg.Node, cfg.Site), nil
 	case id.Name != cfg.Node:
@@ -756,7 +761,8 @@ func addressProblem(flag, address string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return problem.New("stop the process that uses it, or choose another "+flag, "address %s is in use", address)
 	}
-	return problem.New("choose an address of this host with "+flag+", or check that the configuration is not another host's", "cannot listen on %s: %w", address, err)
+	return problem.New("choose an address of this host with "+flag+", or check that the configuration is not another host's",
+		"cannot listen on %s: %w", address, err)
 }
 
 // stopCause returns the reason why ctx is done. It gives a signal its usual name, where package

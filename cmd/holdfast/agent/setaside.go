@@ -69,10 +69,12 @@ func (s *startup) setAside(ctx context.Context, state *store.State, common uint6
 	if duplicate := findDuplicate(dir, name); duplicate != "" && os.Remove(filepath.Join(dir, name)) == nil {
 		name = duplicate
 	} else if aside.Changes > 0 {
-		s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", filepath.Join(dir, name))
+		s.log.Warn("saved changes that the cluster does not have to a file",
+			"changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", filepath.Join(dir, name))
 	}
 	if aside.Compacted > 0 {
-		s.log.Warn("deletes that the cluster does not have may be missing from the file, because their history was compacted", "behind-revision", common, "compacted", aside.Compacted, "file", filepath.Join(dir, name))
+		s.log.Warn("deletes that the cluster does not have may be missing from the file, because their history was compacted",
+			"behind-revision", common, "compacted", aside.Compacted, "file", filepath.Join(dir, name))
 	}
 	if aside.Incomplete {
 		s.log.Error("some changes that the cluster does not have cannot be saved, because the state file is corrupt", "behind-revision", common)

@@ -98,7 +98,13 @@ func (r *nodeRun) obtainCertificate() error {
 		return nil
 	}
 	dir := r.certificatesDir()
-	c := &certificates{changed: make(chan struct{}, 1), log: r.log.Named("tls"), info: r.info, joinedWithTLS: r.info.identity.ClusterID == "", marker: filepath.Join(dir, "required")}
+	c := &certificates{
+		changed:       make(chan struct{}, 1),
+		log:           r.log.Named("tls"),
+		info:          r.info,
+		joinedWithTLS: r.info.identity.ClusterID == "",
+		marker:        filepath.Join(dir, "required"),
+	}
 	c.clients, c.admission = &r.recovery.clientCA, &nodeAdmission{info: r.info}
 	_, err := os.Stat(c.marker)
 	c.required.Store(err == nil)
@@ -107,8 +113,10 @@ func (r *nodeRun) obtainCertificate() error {
 	keep := pki.Config{
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
-		Cluster: r.members, IsEdge: c.admission.isEdge, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
-		HasData: r.hasData(), Clock: r.clock(), Lifetime: cfg.Lifetime, CheckNode: c.admission.CheckNode, Readmissions: c.admission, Rejected: r.rejections.Note,
+		Cluster: r.members, IsEdge: c.admission.isEdge, Members: r.memberAddresses,
+		Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
+		HasData: r.hasData(), Clock: r.clock(), Lifetime: cfg.Lifetime,
+		CheckNode: c.admission.CheckNode, Readmissions: c.admission, Rejected: r.rejections.Note,
 		OwnCluster: c.admission.cluster, HasRemoved: c.admission.hasRemoved,
 	}
 	if cfg.Mode == TLSFiles {

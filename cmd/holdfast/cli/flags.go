@@ -38,7 +38,10 @@ func parseNumbersAsDecimal(cmd *cobra.Command) {
 // selectingFlags are the flags that name a command's target or a condition. A user who repeats one
 // means both values, so the command must not succeed with only the last. For all other flags, the
 // last value overrides the earlier ones.
-var selectingFlags = []string{"author", "await", "bind-name", "change", "file", "from", "from-prefix", "id", "journaled", "keys", "method", "node", "prefix", "root", "selector", "site", "to"}
+var selectingFlags = []string{
+	"author", "await", "bind-name", "change", "file", "from", "from-prefix",
+	"id", "journaled", "keys", "method", "node", "prefix", "root", "selector", "site", "to",
+}
 
 // ruleFlags lists further flags that must not be repeated, because a rule or a check would be dropped.
 var ruleFlags = flagsByCommand{
@@ -109,7 +112,8 @@ func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 			err = mistake
 		case flagsThatClearSettings.has(cmd, f.Name):
 			if !cliutil.AllSet(cmd, "allow-empty") && !cliutil.AllSet(cmd, "dry-run") {
-				err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --allow-empty", "--%s is empty, which clears the setting", f.Name))
+				err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --allow-empty",
+					"--%s is empty, which clears the setting", f.Name))
 			}
 		default:
 			err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)

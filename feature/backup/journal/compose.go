@@ -26,7 +26,9 @@ import (
 // it fails, it removes the files that it has written.
 //
 // After the last change, Compose calls covered for the Prefix, ACLMode and Mirrored of the base.
-func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error], covered func() (snapfile.Info, error)) (last command.PointInTime, err error) {
+func Compose(
+	ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error], covered func() (snapfile.Info, error),
+) (last command.PointInTime, err error) {
 	if c, err := List(ctx, to); err != nil {
 		return last, err
 	} else if len(c.files) > 0 || c.has(manifestName) {

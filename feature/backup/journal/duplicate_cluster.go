@@ -72,7 +72,8 @@ func (w *Writer) checkDuplicateCluster(ctx context.Context, v *locationState) er
 		w.cfg.Log.Warn("cannot ask whether another cluster writes this backup", "error", err)
 	}
 	if other != "" && moved {
-		return w.standBy(ctx, fmt.Errorf("two clusters with the same ID use this location: the writer at %s waits while the one at %s runs", w.cfg.Address, other))
+		return w.standBy(ctx, fmt.Errorf("two clusters with the same ID use this location: the writer at %s waits while the one at %s runs",
+			w.cfg.Address, other))
 	}
 	if *v, err = w.inspect(ctx, ""); err != nil { // the last writer may have added files meanwhile
 		return err

@@ -76,7 +76,11 @@ func (t *Locks) Observe(c *command.Change) {
 	case t.held[rec.Key].Session.ID != rec.Session:
 		t.deleted.Remove(rec.Key)
 		delete(t.retained, rec.Key)
-		t.held[strings.Clone(rec.Key)] = command.WitnessedLock{Key: []byte(rec.Key), Session: command.Session{ID: strings.Clone(rec.Session)}, Revision: c.At.Revision}
+		t.held[strings.Clone(rec.Key)] = command.WitnessedLock{
+			Key:      []byte(rec.Key),
+			Session:  command.Session{ID: strings.Clone(rec.Session)},
+			Revision: c.At.Revision,
+		}
 	}
 }
 

@@ -117,7 +117,13 @@ func parseMisnamed(o Object) (f File, ok bool) {
 	if m == nil || o.Size == 0 || strings.HasPrefix(o.Name, quarantinePrefix) {
 		return f, false
 	}
-	return File{Object: o, Kind: "renamed file", Timeline: Timeline{parseNumber(m[1]), parseNumber(m[2]), parseNumber(m[3])}, From: parseNumber(m[4]), To: command.PointInTime{Revision: parseNumber(m[5])}}, true
+	return File{
+		Object:   o,
+		Kind:     "renamed file",
+		Timeline: Timeline{parseNumber(m[1]), parseNumber(m[2]), parseNumber(m[3])},
+		From:     parseNumber(m[4]),
+		To:       command.PointInTime{Revision: parseNumber(m[5])},
+	}, true
 }
 
 func parseNameAs(o Object, name string) (f File, ok bool) {
@@ -127,8 +133,17 @@ func parseNameAs(o Object, name string) (f File, ok bool) {
 	}
 	at, _ := time.Parse(timeInNames, m[7]) // a parse error fails the stem check below
 	f = File{
-		Object: o, Kind: m[11], Timeline: Timeline{parseNumber(m[2]), parseNumber(m[3]), parseNumber(m[4])}, From: parseNumber(m[5]), Encrypted: m[12] != "", sum: m[10],
-		To: command.PointInTime{Cluster: m[1], Epoch: parseNumber(m[2]), Revision: parseNumber(m[6]), Lineage: m[9], Time: at, Stamp: command.Stamp(parseNumber(m[8]) * uint64(time.Second))},
+		Object: o, Kind: m[11], Timeline: Timeline{
+			parseNumber(m[2]), parseNumber(m[3]), parseNumber(m[4]),
+		}, From: parseNumber(m[5]), Encrypted: m[12] != "", sum: m[10],
+		To: command.PointInTime{
+			Cluster:  m[1],
+			Epoch:    parseNumber(m[2]),
+			Revision: parseNumber(m[6]),
+			Lineage:  m[9],
+			Time:     at,
+			Stamp:    command.Stamp(parseNumber(m[8]) * uint64(time.Second)),
+		},
 	}
 	return f, strings.HasPrefix(name, f.stem())
 }

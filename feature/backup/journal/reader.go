@@ -131,7 +131,9 @@ func (r *Reader) walk(ctx context.Context, s *Span, at command.PointInTime, thro
 }
 
 // eachBlock calls step for each block that holds revisions in the range (at.Revision, through].
-func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.PointInTime, through uint64, step func(*File, *block, command.PointInTime) (command.PointInTime, error)) (command.PointInTime, error) {
+func (r *Reader) eachBlock(
+	ctx context.Context, s *Span, at command.PointInTime, through uint64, step func(*File, *block, command.PointInTime) (command.PointInTime, error),
+) (command.PointInTime, error) {
 	ahead := newReadAhead(ctx, r.store, r.trusting, through)
 	defer ahead.close()
 	for files, gone := s.Segments, ""; at.Revision < through; {
@@ -202,7 +204,9 @@ func (r *Reader) ReplayMarked(ctx context.Context, p Point, through uint64, pref
 
 // replay is like Replay, but has separate callbacks for the base and the changes. It also returns
 // the point that it has reached.
-func (r *Reader) replay(ctx context.Context, p Point, through uint64, record func(*command.Change) error, changes visitor) (info snapfile.Info, reached command.PointInTime, err error) {
+func (r *Reader) replay(
+	ctx context.Context, p Point, through uint64, record func(*command.Change) error, changes visitor,
+) (info snapfile.Info, reached command.PointInTime, err error) {
 	span, base, err := r.baseOf(p, through)
 	if err != nil {
 		return info, reached, err
@@ -232,7 +236,9 @@ func (r *Reader) baseOf(p Point, through uint64) (*Span, *File, error) {
 // WriteSnapshot writes a snapshot file of the state at p to w. prefix has the same meaning as for Replay.
 // If keep is not nil, only the keys for which it returns true are included. Nothing is written
 // until all the required files have been verified.
-func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp disk.Scratch) (info snapfile.Info, err error) {
+func (r *Reader) WriteSnapshot(
+	ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp disk.Scratch,
+) (info snapfile.Info, err error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	err = r.RetryWithoutCorruptFiles(func() error {
 		return snapfile.Write(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {

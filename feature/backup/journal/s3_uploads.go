@@ -55,6 +55,7 @@ func (w *Writer) abortUploads(ctx context.Context) {
 	}
 	err := store.abortUploads(ctx, w.cfg.Now().Add(-abandonedAfter))
 	if failed := err != nil && ctx.Err() == nil; w.abortFailed.Swap(failed) != failed && failed {
-		w.cfg.Log.Warn("interrupted uploads cannot be removed; allow s3:ListBucketMultipartUploads and s3:AbortMultipartUpload, or add a lifecycle rule", "error", err)
+		w.cfg.Log.Warn("interrupted uploads cannot be removed; allow s3:ListBucketMultipartUploads and s3:AbortMultipartUpload, or add a lifecycle rule",
+			"error", err)
 	}
 }

@@ -47,7 +47,8 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 		relist()
 		for _, f := range r.files {
 			at := max(f.From, oldest)
-			if f.Kind != kindSegment || at > f.To.Revision || f.compareEnd(&r.oldest) <= 0 || diverged[f.Timeline] || tried[f.Name] || r.covers(f.Timeline, at) {
+			if f.Kind != kindSegment || at > f.To.Revision || f.compareEnd(&r.oldest) <= 0 ||
+				diverged[f.Timeline] || tried[f.Name] || r.covers(f.Timeline, at) {
 				continue
 			}
 			tried[f.Name] = true
@@ -69,7 +70,8 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 		}
 	}
 	for _, f := range original.files {
-		if slices.Contains(corrupt, f.Name) && !slices.ContainsFunc(r.Spans, func(s Span) bool { return s.Timeline == f.Timeline && s.Last.Revision >= f.To.Revision }) {
+		if slices.Contains(corrupt, f.Name) &&
+			!slices.ContainsFunc(r.Spans, func(s Span) bool { return s.Timeline == f.Timeline && s.Last.Revision >= f.To.Revision }) {
 			objects = append(objects, f.Object)
 		}
 	}

@@ -161,7 +161,12 @@ func NewWriter(cfg Config) *Writer {
 	if cfg.Log == nil {
 		cfg.Log = hclog.NewNullLogger()
 	}
-	return &Writer{cfg: cfg, states: map[string]fileState{}, ack: command.JournalAck{Location: cfg.Store.String()}, problems: [parts]problem{partInherited: {cfg.Hang, cfg.Hang != ""}}}
+	return &Writer{
+		cfg:      cfg,
+		states:   map[string]fileState{},
+		ack:      command.JournalAck{Location: cfg.Store.String()},
+		problems: [parts]problem{partInherited: {cfg.Hang, cfg.Hang != ""}},
+	}
 }
 
 // Rebase asks the writer to add a base soon, so that the newest points in time no longer depend on
@@ -278,7 +283,8 @@ func (w *Writer) beginTimeline(ctx context.Context, c *locationState) error {
 		t := Timeline{Epoch: base.Epoch, Number: 1, Start: base.Revision}
 		for _, f := range c.files {
 			if f.To.Cluster != base.Cluster || f.Timeline.Epoch > base.Epoch {
-				return t, command.ErrJournal.With("the journal belongs to cluster %s in epoch %d, but this is cluster %s in epoch %d", f.To.Cluster, f.Timeline.Epoch, base.Cluster, base.Epoch)
+				return t, command.ErrJournal.With("the journal belongs to cluster %s in epoch %d, but this is cluster %s in epoch %d",
+					f.To.Cluster, f.Timeline.Epoch, base.Cluster, base.Epoch)
 			}
 			t.Number = max(t.Number, f.Timeline.Number+1)
 		}

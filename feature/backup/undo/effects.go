@@ -54,7 +54,10 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 		return nil
 	})
 	if maybeEphemeral && (recreates || err != nil) {
-		p.Add(command.Effect{Kind: command.EffectLifetime, Summary: "keys that may have ended with a session at the source of their former mirror come back as permanent keys"})
+		p.Add(command.Effect{
+			Kind:    command.EffectLifetime,
+			Summary: "keys that may have ended with a session at the source of their former mirror come back as permanent keys",
+		})
 	}
 	for _, job := range slices.Sorted(maps.Keys(sent)) {
 		if !covered[job] {

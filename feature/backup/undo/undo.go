@@ -121,7 +121,13 @@ type run struct {
 // If req.Apply is set, it commits each batch before reporting it. It returns a *NoMatchError if the
 // request has a selection that matches no change.
 func Run(ctx context.Context, c Cluster, req Request, report Report) (command.UndoSummary, error) {
-	r := &run{Request: req, cluster: c, committer: committer{cluster: c, planned: req.Index}, report: report, current: readCurrent(ctx, c, req.Prefix, req.Index)}
+	r := &run{
+		Request:   req,
+		cluster:   c,
+		committer: committer{cluster: c, planned: req.Index},
+		report:    report,
+		current:   readCurrent(ctx, c, req.Prefix, req.Index),
+	}
 	defer r.current.stop()
 	made := func(rec command.Record) error {
 		if r.Sparse || r.Last > 0 || rec.CreateRevision > r.Index {

@@ -83,7 +83,8 @@ func (i *Info) origins() []Origin {
 func checkCircle(from, to *Info) error {
 	for _, o := range from.origins() {
 		if o.Cluster == to.Cluster && o.Overlaps(to.Scope) {
-			return command.ErrInvalidJob.With("mirrors would form a cycle: %q at the source is itself mirrored from %q at the target", from.Scope.Prefix+o.Under, o.Prefix)
+			return command.ErrInvalidJob.With("mirrors would form a cycle: %q at the source is itself mirrored from %q at the target",
+				from.Scope.Prefix+o.Under, o.Prefix)
 		}
 	}
 	return nil

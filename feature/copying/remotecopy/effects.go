@@ -200,12 +200,18 @@ func hasFewerKeys(ctx context.Context, store Store, n int) (bool, error) {
 
 // effectOfReason maps the reasons of a preview to the effects on existing keys.
 var effectOfReason = map[command.Reason]command.Effect{
-	command.ReasonWouldRevertOwner:     {Kind: command.EffectOverwrite, Summary: "keys are replaced or deleted from their own mirror, which may be out of date"},
+	command.ReasonWouldRevertOwner: {
+		Kind:    command.EffectOverwrite,
+		Summary: "keys are replaced or deleted from their own mirror, which may be out of date",
+	},
 	command.ReasonWouldDropUndelivered: {Kind: command.EffectOverwrite, Summary: "keys that were written after a mirror had stopped are replaced or deleted"},
 	command.ReasonWouldDeleteMoved:     {Kind: command.EffectOverwrite, Summary: "keys that were moved to the target are deleted"},
 	command.ReasonWouldDropForeignCopy: {Kind: command.EffectOverwrite, Summary: "keys that were mirrored from another cluster are replaced or deleted"},
-	command.ReasonWouldDeleteUncovered: {Kind: command.EffectMassDelete, Summary: "keys are deleted although the source is a mirror that may never have received them"},
-	command.ReasonWouldOverwriteHeld:   {Kind: command.EffectBreakLock, Summary: "keys are overwritten although a session or a lease holds them"},
+	command.ReasonWouldDeleteUncovered: {
+		Kind:    command.EffectMassDelete,
+		Summary: "keys are deleted although the source is a mirror that may never have received them",
+	},
+	command.ReasonWouldOverwriteHeld: {Kind: command.EffectBreakLock, Summary: "keys are overwritten although a session or a lease holds them"},
 }
 
 // ofResult examines one change of the preview.

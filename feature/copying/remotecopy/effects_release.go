@@ -22,10 +22,12 @@ func (t *Task) SwitchEffects(ctx context.Context, p *command.Plan) error {
 			for i := range items {
 				switch it := &items[i]; {
 				case it.Ephemeral:
-					p.Note(command.EffectBreakLock, "keys that end with their session are deleted at the target, and could get a second holder", t.Spec.To[0].Prefix+it.Key)
+					p.Note(command.EffectBreakLock, "keys that end with their session are deleted at the target, and could get a second holder",
+						t.Spec.To[0].Prefix+it.Key)
 				case !it.outlived(to.lacking()):
 				case it.Locked:
-					p.Note(command.EffectBreakLock, "keys lose their session or lease, become permanent, and could get a second holder", t.Spec.To[0].Prefix+it.Key)
+					p.Note(command.EffectBreakLock, "keys lose their session or lease, become permanent, and could get a second holder",
+						t.Spec.To[0].Prefix+it.Key)
 				default:
 					p.Note(command.EffectLifetime, "keys that expire at the source become permanent", t.Spec.To[0].Prefix+it.Key)
 				}

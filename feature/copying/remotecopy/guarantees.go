@@ -84,7 +84,8 @@ func (m *Mirror) describePause() string {
 	case m.cursor.LockPause == 0:
 		return "the target cannot pause locks, so stop all holders and waiters at the source before you let clients in"
 	case m.PauseLocks:
-		return fmt.Sprintf("locks under %q stay paused until you run holdfast operator lock-pause end at the target; first stop all holders and waiters at the source", prefix)
+		return fmt.Sprintf("locks under %q stay paused until you run holdfast operator lock-pause end at the target; first stop all holders and waiters at the source",
+			prefix)
 	default:
 		return fmt.Sprintf("locks under %q are paused for %v at the target; by then, stop all holders and waiters at the source", prefix, m.cursor.LockPause)
 	}

@@ -49,9 +49,11 @@ func (known Identities) check(from Info, to ...Info) error {
 	for i, then := range known {
 		switch {
 		case now[i].Cluster != then.Cluster:
-			return command.ErrInvalidJob.With("the %s is not the cluster that the job was created for: it is %s, expected %s", side, now[i].Cluster, then.Cluster)
+			return command.ErrInvalidJob.With("the %s is not the cluster that the job was created for: it is %s, expected %s",
+				side, now[i].Cluster, then.Cluster)
 		case now[i].Prefix != then.Prefix:
-			return command.ErrInvalidJob.With("the root of the %s's token has changed since the job was created: the prefix now resolves to %q, expected %q", side, now[i].Prefix, then.Prefix)
+			return command.ErrInvalidJob.With("the root of the %s's token has changed since the job was created: the prefix now resolves to %q, expected %q",
+				side, now[i].Prefix, then.Prefix)
 		}
 		side = "target"
 	}

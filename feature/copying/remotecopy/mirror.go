@@ -69,7 +69,8 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 	}
 	if !replace {
 		if it, err := firstItem(ctx, target, Range{}); it != nil {
-			return command.ErrInvalidJob.With("the target already has keys under its prefix, such as %q, and the mirror would overwrite or delete them: use --replace to allow this", to[0].Scope.Prefix+it.Key).Because(command.ReasonTargetNotEmpty)
+			return command.ErrInvalidJob.With("the target already has keys under its prefix, such as %q, and the mirror would overwrite or delete them: use --replace to allow this",
+				to[0].Scope.Prefix+it.Key).Because(command.ReasonTargetNotEmpty)
 		} else if err != nil {
 			return err
 		}
@@ -273,7 +274,8 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	m.assumeLockPause()
 	m.ephemeral.CompareAndSwap(false, slices.ContainsFunc(m.fromInfo.Mirrors, func(o Owned) bool { return o.Copy.Ephemeral }))
 	if own.OwnerCluster != "" && own.OwnerCluster != m.fromInfo.Cluster {
-		return command.ErrInvalidJob.With("the source is not the cluster that the mirror was created for: it is %s, expected %s", m.fromInfo.Cluster, own.OwnerCluster)
+		return command.ErrInvalidJob.With("the source is not the cluster that the mirror was created for: it is %s, expected %s",
+			m.fromInfo.Cluster, own.OwnerCluster)
 	}
 	if err := cmp.Or(m.Known.check(m.fromInfo, m.toInfo), checkCircle(&m.fromInfo, &m.toInfo)); err != nil {
 		return err
@@ -368,7 +370,8 @@ func (m *Mirror) verifySource(ctx context.Context) error {
 	defer to.Close()
 	d := differ{from: from, to: to, equality: m.equality(), tally: &Counter{}, found: func(pairs []pair) error {
 		if len(pairs) > 0 {
-			return command.ErrCompacted.With("at revision %d the source differs from the target in key %q, so it may have been restored", from.At.Revision, pairs[0].key())
+			return command.ErrCompacted.With("at revision %d the source differs from the target in key %q, so it may have been restored",
+				from.At.Revision, pairs[0].key())
 		}
 		return ctx.Err()
 	}}

@@ -36,7 +36,8 @@ func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at HistoryPoin
 			if lineage, err := v.LineageAt(at.Revision); err != nil {
 				return err
 			} else if !bytes.Equal(blindLineage(lineage), at.Lineage) && !bytes.Equal(lineage[:], at.Lineage) {
-				return command.ErrCompacted.With("revision %d belongs to a different history, because the cluster was reverted, for example to a backup or to older copies of its disks", at.Revision)
+				return command.ErrCompacted.With("revision %d belongs to a different history, because the cluster was reverted, for example to a backup or to older copies of its disks",
+					at.Revision)
 			}
 		}
 		return fn(v)

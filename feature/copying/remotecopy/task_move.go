@@ -42,9 +42,11 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, fromInfo *Info, 
 	_, _, now := t.Check(ctx)
 	if errors.Is(now, command.ErrMirrored) && len(moved) > 0 {
 		if err := t.rollBackMove(ctx, from, moved); err != nil {
-			return command.ErrInvalidJob.With("a mirror was started during the move and may delete the moved keys, so undo their deletion at the source; the job could not: %v", err)
+			return command.ErrInvalidJob.With("a mirror was started during the move and may delete the moved keys, so undo their deletion at the source; the job could not: %v",
+				err)
 		}
-		return command.ErrInvalidJob.With("a mirror was started during the move and may delete the moved keys, so they were written back to the source: %v", now)
+		return command.ErrInvalidJob.With("a mirror was started during the move and may delete the moved keys, so they were written back to the source: %v",
+			now)
 	}
 	return cmp.Or(err, now)
 }

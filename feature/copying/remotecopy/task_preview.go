@@ -46,7 +46,9 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 
 // previewPairs reports how copier.resolve would handle the differing pairs. Like resolve, it
 // confirms deletes with a second read.
-func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck, doubt func(pair) command.Reason, invalid map[string]string) error {
+func (t *Task) previewPairs(
+	ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck, doubt func(pair) command.Reason, invalid map[string]string,
+) error {
 	var absent []pair
 	for _, p := range pairs {
 		if p.from != nil {

@@ -78,7 +78,8 @@ func envValue(source string, line int) (value, rest string, err error) {
 	}
 	after, rest, _ := strings.Cut(trimmed[len(quoted):], "\n")
 	if after = strings.TrimSpace(after); after != "" && after[0] != '#' {
-		return "", "", problem.New(`check that the value has a closing quote, and write \" for a quote within double quotes`, "line %d: text follows the quoted value", line)
+		return "", "", problem.New(`check that the value has a closing quote, and write \" for a quote within double quotes`,
+			"line %d: text follows the quoted value", line)
 	}
 	value = quoted[1 : len(quoted)-1]
 	if quoted[0] == '"' {

@@ -132,7 +132,8 @@ func (f *flattener) addKey(key string, m member) error {
 	return nil
 }
 
-var errTooLarge = problem.New("split the file, or use holdfast kv import for bulk data", "the document expands to more than %d keys or %d MiB", maxKeys, maxBytes>>20)
+var errTooLarge = problem.New("split the file, or use holdfast kv import for bulk data",
+	"the document expands to more than %d keys or %d MiB", maxKeys, maxBytes>>20)
 
 // buildTree is the inverse of flattener.
 func buildTree(records []command.Record, prefix string) (*node, error) {

@@ -67,7 +67,8 @@ var (
 // explainYAML adds the line and the cause to those errors of the yaml package that lack them.
 func explainYAML(source string, err *yamltext.SyntaxError) error {
 	message := err.Reason
-	if at := tabIndent.FindStringIndex(source); at != nil && (strings.Contains(message, "tab character") || strings.Contains(message, "cannot start any token")) {
+	if at := tabIndent.FindStringIndex(source); at != nil &&
+		(strings.Contains(message, "tab character") || strings.Contains(message, "cannot start any token")) {
 		return problem.New("indent with spaces", "line %d is indented with a tab, which YAML does not allow", lineAt(source, at[0]))
 	}
 	if at := controlChar.FindStringIndex(source); at != nil {

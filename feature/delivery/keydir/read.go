@@ -96,7 +96,8 @@ type reader struct {
 // folder. The two differ below a link. parents holds the locations of the directories above it.
 func (r *reader) readDir(folder, location string, parents []string) error {
 	if slices.Contains(parents, location) {
-		return problem.New("remove the link, or skip it with --exclude", "the symbolic link %s leads to a directory that contains it", filepath.Join(r.dir, folder))
+		return problem.New("remove the link, or skip it with --exclude",
+			"the symbolic link %s leads to a directory that contains it", filepath.Join(r.dir, folder))
 	}
 	entries, err := listDir(r.root, location)
 	if err != nil {
@@ -105,7 +106,8 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 	r.Folders[r.prefix+folder] = true
 	for _, e := range entries {
 		if r.entries++; r.entries > maxEntries || r.bytes > maxTotalSize {
-			return problem.New("check the path, or use holdfast kv import for bulk data", "%s has more than %d files or %s", r.dir, maxEntries, units.Bytes(maxTotalSize))
+			return problem.New("check the path, or use holdfast kv import for bulk data",
+				"%s has more than %d files or %s", r.dir, maxEntries, units.Bytes(maxTotalSize))
 		}
 		name, at := folder+e.Name(), path.Join(location, e.Name())
 		if e.Name() == OriginFile {
@@ -129,7 +131,8 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 		case !info.Mode().IsRegular():
 			err = problem.New("skip it with --exclude", "%s is not a regular file", shown)
 		case info.Size() > maxFileSize:
-			err = problem.New("skip it with --exclude", "%s has %s, and no value can have more than %s", shown, units.Bytes(uint64(info.Size())), units.Bytes(maxFileSize))
+			err = problem.New("skip it with --exclude",
+				"%s has %s, and no value can have more than %s", shown, units.Bytes(uint64(info.Size())), units.Bytes(maxFileSize))
 		default:
 			err = r.readFile(name, at)
 		}

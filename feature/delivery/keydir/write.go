@@ -64,7 +64,14 @@ func (w *Writer) Write(records []command.Record) (*Result, error) {
 	if w.lstat == nil {
 		w.lstat = (*os.Root).Lstat
 	}
-	p := pass{Writer: w, files: map[string][]byte{}, folders: map[string]bool{}, listings: map[string]map[string]bool{}, gone: map[string]bool{}, changed: map[string]bool{}}
+	p := pass{
+		Writer:   w,
+		files:    map[string][]byte{},
+		folders:  map[string]bool{},
+		listings: map[string]map[string]bool{},
+		gone:     map[string]bool{},
+		changed:  map[string]bool{},
+	}
 	p.collect(records)
 	var err error
 	if !w.DryRun {

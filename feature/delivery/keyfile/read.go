@@ -68,7 +68,14 @@ func ReadKeys(f *os.File, names foreign.Names, add func(remotecopy.Item) error) 
 			if !names.Contains(r.Key) {
 				return nil
 			}
-			it := remotecopy.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, TTL: r.TTL, Locked: r.Session != ""}
+			it := remotecopy.Item{
+				Key:      strings.TrimPrefix(r.Key, names.Prefix),
+				Value:    r.Value,
+				Flags:    r.Flags,
+				Revision: r.ModifyRevision,
+				TTL:      r.TTL,
+				Locked:   r.Session != "",
+			}
 			it.Ephemeral = r.Session == command.EphemeralSession
 			if !written.IsZero() {
 				it.Written = written.UnixNano()
@@ -83,7 +90,14 @@ func ReadKeys(f *os.File, names foreign.Names, add func(remotecopy.Item) error) 
 	names.MayBeOurs = true
 	add = names.Adding(add)
 	for p, err := range kvexport.ParsePairs(whole()) {
-		it := remotecopy.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Locked: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral, MaybeEphemeral: p.MaybeEphemeral}
+		it := remotecopy.Item{
+			Key:            p.Key,
+			Value:          p.Value,
+			Flags:          p.Flags,
+			Locked:         p.Ephemeral || p.MaybeEphemeral,
+			Ephemeral:      p.Ephemeral,
+			MaybeEphemeral: p.MaybeEphemeral,
+		}
 		if err == nil && p.TTL != "" {
 			it.TTL, err = time.ParseDuration(p.TTL)
 		}

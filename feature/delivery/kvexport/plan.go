@@ -78,7 +78,10 @@ const asideStart = `{"revision":`
 // NoteSetAside adds an effect to plan if in is a set-aside file. It consumes no input.
 func NoteSetAside(plan *command.Plan, in *bufio.Reader) {
 	if start, _ := in.Peek(len(asideStart)); string(start) == asideStart {
-		plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "a set-aside file may overwrite newer values, unless holdfast backup journal recover applies it"})
+		plan.Add(command.Effect{
+			Kind:    command.EffectOverwrite,
+			Summary: "a set-aside file may overwrite newer values, unless holdfast backup journal recover applies it",
+		})
 	}
 }
 

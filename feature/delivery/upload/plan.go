@@ -61,20 +61,23 @@ func (p *Plan) checkErasure(allowEmpty bool) error {
 	s := p.source
 	merges, hasValues := s.IsDocument() && !p.prune, slices.ContainsFunc(s.Records, document.HasValue)
 	if merges && hasValues && document.ReplacesAll(s.Records, p.stored, s.Prefix) {
-		return problem.New("check the file and the prefix, or add --prune", "nothing was changed, because %s would replace all keys under %q: one is a list, and the other a map", s.Name, cmp.Or(s.Prefix, "/"))
+		return problem.New("check the file and the prefix, or add --prune",
+			"nothing was changed, because %s would replace all keys under %q: one is a list, and the other a map", s.Name, cmp.Or(s.Prefix, "/"))
 	}
 	if allowEmpty {
 		return nil
 	}
 	if merges {
 		if emptied := document.Emptied(s.Records, p.stored, s.Prefix); len(emptied) > 0 {
-			return problem.New("remove the entry to keep those keys, or add --allow-empty to delete them", "nothing was changed, because an empty entry in %s would delete the keys under %q", s.Name, cmp.Or(emptied[0], "/"))
+			return problem.New("remove the entry to keep those keys, or add --allow-empty to delete them",
+				"nothing was changed, because an empty entry in %s would delete the keys under %q", s.Name, cmp.Or(emptied[0], "/"))
 		}
 	}
 	onlyValue := len(s.Records) == 1 && (!s.IsDocument() || len(p.stored) == 1) // such as a block list
 	for _, c := range p.Changes {
 		if !hasValues && document.HasValue(c.Old) && (c.Action == keysync.Update && !onlyValue || c.Action == keysync.Delete && p.prune) {
-			return problem.New("check its contents, or add --allow-empty", "nothing was changed, because %s has only empty values, and would erase %q", s.Name, c.Key)
+			return problem.New("check its contents, or add --allow-empty",
+				"nothing was changed, because %s has only empty values, and would erase %q", s.Name, c.Key)
 		}
 	}
 	return nil

@@ -216,7 +216,8 @@ func (f *finder) catchUp(ctx context.Context, siblings []*uplink) {
 	u := keepBest(siblings, f.isFresher, func(a, b *uplink) int {
 		x, y := &a.welcome, &b.welcome
 		// An unknown age is negative, so as an unsigned number it sorts last.
-		return cmp.Or(cmp.Compare(y.Head.Epoch, x.Head.Epoch), cmp.Compare(y.Head.Revision, x.Head.Revision), cmp.Compare(uint64(x.ProofAge), uint64(y.ProofAge)))
+		return cmp.Or(cmp.Compare(y.Head.Epoch, x.Head.Epoch), cmp.Compare(y.Head.Revision, x.Head.Revision),
+			cmp.Compare(uint64(x.ProofAge), uint64(y.ProofAge)))
 	})
 	if u == nil {
 		return
@@ -318,7 +319,11 @@ func (f *finder) connect(ctx context.Context, address string, accepted *atomic.I
 	u.welcome, err = protocol.FromJSON[protocol.Welcome](u.link.Call(ctx, protocol.MethodGreet, e.greeting(), 0))
 	if dc := u.welcome.Cluster.Datacenter; err == nil && dc != "" && dc != e.cfg.Datacenter {
 		u.close()
-		return nil, &transport.RefusedError{Peer: u.link.Peer.Name, ByPeer: true, Err: fmt.Errorf("the cluster's datacenter is %s, not %s; start the edge with --datacenter %[1]s", dc, e.cfg.Datacenter)}
+		return nil, &transport.RefusedError{
+			Peer:   u.link.Peer.Name,
+			ByPeer: true,
+			Err:    fmt.Errorf("the cluster's datacenter is %s, not %s; start the edge with --datacenter %[1]s", dc, e.cfg.Datacenter),
+		}
 	}
 	if err = cmp.Or(err, protocol.CheckSameCluster(hello.ClusterID, u.welcome.Cluster.ID)); err != nil {
 		u.close()

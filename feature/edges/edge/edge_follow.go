@@ -189,7 +189,16 @@ func (f *follower) begin(ctx context.Context) error {
 // upstream's plan, and the update that brings the catalog up to date. wait is as in position.
 func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ protocol.Plan, u protocol.Update, _ error) {
 	state := f.cfg.Replica.State()
-	p := protocol.FollowStart{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Wait: wait, Report: f.report()}
+	p := protocol.FollowStart{
+		Head:       state.Head,
+		Held:       state.Held,
+		Catalog:    state.Catalog.Digest(),
+		Reconciles: true,
+		Synced:     f.synced,
+		Resume:     f.unfinished.feedPoint(),
+		Wait:       wait,
+		Report:     f.report(),
+	}
 	p.Restrictions = protocol.RestrictionsIn(state.Catalog)
 	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Corruptions() != nil, bytesutil.MustJSON(p.Report)
 	plan, err := protocol.FromJSON[protocol.Plan](f.from.link.Call(ctx, protocol.MethodBegin, bytesutil.MustJSON(p), wait))
@@ -426,7 +435,8 @@ func (f *follower) store(ctx context.Context, head edgedb.Head, changes []comman
 	if u.NewCatalog {
 		next.Catalog = u.CatalogAfter(state.Catalog).DiffFrom(state.Catalog)
 	}
-	if i := slices.IndexFunc(next.Catalog.Put, func(e edgedb.Entry) bool { return e.Name == edgedb.EntrySubset }); i >= 0 && f.losesPrefixes(state.Catalog.With(next.Catalog)) {
+	if i := slices.IndexFunc(next.Catalog.Put, func(e edgedb.Entry) bool { return e.Name == edgedb.EntrySubset }); i >= 0 &&
+		f.losesPrefixes(state.Catalog.With(next.Catalog)) {
 		next.Catalog.Put = slices.Delete(slices.Clone(next.Catalog.Put), i, i+1)
 	}
 	if len(changes) > 0 {

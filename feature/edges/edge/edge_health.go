@@ -85,7 +85,8 @@ func (e *Edge) ownReport() protocol.Report {
 	// Until a repair ends, a set-aside file may be only a second name of the replica.
 	cramped := e.status.diskState() == command.DiskFull || e.roomForPrefixes.Problem() != nil
 	if cramped && e.cfg.Replica.Corruptions() == nil && slices.ContainsFunc(host, condition.ChangesSetAside.Is) {
-		faults = slices.Insert(faults, 0, condition.ChangesSetAside.At(e.subject(), "a set-aside file takes disk space, so run holdfast nodes collect --delete"))
+		faults = slices.Insert(faults, 0, condition.ChangesSetAside.At(e.subject(),
+			"a set-aside file takes disk space, so run holdfast nodes collect --delete"))
 	}
 	return protocol.Report{Problem: cmp.Or(condition.Sentence(faults), condition.Sentence(host)), Health: e.conditions.Report(h, time.Now())}
 }

@@ -42,7 +42,16 @@ func (e *Edge) Clock() node.Clock { return e.cfg.Clock }
 // Self describes the edge in the form of a member.
 func (e *Edge) Self() command.Member {
 	s := &e.cfg.Self
-	return command.Member{ID: s.ID, Name: s.Name, Site: s.Site, Role: command.RoleEdge, RaftAddr: s.Address, HTTPAddr: s.HTTP, Version: s.Version, Level: command.Level}
+	return command.Member{
+		ID:       s.ID,
+		Name:     s.Name,
+		Site:     s.Site,
+		Role:     command.RoleEdge,
+		RaftAddr: s.Address,
+		HTTPAddr: s.HTTP,
+		Version:  s.Version,
+		Level:    command.Level,
+	}
 }
 
 // record returns the record under which the edge registers.

@@ -88,7 +88,8 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 		}
 	}
 	if p.Lost {
-		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a disk revert; replacing them", "revision", old.Head.Revision, "cluster-revision", target.Revision)
+		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a disk revert; replacing them",
+			"revision", old.Head.Revision, "cluster-revision", target.Revision)
 	}
 	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: lost, lostAfter: p.LostAfter}
 	// A repair compares history too, because most of the history that the edge has is right.
@@ -204,7 +205,8 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 	}
 	s.counts.syncs.Add(1)
 	s.status.caughtUp(done)
-	s.log.Info("synchronized the subset", "from", s.from.link.Peer.Name, "revision", s.head.Revision, "changes", s.records, "bytes", s.bytes, "took", time.Since(began).Round(time.Millisecond))
+	s.log.Info("synchronized the subset",
+		"from", s.from.link.Peer.Name, "revision", s.head.Revision, "changes", s.records, "bytes", s.bytes, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 

@@ -200,7 +200,8 @@ func (er *Registry) AdmitMember(m command.Member, hasData bool) error {
 		}
 	}
 	if first && !hasData && !rules.KeptSubset(m.Site).Covers("") {
-		return command.ErrForbidden.With("a %s would hold all keys, but site %s was limited to some before a recovery lost security changes; %s", m.Role, m.Site, command.LostSecurityRemedy)
+		return command.ErrForbidden.With("a %s would hold all keys, but site %s was limited to some before a recovery lost security changes; %s",
+			m.Role, m.Site, command.LostSecurityRemedy)
 	}
 	edge, err := er.stored(m.Name)
 	if err == nil && edge.ID != "" {

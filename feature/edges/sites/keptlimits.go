@@ -38,7 +38,11 @@ func (r writeRules) liftedBy(next writeRules) (wider []command.WiderSite) {
 		labels := next.sites[site]
 		keys := next.kept.Writable(next.policies, site, labels, true).Intersect(next.policies.Select(site, labels).Writable(site))
 		if !r.kept.Writable(r.policies, site, r.sites[site], true).Includes(keys) {
-			wider = append(wider, command.WiderSite{Site: site, Description: fmt.Sprintf("site %s would change more keys, because it would lose the write limits that it has kept since a promotion or a disk revert", site)})
+			wider = append(wider, command.WiderSite{
+				Site: site,
+				Description: fmt.Sprintf("site %s would change more keys, because it would lose the write limits that it has kept since a promotion or a disk revert",
+					site),
+			})
 		}
 	}
 	return wider

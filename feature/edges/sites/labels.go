@@ -30,7 +30,8 @@ func getSiteLabels(x *http.Exchange) error {
 func putSiteLabels(x *http.Exchange) error {
 	site := x.PathArg()
 	if !siterules.NamePattern.MatchString(site) {
-		return http.BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site)).Advise("send one request for each site, or use holdfast sites label")
+		return http.BadRequest(fmt.Sprintf("Invalid site: %.80q is not the name of a site", site)).
+			Advise("send one request for each site, or use holdfast sites label")
 	}
 	var change command.LabelChange
 	if err := x.DecodeSetting("Labels", http.DecodeStrictly, &change); err != nil {
@@ -165,7 +166,8 @@ func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels, al
 	}
 	meter.effects.Note(command.EffectLockOut, fmt.Sprintf("without %s, sites reject %s that they accept now", dropped, units.Plural(lost, "token")), site)
 	if !allowed {
-		plan.refusal = http.BadRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now", dropped, site, units.Plural(lost, "token"))).
+		plan.refusal = http.BadRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now",
+			dropped, site, units.Plural(lost, "token"))).
 			Advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow-token-loss (AllowTokenLoss in the API)")
 	}
 	return nil

@@ -35,7 +35,8 @@ func (m *gainMeter) measureLoss(site string, was, is *command.SitePolicy) (*comm
 	if loss.Empty || !m.isFirstPolicy {
 		m.effects.Note(command.EffectWithdraw, summarizeLoss(site, was, is, old, next), site)
 	}
-	loss.Description = fmt.Sprintf("site %s would stop serving %s, because it would go from %s to %s", site, keys, describePolicy(was, site), describePolicy(is, site))
+	loss.Description = fmt.Sprintf("site %s would stop serving %s, because it would go from %s to %s",
+		site, keys, describePolicy(was, site), describePolicy(is, site))
 	return loss, nil
 }
 

@@ -141,7 +141,8 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	}
 	for _, base := range bases {
 		if change.Apply(base).Describe("") != plan.Policy.Describe("") {
-			return plan, http.BadRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep", name, describePolicy(bases[0], ""), describePolicy(base, ""))).
+			return plan, http.BadRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep",
+				name, describePolicy(bases[0], ""), describePolicy(base, ""))).
 				Advise("give the whole policy with --replace (Replace in the API)")
 		}
 		if base != nil && base.Site != name && change.Apply(nil).Describe("") != plan.Policy.Describe("") {
@@ -274,13 +275,19 @@ func errSubsetOfMember(title string, p *command.SitePolicy, m *command.Member) e
 	if p.Site == m.Site {
 		hint = "replace the site's members with edges, or use --write-prefix, which limits only writes"
 	}
-	return http.BadRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).Advise(hint)
+	return http.BadRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).
+		Advise(hint)
 }
 
 // errNoSuchPolicy returns the error for a name that no policy has. applies is the policy that
 // selects a site of that name, or nil.
 func errNoSuchPolicy(applies *command.SitePolicy) error {
-	missing := &http.Problem{Status: nethttp.StatusNotFound, Code: "unknown_site", Text: "No site policy has that name", Hint: "list the policies with holdfast sites policies"}
+	missing := &http.Problem{
+		Status: nethttp.StatusNotFound,
+		Code:   "unknown_site",
+		Text:   "No site policy has that name",
+		Hint:   "list the policies with holdfast sites policies",
+	}
 	if applies != nil {
 		missing.Hint = "the policy " + applies.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
 	}

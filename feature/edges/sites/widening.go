@@ -177,7 +177,9 @@ func (m *gainMeter) measureLost(name string, sites command.SiteLabels, before, a
 
 // newOverlaps describes the prefixes such as shops/{site} that p has, and the policies that it is based on
 // lack. The result exposed is true if one of the sites would get the keys of another. p may be nil.
-func newOverlaps(p *command.SitePolicy, bases []*command.SitePolicy, all command.SitePolicies, sites command.SiteLabels) (wider []command.WiderSite, exposed bool) {
+func newOverlaps(
+	p *command.SitePolicy, bases []*command.SitePolicy, all command.SitePolicies, sites command.SiteLabels,
+) (wider []command.WiderSite, exposed bool) {
 	prefixes := func(p *command.SitePolicy) []string {
 		if p == nil {
 			return nil
@@ -193,7 +195,10 @@ func newOverlaps(p *command.SitePolicy, bases []*command.SitePolicy, all command
 			site, owner = p.Site, "sites with longer names"
 		}
 		exposed = exposed || found
-		wider = append(wider, command.WiderSite{Site: site, Description: fmt.Sprintf("the prefix %q would give site %s the keys of %s, unless it ends with a slash", prefix, site, owner)})
+		wider = append(wider, command.WiderSite{
+			Site:        site,
+			Description: fmt.Sprintf("the prefix %q would give site %s the keys of %s, unless it ends with a slash", prefix, site, owner),
+		})
 	}
 	return wider, exposed
 }

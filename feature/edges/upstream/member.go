@@ -184,7 +184,8 @@ func (m *memberSource) Admit(ctx context.Context, cluster string, r command.Edge
 		return nil // its new address or version can wait until there is a leader
 	}
 	if known.ID == "" && m.countEdges(r.Site) >= maxFed {
-		return command.ErrForbidden.With("site %s already has %d edges, which is the limit; remove those that are gone with holdfast nodes remove", r.Site, maxFed)
+		return command.ErrForbidden.With("site %s already has %d edges, which is the limit; remove those that are gone with holdfast nodes remove",
+			r.Site, maxFed)
 	}
 	if err := m.registry.RegisterEdge(ctx, r); err != nil {
 		return err
@@ -218,7 +219,14 @@ func (m *memberSource) Route() protocol.Route {
 		proof, ok := m.member.Proof()
 		fresh := ok && proof.Age(node.Now(m.member.Clock())) <= readreplica.DefaultContactLimit+2*m.member.RoundTrip()
 		m.routedAt = time.Now()
-		m.routed = protocol.Route{Path: []string{m.self.Name}, Home: true, Fresh: fresh, Leads: status.State == "Leader", Leader: status.LeaderID, Term: status.Term}
+		m.routed = protocol.Route{
+			Path:   []string{m.self.Name},
+			Home:   true,
+			Fresh:  fresh,
+			Leads:  status.State == "Leader",
+			Leader: status.LeaderID,
+			Term:   status.Term,
+		}
 	}
 	return m.routed
 }

@@ -368,7 +368,9 @@ func (c *catalogs) updateSession(v MemberView, id string) error {
 func (c *catalogs) putSession(s *command.Session) {
 	c.nodeOfSession[s.ID], c.sessions[s.Node] = s.Node, withName(c.sessions[s.Node], s.ID)
 	if site := c.siteOfSetting[command.SettingsOfEdges+s.Node]; site != "" {
-		c.place(site, edgedb.EntryOfSession+s.ID, &edgedb.Entry{Value: bytesutil.MustJSON(s), CreateRevision: s.CreateRevision, ModifyRevision: s.CreateRevision})
+		c.place(site, edgedb.EntryOfSession+s.ID, &edgedb.Entry{
+			Value: bytesutil.MustJSON(s), CreateRevision: s.CreateRevision, ModifyRevision: s.CreateRevision,
+		})
 	}
 }
 

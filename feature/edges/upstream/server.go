@@ -91,7 +91,15 @@ type session struct {
 // Serve feeds the edge at the other end of a link, until the link fails or ctx is done.
 func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
 	l.Paged = []uint8{protocol.MethodFetch, protocol.MethodVersions, protocol.MethodReplay, protocol.MethodCatalog}
-	ss := &session{Server: s, link: l, peer: l.Peer, serial: rand.Uint32(), responded: time.Now(), turn: make(chan struct{}, 1), admitting: make(chan struct{}, 1)}
+	ss := &session{
+		Server:    s,
+		link:      l,
+		peer:      l.Peer,
+		serial:    rand.Uint32(),
+		responded: time.Now(),
+		turn:      make(chan struct{}, 1),
+		admitting: make(chan struct{}, 1),
+	}
 	ss.inquiries.next, ss.inquiries.pending = make(chan protocol.Inquiry), map[uint64]chan protocol.Answer{}
 	s.links.Add(1)
 	defer s.links.Add(-1)

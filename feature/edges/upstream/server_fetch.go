@@ -200,7 +200,8 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	if !bytes.Equal(route, f.route) {
 		u.Route = route
 	}
-	if !due && !u.More && len(u.Encoded) == 0 && len(u.Skipped) == 0 && u.Deferred.Until == 0 && !u.ChangesCatalog() && u.Route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
+	if !due && !u.More && len(u.Encoded) == 0 && len(u.Skipped) == 0 && u.Deferred.Until == 0 &&
+		!u.ChangesCatalog() && u.Route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
 		f.sent = reached
 		return nil, o.Changed, nil
 	}

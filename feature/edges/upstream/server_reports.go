@@ -77,7 +77,17 @@ func (s *Server) HasEdges() bool {
 // sighting returns the status of the edge that has the given links.
 func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 	t, now := currentOf(links), time.Now()
-	r := command.EdgeReport{ID: t.id, State: command.EdgeCatchingUp, Upstream: t.upstream, LastContact: protocol.Seconds(t.silence()), Staleness: -1, Problem: t.problem, Health: t.health, TLS: t.tls, Level: t.host.Level}
+	r := command.EdgeReport{
+		ID:          t.id,
+		State:       command.EdgeCatchingUp,
+		Upstream:    t.upstream,
+		LastContact: protocol.Seconds(t.silence()),
+		Staleness:   -1,
+		Problem:     t.problem,
+		Health:      t.health,
+		TLS:         t.tls,
+		Level:       t.host.Level,
+	}
 	r.Older = t.host.Process == "" // older edges neither send it nor pass it on
 	var level bool
 	r.Applied, level = s.source.Applied(t.site, t.progress)
@@ -121,7 +131,17 @@ func (s *Server) Fed() (edges []protocol.FedEdge) {
 		if !t.isOpen() {
 			continue
 		}
-		e := protocol.FedEdge{Name: t.name, ID: id, Upstream: t.upstream, Problem: t.problem, Health: t.health, Paused: t.paused, Host: t.host, Link: t.link, TLS: t.tls}
+		e := protocol.FedEdge{
+			Name:     t.name,
+			ID:       id,
+			Upstream: t.upstream,
+			Problem:  t.problem,
+			Health:   t.health,
+			Paused:   t.paused,
+			Host:     t.host,
+			Link:     t.link,
+			TLS:      t.tls,
+		}
 		if !t.alive.IsZero() {
 			e.AliveWithin = time.Since(t.alive).Truncate(aliveStep) + aliveStep
 		}

@@ -110,7 +110,17 @@ type reportedEdge struct {
 
 // own describes the session's edge as it would describe an edge that it feeds. The caller must hold Server.mu.
 func (ss *session) own(r *protocol.Report) protocol.FedEdge {
-	return protocol.FedEdge{Name: ss.peer.Name, ID: ss.peer.ID, Upstream: ss.name, Problem: r.Problem, Health: r.Health, Paused: r.Paused, Host: ss.host, Link: ss.serial, TLS: ss.link.Encrypted()}
+	return protocol.FedEdge{
+		Name:     ss.peer.Name,
+		ID:       ss.peer.ID,
+		Upstream: ss.name,
+		Problem:  r.Problem,
+		Health:   r.Health,
+		Paused:   r.Paused,
+		Host:     ss.host,
+		Link:     ss.serial,
+		TLS:      ss.link.Encrypted(),
+	}
 }
 
 // regroupLocked replaces the edges on which a session reports.

@@ -72,7 +72,8 @@ func (p *Plan) awaitUnchanged(ctx context.Context) error {
 		case isRefused(err):
 			p.warn(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
 		default:
-			return problem.New("check holdfast backup journals, and then run the command again", "nothing is left to write, but the wait for required journals has failed: %w", err)
+			return problem.New("check holdfast backup journals, and then run the command again",
+				"nothing is left to write, but the wait for required journals has failed: %w", err)
 		}
 	}
 	return nil

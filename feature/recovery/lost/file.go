@@ -54,11 +54,14 @@ func (p *Plan) readFile(name string, in io.Reader) (asideFile, error) {
 		// the revisions between the fork and the first lost change.
 		fork, end, f.cluster = min(fork, cmp.Or(c.After, c.Revision-1)), max(end, c.Revision), cmp.Or(f.cluster, c.Cluster)
 		if c.Compacted > 0 {
-			p.warn(fmt.Sprintf("%s may be incomplete, because the node had compacted the history up to revision %d; it has the last values, but no deletes from that time", name, c.Compacted))
-			f.incomplete = problem.New("recover the backup, a journal or the files of other nodes too, or repeat those deletes", "keys that were deleted in the lost revisions %d to %d may still exist", fork+1, c.Compacted)
+			p.warn(fmt.Sprintf("%s may be incomplete, because the node had compacted the history up to revision %d; it has the last values, but no deletes from that time",
+				name, c.Compacted))
+			f.incomplete = problem.New("recover the backup, a journal or the files of other nodes too, or repeat those deletes",
+				"keys that were deleted in the lost revisions %d to %d may still exist", fork+1, c.Compacted)
 		} else if c.Incomplete {
 			p.warn(name + " may be incomplete, because the node's replica was corrupt; a key may be missing, or lack its last change")
-			f.incomplete = problem.New("recover the files of other nodes too, or search the node's set-aside-*.db for the values that you miss", "changes that the node could not read are not recovered")
+			f.incomplete = problem.New("recover the files of other nodes too, or search the node's set-aside-*.db for the values that you miss",
+				"changes that the node could not read are not recovered")
 		}
 		if c.Op != setaside.NoChange && strings.HasPrefix(c.Key, p.opt.Prefix) {
 			k := &Key{
@@ -71,7 +74,8 @@ func (p *Plan) readFile(name string, in io.Reader) (asideFile, error) {
 	if errors.Is(err, setaside.ErrEmpty) {
 		return f, problem.New("copy it again, because a set-aside file has at least one change", "%s is empty", name)
 	} else if err != nil {
-		return f, problem.New("give the location of a backup or journal, or a file that a node or holdfast rejoin has set aside", "%s is not a set-aside file: %w", name, err)
+		return f, problem.New("give the location of a backup or journal, or a file that a node or holdfast rejoin has set aside",
+			"%s is not a set-aside file: %w", name, err)
 	}
 	for _, k := range f.keys {
 		k.fork, k.sourceEnd = cmp.Or(p.opt.After, fork), end

@@ -57,7 +57,8 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 	}
 	switch {
 	case r.Timeline == 0 && (len(forks) == 0 || f.opt.After > 0):
-		return nil, problem.New("if the disks were reverted, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.name, coverage.Describe())
+		return nil, problem.New("if the disks were reverted, specify the abandoned timeline with --timeline",
+			"cannot tell which timeline to recover from; %s has %s", f.name, coverage.Describe())
 	case len(forks) == 0:
 		selected := slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment })
 		if lost, err = rollbackForks(ctx, c, r, selected); err != nil {
@@ -138,7 +139,8 @@ func checkLostRestore(c command.Coverage, lost []fork, k fork) error {
 
 // lostRestoreError explains that the start of span cannot be recovered key by key. The lost writes end with last.
 func lostRestoreError(kept uint64, span, last *command.Interval) error {
-	return problem.New(fmt.Sprintf("to return to the last lost state, use holdfast restore --timeline %d --from LOCATION; to recover only its later writes, give --timeline %d --after-rev %d", last.Timeline, span.Timeline, span.First.Revision),
+	return problem.New(fmt.Sprintf("to return to the last lost state, use holdfast restore --timeline %d --from LOCATION; to recover only its later writes, give --timeline %d --after-rev %d",
+		last.Timeline, span.Timeline, span.First.Revision),
 		"the cluster continues from revision %d, and lacks the restore or the missed changes with which timeline %d begins", kept, span.Timeline)
 }
 
@@ -148,7 +150,8 @@ func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.C
 	r.Timeline = span.Timeline
 	switch {
 	case k.kept == 0:
-		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has, or with its first revision if all of it is lost; if you have already restored that timeline, run holdfast backup acknowledge NAME instead", "history no longer shows where the cluster left timeline %d, which begins at revision %d", span.Timeline, span.First.Revision)
+		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has, or with its first revision if all of it is lost; if you have already restored that timeline, run holdfast backup acknowledge NAME instead",
+			"history no longer shows where the cluster left timeline %d, which begins at revision %d", span.Timeline, span.First.Revision)
 	case k.kept < span.First.Revision && (k.span == 0 || !keepsKeys(&coverage[k.span-1], span)):
 		return lostRestoreError(k.kept, span, span)
 	}
@@ -163,7 +166,8 @@ func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.C
 func intactEnd(r *journal.Reader) (journal.Point, error) {
 	end, err := r.Newest()
 	if errors.Is(err, command.ErrJournal) {
-		err = problem.New("copy the missing files from elsewhere if you can; after holdfast backup journal --repair, only the writes before the gap can be recovered", "%w", err)
+		err = problem.New("copy the missing files from elsewhere if you can; after holdfast backup journal --repair, only the writes before the gap can be recovered",
+			"%w", err)
 	}
 	return end, err
 }
@@ -277,7 +281,8 @@ func (f *journalSource) checkOtherJournals(ctx context.Context, c *client.Client
 	for prefix, names := range f.elsewhere {
 		for _, name := range names {
 			follows := slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == "level" })
-			if err != nil || !follows || slices.ContainsFunc(b.Unrecovered, func(l command.Loss) bool { return l.Name == name && l.Last.Revision > f.end && !f.hasRead(l.Last) }) {
+			if err != nil || !follows ||
+				slices.ContainsFunc(b.Unrecovered, func(l command.Loss) bool { return l.Name == name && l.Last.Revision > f.end && !f.hasRead(l.Last) }) {
 				inDoubt[prefix] = append(inDoubt[prefix], name)
 			}
 		}
@@ -285,7 +290,8 @@ func (f *journalSource) checkOtherJournals(ctx context.Context, c *client.Client
 	if len(inDoubt) == 0 {
 		return nil
 	}
-	hazard := problem.New("connect those journals to this cluster, and run holdfast backup journal recover for them too", "%s", DescribeElsewhere(inDoubt, f.end))
+	hazard := problem.New("connect those journals to this cluster, and run holdfast backup journal recover for them too",
+		"%s", DescribeElsewhere(inDoubt, f.end))
 	if f.opt.Strict {
 		return hazard
 	}

@@ -84,7 +84,8 @@ func (f *journalSource) readForks(ctx context.Context, c *client.Client, r *jour
 		}
 		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
 			incomplete = problem.New("to recover them, copy the missing or corrupt files from elsewhere",
-				"revisions %d to %d of timeline %d are not recovered, because they are quarantined, and the first of them is missing or corrupt", span.Last.Revision+1, reached, span.Timeline.Number)
+				"revisions %d to %d of timeline %d are not recovered, because they are quarantined, and the first of them is missing or corrupt",
+				span.Last.Revision+1, reached, span.Timeline.Number)
 		} else if d := r.DepartureFrom(span); d != nil {
 			incomplete = departureError(d)
 		} else if len(settings) == 0 && f.opt.Prefix == "" && f.opt.After == 0 {
@@ -135,7 +136,15 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 				}
 				others[strings.Clone(name)] = true
 			case key[0] != 0 && strings.HasPrefix(key, f.opt.Prefix):
-				k := &Key{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, at: c.Wall, sourceEnd: fork.Span.Last.Revision, fork: min(fork.kept, fork.Revision), Last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags, TTL: c.Record.TTL}}
+				k := &Key{
+					Key:       strings.Clone(key),
+					Action:    "put",
+					Revision:  c.At.Revision,
+					at:        c.Wall,
+					sourceEnd: fork.Span.Last.Revision,
+					fork:      min(fork.kept, fork.Revision),
+					Last:      command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags, TTL: c.Record.TTL},
+				}
 				if earlier := lost[k.Key]; earlier != nil && earlier.fork == k.fork {
 					k.shared, k.proven = earlier.shared, earlier.proven
 				}

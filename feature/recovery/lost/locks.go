@@ -60,7 +60,8 @@ func (l *Locks) Describe(w io.Writer) {
 			phrase.Some(slices.Compact(l.Names), keysShown))
 	}
 	if l.Pause > 0 {
-		fmt.Fprintf(w, "note: unless it is repeated, the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n", l.Pause, command.LockPauseRemedy)
+		fmt.Fprintf(w, "note: unless it is repeated, the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n",
+			l.Pause, command.LockPauseRemedy)
 	}
 	if len(l.Endless) > 0 {
 		fmt.Fprintln(w, "note: unless it is repeated, the recovery pauses the lost locks that were held without a TTL until you run holdfast operator lock-pause end")

@@ -51,7 +51,8 @@ func (p *Plan) gatherSites(ctx context.Context) error {
 		for i, node := range nodes {
 			if errs[i] != nil {
 				p.unread(node, errs[i])
-				p.unreached = problem.New("run the command again when it is back, or remove it if it is lost for good", "the file of %s was not dismissed: %v", node, errs[i])
+				p.unreached = problem.New("run the command again when it is back, or remove it if it is lost for good",
+					"the file of %s was not dismissed: %v", node, errs[i])
 			}
 			for _, f := range files[i] {
 				w := &source{name: node, file: f.name}

@@ -156,9 +156,11 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 	case t.unproven.count > max(1, t.size) && t.checking == 0:
 		return d.halt(*r, fmt.Sprintf("most of wave %d does not work with its first keys: %s", r.Wave, &t.unproven), t.unproven.count), nil
 	case t.applied < need:
-		reason := fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed", r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need)
+		reason := fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed",
+			r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need)
 		if t.holdup != "" {
-			reason += fmt.Sprintf(" (%s); correct that, skip a site with holdfast sites label SITE %s=skip, roll back, or pass the wave with holdfast rollout approve %s --force", t.holdup, command.PinLabel, r.ID)
+			reason += fmt.Sprintf(" (%s); correct that, skip a site with holdfast sites label SITE %s=skip, roll back, or pass the wave with holdfast rollout approve %s --force",
+				t.holdup, command.PinLabel, r.ID)
 		}
 		return d.wait(r, true, reason)
 	case t.baked < need || !d.fresh:

@@ -106,7 +106,8 @@ func (s *state) findChanged(r *record, site string, matches func(name string) bo
 	}
 	for _, keys := range []version{given, previous} {
 		for name := range keys {
-			if name != "" && (first == "" || name < first) && matches(name) && (r.sites[site].Previous == r.Version || !keyplan.Same(given[name], previous[name])) {
+			if name != "" && (first == "" || name < first) && matches(name) &&
+				(r.sites[site].Previous == r.Version || !keyplan.Same(given[name], previous[name])) {
 				first = name
 			}
 		}

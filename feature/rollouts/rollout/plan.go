@@ -28,7 +28,8 @@ func checkSpec(spec *command.RolloutSpec) error {
 		return err
 	}
 	for _, prefix := range []string{spec.From, spec.To} {
-		if !strings.HasSuffix(prefix, "/") || prefix[0] == '/' || strings.Contains(prefix, "//") || command.Validate(&command.DeleteTree{Prefix: prefix}) != nil {
+		if !strings.HasSuffix(prefix, "/") || prefix[0] == '/' || strings.Contains(prefix, "//") ||
+			command.Validate(&command.DeleteTree{Prefix: prefix}) != nil {
 			return fmt.Errorf("%.80q is not a prefix such as release/app/, which ends with one slash and does not begin with one", prefix)
 		}
 	}
@@ -184,7 +185,8 @@ func (s *state) plan(q Request) (*plan, error) {
 	}
 	p.Discards, p.Discarding = p.discarded.String(), p.discarded.count > 0
 	if p.mostlyDeleted.count > 0 {
-		p.Hazards = append(p.Hazards, "the source or the target may be the wrong prefix, because the rollout would delete most of the keys at "+p.mostlyDeleted.String())
+		p.Hazards = append(p.Hazards,
+			"the source or the target may be the wrong prefix, because the rollout would delete most of the keys at "+p.mostlyDeleted.String())
 	}
 	if p.shrunk.count > 0 {
 		p.Hazards = append(p.Hazards, "the source may be incomplete, because it has less than half as many keys as the target at "+p.shrunk.String())
@@ -210,7 +212,8 @@ func (d *round) checkCanReport(r *record) error {
 func (d *round) missesPrograms(p *plan) (others bool) {
 	for site, t := range p.changes {
 		reports := d.reports(site)
-		if t.Creates < p.Keys || t.Deletes > 0 || slices.ContainsFunc(reports, func(rep command.SiteReport) bool { return overlap(rep.Prefix, p.prefix(site)) }) {
+		if t.Creates < p.Keys || t.Deletes > 0 ||
+			slices.ContainsFunc(reports, func(rep command.SiteReport) bool { return overlap(rep.Prefix, p.prefix(site)) }) {
 			return false
 		}
 		others = others || len(reports) > 0

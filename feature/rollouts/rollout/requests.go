@@ -173,7 +173,8 @@ func (e *Engine) plan(ctx context.Context, q Request) (p *plan, status command.R
 	d.memory, p.Keyless = map[string]*progress{p.ID: {}}, d.findKeyless(&p.record)
 	status, err = d.status(&p.record)
 	if d.missesPrograms(p) {
-		addReason(&status, fmt.Sprintf("the target %q may be mistyped: no selected site has keys there or reports on it, but some report on other prefixes; see holdfast sites reports", p.To))
+		addReason(&status, fmt.Sprintf("the target %q may be mistyped: no selected site has keys there or reports on it, but some report on other prefixes; see holdfast sites reports",
+			p.To))
 	}
 	var failing sample
 	for i := range status.Targets {

@@ -47,7 +47,8 @@ func (s *state) checkPins(r *record) error {
 	}
 	for _, site := range s.lacking(r) {
 		if pin := s.labels[site][command.PinLabel]; pin != "" && pin != r.ID {
-			return command.ErrCommandLevel.With("site %s is pinned, which requires protocol version %d on all members; finish the upgrade, or leave the site out of --sites (Sites in the API)", site, command.LevelRolloutTolerance)
+			return command.ErrCommandLevel.With("site %s is pinned, which requires protocol version %d on all members; finish the upgrade, or leave the site out of --sites (Sites in the API)",
+				site, command.LevelRolloutTolerance)
 		}
 	}
 	return nil

@@ -80,7 +80,8 @@ func (d *round) status(r *record) (command.Rollout, error) {
 		}
 	}
 	if r.Replaces != "" && r.Cause == "" {
-		addReason(&status, fmt.Sprintf("this release replaces the version that a separate rollout gave to %s (to keep a hot-fix, set the label %s)", r.Replaces, command.PinLabel))
+		addReason(&status, fmt.Sprintf("this release replaces the version that a separate rollout gave to %s (to keep a hot-fix, set the label %s)",
+			r.Replaces, command.PinLabel))
 	}
 	if err := d.addWrittenSites(r, &status); err != nil {
 		return status, err

@@ -101,7 +101,8 @@ func (d *round) give(r *record, site string) (*step, error) {
 		return nil, err
 	}
 	if err = d.validate(st.Keys.Ops); errors.Is(err, command.ErrSchemaViolation) { // the schema is newer than the plan
-		err = obstaclef("%w; the rollout's version cannot be edited, so either run holdfast rollout rollback %s and roll out a corrected one, or first change or delete the schema", err, r.ID)
+		err = obstaclef("%w; the rollout's version cannot be edited, so either run holdfast rollout rollback %s and roll out a corrected one, or first change or delete the schema",
+			err, r.ID)
 	}
 	return st, err
 }

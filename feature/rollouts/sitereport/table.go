@@ -200,7 +200,15 @@ func (t *Table) Of(site string, h History) []command.SiteReport {
 		if r.expire(now) {
 			t.changed.Notify()
 		}
-		report := command.SiteReport{Site: site, Node: key.node, Prefix: r.Prefix, Report: r.Report, Age: now - r.heard, Known: now - r.first, Recurring: r.Recurring}
+		report := command.SiteReport{
+			Site:      site,
+			Node:      key.node,
+			Prefix:    r.Prefix,
+			Report:    r.Report,
+			Age:       now - r.heard,
+			Known:     now - r.first,
+			Recurring: r.Recurring,
+		}
 		// Before a restore or a recovery from a rollback, the same index may have meant other values.
 		if lost(r.Index) || r.Revision < max(h.Restored(), h.Advanced()) {
 			report.State, report.Index = command.SiteSilent, 0

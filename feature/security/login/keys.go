@@ -226,7 +226,13 @@ func (r *remoteKeys) client() *http.Client {
 		dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 			return netdial.Dial(ctx, address, fetchTimeout)
 		}
-		transport = &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial, TLSClientConfig: conf, DisableKeepAlives: true, MaxResponseHeaderBytes: maxDocument}
+		transport = &http.Transport{
+			Proxy:                  http.ProxyFromEnvironment,
+			DialContext:            dial,
+			TLSClientConfig:        conf,
+			DisableKeepAlives:      true,
+			MaxResponseHeaderBytes: maxDocument,
+		}
 	}
 	return &http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
 		if len(via) > maxRedirects || !r.source.mayFollow(next.URL.String()) {

@@ -70,7 +70,9 @@ func strangerGets(result bool, node any, chosen map[string]bool) bool {
 		}
 		return left || right
 	case *grammar.MatchExpression:
-		negated := slices.Contains([]grammar.MatchOperator{grammar.MatchNotEqual, grammar.MatchNotIn, grammar.MatchNotMatches, grammar.MatchIsNotEmpty}, e.Operator)
+		negated := slices.Contains([]grammar.MatchOperator{
+			grammar.MatchNotEqual, grammar.MatchNotIn, grammar.MatchNotMatches, grammar.MatchIsNotEmpty,
+		}, e.Operator)
 		return chosen[strings.Join(e.Selector.Path, ".")] || slices.ContainsFunc(strangers, func(value string) (matched bool) {
 			switch e.Operator {
 			case grammar.MatchIn, grammar.MatchNotIn:

@@ -182,7 +182,8 @@ func (k *Keeper) checkReserved(name Name, hosts, granted []string, from net.Addr
 	}
 	for _, host := range hosts {
 		if site, taken := owners[canonicalHost(host)]; taken && !net.ParseIP(host).IsLoopback() {
-			return fmt.Errorf("clients reach site %s at %s: remove the name from this node, or allow it with 'holdfast operator join-token --allow-host %[2]s'", site, host)
+			return fmt.Errorf("clients reach site %s at %s: remove the name from this node, or allow it with 'holdfast operator join-token --allow-host %[2]s'",
+				site, host)
 		}
 	}
 	return nil

@@ -67,7 +67,8 @@ var caCache sync.Map
 // short or corrupt.
 func NewAuthority(secret string) (*Authority, error) {
 	if len(secret) < minSecret {
-		return nil, fmt.Errorf("the cluster secret has %d characters, but needs at least %d: generate one with 'holdfast operator tls-secret'", len(secret), minSecret)
+		return nil, fmt.Errorf("the cluster secret has %d characters, but needs at least %d: generate one with 'holdfast operator tls-secret'",
+			len(secret), minSecret)
 	}
 	// A torn write leaves such bytes, and anyone could derive a CA from them.
 	if strings.Contains(secret, "\x00\x00\x00\x00") || strings.Contains(secret, "\xff\xff\xff\xff") {

@@ -197,7 +197,8 @@ func (k *Keeper) checkVoterSite(name Name) error {
 	case name.Site:
 		return nil
 	case k.cfg.Site:
-		return fmt.Errorf("voters must be in the home site: %s is at site %s, but the home site is %s; start the node with --role learner and without --home", name.Node, name.Site, home)
+		return fmt.Errorf("voters must be in the home site: %s is at site %s, but the home site is %s; start the node with --role learner and without --home",
+			name.Node, name.Site, home)
 	}
 	// A remote node may have missed a promotion.
 	return fmt.Errorf("%w: it does not know %s as the home site, where voters must be", ErrTryElsewhere, name.Site)
@@ -225,7 +226,8 @@ func (k *Keeper) checkNames(name Name, hosts, granted []string, from net.Addr) e
 		host, _, _ := net.SplitHostPort(m.RaftAddr)
 		if host != own && host != "localhost" && !net.ParseIP(host).IsLoopback() &&
 			containsHost(hosts, host) && !containsHost(granted, host) {
-			return fmt.Errorf("%s is the host of %s at site %s: give the node a host name and addresses of its own, or allow it with 'holdfast operator join-token --allow-host %[1]s'", host, m.Name, m.Site)
+			return fmt.Errorf("%s is the host of %s at site %s: give the node a host name and addresses of its own, or allow it with 'holdfast operator join-token --allow-host %[1]s'",
+				host, m.Name, m.Site)
 		}
 	}
 	return nil

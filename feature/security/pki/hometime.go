@@ -160,7 +160,12 @@ func (k *Keeper) askTime(ctx context.Context, address string, own *Credentials) 
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
 	// The certificate is verified below, once the time is known. The request contains nothing secret.
-	conn := tls.Client(raw, &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{enrollProtocol}, InsecureSkipVerify: true, Certificates: []tls.Certificate{own.Certificate}})
+	conn := tls.Client(raw, &tls.Config{
+		MinVersion:         tls.VersionTLS13,
+		NextProtos:         []string{enrollProtocol},
+		InsecureSkipVerify: true,
+		Certificates:       []tls.Certificate{own.Certificate},
+	})
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return r, false, err
 	}

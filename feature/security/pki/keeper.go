@@ -210,12 +210,14 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	next, err := k.source.load(ctx, k.Now(), stale)
 	if next != nil && next != old {
 		if old != nil && k.Now().Before(old.valid.from) {
-			k.cfg.Log.Warn("replacing a certificate that is not yet valid, probably because its issuer's clock was ahead", "valid-from", old.valid.from.UTC().Format(time.RFC3339))
+			k.cfg.Log.Warn("replacing a certificate that is not yet valid, probably because its issuer's clock was ahead",
+				"valid-from", old.valid.from.UTC().Format(time.RFC3339))
 		}
 		k.reserveHosts(next.Name, next.Certificate.Leaf)
 		k.current.Store(next)
 		k.cfg.Last.Store(next)
-		k.cfg.Log.Info("loaded the node certificate", "name", next.Name, "until", next.Expires().UTC().Format(time.RFC3339), "authority", Fingerprint(next.Authorities[0]))
+		k.cfg.Log.Info("loaded the node certificate",
+			"name", next.Name, "until", next.Expires().UTC().Format(time.RFC3339), "authority", Fingerprint(next.Authorities[0]))
 		if k.cfg.Changed != nil {
 			k.cfg.Changed()
 		}

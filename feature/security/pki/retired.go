@@ -89,7 +89,8 @@ func (r *retiredCAs) update(cfg *Config, own *Credentials) error {
 func (r *retiredCAs) filter(all Authorities) (kept Authorities, err error) {
 	for i, a := range all {
 		if r.has(a.Cert) {
-			err = fmt.Errorf("%w: remove secret %d of %d, use the secret that replaced it, and give each node that cannot connect a new join token", errRetiredSecret, i+1, len(all))
+			err = fmt.Errorf("%w: remove secret %d of %d, use the secret that replaced it, and give each node that cannot connect a new join token",
+				errRetiredSecret, i+1, len(all))
 		} else {
 			kept = append(kept, a)
 		}

@@ -184,7 +184,8 @@ func (s *fileSource) parse(read [3][]byte, now time.Time) (*Credentials, error) 
 		return nil, fmt.Errorf("%s is the certificate of %s, but this node is %s at site %s", s.cfg.CertFile, n, s.cfg.Name, s.cfg.Site)
 	}
 	if held, needed := have.Name.Role, s.cfg.role(); !allows(held, needed) {
-		return nil, fmt.Errorf("%s is %s's certificate, but %s can become %s and needs %[4]s's certificate", s.cfg.CertFile, withArticle(held), s.cfg.Name, withArticle(needed))
+		return nil, fmt.Errorf("%s is %s's certificate, but %s can become %s and needs %[4]s's certificate",
+			s.cfg.CertFile, withArticle(held), s.cfg.Name, withArticle(needed))
 	}
 	return have, nil
 }

@@ -56,7 +56,12 @@ func (t *Trust) validityOf(chain []*x509.Certificate, usage x509.ExtKeyUsage, no
 		return p
 	}
 	leaf := chain[0]
-	paths, err := undated(leaf).Verify(x509.VerifyOptions{Roots: pool(t.Authorities), Intermediates: pool(chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
+	paths, err := undated(leaf).Verify(x509.VerifyOptions{
+		Roots:         pool(t.Authorities),
+		Intermediates: pool(chain[1:]),
+		CurrentTime:   now,
+		KeyUsages:     []x509.ExtKeyUsage{usage},
+	})
 	if err != nil {
 		return best, explain(leaf, err)
 	}
@@ -107,7 +112,9 @@ func (e *datesError) Error() string {
 		subject = "the CA of " + subject
 	}
 	if e.expired {
-		return fmt.Sprintf("%s has expired: it was valid until %s, which has passed by the clock that this node uses", subject, e.until.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("%s has expired: it was valid until %s, which has passed by the clock that this node uses",
+			subject, e.until.UTC().Format(time.RFC3339))
 	}
-	return fmt.Sprintf("%s is not yet valid: it is valid from %s, so the clock of this host or of the issuer is probably wrong", subject, e.from.UTC().Format(time.RFC3339))
+	return fmt.Sprintf("%s is not yet valid: it is valid from %s, so the clock of this host or of the issuer is probably wrong",
+		subject, e.from.UTC().Format(time.RFC3339))
 }

@@ -98,7 +98,8 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	if !n.cfg.Plain() {
 		// A proxy whose backend is down closes the connection just as a node without TLS does.
-		return nil, fmt.Errorf("%s did not respond to the TLS handshake: a proxy or firewall may have closed the connection; check the link and that node, and if it does not use TLS, start it with --tls", address)
+		return nil, fmt.Errorf("%s did not respond to the TLS handshake: a proxy or firewall may have closed the connection; check the link and that node, and if it does not use TLS, start it with --tls",
+			address)
 	}
 	return n.cfg.Dialer(ctx, address)
 }

@@ -100,7 +100,13 @@ type Ledger struct {
 
 // New returns a Ledger, which reads nothing until it is used.
 func New(cfg Config) *Ledger {
-	l := &Ledger{cfg: cfg, wanted: make(chan struct{}, 1), reading: make(chan struct{}, 1), count: newCount(cfg.History), teams: map[command.Owner]command.Owner{}}
+	l := &Ledger{
+		cfg:     cfg,
+		wanted:  make(chan struct{}, 1),
+		reading: make(chan struct{}, 1),
+		count:   newCount(cfg.History),
+		teams:   map[command.Owner]command.Owner{},
+	}
 	l.cfg.Capacity[accounting.ResourceHistory] = l.count.history.size
 	return l
 }
@@ -177,7 +183,8 @@ func (l *Ledger) Reserve(c *Claim, quotas *Quotas) (displaces bool, refusal *com
 	defer l.mu.Unlock()
 	for prefix, n := range c.Hourly.All() {
 		if limit, used := quotas.limitOf(prefix), l.counted.hourly.Of(prefix)+l.claimed.hourly.Of(prefix); used+n > limit && !c.Administrator {
-			return false, command.ErrQuotaExceeded.With("%q is limited to %d %s; it has had %d, and the write would add %d", prefix, limit, command.BytesPerHour, used, n).Because(command.ReasonHourlyQuota)
+			return false, command.ErrQuotaExceeded.With("%q is limited to %d %s; it has had %d, and the write would add %d",
+				prefix, limit, command.BytesPerHour, used, n).Because(command.ReasonHourlyQuota)
 		}
 	}
 	c.Team = cmp.Or(c.Team, l.teams[c.Owner], c.Owner)
@@ -257,7 +264,13 @@ func (l *Ledger) Report(ctx context.Context) (all []command.ResourceUsage, err e
 		var hourly []command.ResourceUsage
 		for prefix, used := range l.count.hourly.All() {
 			if limit := l.cfg.Quotas().limitOf(prefix); limit > 0 {
-				hourly = append(hourly, command.ResourceUsage{Name: command.HourlyQuota + prefix, Unit: "bytes", Used: used, Capacity: limit, Owners: []command.OwnerUsage{}})
+				hourly = append(hourly, command.ResourceUsage{
+					Name:     command.HourlyQuota + prefix,
+					Unit:     "bytes",
+					Used:     used,
+					Capacity: limit,
+					Owners:   []command.OwnerUsage{},
+				})
 			}
 		}
 		slices.SortFunc(hourly, func(a, b command.ResourceUsage) int {

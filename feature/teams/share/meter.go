@@ -193,7 +193,9 @@ func (m *Meter) Report(node string) command.Usage {
 	m.mu.Unlock()
 	for _, h := range m.holdings() {
 		h.Node = node
-		u.Resources = append(u.Resources, Report(h.ResourceUsage, &h.held, func(o command.Owner) command.OwnerUsage { return command.OwnerUsage{OwnerInfo: names[o]} }))
+		u.Resources = append(u.Resources, Report(h.ResourceUsage, &h.held, func(o command.Owner) command.OwnerUsage {
+			return command.OwnerUsage{OwnerInfo: names[o]}
+		}))
 	}
 	return Combine(u)
 }

@@ -75,7 +75,10 @@ func (l *Limiter) Check(conn net.Conn) *Rejection {
 	if err != nil || raw.Control(func(fd uintptr) { number = fd }) != nil || uint64(number) < l.Limit() {
 		return nil
 	}
-	return &Rejection{http.StatusServiceUnavailable, fmt.Sprintf("too many connections: this node keeps its last file descriptors for its disk and other nodes (%d are open); ask another node, or raise its limit of open files", l.Limit())}
+	return &Rejection{
+		http.StatusServiceUnavailable, fmt.Sprintf("too many connections: this node keeps its last file descriptors for its disk and other nodes (%d are open); ask another node, or raise its limit of open files",
+			l.Limit()),
+	}
 }
 
 // Reject sends r to the client and closes the connection, possibly in the background.

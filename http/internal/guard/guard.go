@@ -121,7 +121,12 @@ func (g *Guard) Deny(permission, missing string, decided *acl.Rule, why string) 
 	if missing != "" {
 		why += "; this rule would allow it: " + missing
 	}
-	return &Denial{Text: "Permission denied: " + text + " lacks permission '" + permission + implicit, Hint: why, Reason: reason, Local: g.Identity().DependsOnSite()}
+	return &Denial{
+		Text:   "Permission denied: " + text + " lacks permission '" + permission + implicit,
+		Hint:   why,
+		Reason: reason,
+		Local:  g.Identity().DependsOnSite(),
+	}
 }
 
 // MayPropose returns an error unless the token may propose c. It checks the access to each key of

@@ -81,7 +81,10 @@ func SameFork(a, b Fork) bool {
 // it has received the data of the previous home site.
 func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 	for _, f := range forks {
-		if f.Epoch > epoch && (!ok || cmp.Or(cmp.Compare(f.Revision, first.Revision), cmp.Compare(f.Term, first.Term), cmp.Compare(f.Index, first.Index), cmp.Compare(f.Epoch, first.Epoch)) < 0) {
+		if f.Epoch > epoch &&
+			(!ok ||
+				cmp.Or(cmp.Compare(f.Revision, first.Revision), cmp.Compare(f.Term, first.Term),
+					cmp.Compare(f.Index, first.Index), cmp.Compare(f.Epoch, first.Epoch)) < 0) {
 			first, ok = f, true
 		}
 	}

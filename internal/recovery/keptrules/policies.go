@@ -121,7 +121,13 @@ func (all AllKeptPolicies) After(name string, c *command.SitePolicyChange, befor
 		p := k.Policies.Named(name)
 		for _, site := range taken {
 			if hidden := k.writeLimit(before, site, sites[site]); p == nil && hidden != nil && !overrides(hidden, name, site, sites[site]) {
-				p = &command.SitePolicy{Site: name, ReadOnly: hidden.ReadOnly, WritePrefixes: hidden.WritePrefixes, Prefixes: hidden.Prefixes, NoKeys: hidden.NoKeys}
+				p = &command.SitePolicy{
+					Site:          name,
+					ReadOnly:      hidden.ReadOnly,
+					WritePrefixes: hidden.WritePrefixes,
+					Prefixes:      hidden.Prefixes,
+					NoKeys:        hidden.NoKeys,
+				}
 			}
 		}
 		if p != nil {

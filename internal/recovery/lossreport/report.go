@@ -34,7 +34,9 @@ func ReportLoss(ctx context.Context, open func() (command.View, error), name str
 }
 
 // ReportACLMode calls report if the replica of the named learner, which is about to be replaced, enforces ACLs.
-func ReportACLMode(ctx context.Context, open func() (command.View, error), name string, common uint64, report func(context.Context, command.Witness) error) error {
+func ReportACLMode(
+	ctx context.Context, open func() (command.View, error), name string, common uint64, report func(context.Context, command.Witness) error,
+) error {
 	v, err := open()
 	if err != nil {
 		return err

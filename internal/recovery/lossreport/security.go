@@ -14,7 +14,9 @@ import (
 const RecordsPerReport = 500
 
 // reportAllRecords reports the security records of the named member, if it has revisions after common.
-func reportAllRecords(ctx context.Context, open func() (command.View, error), name string, common uint64, report func(context.Context, command.Witness) error) error {
+func reportAllRecords(
+	ctx context.Context, open func() (command.View, error), name string, common uint64, report func(context.Context, command.Witness) error,
+) error {
 	v, err := open()
 	if err != nil {
 		return err
@@ -52,7 +54,10 @@ func readWitnessedRecords(v command.SettingsReader, common uint64) (all []comman
 // UnknownRecords stands for the records that the named witness cannot read. Its setting is the list itself,
 // so that it stays until the list is acknowledged.
 func UnknownRecords(witness string) command.LostRecord {
-	return command.LostRecord{Setting: command.SettingLostSecurity, Description: fmt.Sprintf("unknown records (this list is incomplete, because %.128s was corrupt)", witness)}
+	return command.LostRecord{
+		Setting:     command.SettingLostSecurity,
+		Description: fmt.Sprintf("unknown records (this list is incomplete, because %.128s was corrupt)", witness),
+	}
 }
 
 // ReadLostSecurity returns the list, without the ACL records that have been deleted since, and the

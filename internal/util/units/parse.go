@@ -97,7 +97,8 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	case 1:
 		return found[0], nil
 	default:
-		return now, fmt.Errorf("%q occurred twice, because the clocks were put back: add %s for the first time or %s for the second", text, found[0].Format("-07:00"), found[1].Format("-07:00"))
+		return now, fmt.Errorf("%q occurred twice, because the clocks were put back: add %s for the first time or %s for the second",
+			text, found[0].Format("-07:00"), found[1].Format("-07:00"))
 	}
 }
 

@@ -266,9 +266,16 @@ func (av *Availability) Problem(links linkmap.Map, now time.Time) Problem {
 	}
 	switch limit := av.cluster.RemoteTimeout(behindLimit*av.Cfg.Heartbeat, 2); {
 	case r.Behind > limit:
-		return Problem{Kind: ProblemBehind, Text: fmt.Sprintf("this node's replica is at least %v behind the leader%s", r.Behind.Truncate(time.Second), av.whyBehind(links, leader))}
+		return Problem{
+			Kind: ProblemBehind,
+			Text: fmt.Sprintf("this node's replica is at least %v behind the leader%s", r.Behind.Truncate(time.Second), av.whyBehind(links, leader)),
+		}
 	case r.afterSilence || r.outage > limit:
-		return Problem{Kind: ProblemCatchingUp, Text: fmt.Sprintf("this node lost contact with the leader %v ago, and has not caught up since%s", r.outage.Truncate(time.Second), av.whyBehind(links, leader))}
+		return Problem{
+			Kind: ProblemCatchingUp,
+			Text: fmt.Sprintf("this node lost contact with the leader %v ago, and has not caught up since%s",
+				r.outage.Truncate(time.Second), av.whyBehind(links, leader)),
+		}
 	}
 	return Problem{}
 }
@@ -345,8 +352,9 @@ func (av *Availability) leaderless(links linkmap.Map, r Results) Problem {
 			Text: fmt.Sprintf("%s and reaches only %d of %d voters%s", noLeader, links.Reach(av.ID), len(links.Voters), av.Because(faults)),
 		}
 	case !voter && answered && len(faults) == 0:
-		return Problem{Kind: ProblemNoLeader, Text: fmt.Sprintf("%s: the voters are reachable, so either they have no leader, or the leader cannot connect to %s at %s",
-			noLeader, name, av.Cfg.Self.RaftAddr)}
+		return Problem{Kind: ProblemNoLeader,
+			Text: fmt.Sprintf("%s: the voters are reachable, so either they have no leader, or the leader cannot connect to %s at %s",
+				noLeader, name, av.Cfg.Self.RaftAddr)}
 	}
 	return Problem{Kind: ProblemNoLeader, Text: noLeader + cmp.Or(av.Because(faults), av.outOfSpace())}
 }
@@ -365,7 +373,8 @@ func (av *Availability) silentLeader(links linkmap.Map, leader string, r Results
 		cause = ": it does not respond in time"
 	}
 	faults = slices.DeleteFunc(faults, func(p peerproto.LinkProbe) bool { return p.From != leader && p.To != leader })
-	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s", av.Cfg.Self.Name, av.cluster.NameOf(leader), took, cmp.Or(av.Because(faults), cause))
+	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s",
+		av.Cfg.Self.Name, av.cluster.NameOf(leader), took, cmp.Or(av.Because(faults), cause))
 }
 
 // outOfSpace returns a message suffix if this voter's disk is too full to append to the log, and ""

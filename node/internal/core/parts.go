@@ -226,7 +226,9 @@ type RestoreState interface {
 	// SpoolRestore reads and verifies a snapshot file, and then calls the function ready. Next it
 	// replaces the file's sessions and locks with the current ones. Finally it calls the function
 	// use with the modified file and those locks.
-	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(snapshotFile io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error) error
+	SpoolRestore(
+		ctx context.Context, r io.Reader, ready func() error, use func(snapshotFile io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error,
+	) error
 	// BuildRestore builds the restored state from the staged chunks, before the restore's log entry
 	// is applied. If it returns the context's error, the work continues in the background.
 	BuildRestore(ctx context.Context, c *command.Restore) error

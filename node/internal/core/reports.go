@@ -122,7 +122,16 @@ func (rs *Reports) Record(id string, rep Report, v Comparison, at time.Duration,
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	old, known := rs.byID[id]
-	now := Reported{Report: rep, At: at, Leader: leader, equal: old.equal, equalApplied: old.equalApplied, Differs: old.Differs, DiffersApplied: old.DiffersApplied, Trails: rep.LastIndex < old.Leader}
+	now := Reported{
+		Report:         rep,
+		At:             at,
+		Leader:         leader,
+		equal:          old.equal,
+		equalApplied:   old.equalApplied,
+		Differs:        old.Differs,
+		DiffersApplied: old.DiffersApplied,
+		Trails:         rep.LastIndex < old.Leader,
+	}
 	switch v {
 	case Equal:
 		now.equal, now.equalApplied, now.Differs = rep.Revision, rep.Applied, 0

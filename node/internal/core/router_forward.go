@@ -24,7 +24,10 @@ const (
 )
 
 // onBehalfMethods lists the methods that may be wrapped.
-var onBehalfMethods = []uint8{peerproto.MethodPropose, peerproto.MethodProposeTraced, peerproto.MethodRenew, peerproto.MethodHandover, peerproto.MethodRemove, peerproto.MethodRemoveEdge, peerproto.MethodAdmission, peerproto.MethodAckJournal, peerproto.MethodChangeRollout}
+var onBehalfMethods = []uint8{
+	peerproto.MethodPropose, peerproto.MethodProposeTraced, peerproto.MethodRenew, peerproto.MethodHandover, peerproto.MethodRemove,
+	peerproto.MethodRemoveEdge, peerproto.MethodAdmission, peerproto.MethodAckJournal, peerproto.MethodChangeRollout,
+}
 
 // CallMember sends a request to another member. If ctx has a client's credentials and the method is
 // in onBehalfMethods, the request includes them. Likewise, it names the edge in ctx if the method is
@@ -71,6 +74,11 @@ func UnwrapCall(ctx context.Context, wrapped []byte) (_ context.Context, method 
 		return ctx, 0, nil, command.ErrInvalidCommand.With("malformed forwarded request of %d bytes", len(wrapped))
 	}
 	flags, rest := wrapped[1], wrapped[2+n:]
-	proof := provenance.Proof{Secret: string(rest[:size]), Restore: flags&proofRestore != 0, Checked: flags&proofChecked != 0, Operator: flags&proofOperator != 0}
+	proof := provenance.Proof{
+		Secret:   string(rest[:size]),
+		Restore:  flags&proofRestore != 0,
+		Checked:  flags&proofChecked != 0,
+		Operator: flags&proofOperator != 0,
+	}
 	return provenance.WithProof(ctx, proof), wrapped[0], rest[size:], nil
 }

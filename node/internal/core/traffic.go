@@ -46,7 +46,8 @@ func (t *Traffic) Prune(gone func(id string) bool) { PruneMap(&t.mu, t.byID, gon
 // requestNames maps request methods to the names that operators see in command.Replica.LastRequest.
 // Other methods are not recorded.
 var requestNames = map[uint8]string{
-	peerproto.MethodPropose: "write", peerproto.MethodProposeTraced: "write", peerproto.MethodDecided: "write", peerproto.MethodReadIndex: "read", peerproto.MethodLeaseIndex: "read", peerproto.MethodProbe: "probe",
+	peerproto.MethodPropose: "write", peerproto.MethodProposeTraced: "write", peerproto.MethodDecided: "write",
+	peerproto.MethodReadIndex: "read", peerproto.MethodLeaseIndex: "read", peerproto.MethodProbe: "probe",
 	peerproto.MethodCompactProbe: "probe", peerproto.MethodJoin: "join", peerproto.MethodRenew: "renew", peerproto.MethodLineage: "compare",
 }
 

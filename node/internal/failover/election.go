@@ -91,7 +91,8 @@ func chooseCandidate(voters map[string]LeaderView) string {
 		if !f.Leaderless || !f.Eligible {
 			continue
 		}
-		if b, some := voters[best]; !some || cmp.Or(handover.LastIf(b.Isolated, f.Isolated), compareLogs(f, b), cmp.Compare(f.Priority, b.Priority), strings.Compare(best, id)) > 0 {
+		if b, some := voters[best]; !some ||
+			cmp.Or(handover.LastIf(b.Isolated, f.Isolated), compareLogs(f, b), cmp.Compare(f.Priority, b.Priority), strings.Compare(best, id)) > 0 {
 			best = id
 		}
 	}

@@ -73,7 +73,12 @@ func (lw *LinkWatcher) Run() {
 	tick := time.NewTicker(lw.Cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
 	defer lw.transport.MonitorLinks(nil, nil, lw.Cfg.Heartbeat)
-	w := linkWatch{handovers: map[string]linkHandover{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}, explained: map[[2]string]time.Time{}}
+	w := linkWatch{
+		handovers:     map[string]linkHandover{},
+		failedLeaders: map[[2]string]time.Time{},
+		logged:        map[[2]string]bool{},
+		explained:     map[[2]string]time.Time{},
+	}
 	for {
 		now, links := time.Now(), lw.cluster.Links()
 		lw.updateRoundTrip(&w)

@@ -198,7 +198,8 @@ func (wd *Watchdog) yieldForLoss(string, int) {
 		if links.Isolated(id) {
 			continue
 		}
-		wd.Log.Warn("transferring leadership because replication from this node fails", "to", wd.cluster.NameOf(id), "error", wd.transport.Replication(id).Failure)
+		wd.Log.Warn("transferring leadership because replication from this node fails",
+			"to", wd.cluster.NameOf(id), "error", wd.transport.Replication(id).Failure)
 		now := time.Now()
 		wd.lostAt.Store(&now)
 		if wd.handover.SendTimeoutNow(id) == nil {

@@ -109,7 +109,9 @@ func (m Map) AgainstLeader(self, leader string, since time.Time) (peerproto.Link
 //   - The fault must have lasted beyond the two probes that detected it, and the candidate's link
 //     to the leader must be stable too. Random packet loss on all links also makes some probes
 //     fail.
-func (m Map) BetterLeader(leader string, candidates []string, margin time.Duration, stable func(candidate, voter string) time.Duration, now time.Time) (best, gained string, avoided peerproto.LinkProbe) {
+func (m Map) BetterLeader(
+	leader string, candidates []string, margin time.Duration, stable func(candidate, voter string) time.Duration, now time.Time,
+) (best, gained string, avoided peerproto.LinkProbe) {
 	most := m.Reach(leader)
 	for _, c := range candidates {
 		if m.Reach(c) <= most || !m.verified(leader, c, time.Time{}, time.Time{}) {

@@ -123,7 +123,8 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		return "", command.ErrRemoved.With("%s", m.Name)
 	}
 	if j.Datacenter != cluster.Datacenter {
-		return "", command.ErrWrongCluster.With("the cluster's datacenter is %s, but %s was started with datacenter %s", cluster.Datacenter, m.Name, j.Datacenter)
+		return "", command.ErrWrongCluster.With("the cluster's datacenter is %s, but %s was started with datacenter %s",
+			cluster.Datacenter, m.Name, j.Datacenter)
 	}
 	if m.Role.MayVote() && m.Site != cluster.HomeSite {
 		return "", command.ErrNotHome.With("%s is at site %s, but the home site is %s", m.Name, m.Site, cluster.HomeSite)
@@ -222,9 +223,11 @@ func (ro *Roster) AnswerJoin(ctx context.Context, from command.Hello, req []byte
 	return core.AnswerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
 		if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
 			if m.ID == from.ID && m.Role != command.RoleLearner {
-				return joined{}, command.ErrWrongCertificate.With("%s has a learner's certificate and cannot join as a %s: give it the cluster secret", from.Name, m.Role)
+				return joined{}, command.ErrWrongCertificate.With("%s has a learner's certificate and cannot join as a %s: give it the cluster secret",
+					from.Name, m.Role)
 			}
-			return joined{}, command.ErrWrongCertificate.With("%s cannot forward the join request of %s, a %s at site %s: join through a voter", from.Name, m.Name, m.Role, m.Site)
+			return joined{}, command.ErrWrongCertificate.With("%s cannot forward the join request of %s, a %s at site %s: join through a voter",
+				from.Name, m.Name, m.Role, m.Site)
 		}
 		return ro.handleJoin(ctx, j)
 	})

@@ -172,19 +172,22 @@ func (jn *Joiner) discover(ctx context.Context) error {
 		case peer.Member.Name == jn.Cfg.Self.Name:
 			return command.ErrNameInUse.With("%s is already running at %s", peer.Member.Name, addr)
 		case peer.ClusterID != "" && promised != "" && peer.ClusterID != promised:
-			problems = append(problems, fmt.Sprintf("%s has agreed to form cluster %s, but another initial voter has agreed to form %s; empty the data directory of one of them", peer.Member.Name, peer.ClusterID, promised))
+			problems = append(problems, fmt.Sprintf("%s has agreed to form cluster %s, but another initial voter has agreed to form %s; empty the data directory of one of them",
+				peer.Member.Name, peer.ClusterID, promised))
 		case jn.Cfg.BootstrapExpect == 0:
 			problems = append(problems, fmt.Sprintf("%s is not in a cluster yet", peer.Member.Name))
 		case peer.Expect == 0:
 			problems = append(problems, fmt.Sprintf("%s was started without --bootstrap-expect", peer.Member.Name))
 		case peer.Expect != jn.Cfg.BootstrapExpect:
-			problems = append(problems, fmt.Sprintf("%s was started with --bootstrap-expect %d, this node with %d", peer.Member.Name, peer.Expect, jn.Cfg.BootstrapExpect))
+			problems = append(problems, fmt.Sprintf("%s was started with --bootstrap-expect %d, this node with %d",
+				peer.Member.Name, peer.Expect, jn.Cfg.BootstrapExpect))
 		case peer.Member.Site != jn.Cfg.Self.Site:
 			problems = append(problems, fmt.Sprintf("%s is at site %s, this node at %s", peer.Member.Name, peer.Member.Site, jn.Cfg.Self.Site))
 		default:
 			jn.firstVoters.add(peer.Met...)
 			if other, ok := sameName(candidates, peer.Member); ok {
-				problems = append(problems, fmt.Sprintf("two initial voters are named %s, at %s and %s; change --node on one of them", other.Name, other.RaftAddr, peer.Member.RaftAddr))
+				problems = append(problems, fmt.Sprintf("two initial voters are named %s, at %s and %s; change --node on one of them",
+					other.Name, other.RaftAddr, peer.Member.RaftAddr))
 				delete(candidates, other.ID)
 				continue
 			}
@@ -216,7 +219,8 @@ func (jn *Joiner) discover(ctx context.Context) error {
 			names = append(names, m.Name)
 		}
 		slices.Sort(names)
-		about = fmt.Sprintf("the cluster has not formed yet: found %d of %d initial voters (%s)", len(candidates), jn.Cfg.BootstrapExpect, strings.Join(names, ", "))
+		about = fmt.Sprintf("the cluster has not formed yet: found %d of %d initial voters (%s)",
+			len(candidates), jn.Cfg.BootstrapExpect, strings.Join(names, ", "))
 	}
 	return errors.New(strings.Join(append([]string{about}, slices.Compact(problems)...), "; "))
 }

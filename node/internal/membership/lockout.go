@@ -154,7 +154,9 @@ func (lo *Lockouts) requireLevelSites(except []string) error {
 	return nil
 }
 
-func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []core.StoredEdge, tlsSetting string) (command.LockoutResult, error) {
+func (lo *Lockouts) lockOut(
+	ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []core.StoredEdge, tlsSetting string,
+) (command.LockoutResult, error) {
 	var result command.LockoutResult
 	cluster, members, err := lo.cluster.ClusterTable()
 	if err != nil {
@@ -185,13 +187,17 @@ func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	result.Lockout = l
 	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
 	if l.Node != name && !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
-		result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s and stays valid. Run 'holdfast operator lockout add --site %s --node %[1]s --force', which also locks out any replacement.", name, l.Site))
+		result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s and stays valid. Run 'holdfast operator lockout add --site %s --node %[1]s --force', which also locks out any replacement.",
+			name, l.Site))
 	} else if l.Node != name {
-		result.Warnings = append(result.Warnings, fmt.Sprintf("A host that has replaced %s can still connect. If there is none, run 'holdfast operator lockout add --site %s --node %[1]s --force'.", name, l.Site))
+		result.Warnings = append(result.Warnings,
+			fmt.Sprintf("A host that has replaced %s can still connect. If there is none, run 'holdfast operator lockout add --site %s --node %[1]s --force'.",
+				name, l.Site))
 	}
 	for _, m := range nodes {
 		if (m.Name == l.Node || m.ID == l.Node) && m.Site != l.Site {
-			result.Warnings = append(result.Warnings, fmt.Sprintf("%s at site %s is not locked out. If you meant that node, repeat the lockout with its site.", m.Name, m.Site))
+			result.Warnings = append(result.Warnings, fmt.Sprintf("%s at site %s is not locked out. If you meant that node, repeat the lockout with its site.",
+				m.Name, m.Site))
 		}
 	}
 	sessions, err := lo.sessionsWarning(targets)
@@ -221,7 +227,8 @@ func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 		e.Replaced, e.Barred = slices.DeleteFunc(slices.Clone(e.Replaced), func(id string) bool { return id == l.Node }), append(e.Barred, l.Node)
 		changes = append(changes, e.ReplaceWith(e.EdgeRecord))
 		if !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
-			result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s, like that of its replacement, and stays valid. Lock out %s too, and add it again with a new certificate.", e.Name, e.ID))
+			result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s, like that of its replacement, and stays valid. Lock out %s too, and add it again with a new certificate.",
+				e.Name, e.ID))
 		}
 	}
 	if err := request.CommitIfUnchanged(ctx, lo.writes, changes...); err != nil {
@@ -327,7 +334,9 @@ func WithEdges(members []command.Member, edges []core.StoredEdge) []command.Memb
 }
 
 // planLockout returns the lockout for a request, and the members and edges to remove.
-func planLockout(r command.LockoutRequest, home string, nodes []command.Member, earlier []command.Lockout, now time.Time) (l command.Lockout, targets []command.Member, err error) {
+func planLockout(
+	r command.LockoutRequest, home string, nodes []command.Member, earlier []command.Lockout, now time.Time,
+) (l command.Lockout, targets []command.Member, err error) {
 	l = command.Lockout{Site: r.Site, Node: r.Node, Time: now.UTC()}
 	for _, m := range nodes {
 		if r.Node != "" && (m.Name == r.Node || m.ID == r.Node) && (r.Site == "" || r.Site == m.Site) {
@@ -411,9 +420,11 @@ func (lo *Lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 	for _, m := range targets {
 		switch onlyLearns, seen := lo.peers.certificateOf(m.ID); {
 		case onlyLearns == (oldSecret{}):
-			warnings = append(warnings, fmt.Sprintf("%s has not connected since the cluster secret was replaced. If the host was given the new secret, replace it again.", m.Name))
+			warnings = append(warnings, fmt.Sprintf("%s has not connected since the cluster secret was replaced. If the host was given the new secret, replace it again.",
+				m.Name))
 		case lo.holdsSecret(m):
-			gaps = append(gaps, fmt.Sprintf("%s had a voter's certificate, so it probably holds the cluster secret and can issue itself new certificates. %s", m.Name, replaceSecret))
+			gaps = append(gaps, fmt.Sprintf("%s had a voter's certificate, so it probably holds the cluster secret and can issue itself new certificates. %s",
+				m.Name, replaceSecret))
 		case m.Role == command.RoleEdge:
 			edges = true
 		case !seen:
@@ -421,7 +432,8 @@ func (lo *Lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 		}
 	}
 	if unknown {
-		warnings = append(warnings, "The leader cannot tell whether the host held the cluster secret. If it did, it can issue itself new certificates. "+replaceSecret)
+		warnings = append(warnings,
+			"The leader cannot tell whether the host held the cluster secret. If it did, it can issue itself new certificates. "+replaceSecret)
 	}
 	if edges && !unknown {
 		warnings = append(warnings, "An edge that enrolled with a join token does not have the cluster secret. If the host was given the secret, replace it on all other nodes, without keeping the old one.")

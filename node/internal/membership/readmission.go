@@ -142,14 +142,19 @@ func readmissibleNodes(v command.View, expired []command.ExpiredNode) ([]command
 
 // readmit records a readmission, and deletes the records that have become obsolete. nodes is the
 // result of readmissibleNodes.
-func (lo *Lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes, members []command.Member, locked []command.Lockout) (r command.Readmission, err error) {
+func (lo *Lockouts) readmit(
+	ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes, members []command.Member, locked []command.Lockout,
+) (r command.Readmission, err error) {
 	i := slices.IndexFunc(nodes, func(m command.Member) bool {
 		return (request.Site == "" || request.Site == m.Site) && (request.Node == "" || request.Node == m.Name || request.Node == m.ID)
 	})
 	ttl, _ := request.Lifetime() // the API has validated it
 	switch {
 	case !lo.Cfg.OwnCA:
-		return r, command.ErrNoTarget.With("the cluster does not issue certificates, because it does not run with --tls auto: with --tls files, replace the node's certificate files").Because(command.ReasonNoCA)
+		return r,
+			command.ErrNoTarget.With(
+				"the cluster does not issue certificates, because it does not run with --tls auto: with --tls files, replace the node's certificate files").
+				Because(command.ReasonNoCA)
 	case i < 0:
 		return r, explainNoReadmission(request, slices.Concat(nodes, members), locked)
 	}
@@ -187,11 +192,14 @@ func explainNoReadmission(r command.ReadmissionRequest, known []command.Member, 
 	})
 	switch {
 	case i < 0 && j >= 0:
-		return command.ErrNoTarget.With("%s was locked out at %s, so it cannot be readmitted: if you control the host, start it with an empty data directory and a new join token", locked[j].Name(), locked[j].Time.Format(time.RFC3339))
+		return command.ErrNoTarget.With("%s was locked out at %s, so it cannot be readmitted: if you control the host, start it with an empty data directory and a new join token",
+			locked[j].Name(), locked[j].Time.Format(time.RFC3339))
 	case i < 0:
-		return command.ErrNoTarget.With("no learner or edge matches %q: check the name with 'holdfast nodes'; a node that is no longer listed needs a new join token", cmp.Or(r.Node, r.Site))
+		return command.ErrNoTarget.With("no learner or edge matches %q: check the name with 'holdfast nodes'; a node that is no longer listed needs a new join token",
+			cmp.Or(r.Node, r.Site))
 	case known[i].Role.MayVote():
-		return command.ErrNoTarget.With("%s at site %s is a voter or a spare, which cannot be readmitted: it renews its own certificate if it has the cluster secret, and otherwise needs a new join token", known[i].Name, known[i].Site)
+		return command.ErrNoTarget.With("%s at site %s is a voter or a spare, which cannot be readmitted: it renews its own certificate if it has the cluster secret, and otherwise needs a new join token",
+			known[i].Name, known[i].Site)
 	}
 	return command.ErrNoTarget.With("%s is at site %s, not at %s", known[i].Name, known[i].Site, r.Site)
 }
@@ -202,10 +210,13 @@ const maxReadmissionChanges = 32
 
 // checkReadmitted returns the readmission that covers e. If there is none, it records that e is waiting,
 // and returns the zero value.
-func (lo *Lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, stored command.Readmissions, nodes []command.Member) (r command.Readmission, err error) {
+func (lo *Lockouts) checkReadmitted(
+	ctx context.Context, e command.ExpiredNode, stored command.Readmissions, nodes []command.Member,
+) (r command.Readmission, err error) {
 	i := slices.IndexFunc(nodes, func(m command.Member) bool { return m.ID == e.ID && m.Site == e.Site })
 	if i < 0 {
-		return r, command.ErrWrongCertificate.With("the certificate of %s has expired, and the cluster has no such learner or edge: start the node with a new --join-token", e.ID)
+		return r, command.ErrWrongCertificate.With("the certificate of %s has expired, and the cluster has no such learner or edge: start the node with a new --join-token",
+			e.ID)
 	}
 	e.Name, e.Since = nodes[i].Name, time.Now().UTC().Truncate(time.Second)
 	setting := command.SettingsOfExpiredNodes + e.Name

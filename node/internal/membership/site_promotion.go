@@ -177,7 +177,8 @@ func (pm *Promotion) planPromotion(ctx context.Context, site string, force bool)
 	plan.WidenedEdges = pm.restrictedEdges(site)
 	request, err = chooseSeed(&plan)
 	if err == nil && pm.Cfg.MayVote != nil && pm.Cfg.MayVote() != nil { // the seed would reject a request from this node
-		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", pm.Cfg.Self.Name, plan.Seed)
+		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s",
+			pm.Cfg.Self.Name, plan.Seed)
 	}
 	return plan, request, err
 }
@@ -195,7 +196,8 @@ func (pm *Promotion) errNoMembers(site string, members []command.Member) error {
 	}
 	sites := strings.Join(siteNames(members), ", ")
 	if slices.ContainsFunc(edges, func(e command.EdgeRecord) bool { return e.Site == site }) {
-		return command.ErrNoTarget.With("site %s has only edges and cannot be promoted, because an edge has no Raft log and may lack keys; the sites with members are %s", site, sites)
+		return command.ErrNoTarget.With("site %s has only edges and cannot be promoted, because an edge has no Raft log and may lack keys; the sites with members are %s",
+			site, sites)
 	}
 	return command.ErrNoTarget.With("there is no site %q; the sites are %s", site, sites)
 }
@@ -396,7 +398,9 @@ func chooseSeed(p *command.PromotionPlan) (request epochs.Promotion, err error) 
 		}
 	}
 	if len(mayOnlyLearn) > 0 {
-		unfit = append(unfit, strings.Join(mayOnlyLearn, ", ")+": only a learner's certificate, so use holdfast recover, or restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
+		unfit = append(unfit,
+			strings.Join(mayOnlyLearn, ", ")+
+				": only a learner's certificate, so use holdfast recover, or restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
 	}
 	if i := slices.IndexFunc(unfit, func(why string) bool { return strings.HasSuffix(why, unfitCorrupt) }); i >= 0 {
 		unfit[i] += "; " + corruptSeedRemedy
@@ -470,7 +474,8 @@ func (pm *Promotion) storePromotion(p epochs.Promotion) error {
 	case pm.cluster.LeaderID() != "":
 		return command.ErrHomeReachable.With("%s is still in contact with a leader", pm.Cfg.Self.Name)
 	case p.Source == "" && (index != p.Index || term != p.Term):
-		return command.ErrPlanChanged.With("the log of %s ends at entry %d of term %d, but the plan expects entry %d of term %d", pm.Cfg.Self.Name, index, term, p.Index, p.Term)
+		return command.ErrPlanChanged.With("the log of %s ends at entry %d of term %d, but the plan expects entry %d of term %d",
+			pm.Cfg.Self.Name, index, term, p.Index, p.Term)
 	}
 	if p.Source == "" {
 		return pm.sealPromotion(p)

@@ -33,7 +33,8 @@ func (pm *Promotion) Reclaim(ctx context.Context) error {
 	case pm.fence.SuccessorLeads(ctx):
 		return command.ErrHomeReachable.With("the cluster that has fenced %s still has a leader", own.Name)
 	case len(statuses) <= len(voters)/2:
-		return command.ErrNoTarget.With("only %d of the %d voters respond as fenced, so the others may have acknowledged writes that these lack; start a majority, with this release", len(statuses), len(voters))
+		return command.ErrNoTarget.With("only %d of the %d voters respond as fenced, so the others may have acknowledged writes that these lack; start a majority, with this release",
+			len(statuses), len(voters))
 	case slices.ContainsFunc(statuses, func(s command.Standing) bool { return command.CompareLogs(s, own) > 0 }):
 		return command.ErrPlanChanged.With("another voter has a more complete log than %s", own.Name)
 	}

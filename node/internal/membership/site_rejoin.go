@@ -65,7 +65,9 @@ func DiffersAt(ctx context.Context, t core.Caller, addr string, revision uint64,
 //
 // The result is too low if the lineages around it are compacted or corrupt. Revisions up to
 // fork.Committed always count as equal.
-func LastCommon(ctx context.Context, t core.Caller, addr string, fork epochs.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
+func LastCommon(
+	ctx context.Context, t core.Caller, addr string, fork epochs.Fork, own uint64, at func(revision uint64) (command.Lineage, error),
+) (uint64, error) {
 	low, high := min(fork.Committed, own), min(fork.Revision, own)
 	common := low
 	for low < high {

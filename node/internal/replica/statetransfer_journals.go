@@ -89,7 +89,11 @@ func (sc *Shortcuts) journalsCanWait(r core.Reported) bool {
 		return false
 	}
 	keep := sc.Cfg.History
-	start, err := sc.state.HistoryStart(command.Retention{Age: keep.Age / journalMargin, Changes: keep.Changes / journalMargin, Bytes: keep.Bytes / journalMargin})
+	start, err := sc.state.HistoryStart(command.Retention{
+		Age:     keep.Age / journalMargin,
+		Changes: keep.Changes / journalMargin,
+		Bytes:   keep.Bytes / journalMargin,
+	})
 	return err == nil && start <= r.Revision &&
 		!slices.ContainsFunc(all, func(j command.Journal) bool { return j.Durable.Revision > 0 && j.Durable.Revision < start })
 }

@@ -43,7 +43,8 @@ func (tr *StateTransfer) repairAtStart(ctx context.Context, cause error, repaire
 		}
 		tr.Log.Warn("cannot get a state transfer; retrying", "error", problem)
 		if !retry.Sleep(ctx, time.Second) {
-			return fmt.Errorf("no member sent the state transfer that this node needs (%w); start another member, or move the data directory away to join as a new member"+command.KeepDataDir, problem)
+			return fmt.Errorf("no member sent the state transfer that this node needs (%w); start another member, or move the data directory away to join as a new member"+
+				command.KeepDataDir, problem)
 		}
 	}
 }

@@ -299,7 +299,9 @@ func (az *Authorizer) AuthorizeCall(ctx context.Context, from command.Hello, met
 
 // AuthorizeRollout authorizes a change of a rollout that a peer has forwarded, and returns its verified author.
 // The peer's site must be free to change settings, and so must an operator's token. Any token must allow access.
-func (az *Authorizer) AuthorizeRollout(ctx context.Context, from command.Hello, by command.Author, access command.Command, operator bool) (command.Author, error) {
+func (az *Authorizer) AuthorizeRollout(
+	ctx context.Context, from command.Hello, by command.Author, access command.Command, operator bool,
+) (command.Author, error) {
 	if from.MayOnlyLearn {
 		return by, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot change rollouts", from.Name)
 	}
@@ -326,5 +328,7 @@ func (az *Authorizer) AuthorizeRollout(ctx context.Context, from command.Hello, 
 
 // changesLabels reports whether a command changes the labels of any site.
 func changesLabels(c command.Command) bool {
-	return slices.ContainsFunc(command.TraitsOf(c).Settings, func(s command.SettingChange) bool { return strings.HasPrefix(s.Name, command.SettingsOfSiteLabels) })
+	return slices.ContainsFunc(command.TraitsOf(c).Settings, func(s command.SettingChange) bool {
+		return strings.HasPrefix(s.Name, command.SettingsOfSiteLabels)
+	})
 }

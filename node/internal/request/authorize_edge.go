@@ -15,12 +15,15 @@ import (
 
 // authorizeEdge is like authorize, for a request that the member named by feeder makes on behalf of
 // an edge. It never trusts the request as it would a voter's, even if the feeder is the leader.
-func (az *Authorizer) authorizeEdge(ctx context.Context, rules *SiteRules, feeder command.Hello, edge provenance.EdgeOrigin, f provenance.Forwarded) (*command.Author, error) {
+func (az *Authorizer) authorizeEdge(
+	ctx context.Context, rules *SiteRules, feeder command.Hello, edge provenance.EdgeOrigin, f provenance.Forwarded,
+) (*command.Author, error) {
 	if err := az.CheckFeeder(rules, feeder, edge.Site); err != nil {
 		return nil, err
 	}
 	policy := rules.EdgeRestriction(edge.Site)
-	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil || recordsOnlyUses(f.Command) || az.withdrawsOwnWaiter(edge.Site, f.Command) {
+	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil ||
+		recordsOnlyUses(f.Command) || az.withdrawsOwnWaiter(edge.Site, f.Command) {
 		return nil, err
 	}
 	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = edge.Node, edge.Site, provenance.ProofOf(ctx), false, false
@@ -34,7 +37,8 @@ func (az *Authorizer) authorizeEdge(ctx context.Context, rules *SiteRules, feede
 // CheckFeeder returns command.ErrForbidden if a member may not act for the edges of a site.
 func (az *Authorizer) CheckFeeder(rules *SiteRules, member command.Hello, edgeSite string) error {
 	name, site := az.nameAndSite(member)
-	return provenance.CheckFeeder(command.Member{Name: name, Site: site}, az.votesAtHome(member, rules.Home), rules.Restriction(site), edgeSite, az.state.Members())
+	return provenance.CheckFeeder(command.Member{Name: name, Site: site},
+		az.votesAtHome(member, rules.Home), rules.Restriction(site), edgeSite, az.state.Members())
 }
 
 // IdentifyReporter returns the node and the site for which the reports from a member count. They are the

@@ -82,7 +82,8 @@ func (wg *WriteGate) pauseReleasedLocks(set *command.MirrorSet) error {
 		}
 		p.Keys = append(slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= now }), keys)
 		if len(p.Keys) > command.MaxPausedKeys+command.MaxMirrors {
-			full = command.ErrBusy.With("%s on too many prefixes to add this mirror's, because %s", command.LocksPaused, command.LockPauseReason).Because(command.ReasonLocksPaused)
+			full = command.ErrBusy.With("%s on too many prefixes to add this mirror's, because %s",
+				command.LocksPaused, command.LockPauseReason).Because(command.ReasonLocksPaused)
 		}
 		return full == nil
 	})

@@ -110,7 +110,8 @@ func (a *admission) withholdLostLock() error {
 		*res = command.Result{}
 		return command.ErrNotLeader
 	case a.w.Command.Kind() == command.KindTxn:
-		res.Txn, res.Err = nil, command.ErrLockUnconfirmed.With("the transaction was committed at revision %d, but its lock may no longer be held", res.Revision)
+		res.Txn, res.Err = nil, command.ErrLockUnconfirmed.With("the transaction was committed at revision %d, but its lock may no longer be held",
+			res.Revision)
 	default:
 		res.OK = false
 	}
@@ -178,7 +179,8 @@ func examineLocks(view command.View, c command.Command, p *command.LockPause, no
 		if rest > left && listsHolders(&op) && addsHolder(view, op.Key, op.Value) {
 			left = rest
 		}
-		if op.Verb != command.VerbLock && op.Verb != command.VerbCheckSession && (op.Verb != command.VerbUnlock || !writesWithRelease(view, c, op.Key, op.Value)) {
+		if op.Verb != command.VerbLock && op.Verb != command.VerbCheckSession &&
+			(op.Verb != command.VerbUnlock || !writesWithRelease(view, c, op.Key, op.Value)) {
 			continue
 		}
 		s, _ := view.Session(op.Session) // the state machine rejects a session that it cannot find
@@ -191,7 +193,10 @@ func examineLocks(view command.View, c command.Command, p *command.LockPause, no
 				left = max(left, time.Duration(p.End(rec.Semaphore())-now))
 			}
 			if p.Expires(s) {
-				expired = append(expired, command.TxnError{Op: i, What: fmt.Sprintf("failed session check for key %q, session %q was invalidated by a recovery", op.Key, op.Session)})
+				expired = append(expired, command.TxnError{
+					Op:   i,
+					What: fmt.Sprintf("failed session check for key %q, session %q was invalidated by a recovery", op.Key, op.Session),
+				})
 			}
 		}
 	}

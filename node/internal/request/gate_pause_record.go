@@ -90,7 +90,8 @@ func (wg *WriteGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration,
 	}); err != nil || !raised {
 		return err
 	}
-	wg.Log.Info("a lock has a longer TTL and lock-delay than any recent one; a recovery will pause locks for that long, unless it uses older data", "pause", giveUp)
+	wg.Log.Info("a lock has a longer TTL and lock-delay than any recent one; a recovery will pause locks for that long, unless it uses older data",
+		"pause", giveUp)
 	ctx, cancel := context.WithTimeout(ctx, wg.Cfg.Wait/4)
 	defer cancel()
 	wg.journals.FlushJournals(ctx, 0)

@@ -257,7 +257,8 @@ func (pr *Proposer) authorizeProposal(ctx context.Context, from command.Hello, w
 		return p, err
 	}
 	if from.MayOnlyLearn && !command.TraitsOf(p.Command).FromLearner && !pr.authorizer.reportsOwnStorage(from.ID, p.Command) {
-		return p, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot restore a snapshot file or change the cluster's settings", from.Name)
+		return p, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot restore a snapshot file or change the cluster's settings",
+			from.Name)
 	}
 	w.Author = author
 	if verified := author.Encode(); !bytes.Equal(verified, p.Author) && pr.state.Level() >= command.LevelTokens {

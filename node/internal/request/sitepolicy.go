@@ -33,10 +33,12 @@ func (az *Authorizer) applySitePolicy(p *command.SitePolicy, f *provenance.Forwa
 		}
 	}
 	if p.Site == "" { // see forWrites
-		return command.ErrForbidden.With("site %s may not %s, because its writes were limited before a recovery lost security changes; %s", f.Site, what, command.LostSecurityRemedy)
+		return command.ErrForbidden.With("site %s may not %s, because its writes were limited before a recovery lost security changes; %s",
+			f.Site, what, command.LostSecurityRemedy)
 	}
 	az.Log.Warn("a site policy has rejected a request", "policy", p.Site, "site", f.Site, "node", f.Node)
-	return command.ErrForbidden.With("site %s may not %s, because of the site policy %q (%s); send the request to the home site", f.Site, what, p.Site, p.Describe(f.Site))
+	return command.ErrForbidden.With("site %s may not %s, because of the site policy %q (%s); send the request to the home site",
+		f.Site, what, p.Site, p.Describe(f.Site))
 }
 
 // givesUpOwnLock reports whether c only releases a queued lock or leaves its queue, for a session of the site.

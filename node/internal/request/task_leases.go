@@ -72,9 +72,10 @@ func (tk *TaskLeases) Claim(ctx context.Context, task string, report []byte) (he
 		tk.noteHeld(task, false, tk.Cfg.Clock.Monotonic())
 		return false, nil
 	}
-	held, err = core.AskLeader(ctx, tk.router, peerproto.MethodClaimTask, TaskClaim{task, tk.holds(task), report}, func(_ context.Context, c TaskClaim) (bool, error) {
-		return tk.GrantLease(tk.ID, c)
-	})
+	held, err = core.AskLeader(ctx, tk.router, peerproto.MethodClaimTask,
+		TaskClaim{task, tk.holds(task), report}, func(_ context.Context, c TaskClaim) (bool, error) {
+			return tk.GrantLease(tk.ID, c)
+		})
 	if err == nil {
 		tk.noteHeld(task, held, tk.Cfg.Clock.Monotonic())
 	}
@@ -178,7 +179,14 @@ func (tk *TaskLeases) ListTasks(context.Context, struct{}) (all []command.TaskLe
 	err = tk.withLeases(func(now time.Duration) {
 		for _, name := range slices.Sorted(maps.Keys(tk.leases)) {
 			if l := tk.leases[name]; l.holder.ID != "" {
-				all = append(all, command.TaskLease{Name: name, Node: l.holder.Name, Site: l.holder.Site, Held: now < l.ends, Silent: now - l.renewed, Report: l.report})
+				all = append(all, command.TaskLease{
+					Name:   name,
+					Node:   l.holder.Name,
+					Site:   l.holder.Site,
+					Held:   now < l.ends,
+					Silent: now - l.renewed,
+					Report: l.report,
+				})
 			}
 		}
 	})

@@ -50,6 +50,7 @@ func (rb *Detector) coverForeignNodes() {
 		return changed
 	})
 	if extended && err == nil { // after an error, the caller tries again
-		rb.Log.Warn("extended the pause of locks, because a node of another cluster is still running", "node", foreign[0].Name, "remedy", command.LockPauseRemedy)
+		rb.Log.Warn("extended the pause of locks, because a node of another cluster is still running",
+			"node", foreign[0].Name, "remedy", command.LockPauseRemedy)
 	}
 }

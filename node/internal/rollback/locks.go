@@ -39,7 +39,13 @@ func (rb *Detector) CoverLocks(w command.Witness) error {
 		if slices.Contains(p.Heard, id) {
 			return false
 		}
-		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump(), resumed: rb.state.Outages().LostAfter(w.Revision, recovery.LastWriteOf(w).Wall)}
+		c = lockCover{
+			view:    view,
+			pause:   p,
+			now:     now,
+			jump:    rb.state.LastJump(),
+			resumed: rb.state.Outages().LostAfter(w.Revision, recovery.LastWriteOf(w).Wall),
+		}
 		if common, lost := rb.divergence(view, w); lost {
 			c.addWitness(w, common)
 		}
@@ -60,7 +66,8 @@ func (rb *Detector) CoverLocks(w command.Witness) error {
 			log.Warn(text, "count", len(keys), "keys", fmt.Sprintf("%.256q", keys[:min(len(keys), core.MaxLoggedSessions)]), "remedy", remedy)
 		}
 	}
-	warn("locks were acquired in the lost writes, and stay paused because a holder may have no TTL", "stop their holders, and run holdfast operator lock-pause end", c.withheld)
+	warn("locks were acquired in the lost writes, and stay paused because a holder may have no TTL",
+		"stop their holders, and run holdfast operator lock-pause end", c.withheld)
 	warn("locks were acquired in the lost writes, and can get a second holder", "stop their earlier holders", c.uncovered)
 	clock.Unprotected.Add(c.uncovered, now)
 	if c.unknown {
@@ -93,7 +100,8 @@ func (rb *Detector) CoverSilentJournals(clock *core.ClusterTime) {
 		return true
 	})
 	if err == nil && len(silent) > 0 { // after an error, Awaited remains and the caller tries again
-		rb.Log.Warn("required journals have not reported since the disk revert or site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast backup journal recover")
+		rb.Log.Warn("required journals have not reported since the disk revert or site promotion, and may know of lost locks",
+			"journals", silent, "remedy", "start them, or run holdfast backup journal recover")
 	}
 	if err == nil && len(emptied) > 0 {
 		rb.Log.Warn(command.UnknownLocks, "journals-without-earlier-files", emptied, "remedy", command.UnknownLocksRemedy)

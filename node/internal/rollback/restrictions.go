@@ -36,7 +36,8 @@ func (rb *Detector) keepRestrictions(w command.Witness) error {
 		return request.CommitIfUnchanged(rb.Ctx, rb.writes, raised...)
 	}
 	if mode != nil {
-		rb.Log.Error("the cluster has lost a stricter ACL mode, which only its witnesses keep", "witness", w.Name, "mode", w.Restrictions.Mode, "remedy", command.LostModeRemedy)
+		rb.Log.Error("the cluster has lost a stricter ACL mode, which only its witnesses keep",
+			"witness", w.Name, "mode", w.Restrictions.Mode, "remedy", command.LostModeRemedy)
 	}
 	if keys != nil {
 		rb.Log.Error("the cluster has lost a narrower site policy, whose prefixes the site's edges keep", "site", w.Site, "remedy", command.LostSubsetRemedy)

@@ -171,7 +171,8 @@ func (rb *Detector) jumpPast(w command.Witness) error {
 	}
 	rb.jumps++
 	log.Warn("the cluster has lost revisions, as when all voters' disks are reverted; advanced the revision and paused locks", "new-revision", res.Revision)
-	log.Warn("a lost lock can get a second holder when the pause ends, if its session has no TTL or a longer one than the pause, and no learner, edge, backup or journal reports it", "remedy", core.EndlessSessionsRemedy)
+	log.Warn("a lost lock can get a second holder when the pause ends, if its session has no TTL or a longer one than the pause, and no learner, edge, backup or journal reports it",
+		"remedy", core.EndlessSessionsRemedy)
 	return nil
 }
 

@@ -49,7 +49,8 @@ func (rb *Detector) listLostRecords(w command.Witness, list command.LostSecurity
 	for _, r := range lost {
 		names = append(names, r.Description)
 	}
-	rb.Log.Error("security changes may be among the lost writes", "records", names, "witness", w.Name, "trusted", w.Trusted, "remedy", command.LostSecurityRemedy)
+	rb.Log.Error("security changes may be among the lost writes",
+		"records", names, "witness", w.Name, "trusted", w.Trusted, "remedy", command.LostSecurityRemedy)
 	if list.Records = append(list.Records, lost...); len(list.Records) > lossreport.RecordsPerReport {
 		list.Records, list.Truncated = list.Records[:lossreport.RecordsPerReport], true
 	}

@@ -48,7 +48,8 @@ func (rs *Restorer) repeatAdmission(ctx context.Context, o *endedLocks, spooled,
 		all = cmp.Or(all, rs.repeatChange(ctx, r.SettingChange, revision))
 	}
 	if all != nil {
-		return command.ErrOutcomeUnknown.With("the snapshot file was restored, but changes of edges, lockouts and join tokens during the restore may be lost: %v", all)
+		return command.ErrOutcomeUnknown.With("the snapshot file was restored, but changes of edges, lockouts and join tokens during the restore may be lost: %v",
+			all)
 	}
 	return nil
 }

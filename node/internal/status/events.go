@@ -158,7 +158,10 @@ func eventOf(k core.ProblemKind) problemEvent {
 	case core.ProblemNoCommits:
 		return problemEvent{hclog.Error, "the leader cannot commit; writes fail", "the leader commits again; writes succeed"}
 	case core.ProblemCutOff:
-		return problemEvent{hclog.Warn, "this node is cut off from the home site; writes to it fail, and its reads may be stale", "this node is connected to the home site again"}
+		return problemEvent{
+			hclog.Warn, "this node is cut off from the home site; writes to it fail, and its reads may be stale",
+			"this node is connected to the home site again",
+		}
 	}
 	return problemEvent{hclog.Warn, "this node is degraded", "this node is no longer degraded"}
 }

@@ -58,7 +58,11 @@ func (hr *HealthReports) Run(ctx context.Context, own func() command.NodeHealth)
 
 // send sends h unless the leader has it already, and reports whether the leader has it now.
 func (hr *HealthReports) send(ctx context.Context, h command.NodeHealth) bool {
-	d := delivery{report: core.HealthReport{Health: hr.outbox.Report(h, time.Now()), Problem: hr.problem()}, leader: hr.cluster.LeaderID(), term: hr.cluster.CurrentTerm()}
+	d := delivery{
+		report: core.HealthReport{Health: hr.outbox.Report(h, time.Now()), Problem: hr.problem()},
+		leader: hr.cluster.LeaderID(),
+		term:   hr.cluster.CurrentTerm(),
+	}
 	hr.reports.Health.Store(hr.ID, d.report)
 	if hr.pauser.Paused() {
 		// Any voter may have made contact last, so prefer the one that has taken a report.

@@ -94,7 +94,16 @@ func (pb *Prober) sendCompact(ctx context.Context, r core.Report) (p request.Rea
 
 func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 	disk := pb.disk.Disk()
-	r := core.Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.LastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.Cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}
+	r := core.Report{
+		LastIndex:     pb.cluster.LastIndex(),
+		LastTerm:      pb.cluster.LastTerm(),
+		StalenessMS:   -1,
+		Disk:          disk.State,
+		FreeMiB:       knownFree(disk) >> 20,
+		DiskLatencyMS: disk.Latency.Milliseconds(),
+		Priority:      pb.Cfg.LeaderPriority,
+		HistoryFrom:   pb.state.HistoryFrom(),
+	}
 	// Report only the problems that the leader cannot see. It knows when it commits nothing, and
 	// the arrival of the report proves that it is reachable.
 	if pb.Facts.Diverged() != 0 {

@@ -122,7 +122,8 @@ func (re *Reporter) warn(warned map[string]bool) {
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "status", r.Status)
 		case r.Log.Warning && !warned[r.ID]:
 			re.Log.Warn("a learner will soon be further behind than the Raft log reaches, and will then need a state transfer",
-				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used, "expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
+				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used,
+				"expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
 		}
 		warned[r.ID] = r.Log.Warning || warned[r.ID] && r.Log.Used > storage.LogRearmFraction
 	}

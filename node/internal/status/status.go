@@ -60,7 +60,8 @@ func (re *Reporter) Status() nodestatus.NodeStatus {
 	s := nodestatus.NodeStatus{
 		ID: re.ID, Name: re.Cfg.Self.Name, Site: re.Cfg.Self.Site, HTTPAddr: re.Cfg.Self.HTTPAddr, RaftAddr: re.Cfg.Self.RaftAddr,
 		State: re.cluster.State().String(), LeaderID: re.cluster.LeaderID(), Term: re.cluster.CurrentTerm(),
-		LastIndex: re.cluster.LastIndex(), CommitIndex: re.cluster.CommitIndex(), Started: re.cluster.StartTime(), Version: re.Cfg.Self.Version, Disk: re.disk.Disk(),
+		LastIndex: re.cluster.LastIndex(), CommitIndex: re.cluster.CommitIndex(),
+		Started: re.cluster.StartTime(), Version: re.Cfg.Self.Version, Disk: re.disk.Disk(),
 	}
 	if s.State == raft.Follower.String() && !re.cluster.Votes() {
 		s.State = "Learner"
@@ -109,7 +110,8 @@ func (re *Reporter) Status() nodestatus.NodeStatus {
 	case re.Facts.Diverged() != 0:
 		s.NotReadyBecause = re.guard.StateError().Error()
 	case re.watchdog.Stalled(re.ID) != 0:
-		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.Stalled(re.ID).Round(time.Second))
+		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds",
+			re.watchdog.Stalled(re.ID).Round(time.Second))
 	case s.LeaderID == "" && s.Cluster.ID == "" && re.Facts.WhyOutside() != "":
 		s.NotReadyBecause = re.Facts.WhyOutside()
 	case re.cluster.Learner() && re.state.LastFresh().IsZero():

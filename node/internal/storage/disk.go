@@ -147,7 +147,8 @@ func (dm *DiskMonitor) checkDisk(w *diskHistory, d nodestatus.Disk, now time.Tim
 			dm.forceHandover()
 		}
 		if dm.Ineligible.Load() == nil {
-			why := error(command.ErrNotLeader.With("its disk is %s: an attempt to %s has been running for %v", d.State, d.Call, d.Stalled.Round(time.Millisecond)))
+			why := error(command.ErrNotLeader.With("its disk is %s: an attempt to %s has been running for %v",
+				d.State, d.Call, d.Stalled.Round(time.Millisecond)))
 			dm.Ineligible.Store(&why)
 		}
 		if now.Sub(w.sought) > findLeaderPeriod {
@@ -347,7 +348,8 @@ func (dm *DiskMonitor) yieldForDisk(to string, d nodestatus.Disk) {
 	if !dm.yielding.CompareAndSwap(false, true) {
 		return
 	}
-	dm.Log.Warn("transferring leadership to a voter with a healthier disk", "to", dm.cluster.NameOf(to), "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
+	dm.Log.Warn("transferring leadership to a voter with a healthier disk",
+		"to", dm.cluster.NameOf(to), "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
 	dm.Spawn(func() {
 		defer dm.yielding.Store(false)
 		if err := dm.handover.YieldWithin(handover.BriefTimeout, to); err != nil {

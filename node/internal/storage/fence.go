@@ -109,7 +109,8 @@ func (fc *Fence) Newer(forks []epochs.Fork) {
 	if why := fc.Facts.FencedOff(); why != nil {
 		known := fc.identity.Forks()
 		// reportLoss needs the newest epoch. After an error, the next handshake tries again.
-		if all := epochs.AllForks(known, forks); epochs.Latest(all) > epochs.Latest(known) && errors.Is(why, command.ErrFenced) && fc.identity.SetForks(all) == nil {
+		if all := epochs.AllForks(known, forks); epochs.Latest(all) > epochs.Latest(known) &&
+			errors.Is(why, command.ErrFenced) && fc.identity.SetForks(all) == nil {
 			if last, err := fc.lastEntry(); err == nil && fc.mayFollow(all, epoch, last) {
 				fc.Restart("another voter has reclaimed the cluster")
 			}
@@ -124,7 +125,8 @@ func (fc *Fence) Newer(forks []epochs.Fork) {
 	if last, err := fc.lastEntry(); err != nil || !fc.mayFollow(forks, epoch, last) {
 		fc.Facts.Fenced.Store(new(fc.cannotFollow(fork)))
 	} else if fc.ReadOnly != nil {
-		fc.Facts.Fenced.Store(new(error(command.ErrNoLeader.With("%s was promoted to home site (epoch %d), and this learner cannot follow it until its data directory is usable", fork.Site, fork.Epoch))))
+		fc.Facts.Fenced.Store(new(error(command.ErrNoLeader.With(
+			"%s was promoted to home site (epoch %d), and this learner cannot follow it until its data directory is usable", fork.Site, fork.Epoch))))
 	}
 	fc.Log.Warn("another site was promoted to home site", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send

@@ -128,7 +128,8 @@ type snapshotSink struct {
 // this node has all of the snapshot's data.
 func (s snapshotSink) Write(b []byte) (int, error) {
 	if committed := s.guard.cluster.CommitIndex(); s.index <= committed {
-		return 0, fmt.Errorf("%w: the state transfer ends at entry %d, and this node has already committed entry %d", raft.ErrNothingNewToSnapshot, s.index, committed)
+		return 0, fmt.Errorf("%w: the state transfer ends at entry %d, and this node has already committed entry %d",
+			raft.ErrNothingNewToSnapshot, s.index, committed)
 	}
 	term, last := s.guard.cluster.LastEntry()
 	s.guard.cutsLog.Store(last > s.index || last == s.index && term != s.term)

@@ -177,9 +177,11 @@ func (m *Meta) CheckRevision(rev uint64) error {
 	for i := range m.Forks {
 		if f := &m.Forks[i]; rev > f.Revision && rev < f.Begins {
 			if f.Advanced {
-				return command.ErrCompacted.With("revision %d belongs to a history that the cluster has lost; history continues from revision %d to %d", rev, f.Revision, f.Begins)
+				return command.ErrCompacted.With("revision %d belongs to a history that the cluster has lost; history continues from revision %d to %d",
+					rev, f.Revision, f.Begins)
 			}
-			return command.ErrCompacted.With("revision %d was assigned by the former home site before %s was promoted; history continues from revision %d to %d", rev, f.Site, f.Revision, f.Begins)
+			return command.ErrCompacted.With("revision %d was assigned by the former home site before %s was promoted; history continues from revision %d to %d",
+				rev, f.Site, f.Revision, f.Begins)
 		}
 	}
 	return nil

@@ -48,7 +48,8 @@ func CheckFormat(format int) error {
 	case format > Format:
 		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, LockRulesFormat)
 	case format < Format:
-		return fmt.Errorf("state format %d is older than this version supports (format %d); move the data directory away so that the node joins as a new member"+command.KeepDataDir, format, Format)
+		return fmt.Errorf("state format %d is older than this version supports (format %d); move the data directory away so that the node joins as a new member"+
+			command.KeepDataDir, format, Format)
 	}
 	return nil
 }

@@ -318,7 +318,8 @@ func (s *stateCheck) follow(c *schema.Change) {
 		return // already reported by history
 	}
 	if p.Table != c.Table || p.Rec.Key != c.Rec.Key {
-		s.bad(schema.BucketHistory, revisionText(c.At), "it follows revision %d.%d, which belongs to key %q, not %q", c.Prev.Rev, c.Prev.K, p.Rec.Key, c.Rec.Key)
+		s.bad(schema.BucketHistory, revisionText(c.At), "it follows revision %d.%d, which belongs to key %q, not %q",
+			c.Prev.Rev, c.Prev.K, p.Rec.Key, c.Rec.Key)
 	}
 	if c.At.Rev <= s.m.Revision {
 		s.addToBalance(&p, -1)
@@ -472,7 +473,8 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 		s.checkPointers(tx)
 	}
 	if s.keys != s.m.Keys || s.dataBytes != s.m.DataBytes {
-		s.bad(schema.BucketKeys, "", "there are %d keys (%d bytes of data), but the metadata records %d (%d bytes)", s.keys, s.dataBytes, s.m.Keys, s.m.DataBytes)
+		s.bad(schema.BucketKeys, "", "there are %d keys (%d bytes of data), but the metadata records %d (%d bytes)",
+			s.keys, s.dataBytes, s.m.Keys, s.m.DataBytes)
 	}
 	return nil
 }

@@ -110,7 +110,10 @@ func (b *Builder) open() error {
 	for _, r := range []struct {
 		name []byte
 		v    any
-	}{{schema.RecordLocal, schema.Local{Records: b.bulk.history.Records, Floor: b.From.Floor}}, {schema.RecordMembers, []schema.Member(nil)}, {schema.RecordState, schema.Meta{Format: schema.Format}}} {
+	}{
+		{schema.RecordLocal, schema.Local{Records: b.bulk.history.Records, Floor: b.From.Floor}},
+		{schema.RecordMembers, []schema.Member(nil)}, {schema.RecordState, schema.Meta{Format: schema.Format}},
+	} {
 		if err := head.Put(r.name, schema.EncodeJSON(r.v)); err != nil {
 			return err
 		}

@@ -30,7 +30,8 @@ func NewCommand() *cobra.Command {
 		Use:   "acl",
 		Short: "Manage ACL tokens, policies, roles and auth methods",
 	}
-	return cliutil.Group(cmd, newACLBootstrap(), newACLMode(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole(), newACLAuthMethod(), newACLBindingRule())
+	return cliutil.Group(cmd, newACLBootstrap(), newACLMode(), newACLReset(),
+		newACLCan(), newACLToken(), newACLPolicy(), newACLRole(), newACLAuthMethod(), newACLBindingRule())
 }
 
 func newACLBootstrap() *cobra.Command {
@@ -49,7 +50,8 @@ lose the token, see "holdfast acl reset".`,
 			return err
 		}
 		if err := printNewToken(cmd, conn, t); err != nil {
-			return problem.New("run holdfast acl reset on a voter's host, and bootstrap again", "ACLs are bootstrapped, but the token could not be printed: %v", err)
+			return problem.New("run holdfast acl reset on a voter's host, and bootstrap again",
+				"ACLs are bootstrapped, but the token could not be printed: %v", err)
 		}
 		asManager := cliutil.Conn{Addresses: conn.Addresses, TLS: conn.TLS, Token: t.SecretID}
 		if c, err = asManager.Open(); err != nil {

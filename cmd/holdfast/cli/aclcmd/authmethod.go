@@ -105,7 +105,8 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 		}
 		cliutil.PrintWarnings(cmd, m.Warnings)
 		if oldScope != "" && m.TokenScope != oldScope {
-			cliutil.Warner(cmd)(fmt.Sprintf("the tokens of earlier logins keep the scope %q until they expire; to revoke one, run holdfast acl token delete", oldScope))
+			cliutil.Warner(cmd)(fmt.Sprintf("the tokens of earlier logins keep the scope %q until they expire; to revoke one, run holdfast acl token delete",
+				oldScope))
 		}
 		return conn.Line(cmd, m, "%s auth method %s", done, m.Name)
 	})
@@ -203,6 +204,7 @@ func newMethodDelete() *cobra.Command {
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	review.AddFlags(cmd, nil)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		return confirmAndDelete(cmd, conn, "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens", "auth method "+args[0], c.DeleteAuthMethod, args[0])
+		return confirmAndDelete(cmd, conn, "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens",
+			"auth method "+args[0], c.DeleteAuthMethod, args[0])
 	})
 }

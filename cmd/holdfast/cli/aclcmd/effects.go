@@ -30,7 +30,9 @@ func putChecked[T any](cmd *cobra.Command, put func(context.Context, T) (T, clie
 }
 
 // confirmAndDelete has the user confirm the action and its effects, removes id, and reports that the record is deleted.
-func confirmAndDelete(cmd *cobra.Command, conn *cliutil.Conn, action, record string, remove func(context.Context, string) (client.Meta, error), id string) error {
+func confirmAndDelete(
+	cmd *cobra.Command, conn *cliutil.Conn, action, record string, remove func(context.Context, string) (client.Meta, error), id string,
+) error {
 	if !cliutil.MustConfirm(cmd, false) {
 		action = ""
 	}

@@ -92,7 +92,8 @@ To let them start while their site is cut off, give them that file as
 					return 0, err
 				}
 				root = &t.Root
-				return t.ExpirationTime.Sub(t.CreateTime) - time.Since(began), conn.Line(cmd, t, "wrote token %s to %s; it expires at %s", t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
+				return t.ExpirationTime.Sub(t.CreateTime) - time.Since(began), conn.Line(cmd, t, "wrote token %s to %s; it expires at %s",
+					t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
 			}
 			life, err := login()
 			if !renew || err != nil && !cliutil.IsUnavailable(err) {
@@ -136,18 +137,22 @@ func loginToFile(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, how c
 		return client.Token{}, problem.New("name a regular file, or a new one", "%s is not a regular file", path)
 	}
 	var t client.Token
-	err := cliutil.ReplaceFile(path, atomicfile.Options{Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd), Confirm: cliutil.OwnerGuard(cmd)}, func(w io.Writer) (err error) {
+	err := cliutil.ReplaceFile(path, atomicfile.Options{
+		Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd), Confirm: cliutil.OwnerGuard(cmd),
+	}, func(w io.Writer) (err error) {
 		var meta client.Meta
 		if t, meta, err = c.Login(cmd.Context(), how); err != nil {
 			return err
 		}
 		if root != nil && t.Root != *root {
-			return problem.New("restart this command and the programs that read the file", "the login now gives the root prefix %q instead of %q", t.Root, *root)
+			return problem.New("restart this command and the programs that read the file",
+				"the login now gives the root prefix %q instead of %q", t.Root, *root)
 		}
 		old, _ := os.ReadFile(path) // A file that cannot be read names no site.
 		if was, is := siteOfSecret(string(old)), siteOfSecret(t.SecretID); was != "" && was != is {
 			// It is not an error, because the file may have been copied from another site with a disk image.
-			cliutil.Warner(cmd)("replacing the token of site " + was + " in " + path + " with one of " + cmp.Or(is, "no particular site") + "; check --http-addr")
+			cliutil.Warner(cmd)("replacing the token of site " + was + " in " + path + " with one of " +
+				cmp.Or(is, "no particular site") + "; check --http-addr")
 		}
 		if err := awaitTokenStored(cmd, conn, meta.Address, path, &t); err != nil {
 			return err
@@ -216,7 +221,8 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 		case waited >= left-min(left/2, time.Minute): // The file's readers need time to notice the change.
 			return nil
 		case waited >= tokenStoreWait && !warned:
-			late := problem.New("check its disk and its link with holdfast status", "the node at %s has not stored the new token, and would not know it after a restart without its link", address)
+			late := problem.New("check its disk and its link with holdfast status",
+				"the node at %s has not stored the new token, and would not know it after a restart without its link", address)
 			if !renew {
 				return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), late)
 			}

@@ -55,7 +55,8 @@ without --acl before you relax the mode.`,
 			return err
 		}
 		warnOfOldACLMode(cmd, c, result.Mode)
-		return conn.Line(cmd, result, "The cluster's ACL mode is %s. Each node follows it once it has received the change, unless its own flags are stricter.", result.Mode)
+		return conn.Line(cmd, result,
+			"The cluster's ACL mode is %s. Each node follows it once it has received the change, unless its own flags are stricter.", result.Mode)
 	})
 }
 
@@ -97,7 +98,8 @@ func warnOfOldACLMode(cmd *cobra.Command, c *client.Client, mode command.ACLMode
 		}
 	}
 	if len(older) > 0 {
-		warn(fmt.Sprintf("older edges follow only their own flags: %s; upgrade them, or check that they run with --acl --acl-default %s", cliutil.Some(older, cliutil.NodesShown), mode))
+		warn(fmt.Sprintf("older edges follow only their own flags: %s; upgrade them, or check that they run with --acl --acl-default %s",
+			cliutil.Some(older, cliutil.NodesShown), mode))
 	}
 	for _, text := range oldACLModeWarnings(sites, edges.Edges) {
 		warn(text)

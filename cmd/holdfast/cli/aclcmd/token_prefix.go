@@ -38,7 +38,8 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 		for _, prefix := range [][]string{f.read, f.write}[i] {
 			switch {
 			case prefix == "/":
-				return nil, problem.New(`to grant access to all keys, attach a policy with a key_prefix "" rule`, "--%s-prefix cannot be the whole store", access)
+				return nil, problem.New(`to grant access to all keys, attach a policy with a key_prefix "" rule`,
+					"--%s-prefix cannot be the whole store", access)
 			case strings.HasPrefix(prefix, "/"):
 				return nil, problem.New("remove the leading slash", "--%s-prefix %q must not begin with a slash", access, prefix)
 			case !strings.HasPrefix(prefix, root):
@@ -55,7 +56,8 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 	}
 	for _, prefix := range f.read {
 		if !slices.Contains(f.write, prefix) && slices.ContainsFunc(f.write, func(outer string) bool { return strings.HasPrefix(prefix, outer) }) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the longest prefix decides, so the token cannot write under %q; remove that --read-prefix if it should\n", prefix)
+			fmt.Fprintf(cmd.ErrOrStderr(),
+				"warning: the longest prefix decides, so the token cannot write under %q; remove that --read-prefix if it should\n", prefix)
 		}
 	}
 	if f.sessions {

@@ -20,7 +20,8 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.Node, "node", "", "`name` of this node, unique in the cluster (required)")
 		fs.StringVar(&f.Site, "site", "", "`name` of this node's site (required, unless the join token names it)")
 		fs.BoolVar(&f.Home, "home", false, "declare this node's site to be the home site; required for voters and spares")
-		fs.StringVar(&f.role, "role", "", "`role` of this node: voter, spare, learner or edge (default: voter with --home, edge with an edge's join token, otherwise learner)")
+		fs.StringVar(&f.role, "role", "",
+			"`role` of this node: voter, spare, learner or edge (default: voter with --home, edge with an edge's join token, otherwise learner)")
 		fs.StringVar(&f.DataDir, "data-dir", "", "`directory` for this node's data, created if missing (required)")
 		fs.StringVar(&f.config, "config", "", "configuration `file` (.yaml, .toml or .json)")
 		fs.BoolVar(&f.validate, "validate", false, "check the settings and exit without starting the node")
@@ -35,12 +36,14 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.Datacenter, "datacenter", "dc1", "datacenter `name` that Consul clients see")
 		fs.IntVar(&f.RaftMultiplier, "raft-multiplier", 1, "factor for Raft's timeouts, 1 to 10; raise it for slow hosts or networks")
 		fs.IntVar(&f.LeaderPriority, "leader-priority", 0, "preference for this voter as the leader, 0 to 100; the highest value wins")
-		fs.DurationVar(&f.LeaderHoldOff, "leader-hold-off", node.DefaultLeaderHoldOff, "time that a voter with a higher priority must be healthy and in sync before this node transfers leadership to it")
+		fs.DurationVar(&f.LeaderHoldOff, "leader-hold-off", node.DefaultLeaderHoldOff,
+			"time that a voter with a higher priority must be healthy and in sync before this node transfers leadership to it")
 	})
 	cliutil.InSection(flags, "Network flags", func(fs *pflag.FlagSet) {
 		fs.StringVar(&f.HTTP, "http", "127.0.0.1:8500", "listen `address` of the client port")
 		fs.StringVar(&f.HTTPS, "https", "", "listen `address` of the client port for HTTPS; needs --tls")
-		fs.BoolVar(&f.HTTP2, "http2", false, "offer HTTP/2 on the HTTPS port, which is much faster for clients that share connections; header names are then in lower case")
+		fs.BoolVar(&f.HTTP2, "http2", false,
+			"offer HTTP/2 on the HTTPS port, which is much faster for clients that share connections; header names are then in lower case")
 		fs.StringVar(&f.Raft, "raft", "127.0.0.1:8300", "listen `address` of the peer port, for traffic between nodes")
 		fs.StringVar(&f.AdvertiseHTTP, "advertise-http", "", "`address` at which clients reach this node (default: --http, or the host of --advertise-raft)")
 		fs.StringVar(&f.AdvertiseRaft, "advertise-raft", "", "`address` at which other nodes reach this node (default: --raft)")
@@ -48,10 +51,14 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 	})
 	cliutil.InSection(flags, "TLS flags", func(fs *pflag.FlagSet) {
 		nodeflags.AddTLSFlags(fs, &f.tlsMode, &f.TLS)
-		fs.BoolVar(&f.requireTLS, "require-tls", false, "reject settings that let other hosts connect without TLS, and an empty --client-ca, --allow-clients or --allow-nodes")
-		fs.DurationVar(&f.TLS.Lifetime, "tls-cert-lifetime", pki.Lifetime, "lifetime of the certificates that this node issues with the cluster secret; they are renewed after two thirds of it")
-		fs.StringVar(&f.TLS.ClientCAFile, "client-ca", "", "`file` with the CA certificates that verify clients; makes --https require a client certificate (mTLS)")
-		fs.StringSliceVar(&f.removedSafeguards, "remove-safeguard", nil, "`names` of flags that the node had and now lacks on purpose: client-ca, allow-clients, allow-nodes or require-tls")
+		fs.BoolVar(&f.requireTLS, "require-tls", false,
+			"reject settings that let other hosts connect without TLS, and an empty --client-ca, --allow-clients or --allow-nodes")
+		fs.DurationVar(&f.TLS.Lifetime, "tls-cert-lifetime", pki.Lifetime,
+			"lifetime of the certificates that this node issues with the cluster secret; they are renewed after two thirds of it")
+		fs.StringVar(&f.TLS.ClientCAFile, "client-ca", "",
+			"`file` with the CA certificates that verify clients; makes --https require a client certificate (mTLS)")
+		fs.StringSliceVar(&f.removedSafeguards, "remove-safeguard", nil,
+			"`names` of flags that the node had and now lacks on purpose: client-ca, allow-clients, allow-nodes or require-tls")
 	})
 	cliutil.InSection(flags, "ACL and audit flags", func(fs *pflag.FlagSet) {
 		fs.BoolVar(&f.ACL.Enabled, "acl", false, "enable ACLs; create the first token with holdfast acl bootstrap")
@@ -64,7 +71,8 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringSliceVar(&f.proxies, "proxies", nil, "CIDR `ranges` of proxies whose X-Forwarded-For header is trusted")
 		fs.StringSliceVar(&f.Access.Clients.Names, "http-names", nil, "additional host `names` under which browsers open the web UI")
 		fs.IntVar(&f.Access.Clients.Connections, "max-connections", http.DefaultConnections, "maximum number of client connections; 0 means no limit")
-		fs.IntVar(&f.Access.Clients.PerAddress, "max-connections-per-address", http.DefaultPerAddress, "maximum number of connections from one client address; 0 means no limit")
+		fs.IntVar(&f.Access.Clients.PerAddress, "max-connections-per-address",
+			http.DefaultPerAddress, "maximum number of connections from one client address; 0 means no limit")
 		fs.Float64Var(&f.Access.Clients.Rate, "rate-per-address", 0, "maximum requests per second from one client address; 0 means no limit")
 	})
 	cliutil.InSection(flags, "Request flags", func(fs *pflag.FlagSet) {
@@ -72,7 +80,8 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.Var(&f.maxDataSize, "max-data-size", "quota for the total size of keys and values; 0 means no limit")
 		fs.StringVar(&f.defaultRead, "default-read", "stale", "consistency `mode` on a learner for reads that specify none: stale or leader")
 		fs.DurationVar(&f.SessionTTLMin, "session-ttl-min", http.DefaultSessionTTLMin, "minimum TTL of a session, 1s to 24h")
-		fs.DurationVar(&f.OnceRetention, "idempotency-retention", http.DefaultOnceRetention, "time for which the results of writes with idempotency keys are kept, 1s to 168h")
+		fs.DurationVar(&f.OnceRetention, "idempotency-retention", http.DefaultOnceRetention,
+			"time for which the results of writes with idempotency keys are kept, 1s to 168h")
 		fs.Var(&f.sessionBytes, "session-bytes", "total size of sessions and lock waiters that ACL tokens share, 1MiB to 4GiB")
 		fs.Var(&f.onceBytes, "idempotency-bytes", "maximum total size of the kept results of writes with idempotency keys, 1MiB to 4GiB")
 	})
@@ -88,18 +97,21 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 	cliutil.InSection(flags, "Disk flags", func(fs *pflag.FlagSet) {
 		fs.StringVar(&f.LogStore, "log-store", "wal", "storage `format` of the Raft log: wal or boltdb")
 		fs.DurationVar(&f.ScrubPeriod, "scrub-period", 24*time.Hour, "period in which all stored data is checked for corruption; 0 disables the check")
-		fs.DurationVar(&f.Disk.Stall, "disk-stall-limit", disk.DefaultLimits.Stall, "time after which a disk operation counts as stalled, which makes a leader give up leadership")
+		fs.DurationVar(&f.Disk.Stall, "disk-stall-limit", disk.DefaultLimits.Stall,
+			"time after which a disk operation counts as stalled, which makes a leader give up leadership")
 		fs.DurationVar(&f.Disk.Slow, "slow-disk-limit", disk.DefaultLimits.Slow, "mean latency of Raft log appends at which the disk counts as slow")
 		fs.Var(&f.diskReserve, "disk-reserve", "free space below which the disk counts as full")
 		fs.StringVar(&f.StandbyDir, "standby-data-dir", "", "empty `directory` on another disk, used if the disk of --data-dir fails; needs --join")
-		fs.DurationVar(&f.StandbyAfter, "standby-after", 30*time.Second, "time for which the disk of --data-dir must be stalled before the node switches to --standby-data-dir")
+		fs.DurationVar(&f.StandbyAfter, "standby-after", 30*time.Second,
+			"time for which the disk of --data-dir must be stalled before the node switches to --standby-data-dir")
 	})
 	cliutil.InSection(flags, "Logging, tracing and process flags", func(fs *pflag.FlagSet) {
 		fs.StringVar(&f.logLevel, "log-level", "info", "log `level`: trace, debug, info, warn or error")
 		fs.StringVar(&f.logFormat, "log-format", "text", "log `format`: text or json")
 		fs.StringVar(&f.Tracing.Endpoint, "otlp-endpoint", "", "`URL` of an OTLP/HTTP collector for traces (default: no tracing)")
 		fs.Float64Var(&f.Tracing.Ratio, "trace-ratio", 0, "fraction of the requests without a traceparent header that are traced, 0 to 1")
-		fs.DurationVar(&f.TimerSlack, "timer-slack", defaultTimerSlack, "maximum delay of timers, up to 10ms, which saves CPU time on Linux; 0 keeps the system's setting")
+		fs.DurationVar(&f.TimerSlack, "timer-slack", defaultTimerSlack,
+			"maximum delay of timers, up to 10ms, which saves CPU time on Linux; 0 keeps the system's setting")
 		fs.StringVar(&f.FaultSwitch, "fault-switch", "", "Unix socket through which tests cut this node off")
 		fs.BoolVar(&f.withParent, "with-parent", false, "stop when standard input is closed")
 	})

@@ -32,7 +32,8 @@ func (f initialFlags) check(c *Config) (err error) {
 	case !isTokenHash(f.tokenHash):
 		return problem.New("use the SHA-256 hash of the token, as 64 lower-case hexadecimal digits", "--initial-token-hash is not a hash")
 	case !c.ACL.Enabled || c.ACL.Allow || c.TLS.Mode == agent.TLSOff:
-		return problem.New("add --acl and --tls, or remove the settings that begin with initial-", "--initial-token-hash needs TLS, and ACLs that deny by default")
+		return problem.New("add --acl and --tls, or remove the settings that begin with initial-",
+			"--initial-token-hash needs TLS, and ACLs that deny by default")
 	}
 	c.ACL.Initial = &security.Initial{TokenHash: f.tokenHash}
 	if f.backup != "" {

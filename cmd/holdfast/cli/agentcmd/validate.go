@@ -88,11 +88,14 @@ func (f agentFlags) check() (Config, error) {
 	case c.BootstrapExpect != 0 && c.BootstrapExpect != 1 && c.BootstrapExpect != 3 && c.BootstrapExpect != 5:
 		return c, problem.New("use 1, 3 or 5", "--bootstrap-expect %d is not a supported number of voters", c.BootstrapExpect)
 	case c.BootstrapExpect > 0 && c.Role != command.RoleVoter:
-		return c, problem.New("start a voter with --home (home: true in a configuration file) and no other --role, or remove --bootstrap-expect", "%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
+		return c, problem.New("start a voter with --home (home: true in a configuration file) and no other --role, or remove --bootstrap-expect",
+			"%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
 	case c.BootstrapExpect == 1 && len(c.Join) > 0:
-		return c, problem.New("remove --join to form a single-node cluster, or remove --bootstrap-expect to join a cluster", "%s cannot both join a cluster and form its own", c.Node)
+		return c, problem.New("remove --join to form a single-node cluster, or remove --bootstrap-expect to join a cluster",
+			"%s cannot both join a cluster and form its own", c.Node)
 	case c.BootstrapExpect > 1 && len(c.Join) == 0:
-		return c, problem.New("list the addresses of the other voters in --join", "%s cannot find the other %d voters of --bootstrap-expect", c.Node, c.BootstrapExpect-1)
+		return c, problem.New("list the addresses of the other voters in --join",
+			"%s cannot find the other %d voters of --bootstrap-expect", c.Node, c.BootstrapExpect-1)
 	}
 
 	c.MaxValue, c.MaxDataSize, c.OnceBytes = int(f.maxValue), uint64(f.maxDataSize), int64(f.onceBytes)
@@ -107,7 +110,8 @@ func (f agentFlags) check() (Config, error) {
 		inRange("--leader-priority", c.LeaderPriority, 0, maxLeaderPriority),
 		atLeast("--leader-hold-off", c.LeaderHoldOff, minLeaderHoldOff),
 		inRange("--max-value", f.maxValue, minMaxValue, maxMaxValue),
-		require(c.History.Age >= 0 && f.historyBytes >= minHistoryBytes, fmt.Sprintf("use an age of 0 or more and a size of at least %v", cliutil.ByteSize(minHistoryBytes)),
+		require(c.History.Age >= 0 &&
+			f.historyBytes >= minHistoryBytes, fmt.Sprintf("use an age of 0 or more and a size of at least %v", cliutil.ByteSize(minHistoryBytes)),
 			"--history-age %v with --history-bytes %v is out of range", c.History.Age, f.historyBytes),
 		oneOf("--default-read", f.defaultRead, "stale", "leader"),
 		inRange("--session-ttl-min", c.SessionTTLMin, minSessionTTLMin, maxSessionTTLMin),
@@ -115,12 +119,14 @@ func (f agentFlags) check() (Config, error) {
 		inRange("--session-bytes", f.sessionBytes, minOnceBytes, maxOnceBytes),
 		inRange("--idempotency-bytes", f.onceBytes, minOnceBytes, maxOnceBytes),
 		atLeast("--log-retention-outage", c.LogOutage, minLogOutage),
-		require(c.ScrubPeriod == 0 || c.ScrubPeriod >= time.Minute, "use 1m or more, or 0 to disable scrubbing", "--scrub-period %v is out of range", c.ScrubPeriod),
+		require(c.ScrubPeriod == 0 || c.ScrubPeriod >= time.Minute, "use 1m or more, or 0 to disable scrubbing",
+			"--scrub-period %v is out of range", c.ScrubPeriod),
 		c.checkDisk(),
 		f.initial.check(&c),
 		inRange("--disk-reserve", f.diskReserve, minDiskReserve, maxDiskReserve),
 		c.checkTracing(),
-		require(c.TimerSlack >= 0 && c.TimerSlack <= maxTimerSlack, fmt.Sprintf("use 0 to %v", maxTimerSlack), "--timer-slack %v is out of range", c.TimerSlack),
+		require(c.TimerSlack >= 0 && c.TimerSlack <= maxTimerSlack, fmt.Sprintf("use 0 to %v", maxTimerSlack),
+			"--timer-slack %v is out of range", c.TimerSlack),
 		require(c.LogLevel != hclog.NoLevel, "use trace, debug, info, warn or error", "--log-level %q is not valid", f.logLevel),
 		oneOf("--log-format", f.logFormat, "text", "json"),
 	)
@@ -130,9 +136,12 @@ func (f agentFlags) check() (Config, error) {
 
 // warnOfFilesInDataDir adds a warning for each path that must outlive the data directory, but is inside it.
 func (c *Config) warnOfFilesInDataDir() {
-	for _, f := range []struct{ flag, path string }{{"--audit-log", c.AuditLog}, {"--standby-data-dir", c.StandbyDir}, {"--tls-secret-file", c.TLS.SecretFile}} {
+	for _, f := range []struct{ flag, path string }{
+		{"--audit-log", c.AuditLog}, {"--standby-data-dir", c.StandbyDir}, {"--tls-secret-file", c.TLS.SecretFile},
+	} {
 		if abs, _ := filepath.Abs(f.path); f.path != "" && strings.HasPrefix(abs, c.DataDir+"/") {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s %s is inside the data directory, and is lost when that is emptied or replaced; move it elsewhere", f.flag, f.path))
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s %s is inside the data directory, and is lost when that is emptied or replaced; move it elsewhere",
+				f.flag, f.path))
 		}
 	}
 }
@@ -209,7 +218,8 @@ func (c *Config) checkAddresses() error {
 	}
 	if c.AdvertiseRaft == "" {
 		if anyHost(c.Raft) {
-			return problem.New("set --advertise-raft to the address at which other nodes reach this node", "--raft %s listens on all interfaces, so this node's address is unknown", c.Raft)
+			return problem.New("set --advertise-raft to the address at which other nodes reach this node",
+				"--raft %s listens on all interfaces, so this node's address is unknown", c.Raft)
 		}
 		c.AdvertiseRaft = c.Raft
 	}

@@ -177,7 +177,8 @@ func storeBackup(cmd *cobra.Command, c *client.Client, s *command.BackupSettings
 		plan.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: "the backup is not encrypted, because it has no --recipient"})
 	}
 	var action string
-	if i := slices.IndexFunc(plan.Effects, func(e command.Effect) bool { return e.Required }); i >= 0 && cliutil.AllSet(cmd, "override") && cliutil.MustConfirm(cmd, yes) {
+	if i := slices.IndexFunc(plan.Effects, func(e command.Effect) bool { return e.Required }); i >= 0 &&
+		cliutil.AllSet(cmd, "override") && cliutil.MustConfirm(cmd, yes) {
 		action = cliutil.Printable("continue although " + plan.Effects[i].Summary)
 	}
 	ctx, err := review.Confirm(cmd, plan, action)
@@ -206,7 +207,8 @@ func ignoringPlacement(b command.Backup) *command.Backup {
 // the command line.
 func mergeBackupSettings(cmd *cobra.Command, current, given *command.BackupSettings) *command.BackupSettings {
 	s := *cmp.Or(current, &command.BackupSettings{})
-	s.To, s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(given.To, s.To), cmp.Or(given.BaseEvery, s.BaseEvery), cmp.Or(given.Keep, s.Keep), cmp.Or(given.CheckAt, s.CheckAt)
+	s.To, s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(given.To, s.To),
+		cmp.Or(given.BaseEvery, s.BaseEvery), cmp.Or(given.Keep, s.Keep), cmp.Or(given.CheckAt, s.CheckAt)
 	cliutil.SetIfGiven(cmd, "recipient", &s.Recipients, given.Recipients)
 	cliutil.SetIfGiven(cmd, "identity-file", &s.IdentityFile, given.IdentityFile)
 	s.Override = false
@@ -284,7 +286,8 @@ attempts to record a move of the backup at a location that is gone.`,
 		}
 		if name == "" || name == command.BackupJournal {
 			for _, location := range before.UnrecordedMoves {
-				fmt.Fprintf(cmd.ErrOrStderr(), "note: the cluster no longer tries to record that the backup has left %q; do not take that location for complete\n", location)
+				fmt.Fprintf(cmd.ErrOrStderr(),
+					"note: the cluster no longer tries to record that the backup has left %q; do not take that location for complete\n", location)
 			}
 		}
 		if len(losses) == 0 {

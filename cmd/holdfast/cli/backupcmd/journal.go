@@ -186,7 +186,8 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		case yes && !override:
 			return problem.New("remove it", "--yes only applies to --repair and --override")
 		case command.CheckJournalName(cfg.Name) != nil || cfg.Name == command.BackupJournal:
-			return problem.New("use 1 to 64 letters, digits, dots, dashes and underscores; the name \"backup\" is reserved", "--name %q is not a valid journal name", cfg.Name)
+			return problem.New("use 1 to 64 letters, digits, dots, dashes and underscores; the name \"backup\" is reserved",
+				"--name %q is not a valid journal name", cfg.Name)
 		}
 		if err := checkRetention(cmd, cfg.Keep, cfg.BaseEvery); err != nil {
 			return err
@@ -400,7 +401,8 @@ func checkEncryption(cmd *cobra.Command, cfg *journal.Config) error {
 		if c, err := journal.List(cmd.Context(), cfg.Store); err == nil && c.HasEncrypted() {
 			return nil
 		}
-		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New(addRecipient+", or remove --identity-file", "the journal is not encrypted, because --identity-file only decrypts"))
+		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New(addRecipient+", or remove --identity-file",
+			"the journal is not encrypted, because --identity-file only decrypts"))
 	}
 	if c, err := journal.List(cmd.Context(), cfg.Store); err == nil && !c.EncryptedSince(time.Now()).IsZero() {
 		cliutil.Warner(cmd)("the journal keeps unencrypted files from before it was encrypted, until --keep expires them; to remove them sooner, move to a new location and delete this one")

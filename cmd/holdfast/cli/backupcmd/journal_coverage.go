@@ -87,7 +87,8 @@ func (c *joinedCoverage) header(cmd *cobra.Command) (_ snapfile.Info, err error)
 		prefix = c.shared
 	}
 	if c.marked || prefix != c.claimed {
-		hazard := fmt.Sprintf("the changes cover only some of the keys under %q, so a restore from the new journal would delete the others", cmp.Or(prefix, "/"))
+		hazard := fmt.Sprintf("the changes cover only some of the keys under %q, so a restore from the new journal would delete the others",
+			cmp.Or(prefix, "/"))
 		_, err = review.Confirm(cmd, command.Plan{Effects: []command.Effect{{Kind: command.EffectMassDelete, Summary: hazard}}}, "")
 	}
 	return snapfile.Info{Prefix: prefix, ACLMode: c.mode, Mirrored: c.mirrored}, err

@@ -67,7 +67,8 @@ before the following changes, and the command then fails.`,
 			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
 			cliutil.ProtectOutput(cmd)
 			warn := sync.OnceFunc(func() {
-				cliutil.Warner(cmd)("the listing omits the source's ACL mode and mirrors, so a restore from it cannot check them; set " + cliutil.StrictVariable + "=1 to include them")
+				cliutil.Warner(cmd)("the listing omits the source's ACL mode and mirrors, so a restore from it cannot check them; set " +
+					cliutil.StrictVariable + "=1 to include them")
 			})
 			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 				return printJournal(cmd.Context(), r, prefix, from, to, asJSON, func(ch client.Change, marks journalMarks) error {
@@ -97,7 +98,9 @@ const opReset client.Op = "reset"
 // opGap is the operation of the line that stands for missing changes.
 const opGap client.Op = "gap"
 
-func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, withSource bool, show func(client.Change, journalMarks) error) error {
+func printJournal(
+	ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, withSource bool, show func(client.Change, journalMarks) error,
+) error {
 	wanted := func(t time.Time) bool { return !t.Before(from) && (to.IsZero() || !t.After(to)) }
 	started, covered := false, journalCoverage{Prefix: prefix}
 	for i := range r.Spans {
@@ -292,5 +295,6 @@ func nextChange(lines *json.Decoder) (line journalChange, err error) {
 
 // reachableKey reports whether key can be addressed through the HTTP API.
 func reachableKey(key string) bool {
-	return key != "" && len(key) <= command.MaxKey && cliutil.Printable(key) == key && !strings.Contains("/"+key+"/", "/./") && !strings.Contains("/"+key+"/", "/../")
+	return key != "" && len(key) <= command.MaxKey && cliutil.Printable(key) == key &&
+		!strings.Contains("/"+key+"/", "/./") && !strings.Contains("/"+key+"/", "/../")
 }

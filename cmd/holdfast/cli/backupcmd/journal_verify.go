@@ -73,7 +73,8 @@ func verifyJournal(ctx context.Context, files *JournalFlags) (r *journal.Reader,
 	case r.Files == 0 && len(v.Faults) == 0:
 		err = problem.New("check the location", "%s contains no journal", files.Location)
 	case v.Sealed && files.IdentityFile != "":
-		err = cliutil.WithStatus(cliutil.ExitUncheckable, problem.New("add every key that the journal was encrypted for to the file", "the keys in %s cannot decrypt the whole journal", files.IdentityFile))
+		err = cliutil.WithStatus(cliutil.ExitUncheckable, problem.New("add every key that the journal was encrypted for to the file",
+			"the keys in %s cannot decrypt the whole journal", files.IdentityFile))
 	default:
 		return r, v, nil
 	}
@@ -91,7 +92,14 @@ type verifyReport struct {
 }
 
 func newVerifyReport(v *journal.VerifyResult) verifyReport {
-	return verifyReport{Restorable: v.Left.Coverage(), Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed, EndUnknown: v.EndUnknown}
+	return verifyReport{
+		Restorable: v.Left.Coverage(),
+		Files:      v.Left.Files,
+		Bytes:      v.Left.Bytes,
+		Faults:     append([]string{}, v.Faults...),
+		Sealed:     v.Sealed,
+		EndUnknown: v.EndUnknown,
+	}
 }
 
 func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
@@ -134,12 +142,15 @@ func TimelineNotes(c command.Coverage) (notes []string) {
 	for i := 1; i < len(c); i++ {
 		switch was, next := &c[i-1], &c[i]; {
 		case next.Follows > was.Last.Revision:
-			notes = append(notes, fmt.Sprintf("the changes between %s and %s cannot be restored", display.ZonedTime(was.Last.Time), display.ZonedTime(next.First.Time)))
+			notes = append(notes, fmt.Sprintf("the changes between %s and %s cannot be restored",
+				display.ZonedTime(was.Last.Time), display.ZonedTime(next.First.Time)))
 		case next.Follows < was.Last.Revision && next.First.Epoch > was.First.Epoch:
 			notes = append(notes, fmt.Sprintf("revisions %d to %d of timeline %d did not reach the new home site; holdfast backup journal recover adds them to the promoted cluster, but not to a rebuilt one, "+
-				"where holdfast restore --timeline %[3]d --prefix PREFIX --from LOCATION can reset a prefix to the end of that timeline", next.Follows+1, was.Last.Revision, was.Timeline))
+				"where holdfast restore --timeline %[3]d --prefix PREFIX --from LOCATION can reset a prefix to the end of that timeline",
+				next.Follows+1, was.Last.Revision, was.Timeline))
 		case next.Follows < was.Last.Revision:
-			notes = append(notes, fmt.Sprintf("the cluster was reverted after timeline %d, which has changes that timeline %d lacks", was.Timeline, next.Timeline))
+			notes = append(notes, fmt.Sprintf("the cluster was reverted after timeline %d, which has changes that timeline %d lacks",
+				was.Timeline, next.Timeline))
 		}
 	}
 	return notes

@@ -25,7 +25,8 @@ func backupProblem(b *command.Backup) error {
 		if more := len(b.Losses) - 1; more > 0 {
 			lost += fmt.Sprintf(", and %d more", more)
 		}
-		return problem.New("find the cause and save a snapshot, then run holdfast backup acknowledge", "some points in time can no longer be restored: %s", lost)
+		return problem.New("find the cause and save a snapshot, then run holdfast backup acknowledge",
+			"some points in time can no longer be restored: %s", lost)
 	case b.Settings == nil:
 		return nil
 	case j != nil && j.Problem != "":
@@ -35,7 +36,8 @@ func backupProblem(b *command.Backup) error {
 	case j == nil || j.State == "silent":
 		return problem.New(retries+"; see the nodes' logs", "no node is reporting progress on the backup")
 	case j.Lag < 0:
-		return problem.New(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
+		return problem.New(retries+"; a large first snapshot takes time, so run holdfast backup status later",
+			"the current state has not been written to %s yet", b.Settings.To)
 	case j.State != "level":
 		return problem.New(retries, "the backup is behind by %s (%s)", units.Plural(uint64(j.Lag), "revision"), display.Seconds(j.LagSeconds))
 	case len(b.Unshared) > 0:

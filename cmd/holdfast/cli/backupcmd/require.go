@@ -84,7 +84,8 @@ func checkWriterVersions(cmd *cobra.Command, c *client.Client, r command.Journal
 	journals, _ := c.Journals(cmd.Context())        // the token may not list them
 	for _, j := range journals {
 		if j.Outdated && slices.Contains(names, j.Name) {
-			hazard := fmt.Sprintf("the writer of journal %s runs an older release, and fails at its next base snapshot, as do the writes that require it", j.Name)
+			hazard := fmt.Sprintf("the writer of journal %s runs an older release, and fails at its next base snapshot, as do the writes that require it",
+				j.Name)
 			return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("upgrade the writer first", "%s", hazard))
 		}
 	}
@@ -111,7 +112,8 @@ func requiredProblem(ctx context.Context, c *client.Client, required []command.J
 	}
 	journals = slices.DeleteFunc(journals, func(j command.Journal) bool { return j.State != "level" })
 	if unmet := command.UnmetRequirements(required, journals); len(unmet) > 0 {
-		return problem.New("see holdfast backup journals", "writes under %q may fail, because too few of the required journals (%s) are in sync", unmet[0].Prefix, unmet[0].Journaled)
+		return problem.New("see holdfast backup journals",
+			"writes under %q may fail, because too few of the required journals (%s) are in sync", unmet[0].Prefix, unmet[0].Journaled)
 	}
 	return nil
 }

@@ -28,7 +28,8 @@ func MissingBindings(ctx context.Context, c *client.Client, rules ...client.Bind
 	}
 	for _, b := range rules {
 		if names := exists[b.BindType]; names != nil && !names[b.BindName] && !strings.Contains(b.BindName, "${") {
-			missing = append(missing, fmt.Sprintf("a binding rule of auth method %s names the %s %q, which does not exist", b.AuthMethod, b.BindType, b.BindName))
+			missing = append(missing, fmt.Sprintf("a binding rule of auth method %s names the %s %q, which does not exist",
+				b.AuthMethod, b.BindType, b.BindName))
 		}
 	}
 	return missing, nil

@@ -58,12 +58,15 @@ func (f *Conn) Add(cmd *cobra.Command) {
 			"set HOLDFAST_ROOT_SITE=%s, or list the IP addresses that the site's nodes advertise in one subnet\n", Plain(site))
 	}
 	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
-		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "comma-separated `addresses` of nodes, tried in order until one can serve the request")
+		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress},
+			"comma-separated `addresses` of nodes, tried in order until one can serve the request")
 		fs.StringVar(&f.Token, "token", "", "ACL token to send with each request")
-		fs.StringVar(&f.RootSite, "root-site", "", "`site` whose keys to use if the token's root prefix or policies have {site} (default: the site of the first address)")
+		fs.StringVar(&f.RootSite, "root-site", "",
+			"`site` whose keys to use if the token's root prefix or policies have {site} (default: the site of the first address)")
 		fs.StringVar(&f.AuthMethod, "auth-method", "", "`name` of the auth method to log in with; as a flag, it overrides a token in the environment")
 		fs.StringVar(&f.BearerTokenFile, "bearer-token-file", "", "`file` with the JWT to log in with")
-		fs.StringVar(&f.FallbackTokenFile, "fallback-token-file", "", "`file` with a token from an earlier login, for when --auth-method cannot reach the leader")
+		fs.StringVar(&f.FallbackTokenFile, "fallback-token-file", "",
+			"`file` with a token from an earlier login, for when --auth-method cannot reach the leader")
 		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify the nodes; addresses without a scheme then use HTTPS")
 		fs.StringVar(&f.TLS.CAPath, "ca-path", "", "`directory` with the CA certificates that verify the nodes")
 		fs.StringVar(&f.TLS.CertFile, "client-cert", "", "`file` with the client certificate, for mTLS")
@@ -97,7 +100,8 @@ func (f *Conn) Open() (*client.Client, error) {
 	var login *client.Login
 	if token == "" && (f.AuthMethod != "" || f.BearerTokenFile != "" || f.FallbackTokenFile != "") {
 		if f.AuthMethod == "" || f.BearerTokenFile == "" {
-			return nil, problem.New("set both, as flags or as HOLDFAST_AUTH_METHOD and HOLDFAST_BEARER_TOKEN_FILE", "a login needs --auth-method and --bearer-token-file")
+			return nil, problem.New("set both, as flags or as HOLDFAST_AUTH_METHOD and HOLDFAST_BEARER_TOKEN_FILE",
+				"a login needs --auth-method and --bearer-token-file")
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}

@@ -19,7 +19,10 @@ var rewrites = []struct {
 	{regexp.MustCompile(`strconv\.\w+: parsing (".*?"): value out of range`), "$1 is out of range"},
 	{regexp.MustCompile(`time: (?:invalid|missing unit in|unknown unit ".*?" in) duration (".*?")`), "$1 is not a duration such as 5s or 2m30s"},
 	{regexp.MustCompile(`parsing time (".*?") as ".*?": cannot parse ".*?" as ".*?"`), "$1 is not a time such as 2026-03-01T14:05:00Z"},
-	{regexp.MustCompile(`(?:yaml: unmarshal errors: )?(line \d+): cannot unmarshal !!\w+ .*?into map\[string\]interface \{\}`), "$1: expected settings in the form name: value"},
+	{
+		regexp.MustCompile(`(?:yaml: unmarshal errors: )?(line \d+): cannot unmarshal !!\w+ .*?into map\[string\]interface \{\}`),
+		"$1: expected settings in the form name: value",
+	},
 	{regexp.MustCompile(` looking for beginning of value`), " where a JSON value should begin"},
 	{regexp.MustCompile(` looking for beginning of object key string`), " where a quoted field name should begin"},
 	{regexp.MustCompile(`\b(?:Get|Put|Post|Delete|Head) "https?://[^"/]*/(?:v1/[^"]*|readyz|healthz|metrics)": `), ""},

@@ -61,7 +61,13 @@ var protectedFiles = []protectedFile{
 	{name: "an encrypted file", storable: true, scratch: true, matches: sniff.IsEncrypted},
 	{name: "a set-aside file", matches: regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, irreplaceable: true},
 	{name: journalFile.name, matches: regexp.MustCompile(`^\{\s*"Format": \d+,\s*"Cluster": ".*",\s*"Writer":`).Match, irreplaceable: true},
-	{name: "a key export", storable: true, scratch: true, matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
+	{
+		name:     "a key export",
+		storable: true,
+		scratch:  true,
+		matches:  regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match,
+		accepts:  regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match,
+	},
 }
 
 // recognize returns the kind of a file that starts with head, or nil.

@@ -53,7 +53,8 @@ func FindMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, pr
 // WarnOfMirrorGaps warns and returns true unless gaps is nil.
 func WarnOfMirrorGaps(cmd *cobra.Command, gaps *remotecopy.MirrorGaps, prefix string) bool {
 	if gaps != nil {
-		cliutil.Warner(cmd)(fmt.Sprintf("the output is partial, because the keys under %q come from a mirror that does not cover the whole prefix; holdfast copy mirrors names their source", prefix))
+		cliutil.Warner(cmd)(fmt.Sprintf("the output is partial, because the keys under %q come from a mirror that does not cover the whole prefix; holdfast copy mirrors names their source",
+			prefix))
 	}
 	return gaps != nil
 }

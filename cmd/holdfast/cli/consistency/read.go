@@ -145,18 +145,21 @@ func WarnIfFiltered(w io.Writer, m client.Meta) {
 	}
 }
 
-// Report warns about a response that is filtered, unexpectedly stale or from an abandoned node, and with --verbose prints where the response came from and how old it is.
+// Report warns about a response that is filtered, unexpectedly stale or from an abandoned node, and with --verbose
+// prints where the response came from and how old it is.
 func (f *ReadFlags) Report(w io.Writer, m client.Meta) {
 	WarnIfFiltered(w, m)
 	if m.WrongCluster {
-		_, _ = fmt.Fprintf(w, "warning: %s gets no updates, because its peers belong to another cluster, as they do after a rebuild; run `holdfast status` there\n", m.Node)
+		_, _ = fmt.Fprintf(w, "warning: %s gets no updates, because its peers belong to another cluster, as they do after a rebuild; run `holdfast status` there\n",
+			m.Node)
 	}
 	choseAge := f.Stale || f.Consistent || f.maxStale > 0 || f.Rev > 0
 	if !choseAge && m.Node != "" && (!m.StalenessKnown || m.Staleness > client.StalenessLimit) {
 		follow.ReportKeys(w)(client.FollowerHealth{Stale: true, Meta: m})
 	}
 	if f.verbose {
-		_, _ = fmt.Fprintf(w, "result last changed at index %d; served by %s at %s (%s), which has applied revision %d; %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, display.Age(m))
+		_, _ = fmt.Fprintf(w, "result last changed at index %d; served by %s at %s (%s), which has applied revision %d; %s\n",
+			m.Index, m.Node, m.Site, m.Address, m.Applied, display.Age(m))
 	}
 }
 

@@ -44,7 +44,8 @@ func (f *WaitFlags) Options(cmd *cobra.Command) (opts []client.WriteOption, err 
 	case waits && f.wait <= 0:
 		return nil, problem.New("use a duration such as 5s", "--wait must be positive, not %v", f.wait)
 	case f.Sites == "site:":
-		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or use --await all", "--await site: names no site, and so waits for all")); err != nil {
+		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or use --await all",
+			"--await site: names no site, and so waits for all")); err != nil {
 			return nil, err
 		}
 		fallthrough
@@ -72,7 +73,15 @@ func (f *WaitFlags) Wanted() bool { return f.journals != "" || f.Sites != "" }
 
 // CheckWrite calls Check with the metadata of a single write.
 func (f *WaitFlags) CheckWrite(meta client.Meta) error {
-	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount, ClonedEdges: meta.ClonedEdges, ExcludedSites: meta.ExcludedSites, EmptySites: meta.EmptySites}
+	a := command.Awaited{
+		Await:         command.AwaitDone,
+		Journaled:     meta.Journaled,
+		MissingSites:  meta.MissingSites,
+		MissingCount:  meta.MissingCount,
+		ClonedEdges:   meta.ClonedEdges,
+		ExcludedSites: meta.ExcludedSites,
+		EmptySites:    meta.EmptySites,
+	}
 	a.ExcludedKeys, a.UncheckedSites = meta.ExcludedKeys, meta.UncheckedSites
 	if meta.AwaitTimeout {
 		a.Await = command.AwaitTimeout
@@ -87,10 +96,12 @@ func (f *WaitFlags) Check(a command.Awaited, index uint64) error {
 		fmt.Fprintf(f.stderr(), "warning: --await skipped the sites that have no nodes: %s\n", cliutil.Printable(strings.ReplaceAll(a.EmptySites, ",", ", ")))
 	}
 	if a.ExcludedKeys != "" { // It is not an error, because a transaction may also write keys for the home site.
-		fmt.Fprintf(f.stderr(), "warning: the write has keys that no awaited site holds, such as %s; check holdfast sites policies\n", cliutil.Printable(strings.ReplaceAll(a.ExcludedKeys, ",", ", ")))
+		fmt.Fprintf(f.stderr(), "warning: the write has keys that no awaited site holds, such as %s; check holdfast sites policies\n",
+			cliutil.Printable(strings.ReplaceAll(a.ExcludedKeys, ",", ", ")))
 	}
 	if a.UncheckedSites != "" && f.Sites != "all" {
-		fmt.Fprintf(f.stderr(), "warning: this edge cannot check whether the edges of %s hold the written keys; to check that, write through a node at the home site\n", cliutil.Printable(strings.ReplaceAll(a.UncheckedSites, ",", ", ")))
+		fmt.Fprintf(f.stderr(), "warning: this edge cannot check whether the edges of %s hold the written keys; to check that, write through a node at the home site\n",
+			cliutil.Printable(strings.ReplaceAll(a.UncheckedSites, ",", ", ")))
 	}
 	if !f.Wanted() || a.Await == command.AwaitDone {
 		return f.checkExcluded(a.ExcludedSites, index)
@@ -151,5 +162,6 @@ func AwaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, pr
 		cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
 		return nil
 	}
-	return problem.New("check holdfast backup journals, and then run the command again", "nothing is left to write, but the wait for required journals has failed: %w", err)
+	return problem.New("check holdfast backup journals, and then run the command again",
+		"nothing is left to write, but the wait for required journals has failed: %w", err)
 }

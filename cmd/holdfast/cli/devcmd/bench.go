@@ -257,7 +257,8 @@ func printBench(out io.Writer, res *bench.Result) error {
 		_ = cliutil.Table(w, troubles)
 	}
 	if res.Unsent > 0 {
-		fmt.Fprintf(w, "\n%s could not be sent on schedule because all connections were busy; the latencies exclude them\n", units.Plural(uint64(res.Unsent), "request"))
+		fmt.Fprintf(w, "\n%s could not be sent on schedule because all connections were busy; the latencies exclude them\n",
+			units.Plural(uint64(res.Unsent), "request"))
 	}
 	fmt.Fprintf(w, "\nCPU time per request: %s, this client %s\n", cpuTime("servers", res.Server), cpuTime("", res.Client))
 	return w.Flush()

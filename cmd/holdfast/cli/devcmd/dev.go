@@ -186,7 +186,8 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	}
 	out.print("Web UI: %s/ui/\n", cluster.Nodes()[0].URL)
 	if cfg.Edges > 0 {
-		out.print("The site policy %s selects the keys of the edges; see holdfast sites policies. %s is behind a simulated firewall.\n", devcluster.EdgePolicy().Site, devcluster.FirewalledSite)
+		out.print("The site policy %s selects the keys of the edges; see holdfast sites policies. %s is behind a simulated firewall.\n",
+			devcluster.EdgePolicy().Site, devcluster.FirewalledSite)
 	}
 	if ca := cluster.CAFile(); ca != "" {
 		out.print("TLS is enabled. To use it: export HOLDFAST_HTTP_ADDR=https://127.0.0.1:%d HOLDFAST_CA_FILE=%s\n", cfg.HTTPPort+100, ca)
@@ -194,7 +195,8 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	if file := cluster.TokenFile(); file != "" {
 		out.print("ACLs are enabled. To use the management token: export HOLDFAST_TOKEN=$(cat %s)\n", file)
 	}
-	out.print("Press Ctrl-C to stop the cluster. To simulate a failure, use another terminal%s:\n  holdfast dev cut east    (undo: holdfast dev heal east)\n  holdfast dev kill n1     (undo: holdfast dev start n1)\n", dirHint(cluster.Dir()))
+	out.print("Press Ctrl-C to stop the cluster. To simulate a failure, use another terminal%s:\n  holdfast dev cut east    (undo: holdfast dev heal east)\n  holdfast dev kill n1     (undo: holdfast dev start n1)\n",
+		dirHint(cluster.Dir()))
 	<-ctx.Done()
 	return nil
 }

@@ -60,7 +60,8 @@ func Age(m client.Meta) string {
 
 // Retention completes the sentence "the lock on KEY ..." for a lock that is kept for a session.
 func Retention(id string) string {
-	return "has no holder, but waits for a session that was revoked or whose key was deleted (if its client has stopped, run holdfast session destroy --force " + id + ")"
+	return "has no holder, but waits for a session that was revoked or whose key was deleted (if its client has stopped, run holdfast session destroy --force " +
+		id + ")"
 }
 
 // PastTime parses a flag whose value is a time in the past, and prints how it was interpreted. It

@@ -77,7 +77,8 @@ func (c Cluster) diagnoseHomes(r *report, listed []command.Condition) []command.
 	if ours.leader == "" || theirs.leader == "" || theirs.ClusterID != "" && theirs.ClusterID != cmp.Or(ours.ClusterID, theirs.ClusterID) {
 		return listed
 	}
-	r.add(twoHomes, condition.Cluster.Name, "%s writes through the leader at %s, and %s through the one at %s", ours.Name, ours.leader, cmp.Or(theirs.Name, theirs.Address), theirs.leader)
+	r.add(twoHomes, condition.Cluster.Name, "%s writes through the leader at %s, and %s through the one at %s",
+		ours.Name, ours.leader, cmp.Or(theirs.Name, theirs.Address), theirs.leader)
 	return slices.DeleteFunc(slices.Clone(listed), func(l command.Condition) bool {
 		return condition.IsUnreachable(l) || condition.SiteUnreachable.Is(l) || condition.CompetingHome.Is(l) || condition.FencedNode.Is(l)
 	})

@@ -40,7 +40,8 @@ type doctorFlags struct {
 
 func (f *doctorFlags) add(cmd *cobra.Command) {
 	f.Conn.Add(cmd)
-	cmd.Flags().StringVar(&f.agentConfig, "agent-config", "", "configuration `file` of the node on this host; also checks the host's disk, ports and certificates")
+	cmd.Flags().StringVar(&f.agentConfig, "agent-config", "",
+		"configuration `file` of the node on this host; also checks the host's disk, ports and certificates")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "timeout for each request to a node")
 }
 

@@ -23,7 +23,8 @@ var (
 	expiringCertificate = kind("host_certificate_expiring", warning, "certificates", "the certificate expires soon", "replace the certificate files")
 	cannotListen        = kind("host_cannot_listen", critical, "ports", "a node could not listen on its address",
 		"choose an address of this host; if another program listens there, stop it or choose another port")
-	cannotJoin        = kind("host_cannot_join", warning, "ports", "a join address does not respond", "start that node, open the firewall, or correct the join setting")
+	cannotJoin = kind("host_cannot_join", warning, "ports", "a join address does not respond",
+		"start that node, open the firewall, or correct the join setting")
 	issuerUnreachable = kind("host_issuer_unreachable", warning, "access", "this host cannot fetch the auth method's signing keys",
 		"check the issuer and its URL; logins fail if a new leader cannot fetch the keys either")
 	fewOpenFiles = kind("host_open_files_low", warning, "limits", "the limit on open files is low", "raise ulimit -n")
@@ -51,8 +52,9 @@ var (
 
 // The hints about a setup that may be intended.
 var (
-	fewVoters = kind("hint_few_voters", note, "quorum", "the cluster cannot survive the loss of a voter", "run three or five voters; holdfast init add --voter prepares one")
-	noTLS     = kind("hint_no_tls", note, "certificates", "traffic between nodes is not encrypted", "start the nodes with --tls auto")
-	noBackup  = kind("hint_no_backup", note, "backups", "no backup or journal is configured",
+	fewVoters = kind("hint_few_voters", note, "quorum", "the cluster cannot survive the loss of a voter",
+		"run three or five voters; holdfast init add --voter prepares one")
+	noTLS    = kind("hint_no_tls", note, "certificates", "traffic between nodes is not encrypted", "start the nodes with --tls auto")
+	noBackup = kind("hint_no_backup", note, "backups", "no backup or journal is configured",
 		"run holdfast backup set --to LOCATION, unless you save snapshot files regularly")
 )

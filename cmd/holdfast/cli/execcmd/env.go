@@ -76,7 +76,8 @@ func (f *envFlags) validate() error {
 		}
 	}
 	if f.namePrefix != document.VariableName(f.namePrefix) {
-		return problem.New("use letters, digits and underscores, and do not begin with a digit", "--env-prefix %q cannot begin the name of a variable", f.namePrefix)
+		return problem.New("use letters, digits and underscores, and do not begin with a digit",
+			"--env-prefix %q cannot begin the name of a variable", f.namePrefix)
 	}
 	return nil
 }
@@ -144,11 +145,14 @@ func (f *envFlags) environment(records []iter.Seq[command.Record], inherited map
 	for _, name := range slices.Sorted(maps.Keys(assigned)) {
 		switch r := assigned[name]; {
 		case isProtected(name) && !slices.ContainsFunc(f.allowed, func(allowed string) bool { return strings.EqualFold(allowed, name) }):
-			return nil, problem.New("rename the key, or add --allow "+name+" if you trust every client that may write it", "the key %q would set the protected variable %s", r.Key, name)
+			return nil, problem.New("rename the key, or add --allow "+name+" if you trust every client that may write it",
+				"the key %q would set the protected variable %s", r.Key, name)
 		case bytes.IndexByte(r.Value, 0) >= 0:
-			return nil, problem.New("encode the value, or move the key out of the prefix", "the value of %q contains a NUL byte, which a variable cannot hold", r.Key)
+			return nil, problem.New("encode the value, or move the key out of the prefix",
+				"the value of %q contains a NUL byte, which a variable cannot hold", r.Key)
 		case len(name)+len("=")+len(r.Value) >= maxVariable:
-			return nil, problem.New("move the key out of the prefix", "the value of %q is too large: a variable and its name must be smaller than %s", r.Key, units.Bytes(maxVariable))
+			return nil, problem.New("move the key out of the prefix",
+				"the value of %q is too large: a variable and its name must be smaller than %s", r.Key, units.Bytes(maxVariable))
 		default:
 			env = append(env, name+"="+string(r.Value))
 		}
@@ -163,7 +167,8 @@ func (f *envFlags) environment(records []iter.Seq[command.Record], inherited map
 		size += uint64(len(s)) + stringOverhead
 	}
 	if limit := environmentLimit(); size > limit {
-		return nil, problem.New("use a prefix with fewer or smaller keys", "the environment and the arguments take %s, and the limit is %s", units.Bytes(size), units.Bytes(limit))
+		return nil, problem.New("use a prefix with fewer or smaller keys",
+			"the environment and the arguments take %s, and the limit is %s", units.Bytes(size), units.Bytes(limit))
 	}
 	slices.Sort(env)
 	return env, nil

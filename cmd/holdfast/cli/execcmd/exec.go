@@ -126,7 +126,8 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		return err
 	}
 	if slices.Contains(flags.prefixes, "") && !flags.all {
-		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all", `the prefix "/" selects every key`)); err != nil {
+		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all",
+			`the prefix "/" selects every key`)); err != nil {
 			return err
 		}
 	}
@@ -207,7 +208,8 @@ func findCommand(name string) (string, error) {
 // cannotRun returns the error, with its exit status, for a program that did not start.
 func cannotRun(name string, err error) error {
 	if _, lookErr := exec.LookPath(name); lookErr == nil && errors.Is(err, fs.ErrNotExist) {
-		return cliutil.WithStatus(execCannotRun, problem.New("check its #! line, or the system that it was built for", "cannot run %s: its interpreter was not found", name))
+		return cliutil.WithStatus(execCannotRun, problem.New("check its #! line, or the system that it was built for",
+			"cannot run %s: its interpreter was not found", name))
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, exec.ErrNotFound) {
 		return cliutil.WithStatus(execNotFound, problem.New("check the name of the command", "cannot run the command: %s was not found", name))

@@ -90,7 +90,8 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 	}
 	if limit := s.flags.maxStale; limit > 0 {
 		if age, known := s.age(); age > limit {
-			return nil, problem.New("check the node with holdfast status", "%w", command.ErrTooStale.With("%s, and --max-stale is %v", describeKeyAge(age, known), limit))
+			return nil, problem.New("check the node with holdfast status",
+				"%w", command.ErrTooStale.With("%s, and --max-stale is %v", describeKeyAge(age, known), limit))
 		}
 	}
 	return s.read(ctx, 0)

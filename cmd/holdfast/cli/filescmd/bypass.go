@@ -98,7 +98,8 @@ func (n *installer) adoptHooks(force bool) error {
 	s, reloads, monitors := &n.stored, n.hooks.HasReload(), n.hooks.HasHealth()
 	installed := s.History.Current.Digest != ""
 	if installed && !force && (s.Checks && !n.hooks.HasCheck() || s.Reloads && !reloads || s.Monitors && !monitors) {
-		return problem.New("repeat its --check, --reload and --health, or add --force once to stop using them", "%s was installed with a hook that this command omits", n.target.path)
+		return problem.New("repeat its --check, --reload and --health, or add --force once to stop using them",
+			"%s was installed with a hook that this command omits", n.target.path)
 	}
 	if installed && reloads && !s.Reloads && n.State.Step == loop.Settled {
 		n.State.Step = loop.Reloading

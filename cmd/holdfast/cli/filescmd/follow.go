@@ -144,7 +144,13 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		return err
 	}
 	defer proctree.ReapOrphans()()
-	r := &follower{followFlags: f, cmd: cmd, target: target, prefix: mergedPrefix(prefixes), noted: map[string]bool{droppedTypes: target.typed || !cliutil.Strict()}}
+	r := &follower{
+		followFlags: f,
+		cmd:         cmd,
+		target:      target,
+		prefix:      mergedPrefix(prefixes),
+		noted:       map[string]bool{droppedTypes: target.typed || !cliutil.Strict()},
+	}
 	for _, prefix := range prefixes {
 		r.layers = append(r.layers, &layer{prefix: prefix})
 	}

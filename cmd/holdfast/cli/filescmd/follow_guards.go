@@ -98,8 +98,10 @@ func warnOfDroppedAttributes(cmd *cobra.Command, o origin.Record, records []comm
 			fmt.Fprintf(cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, cliutil.NamesShown)))
 		}
 	}
-	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n", func(r command.Record) bool { return r.TTL != 0 || cliutil.IsClientFlags(r.Flags) })
-	report("warning: %s may end with a session, but keys that are created from the output are permanent\n", func(r command.Record) bool { return r.Session != "" })
+	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n",
+		func(r command.Record) bool { return r.TTL != 0 || cliutil.IsClientFlags(r.Flags) })
+	report("warning: %s may end with a session, but keys that are created from the output are permanent\n",
+		func(r command.Record) bool { return r.Session != "" })
 	report(droppedTypes, func(r command.Record) bool { return r.Flags != 0 && !cliutil.IsClientFlags(r.Flags) })
 }
 
@@ -117,7 +119,8 @@ func confirmDeleted(ctx context.Context, c *client.Client, before, now []command
 		switch _, _, err := c.Get(ctx, r.Key, opts...); {
 		case errors.Is(err, command.ErrKeyNotFound):
 		case errors.Is(err, command.ErrForbidden):
-			return lostAccessError{problem.New("restore that right, or restart the command to continue without the key", "the files are not updated, because the token can no longer read %q", r.Key)}
+			return lostAccessError{problem.New("restore that right, or restart the command to continue without the key",
+				"the files are not updated, because the token can no longer read %q", r.Key)}
 		case err != nil:
 			return fmt.Errorf("the files are not updated until the deletion of %q is confirmed: %w", r.Key, err)
 		default:

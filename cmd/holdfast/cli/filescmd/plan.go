@@ -137,7 +137,8 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 			return err
 		}
 		if report.Transactions > 1 && f.waits.Sites != "" && f.waits.Sites != "all" {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: --await has checked that the sites hold the keys of only the last of %d transactions; check holdfast sites policies\n", report.Transactions)
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: --await has checked that the sites hold the keys of only the last of %d transactions; check holdfast sites policies\n",
+				report.Transactions)
 		}
 		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
 			return err
@@ -157,7 +158,8 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		return nil, err
 	}
 	if hidden && source.IsDocument() {
-		return nil, problem.New("set --token to a token that can, or load the values under a longer prefix", "%s needs to read all keys under %q, and the token cannot", cmd.CommandPath(), cmp.Or(prefix, "/"))
+		return nil, problem.New("set --token to a token that can, or load the values under a longer prefix",
+			"%s needs to read all keys under %q, and the token cannot", cmd.CommandPath(), cmp.Or(prefix, "/"))
 	}
 	if err := checkVisible(cmd, prefix, hidden, f.prune); err != nil {
 		return nil, err
@@ -166,7 +168,9 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		return nil, err
 	}
 	f.listedAt = max(meta.Index, meta.Applied)
-	return upload.NewPlan(cmd.Context(), c, source, meta.ClusterID(), listed, upload.Options{Prune: f.prune, AllowEmpty: f.allowEmpty, AllowOtherRoot: cliutil.AllSet(cmd, "force")})
+	return upload.NewPlan(cmd.Context(), c, source, meta.ClusterID(), listed, upload.Options{
+		Prune: f.prune, AllowEmpty: f.allowEmpty, AllowOtherRoot: cliutil.AllSet(cmd, "force"),
+	})
 }
 
 // confirm adds the effects of the plan to the given ones, and reviews them all.
@@ -179,11 +183,13 @@ func (f *planFlags) confirm(cmd *cobra.Command, source upload.Source, plan *uplo
 	warnOfEffects(cmd, warnings)
 	for _, change := range plan.Changes {
 		// A document names each of its values, but a directory may have a stray file.
-		if kind := cliutil.StrayKind(change.Key, change.New.Value); kind != "" && kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.IsDocument() {
+		if kind := cliutil.StrayKind(change.Key, change.New.Value); kind != "" &&
+			kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.IsDocument() {
 			effects.Note(command.EffectExpose, "a file that looks like "+kind+" is stored", change.Key)
 		}
 		if size := uint64(len(change.New.Value)); size > command.DefaultMaxValue && f.dryRun {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the value of %q has %d bytes, so the real run fails unless the nodes' --max-value is raised from its default of %d\n", change.Key, size, command.DefaultMaxValue)
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the value of %q has %d bytes, so the real run fails unless the nodes' --max-value is raised from its default of %d\n",
+				change.Key, size, command.DefaultMaxValue)
 		}
 	}
 	var action string
@@ -220,7 +226,8 @@ func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix s
 func checkVisible(cmd *cobra.Command, prefix string, hidden, prune bool) error {
 	switch {
 	case hidden && prune:
-		return problem.New("set --token to a token that can, or remove --prune", "--prune needs to read all keys under %q, and the token cannot", cmp.Or(prefix, "/"))
+		return problem.New("set --token to a token that can, or remove --prune",
+			"--prune needs to read all keys under %q, and the token cannot", cmp.Or(prefix, "/"))
 	case hidden:
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the token cannot read all keys under %q, so some may be omitted\n", cmp.Or(prefix, "/"))
 	}
@@ -228,7 +235,9 @@ func checkVisible(cmd *cobra.Command, prefix string, hidden, prune bool) error {
 }
 
 // apply makes the changes, and returns the index of the last write.
-func (f *planFlags) apply(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string, plan *upload.Plan, opts []client.WriteOption) (uint64, error) {
+func (f *planFlags) apply(
+	ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string, plan *upload.Plan, opts []client.WriteOption,
+) (uint64, error) {
 	applied, meta, err := plan.Apply(ctx, opts...)
 	if len(plan.Changes) == 0 {
 		if !f.waits.Wanted() {
@@ -263,7 +272,8 @@ func (f *planFlags) apply(ctx context.Context, cmd *cobra.Command, c *client.Cli
 		progress = "nothing was changed"
 	}
 	if conflict {
-		return 0, problem.New("inspect that change with holdfast kv history, and then run the command again", "%s: %w", progress, cliutil.Reword(err.Error(), cliutil.ErrCondition))
+		return 0, problem.New("inspect that change with holdfast kv history, and then run the command again",
+			"%s: %w", progress, cliutil.Reword(err.Error(), cliutil.ErrCondition))
 	}
 	return 0, problem.New(cmp.Or(cliutil.Remedy(err), "correct the cause, and run the command again"), "%s: %w", progress, err)
 }
@@ -325,7 +335,8 @@ func describeSkipped(names []string, before string) string {
 }
 
 func describeSteps(r planReport) string {
-	return fmt.Sprintf("the changes need %d transactions (each holds up to %d keys and %s of JSON)", r.Transactions, keysync.MaxTxnOps, units.Bytes(keysync.MaxTxnBytes))
+	return fmt.Sprintf("the changes need %d transactions (each holds up to %d keys and %s of JSON)",
+		r.Transactions, keysync.MaxTxnOps, units.Bytes(keysync.MaxTxnBytes))
 }
 
 func summarizePlan(r planReport, plan *upload.Plan) string {
@@ -336,7 +347,8 @@ func summarizePlan(r planReport, plan *upload.Plan) string {
 	case r.DryRun:
 		return fmt.Sprintf("dry run: %d to create, %d to update, %d to delete, %d unchanged", created, updated, deleted, r.Unchanged)
 	}
-	return fmt.Sprintf("%d created, %d updated, %d deleted, %d unchanged, in %s at index %d", created, updated, deleted, r.Unchanged, units.Plural(r.Transactions, "transaction"), r.Index)
+	return fmt.Sprintf("%d created, %d updated, %d deleted, %d unchanged, in %s at index %d",
+		created, updated, deleted, r.Unchanged, units.Plural(r.Transactions, "transaction"), r.Index)
 }
 
 // diffValues returns the hunks of a unified diff between the old and the new value.

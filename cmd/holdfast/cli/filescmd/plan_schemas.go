@@ -45,7 +45,8 @@ func checkDocuments(cmd *cobra.Command, c *client.Client, source upload.Source, 
 	for _, s := range schemas {
 		switch name := cmp.Or(s.Prefix, "/"); {
 		case valueschema.MissesFields(s, source.Records):
-			warn(fmt.Sprintf("the schema of %s applies to each single value, not to %s as a whole; to validate the document, set the schema with --format document", name, source.Name))
+			warn(fmt.Sprintf("the schema of %s applies to each single value, not to %s as a whole; to validate the document, set the schema with --format document",
+				name, source.Name))
 		case s.Format != valueschema.DocumentFormat:
 		case s.JSONSchema == nil:
 			warn(fmt.Sprintf("the document at %s was not validated, because the token may read only part of it", name))
@@ -55,7 +56,8 @@ func checkDocuments(cmd *cobra.Command, c *client.Client, source upload.Source, 
 				return err
 			}
 			if len(result.Violations) > 0 {
-				return problem.New("correct "+source.Name+"; without --prune, the stored keys are part of the document", "nothing was changed: %w", result.Violations[0].Unwrap())
+				return problem.New("correct "+source.Name+"; without --prune, the stored keys are part of the document",
+					"nothing was changed: %w", result.Violations[0].Unwrap())
 			}
 		}
 	}

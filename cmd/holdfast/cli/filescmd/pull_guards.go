@@ -179,7 +179,8 @@ func (p *puller) checkNewKeys(cmd *cobra.Command, records []command.Record) erro
 		switch contents := origin.RegularContents(file); {
 		case len(contents) == 0, slices.Equal(contents, r.Value), origin.KeyNoteAt(file).Digest == origin.ContentDigest(contents):
 		case p.hooks.Any():
-			return problem.New("move the file away, or add --allow overwrite", "nothing was changed, because %s is a local file that a new key would replace", cliutil.Printable(file))
+			return problem.New("move the file away, or add --allow overwrite",
+				"nothing was changed, because %s is a local file that a new key would replace", cliutil.Printable(file))
 		default:
 			cliutil.Warner(cmd)(cliutil.Printable(file) + " is a local file, which a new key replaces")
 		}

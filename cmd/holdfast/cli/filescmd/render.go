@@ -82,8 +82,10 @@ one. Maps are merged, and lists are replaced.
 		},
 	}
 	flags.add(cmd, "file")
-	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: "+formatNames+" (default: json or env if the name of --output says so, or else yaml)")
-	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
+	cmd.Flags().StringVar(&formatFlag, "format", "",
+		"format of the document: "+formatNames+" (default: json or env if the name of --output says so, or else yaml)")
+	cmd.Flags().StringVar(&modeFlag, "mode", "",
+		"permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
 }
@@ -129,7 +131,8 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		text, err := document.Render(format, records, prefix)
 		o := renderedOrigin(format, records, prefix)
 		if format != document.JSON && cliutil.Strict() {
-			text, o.Newest = f.source(origin.Record{Partial: meta.Filtered, Newest: origin.NewestRevision(records), Omitted: o.Omitted}).Commented(path, format, text)
+			text, o.Newest = f.source(origin.Record{Partial: meta.Filtered, Newest: origin.NewestRevision(records), Omitted: o.Omitted}).
+				Commented(path, format, text)
 		}
 		return text, o, err
 	}

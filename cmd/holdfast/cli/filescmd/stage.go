@@ -84,7 +84,9 @@ func (p *puller) shortfall(r *keydir.Result) error {
 	withHidden := keydir.Filter{Hidden: true, Exclude: p.writer.Filter.Exclude}
 	for _, name := range r.Skipped {
 		if len(r.Failed) == 0 && !withHidden.Skips(name) && filepath.Base(name) != ".lock" { // A lock on a prefix creates that key.
-			return incompleteError{fmt.Errorf("the hidden key %s is not installed; delete it, add --hidden, or skip it with --exclude", cliutil.Printable(name))}
+			return incompleteError{
+				fmt.Errorf("the hidden key %s is not installed; delete it, add --hidden, or skip it with --exclude", cliutil.Printable(name)),
+			}
 		}
 	}
 	return firstFailure(r)

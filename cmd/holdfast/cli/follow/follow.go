@@ -39,7 +39,8 @@ func reportHealth(w io.Writer, failing, recovered string) func(client.FollowerHe
 		case h.Err != nil:
 			fmt.Fprintf(w, "warning: waiting for the cluster, because %s: %s\n", failing, cliutil.Explain(h.Err))
 		case h.Stale:
-			fmt.Fprintf(w, "warning: the keys may be out of date (%s), because node %s at %s is cut off from the leader, behind it, or paused\n", display.Age(h.Meta), h.Meta.Node, h.Meta.Address)
+			fmt.Fprintf(w, "warning: the keys may be out of date (%s), because node %s at %s is cut off from the leader, behind it, or paused\n",
+				display.Age(h.Meta), h.Meta.Node, h.Meta.Address)
 			if h.OtherCluster != "" {
 				fmt.Fprintf(w, "warning: skipping %s, where another cluster responds; check --http-addr\n", h.OtherCluster)
 			}

@@ -71,7 +71,9 @@ func EndsInRollback(ctx context.Context, c *client.Client, prefix string, after,
 
 // searchPurposes visits the retained changes under prefix that follow the revision after, up to the revision to.
 // It visits none if after is zero. A gap in history, such as a restore leaves, is visited as a change without a purpose.
-func searchPurposes(ctx context.Context, c *client.Client, prefix string, after, to uint64, visit func(index uint64, kind command.PurposeKind, id string)) error {
+func searchPurposes(
+	ctx context.Context, c *client.Client, prefix string, after, to uint64, visit func(index uint64, kind command.PurposeKind, id string),
+) error {
 	for from := after + 1; after > 0 && from <= to; {
 		next, _, err := c.Changes(ctx, prefix, client.Span{From: from, To: to, Limit: maxSearched}, func(change client.Change) error {
 			kind, id := change.Author.MadeFor()

@@ -158,7 +158,8 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 		}
 		printHostNeeds(w, n, role)
 		printStart(w, f.out, isLoopback(voters[0].Host), n)
-		_, err := fmt.Fprintf(w, "\nKeep the directory private. Its join token admits one node until\n%s. For a new token, run:\n  %s\n%s", expiry(token), f.renewCommand(n.Name), reload)
+		_, err := fmt.Fprintf(w, "\nKeep the directory private. Its join token admits one node until\n%s. For a new token, run:\n  %s\n%s",
+			expiry(token), f.renewCommand(n.Name), reload)
 		return err
 	})
 }
@@ -179,7 +180,8 @@ func (f *addFlags) rewriteLearner(cmd *cobra.Command, n node, next config, text 
 			n.Name, next.Client(), f.renewCommand(n.Name)))
 		next.node, keys = n, addressKeys
 	} else if next.node != n || next.Site != f.site || f.site == c.home() {
-		return problem.New("choose another name", "%s is a voter at %s in site %s, and can return as a learner only there, after a promotion of another site", n.Name, next.Client(), next.Site)
+		return problem.New("choose another name", "%s is a voter at %s in site %s, and can return as a learner only there, after a promotion of another site",
+			n.Name, next.Client(), next.Site)
 	}
 	if _, err := c.prepareSite(cmd.Context(), command.RoleLearner, f.site, nil); err != nil {
 		return err

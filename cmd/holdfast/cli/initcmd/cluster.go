@@ -184,7 +184,8 @@ func (c *cluster) checkNew(n node, role command.Role) (err error) {
 				continue
 			}
 			if sharesNetwork && s.Address == n.Peer() {
-				err = cmp.Or(err, problem.New("use another address, or if that node is lost, first run holdfast operator remove-peer --id "+s.Name, "%s is the address of %s", s.Address, s.Name))
+				err = cmp.Or(err, problem.New("use another address, or if that node is lost, first run holdfast operator remove-peer --id "+s.Name,
+					"%s is the address of %s", s.Address, s.Name))
 			}
 			err = cmp.Or(err, n.checkName(s.Name))
 			if sharesNetwork {

@@ -74,14 +74,16 @@ func parseVoters(values []string) (voters []node, err error) {
 			return nil, err
 		}
 		for _, other := range voters {
-			if err := cmp.Or(n.checkName(other.Name), n.checkAddresses(other.Name, other.Client(), other.Peer()), n.checkReaches(other.Name, other.Host)); err != nil {
+			if err := cmp.Or(n.checkName(other.Name), n.checkAddresses(other.Name, other.Client(), other.Peer()),
+				n.checkReaches(other.Name, other.Host)); err != nil {
 				return nil, err
 			}
 		}
 		voters = append(voters, n)
 	}
 	if !slices.Contains([]int{1, 3, 5}, len(voters)) {
-		return nil, problem.New("give --voter NAME=HOST once for each; 3 voters survive the loss of one", "a new cluster needs 1, 3 or 5 voters, not %d", len(voters))
+		return nil, problem.New("give --voter NAME=HOST once for each; 3 voters survive the loss of one",
+			"a new cluster needs 1, 3 or 5 voters, not %d", len(voters))
 	}
 	return voters, nil
 }
@@ -107,7 +109,8 @@ func (n node) checkAddresses(other string, addresses ...string) error {
 // checkReaches rejects a pair of members of which only one has a loopback address.
 func (n node) checkReaches(other, host string) error {
 	if isLoopback(n.Host) != isLoopback(host) {
-		return problem.New("use loopback addresses for all members or for none", "%s at %s and %s at %s could not reach each other", other, host, n.Name, n.Host)
+		return problem.New("use loopback addresses for all members or for none",
+			"%s at %s and %s at %s could not reach each other", other, host, n.Name, n.Host)
 	}
 	return nil
 }

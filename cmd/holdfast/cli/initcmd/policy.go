@@ -55,17 +55,21 @@ func (c *cluster) prepareSite(ctx context.Context, role command.Role, site strin
 	switch {
 	case role == command.RoleLearner:
 		if !hasMembers && !now.Subset(site).Covers("") {
-			return nil, problem.New("use --edge, or first run holdfast sites set "+site+" --unrestricted --allow expose", "a learner holds all keys, which the policy %q does not allow at %s", now.Site, site)
+			return nil, problem.New("use --edge, or first run holdfast sites set "+site+" --unrestricted --allow expose",
+				"a learner holds all keys, which the policy %q does not allow at %s", now.Site, site)
 		}
 	case wanted == nil:
 		if now == nil || now.NoKeys || len(now.Prefixes) == 0 && !now.Unrestricted {
-			return nil, problem.New("name them with --prefix and --write-prefix, or with holdfast sites set", "no site policy says which keys the edges of %s hold", site)
+			return nil, problem.New("name them with --prefix and --write-prefix, or with holdfast sites set",
+				"no site policy says which keys the edges of %s hold", site)
 		}
 	case slices.Equal(now.Subset(site), wanted.Subset(site)) && slices.Equal(now.Writable(site), wanted.Writable(site)):
 	case now != nil && !now.DeniesByDefault():
-		return nil, problem.New("omit the prefixes to use that policy, or change it with holdfast sites set", "%s already has the policy %q (%s)", site, now.Site, now.Describe(site))
+		return nil, problem.New("omit the prefixes to use that policy, or change it with holdfast sites set",
+			"%s already has the policy %q (%s)", site, now.Site, now.Describe(site))
 	case hasMembers || hasEdges:
-		return nil, problem.New("choose another --site, or set the policy with holdfast sites set", "a new policy would also affect the existing nodes of %s", site)
+		return nil, problem.New("choose another --site, or set the policy with holdfast sites set",
+			"a new policy would also affect the existing nodes of %s", site)
 	default:
 		return c.createPolicy(ctx, wanted)
 	}

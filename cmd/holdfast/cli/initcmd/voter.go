@@ -53,7 +53,8 @@ func (f *addFlags) addVoter(cmd *cobra.Command) error {
 		printHostNeeds(w, n, command.RoleVoter)
 		printStart(w, f.out, isLoopback(n.Host), n)
 		if _, site := c.member(first.Name); site != "" && first.Voters == 1 && first.Name != n.Name {
-			fmt.Fprintf(w, "\nOnce it has joined, run init add --voter for %s too, and copy its files again,\nso that it can rejoin after losing its disk.\n", first.Name)
+			fmt.Fprintf(w, "\nOnce it has joined, run init add --voter for %s too, and copy its files again,\nso that it can rejoin after losing its disk.\n",
+				first.Name)
 		}
 		_, err := fmt.Fprint(w, "\nKeep the directory private, because it has the cluster secret.\n", reload)
 		return err

@@ -40,7 +40,8 @@ func checkExcepts(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) e
 	}
 	job, err := c.StartJob(cmd.Context(), remotecopy.PreviewOf(spec))
 	if spec.Kind == command.JobMirror && spec.ID != "" && errors.Is(err, command.ErrMirrored) { // It may take the mirror over.
-		return objectTo(cmd, problem.New("check its spelling, and confirm with --allow-unmatched", "cannot check whether --except matches any key, because the target is already a mirror"))
+		return objectTo(cmd, problem.New("check its spelling, and confirm with --allow-unmatched",
+			"cannot check whether --except matches any key, because the target is already a mirror"))
 	}
 	if errors.Is(err, command.ErrInvalidJob) || errors.Is(err, command.ErrMirrored) {
 		return nil // The job reports these, unless they concern only its preview.

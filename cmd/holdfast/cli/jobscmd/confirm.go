@@ -93,7 +93,9 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 		allEqual := found.Equal > 0 && found.Unsettled()+found.Skipped == 0
 		if allEqual && !f.dryRun && spec.Overwrites() && spec.Kind == command.JobSend && spec.ID == "" && !f.detach {
 			done := command.JobProgress{State: command.JobDone, Counts: found, Seconds: time.Since(began).Seconds()}
-			return nil, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done})
+			return nil, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{
+				JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done,
+			})
 		}
 	}
 	aliasMassDelete(cmd, spec, plan)
@@ -105,7 +107,8 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 		if late, err := f.lateChanges(cmd, spec, shown, preview); err != nil {
 			return nil, err
 		} else if len(late) > 0 {
-			return nil, problem.New("run the command again", "nothing was changed, because the preview is out of date for %s", cliutil.Some(late, cliutil.NamesShown))
+			return nil, problem.New("run the command again", "nothing was changed, because the preview is out of date for %s",
+				cliutil.Some(late, cliutil.NamesShown))
 		}
 	}
 	return ctx, nil
@@ -162,7 +165,8 @@ func (f *jobFlags) listChanges(cmd *cobra.Command, spec *command.JobSpec, previe
 	case !predatesPreviews(err, &comparison):
 		return r.counts, err
 	case f.dryRun:
-		return r.counts, problem.New("upgrade the cluster, or list the differences with holdfast copy compare", "--dry-run needs a newer node: this one is too old to preview a job")
+		return r.counts, problem.New("upgrade the cluster, or list the differences with holdfast copy compare",
+			"--dry-run needs a newer node: this one is too old to preview a job")
 	default:
 		r.notice("the node is too old to preview the changes; holdfast copy compare lists the differences")
 	}

@@ -226,7 +226,9 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 	}
 	d.closers = append(d.closers, func() { _ = f.Close() })
 	d.probes = append(d.probes, func(except string) bool {
-		_, found := keyfile.FindKey(f, foreign.Names{Scope: command.Scope{Prefix: prefix}, Under: under}, func(key string) bool { return strings.HasPrefix(key, except) })
+		_, found := keyfile.FindKey(f, foreign.Names{Scope: command.Scope{Prefix: prefix}, Under: under}, func(key string) bool {
+			return strings.HasPrefix(key, except)
+		})
 		return found
 	})
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
@@ -270,11 +272,13 @@ func (d *directTask) checkPartialFile(cmd *cobra.Command, path, prefix string, p
 		warn(path + ": " + kvexport.ErrTruncated.Error())
 	case d.file.Partial && !repairs:
 		warn(path + " is a partial export, and says nothing about the keys that it lacks")
-	case partial == nil && !repairs && prefix != "" && len(d.file.Prefixes) > 0 && !slices.ContainsFunc(d.file.Prefixes, func(p string) bool { return strings.HasPrefix(prefix, p) }):
+	case partial == nil && !repairs && prefix != "" && len(d.file.Prefixes) > 0 &&
+		!slices.ContainsFunc(d.file.Prefixes, func(p string) bool { return strings.HasPrefix(prefix, p) }):
 		warn(fmt.Sprintf("%s covers only %q, and says nothing about other keys", path, d.file.Prefixes))
 	case partial == nil:
 	case repairs:
-		return problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.Prefix), "%s %w, so a repair would delete all others", path, partial)
+		return problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.Prefix),
+			"%s %w, so a repair would delete all others", path, partial)
 	default:
 		warn(fmt.Sprintf("%s %v, and says nothing about the others", path, partial))
 	}

@@ -101,7 +101,8 @@ func (f *sideFlags) add(cmd *cobra.Command, side string) {
 	store := map[string]string{"a": "side A", "b": "side B", "from": "the source", "to": "the target", "remote": "the other store"}[side]
 	fs := cmd.Flags()
 	fs.StringArrayVar(&f.ca, side+"-ca-file", nil, "`file` with the CA certificates of "+store)
-	fs.StringArrayVar(&f.serverName, side+"-tls-server-name", nil, "server `name` to expect in the certificates of "+store+" (default: the host in its address)")
+	fs.StringArrayVar(&f.serverName, side+"-tls-server-name", nil,
+		"server `name` to expect in the certificates of "+store+" (default: the host in its address)")
 	fs.StringArrayVar(&f.token, side+"-token", nil, "token `secret` for "+store+", or USER:PASSWORD for etcd")
 	fs.StringArrayVar(&f.tokenFile, side+"-token-file", nil, "`file` with the token for "+store)
 	fs.StringArrayVar(&f.certificate, side+"-client-cert", nil, "`file` with the client certificate for "+store)
@@ -149,7 +150,8 @@ func (f *sideFlags) fill(e *command.Endpoint, i, n int) error {
 		{"ca-file", f.ca, true, &e.CA}, {"tls-server-name", f.serverName, false, &e.ServerName},
 	} {
 		if len(flag.values) > 1 && len(flag.values) != n {
-			return problem.New("specify it once for all stores, or once for each", "--%s-%s is given %d times for %d stores", f.side, flag.name, len(flag.values), n)
+			return problem.New("specify it once for all stores, or once for each",
+				"--%s-%s is given %d times for %d stores", f.side, flag.name, len(flag.values), n)
 		}
 		if len(flag.values) == 0 {
 			continue

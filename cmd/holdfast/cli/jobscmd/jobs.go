@@ -55,7 +55,9 @@ func jobRows(jobs ...command.Job) [][]string {
 		for _, e := range j.To {
 			to = append(to, e.String())
 		}
-		rows = append(rows, []string{j.ID, string(j.Kind), j.From.String(), strings.Join(to, " "), string(j.State), j.Node, lagText(j.Lag), countsText(j.Counts), j.Problem})
+		rows = append(rows, []string{
+			j.ID, string(j.Kind), j.From.String(), strings.Join(to, " "), string(j.State), j.Node, lagText(j.Lag), countsText(j.Counts), j.Problem,
+		})
 	}
 	return rows
 }
@@ -163,7 +165,8 @@ func newJobsResume() *cobra.Command {
 		if err := side.rejectUnused(j.cmd, append([]command.Endpoint{j.From}, j.To...)...); err != nil {
 			return err
 		}
-		renewed := make([]command.JobRenewal, max(1, len(side.token), len(side.tokenFile), len(side.certificate), len(side.key), len(side.ca), len(side.serverName)))
+		renewed := make([]command.JobRenewal,
+			max(1, len(side.token), len(side.tokenFile), len(side.certificate), len(side.key), len(side.ca), len(side.serverName)))
 		for i := range renewed {
 			var e command.Endpoint
 			if err := side.fill(&e, i, len(renewed)); err != nil {

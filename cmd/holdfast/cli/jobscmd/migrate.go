@@ -69,7 +69,8 @@ func NewImportCommand() *cobra.Command {
 	})
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return problem.New("use holdfast migrate from STORE, or import a key export with holdfast kv import FILE", "%s takes no arguments, got %d", cmd.CommandPath(), len(args))
+			return problem.New("use holdfast migrate from STORE, or import a key export with holdfast kv import FILE",
+				"%s takes no arguments, got %d", cmd.CommandPath(), len(args))
 		}
 		return nil
 	}
@@ -246,7 +247,14 @@ func (f *migrateFlags) compareSides(cmd *cobra.Command, when string, list func(c
 	if err != nil {
 		return nil, err
 	}
-	spec := command.JobSpec{Kind: command.JobCompare, From: f.spec.From, To: f.spec.To, Except: f.spec.Except, Rate: f.spec.Rate, AllowPermanent: f.spec.AllowPermanent}
+	spec := command.JobSpec{
+		Kind:           command.JobCompare,
+		From:           f.spec.From,
+		To:             f.spec.To,
+		Except:         f.spec.Except,
+		Rate:           f.spec.Rate,
+		AllowPermanent: f.spec.AllowPermanent,
+	}
 	r := newJobReport(cmd, &f.conn, &spec, true)
 	r.silent, r.only, r.heading = list == nil, list, when
 	return r, runComparison(c, r)

@@ -171,10 +171,12 @@ fails and writes nothing more.`,
 // warnOfRelease names the guarantees that a mirror's target loses if it becomes writable without a switchover.
 func warnOfRelease(cmd *cobra.Command, prefix string, source command.SourceGuarantees, unfinished bool) {
 	if unfinished {
-		cliutil.Warner(cmd)(fmt.Sprintf("the mirror is not known to be in sync, so keys under %q may be missing at the target; holdfast copy jobs switch waits for all keys", prefix))
+		cliutil.Warner(cmd)(fmt.Sprintf("the mirror is not known to be in sync, so keys under %q may be missing at the target; holdfast copy jobs switch waits for all keys",
+			prefix))
 	}
 	if source.Journaled {
-		cliutil.Warner(cmd)(fmt.Sprintf("writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there", prefix))
+		cliutil.Warner(cmd)(fmt.Sprintf("writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there",
+			prefix))
 	}
 }
 

@@ -112,7 +112,8 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	}
 	if f.detach {
 		if job.Kind == command.JobSend && job.From.System != "" && !job.AllowPermanent {
-			cliutil.Warner(cmd)("the job leaves out any keys that end with their session, and makes those with a lease permanent; holdfast copy jobs follow " + job.ID + " names them")
+			cliutil.Warner(cmd)("the job leaves out any keys that end with their session, and makes those with a lease permanent; holdfast copy jobs follow " +
+				job.ID + " names them")
 		}
 		return f.conn.Line(cmd, job, "%s", job.ID)
 	}
@@ -207,7 +208,8 @@ func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
 			return nil, problem.New(cliutil.SaveAsUTF8, "%q in --keys is not UTF-8", lines.Text())
 		}
 		if !strings.HasPrefix(lines.Text(), prefix) && cliutil.MayBeCredential(lines.Bytes()) {
-			return nil, problem.New("check the file, and use full key names, including the source prefix", "key %d in --keys is not under %q, and may be a secret", len(keys)+1, prefix)
+			return nil, problem.New("check the file, and use full key names, including the source prefix",
+				"key %d in --keys is not under %q, and may be a secret", len(keys)+1, prefix)
 		}
 		if strings.TrimSpace(lines.Text()) != "" {
 			keys = append(keys, lines.Text())

@@ -156,7 +156,8 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return f.explain(err, res)
 	}
 	if res.MaybeEphemeral != "" && !permanent {
-		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this node does not know, but their copies are permanent", res.MaybeEphemeral))
+		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this node does not know, but their copies are permanent",
+			res.MaybeEphemeral))
 	}
 	if res.Ephemeral > 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(res.Ephemeral))
@@ -207,7 +208,8 @@ func (f *copier) explain(err error, res client.CopyResult) error {
 	}
 	switch unknown := errors.Is(err, command.ErrOutcomeUnknown) && f.options.Recurse; {
 	case unknown && res.Steps > 0:
-		return problem.New("run the same command again to resume", "%w; the next step, of up to %s keys, may have been applied too", err, units.Count(command.CopyStepKeys))
+		return problem.New("run the same command again to resume",
+			"%w; the next step, of up to %s keys, may have been applied too", err, units.Count(command.CopyStepKeys))
 	case unknown:
 		return problem.New("check the target, and run the same command again to resume, unless the target keys also start with FROM",
 			"%s either no keys or those of the first step, up to %s: %w", f.done, units.Count(command.CopyStepKeys), err)

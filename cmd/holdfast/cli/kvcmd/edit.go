@@ -123,7 +123,8 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 	editorErr := runEditor(e.cmd, editor, e.file)
 	saved, err := os.ReadFile(e.file)
 	if err != nil {
-		return true, problem.New("look for your text in "+filepath.Dir(e.file), "%s was not changed, because the edited file cannot be read: %w", e.base.Key, err)
+		return true, problem.New("look for your text in "+filepath.Dir(e.file),
+			"%s was not changed, because the edited file cannot be read: %w", e.base.Key, err)
 	}
 	// Ctrl-C in the editor has cancelled the command's context, but was not meant for this process.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(e.cmd.Context()), cliutil.StopSignals()...)
@@ -141,7 +142,8 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		if err := consistency.AwaitRequired(ctx, e.cmd, e.c, e.base.Key); err != nil {
 			return false, err
 		}
-		return false, e.conn.Line(e.cmd, editReport{WriteReport: display.WriteReport{OK: true, Index: e.base.ModifyRevision}}, "%s was not changed, because the file was not modified", e.base.Key)
+		return false, e.conn.Line(e.cmd, editReport{WriteReport: display.WriteReport{OK: true, Index: e.base.ModifyRevision}},
+			"%s was not changed, because the file was not modified", e.base.Key)
 	case len(bytes.TrimSpace(value)) == 0 && !e.raw:
 		return false, problem.New("add --raw to store an empty value, or use holdfast kv delete", "%s was not changed, because the file is empty", e.base.Key)
 	}
@@ -180,7 +182,8 @@ func (e *keyEdit) write(ctx context.Context, value []byte, opts []client.WriteOp
 		if now.CreateRevision != e.base.CreateRevision || !bytes.Equal(now.Value, e.base.Value) || attempt == maxEditAttempts {
 			return client.Meta{}, e.conflict(now)
 		}
-		ok, meta, err := e.c.Put(ctx, now.Key, value, append(opts, client.CAS(now.ModifyRevision), client.Flags(now.Flags), client.TTL(now.TTL), client.Once())...)
+		ok, meta, err := e.c.Put(ctx, now.Key, value,
+			append(opts, client.CAS(now.ModifyRevision), client.Flags(now.Flags), client.TTL(now.TTL), client.Once())...)
 		if err != nil {
 			return meta, e.failure(now, err)
 		}
@@ -192,7 +195,8 @@ func (e *keyEdit) write(ctx context.Context, value []byte, opts []client.WriteOp
 
 // failure returns the error for a request that failed while the key's record was r.
 func (e *keyEdit) failure(r command.Record, err error) error {
-	return problem.New(fmt.Sprintf("your text is in %s, and you can write it with %s", e.file, e.putCommand(r)), "%w", cliutil.Reword(cliutil.Explain(err), err))
+	return problem.New(fmt.Sprintf("your text is in %s, and you can write it with %s",
+		e.file, e.putCommand(r)), "%w", cliutil.Reword(cliutil.Explain(err), err))
 }
 
 // conflict returns the error for a key that another client has changed, and saves the other versions

@@ -100,7 +100,8 @@ contains only the keys that the token can read, and is marked as partial.`,
 						return nil
 					}, opts...)
 					if id := meta.ClusterID(); err == nil && mark != nil && id != "" && id != mark.Cluster {
-						err = problem.New("list the nodes of only one cluster in --http-addr", "nodes of both cluster %s and cluster %s have responded", command.ShortID(mark.Cluster), command.ShortID(id))
+						err = problem.New("list the nodes of only one cluster in --http-addr",
+							"nodes of both cluster %s and cluster %s have responded", command.ShortID(mark.Cluster), command.ShortID(id))
 					}
 					if err != nil || !cliutil.ReplacesContents(output) {
 						return err

@@ -58,7 +58,9 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 
 // continueInBackup adds the backup's changes to those from history, which begins at the revision
 // passed as oldest. It also returns a note if the result may still lack changes within span.
-func continueInBackup(ctx context.Context, c *client.Client, key string, span client.Span, changes []client.Change, oldest uint64, opts []client.ReadOption) (_ []client.Change, note string) {
+func continueInBackup(
+	ctx context.Context, c *client.Client, key string, span client.Span, changes []client.Change, oldest uint64, opts []client.ReadOption,
+) (_ []client.Change, note string) {
 	var notes []string
 	addNote := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 	inBackup := append(slices.Clip(opts), client.InBackup())
@@ -89,7 +91,8 @@ func continueInBackup(ctx context.Context, c *client.Client, key string, span cl
 				oldest, whyNoBackup(ctx, c, err))
 			break
 		} else if err != nil || meta.Oldest > want.To {
-			addNote("history and the backup reach back to revision %d, so older changes may be missing; holdfast backup status lists earlier intervals, if any", start)
+			addNote("history and the backup reach back to revision %d, so older changes may be missing; holdfast backup status lists earlier intervals, if any",
+				start)
 			break
 		}
 		switch ch, changed := netChange(key, start, older, after); {

@@ -159,7 +159,13 @@ session.
 					return err
 				}
 			}
-			report := importReport{Records: done.Records - done.Ephemeral, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.Elapsed().Seconds()}
+			report := importReport{
+				Records: done.Records - done.Ephemeral,
+				Bytes:   done.Bytes,
+				Index:   done.Index,
+				Retries: done.Retries,
+				Seconds: p.Elapsed().Seconds(),
+			}
 			retries := ""
 			if done.Retries > 0 {
 				retries = ", with " + units.Plural(done.Retries, "retry")
@@ -191,7 +197,8 @@ func printImportNotes(cmd *cobra.Command, notes command.ImportNotes, confirmed b
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(notes.Ephemeral))
 	}
 	if notes.LostTTLs > 0 && !confirmed {
-		cliutil.Warner(cmd)(fmt.Sprintf("the import has removed TTLs, so %s will no longer expire, such as %q", units.Plural(notes.LostTTLs, "key"), notes.FirstLostTTL))
+		cliutil.Warner(cmd)(fmt.Sprintf("the import has removed TTLs, so %s will no longer expire, such as %q",
+			units.Plural(notes.LostTTLs, "key"), notes.FirstLostTTL))
 	}
 	if notes.ChangedTTL != "" && !confirmed {
 		cliutil.Warner(cmd)(fmt.Sprintf("the import has given existing keys another TTL, which changes when they expire, such as %q", notes.ChangedTTL))

@@ -92,9 +92,11 @@ too short.`,
 			reads.Report(cmd.ErrOrStderr(), meta)
 			switch w := cliutil.DataOutput(cmd); {
 			case err != nil && reads.Rev > 0:
-				return problem.New("list its changes with holdfast kv history KEY", "%w", cliutil.Reword(fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.Rev), err))
+				return problem.New("list its changes with holdfast kv history KEY",
+					"%w", cliutil.Reword(fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.Rev), err))
 			case err != nil:
-				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(fmt.Sprintf("key %q does not exist", args[0]), err))
+				return problem.New("list the existing keys with holdfast kv list PREFIX",
+					"%w", cliutil.Reword(fmt.Sprintf("key %q does not exist", args[0]), err))
 			case conn.JSON:
 				return writeListing(cmd, conn, c, args[0], meta, display.EntryOf(rec))
 			case raw:
@@ -184,7 +186,9 @@ func printRecordTable(w io.Writer, records []command.Record, width int) error {
 	return display.FitTable(w, rows, 0, width)
 }
 
-func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads consistency.ReadFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
+func printKeys(
+	cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads consistency.ReadFlags, prefix, separator string, count bool, opts []client.ReadOption,
+) error {
 	if count && separator == "" {
 		n, meta, err := c.Count(cmd.Context(), prefix, opts...)
 		if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
@@ -382,5 +386,6 @@ func checkEmptyPrefix(cmd *cobra.Command, args []string) error {
 	if !slices.Contains(args, "") || cliutil.AllSet(cmd, "all") {
 		return nil
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all",
+		"the prefix is empty, which means the whole store"))
 }

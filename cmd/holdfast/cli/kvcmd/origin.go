@@ -27,7 +27,12 @@ func recordOrigin(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path 
 // writeListing prints entries as JSON. Because kv import accepts that, it records their origin if they were read with a token.
 func writeListing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta, entries any) error {
 	if conn.Authenticates() {
-		defer recordOrigin(cmd, conn, c, "-", origin.Record{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Listing: true})
+		defer recordOrigin(cmd, conn, c, "-", origin.Record{
+			Cluster:  meta.ClusterID(),
+			Prefix:   strings.TrimLeft(prefix, "/"),
+			Revision: meta.Index,
+			Listing:  true,
+		})
 	}
 	return cliutil.WriteJSON(cmd.OutOrStdout(), entries)
 }

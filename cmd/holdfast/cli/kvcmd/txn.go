@@ -124,13 +124,23 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 		verb, ok := command.VerbNamed(w.KV.Verb)
 		if !ok {
 			known := command.VerbNames()
-			return nil, problem.New(cliutil.DidYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")), "operation %d has the unknown verb %q", i, w.KV.Verb)
+			return nil, problem.New(cliutil.DidYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")),
+				"operation %d has the unknown verb %q", i, w.KV.Verb)
 		}
 		var value []byte
 		if w.KV.Value != nil && json.Unmarshal(w.KV.Value, &value) != nil {
 			return nil, problem.New("encode the value, for example with the base64 command", "operation %d has a Value that is not a base64 string", i)
 		}
-		ops[i] = client.TxnOp{Verb: verb, Key: w.KV.Key, Value: value, Flags: w.KV.Flags, Index: w.KV.Index, Session: w.KV.Session, Min: w.KV.Min, Max: w.KV.Max}
+		ops[i] = client.TxnOp{
+			Verb:    verb,
+			Key:     w.KV.Key,
+			Value:   value,
+			Flags:   w.KV.Flags,
+			Index:   w.KV.Index,
+			Session: w.KV.Session,
+			Min:     w.KV.Min,
+			Max:     w.KV.Max,
+		}
 		if w.KV.Delta != nil {
 			ops[i].Delta = *w.KV.Delta
 		} else if verb == command.VerbIncr {
@@ -190,7 +200,8 @@ func reviewTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) (contex
 		_, _, err := c.Txn(ctx, ops)
 		return err
 	})
-	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusConflict) { // The transaction itself lists its failed operations.
+	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusConflict) {
+		// The transaction itself lists its failed operations.
 		return nil, err
 	}
 	return review.Confirm(cmd, plan, "")

@@ -132,7 +132,8 @@ its current TTL, watchers see it as a change.`,
 			rec, meta, err := c.Renew(cmd.Context(), args[0], append(opts, client.TTL(time.Duration(ttl)))...)
 			switch {
 			case errors.Is(err, command.ErrKeyNotFound):
-				return problem.New("write it again with holdfast kv put --ttl", "%w", cliutil.Reword(fmt.Sprintf("key %q has expired or does not exist", args[0]), err))
+				return problem.New("write it again with holdfast kv put --ttl",
+					"%w", cliutil.Reword(fmt.Sprintf("key %q has expired or does not exist", args[0]), err))
 			case errors.Is(err, command.ErrNoTTL):
 				return problem.New("add --ttl to make it expire", "%w", cliutil.Reword(fmt.Sprintf("key %q has no TTL", args[0]), err))
 			case err == nil:

@@ -215,7 +215,8 @@ func (w *keyWatch) rightsGained() {
 	if w.complete {
 		w.interrupt(errRightsChanged)
 	} else {
-		fmt.Fprintf(w.log, "warning: %v, and changes that were omitted are not repeated; use --init without --after to get the current keys\n", errRightsChanged)
+		fmt.Fprintf(w.log, "warning: %v, and changes that were omitted are not repeated; use --init without --after to get the current keys\n",
+			errRightsChanged)
 	}
 }
 

@@ -110,7 +110,8 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
 			l, err := c.Lock(cmd.Context(), args[0], opts)
 			if errors.Is(err, client.ErrLockHeld) {
-				return cliutil.WithStatus(cliutil.ExitLockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s %s", args[0], whyUnavailable(cmd.Context(), c, args[0])))
+				return cliutil.WithStatus(cliutil.ExitLockHeld, problem.New("try again later, or omit --try to wait",
+					"the lock on %s %s", args[0], whyUnavailable(cmd.Context(), c, args[0])))
 			}
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
@@ -267,7 +268,8 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 			"%s was killed, because it was suspended for %v and the lock on %s could not be kept", line[0], suspension.Round(time.Second/10), l.Key))
 	case errors.Is(uerr, client.ErrLockLost):
 		why := strings.TrimPrefix(uerr.Error(), client.ErrLockLost.Error())
-		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("another holder may have run at the same time, so check the command's results", "the lock on %s was lost while the command was running%s", l.Key, why))
+		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("another holder may have run at the same time, so check the command's results",
+			"the lock on %s was lost while the command was running%s", l.Key, why))
 	case errors.As(err, &ended):
 		status := ended.ExitCode()
 		if s, ok := ended.Sys().(syscall.WaitStatus); ok {

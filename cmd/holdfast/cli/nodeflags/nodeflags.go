@@ -50,5 +50,6 @@ func CheckName(flag, value string) error {
 	if siterules.NamePattern.MatchString(value) {
 		return nil
 	}
-	return problem.New("use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit", "--%s %q is not a valid name", flag, value)
+	return problem.New("use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
+		"--%s %q is not a valid name", flag, value)
 }

@@ -207,5 +207,6 @@ func checkTokenAuthority(cmd *cobra.Command, c *client.Client, token pki.JoinTok
 	if err != nil || status.TLS != nil && slices.Contains(status.TLS.Authorities, token.Authority) {
 		return nil // A revocation must not depend on this read.
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check --http-addr", "this cluster does not use the join token's CA, so the command has no effect on the cluster that does"))
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check --http-addr",
+		"this cluster does not use the join token's CA, so the command has no effect on the cluster that does"))
 }

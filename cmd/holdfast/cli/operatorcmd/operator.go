@@ -27,7 +27,8 @@ func NewCommand(promoteSite *cobra.Command) *cobra.Command {
 		Long: `Manage the cluster's members, leadership, autopilot, TLS and join tokens, and
 promote a site after a disaster.`,
 	}
-	return cliutil.Group(cmd, newTransferLeader(), promoteSite, newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newSafeguards(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
+	return cliutil.Group(cmd, newTransferLeader(), promoteSite, newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(),
+		newLockout(), newReadmit(), newListPeers(), newAutopilot(), newSafeguards(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
 
 func newTransferLeader() *cobra.Command {
@@ -98,7 +99,8 @@ lockout add".`,
 				if p.Voter {
 					warnOfOfflineEdges(cmd, c)
 				}
-				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), fmt.Sprintf("permanently remove the member %s at %s", p.Node, p.Address)); err != nil {
+				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), fmt.Sprintf("permanently remove the member %s at %s",
+					p.Node, p.Address)); err != nil {
 					return err
 				}
 			}
@@ -134,7 +136,8 @@ func warnOfOfflineEdges(cmd *cobra.Command, c *client.Client) {
 		}
 	}
 	if len(offline) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("offline edges (%s) cannot learn new addresses; until they are back, keep a voter or spare at a peer address that they know", cliutil.Some(offline, 5)))
+		cliutil.Warner(cmd)(fmt.Sprintf("offline edges (%s) cannot learn new addresses; until they are back, keep a voter or spare at a peer address that they know",
+			cliutil.Some(offline, 5)))
 	}
 }
 
@@ -329,7 +332,8 @@ changed.`,
 			return err
 		}
 		if requested.CleanupDeadServers && !a.CleanupDeadServers && !fs.Changed("learner-cleanup-time") {
-			hazard := fmt.Sprintf("cleanup also removes a learner that has been cut off for %v; it keeps serving its site, but --await and alerts no longer count it", a.LearnerCleanupTime)
+			hazard := fmt.Sprintf("cleanup also removes a learner that has been cut off for %v; it keeps serving its site, but --await and alerts no longer count it",
+				a.LearnerCleanupTime)
 			cliutil.Warner(cmd)(hazard + "; set --learner-cleanup-time above the longest outage of a site")
 		}
 		for name, take := range given {

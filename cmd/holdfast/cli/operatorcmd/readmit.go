@@ -41,7 +41,8 @@ Send the command to a voter. You can do so before the site's link returns.`,
 	cmd.AddCommand(newReadmitList(), newReadmitCancel())
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
-			return problem.New("specify --node NAME or --site NAME; holdfast operator readmit list shows the nodes that are waiting", "the node or site to readmit is missing")
+			return problem.New("specify --node NAME or --site NAME; holdfast operator readmit list shows the nodes that are waiting",
+				"the node or site to readmit is missing")
 		}
 		r.TTL = ttl.String()
 		if _, ok := r.Lifetime(); !ok {
@@ -66,7 +67,8 @@ Send the command to a voter. You can do so before the site's link returns.`,
 // warnOfRetiredCA names the nodes that have missed a CA rotation, as far as the voter knows them.
 func warnOfRetiredCA(cmd *cobra.Command, c *client.Client) {
 	if s, _, err := c.ReplicaStatus(cmd.Context()); err == nil && s.TLS != nil && len(s.TLS.WithRetiredCA) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("a readmission is not enough for %s, because %s: %s", cliutil.Some(s.TLS.WithRetiredCA, cliutil.SitesShown), command.RetiredCA, command.RetiredCARemedy))
+		cliutil.Warner(cmd)(fmt.Sprintf("a readmission is not enough for %s, because %s: %s",
+			cliutil.Some(s.TLS.WithRetiredCA, cliutil.SitesShown), command.RetiredCA, command.RetiredCARemedy))
 	}
 }
 

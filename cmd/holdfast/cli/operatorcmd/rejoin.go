@@ -117,7 +117,8 @@ To review the saved changes and apply them, run "holdfast recover --from FILE".`
 
 func (r *rejoinReport) text(dir, join string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "site %s is the home site, in epoch %d; %s stopped at revision %d, and matches the new home site up to revision %d\n", r.Home, r.Epoch, r.Node, r.Revision, r.Common)
+	fmt.Fprintf(&b, "site %s is the home site, in epoch %d; %s stopped at revision %d, and matches the new home site up to revision %d\n",
+		r.Home, r.Epoch, r.Node, r.Revision, r.Common)
 	if r.File == "" {
 		b.WriteString("there are no unreplicated changes to save\n")
 	} else if r.Changes == 0 {
@@ -127,7 +128,8 @@ func (r *rejoinReport) text(dir, join string) string {
 		b.WriteString("to review and apply them, give that file to holdfast recover --from\n")
 	}
 	if r.Compacted > 0 {
-		fmt.Fprintf(&b, "history before revision %d was compacted: for earlier revisions, the file has only the last change to each key, and no deletions\n", r.Compacted)
+		fmt.Fprintf(&b, "history before revision %d was compacted: for earlier revisions, the file has only the last change to each key, and no deletions\n",
+			r.Compacted)
 	}
 	if r.byItself {
 		fmt.Fprintf(&b, "%s has already rejoined by itself, so %s was not emptied; start the node again\n", r.Node, dir)

@@ -193,7 +193,13 @@ with --register.`,
 			if err != nil {
 				return err
 			}
-			token, err := authorities.SignToken(pki.JoinToken{Role: command.Role(role), Site: site, Expires: time.Now().Add(ttl), SingleUse: singleUse, Hosts: hosts})
+			token, err := authorities.SignToken(pki.JoinToken{
+				Role:      command.Role(role),
+				Site:      site,
+				Expires:   time.Now().Add(ttl),
+				SingleUse: singleUse,
+				Hosts:     hosts,
+			})
 			if err != nil {
 				return problem.New("use voter, learner or edge", "%w", err)
 			}
@@ -202,7 +208,8 @@ with --register.`,
 				return err
 			}
 			if command.Role(role).MayVote() {
-				cliutil.Warner(cmd)("the holder of this token can get a voter's certificate whenever its site is the home site; use --role learner or --role edge unless " + site + " is the home site")
+				cliutil.Warner(cmd)("the holder of this token can get a voter's certificate whenever its site is the home site; use --role learner or --role edge unless " +
+					site + " is the home site")
 			}
 			if register {
 				c, err := conn.Open()

@@ -101,7 +101,8 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 			return fmt.Errorf("the quota is set, but its usage is unknown: %w", err)
 		}
 		if q = quotaIn(all, prefix); siterules.HasSitePlaceholder(prefix) && !q.PerSite && q.QuotaLimits != (command.QuotaLimits{}) {
-			return problem.New("upgrade all members, and set the quota again", "this node runs an earlier version, which matches {site} literally, so the quota limits no site")
+			return problem.New("upgrade all members, and set the quota again",
+				"this node runs an earlier version, which matches {site} literally, so the quota limits no site")
 		}
 		if warning, _ := siterules.CheckPlaceholders(prefix); warning != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
@@ -151,7 +152,8 @@ allowance of each site that has keys.`,
 		}
 		for _, q := range all {
 			if siterules.HasSitePlaceholder(q.Prefix) && !q.PerSite {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: an earlier version stored the quota %q, so {site} is matched literally; set it again to limit each site\n", q.Prefix)
+				fmt.Fprintf(cmd.ErrOrStderr(),
+					"warning: an earlier version stored the quota %q, so {site} is matched literally; set it again to limit each site\n", q.Prefix)
 			}
 		}
 		return conn.Table(cmd, all, quotaRows(all...))

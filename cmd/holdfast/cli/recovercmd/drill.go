@@ -65,7 +65,8 @@ func (r *run) runDrill() error {
 		Source: files.Location, Cluster: command.ShortID(restored.Cluster), Revision: restored.Revision, Keys: restored.Keys, Bytes: restored.Bytes,
 		LastChange: restored.Wall, AgeSeconds: age.Seconds(), Seconds: took.Seconds(),
 	}
-	r.say("The drill has passed. Restoring and verifying %s, and starting a temporary cluster, took %v.", units.Plural(restored.Keys, "key"), took.Round(time.Millisecond))
+	r.say("The drill has passed. Restoring and verifying %s, and starting a temporary cluster, took %v.",
+		units.Plural(restored.Keys, "key"), took.Round(time.Millisecond))
 	r.say("The last change is revision %d, from %s (%s ago).", restored.Revision, display.Time(restored.Wall), units.Span(age))
 	if r.conn.JSON {
 		return cliutil.WriteJSON(r.cmd.OutOrStdout(), report)

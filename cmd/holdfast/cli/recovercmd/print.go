@@ -57,7 +57,8 @@ func (r *run) showSurvey() error {
 	}
 	defer r.say("")
 	if seed, fenced := r.survey.BestFencedVoter(); fenced && !r.result.Quorum {
-		defer r.say("\nA later epoch has fenced %s. If that was a rebuild that nobody wanted, holdfast recover --reclaim brings\nthese voters back with their writes. Whatever the rebuilt cluster has written then counts as lost.", seed.Name)
+		defer r.say("\nA later epoch has fenced %s. If that was a rebuild that nobody wanted, holdfast recover --reclaim brings\nthese voters back with their writes. Whatever the rebuilt cluster has written then counts as lost.",
+			seed.Name)
 	}
 	return cliutil.Table(r.out(), rows)
 }

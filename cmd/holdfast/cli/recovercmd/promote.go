@@ -33,7 +33,8 @@ func (r *run) promote() error {
 	r.result.Action, r.result.Promotion = "promote", &choice
 	// Nothing confirms the log position that a learner reports, so that position must not decide which node gets the secret.
 	if unattended := cliutil.AllSet(r.cmd, "yes") || !cliutil.Interactive(r.cmd); unattended && !r.dryRun && seed.MayOnlyLearn && len(choice.Sites) > 1 {
-		return problem.New("choose one with --site", "nothing was changed, because several sites could receive the cluster secret: %s", strings.Join(choice.Sites, ", "))
+		return problem.New("choose one with --site",
+			"nothing was changed, because several sites could receive the cluster secret: %s", strings.Join(choice.Sites, ", "))
 	}
 	r.showChoice(choice)
 	r.showLosses(choice)
@@ -118,7 +119,8 @@ func confirmPromotion(cmd *cobra.Command, c *client.Client, site, confirm string
 		tooOld = unknown == nil && current.Confirm == text
 	}
 	if paused && tooOld {
-		err = problem.New(review.RecoverWithoutPause+" and --confirm "+text, "the site was not promoted, because its nodes need protocol version 8 to pause locks")
+		err = problem.New(review.RecoverWithoutPause+" and --confirm "+text,
+			"the site was not promoted, because its nodes need protocol version 8 to pause locks")
 	}
 	return plan, paused, err
 }
@@ -136,7 +138,8 @@ func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Dur
 			}
 		}
 		if !retry.Sleep(ctx, pollInterval) {
-			return problem.New("the promotion continues, so check holdfast nodes and the seed's log", "site %s has not become the home site after %v", site, min(wait, time.Since(began).Round(time.Millisecond)))
+			return problem.New("the promotion continues, so check holdfast nodes and the seed's log",
+				"site %s has not become the home site after %v", site, min(wait, time.Since(began).Round(time.Millisecond)))
 		}
 	}
 }

@@ -80,7 +80,10 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 	for _, s := range p.Members {
 		row := []string{s.Site, s.Name, "no", "", "", "", "", ""}
 		if s.Reachable {
-			row = []string{s.Site, s.Name, "yes", fmt.Sprintf("%d of term %d", s.LastIndex, s.LastTerm), fmt.Sprint(s.Revision), display.Time(s.Certified), s.CutOff, s.Unfit}
+			row = []string{
+				s.Site, s.Name, "yes", fmt.Sprintf("%d of term %d", s.LastIndex, s.LastTerm),
+				fmt.Sprint(s.Revision), display.Time(s.Certified), s.CutOff, s.Unfit,
+			}
 		}
 		if row[6] == "never" { // the member has not heard from a leader since it started
 			row[6] = "since its start"
@@ -119,7 +122,8 @@ all current values, but cannot read, watch or undo to earlier revisions.
 		}
 	}
 	if len(p.WidenedEdges) > 0 {
-		text += fmt.Sprintf("No policy applies at the home site, so these edges get all keys unless you stop them first: %s.\n", strings.Join(p.WidenedEdges, ", "))
+		text += fmt.Sprintf("No policy applies at the home site, so these edges get all keys unless you stop them first: %s.\n",
+			strings.Join(p.WidenedEdges, ", "))
 	}
 	if len(p.HomeReached) > 0 {
 		text += fmt.Sprintf("These voters of the old home site are reachable, and are overridden: %s.\n", strings.Join(p.HomeReached, ", "))

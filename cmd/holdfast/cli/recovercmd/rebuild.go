@@ -64,7 +64,15 @@ func (r *run) rebuild() error {
 	if files.IsSnapshotFile() {
 		r.revision = cmp.Or(r.revision, choice.Revision) // the one confirmation covers the loss of later writes
 	}
-	target := restore.Target{Dir: cfg.DataDir, Node: cfg.Node, Site: cfg.Site, Datacenter: cfg.Datacenter, Succeed: true, PauseLocks: cfg.Strict, AfterEpoch: r.result.LatestEpoch}
+	target := restore.Target{
+		Dir:        cfg.DataDir,
+		Node:       cfg.Node,
+		Site:       cfg.Site,
+		Datacenter: cfg.Datacenter,
+		Succeed:    true,
+		PauseLocks: cfg.Strict,
+		AfterEpoch: r.result.LatestEpoch,
+	}
 	restored, err := restorecmd.WriteDir(r.cmd, files, r.revision, target, func(effects command.Plan) error {
 		if err := r.confirm(choice, effects, "rebuild the cluster in "+cfg.DataDir); err != nil || r.dryRun {
 			return cmp.Or(err, errDryRun)

@@ -34,7 +34,8 @@ func (r *run) reclaimCluster() error {
 	case r.result.Quorum && !fenced:
 		return r.reclaimBackup()
 	case r.result.Quorum:
-		return problem.New(stopSuccessor, "nothing was changed, because the cluster that has fenced %s still has a quorum, at site %s in epoch %d", seed.Name, r.result.HomeSite, r.result.Epoch)
+		return problem.New(stopSuccessor, "nothing was changed, because the cluster that has fenced %s still has a quorum, at site %s in epoch %d",
+			seed.Name, r.result.HomeSite, r.result.Epoch)
 	case !fenced:
 		return problem.New("start the voters, and list them in --http-addr", "nothing was changed, because no fenced voter responds")
 	}

@@ -45,7 +45,8 @@ func (r *run) rehearse() error {
 		r.missing(wrongSecret.Error())
 	}
 	if r.result.Rebuild = r.rehearsed(choice, cmp.Or(err, wrongSecret)); r.result.Rebuild == nil && r.result.Promotion == nil {
-		return problem.New("fix what is listed as missing, either for the promotion of a learner or for the rebuild from the backup", "this host could not recover the cluster")
+		return problem.New("fix what is listed as missing, either for the promotion of a learner or for the rebuild from the backup",
+			"this host could not recover the cluster")
 	}
 	return nil
 }
@@ -97,7 +98,8 @@ func (r *run) findStrandedSites(after recovery.Situation) {
 				stranded = append(stranded, m.Site+"/"+m.Name)
 			}
 		}
-		r.missingSites(stranded, fmt.Sprintf("if %s is promoted, these sites could not follow, because they have no connection with it at %s", seed.Name, seed.Address))
+		r.missingSites(stranded, fmt.Sprintf("if %s is promoted, these sites could not follow, because they have no connection with it at %s",
+			seed.Name, seed.Address))
 	}
 }
 

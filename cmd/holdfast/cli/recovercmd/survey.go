@@ -94,7 +94,8 @@ func (r *run) askNodes() error {
 			return nil
 		}
 		if time.Since(began) > leaderLossTimeout || !retry.Sleep(ctx, pollInterval) {
-			return problem.New("stop those voters, or repair the network", "%w, because some members still reach %s", recovery.ErrUnknownQuorum, strings.Join(unseen, ", "))
+			return problem.New("stop those voters, or repair the network",
+				"%w, because some members still reach %s", recovery.ErrUnknownQuorum, strings.Join(unseen, ", "))
 		}
 	}
 }

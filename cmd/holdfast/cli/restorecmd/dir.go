@@ -50,7 +50,8 @@ func checkApplicable(cmd *cobra.Command) (err error) {
 	}
 	check := func(flag *pflag.Flag) {
 		if err == nil && flag.Changed && !slices.Contains(flagsOfDirRestore, flag.Name) {
-			err = problem.New("remove one of them", "--%s cannot be combined with --data-dir, which writes a whole new data directory and changes no cluster", flag.Name)
+			err = problem.New("remove one of them",
+				"--%s cannot be combined with --data-dir, which writes a whole new data directory and changes no cluster", flag.Name)
 		}
 	}
 	cmd.Root().Flags().VisitAll(check)
@@ -97,7 +98,9 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 
 // WriteDir writes a data directory from a backup, journal or snapshot file, at its newest revision if revision is 0. Before
 // it writes anything, it calls begin with the effects that are known by then.
-func WriteDir(cmd *cobra.Command, from backupcmd.JournalFlags, revision uint64, to restore.Target, begin func(command.Plan) error) (restore.RestoredDir, error) {
+func WriteDir(
+	cmd *cobra.Command, from backupcmd.JournalFlags, revision uint64, to restore.Target, begin func(command.Plan) error,
+) (restore.RestoredDir, error) {
 	f := undoFlags{files: from, target: to, when: pointInTimeFlags{revision: revision}}
 	if from.IsSnapshotFile() {
 		if err := begin(command.Plan{}); err != nil {
@@ -123,7 +126,8 @@ func (f *undoFlags) createDir(cmd *cobra.Command, begin func(command.Plan) error
 	restored, err := f.writeDir(cmd, begin)
 	for _, m := range restored.Mirrored {
 		if err == nil && m.Copy.Ephemeral {
-			cliutil.Warner(cmd)(fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent", m.Prefix))
+			cliutil.Warner(cmd)(fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent",
+				m.Prefix))
 		}
 	}
 	switch {
@@ -252,7 +256,8 @@ add the old cluster's address, TLS and ACL flags to the commands below.
 		note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
 		note(true, review.UnknownHolders)
 	}
-	note(true, fmt.Sprintf("if a fencing token above %d was ever issued, as after a site promotion that the source lacks, run holdfast operator advance-revision --after-rev TOKEN before clients connect", r.Index))
+	note(true, fmt.Sprintf("if a fencing token above %d was ever issued, as after a site promotion that the source lacks, run holdfast operator advance-revision --after-rev TOKEN before clients connect",
+		r.Index))
 	note(true, "the new cluster does not know the old one's idempotency keys, so stop any client that still retries a write from before the rebuild")
 	for _, required := range r.Required {
 		note(true, describeUnmet(required))

@@ -66,7 +66,8 @@ func (f *undoFlags) findRequiredJournals(cmd *cobra.Command, info snapfile.Info,
 	if cmd.Flags().Lookup("rev") == nil {
 		accept = f.restoreCommand(cmd, info.Revision)
 	}
-	return f.rebuildOmitsWrites(cmd, info, hazard, "restore from that backup or journal if holdfast backup journal verify shows a later revision, or accept this file with "+accept)
+	return f.rebuildOmitsWrites(cmd, info, hazard,
+		"restore from that backup or journal if holdfast backup journal verify shows a later revision, or accept this file with "+accept)
 }
 
 // rebuildOmitsWrites is like leavesWrites, unless the source is restored into its own cluster.

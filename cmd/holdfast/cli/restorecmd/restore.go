@@ -121,7 +121,10 @@ func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, prefix string) erro
 	plan := replacedFileEffects(cmd, f.output, a.Info, f.when.given() || f.files.Timeline > 0)
 	if a.Prefix != "" && keyfile.HasKeys(f.output) {
 		if key, found := keyfile.FindKeyInFile(f.output, func(key string) bool { return !strings.HasPrefix(key, a.Prefix) }); found {
-			plan.Add(command.Effect{Kind: command.EffectMismatch, Summary: fmt.Sprintf("the previous %s has keys outside the prefix, such as %q", f.output, key)})
+			plan.Add(command.Effect{
+				Kind:    command.EffectMismatch,
+				Summary: fmt.Sprintf("the previous %s has keys outside the prefix, such as %q", f.output, key),
+			})
 		}
 	}
 	if _, err := f.confirm(cmd, plan, ""); err != nil {
@@ -135,7 +138,8 @@ func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, prefix string) erro
 		return err
 	}
 	if a.Prefix != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n", cliutil.QuotePrefix(a.Prefix))
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n",
+			cliutil.QuotePrefix(a.Prefix))
 	}
 	return f.conn.LineTo(messages, a, "saved %s at index %d to %s (%s)", units.Plural(a.Keys, "key"), a.Revision, f.output, units.Bytes(uint64(a.file.Size())))
 }

@@ -116,7 +116,8 @@ func warnOfNewerReplica(cmd *cobra.Command, c *client.Client, site string, revis
 	if plan, _, err := c.PromoteSite(ctx, site, "", true); err != nil {
 		cliutil.Warner(cmd)("this node has no leader, and other members may have later writes; compare their revisions with holdfast status before you rebuild from this file")
 	} else if plan.Revision > revision {
-		cliutil.Warner(cmd)(fmt.Sprintf("this file ends at revision %d, but %s has revision %d; save a snapshot there before you rebuild", revision, plan.Source, plan.Revision))
+		cliutil.Warner(cmd)(fmt.Sprintf("this file ends at revision %d, but %s has revision %d; save a snapshot there before you rebuild",
+			revision, plan.Source, plan.Revision))
 	}
 }
 
@@ -197,7 +198,10 @@ restored except for locked keys that differ from it.`,
 			source := snapshotFile{r.Info, io.NewSectionReader(f, 0, int64(r.Size))}
 			flags.files.Location = args[0]
 			var journals fileJournals
-			if _, err := snapfile.Replay(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error { journals.observe(c); return nil }); err != nil {
+			if _, err := snapfile.Replay(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error {
+				journals.observe(c)
+				return nil
+			}); err != nil {
 				return err
 			}
 			if err := flags.findRequiredJournals(cmd, r.Info, journals); err != nil {

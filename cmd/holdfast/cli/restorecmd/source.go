@@ -119,7 +119,8 @@ func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
 func (f *undoFlags) findOtherJournals(cmd *cobra.Command, info snapfile.Info) error {
 	if len(info.Locks.Elsewhere) > 0 && !f.when.given() {
 		f.leavesWrites(cmd, lost.DescribeElsewhere(info.Locks.Elsewhere, info.Revision),
-			fmt.Sprintf("compare their last revisions with holdfast backup journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
+			fmt.Sprintf("compare their last revisions with holdfast backup journal verify, and restore the latest with --rev; for this source, that is --rev %d",
+				info.Revision))
 	}
 	return f.findUnrecovered(cmd, info)
 }
@@ -133,7 +134,8 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	}
 	defer r.Close()
 	if r.HoldErr != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot notify the journal's writer of this restore, so it may delete files that expire in the meantime: %v\n", r.HoldErr)
+		fmt.Fprintf(cmd.ErrOrStderr(),
+			"warning: cannot notify the journal's writer of this restore, so it may delete files that expire in the meantime: %v\n", r.HoldErr)
 	}
 	source := "the " + r.Source()
 	if r.Spans[0].Timeline != r.Spans[len(r.Spans)-1].Timeline {
@@ -260,7 +262,9 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 				})
 				if prefix != nil && info.Covers(*prefix) {
 					if info.Prefix == "" { // the new file has no sessions to show the TTLs of the holders
-						info.Locks.Add(slices.DeleteFunc(locks.Current(), func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), *prefix) })...)
+						info.Locks.Add(slices.DeleteFunc(locks.Current(), func(l command.WitnessedLock) bool {
+							return !strings.HasPrefix(string(l.Key), *prefix)
+						})...)
 					}
 					info.Locks.Elsewhere = journals.required
 					info.Locks.Required = append(info.Locks.Required, slices.Sorted(maps.Keys(journals.required))...)
@@ -281,7 +285,8 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 // decrypted contents. It then tells the user the point in time, which use must store in info.
 func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *snapfile.Info, use func(io.Reader) error) error {
 	if f.when.given() && f.when.revision == 0 || f.files.Timeline > 0 {
-		return problem.New("specify the location of a backup or journal, or omit the point in time", "%s is a snapshot file, which holds a single point in time", f.files.Location)
+		return problem.New("specify the location of a backup or journal, or omit the point in time",
+			"%s is a snapshot file, which holds a single point in time", f.files.Location)
 	}
 	ids, err := journal.ReadIdentities(f.files.IdentityFile)
 	if err != nil {
@@ -331,7 +336,8 @@ func (f *undoFlags) findLostContinuation(c command.Coverage, p journal.Point) {
 	if last == selected || last+1 == len(c) || c[last+1].Follows > p.Revision {
 		return
 	}
-	f.omitsWrites(fmt.Sprintf("the lost writes continue after timeline %d, up to revision %d of timeline %d", c[selected].Timeline, c[last].Last.Revision, c[last].Timeline),
+	f.omitsWrites(fmt.Sprintf("the lost writes continue after timeline %d, up to revision %d of timeline %d",
+		c[selected].Timeline, c[last].Last.Revision, c[last].Timeline),
 		fmt.Sprintf("restore their end with --timeline %d, or accept this point with --rev %d", c[last].Timeline, p.Revision))
 }
 
@@ -346,6 +352,9 @@ func (f *undoFlags) findUnrecovered(cmd *cobra.Command, info snapfile.Info) erro
 	for _, l := range lost {
 		names = append(names, fmt.Sprintf("%s up to revision %d", l.Label(), l.Last.Revision))
 	}
-	hazard := "the restored data lacks writes that were lost in a disk revert or a site promotion and not recovered; they are in " + cliutil.Some(names, cliutil.NamesShown)
-	return f.rebuildOmitsWrites(cmd, info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast backup journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow mismatch --key KEY", info.Revision, lost[0].Timeline))
+	hazard := "the restored data lacks writes that were lost in a disk revert or a site promotion and not recovered; they are in " +
+		cliutil.Some(names, cliutil.NamesShown)
+	return f.rebuildOmitsWrites(cmd,
+		info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast backup journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow mismatch --key KEY",
+			info.Revision, lost[0].Timeline))
 }

@@ -212,7 +212,8 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 		if preview.partial {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s recreated, %s reverted, %s deleted, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
+			fmt.Fprintf(cmd.OutOrStdout(), "%s recreated, %s reverted, %s deleted, %s\n",
+				units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		}
 	}
 	if !carriedOut && !f.dryRun { // otherwise the node has waited
@@ -351,14 +352,17 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 		if hidden := sum.Changes() + sum.Conflicts - shown[false] - shown[true]; hidden > 0 {
 			fmt.Fprintf(w, "and %s more; use --dry-run to list them all\n", units.Count(hidden))
 		}
-		_, err = fmt.Fprintf(w, "%s to recreate, %s to revert, %s to delete, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
+		_, err = fmt.Fprintf(w, "%s to recreate, %s to revert, %s to delete, %s\n",
+			units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		return err
 	})
 	return preview, err
 }
 
 // applyPlan executes an undo. It makes up to five attempts if the node stops or the leader is lost.
-func (f *undoFlags) applyPlan(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, preview undoPreview) (sum command.UndoSummary, err error) {
+func (f *undoFlags) applyPlan(
+	ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, preview undoPreview,
+) (sum command.UndoSummary, err error) {
 	plan, planned := preview.plan, preview.sum
 	p := cliutil.NewProgress(cmd.ErrOrStderr())
 	defer p.Clear()
@@ -454,7 +458,8 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	case errors.Is(err, command.ErrCompacted):
 		return fmt.Sprintf("revision %d is no longer in history, so the rest needs a backup, or --from with a journal or snapshot file", revision)
 	case errors.Is(cause, command.ErrDiskFull):
-		return fmt.Sprintf("a full disk makes the cluster compact its history, so save the old values now with holdfast kv export %s --rev %d -o FILE, then free some space and undo again", cliutil.QuotePrefix(prefix), revision)
+		return fmt.Sprintf("a full disk makes the cluster compact its history, so save the old values now with holdfast kv export %s --rev %d -o FILE, then free some space and undo again",
+			cliutil.QuotePrefix(prefix), revision)
 	}
 	return fmt.Sprintf("%s, while revision %d is still in history", again, revision)
 }
@@ -498,6 +503,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 	if s.Author != nil {
 		notes = append(notes, "by "+display.AuthorLine(s.Author))
 	}
-	_, err := fmt.Fprintln(w, cliutil.Printable(strings.TrimSpace(fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " ")))))
+	_, err := fmt.Fprintln(w,
+		cliutil.Printable(strings.TrimSpace(fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " ")))))
 	return err
 }

@@ -59,7 +59,8 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 	for _, name := range []string{"rev", "change", "first-rev", "last-rev"} {
 		// The revisions in --from may be those of another cluster.
 		if n, _ := cmd.Flags().GetUint64(name); o.Index > 0 && n > o.Index && f.files.Location == "" {
-			return problem.New("give the index from the error message of the interrupted undo, or remove --resume", "--resume %d is below --%s %d", o.Index, name, n)
+			return problem.New("give the index from the error message of the interrupted undo, or remove --resume",
+				"--resume %d is below --%s %d", o.Index, name, n)
 		}
 	}
 	if o.Since, err = display.PastTime(cmd, "since"); err != nil {
@@ -106,7 +107,8 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor, FirstRevision: start.Revision + 1, LastRevision: last}
 	return withScratchFile(func(w io.Writer) error {
 		if cmp.Or(o.Change, o.LastRevision) == 0 && last == start.Span.Last.Revision {
-			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), last, display.ZonedTime(start.Span.Last.Time))
+			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n",
+				r.Source(), last, display.ZonedTime(start.Span.Last.Time))
 			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
 		}
 		return f.writeSelectable(cmd, c, r, prefix, start, last, w)
@@ -145,7 +147,9 @@ func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal
 }
 
 // writeSelectable writes the journal's changes under a prefix up to the end of the selected range.
-func (f *undoFlags) writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, start journal.Point, end uint64, to io.Writer) error {
+func (f *undoFlags) writeSelectable(
+	cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, start journal.Point, end uint64, to io.Writer,
+) error {
 	ctx := cmd.Context()
 	// The selected changes never happened in another cluster, even one that has no keys.
 	if foreign, err := lost.DescribeForeign(ctx, c, start.Span.Last.Cluster, prefix); err != nil {

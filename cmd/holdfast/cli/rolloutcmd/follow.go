@@ -58,7 +58,9 @@ func persist(cmd *cobra.Command, request func() (command.Rollout, error)) (comma
 
 // submit sends a request that is safe to repeat until its outcome is known. The cluster may reject a repetition
 // because an earlier attempt has succeeded, which tookEffect recognizes from the status of the rollout.
-func submit(cmd *cobra.Command, c *client.Client, id string, send func() (command.Rollout, error), tookEffect func(command.Rollout) bool) (command.Rollout, error) {
+func submit(
+	cmd *cobra.Command, c *client.Client, id string, send func() (command.Rollout, error), tookEffect func(command.Rollout) bool,
+) (command.Rollout, error) {
 	r, err := send()
 	if !isTemporary(err) || errors.As(err, new(*client.UnreachableError)) { // the address is probably wrong
 		return r, err

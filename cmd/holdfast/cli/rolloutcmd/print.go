@@ -23,7 +23,10 @@ const sitesShown = 20
 
 // byUrgency orders the states of sites by how much attention they need. Unknown states come first.
 func byUrgency(a, b command.SiteState) int {
-	order := []command.SiteState{command.SiteFailed, command.SiteAlreadyFailing, command.SiteSilent, command.SiteOffline, command.SiteSkipped, command.SiteApplied, command.SiteRolledBack, command.SitePending}
+	order := []command.SiteState{
+		command.SiteFailed, command.SiteAlreadyFailing, command.SiteSilent, command.SiteOffline,
+		command.SiteSkipped, command.SiteApplied, command.SiteRolledBack, command.SitePending,
+	}
 	return cmp.Or(slices.Index(order, a)-slices.Index(order, b), cmp.Compare(a, b))
 }
 
@@ -41,7 +44,8 @@ func describeCounts(counts map[command.SiteState]int) string {
 }
 
 func describeVersion(r command.Rollout) string {
-	return cliutil.Printable(fmt.Sprintf("%s from %s to %s at %s", units.Plural(r.Keys, "key"), r.From, r.To, units.Plural(len(r.Targets)-r.Counts[command.SiteSkipped], "site")))
+	return cliutil.Printable(fmt.Sprintf("%s from %s to %s at %s",
+		units.Plural(r.Keys, "key"), r.From, r.To, units.Plural(len(r.Targets)-r.Counts[command.SiteSkipped], "site")))
 }
 
 // describeState returns a text such as "paused (1 applied, 49 pending)", with the reason and the next step.
@@ -50,7 +54,10 @@ func describeState(r command.Rollout) string {
 	if r.Reason != "" {
 		text += ": " + r.Reason
 	}
-	next := map[command.RolloutState]command.RolloutAction{command.RolloutPaused: command.RolloutResume, command.RolloutAwaitingApproval: command.RolloutApprove}
+	next := map[command.RolloutState]command.RolloutAction{
+		command.RolloutPaused:           command.RolloutResume,
+		command.RolloutAwaitingApproval: command.RolloutApprove,
+	}
 	if action, ok := next[r.State]; ok {
 		text += fmt.Sprintf("; to continue, run holdfast rollout %s %s", action, cliutil.ShellQuote(r.ID))
 	}

@@ -139,7 +139,8 @@ func warnAboutScope(cmd *cobra.Command, s command.Schema, all []command.Schema) 
 	}
 	for _, other := range all {
 		if s.ModifyIndex == 0 && other.Prefix == s.Prefix && (other.Match == "" || s.Match == "") {
-			warn(fmt.Sprintf("the existing schema of %s is not replaced, because its --match differs; a key that both schemas cover must satisfy both", nameOf(other)))
+			warn(fmt.Sprintf("the existing schema of %s is not replaced, because its --match differs; a key that both schemas cover must satisfy both",
+				nameOf(other)))
 		}
 	}
 }

@@ -46,7 +46,8 @@ exit status is 1 if there are any.`,
 		Example: `  holdfast nodes
   holdfast nodes --site 'shop-*' --behind 1200`,
 	}
-	cmd.Flags().StringVar(&filter.Site, "site", "", "sites whose edges are listed: names, patterns such as 'shop-*' or labels such as region=north, separated by commas")
+	cmd.Flags().StringVar(&filter.Site, "site", "",
+		"sites whose edges are listed: names, patterns such as 'shop-*' or labels such as region=north, separated by commas")
 	cmd.Flags().Uint64Var(&filter.Behind, "behind", 0, "list only the edges that lack this `revision`, and fail if there are any")
 	cmd.Flags().BoolVar(&all, "all", false, "list every edge, however many sites there are")
 	cmd.AddCommand(edgeCommands()...)
@@ -228,7 +229,8 @@ func membersAndEdges(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, v
 		return nil
 	case len(sites) > cliutil.SitesShown:
 		edges := slices.Concat(sites...)
-		_, err := fmt.Fprintf(w, "\n%s with %s: %s; holdfast edges shows more\n", units.Plural(len(sites), "edge site"), units.Plural(len(edges), "edge"), describeStates(edges))
+		_, err := fmt.Fprintf(w, "\n%s with %s: %s; holdfast edges shows more\n",
+			units.Plural(len(sites), "edge site"), units.Plural(len(edges), "edge"), describeStates(edges))
 		return err
 	default:
 		fmt.Fprintln(w)

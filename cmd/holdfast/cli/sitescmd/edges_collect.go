@@ -60,7 +60,8 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), "saved", path)
 			if filepath.Ext(path) == datadir.KeptSuffix {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the changes that %s has set aside may be incomplete, because its replica was corrupt; search %s for the values that you miss\n", edge, path)
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the changes that %s has set aside may be incomplete, because its replica was corrupt; search %s for the values that you miss\n",
+					edge, path)
 			}
 			saved = append(saved, path)
 			if remove {

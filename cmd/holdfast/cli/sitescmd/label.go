@@ -166,7 +166,8 @@ func warnOfOutrankedPolicies(cmd *cobra.Command, policies command.SitePolicies, 
 			}
 		}
 		if len(sites) > 0 {
-			cliutil.Warner(cmd)(fmt.Sprintf("the policy %s would not apply to %s, because only one policy applies to a site", p.Site, cliutil.Some(sites, cliutil.SitesShown)))
+			cliutil.Warner(cmd)(fmt.Sprintf("the policy %s would not apply to %s, because only one policy applies to a site",
+				p.Site, cliutil.Some(sites, cliutil.SitesShown)))
 		}
 	}
 	return isNew

@@ -22,7 +22,11 @@ import (
 
 // addAllow adds --allow to a command that changes the keys of sites.
 func addAllow(cmd *cobra.Command) {
-	review.AddFlags(cmd, review.Released{"allow-wider": {command.EffectExpose}, "allow-narrower": {command.EffectWithdraw}, "allow-empty": {command.EffectWithdraw}})
+	review.AddFlags(cmd, review.Released{
+		"allow-wider":    {command.EffectExpose},
+		"allow-narrower": {command.EffectWithdraw},
+		"allow-empty":    {command.EffectWithdraw},
+	})
 }
 
 func newSitesSet() *cobra.Command {
@@ -62,7 +66,8 @@ than before, and "withdraw" if edges would stop serving keys.`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if policy.HistoryAge != "" && policy.HistoryLimit() < siterules.MinHistoryAge {
-				return problem.New("use minutes or hours, such as 10m or 24h, or remove the limit with --history-age= --allow expose", "--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
+				return problem.New("use minutes or hours, such as 10m or 24h, or remove the limit with --history-age= --allow expose",
+					"--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
 			}
 			given := cmd.Flags().Changed
 			change := &command.SitePolicyChange{
@@ -89,7 +94,8 @@ than before, and "withdraw" if edges would stop serving keys.`,
 	cmd.Flags().StringArrayVar(&policy.Prefixes, "prefix", nil, "key prefix that the site's edges hold; {site} stands for its name (repeatable)")
 	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "reject all writes through the site")
 	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
-	cmd.Flags().StringVar(&policy.HistoryAge, "history-age", "", "maximum age of the history that the site's edges hold, as a `duration` of at least 1m; by default they hold as much as the members")
+	cmd.Flags().StringVar(&policy.HistoryAge, "history-age", "",
+		"maximum age of the history that the site's edges hold, as a `duration` of at least 1m; by default they hold as much as the members")
 	cmd.Flags().BoolVar(&policy.NoKeys, "no-keys", false, "give the site's edges no keys; with the pattern *, this covers all edges that have no other policy")
 	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
@@ -197,7 +203,9 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 }
 
 // applySitePolicy makes a previewed change once its effects are accepted.
-func applySitePolicy(cmd *cobra.Command, c *client.Client, name string, change *command.SitePolicyChange, preview command.SitePolicyPlan) (meta client.Meta, err error) {
+func applySitePolicy(
+	cmd *cobra.Command, c *client.Client, name string, change *command.SitePolicyChange, preview command.SitePolicyPlan,
+) (meta client.Meta, err error) {
 	apply := func(ctx context.Context) (err error) {
 		meta, err = c.ChangeSitePolicy(ctx, name, change, preview)
 		return err
@@ -249,7 +257,9 @@ func limitsKeys(p *command.SitePolicy) bool { return !p.Subset("").Covers("") }
 
 // changeSitePolicyAtOlderNode makes a change through a node of an earlier release, which cannot preview
 // it, and replaces whole policies. It returns the new policy.
-func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before command.SitePolicies, name string, change *command.SitePolicyChange) (p *command.SitePolicy, meta client.Meta, err error) {
+func changeSitePolicyAtOlderNode(
+	cmd *cobra.Command, c *client.Client, before command.SitePolicies, name string, change *command.SitePolicyChange,
+) (p *command.SitePolicy, meta client.Meta, err error) {
 	bases := before.Bases(name, nil)
 	if change != nil {
 		p = change.Apply(bases[0])
@@ -348,7 +358,8 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 	lost, _, _ := c.LostSecurity(cmd.Context(), client.Stale()) // edges and older nodes have no such list
 	every := "every site"
 	if limited := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lost.KeyLimited, lost.WriteLimited)))); len(limited) > 0 {
-		cliutil.Warner(cmd)("stricter limits from before a promotion or a disk revert still apply to " + cliutil.Some(limited, cliutil.SitesShown) + "; see holdfast doctor")
+		cliutil.Warner(cmd)("stricter limits from before a promotion or a disk revert still apply to " +
+			cliutil.Some(limited, cliutil.SitesShown) + "; see holdfast doctor")
 		every = "every other site"
 	}
 	if len(all) == 0 {

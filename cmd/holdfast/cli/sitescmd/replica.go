@@ -49,7 +49,8 @@ func newReplicaAction(use, short, long string, order func(*client.Client, contex
 	}
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if len(conn.Addresses) > 1 {
-			return problem.New("specify only the learner's address with --http-addr", "this command applies to one node, but %d addresses were given", len(conn.Addresses))
+			return problem.New("specify only the learner's address with --http-addr",
+				"this command applies to one node, but %d addresses were given", len(conn.Addresses))
 		}
 		s, meta, err := order(c, cmd.Context())
 		if err != nil {

@@ -35,7 +35,8 @@ takes a few seconds if the site is online.`,
   holdfast sites reports shops/ --site 'shop-1*'`,
 		Args: cliutil.Args(0, 1),
 	}
-	cmd.Flags().StringVar(&sites, "site", "", "sites whose reports are listed: names, patterns such as 'shop-*' or labels such as region=north, separated by commas")
+	cmd.Flags().StringVar(&sites, "site", "",
+		"sites whose reports are listed: names, patterns such as 'shop-*' or labels such as region=north, separated by commas")
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		reports, err := c.Reports(cmd.Context(), strings.Join(args, ""))
 		if err == nil && cmd.Flags().Changed("site") {

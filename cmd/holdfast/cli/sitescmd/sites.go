@@ -97,7 +97,12 @@ func markReachability(sites []listedSite, faulty []command.FaultyLink) {
 }
 
 func siteRows(sites []listedSite) [][]string {
-	rows := [][]string{{"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG", "LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL", "LABELS", "PROBLEM"}}
+	rows := [][]string{
+		{
+			"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG",
+			"LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL", "LABELS", "PROBLEM",
+		},
+	}
 	for _, site := range sites {
 		name := site.Name
 		if site.Home {
@@ -107,7 +112,8 @@ func siteRows(sites []listedSite) [][]string {
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{
-				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s.Level), site.Labels.String(), s.Problem,
+				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage),
+				serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version, protocolVersion(s.Level), site.Labels.String(), s.Problem,
 			})
 		}
 	}

@@ -37,7 +37,8 @@ func (r *run) checkExisting(ctx context.Context, p *peer) error {
 		err = &responseError{describeFailure(status, p.conn.body)}
 	}
 	if err != nil {
-		return problem.New("check that the server responds, and that the token may read --prefix", "cannot check that the benchmark's keys are unused: %s: %w", p.at.given, err)
+		return problem.New("check that the server responds, and that the token may read --prefix",
+			"cannot check that the benchmark's keys are unused: %s: %w", p.at.given, err)
 	}
 	body := p.conn.body
 	// An empty value is null or omitted, so it shows as a key without a value.

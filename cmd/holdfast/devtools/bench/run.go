@@ -83,7 +83,8 @@ func (cfg *Config) check() error {
 	case cfg.ValueSize < minValueSize:
 		return problem.New("use 8 or more", "--value-size %d is too small to hold the marker that identifies each write", cfg.ValueSize)
 	case cfg.Mix[Txn] > 0 && (cfg.TxnOps < 1 || cfg.TxnOps > min(p.largestTxn, cfg.Keys)):
-		return problem.New(fmt.Sprintf("use a value from 1 to %d", min(p.largestTxn, cfg.Keys)), "--txn-ops %d is out of range for %s and %d keys", cfg.TxnOps, cfg.Target, cfg.Keys)
+		return problem.New(fmt.Sprintf("use a value from 1 to %d", min(p.largestTxn, cfg.Keys)),
+			"--txn-ops %d is out of range for %s and %d keys", cfg.TxnOps, cfg.Target, cfg.Keys)
 	case cfg.Mix[OwnLock]+cfg.Mix[Acquire] > 0 && cfg.Keys < cfg.Connections:
 		return problem.New("raise --keys", "own-lock and acquire need a key for each of the %d connections, but --keys is %d", cfg.Connections, cfg.Keys)
 	case !slices.Contains(Distributions(), string(cfg.Distribution)):
@@ -282,7 +283,8 @@ func (r *run) prepare(ctx context.Context) error {
 					return
 				}
 				if v := p.do(ctx, s.put(n, min(n+batch, r.load.keys)), r.cfg.Timeout); v.failure != "" && ctx.Err() == nil {
-					stop(problem.New("check why the server rejects the writes, or skip them with --fill=false", "cannot write the %d initial keys: %s: %s", r.cfg.Keys, p.at.given, v.failure))
+					stop(problem.New("check why the server rejects the writes, or skip them with --fill=false",
+						"cannot write the %d initial keys: %s: %s", r.cfg.Keys, p.at.given, v.failure))
 				}
 			}
 		})

@@ -266,7 +266,9 @@ func (c *Config) checkPorts() error {
 		}
 	}()
 	for _, n := range nodes {
-		for _, a := range []struct{ address, use, flag string }{{n.HTTP, "clients", "--http-port"}, {n.HTTPS, "HTTPS clients", "--http-port"}, {n.Raft, "other nodes", "--raft-port"}} {
+		for _, a := range []struct{ address, use, flag string }{
+			{n.HTTP, "clients", "--http-port"}, {n.HTTPS, "HTTPS clients", "--http-port"}, {n.Raft, "other nodes", "--raft-port"},
+		} {
 			if a.address == "" {
 				continue
 			}

@@ -278,7 +278,8 @@ func distinct(add func(remotecopy.Item) error) func(remotecopy.Item) error {
 	seen := map[string]bool{}
 	return func(it remotecopy.Item) error {
 		if seen[it.Key] {
-			return command.ErrInvalidJob.With("Consul lists several keys that are not UTF-8 as %q: rename them, leave them out with --except, or import a snapshot", it.Key)
+			return command.ErrInvalidJob.With("Consul lists several keys that are not UTF-8 as %q: rename them, leave them out with --except, or import a snapshot",
+				it.Key)
 		}
 		if strings.ContainsRune(it.Key, utf8.RuneError) {
 			seen[it.Key] = true
@@ -483,7 +484,8 @@ func (c *consul) conflictUnlessApplied(ctx context.Context, it *remotecopy.Item)
 	if _, _, err := c.read(ctx, c.names.toForeign(it.Key), "", func(d *json.Decoder) error { return d.Decode(&now) }); err != nil {
 		return err
 	}
-	if it.Deleted && len(now) == 0 || !it.Deleted && len(now) == 1 && it.Content().Without(command.AttrLifetime).Equal(command.Content{Value: now[0].Value, Flags: now[0].Flags}) {
+	if it.Deleted && len(now) == 0 ||
+		!it.Deleted && len(now) == 1 && it.Content().Without(command.AttrLifetime).Equal(command.Content{Value: now[0].Value, Flags: now[0].Flags}) {
 		return nil
 	}
 	return rejection("")

@@ -199,7 +199,8 @@ func (e *etcd) conflictUnlessApplied(ctx context.Context, it *remotecopy.Item) e
 	if err != nil {
 		return err
 	}
-	if it.Deleted && len(now.KVs) == 0 || !it.Deleted && len(now.KVs) == 1 && it.Content().Without(command.AttrFlags|command.AttrLifetime).Equal(command.Content{Value: now.KVs[0].Value}) {
+	if it.Deleted && len(now.KVs) == 0 ||
+		!it.Deleted && len(now.KVs) == 1 && it.Content().Without(command.AttrFlags|command.AttrLifetime).Equal(command.Content{Value: now.KVs[0].Value}) {
 		return nil
 	}
 	return rejection("")

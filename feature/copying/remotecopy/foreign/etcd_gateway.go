@@ -39,7 +39,14 @@ type (
 )
 
 func (kv *etcdKV) item() remotecopy.Item {
-	return remotecopy.Item{Key: string(kv.Key), Value: kv.Value, Size: uint64(len(kv.Value)), Revision: kv.Revision, Locked: kv.Lease != 0, MaybeEphemeral: kv.Lease != 0}
+	return remotecopy.Item{
+		Key:            string(kv.Key),
+		Value:          kv.Value,
+		Size:           uint64(len(kv.Value)),
+		Revision:       kv.Revision,
+		Locked:         kv.Lease != 0,
+		MaybeEphemeral: kv.Lease != 0,
+	}
 }
 
 var (

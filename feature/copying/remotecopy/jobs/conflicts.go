@@ -26,9 +26,11 @@ func (r *record) conflictWith(all []*record) error {
 	for _, o := range all {
 		switch {
 		case o.outcome.State != command.JobDone && r.movesInto(o): // a failed mirror can be resumed
-			return command.ErrInvalidJob.With("mirror %s writes to %v, and could delete the moved keys there too: switch or end that mirror first", o.Spec.ID, o.Spec.To[0])
+			return command.ErrInvalidJob.With("mirror %s writes to %v, and could delete the moved keys there too: switch or end that mirror first",
+				o.Spec.ID, o.Spec.To[0])
 		case o.Spec.Kind == command.JobSend && !o.outcome.State.Over() && o.movesInto(r):
-			return command.ErrInvalidJob.With("job %s is moving keys to %v, and the mirror could delete their only copy: choose another target prefix", o.Spec.ID, o.Spec.To)
+			return command.ErrInvalidJob.With("job %s is moving keys to %v, and the mirror could delete their only copy: choose another target prefix",
+				o.Spec.ID, o.Spec.To)
 		}
 	}
 	return nil

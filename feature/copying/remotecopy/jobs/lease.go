@@ -46,7 +46,9 @@ func (m *Manager) Run(ctx context.Context) {
 // goroutines of jobs that have finished or are gone. The map before holds the cancel functions of
 // the goroutines that were running, and the result holds those of the goroutines that are running
 // now.
-func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, records []*record, before map[string]context.CancelFunc) map[string]context.CancelFunc {
+func (m *Manager) watchJobs(
+	ctx context.Context, watchers *sync.WaitGroup, records []*record, before map[string]context.CancelFunc,
+) map[string]context.CancelFunc {
 	now := map[string]context.CancelFunc{}
 	for _, r := range records {
 		taskLease := r.leaseName()

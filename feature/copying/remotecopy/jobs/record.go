@@ -129,7 +129,12 @@ func (r *record) newRequest(progress command.JobProgress) []command.SettingChang
 // outcomeChange returns the setting change that stores progress as the outcome of the record's
 // request. The change fails if the outcome has been modified since the record was read.
 func (r *record) outcomeChange(progress command.JobProgress) command.SettingChange {
-	return command.SettingChange{Name: command.SettingsOfOutcomes + r.Spec.ID, Value: bytesutil.MustJSON(outcome{r.Order, progress}), CAS: true, Index: r.outcomeRevision}
+	return command.SettingChange{
+		Name:  command.SettingsOfOutcomes + r.Spec.ID,
+		Value: bytesutil.MustJSON(outcome{r.Order, progress}),
+		CAS:   true,
+		Index: r.outcomeRevision,
+	}
 }
 
 // saveReplaced sets Replaced in the stored record of a mirror, without restarting the job.

@@ -243,7 +243,8 @@ func (r *run) stuck() (time.Time, error) {
 
 var (
 	errIncomplete = errors.New("the target rejects some keys, or the source is a mirror that lacks some; they are retried every minute, and holdfast copy jobs show lists the rejected ones")
-	errStalled    = fmt.Errorf("the mirror is stalled: it has made no confirmed progress for %v or more; check that the source and the target respond", remotecopy.StallTimeout)
+	errStalled    = fmt.Errorf("the mirror is stalled: it has made no confirmed progress for %v or more; check that the source and the target respond",
+		remotecopy.StallTimeout)
 )
 
 func (r *run) progress() command.JobProgress {

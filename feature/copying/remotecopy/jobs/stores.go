@@ -65,7 +65,13 @@ func (m *Manager) openWith(r *record, credentials []command.Credentials, tally *
 			continue
 		}
 		e.Credentials = credentials[i]
-		link, err := remotecopy.NewLink(e, remotecopy.Network{Dial: m.Dial, Limits: slices.Concat(ownLimit, m.wanLimit(&e)), Count: tally.Wire, Reason: author.Reason, Purpose: author.Purpose})
+		link, err := remotecopy.NewLink(e, remotecopy.Network{
+			Dial:    m.Dial,
+			Limits:  slices.Concat(ownLimit, m.wanLimit(&e)),
+			Count:   tally.Wire,
+			Reason:  author.Reason,
+			Purpose: author.Purpose,
+		})
 		if err != nil {
 			return nil, err
 		}
