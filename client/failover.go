@@ -161,7 +161,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		}
 	}
 	if refusal, ok := rejection.(*Error); ok && refusal.local && len(unreached) > 0 {
-		refusal.unreached = (&UnreachableError{Tries: unreached})
+		refusal.unreached = &UnreachableError{Tries: unreached}
 		if r.isLogin {
 			// The client's own site is down, which callers must not take for a rejected JWT.
 			return siteDownError{refusal}

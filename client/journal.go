@@ -91,9 +91,9 @@ const requirementsPath = "/v1/backup/required/"
 func (c *Client) SetJournalRequirement(ctx context.Context, r command.JournalRequirement) error {
 	path, err := keyPath(requirementsPath, "prefix", r.Prefix)
 	if err == nil {
-		_, _, err = callJSON[bool](ctx, c, withModifyIndex(ctx, request{
-			method: http.MethodPut, path: path, write: true,
-		}), struct{ Journaled, Wait string }{r.Journaled, r.Wait})
+		put := withModifyIndex(ctx, request{method: http.MethodPut, path: path, write: true})
+		body := struct{ Journaled, Wait string }{r.Journaled, r.Wait}
+		_, _, err = callJSON[bool](ctx, c, put, body)
 	}
 	return err
 }

@@ -95,7 +95,7 @@ func (gs *watchGroups) enter(r request) *watchGroup {
 	defer gs.mu.Unlock()
 	g := gs.byTarget[name]
 	if g == nil {
-		g = (&watchGroup{target: name})
+		g = &watchGroup{target: name}
 		if gs.byTarget == nil {
 			gs.byTarget = map[string]*watchGroup{}
 		}

@@ -109,8 +109,8 @@ func needsNoToken(f *provenance.Forwarded) bool {
 // no token.
 func (s *Server) isFirstBootstrap(ctx context.Context, f *provenance.Forwarded) bool {
 	change, ok := f.Command.(*command.SettingsChange)
-	if !ok || f.Proof != nil ||
-		slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
+	isNotToken := func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }
+	if !ok || f.Proof != nil || slices.ContainsFunc(change.Changes, isNotToken) {
 		return false
 	}
 	return s.storeInitialToken == nil && awaitsBootstrap(ctx, s.unguarded)

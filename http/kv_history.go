@@ -266,7 +266,7 @@ func (x *Exchange) discountReplay(info *command.ReadInfo, o command.ReadOptions,
 	if !x.awaitsReplay(info, prefix, after) {
 		return nil
 	}
-	info.StalenessKnown, info.FreshAsOf = false, (time.Time{})
+	info.StalenessKnown, info.FreshAsOf = false, time.Time{}
 	if o.MaxStale > 0 {
 		return command.ErrTooStale.With("this edge has the current values, but is still fetching the changes after revision %d", after)
 	}

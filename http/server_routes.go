@@ -84,10 +84,10 @@ func (rt *route) hasDryRun() bool {
 
 // The sets of parameters that routeTable uses, in addition to those of reads and waits.
 var (
-	paramsOfGetKey = ParamsOfReads | ParamSet(ParamRecurse, ParamKeys,
-		ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
-	paramsOfPutKey = ParamsOfWaits | ParamSet(ParamCAS, ParamFlags,
-		ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
+	paramsOfGetKey = ParamsOfReads |
+		ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
+	paramsOfPutKey = ParamsOfWaits |
+		ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
 	// Consul's clients send paramsOfConsulStatus to the status routes. Consul does not apply them there either.
 	paramsOfConsulStatus = ParamSet(ParamConsistent, ParamIndex)
 )
@@ -107,7 +107,7 @@ func (s *Server) routeTable() []route {
 			fast:        true,
 			Effects:     CheckedOnRequest,
 		}},
-		// a transaction does not block
+		// A transaction does not block.
 		{"PUT", "/v1/txn", s.putTxn, RuleData, Options{Params: ParamsOfConsistency | ParamsOfWaits, Idempotent: true, Edge: true, Effects: CheckedOnRequest}},
 		{"POST", "/v1/plan/keys", asDryRun(s.planKeys), RuleData, Options{Edge: true, Effects: onlyChecked}},
 		{"GET", "/v1/search/*prefix", s.getSearch, RuleData, Options{
@@ -130,7 +130,7 @@ func (s *Server) routeTable() []route {
 		{"DELETE", "/v1/lock/*key", s.deleteLock, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
 		{"DELETE", "/v1/lock-queue/*key", s.deleteWaiter, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
 		{"PUT", "/v1/session/create", s.createSession, RuleData, Options{Params: ParamsOfWaits, Idempotent: true, Edge: true}},
-		// naturally idempotent, as are revoke and renew
+		// Destroy, revoke and renew are naturally idempotent.
 		{"PUT", "/v1/session/destroy/*id", s.destroySession, RuleData, Options{Params: ParamsOfWaits, Idempotent: true, Edge: true}},
 		{"PUT", "/v1/session/revoke/*id", s.revokeSession, RuleData, Options{Params: ParamsOfWaits | ParamSet(ParamMatch), Idempotent: true, Edge: true}},
 		{"PUT", "/v1/session/renew/*id", s.renewSession, RuleData, Options{Idempotent: true, Edge: true}},
@@ -173,7 +173,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/sites/:name/applied", s.getApplied, RuleToken, Options{Params: ParamSet(ParamIndex, ParamWait), Edge: true}},
 		{"GET", "/v1/lag", s.getLag, RuleToken, Options{Edge: true}},
 		{"GET", "/v1/replica/status", s.getReplicaStatus, ruleStatus, Options{Edge: true}},
-		// naturally idempotent, as is resume
+		// Pause and resume are naturally idempotent.
 		{"PUT", "/v1/replica/pause", s.pauseReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}},
 		{"PUT", "/v1/replica/resume", s.resumeReplica, RuleAgentWrite, Options{Idempotent: true, Edge: true, Action: LoggedElsewhere}},
 		{"GET", "/v1/replicas", s.getReplicas, RuleToken, Options{Params: ParamsOfConsistency, ReadBarrier: true, Edge: true}},

@@ -194,8 +194,8 @@ func (x *Exchange) readTarget(t command.Target, o command.ReadOptions, evaluate 
 		}
 	}
 	info, err := x.Store.Read(x.Context(), o, evaluate)
-	if failed := errors.Is(err, command.ErrBehind) ||
-		errors.Is(err, command.ErrNoLeader); failed && x.Query.Has(ParamIndex) || err == nil && mayBeStale && !o.Confirmed {
+	failed := errors.Is(err, command.ErrBehind) || errors.Is(err, command.ErrNoLeader)
+	if failed && x.Query.Has(ParamIndex) || err == nil && mayBeStale && !o.Confirmed {
 		x.s.mayBeStale.Store(failed)
 	}
 	return info, err

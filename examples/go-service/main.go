@@ -40,7 +40,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := new(service).run(ctx, c, *listen)
+	err = new(service).run(ctx, c, *listen)
 	if ctx.Err() == nil {
 		log.Fatal(err)
 	}

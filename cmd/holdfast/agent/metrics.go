@@ -50,13 +50,13 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 			Value: func() float64 { return float64(state.DataBytes()) },
 		},
 		stat("history_records", "Number of changes retained in history.", false, func(s store.StateStats) float64 { return float64(s.HistoryRecords) }),
-		stat("oldest_revision", "Oldest revision that can be read, which is the compaction point.",
-			false, func(s store.StateStats) float64 { return float64(s.OldestRevision) }),
-		stat("buffer_bytes", "Size of the changes in memory that have not been flushed to the state file yet.",
-			false, func(s store.StateStats) float64 { return float64(s.BufferBytes) }),
+		stat("oldest_revision", "Oldest revision that can be read, which is the compaction point.", false,
+			func(s store.StateStats) float64 { return float64(s.OldestRevision) }),
+		stat("buffer_bytes", "Size of the changes in memory that have not been flushed to the state file yet.", false,
+			func(s store.StateStats) float64 { return float64(s.BufferBytes) }),
 		stat("file_bytes", "Size of the state file.", false, func(s store.StateStats) float64 { return float64(s.FileBytes) }),
-		stat("scrubbed_timestamp_seconds",
-			"Time at which the last full checksum scan of the state file finished (Unix time), or 0 if none has.", false, func(s store.StateStats) float64 {
+		stat("scrubbed_timestamp_seconds", "Time at which the last full checksum scan of the state file finished (Unix time), or 0 if none has.", false,
+			func(s store.StateStats) float64 {
 				if s.Scrubbed.IsZero() {
 					return 0
 				}
@@ -106,14 +106,14 @@ func nodeMetrics(n *node.Node) []http.Metric {
 		return http.Metric{Name: "holdfast_" + name, Help: help, Counter: true, Value: func() float64 { return float64(value(n.Counts())) }}
 	}
 	return []http.Metric{
-		count("read_index_requests_total",
-			"Read index requests sent to the leader. Concurrent reads share one request.", func(c node.Counts) uint64 { return c.IndexRequests }),
+		count("read_index_requests_total", "Read index requests sent to the leader. Concurrent reads share one request.",
+			func(c node.Counts) uint64 { return c.IndexRequests }),
 		count("leadership_rounds_total", "Rounds in which this node confirmed its leadership with the voters.", func(c node.Counts) uint64 { return c.Rounds }),
 		count("replication_unblocked_total",
 			"Recovery actions that this node took as leader because replication to a reachable member, or committing, had stalled.",
 			func(c node.Counts) uint64 { return c.Unblocked }),
-		count("leadership_hand_overs_total",
-			"Times that this node transferred leadership to another voter.", func(c node.Counts) uint64 { return c.HandOvers }),
+		count("leadership_hand_overs_total", "Times that this node transferred leadership to another voter.",
+			func(c node.Counts) uint64 { return c.HandOvers }),
 	}
 }
 
@@ -158,16 +158,16 @@ func (c *certificates) metrics() []http.Metric {
 			Help:  "Days until the node's certificate expires. It is renewed after two thirds of its lifetime.",
 			Value: func() float64 { return max(c.keeper.State().Expires.Sub(c.keeper.Now()).Hours()/24, 0) },
 		},
-		{Name: "holdfast_tls_certificate_problem",
-			Help: "1 while the certificate is not valid, its renewal is overdue or the certificate files are invalid. The previous certificate stays in use.",
-			Value: func() float64 {
-				return oneIf(c.state().Problem != "")
-			}},
-		{Name: "holdfast_tls_nodes_awaiting_readmission",
-			Help: "Number of learners and edges that are waiting for holdfast operator readmit, because their certificate has expired. It is 0 on an edge.",
-			Value: func() float64 {
-				return float64(c.admission.countWaiting())
-			}},
+		{
+			Name:  "holdfast_tls_certificate_problem",
+			Help:  "1 while the certificate is not valid, its renewal is overdue or the certificate files are invalid. The previous certificate stays in use.",
+			Value: func() float64 { return oneIf(c.state().Problem != "") },
+		},
+		{
+			Name:  "holdfast_tls_nodes_awaiting_readmission",
+			Help:  "Number of learners and edges that are waiting for holdfast operator readmit, because their certificate has expired. It is 0 on an edge.",
+			Value: func() float64 { return float64(c.admission.countWaiting()) },
+		},
 	}
 }
 

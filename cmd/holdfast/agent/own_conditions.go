@@ -27,8 +27,11 @@ func raise(k *condition.Kind, s condition.Subject, cause string) []command.Condi
 // memberFaults returns the conditions that a member's Problem describes.
 func (r *nodeRun) memberFaults() []command.Condition {
 	self := r.ownSubject()
-	return slices.Concat(raise(condition.RevocationsUnsaved, self, r.revocationsProblem()),
-		raise(condition.PortUnusable, self, r.portProblem()), r.dirFaults.result())
+	return slices.Concat(
+		raise(condition.RevocationsUnsaved, self, r.revocationsProblem()),
+		raise(condition.PortUnusable, self, r.portProblem()),
+		r.dirFaults.result(),
+	)
 }
 
 // memberProblem returns a member's command.ReplicaStatus.Problem.

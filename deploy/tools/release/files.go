@@ -70,8 +70,13 @@ func (all files) writeTarball(to, folder string, date time.Time) error {
 func (all files) writeTree(dir string, date time.Time) error {
 	for _, f := range all {
 		to := filepath.Join(dir, f.name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, f.content, f.mode),
-			os.Chmod(to, f.mode), os.Chtimes(to, date, date)); err != nil {
+		err := errors.Join(
+			os.MkdirAll(filepath.Dir(to), 0o755),
+			os.WriteFile(to, f.content, f.mode),
+			os.Chmod(to, f.mode),
+			os.Chtimes(to, date, date),
+		)
+		if err != nil {
 			return err
 		}
 	}

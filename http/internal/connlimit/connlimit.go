@@ -76,7 +76,8 @@ func (l *Limiter) Check(conn net.Conn) *Rejection {
 		return nil
 	}
 	return &Rejection{
-		http.StatusServiceUnavailable, fmt.Sprintf("too many connections: this node keeps its last file descriptors for its disk and other nodes (%d are open); ask another node, or raise its limit of open files",
+		Status: http.StatusServiceUnavailable,
+		Text: fmt.Sprintf("too many connections: this node keeps its last file descriptors for its disk and other nodes (%d are open); ask another node, or raise its limit of open files",
 			l.Limit()),
 	}
 }

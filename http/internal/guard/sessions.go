@@ -105,8 +105,8 @@ func (g *Guard) mayEndSession(ctx context.Context, id string) error {
 		err = g.Need(acl.Write, acl.Session, node)
 	}
 	if err == nil && foreign {
-		return g.Deny("key:write' on the keys of the session",
-			"", nil, "the session belongs to another application; check its ID, or use a token with operator:write")
+		return g.Deny("key:write' on the keys of the session", "", nil,
+			"the session belongs to another application; check its ID, or use a token with operator:write")
 	}
 	return err
 }

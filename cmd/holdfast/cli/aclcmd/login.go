@@ -92,7 +92,8 @@ To let them start while their site is cut off, give them that file as
 					return 0, err
 				}
 				root = &t.Root
-				return t.ExpirationTime.Sub(t.CreateTime) - time.Since(began), conn.Line(cmd, t, "wrote token %s to %s; it expires at %s",
+				remaining := t.ExpirationTime.Sub(t.CreateTime) - time.Since(began)
+				return remaining, conn.Line(cmd, t, "wrote token %s to %s; it expires at %s",
 					t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
 			}
 			life, err := login()
@@ -137,9 +138,8 @@ func loginToFile(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, how c
 		return client.Token{}, problem.New("name a regular file, or a new one", "%s is not a regular file", path)
 	}
 	var t client.Token
-	err := cliutil.ReplaceFile(path, atomicfile.Options{
-		Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd), Confirm: cliutil.OwnerGuard(cmd),
-	}, func(w io.Writer) (err error) {
+	options := atomicfile.Options{Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd), Confirm: cliutil.OwnerGuard(cmd)}
+	err := cliutil.ReplaceFile(path, options, func(w io.Writer) (err error) {
 		var meta client.Meta
 		if t, meta, err = c.Login(cmd.Context(), how); err != nil {
 			return err

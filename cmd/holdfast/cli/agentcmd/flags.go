@@ -71,8 +71,8 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringSliceVar(&f.proxies, "proxies", nil, "CIDR `ranges` of proxies whose X-Forwarded-For header is trusted")
 		fs.StringSliceVar(&f.Access.Clients.Names, "http-names", nil, "additional host `names` under which browsers open the web UI")
 		fs.IntVar(&f.Access.Clients.Connections, "max-connections", http.DefaultConnections, "maximum number of client connections; 0 means no limit")
-		fs.IntVar(&f.Access.Clients.PerAddress, "max-connections-per-address",
-			http.DefaultPerAddress, "maximum number of connections from one client address; 0 means no limit")
+		fs.IntVar(&f.Access.Clients.PerAddress, "max-connections-per-address", http.DefaultPerAddress,
+			"maximum number of connections from one client address; 0 means no limit")
 		fs.Float64Var(&f.Access.Clients.Rate, "rate-per-address", 0, "maximum requests per second from one client address; 0 means no limit")
 	})
 	cliutil.InSection(flags, "Request flags", func(fs *pflag.FlagSet) {

@@ -110,8 +110,8 @@ func (f agentFlags) check() (Config, error) {
 		inRange("--leader-priority", c.LeaderPriority, 0, maxLeaderPriority),
 		atLeast("--leader-hold-off", c.LeaderHoldOff, minLeaderHoldOff),
 		inRange("--max-value", f.maxValue, minMaxValue, maxMaxValue),
-		require(c.History.Age >= 0 &&
-			f.historyBytes >= minHistoryBytes, fmt.Sprintf("use an age of 0 or more and a size of at least %v", cliutil.ByteSize(minHistoryBytes)),
+		require(c.History.Age >= 0 && f.historyBytes >= minHistoryBytes,
+			fmt.Sprintf("use an age of 0 or more and a size of at least %v", cliutil.ByteSize(minHistoryBytes)),
 			"--history-age %v with --history-bytes %v is out of range", c.History.Age, f.historyBytes),
 		oneOf("--default-read", f.defaultRead, "stale", "leader"),
 		inRange("--session-ttl-min", c.SessionTTLMin, minSessionTTLMin, maxSessionTTLMin),
@@ -136,9 +136,12 @@ func (f agentFlags) check() (Config, error) {
 
 // warnOfFilesInDataDir adds a warning for each path that must outlive the data directory, but is inside it.
 func (c *Config) warnOfFilesInDataDir() {
-	for _, f := range []struct{ flag, path string }{
-		{"--audit-log", c.AuditLog}, {"--standby-data-dir", c.StandbyDir}, {"--tls-secret-file", c.TLS.SecretFile},
-	} {
+	paths := []struct{ flag, path string }{
+		{"--audit-log", c.AuditLog},
+		{"--standby-data-dir", c.StandbyDir},
+		{"--tls-secret-file", c.TLS.SecretFile},
+	}
+	for _, f := range paths {
 		if abs, _ := filepath.Abs(f.path); f.path != "" && strings.HasPrefix(abs, c.DataDir+"/") {
 			c.Warnings = append(c.Warnings, fmt.Sprintf("%s %s is inside the data directory, and is lost when that is emptied or replaced; move it elsewhere",
 				f.flag, f.path))

@@ -177,9 +177,9 @@ func storeBackup(cmd *cobra.Command, c *client.Client, s *command.BackupSettings
 		plan.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: "the backup is not encrypted, because it has no --recipient"})
 	}
 	var action string
-	if i := slices.IndexFunc(plan.Effects, func(e command.Effect) bool { return e.Required }); i >= 0 &&
-		cliutil.AllSet(cmd, "override") && cliutil.MustConfirm(cmd, yes) {
-		action = cliutil.Printable("continue although " + plan.Effects[i].Summary)
+	required := slices.IndexFunc(plan.Effects, func(e command.Effect) bool { return e.Required })
+	if required >= 0 && cliutil.AllSet(cmd, "override") && cliutil.MustConfirm(cmd, yes) {
+		action = cliutil.Printable("continue although " + plan.Effects[required].Summary)
 	}
 	ctx, err := review.Confirm(cmd, plan, action)
 	if err != nil {
@@ -207,8 +207,10 @@ func ignoringPlacement(b command.Backup) *command.Backup {
 // the command line.
 func mergeBackupSettings(cmd *cobra.Command, current, given *command.BackupSettings) *command.BackupSettings {
 	s := *cmp.Or(current, &command.BackupSettings{})
-	s.To, s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(given.To, s.To),
-		cmp.Or(given.BaseEvery, s.BaseEvery), cmp.Or(given.Keep, s.Keep), cmp.Or(given.CheckAt, s.CheckAt)
+	s.To = cmp.Or(given.To, s.To)
+	s.BaseEvery = cmp.Or(given.BaseEvery, s.BaseEvery)
+	s.Keep = cmp.Or(given.Keep, s.Keep)
+	s.CheckAt = cmp.Or(given.CheckAt, s.CheckAt)
 	cliutil.SetIfGiven(cmd, "recipient", &s.Recipients, given.Recipients)
 	cliutil.SetIfGiven(cmd, "identity-file", &s.IdentityFile, given.IdentityFile)
 	s.Override = false

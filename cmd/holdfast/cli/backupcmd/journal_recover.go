@@ -104,9 +104,11 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		verb = "recovered"
 	}
 	writes, conflicts := lost.Count(p.Keys)
-	if err := f.conn.Line(cmd, p.Keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil ||
-		f.dryRun || conflicts == 0 {
-		return cmp.Or(err, p.Incomplete)
+	if err := f.conn.Line(cmd, p.Keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil {
+		return err
+	}
+	if f.dryRun || conflicts == 0 {
+		return p.Incomplete
 	}
 	if p.Incomplete != nil {
 		cliutil.Warner(cmd)(p.Incomplete.Error())

@@ -196,8 +196,9 @@ func replaceFile(path string, o atomicfile.Options, write func(io.Writer) error,
 		return problem.File(path, err)
 	}
 	// A directory that the user cannot read cannot be synced, and some file systems sync none.
-	if err := atomicfile.Sync(filepath.Dir(target)); err != nil && !errors.Is(err, fs.ErrPermission) &&
-		!errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+	err = atomicfile.Sync(filepath.Dir(target))
+	cannotSync := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
+	if err != nil && !cannotSync {
 		return problem.File(path, err)
 	}
 	return nil

@@ -44,8 +44,8 @@ func (f *WaitFlags) Options(cmd *cobra.Command) (opts []client.WriteOption, err 
 	case waits && f.wait <= 0:
 		return nil, problem.New("use a duration such as 5s", "--wait must be positive, not %v", f.wait)
 	case f.Sites == "site:":
-		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or use --await all",
-			"--await site: names no site, and so waits for all")); err != nil {
+		noSite := problem.New("check for an unset shell variable, or use --await all", "--await site: names no site, and so waits for all")
+		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), noSite); err != nil {
 			return nil, err
 		}
 		fallthrough

@@ -96,9 +96,8 @@ func (e examination) writeBundle(w io.Writer) error {
 	}
 	for i, n := range e.cluster.Nodes {
 		if n.Metrics != "" {
-			files = append(files, file{
-				fmt.Sprintf("metrics/%d-%s.txt", i+1, siterules.NamePattern.FindString(n.Name)), namingSeries.ReplaceAllString(n.Metrics, ""),
-			})
+			name := fmt.Sprintf("metrics/%d-%s.txt", i+1, siterules.NamePattern.FindString(n.Name))
+			files = append(files, file{name, namingSeries.ReplaceAllString(n.Metrics, "")})
 		}
 	}
 	snapshotFile := zip.NewWriter(w)

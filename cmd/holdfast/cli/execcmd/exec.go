@@ -126,8 +126,8 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		return err
 	}
 	if slices.Contains(flags.prefixes, "") && !flags.all {
-		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all",
-			`the prefix "/" selects every key`)); err != nil {
+		everyKey := problem.New("check for an unset shell variable, or confirm with --all", `the prefix "/" selects every key`)
+		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), everyKey); err != nil {
 			return err
 		}
 	}

@@ -49,9 +49,8 @@ func startWitness() *witness {
 	}
 	w := &witness{input: input, reports: make(chan signalReport, 16)}
 	go w.read(output)
-	_, err = syscall.ForkExec("/bin/sh", []string{
-		"signal-witness", "-c", witnessScript,
-	}, &syscall.ProcAttr{Files: []uintptr{stdin.Fd(), stdout.Fd(), stdout.Fd()}})
+	attr := &syscall.ProcAttr{Files: []uintptr{stdin.Fd(), stdout.Fd(), stdout.Fd()}}
+	_, err = syscall.ForkExec("/bin/sh", []string{"signal-witness", "-c", witnessScript}, attr)
 	_ = stdout.Close()
 	if err != nil || !w.await(0, witnessStartTimeout) {
 		w.stop()

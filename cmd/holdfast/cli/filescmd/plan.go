@@ -183,8 +183,8 @@ func (f *planFlags) confirm(cmd *cobra.Command, source upload.Source, plan *uplo
 	warnOfEffects(cmd, warnings)
 	for _, change := range plan.Changes {
 		// A document names each of its values, but a directory may have a stray file.
-		if kind := cliutil.StrayKind(change.Key, change.New.Value); kind != "" &&
-			kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.IsDocument() {
+		kind := cliutil.StrayKind(change.Key, change.New.Value)
+		if kind != "" && kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.IsDocument() {
 			effects.Note(command.EffectExpose, "a file that looks like "+kind+" is stored", change.Key)
 		}
 		if size := uint64(len(change.New.Value)); size > command.DefaultMaxValue && f.dryRun {

@@ -131,8 +131,8 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		text, err := document.Render(format, records, prefix)
 		o := renderedOrigin(format, records, prefix)
 		if format != document.JSON && cliutil.Strict() {
-			text, o.Newest = f.source(origin.Record{Partial: meta.Filtered, Newest: origin.NewestRevision(records), Omitted: o.Omitted}).
-				Commented(path, format, text)
+			record := origin.Record{Partial: meta.Filtered, Newest: origin.NewestRevision(records), Omitted: o.Omitted}
+			text, o.Newest = f.source(record).Commented(path, format, text)
 		}
 		return text, o, err
 	}

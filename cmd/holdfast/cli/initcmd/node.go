@@ -74,8 +74,12 @@ func parseVoters(values []string) (voters []node, err error) {
 			return nil, err
 		}
 		for _, other := range voters {
-			if err := cmp.Or(n.checkName(other.Name), n.checkAddresses(other.Name, other.Client(), other.Peer()),
-				n.checkReaches(other.Name, other.Host)); err != nil {
+			err := cmp.Or(
+				n.checkName(other.Name),
+				n.checkAddresses(other.Name, other.Client(), other.Peer()),
+				n.checkReaches(other.Name, other.Host),
+			)
+			if err != nil {
 				return nil, err
 			}
 		}

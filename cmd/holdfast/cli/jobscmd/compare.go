@@ -151,9 +151,9 @@ func (c *compareSide) parse(cmd *cobra.Command, text, prefix string, given route
 	if c.endpoint, err = parseEndpoint(text, prefix, given); err != nil {
 		return err
 	}
+	c.hasPrefix = namesPrefix(text)
 	// The credential and TLS flags of a side are normally used only for remote stores. But compare
 	// opens its own connection to the local cluster, so it uses them there too.
-	c.hasPrefix = namesPrefix(text)
 	if !c.endpoint.Local() {
 		err = c.flags.rejectUnused(cmd, c.endpoint)
 	}

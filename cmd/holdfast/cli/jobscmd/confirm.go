@@ -93,9 +93,8 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 		allEqual := found.Equal > 0 && found.Unsettled()+found.Skipped == 0
 		if allEqual && !f.dryRun && spec.Overwrites() && spec.Kind == command.JobSend && spec.ID == "" && !f.detach {
 			done := command.JobProgress{State: command.JobDone, Counts: found, Seconds: time.Since(began).Seconds()}
-			return nil, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{
-				JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done,
-			})
+			job := command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done}
+			return nil, newJobReport(cmd, &f.conn, spec, f.quiet).summary(job)
 		}
 	}
 	aliasMassDelete(cmd, spec, plan)

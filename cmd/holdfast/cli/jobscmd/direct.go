@@ -226,9 +226,8 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 	}
 	d.closers = append(d.closers, func() { _ = f.Close() })
 	d.probes = append(d.probes, func(except string) bool {
-		_, found := keyfile.FindKey(f, foreign.Names{Scope: command.Scope{Prefix: prefix}, Under: under}, func(key string) bool {
-			return strings.HasPrefix(key, except)
-		})
+		all := foreign.Names{Scope: command.Scope{Prefix: prefix}, Under: under}
+		_, found := keyfile.FindKey(f, all, func(key string) bool { return strings.HasPrefix(key, except) })
 		return found
 	})
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}

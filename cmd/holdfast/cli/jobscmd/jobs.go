@@ -165,8 +165,8 @@ func newJobsResume() *cobra.Command {
 		if err := side.rejectUnused(j.cmd, append([]command.Endpoint{j.From}, j.To...)...); err != nil {
 			return err
 		}
-		renewed := make([]command.JobRenewal,
-			max(1, len(side.token), len(side.tokenFile), len(side.certificate), len(side.key), len(side.ca), len(side.serverName)))
+		stores := max(1, len(side.token), len(side.tokenFile), len(side.certificate), len(side.key), len(side.ca), len(side.serverName))
+		renewed := make([]command.JobRenewal, stores)
 		for i := range renewed {
 			var e command.Endpoint
 			if err := side.fill(&e, i, len(renewed)); err != nil {

@@ -164,8 +164,8 @@ func (r *jobReport) summary(job command.Job) error {
 	if r.spec.Kind != command.JobCompare && !r.spec.AllowPermanent {
 		r.sessions.warn(r.cmd, r.spec.Kind)
 	}
-	if job.State == command.JobDone && job.Counts == (command.JobCounts{WireBytes: job.Counts.WireBytes}) &&
-		r.spec.FirstRevision == 0 && (r.heading == "" || cliutil.AllSet(r.cmd, "dry-run")) {
+	foundNoKeys := job.State == command.JobDone && job.Counts == command.JobCounts{WireBytes: job.Counts.WireBytes}
+	if foundNoKeys && r.spec.FirstRevision == 0 && (r.heading == "" || cliutil.AllSet(r.cmd, "dry-run")) {
 		warnOfEmptySource(r.cmd, r.spec.From.Prefix)
 	}
 	switch {

@@ -195,8 +195,8 @@ func (e *keyEdit) write(ctx context.Context, value []byte, opts []client.WriteOp
 
 // failure returns the error for a request that failed while the key's record was r.
 func (e *keyEdit) failure(r command.Record, err error) error {
-	return problem.New(fmt.Sprintf("your text is in %s, and you can write it with %s",
-		e.file, e.putCommand(r)), "%w", cliutil.Reword(cliutil.Explain(err), err))
+	remedy := fmt.Sprintf("your text is in %s, and you can write it with %s", e.file, e.putCommand(r))
+	return problem.New(remedy, "%w", cliutil.Reword(cliutil.Explain(err), err))
 }
 
 // conflict returns the error for a key that another client has changed, and saves the other versions

@@ -200,8 +200,8 @@ func reviewTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) (contex
 		_, _, err := c.Txn(ctx, ops)
 		return err
 	})
+	// A conflict is not an error here, because the transaction itself lists its failed operations.
 	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusConflict) {
-		// The transaction itself lists its failed operations.
 		return nil, err
 	}
 	return review.Confirm(cmd, plan, "")

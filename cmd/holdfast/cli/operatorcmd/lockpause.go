@@ -44,8 +44,8 @@ at least that long from now. With "indefinite", they are paused until you use
 		if *shorten && length <= 0 {
 			return problem.New("remove the flag", "--shorten only applies to a positive duration")
 		} else if extends {
-			action, result = fmt.Sprintf("pause all locks for at least %v",
-				length), fmt.Sprintf("locks are paused for at least %v; only --shorten cuts a longer pause short", length)
+			action = fmt.Sprintf("pause all locks for at least %v", length)
+			result = fmt.Sprintf("locks are paused for at least %v; only --shorten cuts a longer pause short", length)
 		} else if length > 0 {
 			action, result = fmt.Sprintf("pause all locks for %v, in place of the current pause", length), fmt.Sprintf("locks are paused for %v", length)
 		} else if args[0] == "indefinite" {

@@ -99,8 +99,8 @@ lockout add".`,
 				if p.Voter {
 					warnOfOfflineEdges(cmd, c)
 				}
-				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), fmt.Sprintf("permanently remove the member %s at %s",
-					p.Node, p.Address)); err != nil {
+				action := fmt.Sprintf("permanently remove the member %s at %s", p.Node, p.Address)
+				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), action); err != nil {
 					return err
 				}
 			}

@@ -61,7 +61,8 @@ func (k *keptKeys) report(cmd *cobra.Command, index uint64, restore string) erro
 		names += fmt.Sprintf(" and %d more", k.count-cliutil.StepsShown)
 	}
 	first, _ := strconv.Unquote(k.names[0])
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(),
-		problem.New("once their sessions have expired or been destroyed, restore each key, starting with "+restore+" --key "+cliutil.ShellQuote(first),
-			"the restore is committed at index %d, but kept %s in a state that differs from the source: %s", index, units.Plural(k.count, "locked key"), names))
+	remedy := "once their sessions have expired or been destroyed, restore each key, starting with " + restore + " --key " + cliutil.ShellQuote(first)
+	kept := problem.New(remedy, "the restore is committed at index %d, but kept %s in a state that differs from the source: %s",
+		index, units.Plural(k.count, "locked key"), names)
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), kept)
 }

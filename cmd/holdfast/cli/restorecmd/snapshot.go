@@ -198,10 +198,11 @@ restored except for locked keys that differ from it.`,
 			source := snapshotFile{r.Info, io.NewSectionReader(f, 0, int64(r.Size))}
 			flags.files.Location = args[0]
 			var journals fileJournals
-			if _, err := snapfile.Replay(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error {
+			observe := func(c *command.Change) error {
 				journals.observe(c)
 				return nil
-			}); err != nil {
+			}
+			if _, err := snapfile.Replay(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), observe); err != nil {
 				return err
 			}
 			if err := flags.findRequiredJournals(cmd, r.Info, journals); err != nil {

@@ -262,9 +262,8 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 				})
 				if prefix != nil && info.Covers(*prefix) {
 					if info.Prefix == "" { // the new file has no sessions to show the TTLs of the holders
-						info.Locks.Add(slices.DeleteFunc(locks.Current(), func(l command.WitnessedLock) bool {
-							return !strings.HasPrefix(string(l.Key), *prefix)
-						})...)
+						outside := func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), *prefix) }
+						info.Locks.Add(slices.DeleteFunc(locks.Current(), outside)...)
 					}
 					info.Locks.Elsewhere = journals.required
 					info.Locks.Required = append(info.Locks.Required, slices.Sorted(maps.Keys(journals.required))...)
@@ -354,7 +353,7 @@ func (f *undoFlags) findUnrecovered(cmd *cobra.Command, info snapfile.Info) erro
 	}
 	hazard := "the restored data lacks writes that were lost in a disk revert or a site promotion and not recovered; they are in " +
 		cliutil.Some(names, cliutil.NamesShown)
-	return f.rebuildOmitsWrites(cmd,
-		info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast backup journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow mismatch --key KEY",
-			info.Revision, lost[0].Timeline))
+	remedy := fmt.Sprintf("accept that with --rev %d, then list them with holdfast backup journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow mismatch --key KEY",
+		info.Revision, lost[0].Timeline)
+	return f.rebuildOmitsWrites(cmd, info, hazard, remedy)
 }

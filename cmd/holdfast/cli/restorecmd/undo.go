@@ -503,7 +503,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 	if s.Author != nil {
 		notes = append(notes, "by "+display.AuthorLine(s.Author))
 	}
-	_, err := fmt.Fprintln(w,
-		cliutil.Printable(strings.TrimSpace(fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " ")))))
+	line := fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " "))
+	_, err := fmt.Fprintln(w, cliutil.Printable(strings.TrimSpace(line)))
 	return err
 }

@@ -34,9 +34,10 @@ func CheckEarlierHolders(cmd *cobra.Command, c *client.Client) error {
 			return problem.New("try again, or "+RecoverWithoutPause, "cannot pause locks, so the recovery was not started: %w", err)
 		}
 		note = "even if this command fails, " + LocksStayPaused
-	} else if s, _, err := c.ReplicaStatus(cmd.Context()); err == nil && !s.LocksWithheld &&
-		command.IsIndefinite(time.Duration(s.LocksPaused)*time.Millisecond) {
-		note = LocksStayPaused
+	} else if s, _, err := c.ReplicaStatus(cmd.Context()); err == nil && !s.LocksWithheld {
+		if command.IsIndefinite(time.Duration(s.LocksPaused) * time.Millisecond) {
+			note = LocksStayPaused
+		}
 	}
 	fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 	return nil

@@ -97,12 +97,11 @@ func markReachability(sites []listedSite, faulty []command.FaultyLink) {
 }
 
 func siteRows(sites []listedSite) [][]string {
-	rows := [][]string{
-		{
-			"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG",
-			"LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL", "LABELS", "PROBLEM",
-		},
+	header := []string{
+		"SITE", "NODE", "ROLE", "STATE", "DISK", "REVISION", "LINEAGE", "LAG",
+		"LAST CONTACT", "CLIENT ADDRESS", "PEER ADDRESS", "VERSION", "PROTOCOL", "LABELS", "PROBLEM",
 	}
+	rows := [][]string{header}
 	for _, site := range sites {
 		name := site.Name
 		if site.Home {

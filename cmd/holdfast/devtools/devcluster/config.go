@@ -266,9 +266,12 @@ func (c *Config) checkPorts() error {
 		}
 	}()
 	for _, n := range nodes {
-		for _, a := range []struct{ address, use, flag string }{
-			{n.HTTP, "clients", "--http-port"}, {n.HTTPS, "HTTPS clients", "--http-port"}, {n.Raft, "other nodes", "--raft-port"},
-		} {
+		ports := []struct{ address, use, flag string }{
+			{n.HTTP, "clients", "--http-port"},
+			{n.HTTPS, "HTTPS clients", "--http-port"},
+			{n.Raft, "other nodes", "--raft-port"},
+		}
+		for _, a := range ports {
 			if a.address == "" {
 				continue
 			}
