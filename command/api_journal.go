@@ -129,6 +129,8 @@ type Journal struct {
 	Lag           int64
 	LagSeconds    float64
 	SilentSeconds float64
+	// Resuming is set if Lag has only just become unknown, as while a new writer examines the location.
+	Resuming bool `json:",omitempty"`
 	// Outdated is set if the writer runs an older release than all members.
 	Outdated bool `json:",omitempty"`
 }

@@ -82,7 +82,7 @@ func (b *Overview) trouble(j command.Journal) string {
 	switch {
 	case j.Problem != "" && (!elected || j.Lag < 0):
 		return name + " is failing: " + j.Problem
-	case expected < settleTime:
+	case expected < settleTime, j.Resuming:
 	case j.State == "silent" && silent >= settleTime:
 		return fmt.Sprintf("%s is silent: its writer has not reported for %s", name, units.Span(min(silent, expected)))
 	case j.State == "behind" && j.Lag < 0:

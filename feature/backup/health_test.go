@@ -61,6 +61,8 @@ func TestBackups_GiveOneConditionForEachCause(t *testing.T) {
 		{"plain files", "backup_unencrypted:backup", func(b *Overview) { b.Check.UnencryptedUntil = now }},
 		{"unshared", "backup_unshared:backup", func(b *Overview) { b.Unshared = []string{"n2"} }},
 		{"moved", "backup_move_unrecorded:backup", func(b *Overview) { b.UnrecordedMoves = []string{"/old"} }},
+		{"a new writer", "", func(b *Overview) { b.Journals[0].State, b.Journals[0].Lag, b.Journals[0].Resuming = "behind", -1, true }},
+		{"a writer that never reports its position", "journal_failing:backup", func(b *Overview) { b.Journals[0].State, b.Journals[0].Lag = "behind", -1 }},
 		{"losses", "coverage_lost:backup", func(b *Overview) { b.Losses = []command.Loss{loss, loss} }},
 		{"unrecovered", "writes_unrecovered:backup timeline 2", func(b *Overview) { b.Unrecovered = []command.Loss{loss} }},
 	} {

@@ -262,10 +262,18 @@ func (jr *JournalTracker) ListJournals(context.Context, struct{}) ([]command.Jou
 	return all, err
 }
 
+// resumeTime is how long a journal's next writer may take to report its position. A writer that has moved holds a roll call first.
+const resumeTime = 30 * time.Second
+
 // describeJournal sets all fields of j except its name.
 func (jr *JournalTracker) describeJournal(j *command.Journal) error {
 	var silent time.Duration
-	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.Cfg.Clock.Monotonic()-a.heard }); err != nil {
+	err := jr.withAck(j.Name, func(a *journalAck) {
+		now := jr.Cfg.Clock.Monotonic()
+		j.JournalAck, silent = a.JournalAck, now-a.heard
+		j.Resuming = a.Durable.Revision == 0 && now-a.worked < resumeTime
+	})
+	if err != nil {
 		return err
 	}
 	j.SilentSeconds, j.Lag, j.LagSeconds = silent.Seconds(), -1, -1
