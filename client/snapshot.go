@@ -25,6 +25,7 @@ const snapshotIdleTimeout = 5 * time.Minute
 // begun.
 func (c *Client) Snapshot(ctx context.Context, opts ...ReadOption) (io.ReadCloser, Meta, error) {
 	r := read(opts).request("/v1/snapshot")
+	r.defaultMode = false // Without an option, every node saves a consistent state, or none.
 	r.accept = "application/x-gzip, application/json"
 	var (
 		file *snapshotReader

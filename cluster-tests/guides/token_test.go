@@ -40,3 +40,22 @@ test "$(holdfast kv get a)" = 1
 served
 `)
 }
+
+func TestAdminEnv_WorksWithALoneVoter(t *testing.T) {
+	long.Skip(t)
+	t.Parallel()
+	runInitScript(t, `
+holdfast init --out cluster --voter n1=10.0.0.1 --voter n2=10.0.0.2 --voter n3=10.0.0.3
+start n1; start n2; start n3
+. cluster/admin.env
+eventually holdfast kv put a 1
+holdfast init add --out cluster --learner e1=10.1.0.1 --site east
+start e1
+. cluster/admin.env
+eventually healthy
+crash n1; crash n2
+test "$(holdfast kv get a)" = 1
+holdfast support-bundle bundle.zip
+grep -aq 'metrics/4-e1.txt' bundle.zip
+`)
+}

@@ -45,6 +45,8 @@ type Remote struct {
 	Promoted bool
 	// Via is the address of the Home, which can ask a member for its reports.
 	Via string
+	// CutOff is set if the Home has a leader, and the node has none.
+	CutOff bool
 	// Err is set if the node has not responded.
 	Err error
 }
@@ -144,6 +146,7 @@ func (h *Home) Withholds(ctx context.Context, address string) *Remote {
 	}
 	r := h.glance(ctx, address)
 	r.Via = h.Address
+	r.CutOff = h.KnownLeader && r.Follows == ""
 	r.Promoted = r.ID == "" && r.Follows != ""
 	for _, site := range h.sites {
 		for _, s := range site.Servers {

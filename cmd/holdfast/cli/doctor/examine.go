@@ -259,7 +259,7 @@ func isTLSRejection(err error) bool {
 // fetchRelayed gets a remote member's status and metrics through a voter. A member that is cut off or older has
 // none to give, which is no finding.
 func (n *Node) fetchRelayed(ctx context.Context, dial Dial, remote *cliutil.Remote) {
-	if remote.Follows == "" || remote.Promoted {
+	if remote.CutOff || remote.Promoted {
 		return
 	}
 	c, err := dial(remote.Via)

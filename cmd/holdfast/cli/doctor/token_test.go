@@ -78,7 +78,10 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 				"/v1/agent/self":     map[string]any{"Config": map[string]string{"NodeName": m.Node}},
 				"/v1/replica/status": command.ReplicaStatus{Running: true, Status: "level", Mode: map[bool]string{true: "leader", false: "learner"}[home]},
 			}[path]
-			isRead := path == "/v1/kv/a" || path == "/v1/bulk/a"
+			isRead := path == "/v1/kv/a" || path == "/v1/bulk/a" || path == "/v1/snapshot"
+			if path == "/v1/snapshot" && r.URL.Query().Has("stale") {
+				t.Error("a snapshot file may be stale, although the user has not asked for that")
+			}
 			switch {
 			case known:
 				_ = json.NewEncoder(w).Encode(body)
@@ -219,6 +222,7 @@ func TestAdminEnv_ReadsFromAnyNodeThatResponds(t *testing.T) {
 		"only a distant learner": {twoSites: twoSites{voterHidden: true, roundTrip: wan}, line: "kv get a", leaks: true},
 		"a lone voter":           {twoSites: twoSites{noLeader: true, roundTrip: wan}, line: "kv get a"},
 		"a lone voter, export":   {twoSites: twoSites{noLeader: true}, line: "kv export a"},
+		"a snapshot file":        {twoSites: twoSites{noLeader: true}, line: "snapshot save " + filepath.Join(t.TempDir(), "s"), fails: true},
 		"a consistent read":      {twoSites: twoSites{noLeader: true}, line: "kv get a --consistent", fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
