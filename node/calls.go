@@ -65,8 +65,16 @@ var voterOnlyMethods = []uint8{
 	peerproto.MethodPromise,
 	peerproto.MethodFetch,
 	peerproto.MethodHandover,
-	peerproto.MethodRemove, peerproto.MethodRemoveEdge, peerproto.MethodAssessLeader, peerproto.MethodReserveTerm, peerproto.MethodPromote,
-	peerproto.MethodClaim, peerproto.MethodTraceEntry, peerproto.MethodRestart, peerproto.MethodOfferLineage, peerproto.MethodDiagnostics,
+	peerproto.MethodRemove,
+	peerproto.MethodRemoveEdge,
+	peerproto.MethodAssessLeader,
+	peerproto.MethodReserveTerm,
+	peerproto.MethodPromote,
+	peerproto.MethodClaim,
+	peerproto.MethodTraceEntry,
+	peerproto.MethodRestart,
+	peerproto.MethodOfferLineage,
+	peerproto.MethodDiagnostics,
 }
 
 // answer authorizes a request and routes it to the component that serves its method.

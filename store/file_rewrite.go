@@ -93,9 +93,8 @@ func (s *State) rewrite() (err error) {
 		return err
 	}
 	old, m := s.durableFile()
-	b, err := statefile.NewBuilder(path, &transfer.Header{
-		Revision: m.Revision, Lineage: m.Lineage, Compaction: compaction, Floor: compaction.Floor,
-	}, s.cfg.MaxData)
+	header := &transfer.Header{Revision: m.Revision, Lineage: m.Lineage, Compaction: compaction, Floor: compaction.Floor}
+	b, err := statefile.NewBuilder(path, header, s.cfg.MaxData)
 	if err != nil {
 		return err
 	}

@@ -44,14 +44,14 @@ func (s *State) ChangesAfter(after command.PointInTime) (page []byte, err error)
 	case after.Revision == m.Revision:
 		return nil, nil
 	}
-	err = v.walk(schema.Position{Rev: after.Revision + 1}, min(m.Reach(after.Revision, journalPage), m.Revision),
-		func(at schema.Position, enc []byte) (bool, error) {
-			if at.K == 0 && len(page) >= journalPage {
-				return false, nil
-			}
-			page = schema.AppendChange(page, at, enc)
-			return true, nil
-		})
+	last := min(m.Reach(after.Revision, journalPage), m.Revision)
+	err = v.walk(schema.Position{Rev: after.Revision + 1}, last, func(at schema.Position, enc []byte) (bool, error) {
+		if at.K == 0 && len(page) >= journalPage {
+			return false, nil
+		}
+		page = schema.AppendChange(page, at, enc)
+		return true, nil
+	})
 	return page, err
 }
 

@@ -541,8 +541,8 @@ func (s *State) HasLost(file *snapfile.Info) bool {
 	if file.Cluster != v.Cluster().ID {
 		return false
 	}
-	if h := recovery.HistoryOf(v); h.Compare(recovery.LastWrite{Revision: file.Revision}).IsMissing() ||
-		h.Compare(recovery.LastWrite{Revision: file.Reached()}).IsMissing() {
+	h := recovery.HistoryOf(v)
+	if h.Compare(recovery.LastWrite{Revision: file.Revision}).IsMissing() || h.Compare(recovery.LastWrite{Revision: file.Reached()}).IsMissing() {
 		return true
 	}
 	own, err := v.pointOf(file.Revision)

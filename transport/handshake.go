@@ -195,8 +195,8 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 					mine.Name, a.Site, a.Epoch, theirs.Name, b.Site)
 				t.noteCompetingHome(command.Rival{Node: theirs.Name, Revision: max(theirs.Revision, b.Begins), Home: b.Site, Promoted: b.At})
 				if _, told := t.loggedForks.LoadOrStore(b.Site+b.At.String(), true); !told {
-					t.log.Error("found a second home site",
-						"error", err, a.Site, describeDivergence(mine.Hello, a), b.Site, describeDivergence(theirs.Hello, b))
+					t.log.Error("found a second home site", "error", err,
+						a.Site, describeDivergence(mine.Hello, a), b.Site, describeDivergence(theirs.Hello, b))
 				}
 				return err
 			}

@@ -123,9 +123,10 @@ func laterRequirements(restored, latest SettingValues) (effects []command.Effect
 	_ = json.Unmarshal([]byte(latest[command.SettingRequiredJournals]), &after)
 	for _, r := range after {
 		if !slices.ContainsFunc(before, func(o command.JournalRequirement) bool { return o.Prefix == r.Prefix && o.Journaled == r.Journaled }) {
-			effects = append(effects, command.Effect{Kind: command.EffectWeakenBackup, Summary: fmt.Sprintf(
+			summary := fmt.Sprintf(
 				"a requirement was set after the restored point in time, so a rebuilt cluster lacks it until you run holdfast backup require %q --journaled %s",
-				r.Prefix, r.Journaled)})
+				r.Prefix, r.Journaled)
+			effects = append(effects, command.Effect{Kind: command.EffectWeakenBackup, Summary: summary})
 		}
 	}
 	return effects

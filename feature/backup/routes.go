@@ -42,8 +42,9 @@ type api struct {
 }
 
 var (
-	paramsOfRestore = http.ParamsOfWaits | http.ParamSet(http.ParamIndex, http.ParamForce,
-		http.ParamMaxSteps, http.ParamStrict, http.ParamAuthor, http.ParamFirstRev, http.ParamLastRev)
+	paramsOfRestore = http.ParamsOfWaits | http.ParamSet(
+		http.ParamIndex, http.ParamForce, http.ParamMaxSteps, http.ParamStrict, http.ParamAuthor, http.ParamFirstRev, http.ParamLastRev,
+	)
 	paramsOfUndo = paramsOfRestore | http.ParamsOfSelection | http.ParamSet(http.ParamAt, http.ParamRev, http.ParamChange)
 )
 
@@ -58,8 +59,10 @@ func AddRoutes(s *http.Server, backend Backend) {
 	s.Handle("GET", "/v1/journal/base", a.getJournalBase, http.RuleACLWrite, http.Options{Params: http.ParamSet(http.ParamRev, http.ParamAfter)})
 	s.Handle("GET", "/v1/journals", a.getJournals, http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("PUT", "/v1/journal/state/*name", a.ackJournal, http.RuleACLWrite, http.Options{Routine: true})
-	s.Handle("DELETE", "/v1/journal/state/*name",
-		a.forgetJournal, http.RuleOperatorWrite, http.Options{Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
+	s.Handle("DELETE", "/v1/journal/state/*name", a.forgetJournal, http.RuleOperatorWrite, http.Options{
+		Effects: http.AlwaysChecked,
+		Action:  http.LoggedElsewhere,
+	})
 	s.Handle("GET", "/v1/backup", a.getBackup, http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("PUT", "/v1/backup", a.putBackup, http.RuleACLWrite, http.Options{
 		Effects:    http.AlwaysChecked,
@@ -76,15 +79,17 @@ func AddRoutes(s *http.Server, backend Backend) {
 	s.Handle("PUT", "/v1/backup/required/*prefix", a.putJournalRequirement, http.RuleACLWrite, http.Options{
 		Effects: http.AlwaysChecked, Params: http.ParamSet(http.ParamCAS), Action: http.LoggedElsewhere,
 	})
-	s.Handle("DELETE", "/v1/backup/required/*prefix",
-		a.deleteJournalRequirement, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Action: http.LoggedElsewhere})
+	s.Handle("DELETE", "/v1/backup/required/*prefix", a.deleteJournalRequirement, http.RuleACLWrite, http.Options{
+		Effects: http.AlwaysChecked,
+		Action:  http.LoggedElsewhere,
+	})
 	s.Handle("DELETE", "/v1/backup/losses/*name", a.acknowledgeLosses, http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
 	s.Handle("GET", "/v1/revision", a.getRevision, http.RuleToken, http.Options{Params: http.ParamsOfConsistency | http.ParamSet(http.ParamAt, http.ParamIn)})
 	s.Handle("GET", "/v1/undo/*prefix", a.undo, http.RuleData, http.Options{Params: paramsOfUndo | http.ParamsOfConsistency})
 	s.Handle("PUT", "/v1/undo/*prefix", a.undo, http.RuleData, http.Options{
 		Effects: http.AlwaysChecked, Params: paramsOfUndo, Tolerated: http.ParamsOfConsistency,
 	})
-	// only a preview, which is not logged
+	// A POST is only a preview, which is not logged.
 	s.Handle("POST", "/v1/restore/*prefix", a.restorePrefix, http.RuleACLWrite, http.Options{Params: paramsOfRestore, Action: http.LoggedElsewhere})
 	s.Handle("PUT", "/v1/restore/*prefix", a.restorePrefix, http.RuleACLWrite, http.Options{
 		Effects: http.AlwaysChecked, Params: paramsOfRestore, Action: http.LoggedElsewhere,

@@ -18,8 +18,8 @@ import (
 // journalPosition parses the after parameter.
 func journalPosition(x *http.Exchange) (command.PointInTime, error) {
 	var after command.PointInTime
-	if _, err := fmt.Sscan(strings.ReplaceAll(x.Query.Get(http.ParamAfter), "-", " "),
-		&after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
+	fields := strings.ReplaceAll(x.Query.Get(http.ParamAfter), "-", " ")
+	if _, err := fmt.Sscan(fields, &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
 		return after, http.BadRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").
 			Advise("this endpoint is meant for the holdfast backup journal command")
 	}

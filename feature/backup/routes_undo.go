@@ -490,8 +490,8 @@ func (u *undoRun) log(failure error) {
 	fields := []any{
 		"prefix", x.Root() + r.Prefix, "selection", selection, "source", u.plan.Source, "force", r.Force,
 		"author", strings.Join(author.Names(), ", "),
-		"created", u.sum.Created, "reverted", u.sum.Reverted, "deleted",
-		u.sum.Deleted, "conflicts", u.sum.Conflicts, "skipped", u.sum.Skipped, "index", u.sum.Index,
+		"created", u.sum.Created, "reverted", u.sum.Reverted, "deleted", u.sum.Deleted,
+		"conflicts", u.sum.Conflicts, "skipped", u.sum.Skipped, "index", u.sum.Index,
 	}
 	if failure != nil {
 		x.Log().Info("undo interrupted", append(fields, "error", failure)...)

@@ -94,9 +94,8 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 	case err == nil:
 		return nil, s.awaitReadable(ctx, readRecent)
 	}
-	if err := s.ReportWitness(ctx, command.Witness{
-		Name: "a backup or journal", Epoch: after.Epoch, Revision: after.Revision, Lineage: after.Lineage,
-	}); err != nil {
+	witness := command.Witness{Name: "a backup or journal", Epoch: after.Epoch, Revision: after.Revision, Lineage: after.Lineage}
+	if err := s.ReportWitness(ctx, witness); err != nil {
 		return nil, err
 	}
 	if err := s.awaitReadable(ctx, readConsistent); err != nil {

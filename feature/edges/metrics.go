@@ -156,14 +156,14 @@ func ofEdgesBy(name, help, label string, values func(*edgeCounts) map[string]int
 // Metrics are the metrics of the feature.
 var Metrics = []http.MetricOf[*edgeCounts]{
 	ofEdgesBy("edges", "Number of edges in the cluster that are in the state. Leader only.", "state", func(c *edgeCounts) map[string]int { return c.byState }),
-	ofEdgesBy("edges_fed", "Number of edges that are connected directly to the member. Leader only.",
-		"upstream", func(c *edgeCounts) map[string]int { return c.fed }),
+	ofEdgesBy("edges_fed", "Number of edges that are connected directly to the member. Leader only.", "upstream",
+		func(c *edgeCounts) map[string]int { return c.fed }),
 	ofEdges("edges_stale", "Number of connected edges whose staleness is above 30 seconds or unknown. Leader only.",
 		func(c *edgeCounts) int { return c.stale }),
 	ofEdges("edge_sites_unreachable", "Number of sites whose edges are all unreachable. Leader only.", func(c *edgeCounts) int { return len(c.lost) }),
 	ofEdges("edges_cloned", "Number of edges whose identity is used by two hosts. Leader only.", func(c *edgeCounts) int { return c.cloned }),
-	ofEdgesBy("edge_site_unreachable", "1 for each site whose edges are all unreachable. Absent for other sites. Leader only.",
-		"site", func(c *edgeCounts) map[string]int { return c.lost }),
+	ofEdgesBy("edge_site_unreachable", "1 for each site whose edges are all unreachable. Absent for other sites. Leader only.", "site",
+		func(c *edgeCounts) map[string]int { return c.lost }),
 	http.LabeledGauge(
 		"edge_site_troubled_edges",
 		"Number of the site's edges that are cloned, paused or stale, report a problem, or are unreachable although others are connected. Absent while 0. Leader only.",

@@ -40,10 +40,12 @@ func AddRoutes(s *http.Server, survey http.EdgeSurvey, registry Registry) {
 	s.Handle("GET", "/v1/edges/:name/log", a.getEdgeLog, http.RuleEdgeRead, http.Options{Params: http.ParamSet(http.ParamLimit)})
 	s.Handle("GET", "/v1/edges/:name/set-aside", a.edgeSetAside, http.RuleACLWrite, http.Options{})
 	s.Handle("GET", "/v1/edges/:name/set-aside/:id", a.edgeSetAside, http.RuleACLWrite, http.Options{Params: http.ParamSet(http.ParamFrom)})
-	s.Handle("PUT", "/v1/edges/:name/set-aside/:id/delete",
-		a.edgeSetAside, http.RuleACLWrite, http.Options{Action: "an operator deleted a file that an edge had set aside"})
-	s.Handle("PUT", "/v1/edges/:name/set-aside/:id/settle",
-		a.edgeSetAside, http.RuleACLWrite, http.Options{Action: "an operator settled a file that a node had set aside"})
+	s.Handle("PUT", "/v1/edges/:name/set-aside/:id/delete", a.edgeSetAside, http.RuleACLWrite, http.Options{
+		Action: "an operator deleted a file that an edge had set aside",
+	})
+	s.Handle("PUT", "/v1/edges/:name/set-aside/:id/settle", a.edgeSetAside, http.RuleACLWrite, http.Options{
+		Action: "an operator settled a file that a node had set aside",
+	})
 	s.Handle("DELETE", "/v1/edges/*name", a.deleteEdge, http.RuleOperatorWrite, http.Options{Action: "an operator removed an edge"})
 	sites.AddRoutes(s)
 

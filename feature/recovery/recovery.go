@@ -25,13 +25,18 @@ type api struct {
 func AddRoutes(s *http.Server, promoter Promoter) {
 	a := &api{s, promoter}
 	s.Handle("GET", "/v1/operator/lost-security", http.SettingsHandler(getLostSecurity), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
-	s.Handle("DELETE", "/v1/operator/lost-security",
-		acknowledgeLostSecurity, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamCAS), Action: "acknowledged the lost security changes"})
+	s.Handle("DELETE", "/v1/operator/lost-security", acknowledgeLostSecurity, http.RuleOperatorWrite, http.Options{
+		Params: http.ParamSet(http.ParamCAS),
+		Action: "acknowledged the lost security changes",
+	})
 	s.Handle("POST", "/v1/operator/lock-pause", setLockPause, http.RuleOperatorWrite, http.Options{Action: "an operator changed the pause of locks"})
-	s.Handle("DELETE", "/v1/operator/fenced/*name",
-		dismissFenced, http.RuleOperatorWrite, http.Options{Action: "an operator gave up the writes of a fenced node"})
-	s.Handle("POST", "/v1/operator/advance-revision",
-		a.advanceRevision, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamAfter), Action: "an operator advanced the revision"})
+	s.Handle("DELETE", "/v1/operator/fenced/*name", dismissFenced, http.RuleOperatorWrite, http.Options{
+		Action: "an operator gave up the writes of a fenced node",
+	})
+	s.Handle("POST", "/v1/operator/advance-revision", a.advanceRevision, http.RuleOperatorWrite, http.Options{
+		Params: http.ParamSet(http.ParamAfter),
+		Action: "an operator advanced the revision",
+	})
 	s.Handle("POST", "/v1/operator/promote-site", a.promoteSite, http.RuleOperatorWrite, http.Options{
 		Params: http.ParamSet(http.ParamSite, http.ParamConfirm, http.ParamForce),
 		Action: http.LoggedElsewhere,

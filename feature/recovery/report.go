@@ -44,8 +44,9 @@ func AddSurvey(n *node.Node, s *http.Server, m *Member) {
 func AddSurveyRoutes(s *http.Server, m *Member) {
 	s.Handle("GET", "/v1/operator/recovery", m.getReport, http.RuleOperatorWrite, http.Options{Params: http.ParamSet(http.ParamID)})
 	s.Handle("PUT", "/v1/operator/recovery/secret", m.putSecret, http.RuleACLWrite, http.Options{Action: "an operator gave this node the cluster secret"})
-	s.Handle("PUT", "/v1/operator/recovery/reclaim",
-		m.reclaim, http.RuleOperatorWrite, http.Options{Action: "an operator reclaimed the cluster for its fenced voters"})
+	s.Handle("PUT", "/v1/operator/recovery/reclaim", m.reclaim, http.RuleOperatorWrite, http.Options{
+		Action: "an operator reclaimed the cluster for its fenced voters",
+	})
 }
 
 func (m *Member) reclaim(x *http.Exchange) error { return x.ReplyOrFail(true, m.Reclaim(x.Context())) }

@@ -39,8 +39,10 @@ func AddRoutes(s *http.Server, leader Leader, reports Reporter) {
 	s.Handle("GET", "/v1/rollouts/:id", handler(rollout.Get, a.get), http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("DELETE", "/v1/rollouts/:id", handler(rollout.Delete, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
 	s.Handle("PUT", "/v1/rollouts/:id/pause", handler(command.RolloutPause, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
-	s.Handle("PUT", "/v1/rollouts/:id/resume",
-		handler(command.RolloutResume, a.control), http.RuleData, http.Options{Audit: true, Action: http.LoggedElsewhere})
+	s.Handle("PUT", "/v1/rollouts/:id/resume", handler(command.RolloutResume, a.control), http.RuleData, http.Options{
+		Audit:  true,
+		Action: http.LoggedElsewhere,
+	})
 	s.Handle("PUT", "/v1/rollouts/:id/approve", handler(command.RolloutApprove, a.control), http.RuleData, http.Options{
 		Audit: true, Params: http.ParamSet(http.ParamForce), Action: "approved a wave of a rollout",
 	})

@@ -18,8 +18,8 @@ func (s *Service) requireProofs(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, tokensPeriod)
 	defer cancel()
-	if res, err := s.api.Unguarded().Propose(ctx, &command.SettingPut{Name: command.SettingProofsRequired, Value: []byte("true"), CAS: true}); err == nil &&
-		res.OK {
+	put := &command.SettingPut{Name: command.SettingProofsRequired, Value: []byte("true"), CAS: true}
+	if res, err := s.api.Unguarded().Propose(ctx, put); err == nil && res.OK {
 		s.cfg.Log.Info("the leader now verifies the ACL token of every forwarded request, so older versions can no longer join")
 	}
 }

@@ -222,10 +222,16 @@ type roleReply struct {
 
 func roleReplyOf(r *acl.Role, policies map[string]string) *roleReply {
 	return &roleReply{
-		ID: r.ID, Name: r.Name, Description: r.Description, Policies: linksOf(r.Policies, policies),
-		ServiceIdentities: r.Identities["ServiceIdentities"], NodeIdentities: r.Identities["NodeIdentities"],
+		ID:                r.ID,
+		Name:              r.Name,
+		Description:       r.Description,
+		Policies:          linksOf(r.Policies, policies),
+		ServiceIdentities: r.Identities["ServiceIdentities"],
+		NodeIdentities:    r.Identities["NodeIdentities"],
 		TemplatedPolicies: r.Identities["TemplatedPolicies"],
-		Hash:              hashOf(r), CreateIndex: r.Create, ModifyIndex: r.Modify,
+		Hash:              hashOf(r),
+		CreateIndex:       r.Create,
+		ModifyIndex:       r.Modify,
 	}
 }
 

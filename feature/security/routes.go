@@ -21,8 +21,11 @@ func (s *Service) addRoutes() {
 	s.api.Handle("GET", "/v1/acl/replication", s.getACLReplication, http.RuleOpen, http.Options{
 		Tolerated: http.ParamSet(http.ParamConsistent, http.ParamIndex), Edge: true, NeedsACLs: true,
 	})
-	s.api.Handle("POST", "/v1/internal/acl/authorize",
-		s.authorizeAll, http.RuleData, http.Options{Params: http.ParamSet(http.ParamAccessor, http.ParamSite), Edge: true, NeedsACLs: true})
+	s.api.Handle("POST", "/v1/internal/acl/authorize", s.authorizeAll, http.RuleData, http.Options{
+		Params:    http.ParamSet(http.ParamAccessor, http.ParamSite),
+		Edge:      true,
+		NeedsACLs: true,
+	})
 	s.api.Handle("GET", "/v1/acl/token/*id", s.getToken, http.RuleData, http.Options{Params: http.ParamsOfReads, Edge: true, NeedsACLs: true})
 	s.api.Handle("PUT", "/v1/acl/token/*id", s.putToken, http.RuleACLWrite, http.Options{
 		Effects:   http.CheckedOnRequest,
@@ -40,7 +43,7 @@ func (s *Service) addRoutes() {
 		Params:    http.ParamsOfReads | http.ParamSet(http.ParamPolicy, http.ParamRole, http.ParamServiceName, http.ParamAuthMethod),
 		NeedsACLs: true,
 	})
-	// too frequent for any log but the audit log
+	// Logins are too frequent for any log but the audit log.
 	s.api.Handle("POST", "/v1/acl/login", s.postLogin, http.RuleOpen, http.Options{Edge: true, NeedsACLs: true, Audit: true, Action: http.LoggedElsewhere})
 	s.api.Handle("POST", "/v1/acl/logout", s.postLogout, http.RuleOpen, http.Options{Edge: true, NeedsACLs: true, Audit: true, Action: http.LoggedElsewhere})
 	s.api.Handle("GET", "/v1/acl/policy/*id", s.getPolicy, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
@@ -105,15 +108,14 @@ func (s *Service) addRoutes() {
 	s.api.Handle("GET", "/v1/acl/binding-rules", s.getBindingRules, http.RuleACLRead, http.Options{
 		Params: http.ParamsOfReads | http.ParamSet(http.ParamAuthMethod), NeedsACLs: true,
 	})
-	s.api.Handle("GET", http.ACLModePath, http.SettingsHandler(func(v command.View) (command.ACLStatus, error) {
-		return acl.Status(v)
-	}), http.RuleToken, http.Options{Params: http.ParamsOfConsistency, Edge: true})
+	readMode := func(v command.View) (command.ACLStatus, error) { return acl.Status(v) }
+	s.api.Handle("GET", http.ACLModePath, http.SettingsHandler(readMode), http.RuleToken, http.Options{Params: http.ParamsOfConsistency, Edge: true})
 	s.api.Handle("PUT", http.ACLModePath, s.putACLMode, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Action: "changed the cluster's ACL mode"})
 
 	// Connections between nodes.
-	// an earlier release accepted it
 	s.api.Handle("GET", "/v1/operator/tls", http.SettingsHandler(readTLS), http.RuleOperatorRead, http.Options{
-		Params: http.ParamsOfConsistency, Tolerated: http.ParamSet(http.ParamIndex),
+		Params:    http.ParamsOfConsistency,
+		Tolerated: http.ParamSet(http.ParamIndex), // an earlier release accepted it
 	})
 	s.api.Handle("PUT", "/v1/operator/tls", s.putTLS, http.RuleOperatorWrite, http.Options{
 		Effects:    http.AlwaysChecked,
@@ -122,8 +124,9 @@ func (s *Service) addRoutes() {
 	})
 	s.api.Handle("GET", readmissionsPath, http.SettingsHandler(listReadmissions), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
 	s.api.Handle("PUT", readmissionsPath, s.lockoutHandler(putReadmission), http.RuleOperatorWrite, http.Options{Action: "readmitted a node or site"})
-	s.api.Handle("DELETE", "/v1/operator/readmissions/*name",
-		s.lockoutHandler(deleteReadmission), http.RuleOperatorWrite, http.Options{Action: "cancelled a readmission"})
+	s.api.Handle("DELETE", "/v1/operator/readmissions/*name", s.lockoutHandler(deleteReadmission), http.RuleOperatorWrite, http.Options{
+		Action: "cancelled a readmission",
+	})
 	s.api.Handle("GET", lockoutsPath, http.SettingsHandler(listLockouts), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
 	s.api.Handle("PUT", lockoutsPath, s.lockoutHandler(s.putLockout), http.RuleOperatorWrite, http.Options{
 		Effects: http.AlwaysChecked, Action: "an operator added a lockout",
@@ -131,6 +134,7 @@ func (s *Service) addRoutes() {
 	s.api.Handle("DELETE", "/v1/operator/lockouts/*name", s.lockoutHandler(deleteLockout), http.RuleOperatorWrite, http.Options{Action: "lifted a lockout"})
 	s.api.Handle("GET", joinTokensPath, http.SettingsHandler(listJoinTokens), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
 	s.api.Handle("PUT", joinTokensPath, s.lockoutHandler(putJoinToken), http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
-	s.api.Handle("DELETE", "/v1/operator/join-tokens/*id",
-		s.lockoutHandler(deleteJoinToken), http.RuleOperatorWrite, http.Options{Action: "revoked a join token"})
+	s.api.Handle("DELETE", "/v1/operator/join-tokens/*id", s.lockoutHandler(deleteJoinToken), http.RuleOperatorWrite, http.Options{
+		Action: "revoked a join token",
+	})
 }

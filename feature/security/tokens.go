@@ -50,12 +50,27 @@ type tokenReply struct {
 
 func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 	r := tokenReply{
-		AccessorID: t.Accessor, SecretID: command.Hidden, Description: t.Description, Policies: linksOf(t.Policies, policies), Roles: linksOf(t.Roles, roles),
-		ServiceIdentities: t.Identities["ServiceIdentities"], NodeIdentities: t.Identities["NodeIdentities"],
+		AccessorID:        t.Accessor,
+		SecretID:          command.Hidden,
+		Description:       t.Description,
+		Policies:          linksOf(t.Policies, policies),
+		Roles:             linksOf(t.Roles, roles),
+		ServiceIdentities: t.Identities["ServiceIdentities"],
+		NodeIdentities:    t.Identities["NodeIdentities"],
 		TemplatedPolicies: t.Identities["TemplatedPolicies"],
-		Local:             t.Local, Sites: t.Sites, Addresses: rangesOf(t.Addresses), Root: t.Root, PerSite: t.PerSite, RateLimit: t.RateLimit,
-		Certificates: t.Certificates, CreateTime: t.Created, Hash: hashOf(t), CreateIndex: t.Create, ModifyIndex: t.Modify,
-		AuthMethod: t.AuthMethod, Name: t.Name,
+		Local:             t.Local,
+		Sites:             t.Sites,
+		Addresses:         rangesOf(t.Addresses),
+		Root:              t.Root,
+		PerSite:           t.PerSite,
+		RateLimit:         t.RateLimit,
+		Certificates:      t.Certificates,
+		CreateTime:        t.Created,
+		Hash:              hashOf(t),
+		CreateIndex:       t.Create,
+		ModifyIndex:       t.Modify,
+		AuthMethod:        t.AuthMethod,
+		Name:              t.Name,
 	}
 	if !t.Expires.IsZero() {
 		r.ExpirationTime = &t.Expires

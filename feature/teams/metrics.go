@@ -90,6 +90,6 @@ var Metrics = []http.MetricOf[*scrape]{
 	perClient("usage_requests_per_second", "Recent request rate of a token or login subject.", func(c *command.ClientUsage) float64 { return c.Requests }),
 	perClient("usage_cost_per_second", "Recent cost of its requests, measured in ordinary requests.", func(c *command.ClientUsage) float64 { return c.Cost }),
 	perClient("usage_delayed_per_second", "Recent rate at which its operations were slowed down.", func(c *command.ClientUsage) float64 { return c.Delayed }),
-	perClient("usage_rejected_per_second",
-		"Recent rate at which its requests exceeded a rate, a quota or a share.", func(c *command.ClientUsage) float64 { return c.Rejected }),
+	perClient("usage_rejected_per_second", "Recent rate at which its requests exceeded a rate, a quota or a share.",
+		func(c *command.ClientUsage) float64 { return c.Rejected }),
 }

@@ -57,8 +57,8 @@ func EnforcedAtLastWrite(v command.View) (enforced bool, err error) {
 func Status(v command.View) (command.ACLStatus, error) {
 	mode, err := RecordedMode(v)
 	status := command.ACLStatus{Mode: cmp.Or(mode, "unknown"), Assumed: IsAssumedOff(v)}
-	if mode == command.ACLAllow { // RecordedMode has reported this error
-		setting, _, _ := command.ReadACLSetting(v)
+	if mode == command.ACLAllow {
+		setting, _, _ := command.ReadACLSetting(v) // RecordedMode has reported this error
 		status.DenyingNodes = setting.StricterThan(mode)
 	}
 	err = cmp.Or(err, status.ReadLosses(v))

@@ -139,8 +139,13 @@ func (t *TokenChanges) addToken(r Records, hash string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range slices.Concat(under(spacePolicies, policies),
-		under(spaceRoles, token.Roles), under(spaceNames, token.Certificates), []string{spaceTokens + hash}) {
+	settings := slices.Concat(
+		under(spacePolicies, policies),
+		under(spaceRoles, token.Roles),
+		under(spaceNames, token.Certificates),
+		[]string{spaceTokens + hash},
+	)
+	for _, name := range settings {
 		if _, err := t.add(r, name); err != nil {
 			return err
 		}

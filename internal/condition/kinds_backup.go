@@ -14,8 +14,8 @@ var (
 		Remedy:  "repair its location or start its writer before compaction drops the missing changes; holdfast backup journals shows its progress",
 	})
 	RequiredJournalFailing = declare(Kind{
-		Code: "required_journal_failing", Severity: command.SeverityCritical,
-		Area: "backups", Alert: "HoldfastJournalBehind", For: 10 * time.Minute, Private: true,
+		Code: "required_journal_failing", Severity: command.SeverityCritical, Area: "backups",
+		Alert: "HoldfastJournalBehind", For: 10 * time.Minute, Private: true,
 		Summary: "a required backup or journal is not in sync, so writes may fail",
 		Remedy:  "repair its location or start its writer; holdfast backup status lists the prefixes that require it",
 	})

@@ -24,20 +24,20 @@ var (
 		Remedy:  "delete keys, or raise the limit with holdfast quota set",
 	})
 	HourlyQuotaNearlyFull = declare(Kind{
-		Code: "hourly_quota_nearly_full", Severity: command.SeverityWarning,
-		Area: "limits", Alert: "HoldfastSharedResourceNearlyFull", For: time.Minute, Private: true,
+		Code: "hourly_quota_nearly_full", Severity: command.SeverityWarning, Area: "limits",
+		Alert: "HoldfastSharedResourceNearlyFull", For: time.Minute, Private: true,
 		Summary: "the writes under the prefix are close to their hourly quota",
 		Remedy:  command.HourlyQuotaRemedy,
 	})
 	HistoryNearlyFull = declare(Kind{
-		Code: "history_nearly_full", Severity: command.SeverityWarning,
-		Area: "limits", Alert: "HoldfastSharedResourceNearlyFull", For: time.Minute, Private: true,
+		Code: "history_nearly_full", Severity: command.SeverityWarning, Area: "limits",
+		Alert: "HoldfastSharedResourceNearlyFull", For: time.Minute, Private: true,
 		Summary: "history is nearly full; at 100%, undo reaches back less far than --history-age",
 		Remedy:  "limit the writer with holdfast quota set --bytes-per-hour, or raise --history-bytes",
 	})
 	ResourceNearlyFull = ofNode(Kind{
-		Code: "resource_nearly_full", Severity: command.SeverityWarning,
-		Area: "limits", Alert: "HoldfastSharedResourceNearlyFull", For: time.Minute, Private: true,
+		Code: "resource_nearly_full", Severity: command.SeverityWarning, Area: "limits",
+		Alert: "HoldfastSharedResourceNearlyFull", For: time.Minute, Private: true,
 		Summary: "a resource that all clients share is running short",
 		Remedy:  "see its users with holdfast top --all, and have the largest use less, or enlarge the resource",
 	})

@@ -152,9 +152,11 @@ func (c *checker) identity() error {
 		return &datadir.Error{Path: c.dir, Cause: "belongs to an edge, and only a member's can be checked",
 			Remedy: "start the edge, which verifies its whole replica and fetches it again if it is corrupt"}
 	case id.Format > datadir.ACLFormat:
-		return &datadir.Error{Path: c.dir,
+		return &datadir.Error{
+			Path:   c.dir,
 			Cause:  fmt.Sprintf("was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, datadir.ACLFormat),
-			Remedy: "check it with that release"}
+			Remedy: "check it with that release",
+		}
 	default:
 		c.id = id
 		if id.LogStore != "" && id.LogStore != raftlog.WAL && id.LogStore != raftlog.Bolt {

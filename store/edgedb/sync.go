@@ -214,14 +214,15 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 	}
 	keys := s.meta.keys
 	if withdrawn || ahead {
-		next, err := r.rewrite(s.reader.tree, meta{
+		rewritten := meta{
 			head:       head,
 			held:       held,
 			generation: s.Generation + 1,
 			totals:     s.meta.totals,
 			unfilled:   s.meta.unfilled.within(held),
 			deferred:   s.deferred(),
-		}, s.Catalog)
+		}
+		next, err := r.rewrite(s.reader.tree, rewritten, s.Catalog)
 		if ahead || !disk.Full(err) {
 			return next, err
 		}

@@ -254,8 +254,11 @@ func (v *View) ChangeAt(at command.Position) (change command.Change, err error) 
 	if err = cmp.Or(err, c.err()); err != nil || found {
 		return change, err
 	}
-	if err := cmp.Or(v.checkReadable(at.Revision), v.checkFilled(command.Versions{}, at.Revision),
-		v.checkReplayed(command.Versions{}, at.Revision, at.Revision)); err != nil {
+	if err := cmp.Or(
+		v.checkReadable(at.Revision),
+		v.checkFilled(command.Versions{}, at.Revision),
+		v.checkReplayed(command.Versions{}, at.Revision, at.Revision),
+	); err != nil {
 		return change, err
 	}
 	return change, command.ErrOutsideSubset.With("the change at revision %d.%d is outside the site's subset; this edge serves %s",

@@ -194,8 +194,8 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 	}
 	if name, ok := strings.CutPrefix(rec.Key, schema.SpaceSettings); ok {
 		survives := command.RulesOfSetting(name).SurvivesRebuild(rec.Value)
-		if inherited := d.to.Succeed && rec.Key != schema.LockPauseKey; !survives && !inherited ||
-			hasMembersName([]command.Member{d.Voter}, name, string(rec.Value)) {
+		inherited := d.to.Succeed && rec.Key != schema.LockPauseKey
+		if !survives && !inherited || hasMembersName([]command.Member{d.Voter}, name, string(rec.Value)) {
 			return nil
 		}
 		r.RequiresTLS = r.RequiresTLS || survives && rec.Key == tlsSettingKey

@@ -104,8 +104,8 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 	}
 	for _, m := range members {
 		if m.Level < level {
-			return fmt.Errorf("the snapshot file has %s: %w",
-				what, command.ErrCommandLevel.With("%s runs version %s, which would ignore them", m.Name, m.Version))
+			return fmt.Errorf("the snapshot file has %s: %w", what,
+				command.ErrCommandLevel.With("%s runs version %s, which would ignore them", m.Name, m.Version))
 		}
 	}
 	if err := checkAddedSubsets(present, added, p.home, members); err != nil {

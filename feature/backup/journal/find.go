@@ -33,9 +33,10 @@ func (r *Reader) Newest() (Point, error) {
 	p := Point{command.Found{Moment: s.Last}, s}
 	var err *command.Error
 	missing := r.describeMissingEnd()
-	if len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.orphaned, func(f File) bool {
+	endsLater := func(f File) bool {
 		return f.compareEnd(&File{Timeline: s.Timeline, To: s.Last}) > 0 && (r.Timeline == 0 || f.Timeline == s.Timeline)
-	}) {
+	}
+	if len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.orphaned, endsLater) {
 		errors.As(r.Err(), &err)
 	} else if missing != "" && (r.Timeline == 0 || r.manifest.End.Timeline == s.Timeline) {
 		err = command.ErrJournal.With("%s", missing)

@@ -133,9 +133,12 @@ func parseNameAs(o Object, name string) (f File, ok bool) {
 	}
 	at, _ := time.Parse(timeInNames, m[7]) // a parse error fails the stem check below
 	f = File{
-		Object: o, Kind: m[11], Timeline: Timeline{
-			parseNumber(m[2]), parseNumber(m[3]), parseNumber(m[4]),
-		}, From: parseNumber(m[5]), Encrypted: m[12] != "", sum: m[10],
+		Object:    o,
+		Kind:      m[11],
+		Timeline:  Timeline{parseNumber(m[2]), parseNumber(m[3]), parseNumber(m[4])},
+		From:      parseNumber(m[5]),
+		Encrypted: m[12] != "",
+		sum:       m[10],
 		To: command.PointInTime{
 			Cluster:  m[1],
 			Epoch:    parseNumber(m[2]),

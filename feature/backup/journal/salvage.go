@@ -70,8 +70,8 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 		}
 	}
 	for _, f := range original.files {
-		if slices.Contains(corrupt, f.Name) &&
-			!slices.ContainsFunc(r.Spans, func(s Span) bool { return s.Timeline == f.Timeline && s.Last.Revision >= f.To.Revision }) {
+		reachesEnd := func(s Span) bool { return s.Timeline == f.Timeline && s.Last.Revision >= f.To.Revision }
+		if slices.Contains(corrupt, f.Name) && !slices.ContainsFunc(r.Spans, reachesEnd) {
 			objects = append(objects, f.Object)
 		}
 	}

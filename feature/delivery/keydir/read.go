@@ -131,8 +131,8 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 		case !info.Mode().IsRegular():
 			err = problem.New("skip it with --exclude", "%s is not a regular file", shown)
 		case info.Size() > maxFileSize:
-			err = problem.New("skip it with --exclude",
-				"%s has %s, and no value can have more than %s", shown, units.Bytes(uint64(info.Size())), units.Bytes(maxFileSize))
+			err = problem.New("skip it with --exclude", "%s has %s, and no value can have more than %s",
+				shown, units.Bytes(uint64(info.Size())), units.Bytes(maxFileSize))
 		default:
 			err = r.readFile(name, at)
 		}

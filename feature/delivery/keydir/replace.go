@@ -14,9 +14,8 @@ func dirMode(file fs.FileMode) fs.FileMode { return 0o700 | file&0o044 | file&0o
 
 // replaceFile gives a file a new value. A new file is private by default, because ACLs may protect its key.
 func (p *pass) replaceFile(name string, value []byte) error {
-	return atomicfile.Replace(p.root, name, atomicfile.Options{
-		Privacy: atomicfile.Private, Mode: p.Mode, Former: p.Former[name], Warn: p.Warn, Confirm: p.Confirm,
-	}, func(w io.Writer) error {
+	options := atomicfile.Options{Privacy: atomicfile.Private, Mode: p.Mode, Former: p.Former[name], Warn: p.Warn, Confirm: p.Confirm}
+	return atomicfile.Replace(p.root, name, options, func(w io.Writer) error {
 		_, err := w.Write(value)
 		return err
 	})

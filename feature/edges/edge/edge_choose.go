@@ -216,8 +216,11 @@ func (f *finder) catchUp(ctx context.Context, siblings []*uplink) {
 	u := keepBest(siblings, f.isFresher, func(a, b *uplink) int {
 		x, y := &a.welcome, &b.welcome
 		// An unknown age is negative, so as an unsigned number it sorts last.
-		return cmp.Or(cmp.Compare(y.Head.Epoch, x.Head.Epoch), cmp.Compare(y.Head.Revision, x.Head.Revision),
-			cmp.Compare(uint64(x.ProofAge), uint64(y.ProofAge)))
+		return cmp.Or(
+			cmp.Compare(y.Head.Epoch, x.Head.Epoch),
+			cmp.Compare(y.Head.Revision, x.Head.Revision),
+			cmp.Compare(uint64(x.ProofAge), uint64(y.ProofAge)),
+		)
 	})
 	if u == nil {
 		return

@@ -435,8 +435,8 @@ func (f *follower) store(ctx context.Context, head edgedb.Head, changes []comman
 	if u.NewCatalog {
 		next.Catalog = u.CatalogAfter(state.Catalog).DiffFrom(state.Catalog)
 	}
-	if i := slices.IndexFunc(next.Catalog.Put, func(e edgedb.Entry) bool { return e.Name == edgedb.EntrySubset }); i >= 0 &&
-		f.losesPrefixes(state.Catalog.With(next.Catalog)) {
+	i := slices.IndexFunc(next.Catalog.Put, func(e edgedb.Entry) bool { return e.Name == edgedb.EntrySubset })
+	if i >= 0 && f.losesPrefixes(state.Catalog.With(next.Catalog)) {
 		next.Catalog.Put = slices.Delete(slices.Clone(next.Catalog.Put), i, i+1)
 	}
 	if len(changes) > 0 {

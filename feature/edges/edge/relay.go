@@ -103,9 +103,8 @@ func (r *relay) Admit(ctx context.Context, cluster string, record command.EdgeRe
 	if rival := known.ID != "" && known.ID != record.ID; !rival && slices.Contains(u.currentRoute().Path, record.Name) {
 		return nil // it feeds this edge, and so registers itself
 	}
-	_, err := u.link.Call(ctx, protocol.MethodGreet, bytesutil.MustJSON(protocol.Greeting{
-		EdgeRecord: record, Datacenter: r.Datacenter(), Level: command.Level,
-	}), 0)
+	greeting := protocol.Greeting{EdgeRecord: record, Datacenter: r.Datacenter(), Level: command.Level}
+	_, err := u.link.Call(ctx, protocol.MethodGreet, bytesutil.MustJSON(greeting), 0)
 	if isRefusal(err) {
 		return err
 	}

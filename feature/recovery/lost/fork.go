@@ -281,8 +281,8 @@ func (f *journalSource) checkOtherJournals(ctx context.Context, c *client.Client
 	for prefix, names := range f.elsewhere {
 		for _, name := range names {
 			follows := slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == "level" })
-			if err != nil || !follows ||
-				slices.ContainsFunc(b.Unrecovered, func(l command.Loss) bool { return l.Name == name && l.Last.Revision > f.end && !f.hasRead(l.Last) }) {
+			unread := func(l command.Loss) bool { return l.Name == name && l.Last.Revision > f.end && !f.hasRead(l.Last) }
+			if err != nil || !follows || slices.ContainsFunc(b.Unrecovered, unread) {
 				inDoubt[prefix] = append(inDoubt[prefix], name)
 			}
 		}

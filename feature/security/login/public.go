@@ -70,9 +70,8 @@ func strangerGets(result bool, node any, chosen map[string]bool) bool {
 		}
 		return left || right
 	case *grammar.MatchExpression:
-		negated := slices.Contains([]grammar.MatchOperator{
-			grammar.MatchNotEqual, grammar.MatchNotIn, grammar.MatchNotMatches, grammar.MatchIsNotEmpty,
-		}, e.Operator)
+		negations := []grammar.MatchOperator{grammar.MatchNotEqual, grammar.MatchNotIn, grammar.MatchNotMatches, grammar.MatchIsNotEmpty}
+		negated := slices.Contains(negations, e.Operator)
 		return chosen[strings.Join(e.Selector.Path, ".")] || slices.ContainsFunc(strangers, func(value string) (matched bool) {
 			switch e.Operator {
 			case grammar.MatchIn, grammar.MatchNotIn:

@@ -81,10 +81,7 @@ func SameFork(a, b Fork) bool {
 // it has received the data of the previous home site.
 func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 	for _, f := range forks {
-		if f.Epoch > epoch &&
-			(!ok ||
-				cmp.Or(cmp.Compare(f.Revision, first.Revision), cmp.Compare(f.Term, first.Term),
-					cmp.Compare(f.Index, first.Index), cmp.Compare(f.Epoch, first.Epoch)) < 0) {
+		if f.Epoch > epoch && (!ok || compareInHistory(f, first) < 0) {
 			first, ok = f, true
 		}
 	}
@@ -92,6 +89,16 @@ func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 		first.Committed = 0
 	}
 	return first, ok
+}
+
+// compareInHistory orders two forks by their position in history.
+func compareInHistory(a, b Fork) int {
+	return cmp.Or(
+		cmp.Compare(a.Revision, b.Revision),
+		cmp.Compare(a.Term, b.Term),
+		cmp.Compare(a.Index, b.Index),
+		cmp.Compare(a.Epoch, b.Epoch),
+	)
 }
 
 // AllForks returns all forks that a node knows: the forks in its state, plus the forks that it has

@@ -24,8 +24,8 @@ func KeyChoice(v command.View, name string) command.SettingChange {
 func KeysChosenAt(v command.SettingsReader, site string, labels command.Labels, p *command.SitePolicy) (uint64, error) {
 	_, at, err := v.Setting(command.SettingsOfSiteChoices + site)
 	scanErr := v.Settings(settingsOfSelectorChoices, "", func(s command.Setting) bool {
-		if name := s.Name[len(settingsOfSelectorChoices):]; s.ModifyRevision > at &&
-			siterules.SelectsSite(name, site, labels) && !overrides(p, name, site, labels) {
+		name := s.Name[len(settingsOfSelectorChoices):]
+		if s.ModifyRevision > at && siterules.SelectsSite(name, site, labels) && !overrides(p, name, site, labels) {
 			at = s.ModifyRevision
 		}
 		return true

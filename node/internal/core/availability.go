@@ -352,9 +352,11 @@ func (av *Availability) leaderless(links linkmap.Map, r Results) Problem {
 			Text: fmt.Sprintf("%s and reaches only %d of %d voters%s", noLeader, links.Reach(av.ID), len(links.Voters), av.Because(faults)),
 		}
 	case !voter && answered && len(faults) == 0:
-		return Problem{Kind: ProblemNoLeader,
+		return Problem{
+			Kind: ProblemNoLeader,
 			Text: fmt.Sprintf("%s: the voters are reachable, so either they have no leader, or the leader cannot connect to %s at %s",
-				noLeader, name, av.Cfg.Self.RaftAddr)}
+				noLeader, name, av.Cfg.Self.RaftAddr),
+		}
 	}
 	return Problem{Kind: ProblemNoLeader, Text: noLeader + cmp.Or(av.Because(faults), av.outOfSpace())}
 }

@@ -135,10 +135,12 @@ func (rt *Router) CallOn(ctx context.Context, id string, method uint8, req []byt
 // isIdempotent reports whether a method that is sent with AtLeader is safe to repeat, and can
 // therefore be retried if its response is lost.
 func isIdempotent(method uint8) bool {
-	return method == peerproto.MethodHealth || method == peerproto.MethodReplicas ||
-		method == peerproto.MethodJournals || method == peerproto.MethodTasks || method == peerproto.MethodAckJournal ||
-		method == peerproto.MethodReadRollouts || method == peerproto.MethodRequired ||
-		method == peerproto.MethodSendReports || method == peerproto.MethodListReports
+	switch method {
+	case peerproto.MethodHealth, peerproto.MethodReplicas, peerproto.MethodJournals, peerproto.MethodTasks, peerproto.MethodAckJournal,
+		peerproto.MethodReadRollouts, peerproto.MethodRequired, peerproto.MethodSendReports, peerproto.MethodListReports:
+		return true
+	}
+	return false
 }
 
 // IsRetryable reports whether err means that a request had no effect, and that a retry, perhaps

@@ -46,9 +46,16 @@ func (t *Traffic) Prune(gone func(id string) bool) { PruneMap(&t.mu, t.byID, gon
 // requestNames maps request methods to the names that operators see in command.Replica.LastRequest.
 // Other methods are not recorded.
 var requestNames = map[uint8]string{
-	peerproto.MethodPropose: "write", peerproto.MethodProposeTraced: "write", peerproto.MethodDecided: "write",
-	peerproto.MethodReadIndex: "read", peerproto.MethodLeaseIndex: "read", peerproto.MethodProbe: "probe",
-	peerproto.MethodCompactProbe: "probe", peerproto.MethodJoin: "join", peerproto.MethodRenew: "renew", peerproto.MethodLineage: "compare",
+	peerproto.MethodPropose:       "write",
+	peerproto.MethodProposeTraced: "write",
+	peerproto.MethodDecided:       "write",
+	peerproto.MethodReadIndex:     "read",
+	peerproto.MethodLeaseIndex:    "read",
+	peerproto.MethodProbe:         "probe",
+	peerproto.MethodCompactProbe:  "probe",
+	peerproto.MethodJoin:          "join",
+	peerproto.MethodRenew:         "renew",
+	peerproto.MethodLineage:       "compare",
 }
 
 // transferCounter wraps the writer of an outgoing state transfer, and counts the transfer for its

@@ -91,8 +91,13 @@ func chooseCandidate(voters map[string]LeaderView) string {
 		if !f.Leaderless || !f.Eligible {
 			continue
 		}
-		if b, some := voters[best]; !some ||
-			cmp.Or(handover.LastIf(b.Isolated, f.Isolated), compareLogs(f, b), cmp.Compare(f.Priority, b.Priority), strings.Compare(best, id)) > 0 {
+		b, some := voters[best]
+		if !some {
+			best = id
+			continue
+		}
+		order := cmp.Or(handover.LastIf(b.Isolated, f.Isolated), compareLogs(f, b), cmp.Compare(f.Priority, b.Priority), strings.Compare(best, id))
+		if order > 0 {
 			best = id
 		}
 	}

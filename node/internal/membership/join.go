@@ -261,9 +261,9 @@ func (jn *Joiner) askKnownAddresses(ctx context.Context, final func(error) bool)
 // entry that says so. For a node that is still a member, the request changes nothing. The only
 // error returned is command.ErrRemoved.
 func (jn *Joiner) recheckMembership(ctx context.Context) error {
+	since, heard := jn.cluster.LastContact()
 	// After a start, a member hears from the leader almost at once, unless it is paused.
-	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second ||
-		heard && since < jn.cluster.RemoteTimeout(nodestatus.SilentAfter, 2) {
+	if jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.RemoteTimeout(nodestatus.SilentAfter, 2) {
 		return nil
 	}
 	// Ignore other errors: an unrelated node may have taken over an address.

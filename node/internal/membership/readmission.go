@@ -151,10 +151,9 @@ func (lo *Lockouts) readmit(
 	ttl, _ := request.Lifetime() // the API has validated it
 	switch {
 	case !lo.Cfg.OwnCA:
-		return r,
-			command.ErrNoTarget.With(
-				"the cluster does not issue certificates, because it does not run with --tls auto: with --tls files, replace the node's certificate files").
-				Because(command.ReasonNoCA)
+		return r, command.ErrNoTarget.With(
+			"the cluster does not issue certificates, because it does not run with --tls auto: with --tls files, replace the node's certificate files").
+			Because(command.ReasonNoCA)
 	case i < 0:
 		return r, explainNoReadmission(request, slices.Concat(nodes, members), locked)
 	}

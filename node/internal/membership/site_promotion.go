@@ -398,9 +398,8 @@ func chooseSeed(p *command.PromotionPlan) (request epochs.Promotion, err error) 
 		}
 	}
 	if len(mayOnlyLearn) > 0 {
-		unfit = append(unfit,
-			strings.Join(mayOnlyLearn, ", ")+
-				": only a learner's certificate, so use holdfast recover, or restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
+		unfit = append(unfit, strings.Join(mayOnlyLearn, ", ")+
+			": only a learner's certificate, so use holdfast recover, or restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
 	}
 	if i := slices.IndexFunc(unfit, func(why string) bool { return strings.HasSuffix(why, unfitCorrupt) }); i >= 0 {
 		unfit[i] += "; " + corruptSeedRemedy

@@ -22,9 +22,11 @@ func (az *Authorizer) authorizeEdge(
 		return nil, err
 	}
 	policy := rules.EdgeRestriction(edge.Site)
-	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil ||
-		recordsOnlyUses(f.Command) || az.withdrawsOwnWaiter(edge.Site, f.Command) {
+	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil {
 		return nil, err
+	}
+	if recordsOnlyUses(f.Command) || az.withdrawsOwnWaiter(edge.Site, f.Command) {
+		return nil, nil
 	}
 	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = edge.Node, edge.Site, provenance.ProofOf(ctx), false, false
 	author, err := az.applyPolicyAndACL(ctx, rules.forWrites(policy, edge.Site, true), &f)
@@ -37,8 +39,8 @@ func (az *Authorizer) authorizeEdge(
 // CheckFeeder returns command.ErrForbidden if a member may not act for the edges of a site.
 func (az *Authorizer) CheckFeeder(rules *SiteRules, member command.Hello, edgeSite string) error {
 	name, site := az.nameAndSite(member)
-	return provenance.CheckFeeder(command.Member{Name: name, Site: site},
-		az.votesAtHome(member, rules.Home), rules.Restriction(site), edgeSite, az.state.Members())
+	feeder := command.Member{Name: name, Site: site}
+	return provenance.CheckFeeder(feeder, az.votesAtHome(member, rules.Home), rules.Restriction(site), edgeSite, az.state.Members())
 }
 
 // IdentifyReporter returns the node and the site for which the reports from a member count. They are the

@@ -72,10 +72,10 @@ func (tk *TaskLeases) Claim(ctx context.Context, task string, report []byte) (he
 		tk.noteHeld(task, false, tk.Cfg.Clock.Monotonic())
 		return false, nil
 	}
-	held, err = core.AskLeader(ctx, tk.router, peerproto.MethodClaimTask,
-		TaskClaim{task, tk.holds(task), report}, func(_ context.Context, c TaskClaim) (bool, error) {
-			return tk.GrantLease(tk.ID, c)
-		})
+	claim := TaskClaim{task, tk.holds(task), report}
+	held, err = core.AskLeader(ctx, tk.router, peerproto.MethodClaimTask, claim, func(_ context.Context, c TaskClaim) (bool, error) {
+		return tk.GrantLease(tk.ID, c)
+	})
 	if err == nil {
 		tk.noteHeld(task, held, tk.Cfg.Clock.Monotonic())
 	}

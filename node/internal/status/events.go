@@ -159,7 +159,8 @@ func eventOf(k core.ProblemKind) problemEvent {
 		return problemEvent{hclog.Error, "the leader cannot commit; writes fail", "the leader commits again; writes succeed"}
 	case core.ProblemCutOff:
 		return problemEvent{
-			hclog.Warn, "this node is cut off from the home site; writes to it fail, and its reads may be stale",
+			hclog.Warn,
+			"this node is cut off from the home site; writes to it fail, and its reads may be stale",
 			"this node is connected to the home site again",
 		}
 	}

@@ -90,7 +90,7 @@ func (ev *EventLog) recordEndlessSessions(view command.View, through uint64) {
 		return true
 	})
 	if len(ids) > 0 {
-		ev.Log.Warn(endlessSessions, "count", len(ids),
-			"sessions", strings.Join(ids[:min(len(ids), core.MaxLoggedSessions)], ","), "remedy", core.EndlessSessionsRemedy)
+		ev.Log.Warn(endlessSessions,
+			"count", len(ids), "sessions", strings.Join(ids[:min(len(ids), core.MaxLoggedSessions)], ","), "remedy", core.EndlessSessionsRemedy)
 	}
 }

@@ -108,9 +108,9 @@ func (fc *Fence) Newer(forks []epochs.Fork) {
 	}
 	if why := fc.Facts.FencedOff(); why != nil {
 		known := fc.identity.Forks()
+		all := epochs.AllForks(known, forks)
 		// reportLoss needs the newest epoch. After an error, the next handshake tries again.
-		if all := epochs.AllForks(known, forks); epochs.Latest(all) > epochs.Latest(known) &&
-			errors.Is(why, command.ErrFenced) && fc.identity.SetForks(all) == nil {
+		if epochs.Latest(all) > epochs.Latest(known) && errors.Is(why, command.ErrFenced) && fc.identity.SetForks(all) == nil {
 			if last, err := fc.lastEntry(); err == nil && fc.mayFollow(all, epoch, last) {
 				fc.Restart("another voter has reclaimed the cluster")
 			}

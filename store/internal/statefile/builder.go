@@ -112,7 +112,8 @@ func (b *Builder) open() error {
 		v    any
 	}{
 		{schema.RecordLocal, schema.Local{Records: b.bulk.history.Records, Floor: b.From.Floor}},
-		{schema.RecordMembers, []schema.Member(nil)}, {schema.RecordState, schema.Meta{Format: schema.Format}},
+		{schema.RecordMembers, []schema.Member(nil)},
+		{schema.RecordState, schema.Meta{Format: schema.Format}},
 	} {
 		if err := head.Put(r.name, schema.EncodeJSON(r.v)); err != nil {
 			return err

@@ -484,8 +484,10 @@ func (c *consul) conflictUnlessApplied(ctx context.Context, it *remotecopy.Item)
 	if _, _, err := c.read(ctx, c.names.toForeign(it.Key), "", func(d *json.Decoder) error { return d.Decode(&now) }); err != nil {
 		return err
 	}
-	if it.Deleted && len(now) == 0 ||
-		!it.Deleted && len(now) == 1 && it.Content().Without(command.AttrLifetime).Equal(command.Content{Value: now[0].Value, Flags: now[0].Flags}) {
+	alreadyDeleted := it.Deleted && len(now) == 0
+	alreadyWritten := !it.Deleted && len(now) == 1 &&
+		it.Content().Without(command.AttrLifetime).Equal(command.Content{Value: now[0].Value, Flags: now[0].Flags})
+	if alreadyDeleted || alreadyWritten {
 		return nil
 	}
 	return rejection("")

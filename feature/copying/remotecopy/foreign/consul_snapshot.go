@@ -104,8 +104,8 @@ func readConsulState(r *bufio.Reader, add func(remotecopy.Item) error, left left
 			if err = d.Decode(&e); err != nil {
 				break
 			}
-			if partition, namespace := cmp.Or(e.Partition, consulDefault), cmp.Or(e.Namespace, consulDefault); partition != consulDefault ||
-				namespace != consulDefault {
+			partition, namespace := cmp.Or(e.Partition, consulDefault), cmp.Or(e.Namespace, consulDefault)
+			if partition != consulDefault || namespace != consulDefault {
 				left.add("keys in other namespaces", partition+"/"+namespace+"/"+e.Key)
 			} else {
 				err = add(e.item(sessions))

@@ -199,8 +199,10 @@ func (e *etcd) conflictUnlessApplied(ctx context.Context, it *remotecopy.Item) e
 	if err != nil {
 		return err
 	}
-	if it.Deleted && len(now.KVs) == 0 ||
-		!it.Deleted && len(now.KVs) == 1 && it.Content().Without(command.AttrFlags|command.AttrLifetime).Equal(command.Content{Value: now.KVs[0].Value}) {
+	alreadyDeleted := it.Deleted && len(now.KVs) == 0
+	alreadyWritten := !it.Deleted && len(now.KVs) == 1 &&
+		it.Content().Without(command.AttrFlags|command.AttrLifetime).Equal(command.Content{Value: now.KVs[0].Value})
+	if alreadyDeleted || alreadyWritten {
 		return nil
 	}
 	return rejection("")

@@ -37,11 +37,11 @@ func ReadEtcdSnapshot(f *os.File, add func(remotecopy.Item) error) (leftBehind [
 	if err := checkEtcdSum(f); err != nil { // verify first, because bbolt does not validate its file
 		return nil, err
 	}
-	db, err := bbolt.Open(f.Name(), 0, &bbolt.Options{ReadOnly: true,
-		Timeout: time.Second, OpenFile: func(name string, _ int, _ os.FileMode) (*os.File, error) {
-			fd, err := syscall.Dup(int(f.Fd())) // the file may be unlinked, and bbolt closes the descriptor
-			return os.NewFile(uintptr(fd), name), err
-		}})
+	duplicate := func(name string, _ int, _ os.FileMode) (*os.File, error) {
+		fd, err := syscall.Dup(int(f.Fd())) // the file may be unlinked, and bbolt closes the descriptor
+		return os.NewFile(uintptr(fd), name), err
+	}
+	db, err := bbolt.Open(f.Name(), 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: duplicate})
 	if err != nil {
 		return nil, err
 	}

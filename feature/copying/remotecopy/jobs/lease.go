@@ -54,7 +54,9 @@ func (m *Manager) watchJobs(
 		taskLease := r.leaseName()
 		if r.outcome.State.Over() {
 			continue
-		} else if now[taskLease] = before[taskLease]; now[taskLease] == nil {
+		}
+		now[taskLease] = before[taskLease]
+		if now[taskLease] == nil {
 			ctx, stop := context.WithCancel(ctx)
 			now[taskLease] = stop
 			watchers.Go(func() { m.watchJob(ctx, r) })
