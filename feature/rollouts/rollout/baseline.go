@@ -139,6 +139,8 @@ func (d *round) healthReports(r *record, site string) (reports []command.SiteRep
 		}
 		if awaited || d.failureIsUndone(site, rep) {
 			rep.State = command.SiteApplied
+		} else if d.failsSinceFirstRelease(site, r.prefix(site), rep) {
+			continue
 		}
 		reports = append(reports, rep)
 	}
@@ -161,18 +163,42 @@ func (d *round) failureIsUndone(site string, rep command.SiteReport) bool {
 	if rep.State != command.SiteFailed || rep.TTL == "" && !rep.Recurring {
 		return false
 	}
+	rec, target := d.undoneWrite(site, rep.Prefix)
+	if target == "" {
+		return false
+	}
+	changed, err := lastChange(d.view, max(rep.Prefix, target))
+	return err == nil && rec.Index <= rep.Index && rep.Index < changed && rec.wasHealthy(rep, d.reports(site))
+}
+
+// failsSinceFirstRelease reports whether rep is a failure that began after the write of a first release, whose rollback
+// has left target empty. The program has had no other keys to recover with, so that failure excuses no later one.
+func (d *round) failsSinceFirstRelease(site, target string, rep command.SiteReport) bool {
+	if !isFailing(rep) || !d.isEmpty(target) {
+		return false
+	}
+	rec, _ := d.undoneWrite(site, target)
+	rep.Index = rec.Index // Without keys, a program also reports its failure with that release at loop.NoVersion.
+	return rec.Previous == emptyVersion && rec.wasHealthy(rep, d.reports(site))
+}
+
+// undoneWrite returns the record and the target of the last write by a rollout that overlaps a site's prefix.
+// Both are zero unless that write is known to have been rolled back.
+func (d *round) undoneWrite(site, prefix string) (_ siteRecord, target string) {
 	for _, o := range slices.Backward(d.rollouts) {
-		if !overlap(rep.Prefix, o.prefix(site)) {
+		if !overlap(prefix, o.prefix(site)) {
 			continue
 		}
-		if changed, err := lastChange(d.view, max(rep.Prefix, o.prefix(site))); err != nil || rep.Index >= changed || d.loadSites(o) != nil {
-			return false
+		if d.loadSites(o) != nil {
+			break
 		}
-		if rec, written := o.sites[site]; written {
-			return rec.Restored && rep.Index >= rec.Index && rec.wasHealthy(rep, d.reports(site))
+		if rec, written := o.sites[site]; rec.Restored {
+			return rec, o.prefix(site)
+		} else if written {
+			break
 		}
 	}
-	return false
+	return siteRecord{}, ""
 }
 
 // takeBaseline returns the baseline of a site that r is about to write.

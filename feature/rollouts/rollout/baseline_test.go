@@ -295,6 +295,41 @@ func TestEngine_HaltsEachAttemptAtAFirstReleaseThatFailsAtOneSite(t *testing.T) 
 	})
 }
 
+func TestBaseline_ExcusesARetriedFirstReleaseOnlyForAFailureBeforeTheFirstAttempt(t *testing.T) {
+	const passes, halts = command.RolloutComplete, command.RolloutRolledBack
+	for name, c := range map[string]struct {
+		others, before, between string // the state of s1 without keys, and of s2 before and after the first attempt
+		want                    command.RolloutState
+	}{
+		"keeps the rejected files":     {"failed", "failed", "down", halts},
+		"fails with the empty version": {"applied", "applied", "failed", halts},
+		"was down":                     {"failed", "down", "down", passes},
+		"failed, unlike the others":    {"applied", "failed", "failed", passes},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, 2, func(f *fleet) {
+				f.commit(&command.DeleteTree{Prefix: "shops/"})
+				f.tills("s2", "a="+c.before)
+				for _, id := range []string{"first", "second", "third"} {
+					f.tills("s1", "a="+c.others)
+					f.start(spec(id, "s1", "100%"))
+					f.tills("s1", "a=applied")
+					f.apply()
+					f.tills("s2", "a=failed")
+					for range 5 {
+						f.tills("s1", "a=applied")
+						f.apply()
+					}
+					if f.wantState(id, c.want, "s2"); c.want == passes {
+						f.must(f.act(id, command.RolloutRollBack, false))
+					}
+					f.tills("s2", "a="+c.between)
+				}
+			})
+		})
+	}
+}
+
 func TestEngine_GivesAProgramTimeToStartWithItsFirstKeys(t *testing.T) {
 	withFleet(t, 2, func(f *fleet) {
 		f.commit(&command.DeleteTree{Prefix: "shops/"})
