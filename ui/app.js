@@ -8,11 +8,12 @@
 import { logIn, showAccount } from "./actions/login.js";
 import { dialog } from "./kit/dialog.js";
 import { $, fill, h, render } from "./kit/dom.js";
-import { moment, name, number, parentOf, span } from "./kit/format.js";
+import { moment, name, number, parentOf, plural, span } from "./kit/format.js";
+import { problems, tones, watchHealth } from "./kit/health.js";
 import { listKeys, onKey } from "./kit/keyboard.js";
 import { button, failure, notice } from "./kit/parts.js";
 import { current, draft, go, link } from "./kit/route.js";
-import { identify, isOld, keepPulsing, on, pulse, state } from "./kit/state.js";
+import { identify, isOld, keepPulsing, on, pulse, refreshLimits, state } from "./kit/state.js";
 import showFolder from "./views/folder.js";
 import showTree from "./views/tree.js";
 
@@ -88,6 +89,8 @@ async function open() {
     document.title = `${route.key || sections[section]} · Holdfast`;
     render($("#sections"), Object.entries(sections).map(([view, label], i) =>
       h("a", { href: link(view), "aria-current": view === section && "page", "aria-keyshortcuts": i + 1 }, label)));
+    opened.section = section;
+    showCopy();
     $("#tree").hidden = section !== "keys";
     const view = { ...route, root, signal, live: liveIn(signal, tell) };
     if (section === "keys") showTree({ ...view, root: $("#tree") });
@@ -114,14 +117,23 @@ async function navigate() {
   open();
 }
 
+const statusLink = () => opened.section !== "sites" && h("a", { href: link("sites") }, "View cluster status");
+
+/** problemBanner names the cluster's worst problem. The cluster view lists all of them instead. */
+function problemBanner() {
+  const [worst, ...others] = problems();
+  if (!worst || opened.section === "sites") return null;
+  return notice(tones[worst.Severity], [h("bdi", worst.Subject), `: ${worst.Summary}.`], others.length > 0 && `The cluster has ${plural(others.length, "more problem")}. `, statusLink());
+}
+
 function banner() {
   const { failure: error, node, staleness, freshAsOf, cutOff } = state;
   if (error?.status === 403) return notice("bad", "The node rejected this token.", `${error.message} `, button("Log in again", changeUser));
   if (error) return notice("bad", error.status ? `${error.message}.` : "This node is not responding.", "What you see may be out of date. The web UI keeps retrying. You can also open it on any other node.");
-  if (!isOld()) return null;
+  if (!isOld()) return problemBanner();
   const age = staleness ? `up to ${span(staleness)} old` : ["as of ", moment(freshAsOf, "an unknown time")];
   return notice("warn", [`${node} is ${cutOff ? "cut off from" : "behind"} the leader: its data is `, h("span", { "aria-live": "off" }, age), "."],
-    cutOff && `You can read and search ${state.edge ? "the keys that it holds" : "all keys"}, but you cannot save changes. `, h("a", { href: link("sites") }, "View cluster status"));
+    cutOff && `You can read and search ${state.edge ? "the keys that it holds" : "all keys"}, but you cannot save changes. `, statusLink());
 }
 
 /** subsetBanner says which keys an edge holds, and through which nodes it gets their changes. */
@@ -136,11 +148,31 @@ function subsetBanner({ subset, fetching, path }) {
     path?.length > 0 && `It follows ${path.join(", which follows ")}.`);
 }
 
+/** limitsBanner explains why the views offer fewer changes at this node than the token allows. */
+function limitsBanner({ prefixes, learnerCertificate }) {
+  const elsewhere = "For other changes, open the web UI of a voter.";
+  if (prefixes?.length === 0) return notice("info", `The policy of ${state.site} allows no changes.`, "To make changes, open the web UI of a voter.");
+  if (prefixes) return notice("info", [`The policy of ${state.site} allows changes only under `, prefixes.map((prefix, i) => [i > 0 && ", ", name(prefix)]), "."], elsewhere);
+  const administrative = ["sites", "jobs", "admin", "rollouts"].includes(opened.section);
+  return learnerCertificate && administrative && notice("info", `${state.node} is a learner, whose certificate allows changes only to keys and sessions.`, elsewhere);
+}
+
+/** overallHealth returns the tone and the text for the footer. Only a complete list without problems means that all is well. */
+function overallHealth() {
+  const found = problems();
+  if (state.failure) return ["bad", "health unknown"];
+  if (found.length > 0) return [tones[found[0].Severity], plural(found.length, "problem")];
+  if (isOld()) return ["warn", "stale data"];
+  return state.health?.Conditions && !state.health.Partial ? ["good", "no problems"] : ["", "health unknown"];
+}
+
 function showCopy() {
-  render($("#subset"), state.edge && subsetBanner(state.edge));
+  const [tone, health] = overallHealth();
+  render($("#subset"), state.edge && subsetBanner(state.edge), state.editing && limitsBanner(state.limits));
   render($("#banner"), banner());
   render($("#answering"),
-    h(`span.dot.${state.failure ? "bad" : isOld() ? "warn" : "good"}`),
+    h(`span.dot.${tone}`),
+    h("a", { href: link("sites") }, health),
     state.node && h("span", `${state.node} at ${state.site} · revision ${number(state.revision)}`),
     h("span.far", state.editing ? "Editing is on" : "Read-only"));
 }
@@ -165,7 +197,7 @@ async function changeUser() {
 async function switchEditing({ target }) {
   if (await mayLeave()) {
     state.editing = target.checked;
-    showCopy();
+    if (state.editing) refreshLimits();
     open();
     target.focus();
   }
@@ -189,11 +221,12 @@ $("#account").onclick = changeUser;
 $("#editing").onchange = switchEditing;
 addEventListener("keydown", onKey);
 addEventListener("beforeunload", (event) => draft.unsaved?.() && event.preventDefault());
-on("pulse", showCopy);
+for (const event of ["pulse", "health", "limits"]) on(event, showCopy);
 on("subset", () => !draft.unsaved?.() && !$("dialog[open]") && open());
 
 await Promise.all([identify(), pulse()]);
 addEventListener("hashchange", navigate);
 showUser();
 open();
+watchHealth();
 keepPulsing();

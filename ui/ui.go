@@ -2,7 +2,7 @@
 // has no build step, and loads nothing from other origins.
 //
 //	app.js    the application shell, which opens the view that the URL selects
-//	views/    one file per view, plus the key tree and the cluster's conditions
+//	views/    one file per view, plus the key tree and the parts of the cluster view
 //	actions/  operations that change data or the cluster, with their dialogs
 //	kit/      shared code: DOM helpers, the API client, state, values and diffs
 //

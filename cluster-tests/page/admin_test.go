@@ -19,6 +19,9 @@ var everyPicture = flag.Bool("every-picture", false, "with -pictures, take every
 // manualPictures lists the pictures that the manual shows.
 var manualPictures = []string{"tokens", "access", "quotas", "backup", "job"}
 
+// noChanges holds if the view has no button that begins a change.
+const noChanges = `![...document.querySelectorAll("main button")].some((b) => b.textContent.endsWith("…"))`
+
 const (
 	hostileName = `<img src=x>"&`
 	noMarkup    = `!document.querySelector("main img, dialog img")`
@@ -215,7 +218,6 @@ func rareStates(c cluster) {
 
 func adminPermissions(c cluster) {
 	skipUnlessAll(c.t)
-	const noChanges = `![...document.querySelectorAll("main button")].some((b) => b.textContent.endsWith("…"))`
 	readable := map[string]string{
 		"admin/tokens": "Anonymous", "admin/policies": "global-management", "admin/roles": "No roles", "admin/quotas": "No quotas",
 		"admin/site-policies": "No site policies", "admin/backup": "No backup is configured", "admin/snapshots": "Download a snapshot", "jobs/": "No jobs",

@@ -105,10 +105,10 @@ func TestViews_SayWhenKeysMayBeHidden(t *testing.T) {
 func TestClusterView_ChartsTraffic(t *testing.T) {
 	skipUnlessAll(t)
 	c := startCluster(t).at("e1")
-	p := c.reader().opens("sites/").sees("Served by e1, last", "Measured at e1, last", "Staleness of the members, last")
+	p := c.reader().opens("sites/").sees("Served by e1, last", "Measured at e1, last", "All members, last")
 	p.finds(`/Median [\d.]+ ms/.test(document.querySelector("[aria-label=Latency]").innerText)`).inspects("")
 	c.dev("cut", "east")
-	p.sees("Staleness of e1, last", "Served by e1").misses("Highest")
+	p.sees("Only e1, last", "Served by e1").misses("Highest")
 }
 
 func TestTables_FitOnAPhone(t *testing.T) {

@@ -124,7 +124,7 @@ func TestWebUI_Edges(t *testing.T) {
 		skipUnlessAll(t)
 		p := c.in(t).at(fed).reader().opens("sites/").sees("The cluster is healthy")
 		c.dev("cut", "shop-1")
-		p.sees(fed+" is cut off from the leader", "home home site").seesCondition("site_unreachable", "shop-1").misses("It follows").inspects("")
+		p.sees(fed+" is cut off from the leader", "home home site", "shop-1 cut off").seesCondition("site_unreachable", "shop-1").misses("It follows").inspects("")
 		p.opensAtOnce("key/config/currency").sees("EUR")
 		c.in(t).reader().opens("sites/").seesCondition("site_unreachable", "shop-1")
 		c.dev("heal", "shop-1")
@@ -138,9 +138,11 @@ func manyEdges(c cluster) {
 	node := c.behindProxy(thousandSites, nil)
 	p := c.readerAt(node.url).opens("sites/")
 	p.sees("2,000 edges at 1,000 sites", "no space left", "1 to 25 of 2,000")
+	p.sees("at 1,003 sites", "1 site cut off shop-731", "997 sites in sync").finds(`document.querySelectorAll(".map .site").length === 6`).inspects("").variant("map", "wide")
 	p.finds(`document.querySelector("[aria-label=Edges] td").textContent === "shop-731"`).finds(`document.querySelectorAll("*").length < 1500`)
 	p.until(`void document.querySelector("[aria-label=Upstreams]").closest(".stack").scrollIntoView()`).inspects("edges")
 	p.clicks("Next edges").sees("26 to 50 of 2,000")
+	p.clicks("Show the edges of shop-731").misses("s412a").step("reaches", edgeFilter).types(edgeFilter, "shop")
 	p.clicks("Show only the edges of w1").sees("1 to 25 of 1,000")
 	p.types(edgeFilter, "shop-999").sees("w1 → s999a → s999b in sync", "shop-* config/").misses("s731a").pulses(3).isAt(edgeFilter)
 	if n := node.count("/v1/edges"); n != 1 {
@@ -189,7 +191,12 @@ func statusAtEdge(c cluster) {
 		return nil
 	})
 	p := c.readerAt(node.url).opens("sites/").sees("The cluster is healthy", "2 edges at 1 site").misses("its data is").inspects("").pulses(3)
-	for path, want := range map[string]int{"/v1/sites": 1, "/v1/edges": 1, "/v1/lag": 0, "/v1/conditions": 1} {
+	p.opens("keys/").pulses(3)
+	// The conditions are requested before the login, which the edge denies, after it, and for the cluster view unless they are recent.
+	if got := node.count("/v1/conditions"); got > 3 {
+		c.t.Errorf("the conditions were requested %d times", got)
+	}
+	for path, want := range map[string]int{"/v1/sites": 1, "/v1/edges": 1, "/v1/lag": 0} {
 		if got := node.count(path); got != want {
 			c.t.Errorf("%s was requested %d times, want %d", path, got, want)
 		}

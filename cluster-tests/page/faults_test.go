@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 )
 
@@ -56,7 +55,7 @@ func TestWebUI_WorksAtCutOffSite(t *testing.T) {
 		p.opensAtOnce(link).sees(text)
 	}
 	p.opensAtOnce("edit/app/k").types("Value", "new").clicks("Review and save").sees("This change will be rejected")
-	p.clicks("Save").sees("Waiting for the cluster", "No cluster leader")
+	p.clicks("Save").sees("Waiting for the cluster", "No cluster leader").finds(`document.body.innerText.match(/nothing was written/gi).length === 1`)
 	c.dev("heal", "east")
 	p.misses("its data is up to").clicks("Save")
 	c.has("app/k", "new")
@@ -75,10 +74,9 @@ func TestClusterView_OperatorActions(t *testing.T) {
 	for _, voter := range nodes[:3] {
 		c.dev("kill", voter)
 	}
-	p.sees("its data is up to").clicks("Promote east", "Show the plan").sees("May be lost")
-	text, err := chromedp.Run(p.tab, chromedp.Text(chromedp.CSS("dialog label code")))
-	check(t, err)
-	p.types("To confirm, type "+text, text).clicks("Promote site").sees("e1 voter (leader)")
+	p.sees("its data is up to", "holdfast recover")
+	c.run("recover", "--yes")
+	p.sees("e1 voter (leader)")
 	p.opens("changes/").sees("Since revision")
 	c.put("after", "v")
 	p.sees("created after")

@@ -46,7 +46,7 @@ func addSampleData(c cluster) (onCall, releaser cluster) {
 // With -pictures, the test also takes the screenshots for the manual.
 func TestEveryView(t *testing.T) {
 	skipUnlessAll(t)
-	c := startCluster(t, "--acl")
+	c := startCluster(t, "--acl", "--edges", "2")
 	onCall, releaser := addSampleData(c)
 	const key = "shop/checkout/config.yaml"
 	p := onCall.editor()
@@ -73,7 +73,7 @@ func TestEveryView(t *testing.T) {
 		"To": [{"Addresses": [%q], "Prefix": "staging/", "Credentials": {"Token": %q}}]}`, address("n2"), c.token))
 	p.sees("backup in sync", "vault in sync", "to-staging send done").inspects("jobs")
 
-	p.opens("sites/").sees("The cluster is healthy").finds(`document.querySelector(".chart path").getAttribute("d").split("L").length > 4`)
+	p.opens("sites/").sees("The cluster is healthy", "shop-1 in sync").finds(`document.querySelector(".chart path").getAttribute("d").split("L").length > 4`)
 	p.sees("Served by n1").until(`void document.querySelector(".plots").scrollIntoView()`).inspects("charts")
 	p.until(`void document.querySelector("main").scrollTo(0, 0)`)
 	c.dev("cut", "west")

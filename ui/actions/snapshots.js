@@ -28,7 +28,7 @@ function receive(reply, say) {
     },
   });
   return new Response(reply.body.pipeThrough(counter)).blob().then(verify).catch(() => {
-    throw new Error("The snapshot did not arrive completely, so no file was saved. Try again, or use holdfast snapshot save");
+    throw Object.assign(new Error("The snapshot did not arrive completely, so no file was saved"), { hint: "Try again, or use holdfast snapshot save." });
   });
 }
 

@@ -135,7 +135,7 @@ export function showRecords({ root, key: tab, query, signal, live }, list) {
       notBefore = Infinity; // Each denied request would be logged.
       return fill(root, denied(many));
     }
-    [writable] = state.edge ? [false] : await mayWrite([list.resource]);
+    [writable] = await mayWrite([list.resource]);
     [revision, notBefore] = [at, Date.now() + records.length * reloadDelayPerRecord];
     draw();
   });

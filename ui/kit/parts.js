@@ -26,12 +26,23 @@ export const badge = (text, tone = "") => h(`span.badge.${tone}`, text);
 export const notice = (tone, what, ...next) => h(`div.notice.${tone}`, icon(tone), h("div", h("strong", what), " ", next));
 
 /** mirrored renders a notice that the keys are a read-only mirror, if id is set. */
-export const mirrored = (id) => id && notice("info", "This is a read-only mirror.", `Edit these keys at the source of the mirror ${id}. Run holdfast copy mirrors to find the source.`);
+export const mirrored = (id) => id && notice("info", "This is a read-only mirror.", `Edit these keys at the source of the mirror ${id}. `, advice("Run holdfast copy mirrors to find the source."));
 
 export const sentence = (text) => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[^.]$/, "$&.")} `;
 
+/** A command in the node's advice has no quotes. It ends at punctuation, or at the word with which the sentence continues. */
+const continuations = "against|and|at|explains|first|for|from|if|in|lists|now|on|or|shows|that|then|to|when|which|with";
+const commandOrFlag = new RegExp(`(\\bholdfast(?: (?!(?:${continuations})(?![\\w-]))[\\w-]+(?:[./=:]+[\\w-]+)*)+|(?<![\\w-])--[a-z][\\w-]*)`);
+
+/** advice renders text from the node as a sentence, with its commands and flags as code. */
+export function advice(text) {
+  const whole = text?.startsWith("holdfast ") ? `${text} ` : sentence(text);
+  return whole?.split(commandOrFlag).map((part, i) => (i % 2 ? h("code", part) : part));
+}
+
 export function failure({ code, message, outcome, hint }) {
-  if (code !== "outside_subset") return notice("bad", sentence(message), sentence(outcome), sentence(hint));
+  const repeated = outcome && `${message} ${hint}`.toLowerCase().includes(outcome.toLowerCase().replace(/\.$/, ""));
+  if (code !== "outside_subset") return notice("bad", sentence(message), !repeated && sentence(outcome), advice(hint));
   return notice("info", "This edge does not hold these keys.", sentence(outcome), "They may exist in the cluster. To see them, open the web UI of a voter or a learner.");
 }
 

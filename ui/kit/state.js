@@ -3,8 +3,10 @@
 import { get, indexOf, read, request } from "./api.js";
 import { pause } from "./dom.js";
 import { describeEdge } from "./edge.js";
+import { loadLimits, noLimits } from "./limits.js";
 
 const pulseEvery = 2000;
+const limitsEvery = 30_000;
 /** silentAfter is the staleness, in milliseconds, above which a replica is no longer shown as in sync. */
 export const silentAfter = 3000;
 /** edgeSilentAfter replaces it on an edge, whose staleness reaches about 6 s while it is idle. */
@@ -23,6 +25,8 @@ export const state = {
   cutOff: false, // the replica is stale and the node has no contact with a leader
   edge: null, // the result of describeEdge, or null if the node is a member
   failure: null, // the error of the last status poll
+  health: null, // see kit/health.js
+  limits: noLimits, // see kit/limits.js; loaded only in edit mode
 };
 
 const ownLimit = () => (state.edge ? edgeSilentAfter : silentAfter);
@@ -41,14 +45,16 @@ const holdsNone = (prefix) => Boolean(prefix && state.edge?.subset?.every((part)
  */
 export const held = (prefix) => ({ held: Boolean(state.edge) && !holdsNone(prefix) });
 
-// There are four events: "pulse" fires after each status poll, "data" when keys have changed, "subset" when an edge
-// has begun to hold other prefixes, and "administered" when the user has changed a token, a quota or the like.
+// "pulse" fires after each status poll, "data" when keys have changed, "subset" when an edge has begun to hold other
+// prefixes, and "administered" when the user has changed a token, a quota or the like. "health" and "limits" fire when
+// those parts of the state have been loaded.
 const events = new EventTarget();
 export const emit = (type) => events.dispatchEvent(new Event(type));
 export const on = (type, listener, signal) => events.addEventListener(type, listener, { signal });
 
 let identified; // the promise of the last call of identify
 let maySeeStatus; // the promise of the token's permission to read an edge's status
+let limits = { due: 0 }; // the last request for state.limits
 
 async function loadEdge(node, site, signal) {
   await identified;
@@ -76,6 +82,7 @@ export async function pulse() {
     state.failure = error;
   }
   emit("pulse");
+  if (resized) limits = { due: 0 };
   if (resized) emit("subset");
   if (!state.failure && (resized || state.changed !== before)) emit("data");
 }
@@ -102,6 +109,7 @@ export function identify() {
     .then((found) => {
       Object.assign(state, found);
       maySeeStatus = null;
+      limits = { due: 0 };
     });
   return identified;
 }
@@ -145,14 +153,38 @@ export async function sightOf(resource, name) {
 /** readable is the qualifier that follows a count, for each result of sightOf. */
 export const readable = { all: "", some: " that your token can read", anonymous: " that you can read without logging in" };
 
+/** refreshLimits updates state.limits. If they cannot be loaded, the leader still enforces them. */
+export function refreshLimits() {
+  if (Date.now() < limits.due || (state.guarded && !state.user)) return limits.loaded;
+  const loaded = loadLimits(state, () => mayRead("agent", state.node)).catch(() => state.limits).then((found) => {
+    state.limits = found;
+    emit("limits");
+  });
+  limits = { loaded, due: Date.now() + limitsEvery };
+  return loaded;
+}
+
+/** administers reports whether the leader accepts changes of settings, tokens, jobs and members from this node. */
+export const administers = () => !state.edge && !state.limits.prefixes && !state.limits.learnerCertificate;
+
+/** nodeMayWrite reports whether a change can be made through this node. An edge cannot change a folder that it shows only in part. */
+function nodeMayWrite([resource, name]) {
+  const { prefixes, foreignNodes } = state.limits;
+  if (resource === "agent") return true;
+  if (resource === "acl" || resource === "operator") return administers();
+  if (resource === "session") return !prefixes || (prefixes.length > 0 && !foreignNodes.includes(name));
+  if (resource === "key_prefix" && state.edge?.subset && !holdsAll(name)) return false;
+  return !prefixes || prefixes.some((prefix) => `${state.user?.Root ?? ""}${name}`.startsWith(prefix));
+}
+
 /**
- * writeRights returns {writable, mirror} for each [resource, name]. Nothing is writable while edit mode is off. Neither
- * is a whole folder of which an edge shows only a part.
+ * writeRights returns {writable, permitted, mirror} for each [resource, name]. permitted considers
+ * only the token, and writable also the node. Both are false while edit mode is off.
  */
 export async function writeRights(...questions) {
-  const answers = state.editing ? await authorize(questions.map((q) => ["write", ...q])) : questions.map(() => ({ Allow: false }));
-  const partial = ([resource, name]) => resource === "key_prefix" && state.edge?.subset && !holdsAll(name);
-  return answers.map(({ Allow, Mirror }, i) => ({ writable: Allow && !Mirror && !partial(questions[i]), mirror: Mirror }));
+  if (!state.editing) return questions.map(() => ({ writable: false, permitted: false }));
+  const [answers] = await Promise.all([authorize(questions.map((q) => ["write", ...q])), refreshLimits()]);
+  return answers.map(({ Allow, Mirror }, i) => ({ writable: Allow && !Mirror && nodeMayWrite(questions[i]), permitted: Allow, mirror: Mirror }));
 }
 
 export const mayWrite = async (...questions) => (await writeRights(...questions)).map((right) => right.writable);

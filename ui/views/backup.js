@@ -54,7 +54,7 @@ function timeAxis({ Coverage = [], Losses = [] }, length) {
 export default async function showBackup({ root, query, signal, live }) {
   const problem = await obstacle("the backup", "operator");
   if (problem) return fill(root, problem);
-  showConditions({ root, signal, live }, /(backup|coverage|journal)_|writes_unrecovered/);
+  showConditions({ root, live }, /(backup|coverage|journal)_|writes_unrecovered/);
   const [mayConfigure, mayAcknowledge] = await mayWrite(["acl"], ["operator"]);
   let range = ranges.has(query.range) ? query.range : "";
   fill(root, h("p.muted", "Loading from the leader…"));

@@ -5,7 +5,7 @@ import { fill, h, pause, render } from "../kit/dom.js";
 import { author, moment, name, number } from "../kit/format.js";
 import { askToLogIn, badge, button, empty, failure, form, heading, input, linkButton, select, table } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
-import { held, pulse, readable, sightOf, state } from "../kit/state.js";
+import { held, isOld, on, pulse, readable, sightOf, state } from "../kit/state.js";
 import { glimpse } from "../kit/value.js";
 
 const kept = 200; // the maximum number of rows
@@ -47,6 +47,13 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
   let [rows, place, stream, trouble, timer] = [[], null, null, null, null];
   let [paused, replaying, atOldest] = [false, false, from === 1];
 
+  /** status calls the feed live only while the node's replica is current. */
+  function status() {
+    if (paused || trouble || state.failure) return badge("paused");
+    if (isOld()) return badge(state.cutOff ? "cut off" : "behind", "warn");
+    return replaying ? badge("catching up", "warn") : badge("live", "good");
+  }
+
   function draw() {
     timer = null;
     const switchPause = () => {
@@ -54,7 +61,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       stream?.abort();
       draw();
     };
-    render(top, heading(["Changes ", paused || trouble ? badge("paused") : replaying ? badge("catching up", "warn") : badge("live", "good")],
+    render(top, heading(["Changes ", status()],
       rows.length === kept ? `The latest ${kept} changes` : `Since revision ${number(from)}`,
       !atOldest && rows.length < kept && linkButton("Show older changes", link("changes", prefix, { ...query, reach: reach * 10 })),
       button(paused ? "Resume" : "Pause", switchPause)));
@@ -116,6 +123,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       h("button", "Filter")),
     list);
   draw();
+  on("pulse", () => (timer ??= setTimeout(draw, drawEvery)), signal);
   document.addEventListener("visibilitychange", () => stream?.abort(), { signal }); // A hidden tab releases its connection.
   while (!signal.aborted) {
     try {

@@ -1,4 +1,4 @@
-// The charts of requests, latency and lag in the cluster view.
+// The charts of requests, latency and staleness in the cluster view.
 
 import { h, svg } from "../kit/dom.js";
 import { number, span } from "../kit/format.js";
@@ -76,17 +76,17 @@ function trafficCharts({ traffic, trafficFailure }, mayRead) {
   ];
 }
 
-function lagChart({ lag: { Times, Staleness }, led }) {
-  if (Times.length === 0) return blank("Lag", waiting);
+function stalenessChart({ lag: { Times, Staleness }, led }) {
+  if (Times.length === 0) return blank("Staleness", waiting);
   const all = Object.values(Staleness);
   const own = Object.hasOwn(Staleness, state.node) ? Staleness[state.node] : Times.map(() => -1);
   const highest = Times.map((_, i) => Math.max(-1, ...all.map((values) => values[i])));
   return plot({
-    title: "Lag", subject: led ? "Staleness of the members" : `Staleness of ${state.node}`, times: Times, format: duration,
+    title: "Staleness", subject: led ? "All members" : `Only ${state.node}`, times: Times, format: duration,
     series: [[state.node, "info", own], ...(led ? [["Highest", "warn", highest]] : [])],
-    note: led ? "Members whose staleness is unknown are left out." : "Without a leader, the lag of the other members is unknown.",
+    note: led ? "Members whose staleness is unknown are left out." : "Without a leader, the staleness of the other members is unknown.",
   });
 }
 
-/** charts renders the charts. An edge has none for lag, because it would have to fetch the samples over the WAN. */
-export const charts = (cluster, mayReadTraffic) => h("div.plots", trafficCharts(cluster, mayReadTraffic), !state.edge && lagChart(cluster));
+/** charts renders the charts. An edge has none for staleness, because it would have to fetch the samples over the WAN. */
+export const charts = (cluster, mayReadTraffic) => h("div.plots", trafficCharts(cluster, mayReadTraffic), !state.edge && stalenessChart(cluster));

@@ -1,15 +1,17 @@
 // The cluster view: current problems, a map of the sites, charts of the last hour, the members, and the edges.
 
-import { handOver, pauseCopy, promote, removeMember, resumeCopy } from "../actions/operate.js";
+import { handOver, pauseCopy, removeMember, resumeCopy } from "../actions/operate.js";
 import { get } from "../kit/api.js";
 import { fill, h, render, svg } from "../kit/dom.js";
 import { moment, number, plural, size, span } from "../kit/format.js";
-import { badge, button, heading, icon, table } from "../kit/parts.js";
+import { refreshHealth } from "../kit/health.js";
+import { badge, button, heading, table } from "../kit/parts.js";
 import { link } from "../kit/route.js";
-import { mayRead, mayWrite, silentAfter, state } from "../kit/state.js";
+import { mayRead, mayWrite, on, silentAfter, state } from "../kit/state.js";
 import { charts } from "./charts.js";
-import { loadHealth, verdict } from "./conditions.js";
-import { edgeSection, siteLabels, surveyEdges } from "./edges.js";
+import { verdict } from "./conditions.js";
+import { edgeSection, surveyEdges } from "./edges.js";
+import { map, stateOf, toneOf } from "./map.js";
 
 const sampleSeconds = 10;
 const healthEvery = 5000; // milliseconds
@@ -19,38 +21,6 @@ const overWAN = 60_000;
 const perEdge = 15;
 /** viaRemoteMember is the least time between two such requests if they make the leader ask a member over the WAN. */
 const viaRemoteMember = 60_000;
-
-/** roleOf returns a member's role in the words of "holdfast nodes". */
-function roleOf(s) {
-  if (s.State === "leader") return `${s.Role} (leader)`;
-  if (s.Voter === (s.Role === "voter")) return s.Role;
-  return `${s.Role} (${s.Voter ? "voting" : "not voting"})`;
-}
-
-/** hasCaughtUp relies on the API, which reports the role as the state of a member that has caught up. */
-const hasCaughtUp = (s) => ["leader", "voter", "spare", "learner"].includes(s.State);
-const isCurrent = (s) => hasCaughtUp(s) && s.age <= silentAfter;
-
-/** stateOf returns a member's state in the words of "holdfast nodes". */
-function stateOf(s) {
-  if (!hasCaughtUp(s)) return s.State;
-  if (s.Degraded) return "degraded";
-  if (s.Problem || ["full", "stalled", "failed"].includes(s.Disk)) return "faulty";
-  return isCurrent(s) ? "in sync" : "stale";
-}
-
-function toneOf(s) {
-  if (s.State === "unknown") return "";
-  if (["unreachable", "failed", "stalled", "fenced", "diverged"].includes(s.State)) return "bad";
-  return stateOf(s) === "in sync" ? "good" : "warn";
-}
-
-const summaryOf = (s) => (["in sync", "unknown"].includes(stateOf(s)) ? stateOf(s) : `${stateOf(s)}, ${ageOf(s)}`);
-
-function ageOf(s) {
-  if (!(s.age >= 0)) return "staleness unknown";
-  return s.age < 1000 ? "under 1 s behind" : `up to ${span(s.age)} behind`;
-}
 
 /**
  * survey combines the list of sites with this node's own status. If the node has no recent report from a leader, the
@@ -67,37 +37,33 @@ function survey(sites, copy) {
   return { sites, servers, self, led };
 }
 
-/** lineTo returns the tone and label for the link between the home site and another site. */
-function lineTo({ Servers }, { led, self }) {
-  if (Servers.every((s) => s.State === "paused")) return ["warn", "paused"];
-  if (Servers.every((s) => s.State === "unknown")) return ["", "unknown"];
-  if (!led) return self?.State === "paused" ? ["warn", "paused"] : ["bad", "cut off"];
-  if (Servers.every((s) => s.State === "unreachable")) return ["bad", "cut off"];
-  return Servers.some(isCurrent) ? ["good", "in sync"] : ["warn", "behind"];
+/** recovery shows how to replace a lost home site. Only the CLI can, because the new voter needs the cluster secret. */
+function recovery({ servers, self, led }) {
+  if (led || !state.cutOff || self?.State === "paused") return null;
+  const promotes = servers.some((s) => s.Role === "learner");
+  return h("section.card.recovery", h("h2", "If the home site is lost for good"),
+    h("p", "Do not recover if the home site is only cut off, because it keeps taking writes. Otherwise, stop any voters that still run, load ",
+      h("code", "admin.env"), promotes ? ", and promote a learner's site:" : ", and rebuild a voter from the backup, on its new host:"),
+    h("pre", promotes ? "holdfast recover" : "holdfast recover --config FILE --from BACKUP"),
+    h("p.muted", "The command shows what survives and what would be lost, and asks before it changes anything."));
 }
 
-function map(cluster, mayOperate) {
-  const [home, ...far] = cluster.sites.toSorted((a, b) => Boolean(b.Home) - Boolean(a.Home));
-  const member = (s) => h(`li.member.${toneOf(s)}`, { "data-state": s.State },
-    h("span.disc", icon(s.State === "leader" ? "leader" : "node")),
-    h("div", h("strong", s.Name), " ", h("span.muted", roleOf(s)), h("small", summaryOf(s))));
-  const place = (site, [tone, label]) => h("section.card.site",
-    h("h2", site.Name, badge(label, tone), site.Name === state.site && h("small", "you are here"),
-      mayOperate && !cluster.led && cluster.self?.State !== "paused" && !site.Home && button("Promote…", () => promote(site.Name), { kind: "danger.far", "aria-label": `Promote ${site.Name}` })),
-    siteLabels(site), h("ul", site.Servers.map(member)));
-  const line = (site, i) => {
-    const y = (100 * (i + 0.5)) / far.length;
-    return svg(`path.${lineTo(site, cluster)[0]}`, { d: `M0 50C55 50 45 ${y} 100 ${y}` });
-  };
-  return home && h("div.map", place(home, ["info", "home site"]), far.length > 0 && [
-    h("div.lines", svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, far.map(line))),
-    h("div.far-sites", far.map((site) => place(site, lineTo(site, cluster)))),
-  ]);
+/** keepsQuorum reports whether a majority of the voters would respond without a member. The leader rejects its removal otherwise. */
+function keepsQuorum(servers, removed) {
+  const voters = servers.filter((s) => s.Voter && s !== removed);
+  return voters.filter((s) => !["unreachable", "failed"].includes(s.State)).length > voters.length / 2;
+}
+
+/** extent counts the nodes and the sites. An edge knows only the edges of its own site, so it leaves them out. */
+function extent({ servers, sites, edges = [] }) {
+  if (state.edge || edges.length === 0) return `${plural(servers.length, state.edge ? "member" : "node")} at ${plural(sites.length, "site")}`;
+  const names = new Set([...sites.map((site) => site.Name), ...edges.map((e) => e.Site)]);
+  return `${plural(servers.length, "member")} and ${plural(edges.length, "edge")} at ${plural(names.size, "site")}`;
 }
 
 /** chart plots a replica's staleness, scaled to its maximum, with gaps where it is unknown. */
 function chart(times, ages) {
-  const [width, height] = [180, 26];
+  const [width, height] = [120, 26];
   const worst = Math.max(-1, ...ages);
   if (worst < 0) return h("span.muted", "no data");
   const x = (time) => ((width * (time - times[0] + sampleSeconds)) / recorded(times)).toFixed(1);
@@ -125,7 +91,7 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
   const orders = (s) => h("div.actions",
     mayOperate && led && s.State === "voter" && order("Make leader", handOver, s),
     mayPause && s === self && s.Role === "learner" && !s.Voter && (s.State === "paused" ? order("Resume", resumeCopy, s) : order("Pause", pauseCopy, s)),
-    mayOperate && led && order("Remove", removeMember, s, "danger"));
+    mayOperate && led && keepsQuorum(servers, s) && order("Remove", removeMember, s, "danger"));
   const behind = ({ Entries, Bytes, Seconds }) => (Entries ? `${plural(Entries, "entry", "entries")}, ${size(Bytes)}` : Seconds >= 0 ? "none" : "unknown");
   // Members advertise only their plain HTTP address. A UI that was loaded over TLS must not link there, because the
   // user's token would be sent unencrypted.
@@ -133,11 +99,12 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
   const times = [...lag.Times, (lag.Times.at(-1) ?? 0) + sampleSeconds]; // the last sample is the current value
   const ages = ({ Name, age }) => [...(Object.hasOwn(lag.Staleness, Name) ? lag.Staleness[Name] : lag.Times.map(() => -1)), age >= 0 ? age : -1];
   return table("Members",
-    ["Node", "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
+    ["Node", "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Version", "aside"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
     servers.map((s) => [
-      h("strong", { title: `Version ${s.Version}, protocol ${s.Level}` }, s.Name), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
+      h("strong", s.Name), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
       chart(times, ages(s)),
-      [s.Disk || "unknown", s.DiskFree && h("span.muted", ` · ${size(s.DiskFree)} free`)], address(s), orders(s),
+      [s.Disk || "unknown", s.DiskFree && h("div", h("small", `${size(s.DiskFree)} free`))],
+      [s.Version, h("div", h("small", `protocol ${s.Level}`))], address(s), orders(s),
     ]));
 }
 
@@ -159,17 +126,18 @@ export default async function showCluster({ root, query, signal, live }) {
   ]);
   const known = { lag: { Times: [], Staleness: {} } };
   const [top, below] = [h("div.stack.spaced"), h("div.stack")];
-  const drawEdges = edgeSection(below, query);
+  const { drawEdges, showEdges } = edgeSection(below, query);
 
   function draw() {
     if (!known.sites) return;
     if (!top.isConnected) fill(root, top, below);
     const source = state.edge ? ["as of ", moment(known.time)] : `as reported by ${state.node}`;
     render(top,
-      heading("Cluster", [`${plural(known.servers.length, known.edges?.length || state.edge ? "member" : "node")} at ${plural(known.sites.length, "site")}, `, source],
-        state.edge && button("Refresh", refreshAll)),
-      h("div.stack", verdict(known.health)),
-      map(known, mayOperate),
+      heading("Cluster", [`${extent(known)}, `, source],
+        state.edge && button("Refresh", () => refreshAll(0))),
+      h("div.stack", verdict(state.health)),
+      map(known, showEdges),
+      recovery(known),
       charts(known, maySeeCopy),
       members(known, mayOperate, mayPause));
   }
@@ -207,13 +175,8 @@ export default async function showCluster({ root, query, signal, live }) {
     return edges.some((e) => remote.has(e.member)) ? viaRemoteMember : Math.min(edges.length * perEdge, 60_000);
   }
 
-  async function refreshHealth() {
-    known.health = await loadHealth(signal);
-    return known.health.error ? 0 : Math.max(surveyWait(), healthEvery);
-  }
-
-  async function refreshAll() {
-    await Promise.all([refreshMembers(), refreshEdges(), refreshHealth()]);
+  async function refreshAll(maxAge = healthEvery) {
+    await Promise.all([refreshMembers(), refreshEdges(), refreshHealth(maxAge)]);
     draw();
     return overWAN;
   }
@@ -223,12 +186,17 @@ export default async function showCluster({ root, query, signal, live }) {
     return known.traffic?.Samples.length && !known.trafficFailure ? sampleSeconds * 1000 : 0;
   }
 
+  on("health", draw, signal);
   if (maySeeCopy) poll(refreshTraffic); // The node has these figures itself, even if it is an edge or is cut off.
   if (state.edge) return poll(refreshAll);
   poll(refreshMembers);
   // These requests are larger and may wait for other nodes, so they run less often and do not delay the map.
-  poll(refreshHealth, () => known.servers?.map((s) => toneOf(s) === "bad"));
-  poll(refreshEdges);
+  poll(async () => {
+    await refreshHealth(0);
+    return Math.max(surveyWait(), healthEvery);
+  }, () => known.servers?.filter((s) => toneOf(s) === "bad").map((s) => s.Name).join() ?? "");
+  // The map must not call a site "in sync" below a condition that calls it unreachable.
+  poll(refreshEdges, () => state.health?.Conditions?.filter((c) => /^(site|edge)_unreachable$/.test(c.Code)).map((c) => c.Subject).join() ?? "");
   poll(async () => {
     known.lag = await get("lag", {}, signal);
     return sampleSeconds * 1000;

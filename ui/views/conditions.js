@@ -1,18 +1,16 @@
-// The cluster's problems, in the words of /v1/conditions. The web UI makes no diagnosis of its own.
+// The banners of the cluster's conditions.
 
-import { get } from "../kit/api.js";
 import { h, render } from "../kit/dom.js";
 import { moment, number } from "../kit/format.js";
-import { notice, sentence } from "../kit/parts.js";
-import { on, state } from "../kit/state.js";
+import { tones } from "../kit/health.js";
+import { advice, notice, sentence } from "../kit/parts.js";
+import { state } from "../kit/state.js";
 
-const reloadEvery = 30_000; // milliseconds, because each request makes the leader ask the members about their edges
 const [unfolded, mostShown] = [3, 100]; // conditions with one code
-const tones = { critical: "bad", warning: "warn" };
 
 function banner({ Code, Severity, Subject, Since, Summary, Cause, Remedy }) {
   const box = notice(tones[Severity] ?? "info", [h("bdi", Subject), `: ${Summary}.`],
-    Cause && ["Cause: ", h("bdi", Cause), ". "], Since && ["Since ", moment(Since), "."], h("div", sentence(Remedy)));
+    Cause && ["Cause: ", h("bdi", Cause), ". "], Since && ["Since ", moment(Since), "."], h("div", advice(Remedy)));
   Object.assign(box.dataset, { code: Code, subject: Subject });
   return box;
 }
@@ -21,13 +19,10 @@ const banners = (conditions) => [...Map.groupBy(conditions, (c) => c.Code).value
   run.slice(0, unfolded).map(banner),
   run.length > unfolded && h("details.folded",
     h("summary", `${number(run.length - unfolded)} more with the same problem`),
-    h("div.stack", run.slice(unfolded, mostShown).map(banner), run.length > mostShown && h("p.muted", "Run holdfast doctor to see the others."))),
+    h("div.stack", run.slice(unfolded, mostShown).map(banner), run.length > mostShown && h("p.muted", advice("Run holdfast doctor to see the others.")))),
 ]);
 
-/** loadHealth returns the response of /v1/conditions, or {error}. */
-export const loadHealth = (signal) => get("conditions", { stale: false }, signal).catch((error) => ({ error }));
-
-/** verdict renders a result of loadHealth. Only a complete, empty list means that the cluster is healthy. */
+/** verdict renders state.health. Only a complete, empty list means that the cluster is healthy. */
 export function verdict(health) {
   if (!health) return h("p.muted", "Checking for problems…");
   const { error, Conditions, Partial, Node } = health;
@@ -36,17 +31,9 @@ export function verdict(health) {
   return [banners(Conditions ?? []), Partial && notice("info", "The list of problems may be incomplete.", `${Node} did not get the leader's list, and reports only what it knows itself.`)];
 }
 
-/** showConditions shows the conditions whose code matches a pattern above a view, except at an edge, which would ask over the WAN. */
-export function showConditions({ root, signal, live }, codes) {
-  if (state.edge) return;
+/** showConditions shows the conditions whose code matches a pattern above a view. */
+export function showConditions({ root, live }, codes) {
   const place = h("div.stack.conditions");
-  let due = 0;
   root.before(place);
-  on("administered", () => (due = 0), signal);
-  live("pulse", async () => {
-    if (Date.now() < due) return;
-    const { Conditions } = await loadHealth(signal);
-    due = Date.now() + reloadEvery;
-    render(place, banners((Conditions ?? []).filter((c) => codes.test(c.Code))));
-  });
+  live("health", () => render(place, banners(state.health?.Conditions?.filter((c) => codes.test(c.Code)) ?? [])));
 }

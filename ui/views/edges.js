@@ -55,17 +55,26 @@ const sitesOf = (edges) => [...new Set(edges.map((e) => e.Site))];
 
 const ageOf = (seconds) => (seconds >= 0 ? span(seconds * 1000) : "unknown");
 
+/** edgeCounts renders the number of edges with each status. */
+export const edgeCounts = (edges) => severity.map((status) => {
+  const n = edges.filter((e) => e.status === status).length;
+  return n > 0 && [badge(`${number(n)} ${status}`, tones[status]), " "];
+});
+
+/** siteStatus returns the tone and the label of a site with these edges. */
+export function siteStatus(edges) {
+  const [worst, ...others] = severity.filter((status) => edges.some((e) => e.status === status));
+  if (others.length > 0) return [worst === "cloned" ? "bad" : "warn", worst === "cloned" ? worst : "degraded"];
+  return [tones[worst], worst === "unreachable" ? "cut off" : worst];
+}
+
 /** upstreams summarizes the edges behind each of the members that feed the most. */
 function upstreams(edges, chosen, choose) {
-  const statuses = (fed) => severity.map((status) => {
-    const n = fed.filter((e) => e.status === status).length;
-    return n > 0 && [badge(`${number(n)} ${status}`, tones[status]), " "];
-  });
   const groups = [...Map.groupBy(edges, (e) => e.member)].sort(([, a], [, b]) => b.length - a.length).slice(0, upstreamsShown);
   return table("Upstreams", [["Fed by", "tight"], ["Sites", "figure"], "Edges", ["Highest staleness", "figure.aside"]],
     groups.sort(([a], [b]) => a.localeCompare(b)).map(([member, fed]) => [
       button(member, () => choose(member === chosen ? "" : member), { "aria-pressed": String(member === chosen), "aria-label": `Show only the edges of ${member}` }),
-      number(sitesOf(fed).length), statuses(fed), ageOf(fed.reduce((most, e) => Math.max(most, e.Staleness), -1)),
+      number(sitesOf(fed).length), edgeCounts(fed), ageOf(fed.reduce((most, e) => Math.max(most, e.Staleness), -1)),
     ]));
 }
 
@@ -99,7 +108,7 @@ const matchesSite = (pattern, site) => new RegExp(`^${pattern.replaceAll(".", "\
 /** selects reports whether a selector, such as shop-*+region=north, matches the site of an edge. */
 const selects = (selector, edge) => selector.split("+").every((term) => (term.includes("=") ? labelsOf(edge).includes(term) : matchesSite(term, edge.Site)));
 
-/** edgeSection renders into root, and returns a function that updates it with {edges, edgesFailure, policies}. */
+/** edgeSection renders into root. Its drawEdges updates it with {edges, edgesFailure, policies}, and showEdges scrolls to a site. */
 export function edgeSection(root, { filter = "", via = "" }) {
   const [top, list] = [h("div.stack"), h("div.stack")];
   const label = "Filter by site, label, edge or state";
@@ -142,8 +151,16 @@ export function edgeSection(root, { filter = "", via = "" }) {
       applying.length > 0 && policyTable(applying));
   }
 
-  return (now) => {
+  function drawEdges(now) {
     known = now;
     draw();
-  };
+  }
+
+  function showEdges(site) {
+    bar.firstChild.value = site;
+    choose(site, "");
+    bar.scrollIntoView();
+  }
+
+  return { drawEdges, showEdges };
 }

@@ -80,10 +80,11 @@ async function warningFor(language, text) {
 export default async function showEditor({ root, view, key: named, signal, live }) {
   const isNew = view === "new";
   const back = link(isNew ? "keys" : "key", named);
-  let [[{ writable, mirror }], base] = await Promise.all([writeRights(["key", named]), isNew ? null : getKey(named, {}, signal)]);
+  let [[{ writable, permitted, mirror }], base] = await Promise.all([writeRights(["key", named]), isNew ? null : getKey(named, {}, signal)]);
   signal.throwIfAborted();
   if (!writable) {
-    fill(root, heading(crumbs(named)), mirrored(mirror) || empty(state.editing ? "Your token has no write permission here" : "Turn on Edit to make changes", h("a", { href: back }, "Back to the read-only view")));
+    const obstacle = permitted ? "The site's policy allows no changes here" : "Your token has no write permission here";
+    fill(root, heading(crumbs(named)), mirrored(mirror) || empty(state.editing ? obstacle : "Turn on Edit to make changes", h("a", { href: back }, "Back to the read-only view")));
     return;
   }
   const nameInput = input({ placeholder: "name, or folder/name", required: isNew });

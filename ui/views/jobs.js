@@ -63,7 +63,7 @@ export default async function showJobs({ root, signal, live }) {
   if (!await mayRead("operator")) return root.append(empty("Your token has no permission to view jobs", "It needs ", h("code", 'operator = "read"'), "."));
   const [[writable]] = await Promise.all([mayWrite(["operator"]), loadStyles()]);
   fill(root, heading("Jobs", "", writable && button("Start a job…", startJob, { kind: "primary", key: "n" })));
-  showConditions({ root, signal, live }, /(backup|coverage|journal|job|mirror)_|writes_unrecovered/);
+  showConditions({ root, live }, /(backup|coverage|journal|job|mirror)_|writes_unrecovered/);
   sections.forEach(([title, target, show]) => {
     const place = h("div", h("p.muted", "Loading from the leader…"));
     root.append(h("h2", title), place);

@@ -27,7 +27,7 @@ function end(s) {
 }
 
 export default async function showLocks({ root, key: prefix, signal, live }) {
-  showConditions({ root, signal, live }, /^(locks_|journals_unheard|revision_unreached)/);
+  showConditions({ root, live }, /^(locks_|journals_unheard|revision_unreached)/);
   const [ofKeys, ofSessions] = await Promise.all([sightOf("key_prefix", prefix), sightOf("session_prefix", "")]);
   const noLocks = ofKeys === "all" && !state.edge ? "No locks are held" : `No locks on the keys${state.edge ? " of this edge" : ""}${readable[ofKeys]}`;
   let limit = page;

@@ -7,7 +7,7 @@ import { fill, h, render } from "../kit/dom.js";
 import { moment, name, number, plural, size } from "../kit/format.js";
 import { badge, button, empty, facts, heading, icon, input, notice } from "../kit/parts.js";
 import { link } from "../kit/route.js";
-import { mayRead, mayWrite, state } from "../kit/state.js";
+import { administers, mayRead, mayWrite, state } from "../kit/state.js";
 import { showConditions } from "./conditions.js";
 
 const page = 50; // sites
@@ -84,14 +84,14 @@ function siteList() {
 /** mayControl reports whether to offer actions: to an operator, or to a token that writes the targets, like that of a CI job. */
 async function mayControl({ To, Targets }) {
   const site = Targets?.find((t) => t.State !== "skipped")?.Site ?? "";
-  return (await mayWrite(["operator"], ["key_prefix", To.replaceAll("{site}", site)])).includes(true);
+  return (await mayWrite(["operator"], ["key_prefix", To.replaceAll("{site}", site)])).includes(true) && administers();
 }
 
 export default async function showRollouts({ root, key: id, signal, live }) {
   const title = (actions) => heading(id ? [h("a", { href: link("rollouts") }, "Rollouts"), icon("chevron"), name(id)] : "Rollouts", "", actions);
   const [operator] = await Promise.all([mayRead("operator"), loadStyles()]);
   if (state.edge) return fill(root, title(), notAtEdge("rollouts"));
-  if (!id && operator) showConditions({ root, signal, live }, /^rollout_/);
+  if (!id && operator) showConditions({ root, live }, /^rollout_/);
   const top = h("div.stack.spaced", title(), h("p.muted", "Loading from the leader…"));
   const [sites, setSites] = siteList();
   let forbidden = false;

@@ -10,7 +10,7 @@ export default function showSitePolicies(view) {
   showRecords(view, {
     nouns: ["site policy", "site policies"], target: "site-policies", resource: "operator", create: editSitePolicy, order: by("Site"),
     about: state.edge
-      ? "An edge knows only the policy of its own site. To change it, open the web UI of a voter or a learner."
+      ? "An edge knows only the policy of its own site. To change it, open the web UI of a voter."
       : "A site policy limits what can be changed through a remote site, and which keys its edges hold. A site's own policy wins over labels, and labels win over patterns.",
     none: state.edge ? "This site is not restricted." : "No site is restricted.",
     words: (p) => [p.Site, ...p.Prefixes ?? [], ...p.WritePrefixes ?? []],

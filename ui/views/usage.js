@@ -46,7 +46,7 @@ function report({ Resources, Clients, Missing }) {
 export default async function showUsage({ root, signal, live }) {
   const problem = await obstacle("usage", "operator");
   if (problem) return fill(root, problem);
-  showConditions({ root, signal, live }, /^(resource|history|hourly_quota)_/);
+  showConditions({ root, live }, /^(resource|history|hourly_quota)_/);
   fill(root, h("p.muted", "Loading…"));
   let notBefore = 0;
   live("pulse", async () => {
