@@ -7,7 +7,8 @@ import (
 
 func listedConditions(c cluster) {
 	const route = "/v1/conditions"
-	list := []string{`{"Code":"locks_paused","Severity":"critical","Subject":"cluster","Summary":"its summary","Cause":"<img>","Remedy":"its remedy is holdfast operator lock-pause end if --acl is set","Since":"2026-03-01T10:00:00Z"}`}
+	list := []string{`{"Code":"locks_paused","Severity":"critical","Subject":"cluster","Summary":"its summary","Cause":"<img>",
+		"Remedy":"its remedy is holdfast operator lock-pause end if --acl is set","Since":"2026-03-01T10:00:00Z"}`}
 	for i := range 1000 {
 		list = append(list, fmt.Sprintf(`{"Code":"site_unreachable","Severity":"warning","Subject":"far-%d","Summary":"lost"}`, i))
 	}

@@ -111,13 +111,15 @@ func TestWebUI_OffersOnlyActionsThatWork(t *testing.T) {
 	voter.sees("no problems").finds(`document.querySelector("footer .dot.good")`).misses("View cluster status")
 	c.kill["s1a"]()
 	c.kill["n3"]()
-	voter.sees("1 more problem", "2 problems").finds(`!document.querySelector("footer .dot.good")`).inspects("").variant("problems", "wide")
+	voter.sees("1 more problem", "2 problems").finds(`!document.querySelector("footer .dot.good")`)
+	voter.inspects("").variant("problems", "wide")
 	voter.clicks("View cluster status").seesCondition("site_unreachable", "shop-1").sees("shop-1 cut off", "n3 voter unreachable")
 	voter.step("focuses", "Remove n3").finds(`!document.querySelector("[aria-label='Remove n2']")`).misses("holdfast recover")
 
 	c.kill["n1"]()
 	c.kill["n2"]()
-	learner.sees("Changes cut off").misses("Changes live").clicks("View cluster status").misses("Promote").sees("holdfast recover").inspects("").variant("recovery", "wide")
+	learner.sees("Changes cut off").misses("Changes live").clicks("View cluster status")
+	learner.misses("Promote").sees("holdfast recover").inspects("").variant("recovery", "wide")
 	c.shell("holdfast recover --yes")
 	learner.sees("e1 voter (leader)").misses("If the home site is lost for good")
 }
@@ -132,10 +134,11 @@ func actionsAtVoter(c cluster) {
 }
 
 func actionsAtLearner(c cluster) {
+	target := fmt.Sprintf(`{"Prefix":"b/","Addresses":[%q],"Credentials":{"Token":%q}}`, address("n2"), c.token)
 	for _, hidden := range [][3]string{
 		{"POST", "operator/raft/transfer-leader"}, {"PUT", "acl/policy", `{"Name":"p"}`}, {"PUT", "quotas/q/", `{"MaxKeys":1}`},
 		{"PUT", "site-policies/west", `{"ReadOnly":true}`},
-		{"POST", "jobs", fmt.Sprintf(`{"Kind":"send","From":{"Prefix":"app/"},"To":[{"Prefix":"b/","Addresses":[%q],"Credentials":{"Token":%q}}]}`, address("n2"), c.token)},
+		{"POST", "jobs", `{"Kind":"send","From":{"Prefix":"app/"},"To":[` + target + `]}`},
 	} {
 		if _, err := c.try(hidden[0], hidden[1], hidden[2], ""); err == nil || !strings.Contains(err.Error(), "403") {
 			c.t.Errorf("the web UI hides %s %s, but its result is %v", hidden[0], hidden[1], err)
