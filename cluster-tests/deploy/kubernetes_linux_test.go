@@ -27,7 +27,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-// manifest holds the fields of a StatefulSet, ConfigMap or Certificate that the fake kubelet reads.
+// manifest holds the fields of a StatefulSet, Pod, ConfigMap or Certificate that the fake kubelet reads.
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name, Namespace string }
@@ -36,6 +36,8 @@ type manifest struct {
 		Replicas    int
 		ServiceName string `yaml:"serviceName"`
 		Template    struct{ Spec podSpec }
+
+		Pod podSpec `yaml:",inline"`
 
 		SecretName string `yaml:"secretName"`
 		URIs       []string
@@ -68,7 +70,10 @@ type podSpec struct {
 	Volumes []struct {
 		Name      string
 		ConfigMap struct{ Name string } `yaml:"configMap"`
-		Secret    struct {
+		Claim     struct {
+			Name string `yaml:"claimName"`
+		} `yaml:"persistentVolumeClaim"`
+		Secret struct {
 			Name string `yaml:"secretName"`
 		}
 		Projected struct {
@@ -101,26 +106,41 @@ func newKubelet(t *testing.T) *kubelet {
 
 // apply starts the pods of a file of manifests, and returns them.
 func (k *kubelet) apply(name, site string, role command.Role) []*harness.Node {
-	set, before := k.load(name), len(k.Nodes)
-	for i := range set.Spec.Replicas {
+	pods := k.scale(k.load(name), nil, site, role)
+	k.schedule(pods...)
+	return pods
+}
+
+// scale returns the pods that a StatefulSet has in addition to the existing ones. It does not start them.
+func (k *kubelet) scale(set manifest, existing []*harness.Node, site string, role command.Role) (added []*harness.Node) {
+	for i := len(existing); i < set.Spec.Replicas; i++ {
 		pod := fmt.Sprint(set.Metadata.Name, "-", i)
 		root := filepath.Join(k.Dir, pod)
 		n := &harness.Node{Spec: harness.Spec{Name: pod, Site: site, Role: role}, Data: root + "/data", Log: root + ".log"}
 		k.Nodes, k.sets[n] = append(k.Nodes, n), set
+		added = append(added, n)
 	}
-	k.schedule(k.Nodes[before:]...)
-	return slices.Clone(k.Nodes[before:])
+	return added
 }
 
-// load stores the ConfigMaps and certificates of a file of manifests, and returns its StatefulSet.
-func (k *kubelet) load(name string) (set manifest) {
-	file, err := os.Open("../../deploy/kubernetes/" + name)
+// load decodes a file in deploy/kubernetes.
+func (k *kubelet) load(name string) manifest {
+	return k.decode(k.read("../../deploy/kubernetes/" + name))
+}
+
+func (k *kubelet) read(path string) string {
+	text, err := os.ReadFile(path)
 	k.Must(err)
-	defer file.Close()
+	return string(text)
+}
+
+// decode stores the ConfigMaps and certificates among the manifests, and returns their StatefulSet or Pod.
+func (k *kubelet) decode(manifests string) (set manifest) {
 	issue := k.NewIssuer(time.Hour)
-	for decoder := yaml.NewDecoder(file); ; {
+	for decoder := yaml.NewDecoder(strings.NewReader(manifests)); ; {
 		var m manifest
-		if err = decoder.Decode(&m); errors.Is(err, io.EOF) {
+		err := decoder.Decode(&m)
+		if errors.Is(err, io.EOF) {
 			return set
 		}
 		k.Must(err)
@@ -131,6 +151,9 @@ func (k *kubelet) load(name string) (set manifest) {
 			k.data[m.Spec.SecretName] = issue(m.Spec.URIs[0], m.Spec.DNSNames...)
 		case "StatefulSet":
 			set = m
+		case "Pod":
+			set = m
+			set.Spec.Template.Spec = m.Spec.Pod
 		}
 	}
 }
@@ -227,6 +250,7 @@ func (k *kubelet) publishNames() {
 	for n, set := range k.sets {
 		if ip, _, ok := strings.Cut(n.HTTP, ":"); ok {
 			fmt.Fprintf(&hosts, "%s %s.%s.%s.svc.cluster.local\n", ip, n.Name, set.Spec.ServiceName, set.Metadata.Namespace)
+			fmt.Fprintf(&hosts, "%s %s.%s.example.org\n", ip, n.Name, n.Site) // the guide's advertiseDomain
 		}
 	}
 	k.WriteFile("hosts", hosts.String())
@@ -315,6 +339,9 @@ func TestKubernetes(t *testing.T) {
 	// Re-execute the test in its own network and mount namespaces, so that it can change
 	// /etc/hosts.
 	if os.Getenv("HOLDFAST_OWN_NAMESPACES") == "" {
+		if out, err := exec.Command("make", "-C", "../..", helmBinary).CombinedOutput(); err != nil {
+			t.Fatalf("cannot build Helm: %v\n%s", err, out)
+		}
 		bin, err := harness.Binary()
 		_, subtests, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
 		again := exec.Command("unshare", "--mount", "--net", "sh", "-ec",
@@ -363,6 +390,8 @@ func TestKubernetes(t *testing.T) {
 		haveKey("second")
 	})
 	t.Run("mTLS", testUpgradeToMTLS)
+	t.Run("promotion", testPromotion)
+	t.Run("rebuild", testRebuild)
 	t.Run("cert-manager's", func(t *testing.T) {
 		k := newKubelet(t)
 		k.apply("voters-cert-manager.yaml", "home", command.RoleVoter)
