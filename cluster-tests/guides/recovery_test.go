@@ -33,7 +33,14 @@ func readRecoveryGuide(t *testing.T) recoveryGuide {
 		return strings.ReplaceAll(line, "/etc/holdfast", `"$top/hosts/n1"`)
 	}
 	const yes = " --yes\n"
-	return recoveryGuide{one(0) + "\n", one(1) + yes, one(2) + yes, one(3) + yes, strings.Replace(one(4), "holdfast doctor", "eventually healthy", 1), blocks[5][2]}
+	return recoveryGuide{
+		promote:   one(0) + yes,
+		rebuild:   one(1) + yes,
+		accept:    one(2) + yes,
+		verify:    strings.Replace(one(3), "holdfast doctor", "eventually healthy", 1),
+		addVoters: blocks[4][2],
+		rehearse:  one(5) + "\n",
+	}
 }
 
 // loseHome starts a cluster with TLS and ACLs, and destroys its voters. The learner e1 and the edge s20 are off by then.

@@ -66,7 +66,7 @@ var (
 	PlaceholderLiteral = declare(Kind{
 		Code: "placeholder_literal", Severity: command.SeverityWarning, Area: "settings", Private: true,
 		Summary: "{site} is matched literally, so it does not separate the sites",
-		Remedy:  "when all members have protocol version 8, set each quota or ACL policy again, and replace each token; remove {site} from the selector of a binding rule",
+		Remedy:  "finish any upgrade, then set each quota or ACL policy again, and replace each token; remove {site} from the selector of a binding rule",
 	})
 	PlaceholderMisused = declare(Kind{
 		Code: "placeholder_misused", Severity: command.SeverityWarning, Area: "settings",
@@ -75,7 +75,7 @@ var (
 	})
 	PlaceholderUnsupported = declare(Kind{
 		Code: "placeholder_unsupported", Severity: command.SeverityWarning, Area: "settings",
-		Summary: "edges or relays below protocol version 8 reject the tokens and logins with {site} in their root prefix",
+		Summary: "edges or relays that run an older release reject the tokens and logins with {site} in their root prefix",
 		Remedy:  "upgrade them, or create a token for each of their sites",
 	})
 	AuthMethodUnscoped = declare(Kind{

@@ -18,7 +18,7 @@ func newSafeguards() *cobra.Command {
 		Long: `Show or set how the cluster treats a change with harmful effects, such as exposing
 keys. With "warn", the default, it reports them. With "enforce", it refuses the
 change unless --allow accepts them. Plain writes and Consul's clients are not
-affected. Enforcement needs protocol version 9 on all members.`,
+affected. Finish any upgrade of the members before you enforce safeguards.`,
 		Example:   `  holdfast operator safeguards enforce`,
 		Args:      cliutil.Args(0, 1),
 		ValidArgs: []string{"enforce", "warn"},

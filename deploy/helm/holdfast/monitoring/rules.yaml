@@ -89,7 +89,7 @@ groups:
           severity: warning
       - alert: HoldfastWarning
         annotations:
-          description: when all members have protocol version 8, set each quota or ACL policy again, and replace each token; remove {site} from the selector of a binding rule
+          description: finish any upgrade, then set each quota or ACL policy again, and replace each token; remove {site} from the selector of a binding rule
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#placeholder_literal
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}{site} is matched literally, so it does not separate the sites'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="placeholder_literal"})
@@ -111,7 +111,7 @@ groups:
         annotations:
           description: upgrade them, or create a token for each of their sites
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#placeholder_unsupported
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}edges or relays below protocol version 8 reject the tokens and logins with {site} in their root prefix'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}edges or relays that run an older release reject the tokens and logins with {site} in their root prefix'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="placeholder_unsupported"})
         for: 5m
         labels:
