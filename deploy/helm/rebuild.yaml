@@ -52,7 +52,9 @@ spec:
         - --yes
         - --from
         - s3://backups/holdfast # EDIT: for an encrypted backup, also mount its key and add --identity-file
-      env: [] # EDIT: the backup's credentials, as in extraEnv
+      env: # EDIT: add the backup's credentials, as in extraEnv
+        # The image's value makes a node listen on all interfaces, which needs addresses to advertise. This pod runs no node.
+        - {name: HOLDFAST_CONTAINER, value: ""}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
