@@ -171,7 +171,7 @@ func (er *Registry) admit(ctx context.Context, r command.EdgeRecord, old node.St
 			return err
 		}
 		if report := reports.Of(old.EdgeRecord); report.Connected() {
-			er.rivals.note(old.EdgeRecord, r)
+			er.rejectedHosts.note(old.EdgeRecord, r)
 			return command.ErrNameInUse.With("another edge named %s is connected to %s", old.Name, report.Upstream)
 		}
 	}

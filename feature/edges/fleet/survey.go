@@ -36,7 +36,7 @@ type Survey struct {
 	// nodes that each take the other for the leader do not wait for each other.
 	viaLeader, direct flight.Keyed[Reports]
 	silent            sync.Map // the IDs of the members that did not respond to the last request
-	rivals            rivals
+	rejectedHosts     rejectedHosts
 }
 
 // registeredEdges caches the registry until a setting changes.
@@ -164,7 +164,7 @@ func (es *Survey) gather(ctx context.Context, sites string) (Reports, error) {
 		for range feeders {
 			all.merge(<-responses)
 		}
-		es.rivals.mark(all, began)
+		es.rejectedHosts.mark(all, began)
 		all.detectClones(time.Since(began))
 		slices.Sort(all.Silent)
 		return all, nil
@@ -268,7 +268,7 @@ func (rs *Reports) add(r edgeinfo.EdgeSighting) {
 	rs.ByID[r.ID] = r
 }
 
-// ageDrift is the most by which the speeds of their clocks make two members disagree on an age of 10 minutes.
+// ageDrift is the margin for two members whose clocks run at different speeds, and so disagree on the age of a connection.
 const ageDrift = 600 * time.Millisecond
 
 // detectClones compares the connections that different members have reported during a survey of the given
