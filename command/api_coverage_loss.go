@@ -78,8 +78,11 @@ type Loss struct {
 	Location string `json:",omitempty"`
 }
 
-// UnsharedRemedy is the remedy for the problem that backupcoverage.DescribeUnshared describes.
-const UnsharedRemedy = "mount the same volume on all members, including the writer, and let each write to it; different user IDs need a common group and mode 2770"
+// UnsharedRemedy is the remedy for a backup directory that is another one on some members.
+const UnsharedRemedy = "mount the same volume on all members, including the writer"
+
+// SharedAccessRemedy is the remedy for the problem that backupcoverage.DescribeUnshared describes.
+const SharedAccessRemedy = UnsharedRemedy + ", and let each write to it; different user IDs need a common group and mode 2770"
 
 // UnrecordedMoveRemedy is the remedy for the problem that backupcoverage.DescribeUnrecordedMove describes.
 const UnrecordedMoveRemedy = "make that location writable for the nodes, which keep trying; if it is gone for good, run holdfast backup acknowledge backup"

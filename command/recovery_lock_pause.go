@@ -94,8 +94,8 @@ type LockPause struct {
 // FormerNode precedes the name of a fenced node if a member has the same name.
 const FormerNode = "former "
 
-// RemoveFenced removes a node from Fenced, and reports whether it was listed.
-func (p *LockPause) RemoveFenced(name string) bool {
+// SettleFenced removes a node from Fenced, and reports whether it was listed.
+func (p *LockPause) SettleFenced(name string) bool {
 	i := slices.Index(p.Fenced, name)
 	if i >= 0 {
 		p.Fenced = slices.Delete(p.Fenced, i, i+1)

@@ -110,10 +110,11 @@ func TestWebUI_OffersOnlyActionsThatWork(t *testing.T) {
 	voter, learner := c.editor(), c.at("e1").editor().opens("changes/").sees("Changes live")
 	voter.sees("no problems").finds(`document.querySelector("footer .dot.good")`).misses("View cluster status")
 	c.kill["s1a"]()
-	c.kill["n3"]()
-	voter.sees("1 more problem", "2 problems").finds(`!document.querySelector("footer .dot.good")`)
+	voter.clicks("View cluster status").seesCondition("site_unreachable", "shop-1").sees("shop-1 cut off")
+	c.kill["n3"]() // If it has fed the edge, that site's state is unknown from now on.
+	voter.opens("keys/").sees("1 more problem", "2 problems").finds(`!document.querySelector("footer .dot.good")`)
 	voter.inspects("").variant("problems", "wide")
-	voter.clicks("View cluster status").seesCondition("site_unreachable", "shop-1").sees("shop-1 cut off", "n3 voter unreachable")
+	voter.clicks("View cluster status").sees("n3 voter unreachable")
 	voter.step("focuses", "Remove n3").finds(`!document.querySelector("[aria-label='Remove n2']")`).misses("holdfast recover")
 
 	c.kill["n1"]()

@@ -79,7 +79,7 @@ func (s *Service) setUnshared(ctx context.Context, record backupcoverage.Coverag
 		record.Unshared = append(record.Unshared, self)
 	}
 	if differs && !repeated {
-		s.log.Error(backupcoverage.DescribeUnshared([]string{"this node"}), "location", record.Location, "remedy", command.UnsharedRemedy)
+		s.log.Error(backupcoverage.DescribeUnshared([]string{"this node"}), "location", record.Location, "remedy", command.SharedAccessRemedy)
 	}
 	res, err := s.Propose(ctx, record.Put(backupCoverage, revision))
 	last.revision, last.sent, last.err = revision, time.Now(), cmp.Or(err, res.Err)

@@ -70,7 +70,7 @@ func setLockPause(x *http.Exchange) error {
 // dismissFenced serves DELETE /v1/operator/fenced/NAME.
 func dismissFenced(x *http.Exchange) error {
 	return changeLockPause(x, func(_ command.View, p *command.LockPause) error {
-		p.RemoveFenced(strings.TrimPrefix(x.PathArg(), command.FormerNode))
+		p.SettleFenced(strings.TrimPrefix(x.PathArg(), command.FormerNode))
 		return nil
 	})
 }

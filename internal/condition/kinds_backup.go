@@ -54,7 +54,7 @@ var (
 	BackupUnshared = declare(Kind{
 		Code: "backup_unshared", Severity: command.SeverityCritical, Area: "backups",
 		Summary: "the members do not share the backup's storage",
-		Remedy:  command.UnsharedRemedy,
+		Remedy:  command.SharedAccessRemedy,
 	})
 	BackupMoveUnrecorded = declare(Kind{
 		Code: "backup_move_unrecorded", Severity: command.SeverityWarning, Area: "backups", Private: true,

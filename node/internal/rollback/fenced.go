@@ -12,13 +12,13 @@ import (
 func (rb *Detector) noteFenced(w command.Witness) error {
 	_, err := rb.gate.UpdateLockPause(func(v command.View, p *command.LockPause) bool {
 		if w.Rejoined {
-			return p.RemoveFenced(w.Name)
+			return p.SettleFenced(w.Name)
 		}
 		// A learner sets its writes aside by itself.
 		if !isFenced(v, w) || rb.roleOf(w.Name) == command.RoleLearner || !siterules.NamePattern.MatchString(w.Name) || p.FencedIn[w.Name] >= w.Epoch {
 			return false
 		}
-		p.RemoveFenced(w.Name)
+		p.SettleFenced(w.Name)
 		p.Fenced = append(p.Fenced[max(len(p.Fenced)+1-maxFenced, 0):], w.Name)
 		if p.FencedIn == nil {
 			p.FencedIn = map[string]uint64{}

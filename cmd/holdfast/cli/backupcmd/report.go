@@ -41,7 +41,7 @@ func backupProblem(b *command.Backup) error {
 	case j.State != "level":
 		return problem.New(retries, "the backup is behind by %s (%s)", units.Plural(uint64(j.Lag), "revision"), display.Seconds(j.LagSeconds))
 	case len(b.Unshared) > 0:
-		return problem.New(command.UnsharedRemedy, "%s", backupcoverage.DescribeUnshared(b.Unshared))
+		return problem.New(command.SharedAccessRemedy, "%s", backupcoverage.DescribeUnshared(b.Unshared))
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ status" lists the prefixes.`,
 		cliutil.SetIfGiven(cmd, "journaled", &r.Journaled, *journaled)
 		cliutil.SetIfGiven(cmd, "wait", &r.Wait, wait.String())
 		if len(b.Unshared) > 0 {
-			cliutil.Warner(cmd)(backupcoverage.DescribeUnshared(b.Unshared) + "; " + command.UnsharedRemedy)
+			cliutil.Warner(cmd)(backupcoverage.DescribeUnshared(b.Unshared) + "; " + command.SharedAccessRemedy)
 		}
 		if err := checkWriterVersions(cmd, c, r); err != nil {
 			return err
