@@ -7,5 +7,5 @@ import (
 )
 
 func TestAllocations(t *testing.T) {
-	allocs.Check(t, 1000, allocs.Ceilings{"BenchmarkGroup": 12})
+	allocs.Check(t, 1000, allocs.Ceilings{"BenchmarkLoneWrite": 12})
 }

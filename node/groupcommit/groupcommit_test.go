@@ -354,7 +354,8 @@ func TestFence_WaitsForWriteOrExcludesIt(t *testing.T) {
 	})
 }
 
-func BenchmarkGroup(b *testing.B) {
+// instantGroup returns a leading group whose entries are applied at once.
+func instantGroup() *Group {
 	results := make([]command.Result, maxGroup)
 	g := New(Config{
 		MaxInFlight: 3,
@@ -365,7 +366,22 @@ func BenchmarkGroup(b *testing.B) {
 		},
 	})
 	g.Lead(testTerm)
-	w := putOf("key", 100)
+	return g
+}
+
+// BenchmarkLoneWrite gives each write its own entry. Its allocations therefore do not depend on the scheduler.
+func BenchmarkLoneWrite(b *testing.B) {
+	g, w := instantGroup(), putOf("key", 100)
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := g.Submit(b.Context(), w); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
+func BenchmarkGroup(b *testing.B) {
+	g, w := instantGroup(), putOf("key", 100)
 	b.ReportAllocs()
 	b.SetParallelism(64)
 	b.RunParallel(func(pb *testing.PB) {
