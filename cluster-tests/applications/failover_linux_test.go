@@ -57,12 +57,18 @@ type fault struct {
 
 var faults = []fault{
 	{name: "killed", inject: func(_ *world, c *harness.Cluster, n *harness.Node) { c.Kill(n) }},
-	{name: "frozen", inject: func(_ *world, c *harness.Cluster, n *harness.Node) { c.Pause(n) }},
+	{name: "frozen", inject: freeze},
 	{name: "powered-off", inject: powerOff},
 	{name: "cut-off", inject: cutFromVoters},
 	{name: "restarted", inject: restart},
 	{name: "hung-disk", inject: hangDisk, needsDisks: true},
 	{name: "lost-uplink", inject: cutFromVoters, atLearner: true},
+}
+
+// freeze kills the node at the end, because the harness resumes a node through a fault switch, which etcd lacks.
+func freeze(_ *world, c *harness.Cluster, n *harness.Node) {
+	c.Pause(n)
+	c.T.Cleanup(func() { c.Kill(n) })
 }
 
 func powerOff(_ *world, c *harness.Cluster, n *harness.Node) {

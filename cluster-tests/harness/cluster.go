@@ -209,7 +209,7 @@ func (c *Cluster) close() {
 	}
 	for _, n := range c.Nodes {
 		n.Mu.Lock()
-		ended, stopped := n.State != nil && !n.ExitExpected, n.stopped
+		ended, stopped := n.State != nil && !n.ExitExpected, n.stopped && n.State == nil
 		n.Mu.Unlock()
 		if ended {
 			c.T.Errorf("%s ended by itself: %v", n, n.State)
