@@ -27,8 +27,8 @@ import (
 // homeTimeout is how long a voter may take to accept a connection. It allows for one lost packet on a slow link.
 const homeTimeout = 2 * time.Second
 
-// Home is the first address or a voter, which has confirmed a management token, and is at the home site or hears from
-// a leader. Without such a node, a Home is nil and withholds nothing.
+// Home is a node that has confirmed that the token is a management token. It is a node of the home site, or else the node
+// at the first address, if that has a leader. Without such a node, a Home is nil and withholds nothing.
 type Home struct {
 	client.Meta
 	sites []command.Site
@@ -90,7 +90,7 @@ func findHome(ctx context.Context, cfg client.Config) *Home {
 }
 
 // askForHome asks one node about the token. It returns nil for an ordinary token, and an error if the node cannot be the
-// Home. The Home uses all for its later requests.
+// Home. asked has that node's address, and all has every address, for the Home's later requests.
 func askForHome(ctx context.Context, asked, all client.Config) (*Home, error) {
 	c, err := client.New(asked)
 	if err != nil {
@@ -216,7 +216,8 @@ func (k *tokenKeeper) allow(ctx context.Context, cert *x509.Certificate) error {
 	}
 }
 
-// search returns the Home. One that was found serves for a moment, so that a request which skips several sites searches once.
+// search looks for a voter that responds. A success is reused for homeTimeout, so that a request that skips several
+// remote sites needs only one search.
 func (k *tokenKeeper) search() (any, error) {
 	if !k.home.IsHomeSite() || time.Since(k.searched) > homeTimeout {
 		k.home = findHome(context.Background(), k.cfg) // a request with a short deadline must not end it

@@ -256,8 +256,8 @@ func isTLSRejection(err error) bool {
 	return ok && op.Op == "remote error" || errors.As(err, new(*tls.CertificateVerificationError))
 }
 
-// fetchRelayed gets a remote member's status and metrics through a voter. A member that is cut off or older has
-// none to give, which is no finding.
+// fetchRelayed gets a remote member's status and metrics through a voter. They are left out, without an error, if
+// the member is cut off or runs an older release.
 func (n *Node) fetchRelayed(ctx context.Context, dial Dial, remote *cliutil.Remote) {
 	if remote.CutOff || remote.Promoted {
 		return
