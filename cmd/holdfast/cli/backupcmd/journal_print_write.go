@@ -175,7 +175,7 @@ func printChange(w io.Writer, ch client.Change, marks journalMarks, asJSON bool)
 		line += " = " + display.Excerpt(ch.Record.Value) + display.TTLSuffix(ch.Record.TTL)
 	}
 	if ch.Author != nil {
-		line += "  by " + display.AuthorLine(ch.Author)
+		line += "  " + display.ByAuthor(ch.Author)
 	}
 	_, err := fmt.Fprintln(w, cliutil.Printable(line))
 	return err

@@ -44,6 +44,14 @@ func HistoryRow(ch client.Change) []string {
 	return row
 }
 
+// ByAuthor is AuthorLine after the word "by", unless only the node of the write is known.
+func ByAuthor(a *command.Author) string {
+	if a.Node != "" && cmp.Or(a.Token, a.Accessor.String()) == "" && !a.Address.IsValid() {
+		return AuthorLine(a)
+	}
+	return "by " + AuthorLine(a)
+}
+
 // AuthorLine briefly describes who made a change, and why.
 func AuthorLine(a *command.Author) string {
 	if a == nil {

@@ -55,6 +55,19 @@ func TestUndo_DoesNotBlameOthersForAnUnknownAuthor(t *testing.T) {
 	}
 }
 
+func TestUndo_NamesTheAuthorOnlyIfItIsKnown(t *testing.T) {
+	for want, author := range map[string]command.Author{
+		"change 7 via n1 at home":              {Node: "n1", Site: "home"},
+		"change 7 by deploys (via n1 at home)": {Token: "deploys", Node: "n1", Site: "home"},
+	} {
+		var out strings.Builder
+		err := new(undoFlags).printStep(&out, command.UndoStep{Key: "a", Index: 7, Author: &author})
+		if err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("got %q and %v, want %q", &out, err, want)
+		}
+	}
+}
+
 func TestUndo_NamesTheChangeThatDoesNotExist(t *testing.T) {
 	clitest.NewStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
 		http.Error(w, `{"error":"no_moment","message":"cannot restore that point in time: revision 99 does not exist yet"}`, http.StatusNotFound)

@@ -501,7 +501,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 		notes = append(notes, "at "+display.Time(s.Time))
 	}
 	if s.Author != nil {
-		notes = append(notes, "by "+display.AuthorLine(s.Author))
+		notes = append(notes, display.ByAuthor(s.Author))
 	}
 	line := fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " "))
 	_, err := fmt.Fprintln(w, cliutil.Printable(strings.TrimSpace(line)))
