@@ -119,21 +119,28 @@ async function navigate() {
 
 const statusLink = () => opened.section !== "sites" && h("a", { href: link("sites") }, "View cluster status");
 
-/** problemBanner names the cluster's worst problem. The cluster view lists all of them instead. */
+/**
+ * problemBanner names the cluster's worst problem. The cluster view lists all of them instead. At a stale node, a mere
+ * warning would repeat staleBanner.
+ */
 function problemBanner() {
   const [worst, ...others] = problems();
-  if (!worst || opened.section === "sites") return null;
+  if (!worst || opened.section === "sites" || (isOld() && worst.Severity !== "critical")) return null;
   return notice(tones[worst.Severity], [h("bdi", worst.Subject), `: ${worst.Summary}.`], others.length > 0 && `The cluster has ${plural(others.length, "more problem")}. `, statusLink());
 }
 
-function banner() {
-  const { failure: error, node, staleness, freshAsOf, cutOff } = state;
-  if (error?.status === 403) return notice("bad", "The node rejected this token.", `${error.message} `, button("Log in again", changeUser));
-  if (error) return notice("bad", error.status ? `${error.message}.` : "This node is not responding.", "What you see may be out of date. The web UI keeps retrying. You can also open it on any other node.");
-  if (!isOld()) return problemBanner();
+/** staleBanner says how old the data of a stale node is. */
+function staleBanner({ node, staleness, freshAsOf, cutOff, edge }) {
   const age = staleness ? `up to ${span(staleness)} old` : ["as of ", moment(freshAsOf, "an unknown time")];
   return notice("warn", [`${node} is ${cutOff ? "cut off from" : "behind"} the leader: its data is `, h("span", { "aria-live": "off" }, age), "."],
-    cutOff && `You can read and search ${state.edge ? "the keys that it holds" : "all keys"}, but you cannot save changes. `, statusLink());
+    cutOff && `You can read and search ${edge ? "the keys that it holds" : "all keys"}, but you cannot save changes. `, statusLink());
+}
+
+function banner() {
+  const { failure: error } = state;
+  if (error?.status === 403) return notice("bad", "The node rejected this token.", `${error.message} `, button("Log in again", changeUser));
+  if (error) return notice("bad", error.status ? `${error.message}.` : "This node is not responding.", "What you see may be out of date. The web UI keeps retrying. You can also open it on any other node.");
+  return [problemBanner(), isOld() && staleBanner(state)];
 }
 
 /** subsetBanner says which keys an edge holds, and through which nodes it gets their changes. */

@@ -126,13 +126,16 @@ func TestWebUI_Edges(t *testing.T) {
 		c.dev("cut", "shop-1")
 		p.sees(fed+" is cut off from the leader", "home home site", "shop-1 cut off")
 		p.seesCondition("site_unreachable", "shop-1").misses("It follows").inspects("")
+		p.finds(`!document.querySelector(".recovery")`).sees("you are here " + fed)
 		p.opensAtOnce("key/config/currency").sees("EUR")
 		c.in(t).reader().opens("sites/").seesCondition("site_unreachable", "shop-1")
 		c.dev("heal", "shop-1")
 		p.misses("cut off").sees("It follows")
 		c.in(t).at(fed).run("replica", "pause")
 		p.opensAtOnce("sites/").seesCondition("replication_paused", fed)
+		c.in(t).at(fed).run("replica", "resume")
 	})
+	t.Run("no quorum", func(t *testing.T) { withoutQuorum(c.in(t)) })
 }
 
 func manyEdges(c cluster) {
@@ -151,6 +154,17 @@ func manyEdges(c cluster) {
 		c.t.Errorf("the list of edges was requested %d times", n)
 	}
 	p.do(chromedp.Reload()).sees("s999b").types(edgeFilter, "shop-998").sees("No edge matches")
+}
+
+// The last report about the edges and the other members says that all is well. It no longer counts
+// once the node has lost the leader.
+func withoutQuorum(c cluster) {
+	p := c.readerAt(c.behindProxy(thousandSites, nil).url).opens("sites/").sees("997 sites in sync")
+	c.dev("kill", "n2")
+	c.dev("kill", "n3")
+	p.seesCondition("no_quorum", "cluster").sees("holdfast recover", "997 sites unknown").misses("in sync")
+	p.finds(`document.querySelectorAll("[aria-label=Members] td[data-title=Disk] small").length === 1`) // only its own
+	p.opensAtOnce("keys/").sees("its data is up to").finds(`document.querySelector("#banner .notice.bad")`)
 }
 
 // A node without the route has no edges. Any other failure is shown.

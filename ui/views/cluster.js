@@ -37,9 +37,12 @@ function survey(sites, copy) {
   return { sites, servers, self, led };
 }
 
-/** recovery shows how to replace a lost home site. Only the CLI can, because the new voter needs the cluster secret. */
+/**
+ * recovery shows how to replace a lost home site. Only the CLI can, because the new voter needs the cluster secret. An
+ * edge leaves it out, because it cannot be promoted, and has most likely lost only its own link.
+ */
 function recovery({ servers, self, led }) {
-  if (led || !state.cutOff || self?.State === "paused") return null;
+  if (led || state.edge || !state.cutOff || self?.State === "paused") return null;
   const promotes = servers.some((s) => s.Role === "learner");
   return h("section.card.recovery", h("h2", "If the home site is lost for good"),
     h("p", "Do not recover if the home site is only cut off, because it keeps taking writes. Otherwise, stop any voters that still run, load ",
@@ -92,7 +95,12 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
     mayOperate && led && s.State === "voter" && order("Make leader", handOver, s),
     mayPause && s === self && s.Role === "learner" && !s.Voter && (s.State === "paused" ? order("Resume", resumeCopy, s) : order("Pause", pauseCopy, s)),
     mayOperate && led && keepsQuorum(servers, s) && order("Remove", removeMember, s, "danger"));
-  const behind = ({ Entries, Bytes, Seconds }) => (Entries ? `${plural(Entries, "entry", "entries")}, ${size(Bytes)}` : Seconds >= 0 ? "none" : "unknown");
+  const isSilent = (s) => ["unreachable", "unknown"].includes(s.State); // Its last report may no longer be true.
+  const behind = (s) => {
+    const { Entries, Bytes, Seconds } = s.Lag;
+    if (Entries) return `${plural(Entries, "entry", "entries")}, ${size(Bytes)}`;
+    return Seconds >= 0 && !isSilent(s) ? "none" : "unknown";
+  };
   // Members advertise only their plain HTTP address. A UI that was loaded over TLS must not link there, because the
   // user's token would be sent unencrypted.
   const address = (s) => (location.protocol === "http:" ? h("a.item", { href: `//${s.HTTP}/ui/${link("sites")}`, title: `Open the web UI of ${s.Name}` }, s.HTTP) : s.HTTP);
@@ -101,9 +109,9 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
   return table("Members",
     ["Node", "State", ["Revision", "figure"], "Lag", !state.edge && `Staleness, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Version", "aside"], ["Address", "aside"], (mayOperate || mayPause) && ["Actions", "figure"]],
     servers.map((s) => [
-      h("strong", s.Name), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
+      h("strong", s.Name), badge(stateOf(s), toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s),
       chart(times, ages(s)),
-      [s.Disk || "unknown", s.DiskFree && h("div", h("small", `${size(s.DiskFree)} free`))],
+      isSilent(s) ? "unknown" : [s.Disk || "unknown", s.DiskFree && h("div", h("small", `${size(s.DiskFree)} free`))],
       [s.Version, h("div", h("small", `protocol ${s.Level}`))], address(s), orders(s),
     ]));
 }

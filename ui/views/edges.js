@@ -30,7 +30,8 @@ function statusOf({ State, Staleness, Problem, Cloned }, unheard) {
   if (Problem) return "faulty";
   if (State === "paused") return State;
   if (State !== "level") return "catching up";
-  return Staleness >= 0 && Staleness <= staleAfter ? "in sync" : "stale";
+  if (!(Staleness >= 0 && Staleness <= staleAfter)) return "stale";
+  return state.cutOff ? "unknown" : "in sync";
 }
 
 /**

@@ -83,7 +83,8 @@ export function map(cluster, showEdges) {
   far.push(...edgePlaces([...edgesAt], showEdges));
   // An edge that is cut off has no list of edges, and shows only itself.
   if (state.edge && ![home, ...far].some((place) => place?.title === state.site)) {
-    far.push({ title: state.site, line: cluster.self.State === "paused" ? ["warn", "paused"] : state.cutOff ? ["bad", "cut off"] : ["", "unknown"] });
+    const line = cluster.self.State === "paused" ? ["warn", "paused"] : state.cutOff ? ["bad", "cut off"] : ["", "unknown"];
+    far.push({ title: state.site, line, content: h("p.edges", h("strong", state.node), h("span.muted", "edge")) });
   }
   const path = ({ line: [tone] }, i) => {
     const y = (100 * (i + 0.5)) / far.length;
