@@ -23,6 +23,8 @@ type Credentials struct {
 	valid validity
 	// secrets is the text of the cluster secrets, if this node issued the certificate itself.
 	secrets []byte
+	// outdatedToken is the ID of the node's join token, if the node has stopped trusting the token's CA.
+	outdatedToken string
 }
 
 // newCredentials returns credentials after checking that key matches the leaf of chain, and that

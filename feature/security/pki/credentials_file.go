@@ -25,6 +25,7 @@ const (
 	keyBlock   = "PRIVATE KEY"
 	chainBlock = "CERTIFICATE"
 	caBlock    = "TRUSTED CERTIFICATE"
+	tokenBlock = "OUTDATED JOIN TOKEN ID" // optional; earlier versions ignore it
 )
 
 // writeCredentials atomically and durably writes the key, the chain and the CAs to a single file,
@@ -46,6 +47,9 @@ func writeCredentials(path, other string, c *Credentials, starting bool) error {
 	}
 	for _, a := range c.Authorities {
 		block(caBlock, a.Raw)
+	}
+	if c.outdatedToken != "" {
+		block(tokenBlock, []byte(c.outdatedToken))
 	}
 	mkdir := os.Mkdir
 	if starting {
@@ -107,6 +111,7 @@ func readCredentials(path string, now time.Time) (*Credentials, error) {
 	var chain [][]byte
 	var key any
 	var authorities []*x509.Certificate
+	var outdatedToken string
 	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
 		switch block.Type {
 		case keyBlock:
@@ -118,6 +123,8 @@ func readCredentials(path string, now time.Time) (*Credentials, error) {
 			if a, err = x509.ParseCertificate(block.Bytes); err == nil {
 				authorities = append(authorities, a)
 			}
+		case tokenBlock:
+			outdatedToken = string(block.Bytes)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
@@ -127,5 +134,6 @@ func readCredentials(path string, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+	c.outdatedToken = outdatedToken
 	return c, nil
 }

@@ -136,9 +136,26 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	return s.have, problem
 }
 
-// install completes a renewal.
+// install completes a renewal. If that removes the CA of the join token, the token is never used
+// again, because it would make the node trust any host that still has the old secret.
 func (s *enrolledSource) install(next *Credentials) {
+	if s.have != nil {
+		next.outdatedToken = s.have.outdatedToken
+		token, _ := ParseToken(s.cfg.Token) // an invalid token has no CA
+		if s.have.hasCA(token.Authority) && !next.hasCA(token.Authority) {
+			next.outdatedToken = token.ID
+		}
+	}
 	s.have, s.key, s.renewed, s.waiting = next, nil, true, false
+}
+
+// hasToken reports whether the node has a join token that is not outdated.
+func (s *enrolledSource) hasToken() bool {
+	if s.have == nil || s.have.outdatedToken == "" {
+		return s.cfg.Token != ""
+	}
+	token, _ := ParseToken(s.cfg.Token) // the request reports an invalid token
+	return s.cfg.Token != "" && token.ID != s.have.outdatedToken
 }
 
 // isAging reports whether a routine renewal is due. A node that serves HTTPS does not go by a time that a voter
@@ -272,9 +289,9 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time) (*Credentials, error) {
 	before := s.have != nil && (now.Before(s.have.Expires()) || s.have.Name.Role != command.RoleVoter) // a voter cannot be readmitted
 	switch {
-	case s.cfg.Token == "" && !before:
+	case !s.hasToken() && !before:
 		return nil, fmt.Errorf("%w: the previous one expired at %s: start the node with a new --join-token", errRejected, s.have.Expires().Format(time.RFC3339))
-	case s.cfg.Token == "" || !before || s.have.Name.Node == s.cfg.ID && s.tokenExpired(now):
+	case !s.hasToken() || !before || s.have.Name.Node == s.cfg.ID && s.tokenExpired(now):
 		return s.enroll(ctx, address, now, before)
 	}
 	own := s.have.Name.Node == s.cfg.ID && !s.tokenAllowsMore()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -347,8 +346,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 		differs = differs || lifetimeOf(leaf) > lifetimeOf(c.Certificate.Leaf)
 	}
 	last := cs.PeerCertificates[len(cs.PeerCertificates)-1]
-	isLast := func(a *x509.Certificate) bool { return Fingerprint(a) == Fingerprint(last) }
-	if differs || last.IsCA && !slices.ContainsFunc(c.Authorities, isLast) {
+	if differs || last.IsCA && !c.hasCA(Fingerprint(last)) {
 		wake.TrySend(k.stale, struct{}{})
 	}
 	return err

@@ -17,6 +17,11 @@ func (c *Credentials) caOrder() (s caOrder) {
 	return s
 }
 
+// hasCA reports whether the node trusts the CA with the given fingerprint.
+func (c *Credentials) hasCA(fingerprint string) bool {
+	return slices.ContainsFunc(c.Authorities, func(a *x509.Certificate) bool { return Fingerprint(a) == fingerprint })
+}
+
 // caOrderOf extracts the issuer's caOrder from a chain that Authorities.Issue created.
 func caOrderOf(chain []*x509.Certificate) (s caOrder) {
 	for _, cert := range chain[:len(chain)-1] {

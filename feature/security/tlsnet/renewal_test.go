@@ -1,6 +1,7 @@
 package tlsnet
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
@@ -78,6 +79,45 @@ func TestRotation_LearnerFollowsMostAdvancedVoter(t *testing.T) {
 			}
 			replace1(secrets...)
 		}
+	})
+}
+
+// The learner's join token has not expired, and names the old CA. It must not lead the learner back
+// to a host that still has the old secret, unlike a token that the operator gives it afterwards.
+func TestRotation_OldJoinTokenDoesNotBringBackARemovedCA(t *testing.T) {
+	inVirtualTime(t, func(w *world) {
+		n1, replace := w.voter("n1")
+		forgotten, _ := w.voter("n2")
+		cfg := w.byToken(command.RoleLearner, "n1:1", "n2:1")
+		e1 := w.node("e1", "east", cfg)
+		running, stop := context.WithCancel(w.Context())
+		defer stop()
+		go e1.keeper.Run(running)
+		for _, secrets := range [][]string{{other, secret}, {other}} {
+			replace(secrets...)
+			_, _, err := w.connect(n1, e1, "e1:1")
+			w.must(err)
+			w.pass(10 * time.Second)
+		}
+		_, _, _ = w.connect(e1, forgotten, "n2:1") // An unknown CA makes the learner renew its certificate.
+		w.pass(10 * time.Second)
+		w.wantSameAuthorities("after meeting the old CA", e1.keeper, n1.keeper)
+		stop()
+
+		cfg.Members = func() []string { return []string{"n2:1"} }
+		renewed := func(host string) *pki.Keeper {
+			cfg.Hosts = []string{host}
+			k := w.restart(cfg)
+			ctx, cancel := context.WithTimeout(w.Context(), 10*time.Second)
+			defer cancel()
+			k.Run(ctx)
+			return k
+		}
+		if got, want := renewed("moved.example.org").State().Authorities, n1.keeper.State().Authorities; !slices.Equal(got, want) {
+			w.Errorf("after a restart, the learner trusts %v, want %v", got, want)
+		}
+		cfg.Token = w.byToken(command.RoleLearner).Token
+		w.wantSameAuthorities("with a new token", renewed("moved.example.org"), forgotten.keeper)
 	})
 }
 
