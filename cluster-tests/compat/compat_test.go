@@ -23,7 +23,7 @@ import (
 )
 
 // releases lists the commits of all releases, oldest first.
-var releases = []string{"cfe687c", "ca15011", "ed4796d", "4fa03c2", "9e6862ff", "86617af0"}
+var releases = []string{"cfe687c", "ca15011", "ed4796d", "4fa03c2", "9e6862ff", "86617af0", "752db727"}
 
 // shipped lists the differences between earlier releases and the last one. They excuse nothing in the
 // comparison with the last release.

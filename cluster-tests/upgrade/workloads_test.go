@@ -18,7 +18,7 @@ func TestUpgrade_WorkloadsKeepTheirGuarantees(t *testing.T) {
 	t.Run(firstRelease, func(t *testing.T) {
 		upgradeUnderLoad(t, harness.Release(t, firstRelease), []string{"queues acquire", "feeds edit"})
 	})
-	for _, release := range []string{thirdRelease, fourthRelease, fifthRelease, sixthRelease} {
+	for _, release := range []string{thirdRelease, fourthRelease, fifthRelease, sixthRelease, seventhRelease} {
 		t.Run(release, func(t *testing.T) {
 			upgradeUnderLoad(t, harness.Release(t, release), workload.CrossedWrites, workload.NewExpiry(), workload.NewIncrements())
 		})

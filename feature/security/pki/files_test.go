@@ -79,3 +79,14 @@ func TestSecretExposed_AcceptsKubernetesMounts(t *testing.T) {
 		}
 	}
 }
+
+// The sample's key was made for this test, and protects nothing.
+func TestReadCredentials_OpensAReleasedFileWithAnOutdatedToken(t *testing.T) {
+	c, err := readCredentials("testdata/credentials-752db727.pem", time.Date(2027, 1, 5, 0, 0, 0, 0, time.UTC))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c.outdatedToken != "0123456789abcdef" || c.Name.Site != "home" {
+		t.Errorf("got the outdated token %q at the site %q", c.outdatedToken, c.Name.Site)
+	}
+}
