@@ -85,6 +85,9 @@ func (a *attempts) takeLater(ctx context.Context) server {
 
 // failed moves the client away from a server whose attempt has failed, and decides whether the request returns to it.
 func (a *attempts) failed(s server, err error) {
+	if s.conns != nil {
+		return // A request that ran aside says nothing about the other connections.
+	}
 	if isHang(err) {
 		a.c.startAt(s) // The current server may be one that refuses only this request.
 	}
@@ -92,14 +95,16 @@ func (a *attempts) failed(s server, err error) {
 	apiErr, responded := errors.AsType[*Error](err)
 	noLeader := errors.Is(err, command.ErrNoLeader)
 	_, withheld := errors.AsType[withheldError](err)
-	if !responded && !withheld || noLeader && !apiErr.stranded {
+	dial, ok := errors.AsType[*net.OpError](err)
+	undialed := ok && dial.Op == "dial" // On a congested link, open connections still work.
+	if (!responded && !withheld && !undialed) || (noLeader && !apiErr.stranded) {
 		a.c.endpoint(s).discard(discardInterval)
 	}
 	if a.fixed {
 		return
 	}
 	a.planStaleRead(s, withheld, noLeader || errors.Is(err, errStranded))
-	if dial, ok := errors.AsType[*net.OpError](err); !ok || dial.Op != "dial" { // a dial has tried all addresses of the name
+	if !undialed { // a dial has tried all addresses of the name
 		a.addResolved()
 	}
 	_, broken := errors.AsType[connectionError](err)

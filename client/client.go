@@ -75,7 +75,7 @@ type Config struct {
 	// Timeout limits one attempt of a request at one server, and the time for which a stream may be
 	// stalled. If a request asks the server to wait, as a blocking query does, the wait time is
 	// added. Zero means DefaultTimeout, plus a second for each 4 KiB by which a request exceeds 32 KiB,
-	// because the server may have to forward it over a slow link.
+	// because the server may have to forward it over a slow link. A read then also lasts for as long as its response keeps arriving.
 	//
 	// A server holds requests for up to 7 seconds during an election, so a shorter timeout abandons
 	// requests that would succeed. The client leaves a server that hangs long before the timeout, if it finds another.
@@ -86,7 +86,8 @@ type Config struct {
 	DialTimeout time.Duration
 	// HTTP, if not nil, is used for all requests. DialTimeout is then ignored, TLS only selects the
 	// scheme, and requests are not multiplexed. The HTTP client must not follow redirects, because
-	// that turns a PUT into a GET, and passes the token on.
+	// that turns a PUT into a GET, and passes the token on. If its Transport is an *http.Transport,
+	// health checks use clones of it, and so do the requests after a connection has failed.
 	HTTP *http.Client
 	// AllowServer, if not nil, is called before a request takes the token to an https address other than the first, with
 	// the certificate that the client has seen there. If it returns an error, the request skips that server. A
@@ -205,7 +206,7 @@ func (c *Client) Addresses() []string { return addresses(c.seeds) }
 // watches or release locks.
 func (c *Client) Close() {
 	for _, e := range c.endpoints.Range {
-		e.(*endpoint).http.CloseIdleConnections()
+		e.(*endpoint).close()
 	}
 	c.shared.close()
 }
@@ -315,6 +316,8 @@ type request struct {
 	// leading, if not nil, receives the records that are decoded while a long list arrives. The response
 	// body then holds only the remaining ones.
 	leading *[]command.Record
+	// dog, if not nil, is reset whenever part of a plain response arrives.
+	dog *watchdog
 	// monitored marks a request that leaves a server that hangs, and follows one of a follower. See policyFor.
 	monitored, follows bool
 	// isProbe marks a read with which a follower checks a server.
@@ -477,7 +480,13 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		if c.allowsForSize {
 			limit += retry.UploadTime(len(r.body))
 		}
-		if end, ok := ctx.Deadline(); !ok || time.Until(end) > limit {
+		r := r
+		switch end, ok := ctx.Deadline(); {
+		case ok && time.Until(end) <= limit:
+		case c.allowsForSize && r.reads: // The size of the response is unknown, so its data restarts the timeout.
+			ctx, r.dog = newWatchdog(ctx, limit)
+			defer r.dog.stop()
+		default:
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, limit)
 			defer cancel()
@@ -496,9 +505,16 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		}
 		buf := responseBuffers.Get().(*[]byte)
 		defer responseBuffers.Put(buf)
+		began := time.Now()
 		res, sent, err := c.fetch(ctx, s, r, *buf)
+		if err != nil && errors.Is(context.Cause(ctx), errStalled) {
+			err = context.DeadlineExceeded
+		}
 		if err != nil {
 			return sent, err
+		}
+		if r.wait == 0 && s.conns == nil && len(r.body)+len(res.Body) <= maxRoundTripSample {
+			c.endpoint(s).noteRoundTrip(time.Since(began))
 		}
 		if cap(*buf) < cap(res.Body) && cap(res.Body) <= maxPooledResponse {
 			*buf = res.Body

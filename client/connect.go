@@ -33,10 +33,16 @@ func checkTunnel(_ context.Context, proxy *url.URL, _ *http.Request, res *http.R
 	return &net.OpError{Op: "proxyconnect", Net: "tcp", Err: fmt.Errorf("the proxy %s responded with %s", proxy.Host, res.Status)}
 }
 
-// httpClient returns a new HTTP client for requests to s.
+// httpClient returns an HTTP client for requests to s that has no connections yet, or Config.HTTP if that cannot be copied.
 func (c *Client) httpClient(s server) *http.Client {
-	if c.cfg.HTTP != nil {
-		return c.cfg.HTTP
+	if given := c.cfg.HTTP; given != nil {
+		t, ok := cmp.Or(given.Transport, http.DefaultTransport).(*http.Transport)
+		if !ok {
+			return given
+		}
+		own := *given
+		own.Transport = t.Clone()
+		return &own
 	}
 	dial := c.dialer(s)
 	return &http.Client{
@@ -64,12 +70,13 @@ type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
 // dialer returns the function that connects to s, its rivals or its proxy.
 func (c *Client) dialer(s server) dialFunc {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		if address != netdial.HostPort(&s.base) {
-			return c.dial(ctx, address, nil)
+		var order netdial.Order
+		if address == netdial.HostPort(&s.base) {
+			order = c.orderFor(s)
 		}
-		conn, err := c.dial(ctx, address, c.orderFor(s))
-		if err != nil || s.base.Scheme != "https" {
-			return conn, err
+		conn, err := c.dial(ctx, address, order)
+		if err != nil {
+			return nil, err
 		}
 		return &heartbeat.Conn{Conn: conn}, nil
 	}

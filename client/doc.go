@@ -84,10 +84,13 @@
 // has, so any number of dead hosts cost less than a second. It is tried again if the others fail.
 // With a proxy or Config.HTTP, each server gets the whole timeout instead.
 //
-// A node sends heartbeats while it holds a request. The client leaves a connection that has been silent for
-// 3.5 seconds, or whose node has lost its leader, as soon as a new connection leads to a better node. That works
-// with a list of addresses, a DNS name for several nodes, and a TCP load balancer. Behind an HTTP proxy,
-// only caches, watches and locks leave a hanging node before their timeout.
+// The client keeps a connection while bytes move in either direction, and checks its addresses when none do. It
+// leaves after a silence of 3.5 seconds, or of twice the time until a check succeeded if that is longer. A write
+// stays for as long as its node answers the checks.
+//
+// A node sends heartbeats while it holds a request, so that works with a list of addresses, a DNS name for
+// several nodes, and a TCP load balancer. Behind an HTTP proxy, only caches, watches and locks leave a hanging
+// node before their timeout. The client also leaves a node that has lost its leader if another node has one.
 //
 // A read fails over whenever another server might succeed. A write fails over only if it certainly
 // had no effect. If a write may have been applied, for example because the connection broke before

@@ -111,6 +111,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		rejection error // the last error response of a node
 	)
 	for first := true; plan.remain(); first = false {
+		began := time.Now()
 		s, wrote, err := plan.next(ctx, func(s server) (bool, error) {
 			if r.scope != firstSeed && c.cluster.skips(s) {
 				return false, errOtherCluster
@@ -122,7 +123,8 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			return nil
 		}
 		if ctx.Err() != nil {
-			if first && r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			hadTime := time.Since(began) >= 3*c.endpoint(s).roundTrip() // even for a new connection
+			if first && r.wait == 0 && hadTime && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				// The server may be hanging. A caller whose deadline is shorter than Config.Timeout
 				// would otherwise never fail over.
 				c.skipServer(s)

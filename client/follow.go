@@ -105,7 +105,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 			return context.Cause(ctx)
 		}
 		if index > 0 && l.Meta.noHeartbeats {
-			f.pollForChange(ctx, index)
+			f.pollForChange(ctx, index, len(l.Records) == 0)
 			index = 0
 		}
 		l, err = f.list(ctx, append(local, Block(index, checkInterval))...)
@@ -114,13 +114,15 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 
 // pollForChange waits for up to checkInterval until the keys change after index, or their node has a problem. It is
 // for a proxy that blocks heartbeats, where only the responses to short waits show that the node is alive.
-func (f *follower) pollForChange(ctx context.Context, index uint64) {
+func (f *follower) pollForChange(ctx context.Context, index uint64, empty bool) {
 	o := read([]ReadOption{Block(index, 2*heartbeat.Interval)})
 	r := f.probeRequest(server{})
 	r.only, r.follows, r.query, r.wait = nil, true, r.query.and(o.query), o.wait
 	for end := time.Now().Add(checkInterval); time.Now().Before(end); retry.Sleep(ctx, minRetryDelay) {
-		a, _ := f.c.doRead(ctx, r, new([]string)) // an error has no index, and the next listing reports it
-		if a.meta.Index != index || f.leavesStale(ctx, a.meta) {
+		a, err := f.c.doRead(ctx, r, new([]string)) // an error has no index, and the next listing reports it
+		// The index of an empty prefix is that of the last write to any key.
+		unchanged := a.meta.Index == index || (empty && errors.Is(err, command.ErrKeyNotFound))
+		if !unchanged || f.leavesStale(ctx, a.meta) {
 			return
 		}
 	}

@@ -2,13 +2,8 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptrace"
-	"net/textproto"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,25 +13,33 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// A request's timeout cannot tell a hanging node from a busy or idle one in good time. The client therefore
-// monitors the connection on which it waits; see package heartbeat. It gives a connection up only once
-// it has seen a better one, because silence alone may be due to a congested link.
+// A request's timeout cannot tell a hanging node from a busy one or a slow link in good time. The client therefore
+// monitors the connection on which it waits (see package heartbeat), by one rule:
+//
+//  1. Bytes that move in either direction are a sign of life.
+//  2. When a connection is silent, the client pings its addresses. A response proves that the link works.
+//  3. It leaves the connection once the silence has lasted twice as long as it took to get that proof. TCP doubles the
+//     time between retransmissions, so a connection that the link has held up would have recovered by then.
+//
+// A response to a ping is itself a sign of life where the silence proves nothing; see monitor.silence.
 
 const (
-	// silenceLimit is the silence after which the client leaves a connection. It starts to look for a better
-	// one at half of that time. A waiter has 5 seconds to claim its lock, and a journal to confirm a write.
+	// silenceLimit is the shortest silence after which the client leaves a connection. A waiter has 5 seconds
+	// to claim its lock, and a journal to confirm a write.
 	silenceLimit = 3500 * time.Millisecond
 	// quickLimit replaces silenceLimit for the first attempt of a follower's request that a healthy node does not hold.
 	quickLimit = 1500 * time.Millisecond
-	// pingInterval is the time between two pings on a route without heartbeats.
+	// pingInterval is the time between two pings while a connection is silent for a good reason.
 	pingInterval = 3 * time.Second
 	// monitorPoll is how often a monitor looks at a suspect connection.
-	monitorPoll = 100 * time.Millisecond
+	monitorPoll = 50 * time.Millisecond
+	// strandedPoll is how often a monitor looks whether the node is stranded.
+	strandedPoll = 200 * time.Millisecond
 )
 
 // leavePolicy says when an attempt gives up on its server before the timeout. With the zero value, it never does.
 type leavePolicy struct {
-	// limit is the longest silence.
+	// limit is the silence after which the client leaves a connection on a fast link.
 	limit time.Duration
 	// overdue, if not zero, replaces limit behind a proxy that blocks heartbeats. It is only for requests that are safe to repeat.
 	overdue time.Duration
@@ -44,6 +47,18 @@ type leavePolicy struct {
 	mayRefuse, leavesStranded bool
 	// reports tells Config.OnHealth of a hang.
 	reports bool
+	// write is set for a request that must not be repeated. It stays for as long as its node responds.
+	write bool
+}
+
+// suspectAfter returns the silence after which the pings begin on a fast link. For silenceLimit, it just exceeds the time between two heartbeats.
+func (p leavePolicy) suspectAfter() time.Duration { return p.limit * 5 / 14 }
+
+// leaveAfter returns the silence after which the client leaves a connection, given the silence at which the link proved to work.
+// The margin is for TCP's first retransmission timeout.
+func (p leavePolicy) leaveAfter(proof time.Duration) time.Duration {
+	margin := p.limit / 7
+	return max(p.limit, 2*proof+margin)
 }
 
 // policyFor returns the policy for the first attempt of r at each server.
@@ -56,6 +71,7 @@ func policyFor(ctx context.Context, r *request) (p leavePolicy) {
 	p.limit, p.mayRefuse = silenceLimit, r.scope == anyServer && (r.follows || !stale || r.wait == 0)
 	// A write with a wait may be committed already, and a node ends by itself the queries that need its leader.
 	p.leavesStranded = p.mayRefuse && !stale && (r.wait == 0 || r.follows && (r.write || r.query.Has("consistent")))
+	p.write = r.write
 	if !r.follows {
 		return p
 	}
@@ -71,7 +87,7 @@ func policyFor(ctx context.Context, r *request) (p leavePolicy) {
 
 // patient returns the policy for a last attempt, when no other server has been better.
 func (p leavePolicy) patient() leavePolicy {
-	return leavePolicy{limit: silenceLimit, reports: p.reports}
+	return leavePolicy{limit: silenceLimit, reports: p.reports, write: p.write}
 }
 
 // shareOfDeadline returns limit, or the nth part of the time that ctx has left if that is shorter.
@@ -109,14 +125,12 @@ func (e connectionError) Unwrap() error { return e.error }
 
 // monitor watches the connection of one request, and cancels ctx if the client should leave it.
 type monitor struct {
-	c     *Client
-	s     server
-	pulse *heartbeat.Pulse
-	ctx   context.Context
-	stop  func()
-	// checks ends with ctx, but lacks its values. The request's trace would otherwise take a ping for the request.
-	checks context.Context
-	pings  sync.WaitGroup
+	c      *Client
+	own    *endpoint
+	policy leavePolicy // used only by run
+	pulse  *heartbeat.Pulse
+	ctx    context.Context
+	stop   func()
 
 	shared    atomic.Bool // the connection is multiplexed, so no proxy sees its heartbeats
 	heard     atomic.Bool // an interim response has arrived
@@ -128,15 +142,14 @@ type monitor struct {
 // startMonitor applies the policy of s. The caller must call stop.
 func (c *Client) startMonitor(ctx context.Context, s server, pulse *heartbeat.Pulse) *monitor {
 	ctx, cancel := context.WithCancelCause(ctx)
-	m := &monitor{c: c, s: s, pulse: pulse, ctx: ctx}
+	m := &monitor{c: c, own: c.endpoint(s), policy: s.policy, pulse: pulse, ctx: ctx}
 	done := make(chan struct{})
-	timer := time.AfterFunc(min(s.policy.limit/2, heartbeat.Interval), func() {
+	timer := time.AfterFunc(min(s.policy.suspectAfter(), heartbeat.Interval), func() {
 		defer close(done)
+		// The pings must lack the values of ctx, or the request's trace would take one for the request.
 		checks, endChecks := context.WithCancel(context.Background())
 		context.AfterFunc(ctx, endChecks)
-		m.checks = checks
-		cancel(m.run())
-		m.pings.Wait()
+		cancel(m.run(checks))
 	})
 	m.stop = sync.OnceFunc(func() {
 		cancel(nil)
@@ -147,191 +160,130 @@ func (c *Client) startMonitor(ctx context.Context, s server, pulse *heartbeat.Pu
 	return m
 }
 
-// doMonitored sends a request over plain HTTP, and monitors it until the body of the response is closed.
-func (c *Client) doMonitored(s server, req *http.Request) (*http.Response, error) {
-	e := c.endpoint(s)
-	if s.policy.limit == 0 {
-		return e.http.Do(req)
-	}
-	m := c.startMonitor(req.Context(), s, heartbeat.NewPulse())
-	var connected atomic.Bool
-	handshake := heartbeat.NewPulse()
-	res, err := e.http.Do(req.WithContext(httptrace.WithClientTrace(m.ctx, &httptrace.ClientTrace{
-		TLSHandshakeStart: func() {
-			handshake.Restart()
-			m.pulse.Restart()
-		},
-		TLSHandshakeDone: func(_ tls.ConnectionState, err error) {
-			if err == nil {
-				e.handshake.Store(int64(handshake.Silence()))
-			}
-		},
-		GotConn: func(info httptrace.GotConnInfo) {
-			m.pulse.Attach(info.Conn)
-			connected.Store(true)
-			m.pulse.Restart()
-		},
-		Got1xxResponse: func(_ int, h textproto.MIMEHeader) error {
-			m.heard.Store(true)
-			m.pulse.Restart()
-			m.pulse.Stranded.Store(h.Get(heartbeat.HeaderStranded) != "")
-			return nil
-		},
-	})))
-	if err != nil {
-		defer m.stop()
-		if m.ctx.Err() != nil {
-			return nil, context.Cause(m.ctx)
-		}
-		if m.heard.Load() || m.reachable.Load() && !connected.Load() {
-			return nil, connectionError{withoutURL(err)}
-		}
-		return nil, err
-	}
-	e.responded.Store(new(time.Now()))
-	m.pulse.Pause()
-	m.responded.Store(true)
-	m.inBody.Store(res.Header.Get(heartbeat.Header) == heartbeat.InBody)
-	res.Body = monitoredBody{m.pulse.Reader(res.Body), res.Body, m}
-	return res, nil
-}
-
-type monitoredBody struct {
-	r    io.Reader
-	body io.Closer
-	m    *monitor
-}
-
-func (b monitoredBody) Read(p []byte) (int, error) {
-	n, err := b.r.Read(p)
-	if err != nil && b.m.ctx.Err() != nil && err != io.EOF {
-		err = context.Cause(b.m.ctx)
-	}
-	return n, err
-}
-
-func (b monitoredBody) Close() error {
-	defer b.m.stop()
-	return b.body.Close()
-}
-
 // run returns the reason to leave the connection, or nil when the request has ended.
-func (m *monitor) run() error {
+func (m *monitor) run(ctx context.Context) error {
 	f := m.c.newFollower("", "")
 	defer f.close()
-	policy := m.s.policy
-	for pause := time.Duration(0); retry.Sleep(m.ctx, pause); {
+	for pause := time.Duration(0); retry.Sleep(ctx, pause); {
 		if m.heard.Load() || m.responded.Load() || len(*m.c.servers.Load()) == 1 {
-			policy.limit = silenceLimit
+			m.policy.limit = silenceLimit
 		}
-		pause = policy.limit/2 + m.c.endpoint(m.s).slowness() - m.pulse.Silence()
+		pause = m.suspectAfter() - m.silence()
 		if pause <= 0 {
-			if err := m.examineSilence(f, policy); err != nil {
+			if err := m.examineSilence(ctx, f); err != nil {
 				return err
 			}
 		}
-		if !policy.leavesStranded || m.responded.Load() {
-			continue
-		}
-		pause = min(pause, 2*monitorPoll)
-		if m.pulse.Stranded.Load() {
-			// The delay lets a refusal arrive, after which the outcome of a write is known.
-			if m.findsReadyNode() && retry.Sleep(m.ctx, 2*monitorPoll) && m.pulse.Stranded.Load() && !m.responded.Load() {
+
+		if m.policy.leavesStranded && !m.responded.Load() {
+			pause = min(pause, strandedPoll)
+			if m.leavesStranded(ctx) {
 				return errStranded
 			}
-			policy.leavesStranded = false // the whole cluster may lack a leader, and then return
 		}
 	}
 	return nil
 }
 
-// examineSilence pings servers until the connection shows a sign of life, or there is a reason to leave it.
-func (m *monitor) examineSilence(f *follower, policy leavePolicy) error {
-	own, warned := m.c.endpoint(m.s), false
-	began := time.Now()
-	asked := began // the address must answer a ping from this time on
-	if last := own.lastAnswer(); policy.limit == silenceLimit && !m.endsSoon(last) && time.Since(last.began) < pingInterval {
-		asked = last.began // Many requests share routine pings.
+// suspectAfter returns the silence after which the pings begin.
+func (m *monitor) suspectAfter() time.Duration { return m.policy.suspectAfter() + m.own.roundTrip() }
+
+// silence returns the time since the last sign of life. The response to a ping counts as one, until the next ping is
+// due, if it comes from the node that has the request's write, or shows that the route has no heartbeats.
+func (m *monitor) silence() time.Duration {
+	silence, ping := m.pulse.Silence(), m.own.lastPing()
+	sinceResponse := func(at time.Time) time.Duration {
+		return min(silence, time.Since(at.Add(pingInterval-m.policy.suspectAfter())))
 	}
-	for pause := time.Duration(0); retry.Sleep(m.ctx, pause); {
-		elapsed, silence := time.Since(began), m.pulse.Silence()
-		if silence < elapsed {
+	switch {
+	case ping.ended.IsZero():
+		return silence
+	case m.expectsHeartbeats(ping) && m.policy.write:
+		return sinceResponse(m.own.lastPingOf(m.pulse.Node()))
+	case m.expectsHeartbeats(ping):
+		return silence
+	case ping.blocked && m.policy.overdue > 0 && !m.responded.Load():
+		return max(sinceResponse(ping.ended), silence-m.policy.overdue+silenceLimit)
+	}
+	return sinceResponse(ping.ended)
+}
+
+// expectsHeartbeats reports whether a working connection would have heartbeats now, on the route that ping has taken.
+func (m *monitor) expectsHeartbeats(ping pingResult) bool {
+	if m.responded.Load() {
+		return m.inBody.Load()
+	}
+	return ping.beats || (ping.blocked && m.shared.Load())
+}
+
+// examineSilence pings until the connection shows a sign of life, or there is a reason to leave it.
+func (m *monitor) examineSilence(ctx context.Context, f *follower) error {
+	var pings sync.WaitGroup
+	defer pings.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	began, initial, before := time.Now(), m.suspectAfter(), time.Duration(0)
+	var proof time.Duration // the silence at which a ping has shown that the link works
+	warned := false
+	for pause := time.Duration(0); retry.Sleep(ctx, pause); {
+		silence, waited := m.silence(), time.Since(began)
+		if silence < before {
 			break
 		}
-		hang := hangError(fmt.Sprintf("no sign of life for %v", silence.Round(monitorPoll)))
-		ping, answered := own.answerSince(m.checks, asked, true, &m.pings)
-		m.reachable.Store(answered)
-		waited := time.Since(asked)
-		pause = min(max(min(monitorPoll, policy.limit/10), waited/20), time.Second)
-		limit := m.longestSilence(ping)
-		switch {
-		case answered && limit > 0 && silence >= limit+2*ping.took && time.Since(ping.began) > 2*ping.took+2*monitorPoll:
+		before = silence
+		pause = min(max(monitorPoll, waited/20), m.policy.limit/10)
+		hang := hangError(fmt.Sprintf("no sign of life for %v", m.pulse.Silence().Round(100*time.Millisecond)))
+
+		// A response that shows a sign of life ends the loop in the next round.
+		answered := m.pingOwn(ctx, began, &pings)
+		if proof == 0 && (answered || m.pingOthers(ctx, began, &pings)) {
+			proof = initial + waited
+			continue
+		}
+		// After a long outage, a new connection is much quicker than the next retransmission.
+		resumes := warned && answered && !m.policy.write
+		switch overdue := proof > 0 && initial+waited >= m.policy.leaveAfter(proof); {
+		case resumes, overdue && answered:
 			return connectionError{hang}
-		case answered && warned && m.responded.Load():
-			return errResponsive // only a new response shows whether the node is up to date
-		case answered && !m.endsSoon(ping):
-			asked, policy.limit = ping.began.Add(pingInterval), silenceLimit
-			pause = time.Until(asked)
-		case answered, waited < policy.limit/4:
-		case m.otherResponds(asked) && waited >= policy.limit/2+2*ping.took:
+		case overdue:
 			return hang
-		case policy.reports && waited >= pingTimeout:
+		case m.policy.reports && proof == 0 && waited >= pingTimeout+3*m.own.roundTrip():
 			warned = true
-			m.c.health.set(f, FollowerHealth{Err: &UnreachableError{Tries: []Try{{Address: m.s.address, Err: hang}}}})
+			m.c.health.set(f, FollowerHealth{Err: &UnreachableError{Tries: []Try{{Address: m.own.s.address, Err: hang}}}})
 		}
 	}
 	if warned && m.responded.Load() {
-		return errResponsive
+		return errResponsive // only a new response shows whether the node is up to date
 	}
 	return nil
 }
 
-// longestSilence returns for how long a working connection on the pinged route can be silent, or 0 if there is no bound.
-func (m *monitor) longestSilence(ping pingResult) time.Duration {
-	switch {
-	case m.inBody.Load(), ping.blocked && m.shared.Load(), ping.beats && !m.responded.Load():
-		return silenceLimit
-	case ping.blocked && !m.responded.Load():
-		return m.s.policy.overdue
+// pingOwn reports whether the request's address has answered a ping since the given time, and pings it otherwise.
+// A write also keeps looking for its own node, because a load balancer may have chosen another.
+func (m *monitor) pingOwn(ctx context.Context, since time.Time, pings *sync.WaitGroup) bool {
+	answered := m.own.hasAnswered(since)
+	m.reachable.Store(answered)
+	if !answered || (m.policy.write && m.pulse.Node() != "" && m.own.lastPing().node != "") {
+		m.own.pingIfDue(ctx, pings)
 	}
-	return 0
+	return answered
 }
 
-// endsSoon reports whether a working connection would end its silence before the next routine ping.
-func (m *monitor) endsSoon(ping pingResult) bool {
-	limit := m.longestSilence(ping)
-	return limit > 0 && limit-m.pulse.Silence() <= pingInterval
-}
-
-// otherResponds reports whether any other server has answered a ping since the given time.
-func (m *monitor) otherResponds(since time.Time) bool {
+// pingOthers reports whether any other server has answered a ping since the given time, and pings them otherwise.
+func (m *monitor) pingOthers(ctx context.Context, since time.Time, pings *sync.WaitGroup) bool {
+	if m.own.lastPing().isRoutine() && time.Since(since) < pingAgainAfter+2*m.own.roundTrip() {
+		return false // The request's own address usually answers.
+	}
 	return slices.ContainsFunc(*m.c.servers.Load(), func(s server) bool {
-		if s.is(m.s) {
+		other := m.c.endpoint(s)
+		if other == m.own {
 			return false
 		}
-		_, ok := m.c.endpoint(s).answerSince(m.checks, since, false, &m.pings)
-		return ok
+		answered := other.hasAnswered(since)
+		if !answered {
+			other.pingIfDue(ctx, pings)
+		}
+		return answered
 	})
-}
-
-// findsReadyNode reports whether any address leads to a node that has a leader.
-func (m *monitor) findsReadyNode() bool {
-	ctx, cancel := context.WithTimeout(m.checks, readyTimeout)
-	defer cancel()
-	var searches sync.WaitGroup
-	var found atomic.Bool
-	for _, s := range *m.c.servers.Load() {
-		searches.Go(func() {
-			find := m.c.endpoint(s).readyNode
-			if s.is(m.s) {
-				find = m.c.endpoint(s).reconnect
-			}
-			if find(ctx) != "" {
-				found.Store(true)
-				cancel()
-			}
-		})
-	}
-	searches.Wait()
-	return found.Load()
 }

@@ -31,15 +31,29 @@ const resumeLimit = 5 * time.Second
 type routes struct {
 	*agenttest.World
 	ctx    context.Context
+	app    *simnet.Host
 	host   *simnet.Process
 	pool   []*agenttest.Host
 	spread atomic.Bool
 	dials  atomic.Int64
+	open   atomic.Int64 // connections of the clients
+}
+
+// countedConn is a connection that routes.open counts.
+type countedConn struct {
+	net.Conn
+	closed func()
+}
+
+func (c countedConn) Close() error {
+	c.closed()
+	return c.Conn.Close()
 }
 
 func withRoutes(w *agenttest.World, site string, pool []*agenttest.Host, test func(*routes)) {
 	ctx, cancel := context.WithCancel(w.Ctx)
-	r := &routes{World: w, ctx: ctx, host: w.Net.AddHost("app", site).Begin(), pool: pool}
+	app := w.Net.AddHost("app", site)
+	r := &routes{World: w, ctx: ctx, app: app, host: app.Begin(), pool: pool}
 	defer r.host.Kill()
 	defer cancel()
 	test(r)
@@ -50,16 +64,15 @@ func leaderFirst(w *agenttest.World) []*agenttest.Host {
 	return slices.Concat(w.Voters[at:], w.Voters[:at])
 }
 
-// balancer returns the dial function of a TCP load balancer that has no health checks.
-func (r *routes) balancer() func(ctx context.Context, _, _ string) (net.Conn, error) {
+// balancer returns the choice of a TCP load balancer that has no health checks.
+func (r *routes) balancer() func() (address string) {
 	var turn atomic.Int64
-	return func(ctx context.Context, _, _ string) (net.Conn, error) {
-		r.dials.Add(1)
+	return func() string {
 		next := 0
 		if r.spread.Load() {
 			next = int(turn.Add(1)-1) % len(r.pool)
 		}
-		return r.host.Dial(ctx, r.pool[next].Config.HTTP)
+		return r.pool[next].Config.HTTP
 	}
 }
 
@@ -98,11 +111,17 @@ func (r *routes) connect(route string, onHealth func(client.FollowerHealth)) *cl
 		defer cancel()
 		switch route {
 		case "balancer":
-			return balance(ctx, "", "")
+			address = balance()
 		case "name":
 			address = listed[order(ips)[0].IP[3]]
 		}
-		return r.host.Dial(ctx, address)
+		r.dials.Add(1)
+		conn, err := r.host.Dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		r.open.Add(1)
+		return countedConn{conn, sync.OnceFunc(func() { r.open.Add(-1) })}, nil
 	})
 	return c
 }

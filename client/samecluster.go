@@ -115,6 +115,9 @@ func (f *follower) survey(ctx context.Context) {
 			served, other := f.c.cluster.state(s.address)
 			if _, skip := refused.Load(s.address); other || !served && !skip {
 				requests.Go(func() {
+					e := f.c.endpoint(s)
+					s := e.aside()
+					defer e.release(s, false)
 					if isRejected(f.c.identify(ctx, s, f.probeRequest(s), false)) {
 						refused.Store(s.address, true)
 					}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -27,6 +28,8 @@ type server struct {
 	rivals netdial.Rivals
 	policy leavePolicy
 	stale  bool // a default read accepts a stale result
+	// conns, if not nil, is used instead of the server's connections; see endpoint.aside.
+	conns *http.Client
 }
 
 func parseServer(given route.Given, address string) (server, error) {

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Behavior determines what happens to the keys that a session has locked when the session expires
@@ -189,72 +187,4 @@ func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, erro
 		list[i] = wire[i].session()
 	}
 	return list, meta, nil
-}
-
-// renewPeriodically renews the session of the lock on key until ctx is done, and then returns nil. It returns
-// ErrSessionNotFound if the session no longer exists. It retries temporary errors until ttl
-// has passed since the last successful renewal. After that the session may have expired, so it
-// returns the last error. It passes the start of each successful renewal to the callback.
-func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time.Duration, onRenewal func(time.Time)) error {
-	f := c.newFollower(key, "")
-	defer f.close()
-	renewed := time.Now()
-	for next := ttl / 3; retry.Sleep(ctx, next); {
-		sent := time.Now()
-		// Limit each attempt, so that a server that hangs leaves time to try the next one.
-		bounded, cancel := context.WithTimeout(ctx, min(ttl/3, ttl-time.Since(renewed)))
-		err := c.renewAnywhere(bounded, renewal(id, key), ttl/10)
-		cancel()
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err == nil:
-			f.succeeded(Meta{}) // The leader has confirmed the renewal, however stale the node is.
-			renewed, next = sent, ttl/3
-			onRenewal(sent)
-		case !isTemporary(err):
-			return err
-		case time.Since(renewed) >= ttl:
-			return fmt.Errorf("no node could renew its session at the leader within the TTL of %v: %w", ttl, err)
-		default:
-			f.failed(err)
-			next = min(ttl/10, time.Second) - time.Since(sent)
-		}
-	}
-	return nil
-}
-
-// errRenewed ends a renewal because another server has carried it out.
-var errRenewed = errors.New("another server has renewed the session")
-
-// renewAnywhere sends the renewal r. While it has no response, it also asks all servers at the given
-// interval, and moves the client to the first that succeeds. Trying them in turn could outlast the
-// session, and a short timeout for each would fail on a slow link. Even the same address may lead to another node.
-func (c *Client) renewAnywhere(ctx context.Context, r request, interval time.Duration) error {
-	ctx, end := context.WithCancelCause(ctx)
-	defer end(nil)
-	var requests sync.WaitGroup
-	defer requests.Wait()
-	// These requests have no deadline, at which each would move the client past its server.
-	extra, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	var first sync.Once
-	ask := func(s server) {
-		only := r
-		only.only = &s
-		if _, _, err := c.oneSession(extra, only); err == nil {
-			first.Do(func() { end(errRenewed); c.startAt(s) })
-		}
-	}
-	requests.Go(func() {
-		for retry.Sleep(extra, interval) {
-			for _, s := range *c.servers.Load() {
-				requests.Go(func() { ask(s) })
-			}
-		}
-	})
-	if _, _, err := c.oneSession(ctx, r); !errors.Is(err, errRenewed) {
-		return err
-	}
-	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -159,11 +160,15 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		if err != nil {
 			return multiplex.Answer{}, sent, err
 		}
+		res.Body = struct {
+			io.Reader
+			io.Closer
+		}{watchedReader{res.Body, r.dog}, res.Body}
 		a, err := r.readResponse(res, buf)
 		return a, true, err
 	}
 	pool := c.shared.pool(&s, c.tokenFor(&r), c.expectedRootSite(&s))
-	if pool == nil || r.largeResponse || r.stream != nil || effectsOf(ctx, &r) != nil {
+	if pool == nil || s.conns != nil || r.largeResponse || r.stream != nil || effectsOf(ctx, &r) != nil {
 		return plain()
 	}
 	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body, Room: buf}

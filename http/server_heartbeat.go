@@ -31,7 +31,7 @@ func (x *Exchange) startHeartbeats() {
 		return
 	}
 	send := func(stranded bool) {
-		head := "HTTP/1.1 100 Continue\r\n"
+		head := "HTTP/1.1 100 Continue\r\n" + heartbeat.HeaderNode + ": " + s.nodeName() + "\r\n"
 		if stranded {
 			head += heartbeat.HeaderStranded + ": true\r\n"
 		}

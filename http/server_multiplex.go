@@ -37,7 +37,7 @@ func (s *Server) getMultiplex(x *Exchange) error {
 		return err
 	}
 	_ = conn.SetDeadline(time.Time{})
-	if _, err := conn.Write([]byte(multiplex.Granted)); err != nil {
+	if _, err := conn.Write([]byte(multiplex.Granted(s.nodeName()))); err != nil {
 		_ = conn.Close()
 		return nil
 	}

@@ -127,6 +127,7 @@ func Open(ctx context.Context, conn net.Conn, host string, header http.Header, l
 	c := &Conn{out: newSender(conn, limit), extended: res.Header.Get(headerExtended) != "", calls: map[uint32]*call{}, long: map[uint32]bool{}}
 	c.pulse, c.out.announces = pulse, true
 	pulse.Attach(conn)
+	pulse.SetNode(res.Header.Get(heartbeat.HeaderNode))
 	go c.read(in)
 	return c, nil
 }
@@ -218,8 +219,8 @@ func (c *Conn) end(err error) {
 const maxDirect = 2 << 10
 
 // If requests are pending and no frame has arrived for maxSilence, the connection may be dead, and
-// it accepts no new requests. When a caller gives up on a request, the shorter minSilence is enough
-// for that conclusion, because the caller's next requests would probably time out too.
+// it accepts no new requests until a frame arrives. When a caller gives up on a request, the shorter minSilence
+// ends the connection, because the caller's next requests would probably time out too.
 const (
 	maxSilence = time.Second
 	minSilence = 50 * time.Millisecond
@@ -248,12 +249,14 @@ func (c *Conn) do(ctx context.Context, r *Request, monitor Monitor) (a Answer, s
 		c.pulse.Restart()
 		c.pulse.Stranded.Store(false)
 		c.heard = time.Now()
-	} else if time.Since(c.heard) > maxSilence {
+	}
+	silent := !idle && time.Since(c.heard) > maxSilence
+	if silent && len(c.calls) == 0 { // no monitor is left to decide
 		c.leaving.Store(true)
 		c.closeIfLeft()
 	}
 	var taken, first bool
-	if c.Usable() && len(c.long) == 0 && head <= maxHead && len(r.Body) <= MaxBody {
+	if c.Usable() && !silent && len(c.long) == 0 && head <= maxHead && len(r.Body) <= MaxBody {
 		taken, first = c.out.offer(id, kindRequest, r.append)
 	}
 	if !taken {

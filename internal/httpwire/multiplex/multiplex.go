@@ -26,20 +26,26 @@ package multiplex
 import (
 	"encoding/binary"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 )
 
 const (
 	// Path is the path of the upgrade request, and Protocol the value of its Upgrade header.
 	Path     = "/v1/multiplex"
 	Protocol = "holdfast-frames/2"
-	// Granted is the response that accepts an upgrade.
-	Granted = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + Protocol + "\r\n" + headerExtended + ": true\r\n\r\n"
 	// headerExtended tells the client that the server accepts the requests of class.extended.
 	headerExtended = "X-Holdfast-Frames-Extended"
 
 	// MaxBody is the maximum body size of a request.
 	MaxBody = 64 << 10
 )
+
+// Granted returns the response with which the named node accepts an upgrade.
+func Granted(node string) string {
+	return "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + Protocol + "\r\n" +
+		headerExtended + ": true\r\n" + heartbeat.HeaderNode + ": " + node + "\r\n\r\n"
+}
 
 const (
 	kindRequest byte = 1 + iota

@@ -120,7 +120,7 @@ func (p *Pool) connect(s *slot, old *Conn) {
 	if !s.connecting.CompareAndSwap(nil, &over) {
 		return
 	}
-	go func() { // runs for at most DialTimeout
+	go func() { // limited by the timeout of open
 		defer s.connecting.Store(nil)
 		endWait := sync.OnceFunc(func() { close(over) })
 		defer endWait()
@@ -137,7 +137,7 @@ func (p *Pool) connect(s *slot, old *Conn) {
 }
 
 func (p *Pool) open() (*Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), p.DialTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*p.DialTimeout) // for the connection, the TLS handshake and the upgrade
 	defer cancel()
 	conn, err := p.Dial(ctx)
 	if err != nil {

@@ -39,7 +39,7 @@ func TestPool_BurstWaitsBrieflyForASharedConnection(t *testing.T) {
 		plain       int64
 	}{{10 * time.Millisecond, 10 * time.Millisecond, fewRequests}, {time.Second, dialWait, burst}} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &Pool{Dial: dialAfter(c.dial, Granted), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
+			p := &Pool{Dial: dialAfter(c.dial, Granted("n1")), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
 			const takes = 5 * time.Second
 			var plain atomic.Int64
 			var all sync.WaitGroup
@@ -79,7 +79,7 @@ func TestPool_SharesOnlyTheRequestsThatTheServerAccepts(t *testing.T) {
 		{"PUT", "/v1/lock/k?session=s&wait=10s", false, false},
 		{"GET", "/v1/history/k?in=backup", false, false},
 	} {
-		for granted, want := range map[string]bool{older: c.older, Granted: c.current} {
+		for granted, want := range map[string]bool{older: c.older, Granted("n1"): c.current} {
 			synctest.Test(t, func(t *testing.T) {
 				p := &Pool{Dial: dialAfter(0, granted), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
 				defer p.Close()

@@ -1,0 +1,102 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// A stranded node is alive, but has lost its leader; see package heartbeat. The client leaves it if another node has one.
+
+const (
+	// maxReconnects is how many new connections the client opens to one address, in the hope that
+	// a load balancer sends one of them to a working node.
+	maxReconnects = 5
+	// outageMemory is how long the client remembers that those connections have not helped.
+	outageMemory = time.Minute
+)
+
+type searchResult struct {
+	node  string
+	ended time.Time
+}
+
+// leavesStranded reports whether the request's node is stranded while another has a leader. It looks for one only
+// once, because the whole cluster may lack a leader, and then return.
+func (m *monitor) leavesStranded(ctx context.Context) bool {
+	if !m.pulse.Stranded.Load() {
+		return false
+	}
+	m.policy.leavesStranded = false
+	// The delay lets a refusal arrive, after which the outcome of a write is known.
+	return m.findsReadyNode(ctx) && retry.Sleep(ctx, strandedPoll) && m.pulse.Stranded.Load() && !m.responded.Load()
+}
+
+// findsReadyNode reports whether any address leads to a node that has a leader.
+func (m *monitor) findsReadyNode(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	var searches sync.WaitGroup
+	var found atomic.Bool
+	for _, s := range *m.c.servers.Load() {
+		searches.Go(func() {
+			var node string
+			if m.own.s.is(s) {
+				node = m.own.reconnect(ctx)
+			} else {
+				node = m.c.readyNode(ctx, s)
+			}
+			if node != "" {
+				found.Store(true)
+				cancel()
+			}
+		})
+	}
+	searches.Wait()
+	return found.Load()
+}
+
+// reconnect looks for a node with a leader at the endpoint's address, on new connections. It returns the node's
+// name, or "", and leaves the connection for the next request. Concurrent callers share a search, and
+// later searches during the same outage are rare and short.
+func (e *endpoint) reconnect(ctx context.Context) (node string) {
+	asked := time.Now()
+	var last searchResult
+	select {
+	case last = <-e.search:
+		defer func() { e.search <- last }()
+	case <-ctx.Done():
+		return ""
+	}
+	tries := maxReconnects
+	switch age := time.Since(last.ended); {
+	case last.ended.After(asked), last.node == "" && age < searchInterval:
+		return last.node
+	case last.node == "" && age < outageMemory:
+		tries = 1
+	}
+	limited, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	for ; tries > 0 && node == ""; tries-- {
+		s := e.aside()
+		node = e.c.readyNode(limited, s)
+		e.release(s, node != "")
+	}
+	if node != "" {
+		e.discard(0)
+	}
+	if ctx.Err() == nil {
+		last = searchResult{node, time.Now()}
+	}
+	return node
+}
+
+// readyNode returns the name of the responding node if that is ready and has a leader, and otherwise "".
+func (c *Client) readyNode(ctx context.Context, s server) string {
+	meta, _ := c.readHeaders(ctx, s, request{method: http.MethodGet, path: "/readyz", query: "strict="}) // an error has no name
+	return meta.Node
+}
