@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -123,21 +122,16 @@ func requireSetup(t *testing.T) {
 
 func TestFailover_ApplicationsSurvive(t *testing.T) {
 	requireSetup(t)
-	results := &table{cells: map[[2]string]string{}}
+	results := &table{name: "faults", cells: map[[2]string]string{}}
 	for _, f := range faults {
 		t.Run(f.name, func(t *testing.T) { measure(t, f, results) })
 	}
 	if len(results.columns) == 0 {
-		t.Fatal("no fault was measured")
+		t.Skip("no fault was chosen")
 	}
 	t.Logf("longest pause of writes / watches in seconds; the logs are in %s\n%s", *outFlag, results)
-	if err := os.WriteFile(filepath.Join(*outFlag, "table.md"), []byte(results.String()), 0o644); err != nil {
+	if err := results.save(len(faults)); err != nil {
 		t.Error(err)
-	}
-	if *docsFlag != "" {
-		if err := results.document(*docsFlag); err != nil {
-			t.Error(err)
-		}
 	}
 }
 

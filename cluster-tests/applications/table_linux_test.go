@@ -10,6 +10,7 @@ import (
 
 // table holds the results, with a row for each route and client, and a column for each fault.
 type table struct {
+	name          string // of its file, and of its place in the manual
 	rows, columns []string
 	cells         map[[2]string]string
 }
@@ -37,12 +38,20 @@ func (t *table) String() string {
 	return text.String()
 }
 
+// save writes the table to a file, and to the manual if that was asked for. It should have the given number of columns.
+func (t *table) save(columns int) error {
+	if err := os.WriteFile(filepath.Join(*outFlag, t.name+".md"), []byte(t.String()), 0o644); err != nil || *docsFlag == "" {
+		return err
+	}
+	if len(t.columns) < columns {
+		return fmt.Errorf("the manual needs all %s, but only %v were measured", t.name, t.columns)
+	}
+	return t.document(*docsFlag)
+}
+
 // document replaces the table in the manual.
 func (t *table) document(docs string) error {
-	const begin, end = "<!-- make failover-test DOCS=docs writes from here -->\n", "<!-- to here -->\n"
-	if len(t.columns) < len(faults) {
-		return fmt.Errorf("the manual needs all faults, but only %v were measured", t.columns)
-	}
+	begin, end := "<!-- make failover-test DOCS=docs writes the "+t.name+" from here -->\n", "<!-- to here -->\n"
 	page := filepath.Join(docs, "contributing", "benchmarks.md")
 	text, err := os.ReadFile(page)
 	if err != nil {

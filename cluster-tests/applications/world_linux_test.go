@@ -45,12 +45,13 @@ func onOneNetwork(role command.Role, names ...string) (specs []harness.Spec) {
 	return specs
 }
 
-func newWorld(t *testing.T, f fault) *world {
+// newWorld starts the cluster for a fault. The lab also gets the hosts in more.
+func newWorld(t *testing.T, f fault, more ...harness.Spec) *world {
 	w := &world{logs: filepath.Join(*outFlag, f.name)}
 	members := slices.Concat(harness.Voters, onOneNetwork(command.RoleLearner, "e1", "e2"))
 	edge := onOneNetwork(command.RoleEdge, appHost)
 	// The applications' address is far from those of all members, or glibc would sort the nearest first.
-	lab := harness.NewLab(t, slices.Concat(members, etcdMembers, onOneNetwork("", proxyHost), edge))
+	lab := harness.NewLab(t, slices.Concat(members, etcdMembers, onOneNetwork("", proxyHost), edge, more))
 	options := []harness.Option{harness.InLab(lab)}
 	if f.needsDisks {
 		var onDisks harness.Option

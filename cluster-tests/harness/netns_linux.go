@@ -228,8 +228,9 @@ func (l *Lab) Unplug(n *Node, out bool) {
 type Link struct {
 	Site    string // the site at the far end
 	ends    [2]*os.File
-	base    fault.Link // the link's quality without faults
-	quality atomic.Pointer[fault.Link]
+	base    fault.Link                    // the link's quality without faults
+	quality [2]atomic.Pointer[fault.Link] // towards the far end, and back
+	carried atomic.Int64
 	running sync.WaitGroup
 	over    chan struct{}
 	rand    *rand.Rand
@@ -244,7 +245,7 @@ const linkQueueBytes = 32 << 10
 func (l *Lab) Join(a, b string, roundTrip time.Duration, lossy int) {
 	l.T.Helper()
 	w := &Link{Site: b, base: fault.Link{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{}), rand: seed.Rand(l.T)}
-	w.quality.Store(&w.base)
+	w.Set(fault.Link{})
 	for i, site := range []string{a, b} {
 		device := fmt.Sprintf("tap%d", 2*len(l.Links)+i)
 		tap, err := tapIn(l.Hub, device)
@@ -256,15 +257,22 @@ func (l *Lab) Join(a, b string, roundTrip time.Duration, lossy int) {
 	}
 	l.Links = append(l.Links, w)
 	for i := range w.ends {
-		w.running.Go(func() { w.carry(w.ends[i], w.ends[1-i]) })
+		w.running.Go(func() { w.carry(w.ends[i], w.ends[1-i], &w.quality[i]) })
 	}
 }
 
 // Set sets the link's quality to q, with the base delay and loss added.
 func (w *Link) Set(q fault.Link) {
 	q.Delay, q.Loss = q.Delay+w.base.Delay, q.Loss+w.base.Loss
-	w.quality.Store(&q)
+	w.quality[0].Store(&q)
+	w.quality[1].Store(&q)
 }
+
+// SetUplink sets the quality of the direction that leads away from the far end.
+func (w *Link) SetUplink(q fault.Link) { w.quality[1].Store(&q) }
+
+// Carried returns the size of all frames that the link has delivered, in both directions.
+func (w *Link) Carried() int64 { return w.carried.Load() }
 
 func (w *Link) cut() {
 	close(w.over)
@@ -282,7 +290,7 @@ type frame struct {
 
 // carry forwards frames from one end of the link to the other. It keeps their order, except for
 // frames that it reorders on purpose.
-func (w *Link) carry(from, to *os.File) {
+func (w *Link) carry(from, to *os.File, quality *atomic.Pointer[fault.Link]) {
 	inOrder, late := make(chan frame, 10_000), make(chan frame, 1_000) // further frames are dropped
 	for _, way := range []chan frame{inOrder, late} {
 		w.running.Go(func() {
@@ -291,6 +299,7 @@ func (w *Link) carry(from, to *os.File) {
 				case f := <-way:
 					time.Sleep(time.Until(f.due))
 					to.Write(f.data)
+					w.carried.Add(int64(len(f.data)))
 				case <-w.over:
 					return
 				}
@@ -304,7 +313,7 @@ func (w *Link) carry(from, to *os.File) {
 		if err != nil {
 			return
 		}
-		q := w.quality.Load()
+		q := quality.Load()
 		happens := func(of int) bool { return w.rand.IntN(1000) < of }
 		if happens(q.Loss) {
 			continue
