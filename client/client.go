@@ -82,7 +82,8 @@ type Config struct {
 	Timeout time.Duration
 	// DialTimeout limits the time to establish a connection. Zero means DefaultDialTimeout. It starts after
 	// the lookup of the server's name, which may take up to 8 seconds. A request does not wait that long
-	// if a later server accepts a connection; see the package's documentation.
+	// if a later server accepts a connection; see the package's documentation. The TLS handshake gets
+	// as long again, plus three times the time that connecting took.
 	DialTimeout time.Duration
 	// HTTP, if not nil, is used for all requests. DialTimeout is then ignored, TLS only selects the
 	// scheme, and requests are not multiplexed. The HTTP client must not follow redirects, because

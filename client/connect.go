@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
+	"os"
 	"slices"
 	"time"
 
@@ -45,23 +48,59 @@ func (c *Client) httpClient(s server) *http.Client {
 		return &own
 	}
 	dial := c.dialer(s)
-	return &http.Client{
-		Transport: &http.Transport{
-			Proxy:                  proxyFor,
-			OnProxyConnectResponse: checkTunnel,
-			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-				if slices.ContainsFunc(*c.servers.Load(), isProxied) {
-					return dial(ctx, address) // a direct connection would say nothing about such a server
-				}
-				return netdial.Race(ctx, address, dial)
-			},
-			TLSClientConfig:     c.cfg.TLS,
-			TLSHandshakeTimeout: c.cfg.DialTimeout,
-			MaxIdleConnsPerHost: 256,
-			IdleConnTimeout:     90 * time.Second,
+	t := &http.Transport{
+		Proxy:                  proxyFor,
+		OnProxyConnectResponse: checkTunnel,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			if slices.ContainsFunc(*c.servers.Load(), isProxied) {
+				return dial(ctx, address) // a direct connection would say nothing about such a server
+			}
+			return netdial.Race(ctx, address, dial)
 		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		TLSClientConfig:     c.cfg.TLS,
+		TLSHandshakeTimeout: c.cfg.DialTimeout, // in a proxy's tunnel
+		MaxIdleConnsPerHost: 256,
+		IdleConnTimeout:     90 * time.Second,
 	}
+	if !isProxied(s) {
+		t.DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+			began := time.Now()
+			conn, err := t.DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return c.handshake(ctx, s, conn, time.Since(began))
+		}
+	}
+	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+// handshake starts TLS on a connection to s. Its timeout grows with the time that the dial took, because it needs up to two round trips.
+func (c *Client) handshake(ctx context.Context, s server, conn net.Conn, dialed time.Duration) (net.Conn, error) {
+	if trace := httptrace.ContextClientTrace(ctx); trace != nil && trace.TLSHandshakeStart != nil {
+		trace.TLSHandshakeStart()
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout+3*dialed)
+	defer cancel()
+
+	began, secure := time.Now(), c.cfg.secure(s, conn)
+	err := secure.HandshakeContext(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("TLS handshake: %w", os.ErrDeadlineExceeded)
+	}
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	c.endpoint(s).noteRoundTrip(time.Since(began))
+	return secure, nil
+}
+
+// secure returns a TLS connection to s whose handshake has not begun.
+func (cfg *Config) secure(s server, conn net.Conn) *tls.Conn {
+	conf := cmp.Or(cfg.TLS, &tls.Config{}).Clone()
+	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, s.base.Hostname()), []string{"http/1.1"}
+	return tls.Client(conn, conf)
 }
 
 // dialFunc connects to a host and port.

@@ -70,6 +70,14 @@ func (e *endpoint) noteRoundTrip(took time.Duration) {
 // roundTrip returns the measured round trip, or 0.
 func (e *endpoint) roundTrip() time.Duration { return time.Duration(e.estimate.Load()) }
 
+// roundTrip returns the longest round trip to any server. It stands in for that to a server which the client has not used yet.
+func (c *Client) roundTrip() (longest time.Duration) {
+	for _, e := range c.endpoints.Range {
+		longest = max(longest, e.(*endpoint).roundTrip())
+	}
+	return longest
+}
+
 // aside returns the server for a request on a new connection. The caller must call release.
 func (e *endpoint) aside() server {
 	s := e.s
@@ -132,10 +140,12 @@ func (e *endpoint) discard(unlessWithin time.Duration) {
 	e.c.shared.discard(e.s)
 }
 
-// discardIfSilent closes the idle plain connections unless one has just worked. A short deadline also expires at a
-// busy node, which new handshakes would only make slower. Shared connections make that decision themselves.
-func (e *endpoint) discardIfSilent() {
-	if last := e.responded.Load(); last != nil && time.Since(*last) > heartbeat.Interval {
+// discardIfSilent follows a request whose deadline has expired after the given time. It closes the idle plain connections
+// unless one has just worked. A short deadline also expires at a busy node or on a slow link, which new handshakes would
+// only make slower. Shared connections make that decision themselves.
+func (e *endpoint) discardIfSilent(waited time.Duration) {
+	last := e.responded.Load()
+	if last != nil && time.Since(*last) > heartbeat.Interval && waited >= 3*e.roundTrip() {
 		e.pool.Load().CloseIdleConnections()
 	}
 }

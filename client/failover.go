@@ -123,12 +123,11 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			return nil
 		}
 		if ctx.Err() != nil {
-			hadTime := time.Since(began) >= 3*c.endpoint(s).roundTrip() // even for a new connection
-			if first && r.wait == 0 && hadTime && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			if first && r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				// The server may be hanging. A caller whose deadline is shorter than Config.Timeout
 				// would otherwise never fail over.
 				c.skipServer(s)
-				c.endpoint(s).discardIfSilent()
+				c.endpoint(s).discardIfSilent(time.Since(began))
 			}
 			// Report the context's cause instead of the error that the cancellation produced.
 			if wrote {

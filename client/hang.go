@@ -51,11 +51,12 @@ type leavePolicy struct {
 	write bool
 }
 
-// suspectAfter returns the silence after which the pings begin on a fast link. For silenceLimit, it just exceeds the time between two heartbeats.
+// suspectAfter returns the silence after which the pings begin on a fast link. For silenceLimit it is 1.25 s,
+// which just exceeds the time between two heartbeats.
 func (p leavePolicy) suspectAfter() time.Duration { return p.limit * 5 / 14 }
 
 // leaveAfter returns the silence after which the client leaves a connection, given the silence at which the link proved to work.
-// The margin is for TCP's first retransmission timeout.
+// The margin, which is 0.5 s for silenceLimit, is for TCP's first retransmission timeout.
 func (p leavePolicy) leaveAfter(proof time.Duration) time.Duration {
 	margin := p.limit / 7
 	return max(p.limit, 2*proof+margin)
@@ -186,7 +187,12 @@ func (m *monitor) run(ctx context.Context) error {
 }
 
 // suspectAfter returns the silence after which the pings begin.
-func (m *monitor) suspectAfter() time.Duration { return m.policy.suspectAfter() + m.own.roundTrip() }
+func (m *monitor) suspectAfter() time.Duration {
+	if m.heard.Load() || m.inBody.Load() {
+		return m.policy.suspectAfter() // The round trip delays only the first heartbeat.
+	}
+	return m.policy.suspectAfter() + m.own.roundTrip()
+}
 
 // silence returns the time since the last sign of life. The response to a ping counts as one, until the next ping is
 // due, if it comes from the node that has the request's write, or shows that the route has no heartbeats.
@@ -233,7 +239,6 @@ func (m *monitor) examineSilence(ctx context.Context, f *follower) error {
 		}
 		before = silence
 		pause = min(max(monitorPoll, waited/20), m.policy.limit/10)
-		hang := hangError(fmt.Sprintf("no sign of life for %v", m.pulse.Silence().Round(100*time.Millisecond)))
 
 		// A response that shows a sign of life ends the loop in the next round.
 		answered := m.pingOwn(ctx, began, &pings)
@@ -242,21 +247,26 @@ func (m *monitor) examineSilence(ctx context.Context, f *follower) error {
 			continue
 		}
 		// After a long outage, a new connection is much quicker than the next retransmission.
-		resumes := warned && answered && !m.policy.write
-		switch overdue := proof > 0 && initial+waited >= m.policy.leaveAfter(proof); {
-		case resumes, overdue && answered:
-			return connectionError{hang}
-		case overdue:
-			return hang
+		resumes := warned && !m.policy.write
+		leaves := proof > 0 && (resumes || initial+waited >= m.policy.leaveAfter(proof))
+		switch {
+		case leaves && answered:
+			return connectionError{m.hangError()}
+		case leaves:
+			return m.hangError()
 		case m.policy.reports && proof == 0 && waited >= pingTimeout+3*m.own.roundTrip():
 			warned = true
-			m.c.health.set(f, FollowerHealth{Err: &UnreachableError{Tries: []Try{{Address: m.own.s.address, Err: hang}}}})
+			m.c.health.set(f, FollowerHealth{Err: &UnreachableError{Tries: []Try{{Address: m.own.s.address, Err: m.hangError()}}}})
 		}
 	}
 	if warned && m.responded.Load() {
 		return errResponsive // only a new response shows whether the node is up to date
 	}
 	return nil
+}
+
+func (m *monitor) hangError() error {
+	return hangError(fmt.Sprintf("no sign of life for %v", m.pulse.Silence().Round(100*time.Millisecond)))
 }
 
 // pingOwn reports whether the request's address has answered a ping since the given time, and pings it otherwise.

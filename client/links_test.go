@@ -237,3 +237,27 @@ func TestFollow_IsQuietOnAnEmptyPrefixBehindAProxy(t *testing.T) {
 		}
 	})
 }
+
+func TestWatch_LeavesAFrozenNodeQuicklyAfterTheLinkWasSlow(t *testing.T) {
+	atVotersAndEdges(t, "balancer", func(r *routes) {
+		r.Net.SetLink(appSite, simnet.Link{Latency: 700 * time.Millisecond})
+		c := r.connect("balancer", nil)
+		_, _, err := c.Get(r.ctx, "app/k")
+		r.Must(err)
+		var seen atomic.Value
+		go c.Watch(r.ctx, "app/k", client.Start{Init: true}, func(e client.Event) error {
+			if e.Op != client.OpSync {
+				seen.Store(string(e.Record.Value))
+			}
+			return nil
+		})
+		r.Within(10*time.Second, "the watch begins", func() bool { return seen.Load() == "old" })
+		r.Net.SetLink(appSite, simnet.Link{})
+		retry.Sleep(r.ctx, 5*time.Second)
+		r.pool[0].Hang()
+		defer r.pool[0].Process.Resume()
+		r.spread.Store(true)
+		r.Voters[1].Put("app/k", "new")
+		r.Within(resumeLimit, "the watch resumes", func() bool { return seen.Load() == "new" })
+	})
+}

@@ -260,7 +260,8 @@ func (l *Lock) reread(f *follower, ttl time.Duration) (command.Record, Meta, err
 	asked, confirmed := time.Now(), false
 	for deadline := asked.Add(ttl); retry.Sleep(l.ctx, minRetryDelay); {
 		// Limit each attempt, so that a server that hangs leaves time to try the next one.
-		bounded, cancel := context.WithTimeout(l.ctx, ttl/3)
+		limit := ttl/3 + 2*l.c.roundTrip()
+		bounded, cancel := context.WithTimeout(l.ctx, min(limit, max(ttl/3, time.Until(deadline))))
 		rec, meta, err := l.c.Get(bounded, l.Key, Consistent(), asFollower)
 		cancel()
 		if settlesLock(err) || time.Now().After(deadline) || l.ctx.Err() != nil {
@@ -269,7 +270,7 @@ func (l *Lock) reread(f *follower, ttl time.Duration) (command.Record, Meta, err
 		if time.Since(asked) >= ttl/4 { // Each question costs an entry in the cluster's log.
 			asked = time.Now()
 			var lost bool
-			if confirmed, lost = l.confirmAtLeader(min(ttl/3, time.Until(deadline))); lost {
+			if confirmed, lost = l.confirmAtLeader(min(limit, time.Until(deadline))); lost {
 				return rec, meta, ErrLockLost
 			} else if confirmed {
 				deadline = asked.Add(ttl)

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"io"
 	"net/http"
 	"net/http/httptrace"
@@ -24,17 +23,8 @@ func (c *Client) doMonitored(s server, req *http.Request) (*http.Response, error
 
 	m := c.startMonitor(req.Context(), s, heartbeat.NewPulse())
 	var connected atomic.Bool
-	var handshake atomic.Pointer[time.Time]
 	res, err := conns.Do(req.WithContext(httptrace.WithClientTrace(m.ctx, &httptrace.ClientTrace{
-		TLSHandshakeStart: func() {
-			handshake.Store(new(time.Now()))
-			m.pulse.Restart()
-		},
-		TLSHandshakeDone: func(_ tls.ConnectionState, err error) {
-			if err == nil {
-				e.noteRoundTrip(time.Since(*handshake.Load()))
-			}
-		},
+		TLSHandshakeStart: m.pulse.Restart,
 		GotConn: func(info httptrace.GotConnInfo) {
 			m.pulse.Attach(info.Conn)
 			connected.Store(true)

@@ -96,8 +96,9 @@ func (e *endpoint) pingIfDue(ctx context.Context, background *sync.WaitGroup) {
 
 // notePing records a ping that got a response.
 func (e *endpoint) notePing(result pingResult, routine bool) {
-	if routine {
-		e.noteRoundTrip(result.ended.Sub(result.began))
+	// A ping on a new connection takes several round trips, so it can only lower the estimate.
+	if took := result.ended.Sub(result.began); routine || took < e.roundTrip() {
+		e.noteRoundTrip(took)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -1,9 +1,7 @@
 package client
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -82,9 +80,7 @@ func (c *sharedConns) connect(ctx context.Context, s server) (net.Conn, error) {
 	if err != nil || s.base.Scheme != "https" {
 		return conn, err
 	}
-	conf := cmp.Or(c.cfg.TLS, &tls.Config{}).Clone()
-	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, s.base.Hostname()), []string{"http/1.1"}
-	return tls.Client(conn, conf), nil
+	return c.cfg.secure(s, conn), nil
 }
 
 // setToken makes later requests use new connections with the given token.

@@ -28,6 +28,9 @@ type badLink struct {
 	name string
 	// transfers makes the applications write and read a large value twice. Otherwise they are observed for a minute.
 	transfers bool
+	// interrupts is set if the link is down for longer than a new process waits for its connection. Whether a command
+	// begins at such a time is chance, so those that could send nothing are not compared.
+	interrupts bool
 	// set gives the link the quality that it has at that time after the start.
 	set func(link *harness.Link, elapsed time.Duration)
 }
@@ -42,7 +45,7 @@ var badLinks = []badLink{
 	{name: "queued", set: func(link *harness.Link, _ time.Duration) {
 		link.SetUplink(linkfault.Link{Delay: 2800 * time.Millisecond})
 	}},
-	{name: "outages", set: func(link *harness.Link, elapsed time.Duration) {
+	{name: "outages", interrupts: true, set: func(link *harness.Link, elapsed time.Duration) {
 		var quality linkfault.Link
 		for outage := 2 * time.Second; outage <= 5*time.Second && elapsed >= 0; outage += time.Second {
 			if elapsed < outage {
@@ -110,8 +113,9 @@ func measureLink(t *testing.T, l badLink, results *table) {
 		results.set(pair[0].row, l.name, now.String())
 		results.set(pair[1].row, l.name, old.String())
 		worse := now.failedWrites > old.failedWrites || now.failed > old.failed || (now.lost && !old.lost)
+		worse = worse || (now.unsent > old.unsent && !l.interrupts)
 		costly := l.transfers && (now.cost == 0 || now.cost > maxCost)
-		if worse || costly || now.failed == now.requests {
+		if worse || costly || now.failed+now.unsent == now.requests {
 			t.Errorf("%s: %s, and with %s: %s", pair[0].row, now, patientRelease, old)
 		}
 	}
@@ -187,12 +191,13 @@ func buildLinkApp(t *testing.T, commit string) string {
 func (a *remoteApp) count(activity string, since time.Time) (failed, all int) {
 	h := a.history().after(since)
 	failed = len(h.of(activity, "error"))
-	return failed, failed + len(h.of(activity, "ok"))
+	return failed, failed + len(h.of(activity, "ok")) + len(h.of(activity, "unsent"))
 }
 
 // linkOutcome is a cell of the table.
 type linkOutcome struct {
 	requests, failed, failedWrites int
+	unsent                         int  // writes that found no node
 	lost                           bool // the lock
 	cost                           float64
 }
@@ -203,12 +208,16 @@ func (w *world) outcomeOf(a *remoteApp, since time.Time) linkOutcome {
 	lockErrors, _ := a.count("lock", since)
 	return linkOutcome{
 		requests: writes + reads, failed: failedWrites + failedReads, failedWrites: failedWrites,
-		lost: lockErrors > 0 || w.holder(a.lockKey) != a.session, cost: a.cost,
+		unsent: len(a.history().after(since).of("put", "unsent")),
+		lost:   lockErrors > 0 || w.holder(a.lockKey) != a.session, cost: a.cost,
 	}
 }
 
 func (o linkOutcome) String() string {
 	text := fmt.Sprintf("%d of %d", o.failed, o.requests)
+	if o.unsent > 0 {
+		text += fmt.Sprintf(", %d unsent", o.unsent)
+	}
 	if o.cost > 0 {
 		text += fmt.Sprintf(", %.2f", o.cost)
 	}

@@ -8,6 +8,8 @@ export HOLDFAST_HTTP_ADDR=$3
 kv() {
 	if output=$("$holdfast" kv "$1" "app/beat/$name" "${@:2}" 2>&1 >/dev/null); then
 		echo "$1 ok"
+	elif [[ $1 = put && $output = *'no Holdfast node responded'* ]]; then
+		echo "$1 unsent $output"
 	else
 		echo "$1 error $output"
 	fi
