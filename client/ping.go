@@ -73,7 +73,11 @@ func (e *endpoint) pingIfDue(ctx context.Context, background *sync.WaitGroup) {
 		h.unanswered = 0
 	}
 	routine := h.unanswered == 0 && h.last.isRoutine()
-	h.next = time.Now().Add(min(pingAgainAfter<<min(h.unanswered, 8), pingInterval) + 3*e.roundTrip())
+	backoff, allowance := min(pingAgainAfter<<min(h.unanswered, 8), pingInterval), 3*e.roundTrip()
+	if !h.last.isRoutine() { // A client that only watches has not measured the link for a long time.
+		allowance = min(allowance, 4*backoff)
+	}
+	h.next = time.Now().Add(backoff + allowance)
 	h.unanswered++
 
 	// A routine ping needs no new connection. On a fast link it borrows one, which then delays no request.
