@@ -18,6 +18,8 @@ type Update struct {
 	// Changes holds whole revisions in the order of the history, all after the replica's revision
 	// and up to Head.Revision. Changes of keys that the replica does not hold are ignored.
 	Changes []command.Change
+	// Staged, unless it is zero, is the position up to which Stage has stored the changes before Changes.
+	Staged command.Position
 	// Deferred describes the changes that Changes leaves out.
 	Deferred Deferred
 	Catalog  CatalogDiff
@@ -36,18 +38,21 @@ func (r *Replica) Apply(u Update) error {
 			return err
 		}
 		u.Head = s.deferred().Join(u.Deferred).settle(s.successor(u.Head))
-		notHeld := func(c command.Change) bool { return !s.Held.Covers(c.Record.Key) }
-		if slices.ContainsFunc(u.Changes, notHeld) {
-			u.Changes = slices.DeleteFunc(slices.Clone(u.Changes), notHeld)
+		if u.Head.Revision == s.Head.Revision {
+			u.Staged = s.meta.staged // The catalog does not wait for a large revision.
 		}
-		if len(u.Changes) == 0 && u.Catalog.isEmpty() && (r.stored == nil || r.Corruptions() != nil) {
+		isHeld := func(c command.Change) bool { return s.Held.Covers(c.Record.Key) }
+		reachesStaged := u.Head.Revision > s.Head.Revision && max(u.Staged.Revision, s.meta.staged.Revision) > 0
+		changesKeys := reachesStaged || slices.ContainsFunc(u.Changes, isHeld)
+		if !changesKeys && u.Catalog.isEmpty() && (r.stored == nil || r.Corruptions() != nil) {
 			return r.applyHead(s, u.Head)
 		}
-		if len(u.Changes) == 0 && s.isRescued() && r.Corruptions() != nil {
+		if !changesKeys && s.isRescued() && r.Corruptions() != nil {
 			r.applyInMemory(u.Head, u.Catalog)
 			return nil
 		}
-		err := r.applyRecords(s, &u)
+		u.Deferred = s.deferred().Join(u.Deferred)
+		err := r.storeChanges(&u, true)
 		if err != nil && !u.Catalog.isEmpty() {
 			r.applyInMemory(s.Head.WithCatalogOf(u.Head), u.Catalog)
 		}
@@ -67,6 +72,9 @@ func (u *Update) validate(revision uint64) error {
 		return command.ErrInvalidCommand.With("the replica is already at revision %d", revision)
 	}
 	last := command.EndOf(revision)
+	if last.Before(u.Staged) {
+		last = u.Staged
+	}
 	for i := range u.Changes {
 		c := &u.Changes[i]
 		if !last.Before(c.At) || c.At.Revision > u.Head.Revision {
@@ -103,27 +111,33 @@ func (r *Replica) applyHead(s *snapshot, h Head) error {
 	return nil
 }
 
-func (r *Replica) applyRecords(s *snapshot, u *Update) error {
+// complete stores the head and the catalog of an update whose changes are stored.
+func (w *writer) complete(m *meta, u *Update) {
+	m.head, m.deferred = u.Head, u.Deferred
+	if m.staged.Revision <= u.Head.Revision {
+		w.setStaged(m, command.Position{})
+	}
+	w.putCatalog(u.Catalog)
+}
+
+// publishCommit publishes a commit that leaves the catalog and the visible keys as they are.
+func (r *Replica) publishCommit(rd *reader, m meta) {
+	s := r.current.Load()
+	r.publish(newSnapshot(rd, m, s.Catalog, s.decoded))
+}
+
+// publishUpdate publishes the commit that has completed u, and wakes the watches.
+func (r *Replica) publishUpdate(rd *reader, m meta, u *Update) {
+	s := r.current.Load()
 	catalog, decoded := s.Catalog, s.decoded
 	if !u.Catalog.isEmpty() {
 		catalog = catalog.With(u.Catalog)
 		decoded = decodeCatalog(catalog)
 	}
-	rd, m, err := r.commit(func(w *writer, m *meta) error {
-		m.head, m.deferred = u.Head, s.deferred().Join(u.Deferred)
-		w.putCatalog(u.Catalog)
-		if err := w.addChanges(m, u.Changes); err != nil {
-			return err
-		}
-		w.compact(m, compactStep+2*len(u.Changes))
-		return nil
-	})
-	if err != nil {
-		return err
-	}
 	next := newSnapshot(rd, m, catalog, decoded)
 	r.publish(next)
-	if slices.Equal(next.served, s.served) {
+	revealsStaged := u.Staged.Revision > 0 && m.head.Revision > s.Head.Revision
+	if slices.Equal(next.served, s.served) && !revealsStaged {
 		r.watches.Wake(u.wake)
 		if outdatesSettings(s.Catalog, catalog) {
 			r.watches.Wake(func(w watch.Waker) { w.Target(command.Target{Kind: command.TargetSettings}) })
@@ -134,7 +148,6 @@ func (r *Replica) applyRecords(s *snapshot, u *Update) error {
 	if r.work != nil && narrows(s.Catalog, catalog) {
 		r.eraseWork()
 	}
-	return nil
 }
 
 // narrows reports whether the next catalog withdraws keys. An abandoned Sync may have fetched some
@@ -143,58 +156,34 @@ func narrows(old, next *Catalog) bool {
 	return old != next && !slices.Equal(old.Subset().Intersect(next.Subset()), old.Subset())
 }
 
-// addChanges stores changes that are later than all stored ones, and counts the live keys.
-func (w *writer) addChanges(m *meta, changes []command.Change) error {
+// addChanges stores the changes of held keys that fit into the transaction, and returns the others. They must be later than all stored ones.
+func (w *writer) addChanges(m *meta, changes []command.Change) (rest []command.Change, err error) {
 	stored := w.committed.versions()
 	live := map[string]bool{}
-	for i := range changes {
-		c := &changes[i]
+	for rest = changes; len(rest) > 0 && !w.isFull(); rest = rest[1:] {
+		c := &rest[0]
+		if !m.held.Covers(c.Record.Key) {
+			continue
+		}
 		wasLive, ok := live[c.Record.Key]
 		if !ok {
 			wasLive = stored.seek(c.Record.Key, newest) && !stored.deleted
 		}
-		switch live[c.Record.Key] = !c.Deleted; {
-		case wasLive && c.Deleted:
-			m.keys--
-		case !wasLive && !c.Deleted:
-			m.keys++
-		}
+		live[c.Record.Key] = !c.Deleted
+		m.countKey(wasLive, !c.Deleted)
 		w.putIndexed(c)
 	}
-	return stored.err()
+	return rest, stored.err()
 }
 
-// compactStep is the number of changes that compaction examines in each commit, in addition to two
-// for each change that the commit adds. Compaction therefore outpaces any rate of writes.
-const compactStep = 256
-
-// compact examines up to n changes below the compaction point, in order. Each makes the previous
-// version of its key obsolete, and a delete is obsolete itself. Corruption ends the step without
-// failing the transaction.
-func (w *writer) compact(m *meta, n int) {
-	if w.committed.file.firstCorruption() != nil {
-		return
+// countKey updates the count of live keys for a key that has changed.
+func (m *meta) countKey(wasLive, isLive bool) {
+	switch {
+	case wasLive && !isLive:
+		m.keys--
+	case !wasLive && isLive:
+		m.keys++
 	}
-	c := w.committed.versions()
-	_ = w.committed.eachIndexed(m.compacted, func(at command.Position, key string) bool {
-		if at.Revision >= m.head.Oldest || !c.seekIndexed(key, at) {
-			return false
-		}
-		current := c.version
-		c.next()
-		if c.err() != nil {
-			return false
-		}
-		if c.isAt(key) {
-			w.deleteIndexed(c.version)
-		}
-		if current.deleted {
-			w.deleteIndexed(current)
-		}
-		m.compacted = command.Position{Revision: at.Revision, K: at.K + 1}
-		n--
-		return n > 0
-	})
 }
 
 // wake wakes the watches on the keys and the entries that u has changed.
@@ -253,6 +242,7 @@ func (r *Replica) commitTo(s *snapshot, fn func(*writer, *meta) error) (*reader,
 		return nil, m, err
 	}
 	if err := f.update(&m.totals, func(w *writer) error {
+		w.wasStaging = m.staged.Revision > 0
 		if r.stored != nil {
 			w.putCatalog(s.Catalog.DiffFrom(r.stored.Catalog))
 		}

@@ -111,7 +111,7 @@ func (r *Replica) Backfill(o OlderVersions) error {
 			return nil
 		})
 		if err == nil {
-			r.publish(newSnapshot(rd, m, s.Catalog, s.decoded))
+			r.publishCommit(rd, m)
 		}
 		return err
 	}); err != nil {

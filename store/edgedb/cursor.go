@@ -101,6 +101,9 @@ func (c *cursor) seek(key []byte) {
 	})
 }
 
+// locate sets the cursor's path to the place of key, without reading a record. The tree must not have remains.
+func (c *cursor) locate(key []byte) { c.do(func() error { return c.path.Seek(key) }) }
+
 // in reports whether the cursor is at a record of the table.
 func (c *cursor) in(table byte) bool { return c.ok && c.key[0] == table }
 
@@ -137,14 +140,36 @@ func (c *cursor) corruptBody() error {
 // there, until fn returns false.
 func (t *tree) eachIndexed(from command.Position, fn func(at command.Position, key string) bool) error {
 	c := t.cursor()
-	for c.seek(indexKey(from)); c.ok; c.next() {
-		var key string
-		at, ok := parseIndexKey(c.key)
-		if !ok || !c.decode(func(f *bytesutil.Fields) { key = string(f.Take(len(f.Left))) }) || !fn(at, key) {
-			break
-		}
+	c.seek(indexKey(from))
+	for c.passIndexed(fn) {
+		c.next()
 	}
 	return c.err
+}
+
+// eachIndexedBackward is like eachIndexed, but begins with the last position and goes back. The tree must not have remains.
+func (t *tree) eachIndexedBackward(fn func(at command.Position, key string) bool) error {
+	c := t.cursor()
+	c.locate([]byte{tableIndex + 1})
+	for {
+		c.do(func() (err error) {
+			if c.ok, err = c.path.Step(-1); !c.ok {
+				return err
+			}
+			c.key = c.key[:0]
+			return c.read()
+		})
+		if !c.passIndexed(fn) {
+			return c.err
+		}
+	}
+}
+
+// passIndexed passes the entry of the index at the cursor to fn, and returns its result. It returns false at any other record.
+func (c *cursor) passIndexed(fn func(at command.Position, key string) bool) bool {
+	var key string
+	at, ok := parseIndexKey(c.key)
+	return c.ok && ok && c.decode(func(f *bytesutil.Fields) { key = string(f.Take(len(f.Left))) }) && fn(at, key)
 }
 
 // verify reads all records, and compares them with the expected totals.

@@ -133,7 +133,7 @@ func (r *Replica) Replay(after, reached command.Position, changes []command.Chan
 			return stored.err()
 		})
 		if err == nil {
-			r.publish(newSnapshot(rd, m, s.Catalog, s.decoded))
+			r.publishCommit(rd, m)
 		}
 		return err
 	}); err != nil {

@@ -6,10 +6,12 @@
 // A View reads one State through a bbolt transaction that all views of that commit share. It gives
 // the same results as a member's view for the keys in State.Served, and returns
 // command.ErrOutsideSubset for all others. Opening a view takes no lock and never waits for the disk.
+// An outline of each page lets a scan skip the pages that hold only history.
 //
 // # Writing
 //
-// One goroutine changes the replica. Replica.Apply adds whole revisions. A Sync edits a working copy
+// One goroutine changes the replica. Replica.Apply adds whole revisions, and Replica.Stage the
+// beginning of a large one, which stays invisible until then. A Sync edits a working copy
 // of the versions, and then replaces the file with one that has only the selected versions, so that
 // withdrawn keys do not remain in free pages. It may take only the newest version of each key, and
 // leave the older ones to Replica.Backfill. Until then, reads of that history fail with
@@ -17,7 +19,7 @@
 //
 // The package starts no goroutines and sets no timers.
 // Obsolete versions are dropped in bounded steps by the calls of Apply that write to the file
-// anyway. Views ignore them until then.
+// anyway, and by Check if those fall behind. Views ignore them until then.
 //
 // # Files
 //

@@ -93,12 +93,12 @@ func TestOpen_ReadsFormat2(t *testing.T) {
 func TestOpen_RejectsANewerFormatAndKeepsTheFile(t *testing.T) {
 	r := open(t, t.TempDir())
 	must(t, r.current.Load().reader.file.update(new(totals), func(w *writer) error {
-		w.putFormat(backfillFormat + 1)
+		w.putFormat(stagingFormat + 1)
 		return nil
 	}))
 	must(t, r.Close())
 	before := storetest.Tree(t, r.dir)
-	storetest.WantOneLine(t, errorOf(Open(r.dir, nil)), "format 4")
+	storetest.WantOneLine(t, errorOf(Open(r.dir, nil)), "format 5")
 	if storetest.Tree(t, r.dir) != before {
 		t.Error("the files were changed")
 	}

@@ -83,7 +83,7 @@ func (l *Loss) locate() error {
 func (l *Loss) Each(fn func(*command.Change) error) (err error) {
 	last := ""
 	salvage(l.own.rd.tree, l.totals, func(own command.Change) bool {
-		if key := own.Record.Key; key != last && l.own.keys.Covers(key) {
+		if key := own.Record.Key; key != last && l.own.keys.Covers(key) && own.At.Revision <= l.own.head.Revision {
 			last, err = key, l.ifLost(&own, fn)
 		}
 		return err == nil

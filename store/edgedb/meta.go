@@ -20,6 +20,9 @@ const expiryFormat = 2
 // expiryFormat afterwards.
 const backfillFormat = 3
 
+// stagingFormat is the format of a file while it has staged changes. It has expiryFormat afterwards.
+const stagingFormat = 4
+
 // meta describes one commit of the replica's file.
 type meta struct {
 	// commit is random, so that the head file cannot be mistaken for that of another commit.
@@ -36,6 +39,8 @@ type meta struct {
 	deferred  Deferred
 	// unerased is set if the file may have keys that are no longer held. Only a rewrite clears it.
 	unerased bool
+	// staged is the position of the last staged change, or zero. The count of keys includes the staged changes.
+	staged command.Position
 }
 
 // unerasedMark follows the held prefixes in the meta record if unerased is set. No subset has such a prefix.
@@ -58,6 +63,9 @@ func (w *writer) putMeta(m *meta) {
 	if m.unerased {
 		w.putFormat(backfillFormat)
 	}
+	if m.staged.Revision > 0 {
+		w.putFormat(stagingFormat)
+	}
 	m.commit, m.totals = rand.Uint64(), w.totals
 	w.put([]byte{tableMeta}, m.encode())
 }
@@ -72,6 +80,9 @@ func (m *meta) encode() (b []byte) {
 	}
 	if m.unerased {
 		b = bytesutil.AppendText(b, unerasedMark)
+	}
+	if m.staged.Revision > 0 {
+		b = AppendPosition(bytesutil.AppendText(b, stagedMark), m.staged)
 	}
 	if m.deferred.Until > 0 {
 		b = m.deferred.Append(bytesutil.AppendText(b, deferredMark))
@@ -90,6 +101,8 @@ func (m *meta) decode(f *bytesutil.Fields) {
 			m.unfilled = decodeUnfilled(f)
 		case deferredMark:
 			m.deferred = DecodeDeferred(f)
+		case stagedMark:
+			m.staged = DecodePosition(f)
 		case unerasedMark:
 			m.unerased = true
 		default:
@@ -104,9 +117,9 @@ func (w *writer) putFormat(number uint64) {
 
 // checkFormat returns an error unless this version can read a file of the given format.
 func checkFormat(number uint64) error {
-	if number < format || number > backfillFormat {
+	if number < format || number > stagingFormat {
 		return fmt.Errorf("it has format %d, but this version of Holdfast reads formats up to %d; "+
-			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, backfillFormat)
+			"upgrade Holdfast, or delete the file so that the edge fetches its keys again", number, stagingFormat)
 	}
 	return nil
 }

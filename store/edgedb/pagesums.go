@@ -16,7 +16,7 @@ import (
 type pageSums struct {
 	commit boltfile.Meta // the latest commit whose pages have checksums
 	sums   []uint32      // by page ID
-	used   []bool        // by page ID, as of commit
+	used   []*outline    // by page ID, as of commit; nil for a page that is not in use
 	free   []byte        // a copy of the list of free pages, as of commit
 	err    error         // corruption that a commit has revealed; all later transactions fail with it
 }
@@ -38,7 +38,7 @@ func (p *pageSums) advance(t *tree) error {
 		return errOtherCommit
 	}
 	for uint64(len(p.sums)) < t.commit.Pages {
-		p.sums, p.used = append(p.sums, 0), append(p.used, false)
+		p.sums, p.used = append(p.sums, 0), append(p.used, nil)
 	}
 	p.commit, t.sums = t.commit, p.sums
 	list, err := p.addPage(t, t.commit.Freelist)
@@ -49,8 +49,8 @@ func (p *pageSums) advance(t *tree) error {
 	p.free = bytes.Clone(free)
 	for ; err == nil && len(free) > 0; free = free[8:] {
 		// bbolt has built the new pages from those that the commit has freed, which must therefore be intact.
-		if id := boltfile.ByteOrder.Uint64(free); p.used[id] {
-			p.used[id] = false
+		if id := boltfile.ByteOrder.Uint64(free); p.used[id] != nil {
+			p.used[id] = nil
 			_, err = t.page(id)
 		}
 	}
@@ -68,17 +68,17 @@ func (p *pageSums) addPage(t *tree, id uint64) ([]byte, error) {
 	}
 	// An overflow page may have been a leaf. If the disk loses this write, that leaf must not be accepted.
 	clear(p.sums[id:][:boltfile.Span(page)])
-	p.sums[id], p.used[id] = pageSum(0, page), true
+	p.sums[id], p.used[id] = pageSum(0, page), &outline{id: id}
 	return page, nil
 }
 
-// addTree records the checksums of the new pages from id downwards. bbolt never changes a page that
+// addTree records the checksums and the outlines of the new pages from id downwards. bbolt never changes a page that
 // is in use, or any page below it.
 //
 // link is the key under which a branch refers to the page, or nil for a root. The page must begin with
 // that key. Otherwise bbolt would not find the reference when it moves the page, and would add a second one.
 func (p *pageSums) addTree(t *tree, id uint64, link []byte) error {
-	if p.used[id] {
+	if p.used[id] != nil {
 		return nil
 	}
 	page, err := p.addPage(t, id)
@@ -89,13 +89,20 @@ func (p *pageSums) addTree(t *tree, id uint64, link []byte) error {
 	if err != nil || link != nil && !bytes.Equal(n.Key(0), link) {
 		return errPage
 	}
+	o := p.used[id]
 	if n.Leaf {
+		o.addLeaf(&n)
 		return n.EachReference(func(root uint64) error { return p.addTree(t, root, nil) })
 	}
-	for i := 0; i < n.Count && err == nil; i++ {
-		err = p.addTree(t, n.Child(i), n.Key(i))
+	o.children = make([]*outline, n.Count)
+	for i := range n.Count {
+		if err := p.addTree(t, n.Child(i), n.Key(i)); err != nil {
+			return err
+		}
+		o.children[i] = p.used[n.Child(i)]
+		o.extend(o.children[i])
 	}
-	return err
+	return nil
 }
 
 // pageSum adds the used part of a page to a checksum. It covers the checksums of records in place of their

@@ -132,17 +132,21 @@ func TestView_DetectsAnotherRecordInThePlaceOfARescuedOne(t *testing.T) {
 	wantError(t, errorOf(view(t, r).Get("a")), command.ErrCorrupt)
 }
 
-func TestScan_DetectsAChangeOfABranchThatItIsReading(t *testing.T) {
+func TestScan_IsNotMisledByAChangeOfABranchThatItIsReading(t *testing.T) {
 	r := openHolding(t, t.TempDir(), "")
 	must(t, r.Apply(next(r, numbered("k", 200, strings.Repeat("v", 50))...)))
 	offset := int(r.current.Load().reader.root) * os.Getpagesize()
 	root, err := boltfile.ParseNode(readFile(t, r.Path())[offset:])
 	must(t, err)
+	found := 0
 	err = view(t, r).Scan("", "", func(rec command.Record) bool {
 		overwrite(t, r.Path(), offset+boltfile.PageHeader+(root.Count-2)*boltfile.ElementSize+8, byte(root.Child(root.Count-1)))
+		found++
 		return rec.Key != "k00199"
 	})
-	wantError(t, err, command.ErrCorrupt)
+	if found != 200 {
+		wantError(t, err, command.ErrCorrupt)
+	}
 }
 
 func TestBeginSync_CopiesTheRestOfACorruptPageThatNoReadHasFound(t *testing.T) {

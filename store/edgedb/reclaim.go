@@ -55,7 +55,8 @@ func (r *Replica) lendReserve() {
 // Later commits reuse their pages. It then returns the free pages to the file system, so that a copy may fit.
 func (r *Replica) reclaim() error {
 	s := r.current.Load()
-	if r.reclaimed || !s.meta.unerased && r.noRoom.Problem() == nil || s.isRescued() || r.Corruptions() != nil {
+	wanted := s.meta.unerased || r.noRoom.Problem() != nil || r.noRoomToShrink
+	if r.reclaimed || !wanted || s.isRescued() || r.Corruptions() != nil {
 		return nil
 	}
 	// The steps begin small, and grow as the earlier ones free pages.
@@ -75,7 +76,7 @@ func (r *Replica) reclaim() error {
 		case next.reader.file.refs.Load() > 1:
 			return nil // a view of an earlier commit may still read the free pages
 		default:
-			r.reclaimed = true
+			r.reclaimed, r.noRoomToShrink = true, false
 			if err := r.punchFreePages(next.reader, pageSet(wasFree)); !errors.Is(err, errors.ErrUnsupported) {
 				return err
 			}
@@ -90,7 +91,7 @@ func (r *Replica) deleteUnused(n int) error {
 	rd, m, err := r.commit(func(w *writer, m *meta) error {
 		c, left := w.committed.versions(), n
 		for _, sel := range (command.Subset{""}).Except(m.held) {
-			for c.seek(sel.From, newest); c.ok && (sel.To == "" || c.key < sel.To) && left > 0; c.next() {
+			for c.seek(sel.From, newest); c.ok && (sel.To == "" || c.key < sel.To) && left > 0 && !w.isFull(); c.next() {
 				w.deleteIndexed(c.version)
 				left--
 			}
@@ -101,8 +102,7 @@ func (r *Replica) deleteUnused(n int) error {
 		return c.err()
 	})
 	if err == nil {
-		s := r.current.Load()
-		r.publish(newSnapshot(rd, m, s.Catalog, s.decoded))
+		r.publishCommit(rd, m)
 	}
 	return err
 }

@@ -114,8 +114,8 @@ func (r *Replica) setInMemory(head Head, d CatalogDiff) {
 
 // Check looks for a disk that is full or read-only, and recovers from faults as far as that needs no
 // upstream. It confines corruption that a read has found to the records that are lost, and once the
-// disk allows it, opens the file for writing, stores a catalog that is only in memory, and erases withdrawn
-// keys. Check should be called every few seconds. It is cheap unless it has something to recover from.
+// disk allows it, opens the file for writing, stores a catalog that is only in memory, erases withdrawn
+// keys, and gives unused space back. Check should be called every few seconds. It is cheap unless it has something to recover from.
 func (r *Replica) Check() {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -131,14 +131,15 @@ func (r *Replica) Check() {
 			err = nil
 		}
 	case r.Corruptions() == nil && r.stored != nil:
-		err = r.applyRecords(s, &Update{Head: s.Head})
+		err = r.storeChanges(&Update{Head: s.Head, Staged: s.meta.staged, Deferred: s.deferred()}, true)
 	}
 	r.repairUnstored()
 	// Each step runs even after an error, because it may free the space that an earlier one lacked.
 	reclaimErr := r.reclaim()
 	eraseErr := r.eraseWithdrawn()
+	shrinkErr := r.shrink()
 	diskErr := checkDisk(r.dir)
-	r.setDiskError(cmp.Or(err, reclaimErr, eraseErr, diskErr))
+	r.setDiskError(cmp.Or(err, reclaimErr, eraseErr, shrinkErr, diskErr))
 	if r.work == nil {
 		r.fillReserve(reserveSize)
 	}

@@ -41,7 +41,9 @@ type Replica struct {
 	// noRoom describes the last copy for a synchronization, if it did not fit, and noRoomToErase the last
 	// one without the withdrawn keys.
 	noRoom, noRoomToErase RoomWait
-	// reclaimed is set once reclaim has finished in the current generation.
+	// noRoomToShrink asks reclaim to free the space that shrink cannot.
+	noRoomToShrink bool
+	// reclaimed is set once reclaim has finished, until a new generation or compaction gives it more to do.
 	reclaimed bool
 	// reserveLent is set while a repair uses the space of the reserve.
 	reserveLent bool

@@ -240,7 +240,7 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 		if !v.decode(rec.key) {
 			continue
 		}
-		if v.at.Revision > m.head.Revision {
+		if v.at.Revision > max(m.head.Revision, m.staged.Revision) {
 			return errInconsistent
 		}
 		count++

@@ -35,14 +35,28 @@ func (r *Replica) rewriteFrom(m meta, catalog *Catalog, origins ...origin) (*sna
 			return nil, err
 		}
 	}
-	m.keys, m.totals, m.compacted = 0, totals{}, command.Position{Revision: m.head.Oldest}
-	m.certified, m.unerased = r.certified.Load(), false
+	m.keys, m.compacted, m.unerased = 0, command.Position{Revision: m.head.Oldest}, false
+	return r.replaceFile(m, catalog, func(f *file, m *meta) error {
+		for _, o := range origins {
+			for _, sel := range o.ranges {
+				if err := copyRange(f, o, m, sel); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// replaceFile replaces the replica's file with one that has the catalog and the versions that fill writes, and returns its snapshot.
+func (r *Replica) replaceFile(m meta, catalog *Catalog, fill func(*file, *meta) error) (*snapshot, error) {
+	m.totals, m.certified = totals{}, r.certified.Load()
 	defer os.Remove(r.path(newName)) // exists only after an error
 	f, err := openScratch(r.path(newName), newName, r.log)
 	if err != nil {
 		return nil, err
 	}
-	err = build(f, origins, &m, catalog)
+	err = build(f, &m, catalog, fill)
 	f.release()
 	if err != nil {
 		return nil, err
@@ -56,17 +70,13 @@ func (r *Replica) rewriteFrom(m meta, catalog *Catalog, origins ...origin) (*sna
 }
 
 // build writes and syncs the new file, and completes m.
-func build(f *file, origins []origin, m *meta, catalog *Catalog) error {
+func build(f *file, m *meta, catalog *Catalog, fill func(*file, *meta) error) error {
 	// The format comes first, because a key may raise it.
 	if err := f.update(&m.totals, func(w *writer) error { w.putFormat(format); return nil }); err != nil {
 		return err
 	}
-	for _, o := range origins {
-		for _, sel := range o.ranges {
-			if err := copyRange(f, o, m, sel); err != nil {
-				return err
-			}
-		}
+	if err := fill(f, m); err != nil {
+		return err
 	}
 	if err := f.update(&m.totals, func(w *writer) error {
 		w.putCatalog(catalog.DiffFrom(nil))
@@ -81,7 +91,7 @@ func build(f *file, origins []origin, m *meta, catalog *Catalog) error {
 // copyRange copies the versions in a range that m.head selects from source to f, and counts the live
 // keys.
 func copyRange(f *file, source origin, m *meta, sel command.Versions) error {
-	sel.Oldest, sel.Revision = m.head.Oldest, m.head.Revision
+	sel.Oldest, sel.Revision = m.head.Oldest, max(m.head.Revision, m.staged.Revision)
 	update := func(fn func(*writer) error) error { return f.update(&m.totals, fn) }
 	b := batch{update: update, write: (*writer).putIndexed}
 	versions, lastKey, lastRevision := source.tree.versions(), "", uint64(0)

@@ -13,9 +13,9 @@ const noRoomPause = 10 * time.Minute
 // working copy and a new file next to the replica. The space that those already use counts as free.
 func (r *Replica) LacksRoomForSync() bool { return !r.HasRoomToGrow(0) }
 
-// HasRoomToGrow reports whether a synchronization would still fit if the replica were n bytes larger.
+// HasRoomToGrow reports whether a synchronization would still fit if the replica were n bytes larger. Free pages are not copied.
 func (r *Replica) HasRoomToGrow(n int64) bool {
-	need := 3*n + 2*disk.Allocated(r.path(replicaName)) - disk.Allocated(r.path(workName)) - disk.Allocated(r.path(newName))
+	need := 3*n + 2*r.current.Load().usedBytes() - disk.Allocated(r.path(workName)) - disk.Allocated(r.path(newName))
 	free, err := disk.Free(r.dir)
 	return err != nil || free >= uint64(max(need, 0))
 }

@@ -189,6 +189,9 @@ func (r *Replica) Adopt(head Head, held command.Subset) error {
 		if r.sync != nil {
 			return errSyncOpen
 		}
+		if err := r.unstageAfter(command.Position{}); err != nil {
+			return err
+		}
 		return r.withReserve(func() error {
 			s := r.current.Load() // a failed attempt may have replaced it
 			next, err := r.adopt(s, s.successor(head), keyrecord.NewSubset(held...))

@@ -26,6 +26,8 @@ type tree struct {
 	sums     []uint32 // the checksums of the pages; nil if pages are not verified
 	free     []byte   // a copy of the list of free pages, if there are checksums
 	root     uint64   // the ID of the bucket's root page, or inlineRoot
+	// outline is that of the root. It is nil if the root is inline, or the pages are not verified.
+	outline *outline
 	// remains, unless it is nil, takes the place of the pages under root.
 	remains *remains
 }
@@ -45,6 +47,9 @@ func treeOf(f *file, tx *bbolt.Tx) (t *tree, err error) {
 	t.commit, _ = boltfile.ParseMeta(t.data[id%2*t.pageSize:])
 	if err = f.pages.attach(t); err == nil {
 		t.root, _, err = t.bucketRoot(t.commit.Root)
+	}
+	if err == nil && t.root != inlineRoot {
+		t.outline = f.pages.used[t.root]
 	}
 	return t, err
 }
@@ -88,7 +93,7 @@ func (t *tree) isIntact(page []byte) bool {
 
 // unverified returns a copy of t that ignores the checksums of the pages.
 func (t tree) unverified() *tree {
-	t.sums = nil
+	t.sums, t.outline = nil, nil
 	return &t
 }
 

@@ -148,30 +148,25 @@ func (v *View) get(key string, rev uint64) (command.Record, error) {
 	return command.Record{}, command.ErrKeyNotFound
 }
 
-// eachKey calls fn for each served key that is under prefix and greater than after, until fn returns
-// false. The cursor is at the version that was current at rev, which may be a delete.
-func (v *View) eachKey(prefix, after string, rev uint64, fn func(*versionCursor) bool) error {
+// eachLive calls fn for each served key that is under prefix, is greater than after and exists at rev, until fn
+// returns false. The cursor is at the version that was current at rev.
+func (v *View) eachLive(prefix, after string, rev uint64, fn func(*versionCursor) bool) error {
 	parts, err := v.parts(prefix)
-	if err != nil {
-		return err
-	}
-	c := v.s.reader.versions()
 	for _, part := range parts {
-		if !c.eachKey(command.Versions{Revision: rev, Prefix: part, From: after}, func() bool { return c.key == after || fn(c) }) {
-			break
+		sel := command.Versions{Revision: rev, Prefix: part, From: after}
+		more, err := v.s.reader.eachLive(sel, func(c *versionCursor) bool { return c.key == after || fn(c) })
+		if !more {
+			return err
 		}
 	}
-	return c.err()
+	return err
 }
 
 func (v *View) scanChanges(prefix, after string, rev uint64, fn func(command.Change) bool) error {
 	if err := v.checkAhead(prefix, after, rev, true); err != nil {
 		return err
 	}
-	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool {
-		if c.deleted {
-			return true
-		}
+	return v.eachLive(prefix, after, rev, func(c *versionCursor) bool {
 		change, ok := c.change(v.s.Head.Oldest)
 		return ok && fn(change)
 	})
@@ -181,10 +176,7 @@ func (v *View) scanRecords(prefix, after string, rev uint64, fn func(command.Rec
 	if err := v.checkAhead(prefix, after, rev, true); err != nil {
 		return err
 	}
-	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool {
-		if c.deleted {
-			return true
-		}
+	return v.eachLive(prefix, after, rev, func(c *versionCursor) bool {
 		rec, ok := c.record(v.lent)
 		return ok && fn(rec)
 	})
@@ -194,13 +186,13 @@ func (v *View) scanKeys(prefix, after string, rev uint64, fn func(key string, mo
 	if err := v.checkAhead(prefix, after, rev, false); err != nil {
 		return err
 	}
-	return v.eachKey(prefix, after, rev, func(c *versionCursor) bool { return c.deleted || fn(c.key, c.at.Revision) })
+	return v.eachLive(prefix, after, rev, func(c *versionCursor) bool { return fn(c.key, c.at.Revision) })
 }
 
 // peekRecords passes each record under prefix to fn, which must not keep its value.
 func (v *View) peekRecords(prefix string, fn func(command.Record)) error {
-	return v.eachKey(prefix, "", v.Revision(), func(c *versionCursor) bool {
-		return c.deleted || c.records.decode(func(f *bytesutil.Fields) { fn(DecodeChange(f).Record) })
+	return v.eachLive(prefix, "", v.Revision(), func(c *versionCursor) bool {
+		return c.records.decode(func(f *bytesutil.Fields) { fn(DecodeChange(f).Record) })
 	})
 }
 
@@ -240,17 +232,49 @@ func (v *View) prefixRevision(prefix string, rev uint64) (uint64, error) {
 		return limit, nil
 	}
 	sum, err := v.summarize(summaryKey{prefix: prefix, revision: rev, oldest: h.Oldest, limit: limit}, func(sum *prefixSummary) error {
-		return v.eachKey(prefix, "", rev, func(c *versionCursor) bool {
-			if !c.deleted || c.at.Revision >= h.Oldest {
-				sum.last = max(sum.last, c.at.Revision)
+		parts, err := v.parts(prefix)
+		for _, part := range parts {
+			last, err := v.lastChangeUnder(part, rev, limit)
+			if err != nil {
+				return err
 			}
-			return sum.last < limit
-		})
+			sum.last = max(sum.last, last)
+		}
+		return err
 	})
 	if sum.last == 0 {
 		return limit, err
 	}
 	return max(sum.last, h.Buried), err
+}
+
+// lastChangeUnder returns the last revision up to rev at which a key under prefix has changed, or 0. It ignores
+// compacted deletes, and may stop at limit.
+func (v *View) lastChangeUnder(prefix string, rev, limit uint64) (last uint64, err error) {
+	t, h := v.s.reader.tree, &v.s.Head
+	sel := command.Versions{Revision: rev, Prefix: prefix}
+	if t.outline != nil {
+		switch newest, err := t.newestUnder(prefix); {
+		case err != nil, h.Oldest <= newest && newest <= rev:
+			return newest, err
+		case newest < h.Oldest && newest > h.Buried: // It is not a delete.
+			return newest, nil
+		case newest < h.Oldest: // The caller raises any result but 0 to Buried, so any live key will do.
+			_, err = t.eachLive(sel, func(c *versionCursor) bool {
+				last = c.at.Revision
+				return false
+			})
+			return last, err
+		}
+	}
+	c := t.versions()
+	c.eachKey(sel, func() bool {
+		if !c.deleted || c.at.Revision >= h.Oldest {
+			last = max(last, c.at.Revision)
+		}
+		return last < limit
+	})
+	return last, c.err()
 }
 
 // Locks calls fn for each locked key under prefix, in the order of the sessions that hold them,

@@ -194,7 +194,7 @@ func (v *View) Reach(after, n uint64) uint64 {
 	epochs := v.s.epochs()
 	next := v.Revision()
 	if v.closed || v.s.reader.eachIndexed(command.EndOf(after), func(at command.Position, _ string) bool {
-		next = at.Revision
+		next = min(at.Revision, next)
 		return false
 	}) != nil {
 		next = 0 // skip nothing; the scan itself reports the error

@@ -225,14 +225,14 @@ func (w *workingCopy) add(changes []command.Change, skip command.Subset) error {
 func (w *workingCopy) clear(from, to string, after, upTo uint64) (err error) {
 	for more := true; more && err == nil; {
 		err = w.update(func(tx *writer) error {
-			c, n := tx.committed.versions(), 0
-			for c.seek(from, newest); c.ok && (to == "" || c.key < to) && n < batchRecords; c.next() {
+			c := tx.committed.versions()
+			for c.seek(from, newest); c.ok && (to == "" || c.key < to) && !tx.isFull(); c.next() {
 				if c.at.Revision > after && c.at.Revision <= upTo {
 					tx.delete(c.records.key)
-					from, n = c.key, n+1
+					from = c.key
 				}
 			}
-			more = n == batchRecords
+			more = tx.isFull()
 			return c.err()
 		})
 	}

@@ -16,7 +16,22 @@ type writer struct {
 	bucket    *bbolt.Bucket
 	totals    totals
 	err       error
+	// cost estimates the memory that the transaction holds, in bytes.
+	cost int
+	// wasStaging is set if the file has stagingFormat.
+	wasStaging bool
 }
+
+const (
+	// maxTransactionCost is the cost at which a transaction takes no further changes.
+	maxTransactionCost = 8 << 20
+	// recordCost is the memory for a record that is written or deleted, in addition to its bytes.
+	recordCost = 512
+	// pageCopies is the memory for a page that is changed, as a multiple of its size: bbolt's node, and the new page.
+	pageCopies = 2
+)
+
+func (w *writer) isFull() bool { return w.cost >= maxTransactionCost }
 
 // update calls fn in a write transaction, and commits it. It updates sum if it succeeds.
 func (f *file) update(sum *totals, fn func(*writer) error) error {
@@ -26,7 +41,7 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 	}
 	defer f.end(tx)
 	w := &writer{committed: t, path: t.path(), totals: *sum}
-	w.path.Source = verifiedOnce{t, map[uint64][]byte{}}
+	w.path.Source = verifiedOnce{t, map[uint64][]byte{}, &w.cost}
 	err = f.guard(func() (err error) {
 		w.isNew = tx.Bucket(bucketName) == nil
 		if w.bucket, err = tx.CreateBucketIfNotExists(bucketName); err != nil {
@@ -60,6 +75,7 @@ func (w *writer) remove(key []byte) bool {
 	if w.err != nil {
 		return false
 	}
+	w.cost += recordCost
 	old := w.bucket.Get(key)
 	if old == nil {
 		return false
@@ -73,12 +89,14 @@ func (w *writer) remove(key []byte) bool {
 type verifiedOnce struct {
 	*tree
 	pages map[uint64][]byte
+	cost  *int // of the writer
 }
 
 func (s verifiedOnce) Page(id uint64) (page []byte, err error) {
 	if page = s.pages[id]; page == nil {
 		page, err = s.tree.Page(id)
 		s.pages[id] = page
+		*s.cost += pageCopies * len(page)
 	}
 	return page, err
 }
@@ -88,6 +106,7 @@ func (w *writer) put(key, body []byte) (replaced bool) {
 	replaced = w.remove(key)
 	if w.err == nil {
 		value := seal(key, body)
+		w.cost += pageCopies * (len(key) + len(value))
 		w.totals.add(1, key, value)
 		w.err = w.bucket.Put(key, value)
 	}
@@ -133,7 +152,7 @@ func (w *writer) putCatalog(d CatalogDiff) {
 	}
 }
 
-// A transaction of a batch ends at either limit, because bbolt keeps its pages in memory.
+// A batch writes its pending changes at either limit.
 const (
 	batchRecords = 1024
 	batchBytes   = 512 << 10
@@ -161,11 +180,11 @@ func (b *batch) add(c command.Change) bool {
 
 // flush writes the pending changes, and returns the batch's first error.
 func (b *batch) flush() error {
-	if b.err == nil && len(b.pending) > 0 {
+	for rest := b.pending; b.err == nil && len(rest) > 0; {
 		b.err = b.update(func(w *writer) error {
 			w.bucket.FillPercent = 0.9 // the versions arrive in order
-			for i := range b.pending {
-				b.write(w, &b.pending[i])
+			for ; len(rest) > 0 && !w.isFull(); rest = rest[1:] {
+				b.write(w, &rest[0])
 			}
 			return nil
 		})

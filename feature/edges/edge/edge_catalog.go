@@ -57,7 +57,7 @@ func (f *follower) storeProgress(ctx context.Context, r *protocol.Reconciler, up
 	// Waiting for the disk would abandon the reconciliation before its lost security changes are reported.
 	defer func(was bool) { f.unwritable = was }(f.unwritable)
 	f.unwritable = true
-	if err := f.store(ctx, head, nil, &protocol.Update{Catalog: r.SafeDiff(state.Catalog)}); !errors.Is(err, command.ErrCorrupt) {
+	if err := f.store(ctx, step{head: head}, &protocol.Update{Catalog: r.SafeDiff(state.Catalog)}); !errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil // a corrupt file gets the whole difference with its repair

@@ -208,7 +208,7 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ prot
 		return plan, u, fmt.Errorf("%s sent a plan without a head", f.from.link.Peer.Name)
 	}
 	if !plan.Resumes {
-		f.unfinished.changes, f.unfinished.parts = nil, nil
+		f.unfinished.dropChanges()
 	}
 	f.loss.Lost, f.loss.LostAfter = plan.Lost, plan.LostAfter
 	heard := hasRecoveredCatalog(plan, state.Head, state.Catalog) && f.heard.has(f.cfg.Replica, state.Head)
@@ -401,36 +401,20 @@ func (f *follower) checkRoute() error {
 
 // apply writes the whole revisions and the catalog of an update to the replica.
 func (f *follower) apply(ctx context.Context, u *protocol.Update) error {
-	head, changes := f.wholeRevisions(f.cfg.Replica.State().Head, u)
-	return f.store(ctx, head, changes, u)
+	return f.store(ctx, f.unfinished.take(f.cfg.Replica.State().Head, u), u)
 }
 
-// wholeRevisions returns the head that follows from an update, and the changes up to it. It keeps the
-// others for the next call.
-func (f *follower) wholeRevisions(old edgedb.Head, u *protocol.Update) (head edgedb.Head, changes []command.Change) {
-	head = old
-	if u.Head != nil {
-		head = *u.Head
-		protocol.Compaction{Oldest: old.Oldest, Buried: old.Buried}.ApplyTo(&head)
-	}
-	all := append(f.unfinished.changes, u.Changes...)
-	whole := len(all)
-	for whole > 0 && all[whole-1].At.Revision > head.Revision {
-		whole--
-	}
-	f.unfinished.changes = all
-	if whole > 0 {
-		changes, f.unfinished.changes = all[:whole], slices.Clone(all[whole:])
-	}
-	return head, changes
-}
-
-// store writes a head, the changes up to it, and the catalog of an update to the replica.
-func (f *follower) store(ctx context.Context, head edgedb.Head, changes []command.Change, u *protocol.Update) error {
+// store writes a step and the catalog of its update to the replica.
+func (f *follower) store(ctx context.Context, s step, u *protocol.Update) error {
 	state := f.cfg.Replica.State()
-	next := edgedb.Update{Head: head, Changes: changes, Catalog: u.Catalog}
-	if len(changes) > 0 {
-		next.Deferred = u.Deferred
+	next := edgedb.Update{Head: s.head, Catalog: u.Catalog}
+	last := s.staged // the position of the last change that becomes visible
+	if len(s.changes) > 0 {
+		last = s.changes[len(s.changes)-1].At
+	}
+	reveals := last.Revision > 0 && !s.stages
+	if reveals {
+		next.Staged, next.Changes, next.Deferred = s.staged, s.changes, u.Deferred
 	}
 	if u.NewCatalog {
 		next.Catalog = u.CatalogAfter(state.Catalog).DiffFrom(state.Catalog)
@@ -439,12 +423,12 @@ func (f *follower) store(ctx context.Context, head edgedb.Head, changes []comman
 	if i >= 0 && f.losesPrefixes(state.Catalog.With(next.Catalog)) {
 		next.Catalog.Put = slices.Delete(slices.Clone(next.Catalog.Put), i, i+1)
 	}
-	if len(changes) > 0 {
-		f.relay.lastChange.Store(changes[len(changes)-1].At.Revision)
-	} else if head == state.Head && !u.ChangesCatalog() {
+	if reveals {
+		f.relay.lastChange.Store(min(last.Revision, s.head.Revision))
+	} else if s.head == state.Head && !u.ChangesCatalog() && !s.stages {
 		return nil
 	}
-	f.counts.changes.Add(uint64(len(changes)))
+	f.counts.changes.Add(uint64(len(s.changes)))
 	err := f.persist(ctx, func() error {
 		if now := f.cfg.Replica.State().Head; now != state.Head {
 			next.Head = next.Head.WithCatalogOf(now)
@@ -452,7 +436,10 @@ func (f *follower) store(ctx context.Context, head edgedb.Head, changes []comman
 		f.applying.Store(time.Now().UnixNano())
 		defer f.applying.Store(0)
 		err := f.cfg.Replica.Apply(next)
-		if disk.Full(err) && len(changes) > 0 && f.syncing == nil {
+		if err == nil && s.stages {
+			err = f.cfg.Replica.Stage(s.staged, s.changes)
+		}
+		if disk.Full(err) && len(s.changes) > 0 && f.syncing == nil {
 			f.cfg.Replica.DiscardWork() // an interrupted download must not keep updates out
 		}
 		// The replica has taken the catalog in any case, and may have a newer one at the next attempt.
@@ -461,6 +448,10 @@ func (f *follower) store(ctx context.Context, head edgedb.Head, changes []comman
 	})
 	if u.ChangesCatalog() {
 		f.finder.knownSiblings() // saves them
+	}
+	if errors.Is(err, edgedb.ErrNotStaged) {
+		f.unfinished.dropChanges()
+		return errRestart
 	}
 	return err
 }
@@ -517,7 +508,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 // isDiskFault reports whether a write has failed because of the disk, and may succeed later.
 func isDiskFault(err error) bool {
 	_, coded := errors.AsType[*command.Error](err)
-	return err != nil && (!coded || errors.Is(err, command.ErrDiskFull))
+	return err != nil && !errors.Is(err, edgedb.ErrNotStaged) && (!coded || errors.Is(err, command.ErrDiskFull))
 }
 
 // refreshCatalog gets the catalog without any changes of keys. The response also tells the edge if it
@@ -533,7 +524,7 @@ func (f *follower) refreshCatalog(ctx context.Context, wait time.Duration) error
 	if plan.Target != nil || plan.Later {
 		f.from.placed.Store(false)
 	}
-	if err := f.store(ctx, *u.Head, nil, &u); !errors.Is(err, command.ErrCorrupt) {
+	if err := f.store(ctx, step{head: *u.Head}, &u); !errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil

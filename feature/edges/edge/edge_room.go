@@ -44,8 +44,7 @@ func (f *follower) abandon(wait *edgedb.RoomWait, problem string, cause error) e
 
 // dropUnfinished makes the feed continue at the replica's own position, after an update may have been dropped.
 func (f *follower) dropUnfinished() {
-	f.unfinished.changes, f.unfinished.parts = nil, nil
-	f.unfinished.page, f.unfinished.pageAt = nil, protocol.ResumePoint{}
+	f.unfinished = unfinished{}
 }
 
 // makeRoom gives up the withdrawn prefixes and the history that a synchronization to target would drop at
@@ -79,7 +78,7 @@ func (f *follower) patch(ctx context.Context, head edgedb.Head) bool {
 }
 
 // hasRoomForHistory reports whether the next page of history leaves room for a synchronization. It is
-// checked in advance, because history goes into the replica's file, which does not shrink.
+// checked in advance, because history goes into the replica's own file.
 func (f *follower) hasRoomForHistory() bool {
 	fits := func() bool { return f.cfg.Replica.HasRoomToGrow(2 * int64(f.page.get())) } // bbolt half fills its pages
 	if !fits() {

@@ -168,7 +168,12 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 	}
 	s.copying.Store(true)
 	s.syncing = s
-	defer func() { s.syncing = nil }()
+	defer func() {
+		s.syncing = nil
+		if s.unfinished.staged.Revision > 0 && !s.advancesReplica {
+			s.unfinished.dropChanges() // only the working copy has them
+		}
+	}()
 	expendable := s.expendable
 	s.expendable = true
 	if s.base > 0 && !s.lost {
@@ -249,8 +254,9 @@ func segments(wanted, held command.Subset) []command.Versions {
 
 // addUpdates adds new changes to the working copy. If room is short, it removes the versions that they
 // overwrite and that the commit would drop, so that a busy key does not fill the disk.
-func (s *syncer) addUpdates(changes []command.Change) error {
-	if err := s.work.Add(changes); err != nil || !s.newest || len(changes) == 0 || s.cfg.Replica.FreeSpace() > ampleSpace {
+func (s *syncer) addUpdates(next step) error {
+	changes := next.changes
+	if err := s.work.Add(changes); err != nil || !s.newest || next.stages || len(changes) == 0 || s.cfg.Replica.FreeSpace() > ampleSpace {
 		return err
 	}
 	last := map[string]uint64{}
@@ -272,16 +278,16 @@ func (s *syncer) apply(ctx context.Context, u *protocol.Update) error {
 		s.dropUnfinished()
 		return errRestart // the next plan says that the relay lacks history
 	}
-	head, changes := s.wholeRevisions(s.head, u)
+	next := s.unfinished.take(s.head, u)
 	if s.base == 0 { // a repair covers only held keys, whose changes are never skipped
 		s.skipped = edgedb.Coalesce(append(s.skipped, u.Skipped...), protocol.MaxSpans)
 	}
-	if err := s.persist(ctx, func() error { return s.addUpdates(changes) }); err != nil {
+	if err := s.persist(ctx, func() error { return s.addUpdates(next) }); err != nil {
 		return err
 	}
-	s.head = head
+	s.head = next.head
 	if s.advancesReplica {
-		err := s.store(ctx, head, changes, u)
+		err := s.store(ctx, next, u)
 		if !errors.Is(err, command.ErrCorrupt) || s.from.placed.Load() {
 			return err
 		}
@@ -291,7 +297,7 @@ func (s *syncer) apply(ctx context.Context, u *protocol.Update) error {
 		return nil
 	}
 	// If a corrupt file rejects the catalog, the upstream sends it again with the next plan.
-	if err := s.store(ctx, s.cfg.Replica.State().Head.WithCatalogOf(head), nil, u); !errors.Is(err, command.ErrCorrupt) {
+	if err := s.store(ctx, step{head: s.cfg.Replica.State().Head.WithCatalogOf(s.head)}, u); !errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil

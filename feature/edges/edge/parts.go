@@ -17,7 +17,10 @@ import (
 // unfinished holds what an edge has received but cannot store yet. It outlasts a link. Only the goroutine
 // that follows uses it.
 type unfinished struct {
-	// changes is the beginning of a revision, and parts the beginning of the changes that follow it.
+	// staged is the position of the last change that the replica has staged, or zero, and stagedBytes stands for their encoding.
+	staged      command.Position
+	stagedBytes protocol.Received
+	// changes is the rest of the beginning of a revision, and parts the beginning of the changes that follow it.
 	changes []command.Change
 	parts   []byte
 	// page is the beginning of the last page of versions that was interrupted.
@@ -25,15 +28,69 @@ type unfinished struct {
 	pageAt protocol.ResumePoint
 }
 
-func (r *unfinished) isEmpty() bool { return len(r.changes)+len(r.parts)+len(r.page) == 0 }
+func (r *unfinished) isEmpty() bool {
+	return len(r.changes)+len(r.parts)+len(r.page) == 0 && r.staged.Revision == 0
+}
+
+// dropChanges forgets the unfinished revision.
+func (r *unfinished) dropChanges() { *r = unfinished{page: r.page, pageAt: r.pageAt} }
 
 // feedPoint returns the point at which the updates can be resumed.
 func (r *unfinished) feedPoint() protocol.ResumePoint {
-	var received []byte
+	return r.stagedBytes.With(r.encodedChanges()).With(r.parts).Point()
+}
+
+func (r *unfinished) encodedChanges() (encoded []byte) {
 	for i := range r.changes {
-		received = edgedb.AppendChange(received, &r.changes[i])
+		encoded = edgedb.AppendChange(encoded, &r.changes[i])
 	}
-	return protocol.ResumePointOf(append(received, r.parts...))
+	return encoded
+}
+
+// maxUnstaged is the size, as a sum of Record.Cost, at which the beginning of a revision moves from memory to the disk.
+const maxUnstaged = 1 << 20
+
+// step is what an update adds to a replica.
+type step struct {
+	head edgedb.Head
+	// changes follow the position staged. They reach the head, unless they are only to be staged.
+	changes []command.Change
+	staged  command.Position
+	stages  bool
+}
+
+// take returns the step for an update to a replica with the head old. It keeps the changes that are not part of it for the next call.
+func (r *unfinished) take(old edgedb.Head, u *protocol.Update) step {
+	s := step{head: old}
+	if u.Head != nil {
+		s.head = *u.Head
+		protocol.Compaction{Oldest: old.Oldest, Buried: old.Buried}.ApplyTo(&s.head)
+	}
+	all := append(r.changes, u.Changes...)
+	r.changes = all
+
+	if s.head.Revision > old.Revision {
+		whole := len(all)
+		for whole > 0 && all[whole-1].At.Revision > s.head.Revision {
+			whole--
+		}
+		s.staged, s.changes, r.changes = r.staged, all[:whole], slices.Clone(all[whole:])
+		if r.staged.Revision <= s.head.Revision {
+			r.staged, r.stagedBytes = command.Position{}, protocol.Received{}
+		}
+		return s
+	}
+
+	var cost int64
+	for i := range all {
+		cost += all[i].Record.Cost()
+	}
+	if cost >= maxUnstaged {
+		s.staged, s.changes, s.stages = r.staged, all, true
+		r.staged, r.stagedBytes = all[len(all)-1].At, r.stagedBytes.With(r.encodedChanges())
+		r.changes = nil
+	}
+	return s
 }
 
 // join adds the encoded changes of an update to the earlier parts. If that was the last part, it sets u.changes.

@@ -3,6 +3,7 @@ package protocol
 import (
 	"bytes"
 	"crypto/sha256"
+	"hash"
 )
 
 // An update or a page of versions holds at least one change, and so can be many times as large as the
@@ -22,12 +23,30 @@ type ResumePoint struct {
 }
 
 // ResumePointOf returns the point after the received bytes.
-func ResumePointOf(received []byte) ResumePoint {
-	if len(received) == 0 {
+func ResumePointOf(received []byte) ResumePoint { return Received{}.With(received).Point() }
+
+// Received stands for bytes that an edge has received, and no longer has in memory. The zero value stands for none.
+type Received struct {
+	size int
+	sum  hash.Cloner // never written
+}
+
+// With returns the bytes of r followed by more.
+func (r Received) With(more []byte) Received {
+	sum := sha256.New().(hash.Cloner)
+	if r.sum != nil {
+		sum, _ = r.sum.Clone() // SHA-256 can always be cloned
+	}
+	sum.Write(more)
+	return Received{r.size + len(more), sum}
+}
+
+// Point returns the point after the bytes.
+func (r Received) Point() ResumePoint {
+	if r.size == 0 {
 		return ResumePoint{}
 	}
-	sum := sha256.Sum256(received)
-	return ResumePoint{len(received), sum[:len(RangeHash{})]}
+	return ResumePoint{r.size, r.sum.Sum(nil)[:len(RangeHash{})]}
 }
 
 // IsWithin reports whether encoded begins with the bytes that the edge has.

@@ -1,10 +1,12 @@
 package upstream
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"sync"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/protocol"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -34,13 +36,26 @@ func (f *feed) resume(o *Offer, p protocol.ResumePoint) bool {
 // resumeWith is like resume, for an edge that has received its changes by way of the given shortcut.
 func (f *feed) resumeWith(o *Offer, p protocol.ResumePoint, s shortcut) bool {
 	s.inherit(o, f.sent)
-	b := batch{maxBytes: p.Size, held: o.Subset, omits: s.omits}
-	reached, err := collect(o, f.sent, &b)
-	if err != nil || !p.IsWithin(b.encoded) {
-		return false
+	// A revision can be larger than a relay's memory, so it is hashed in pages.
+	var received protocol.Received
+	for reached, left := f.sent, p.Size; reached.Before(command.EndOf(o.Head.Revision)); {
+		b := batch{maxBytes: min(left, protocol.MaxPage), held: o.Subset, omits: s.omits}
+		var err error
+		if reached, err = collect(o, reached, &b); err != nil {
+			return false
+		}
+		n := min(left, len(b.encoded))
+		received, left = received.With(b.encoded[:n]), left-n
+		if left > 0 {
+			continue
+		}
+		matches := bytes.Equal(received.Point().Hash, p.Hash)
+		if matches {
+			f.sent, f.unsent, f.shortcut = reached, b.encoded[n:], s
+		}
+		return matches
 	}
-	f.sent, f.unsent, f.shortcut = reached, b.encoded[p.Size:], s
-	return true
+	return false
 }
 
 // unsentParts holds what an edge has yet to fetch of its latest page of versions. It is safe for

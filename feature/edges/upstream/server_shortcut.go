@@ -19,7 +19,7 @@ const (
 	surveyPause = 100
 	// minSavedPages is the number of pages that a shortcut must save.
 	minSavedPages = 4
-	// maxShortcut limits the bytes of a shortcut, which the edge keeps in memory until it has all of them.
+	// maxShortcut limits the bytes of a shortcut, which the edge cannot show until it has all of them.
 	maxShortcut = 16 << 20
 	// changeOverhead is roughly the encoded size of a change without its key and value.
 	changeOverhead = 40

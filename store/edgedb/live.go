@@ -1,0 +1,145 @@
+package edgedb
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/store/boltfile"
+)
+
+// eachLive calls fn for each key in the range of sel that exists at sel.Revision, until fn returns false. The cursor that fn
+// gets is at the key's version. It reads only the leaves that have a live version or one after that revision.
+func (t *tree) eachLive(sel command.Versions, fn func(*versionCursor) bool) (more bool, err error) {
+	c := t.versions()
+	if t.outline == nil {
+		return c.eachKey(sel, func() bool { return c.deleted || fn(c) }), c.err()
+	}
+	c.records.locate(version{key: max(sel.Prefix, sel.From), at: newest}.encode())
+	if c.err() != nil {
+		return false, c.err()
+	}
+	s := liveScan{sel: sel, fn: fn, at: c, past: t.versions(), more: true}
+	s.visit(t.outline, slices.Clone(c.records.path.Levels), true)
+	if err = c.err(); err == nil {
+		err = s.past.err()
+	}
+	return s.more && err == nil, err
+}
+
+// liveScan is one call of eachLive.
+type liveScan struct {
+	sel  command.Versions
+	fn   func(*versionCursor) bool
+	more bool // fn has not ended the scan
+	// at is moved directly to the versions that the outlines lead to, and past searches the keys that have changed since the revision.
+	at, past *versionCursor
+	previous string // the last key that was found
+	elements []int  // a buffer
+}
+
+// visit scans the versions below a page, and reports whether the scan continues. It begins at the end of the path start, unless that is nil.
+// beginsKey is as in outline.isLive.
+func (s *liveScan) visit(o *outline, start []boltfile.Node, beginsKey bool) bool {
+	from := 0
+	if len(start) > 0 {
+		from = start[0].At
+	}
+	if o.children == nil {
+		return s.visitLeaf(o, from, beginsKey)
+	}
+	for i := from; i < len(o.children); i++ {
+		child := o.children[i]
+		if i > 0 {
+			beginsKey = o.children[i-1].last != child.first
+		}
+		matters := child.isLive(beginsKey) || child.newest > s.sel.Revision
+		if matters && !s.visit(child, below(start, i), beginsKey) {
+			return false
+		}
+	}
+	return true
+}
+
+// visitLeaf is like visit, for a leaf and its elements at and after from.
+func (s *liveScan) visitLeaf(o *outline, from int, beginsKey bool) bool {
+	c := &s.at.records
+	c.do(func() error {
+		page, err := c.tree.page(o.id)
+		if err != nil {
+			return err
+		}
+		leaf, err := boltfile.ParseNode(page)
+		c.path.Levels = append(c.path.Levels[:0], leaf)
+		s.selectElements(&leaf, from, beginsKey)
+		return err
+	})
+	for _, i := range s.elements {
+		c.path.Last().At, c.ok = i, true
+		c.do(c.read)
+		s.at.moved()
+		if !s.at.ok || !s.report() {
+			return false
+		}
+	}
+	return c.err == nil
+}
+
+// selectElements sets s.elements to the versions of a leaf that are live or after the revision.
+func (s *liveScan) selectElements(leaf *boltfile.Node, from int, beginsKey bool) {
+	s.elements = s.elements[:0]
+	for i := from; i < leaf.Count; i++ {
+		v := versionAt(leaf, i)
+		if v == nil {
+			continue
+		}
+		if i > 0 && v.isPut() {
+			before := versionAt(leaf, i-1)
+			beginsKey = before == nil || !bytes.Equal(before.escapedKey(), v.escapedKey())
+		}
+		if (v.isPut() && beginsKey) || v.revision() > s.sel.Revision {
+			s.elements = append(s.elements, i)
+		}
+	}
+}
+
+// report passes the key at the cursor to fn if it exists at the revision, and reports whether the scan continues.
+func (s *liveScan) report() bool {
+	c, key := s.at, s.at.key
+	if !strings.HasPrefix(key, s.sel.Prefix) {
+		return false
+	}
+	if key == s.previous {
+		return true
+	}
+	s.previous = key
+	if c.at.Revision > s.sel.Revision {
+		c = s.past
+		if !c.seek(key, command.EndOf(s.sel.Revision)) || c.deleted {
+			return c.err() == nil
+		}
+	}
+	s.more = s.fn(c)
+	return s.more
+}
+
+// newestUnder returns the highest revision of any version of a key with the prefix, or 0. t must have an outline.
+func (t *tree) newestUnder(prefix string) (revision uint64, err error) {
+	end := []byte{tableVersions + 1}
+	if key := keyrecord.PrefixEnd(prefix); key != "" {
+		end = version{key: key, at: newest}.encode()
+	}
+	from, to := t.cursor(), t.cursor()
+	from.locate(version{key: prefix, at: newest}.encode())
+	to.locate(end)
+	if to.err != nil {
+		return 0, to.err
+	}
+	from.do(func() error {
+		revision = t.outline.newestBetween(from.path.Levels, to.path.Levels)
+		return nil
+	})
+	return revision, from.err
+}
