@@ -155,8 +155,8 @@ bench-options: ## measure the CPU time of each operation with each option
 bench-profile: ## profile those loads (needs perf and root); DOCS=docs updates the manual
 	go test -run '^TestMeasureProfile$$' -count 1 -timeout 20m -v ./cluster-tests/benchmarks -measure $(MEASURED)
 
-bench-growth: ## measure how cost grows with keys, values, connections, learners and watchers
-	go test -run '^TestMeasureGrowth$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure -measure-out $(CURDIR)/bin $(GROWTH_FLAGS)
+bench-growth: ## measure how cost grows with keys, values, connections, learners, watchers and age; DOCS=docs updates the manual
+	go test -run '^TestMeasureGrowth' -count 1 -timeout 2h -v ./cluster-tests/benchmarks -measure $(MEASURED) $(GROWTH_FLAGS)
 
 peers: ## build etcd, NATS and their clients into bin/peers; Consul is taken from the PATH
 	@for peer in etcd etcdclient nats-server natsclient; do \

@@ -167,7 +167,7 @@ func (d *dimResult) picture() []byte {
 
 // publication returns the results in publishable form.
 func (g *growth) publication() publication {
-	p := publication{name: "growth", text: g.markdown(), figures: g, pictures: map[string][]byte{}}
+	p := publication{name: "growth", undocumented: true, text: g.markdown(), figures: g, pictures: map[string][]byte{}}
 	for _, d := range g.Dimensions {
 		if len(d.metrics()) > 0 {
 			p.pictures[d.file()] = d.picture()

@@ -53,22 +53,26 @@ func (r *report) columns(names ...string) { r.head = names }
 func (r *report) row(cells ...any) {
 	row := make([]string, len(cells))
 	for i, c := range cells {
-		switch c := c.(type) {
-		case time.Duration:
-			row[i] = fmt.Sprintf("%.3g ms", millis(c))
-			if c >= time.Second {
-				row[i] = fmt.Sprintf("%.2f s", c.Seconds())
-			}
-		case mebibytes:
-			row[i] = fmt.Sprintf("%.0f", float64(c)/(1<<20))
-		case float64:
-			row[i] = fmt.Sprintf("%.0f", c)
-		default:
-			row[i] = fmt.Sprint(c)
-		}
+		row[i] = formatCell(c)
 	}
 	r.rows = append(r.rows, row)
 	r.t.Log(strings.Join(row, " | "))
+}
+
+// formatCell formats a value for a table.
+func formatCell(value any) string {
+	switch v := value.(type) {
+	case time.Duration:
+		if v >= time.Second {
+			return fmt.Sprintf("%.2f s", v.Seconds())
+		}
+		return fmt.Sprintf("%.3g ms", millis(v))
+	case mebibytes:
+		return fmt.Sprintf("%.0f", float64(v)/(1<<20))
+	case float64:
+		return fmt.Sprintf("%.0f", v)
+	}
+	return fmt.Sprint(value)
 }
 
 // mebibytes is a number of bytes shown in MiB.

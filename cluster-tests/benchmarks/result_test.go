@@ -92,10 +92,14 @@ func grouped(digits string) string {
 
 // publication is the output of a measurement: text, raw data and charts.
 type publication struct {
-	name     string // base name of the files; make bench-NAME produces it
-	text     string // Markdown, with links to the pictures
-	figures  any    // raw data, written as JSON
-	pictures map[string][]byte
+	// target names the make target, after "bench-", if that has several publications.
+	target string
+	// undocumented is set if the manual has no place for the result.
+	undocumented bool
+	name         string // base name of the files; make bench-NAME produces it
+	text         string // Markdown, with links to the pictures
+	figures      any    // raw data, written as JSON
+	pictures     map[string][]byte
 }
 
 // publish prints the text, and writes the files that -measure-out and -measure-docs ask for. It
@@ -108,7 +112,7 @@ func (p publication) publish(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if *measureDocs != "" && !t.Failed() {
+	if *measureDocs != "" && !p.undocumented && !t.Failed() {
 		if err := p.document(*measureDocs); err != nil {
 			t.Error(err)
 		}
@@ -169,6 +173,9 @@ func (p publication) document(folder string) error {
 }
 
 func (p publication) beginMark() string {
+	if p.target != "" {
+		return fmt.Sprintf("<!-- make bench-%s DOCS=docs writes %s from here -->\n", p.target, p.name)
+	}
 	return fmt.Sprintf("<!-- make bench-%s DOCS=docs writes from here -->\n", p.name)
 }
 

@@ -45,6 +45,8 @@ type Replica struct {
 	noRoomToShrink bool
 	// reclaimed is set once reclaim has finished, until a new generation or compaction gives it more to do.
 	reclaimed bool
+	// checks counts the calls of Check.
+	checks int
 	// reserveLent is set while a repair uses the space of the reserve.
 	reserveLent bool
 

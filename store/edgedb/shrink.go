@@ -13,6 +13,9 @@ const (
 	minShrink = 8 << 20
 	// compactCommits limits the commits in which one Check compacts, so that updates do not wait for long.
 	compactCommits = 8
+	// shrinkEvery is the number of calls of Check for each one that may copy the file, unless space is scarce.
+	// That is about once a minute, as on a member, so that a queue that fills and drains reuses its pages.
+	shrinkEvery = 30
 )
 
 // usedBytes returns the size of the file without its free pages.
@@ -28,6 +31,7 @@ func (s *snapshot) usedBytes() int64 {
 // shrink lets compaction catch up, and then replaces the file with a copy if most of it is unused. A copy costs less than the
 // writes that have left the space unused. Without room for one, it leaves the free pages to reclaim.
 func (r *Replica) shrink() error {
+	r.checks++
 	if s := r.current.Load(); s.isRescued() || r.Corruptions() != nil {
 		return nil
 	}
@@ -58,8 +62,11 @@ func (r *Replica) dropFreePages() error {
 	if unused < max(used, minShrink) || s.meta.staged.Revision > 0 || r.sync != nil || r.Corruptions() != nil {
 		return nil
 	}
-	if r.FreeSpace() < uint64(2*used+minShrink) {
+	switch free := r.FreeSpace(); {
+	case free < uint64(2*used+minShrink):
 		r.noRoomToShrink = true
+		return nil
+	case free > uint64(unused) && r.checks%shrinkEvery != 0:
 		return nil
 	}
 	next, err := r.replaceFile(s.meta, s.Catalog, s.copyRecords)

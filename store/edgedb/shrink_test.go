@@ -19,8 +19,9 @@ func withDeletedValues(t *testing.T, r *Replica) {
 func checkUntilIdle(t *testing.T, r *Replica) {
 	for range 20 {
 		before := r.current.Load().meta.commit
-		r.Check()
-		r.Check() // the first one may only have found work for the second
+		for range shrinkEvery {
+			r.Check()
+		}
 		if r.current.Load().meta.commit == before {
 			return
 		}
