@@ -102,22 +102,43 @@ func (r *Replica) Backfill(o OlderVersions) error {
 		if err := validateChanges(o.Changes); err != nil || s.Head.Oldest != o.Oldest {
 			return err
 		}
-		rd, m, err := r.commit(func(w *writer, m *meta) error {
-			for i := range o.Changes {
-				w.putIndexed(&o.Changes[i])
-			}
-			w.putFormat(expiryFormat) // putMeta raises it again if anything remains
-			m.head, m.unfilled = s.successor(o.Head), o.Remaining
+		add := func(w *writer, c *command.Change) error {
+			w.putIndexed(c)
 			return nil
-		})
-		if err == nil {
-			r.publishCommit(rd, m)
 		}
-		return err
+		return r.addHistory(o.Changes, add, func(m *meta) { m.head, m.unfilled = s.successor(o.Head), o.Remaining })
 	}); err != nil {
 		return fmt.Errorf("add older history to the replica: %w", err)
 	}
 	return nil
+}
+
+// addHistory calls add for each change, in as many commits as that needs, and finish in the last one. Until then the
+// changes count as missing, so no read uses them, and they are fetched again after a crash.
+func (r *Replica) addHistory(changes []command.Change, add func(*writer, *command.Change) error, finish func(*meta)) error {
+	for {
+		var rest []command.Change
+		rd, m, err := r.commit(func(w *writer, m *meta) error {
+			for rest = changes; len(rest) > 0 && !w.isFull(); rest = rest[1:] {
+				if err := add(w, &rest[0]); err != nil {
+					return err
+				}
+			}
+			if len(rest) == 0 {
+				w.putFormat(expiryFormat) // putMeta raises it again if anything remains
+				finish(m)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		r.publishCommit(rd, m)
+		if len(rest) == 0 {
+			return nil
+		}
+		changes = rest
+	}
 }
 
 // HistoryFrom returns the last revision of which the keys in a subset may lack changes, or 0 if the

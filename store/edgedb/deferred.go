@@ -118,24 +118,16 @@ func (r *Replica) Replay(after, reached command.Position, changes []command.Chan
 		if err := validateChanges(changes); err != nil || d.Until == 0 || d.After != after {
 			return err
 		}
-		rd, m, err := r.commit(func(w *writer, m *meta) error {
-			stored := w.committed.versions()
-			for i := range changes {
-				c, key := &changes[i], changes[i].Record.Key
-				// The history of a prefix that was added meanwhile is left to Backfill.
-				wanted := s.Held.Covers(key) && c.At.Revision > m.unfilled.floor(onlyKey(key))
-				if wanted && (!stored.seek(key, c.At) || stored.at != c.At) {
-					w.putIndexed(c)
-				}
+		add := func(w *writer, c *command.Change) error {
+			stored, key := w.committed.versions(), c.Record.Key
+			// The history of a prefix that was added meanwhile is left to Backfill.
+			wanted := s.Held.Covers(key) && c.At.Revision > s.meta.unfilled.floor(onlyKey(key))
+			if wanted && (!stored.seek(key, c.At) || stored.at != c.At) {
+				w.putIndexed(c)
 			}
-			w.putFormat(expiryFormat) // putMeta raises it again if anything remains
-			m.head, m.deferred = s.Head, d.Beyond(reached)
 			return stored.err()
-		})
-		if err == nil {
-			r.publishCommit(rd, m)
 		}
-		return err
+		return r.addHistory(changes, add, func(m *meta) { m.head, m.deferred = s.Head, d.Beyond(reached) })
 	}); err != nil {
 		return fmt.Errorf("add deferred changes to the replica: %w", err)
 	}

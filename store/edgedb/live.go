@@ -2,6 +2,7 @@ package edgedb
 
 import (
 	"bytes"
+	"math/bits"
 	"slices"
 	"strings"
 
@@ -67,14 +68,16 @@ func (s *liveScan) visit(o *outline, start []boltfile.Node, beginsKey bool) bool
 func (s *liveScan) visitLeaf(o *outline, from int, beginsKey bool) bool {
 	c := &s.at.records
 	c.do(func() error {
-		page, err := c.tree.page(o.id)
+		page, err := boltfile.MappedPage(c.tree.data, c.tree.pageSize, o.id)
 		if err != nil {
-			return err
+			return errPage
 		}
 		leaf, err := boltfile.ParseNode(page)
+		if err != nil || !s.selectElements(o, &leaf, from, beginsKey) {
+			return errPage
+		}
 		c.path.Levels = append(c.path.Levels[:0], leaf)
-		s.selectElements(&leaf, from, beginsKey)
-		return err
+		return nil
 	})
 	for _, i := range s.elements {
 		c.path.Last().At, c.ok = i, true
@@ -87,9 +90,19 @@ func (s *liveScan) visitLeaf(o *outline, from int, beginsKey bool) bool {
 	return c.err == nil
 }
 
-// selectElements sets s.elements to the versions of a leaf that are live or after the revision.
-func (s *liveScan) selectElements(leaf *boltfile.Node, from int, beginsKey bool) {
+// selectElements sets s.elements to the versions of a leaf that are live or after the revision. It reports whether
+// the parts of the page on which that depends are intact.
+func (s *liveScan) selectElements(o *outline, leaf *boltfile.Node, from int, beginsKey bool) (intact bool) {
 	s.elements = s.elements[:0]
+	if o.puts != 0 && o.newest <= s.sel.Revision {
+		for rest := o.puts >> from << from; rest != 0; rest &= rest - 1 {
+			if i := bits.TrailingZeros64(rest); i > 0 || beginsKey {
+				s.elements = append(s.elements, i)
+			}
+		}
+		return o.sumPuts(leaf) == o.putsSum
+	}
+
 	for i := from; i < leaf.Count; i++ {
 		v := versionAt(leaf, i)
 		if v == nil {
@@ -103,6 +116,7 @@ func (s *liveScan) selectElements(leaf *boltfile.Node, from int, beginsKey bool)
 			s.elements = append(s.elements, i)
 		}
 	}
+	return s.at.records.tree.isIntact(leaf.Page)
 }
 
 // report passes the key at the cursor to fn if it exists at the revision, and reports whether the scan continues.

@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"math"
+	"math/bits"
 	"slices"
 
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
@@ -18,6 +20,10 @@ type outline struct {
 	newest uint64
 	// first and last are hashes of the keys of the first and the last version. They show whether a key continues in the next page.
 	first, last uint64
+	// puts has a bit for each element of a leaf that is a put and the newest version of its key in that leaf, and putsSum is
+	// their checksum. A read can thus verify what it returns without reading the history in between. puts is 0 for a large leaf.
+	puts    uint64
+	putsSum uint32
 	// beginsWithPut is set if the first version is a put. It is live unless an earlier page has a newer version of its key.
 	beginsWithPut bool
 	// hasLive is set if any other version is live, which means that it is a put and the newest version of its key.
@@ -46,9 +52,23 @@ func (o *outline) addLeaf(leaf *boltfile.Node) {
 	for i := range leaf.Count {
 		if v := versionAt(leaf, i); v != nil {
 			key := maphash.Bytes(outlineSeed, v.escapedKey())
+			if leaf.Count <= 64 && v.isPut() && (o.newest == 0 || o.last != key) {
+				o.puts |= 1 << i
+			}
 			o.extend(&outline{newest: v.revision(), first: key, last: key, beginsWithPut: v.isPut()})
 		}
 	}
+	o.putsSum = o.sumPuts(leaf)
+}
+
+// sumPuts returns the checksum of the keys and the checksums of the records in o.puts. It may panic if the page is corrupt.
+func (o *outline) sumPuts(leaf *boltfile.Node) (sum uint32) {
+	for rest := o.puts; rest != 0; rest &= rest - 1 {
+		i := bits.TrailingZeros64(rest)
+		end := leaf.KeyEnd(i)
+		sum = bytesutil.CRC32C(sum, leaf.Page[end-len(leaf.Key(i)):end+sumsSize])
+	}
+	return sum
 }
 
 // extend adds the versions that follow those of o.
