@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"net/http"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -36,7 +38,12 @@ func (c *Client) JoinTokens(ctx context.Context) ([]command.JoinTokenRecord, Met
 
 // RecordJoinToken registers a join token, and revokes it if t.Revoked is set.
 func (c *Client) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) (Meta, error) {
-	return withoutValue(callJSON[bool](ctx, c, putRequest(joinTokensPath, ""), t))
+	_, meta, err := callJSON[bool](ctx, c, putRequest(joinTokensPath, ""), t)
+	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && t.Authority != "" {
+		t.Authority = "" // earlier releases reject the field
+		return c.RecordJoinToken(ctx, t)
+	}
+	return meta, err
 }
 
 // RevokeJoinToken revokes a token that [Client.JoinTokens] lists. Nodes that have already joined

@@ -119,12 +119,20 @@ type JoinTokenRecord struct {
 	Expires   time.Time
 	SingleUse bool `json:",omitempty"`
 	Revoked   bool `json:",omitempty"`
+	// Authority is the fingerprint of the token's CA. Void is set in a list if the cluster does not trust that CA.
+	Authority string `json:",omitempty"`
+	Void      bool   `json:",omitempty"`
 	// UsedBy is the ID of the node that used a single-use token, and UsedKey the hash of its public key. The same key
 	// may use the token again, because the response to its first request may have been lost.
 	UsedBy  string `json:",omitempty"`
 	UsedKey string `json:",omitempty"`
 	// Kept holds the IDs of the site's members and edges at the time of the revocation, whose certificates remain valid.
 	Kept []string `json:",omitempty"`
+}
+
+// IsUsable reports whether a new node can still join with a token from a list.
+func (t JoinTokenRecord) IsUsable(now time.Time) bool {
+	return !t.Revoked && !t.Void && t.UsedBy == "" && now.Before(t.Expires)
 }
 
 // Covers reports whether the token's revocation invalidates a certificate. A node that has missed the revocation still

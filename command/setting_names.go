@@ -146,5 +146,8 @@ const SettingsOfSiteChoices = SettingsOfKeyChoices + "s/"
 // SettingAutopilot names the setting that holds an Autopilot as JSON.
 const SettingAutopilot = "autopilot"
 
+// SettingAuthorities names the setting that holds an Authorities as JSON. It exists once the cluster has changed its CAs.
+const SettingAuthorities = "authorities"
+
 // SettingTLS names the setting that decides whether connections between nodes require TLS.
 const SettingTLS = "tls"

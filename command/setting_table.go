@@ -8,6 +8,7 @@ var settingTable = inheritRules([]SettingRules{
 
 	{Name: SettingAutopilot},
 	{Name: SettingTLS, levelOf: levelOfTLS, Restore: RestoreKeeps, rebuildTakes: requiresTLS, Edges: ToAllEdges},
+	{Name: SettingAuthorities, Restore: RestoreKeeps, rebuildTakes: anyValue},
 	{Name: SettingLockPause, levelOf: levelOfLockPause, ungated: true, Restore: RestoreDerives, Edges: ShapesCatalogs},
 	{Name: SettingsOfQuotas, level: LevelQuotas, levelOf: levelOfQuota},
 	{Name: SettingsOfSchemas, level: LevelFleets, Writer: ByOperatorSingly},

@@ -3,6 +3,7 @@ package http
 import (
 	"encoding/json"
 	nethttp "net/http"
+	"regexp"
 	"strings"
 	"time"
 
@@ -84,12 +85,17 @@ func (x *Exchange) audit(rt *route) {
 	x.s.writeAudit(&e)
 }
 
+// joinToken matches a whole join token, which users send in place of its ID.
+var joinToken = regexp.MustCompile(`hfjoin_[\w-]{20,}\.[\w-]+`)
+
+const hiddenJoinToken = "hfjoin_hidden"
+
 // writeAudit appends entry to the audit log as one line of JSON. It escapes control characters,
 // because clients choose some of the fields and operators read the log in a terminal.
 func (s *Server) writeAudit(entry any) {
 	line, err := json.Marshal(entry)
 	if err == nil {
-		_, err = s.cfg.Audit.Write(append(termsafe.Append(nil, line), '\n'))
+		_, err = s.cfg.Audit.Write(append(termsafe.Append(nil, joinToken.ReplaceAll(line, []byte(hiddenJoinToken))), '\n'))
 	}
 	if err != nil {
 		s.log.Error("cannot write the audit log", "error", err)
@@ -111,7 +117,7 @@ func (x *Exchange) loggablePath() string {
 	const tokens = "/v1/acl/token/"
 	named, ok := strings.CutPrefix(changePath(x.Request.URL.Path), tokens)
 	if !ok || named == "" || named == "self" {
-		return x.Request.URL.Path
+		return joinToken.ReplaceAllString(x.Request.URL.Path, hiddenJoinToken)
 	}
 	if x.s.ReadTokens(x.Context(), false, func(v command.View) error {
 		_, err := acl.TokenByAccessor(v, strings.TrimSuffix(strings.ToLower(named), "/clone"))

@@ -60,3 +60,15 @@ func TestOperatorActions_AreLoggedOnceIfTheySucceed(t *testing.T) {
 		}
 	}
 }
+
+func TestLogs_HideAJoinTokenInAPath(t *testing.T) {
+	var log bytes.Buffer
+	s := newTestServer(t, newFakeNode(), func(c *Config) {
+		c.ACL, c.Audit, c.Log = &ACL{Default: acl.Deny}, &log, hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Trace})
+	})
+	const secret = "QK4G0Uy4e2VGTWMy2J-a4A"
+	ask(t, s, "DELETE", "/v1/kv/hfjoin_eyJjYSI6IndZWlNFRzAwZG1vZFJr."+secret, "")
+	if got := log.String(); strings.Contains(got, secret) || !strings.Contains(got, `"status":403`) {
+		t.Errorf("the logs have %s", got)
+	}
+}

@@ -34,6 +34,7 @@ const (
 	edgePart    // holds the next bytes of a body; see edge_parts.go
 	edgeConfirm // holds, in place of a call ID, the number of parts that have arrived since the last one
 	edgeDiscard // withdraws the parts of a call
+	edgeReplace // asks the edge to replace the link; earlier releases ignore it
 	// edgeCompressed is a flag that is set in the kind if the body is a DEFLATE stream.
 	edgeCompressed uint8 = 0x80
 )

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/tcpopt"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -71,6 +72,9 @@ type EdgeLink struct {
 	signaling atomic.Bool   // a ping or an edgeAlive frame is waiting to be written
 	receiving atomic.Bool   // a frame has begun to arrive
 
+	outdated <-chan struct{} // see outdatingConn; nil without TLS
+	replace  atomic.Bool     // the upstream has sent edgeReplace
+
 	inParts     bool // large frames are sent in parts
 	window      partWindow
 	peerRoom    *semaphore.Weighted // the bytes of parts that the peer is willing to hold
@@ -105,6 +109,9 @@ func newEdgeLink(nc net.Conn, mine, theirs *greeting, sent, received uint32) *Ed
 		writing: make(chan struct{}, 1), opened: time.Now(), called: make(chan struct{}, 1),
 	}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	if c, ok := tcpopt.Unwrap[outdatingConn](nc); ok {
+		l.outdated = c.Outdated()
+	}
 	l.inParts, l.peerRoom = l.compress && mine.Parts && theirs.Parts, semaphore.NewWeighted(maxCall)
 	l.window.turn, l.window.confirmed = make(chan struct{}, 1), make(chan struct{}, 1)
 	l.reader = edgeReader{l: l, began: -1, parts: map[uint64][]byte{}}
@@ -144,6 +151,25 @@ func (l *EdgeLink) Retire() {
 	l.retired = true
 	if len(l.calls) == 0 {
 		l.fail(errEdgeLinkClosed)
+	}
+}
+
+// IsOutdated reports whether either end will soon close the link, so that the edge should replace it.
+func (l *EdgeLink) IsOutdated() bool {
+	select {
+	case <-l.outdated:
+		return true
+	default:
+		return l.replace.Load()
+	}
+}
+
+// announceOutdated tells the edge when the upstream's connection is outdated.
+func (l *EdgeLink) announceOutdated() {
+	select {
+	case <-l.outdated:
+		_, _ = l.send(l.ctx, edgeFrame{kind: edgeReplace}) // a failure ends the link
+	case <-l.Done():
 	}
 }
 
@@ -217,7 +243,10 @@ func (l *EdgeLink) readResponses() error {
 		if err != nil {
 			return err
 		}
-		if f.kind == edgeResponse || f.kind == edgeError {
+		switch f.kind {
+		case edgeReplace:
+			l.replace.Store(true)
+		case edgeResponse, edgeError:
 			l.mu.Lock()
 			if c := l.calls[f.id]; c != nil {
 				wake.TrySend(c.response, f)
@@ -280,6 +309,7 @@ func (l *EdgeLink) untilOverdue() time.Duration {
 func (l *EdgeLink) Serve(ctx context.Context, handle func(ctx context.Context, method uint8, req []byte) ([]byte, error)) error {
 	defer context.AfterFunc(ctx, func() { l.fail(command.ErrStopping) })()
 	l.accepted = true
+	l.running.Go(l.announceOutdated)
 	room := semaphore.NewWeighted(maxCall)
 	for l.ctx.Err() == nil {
 		switch f, err := l.reader.next(); {

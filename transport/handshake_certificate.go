@@ -14,6 +14,11 @@ type credentialConn interface {
 	Credential() (command.Credential, error)
 }
 
+// outdatingConn is a connection that announces that it will soon be closed, because the node's CAs have changed.
+type outdatingConn interface {
+	Outdated() <-chan struct{}
+}
+
 // verifyCertificate is verifyCredential for a peer that acts as a member.
 func verifyCertificate(c *conn, peer *command.Hello) error {
 	return verifyCredential(c.Conn, peer, false)

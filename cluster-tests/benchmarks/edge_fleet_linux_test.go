@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/edges/edge"
+	"github.com/holdfast-db/holdfast/feature/security/pki"
 )
 
 var fleetSize = flag.Int("edge-sites", 1000, "number of edge sites in TestMeasureEdgeFleet")
@@ -109,6 +110,8 @@ type fleet struct {
 	home   *client.Client
 	wan    wanGate
 	offset int // the site that gets the next write
+	// enrolls gives the edges join tokens instead of the cluster secret.
+	enrolls bool
 
 	writes, failed atomic.Int64
 	// expected counts the events that the acknowledged writes must cause, and delivered those that the
@@ -182,6 +185,14 @@ func (f *fleet) edgeConfig(i int, dir string) agent.Config {
 	}
 	for _, n := range f.c.Learners() {
 		cfg.Join = append(cfg.Join, n.Raft)
+	}
+	if f.enrolls {
+		cas, err := pki.ParseSecrets([]byte(harness.TestSecret))
+		f.c.Must(err)
+		cfg.TLS = agent.TLS{Mode: agent.TLSAuto}
+		cfg.TLS.JoinToken, err = cas.NewToken(command.RoleEdge, site, time.Now().Add(time.Hour))
+		f.c.Must(err)
+		cfg.Join = append(cfg.Join, f.c.Nodes[i%3].Raft) // only a voter takes a join token
 	}
 	return cfg
 }

@@ -26,6 +26,7 @@
 //	power.go        power loss, which drops unsynced data
 //	edges.go        faults of edges, their relays and their subsets
 //	blackout.go     a site that loses its link and its power together
+//	rotation.go     a rotation of the CA, and its checks
 //	composed.go     combinations of faults
 //
 // The package uses time only through package time and contexts, and randomness only through seeded
@@ -157,7 +158,7 @@ func (f Fault) CheckTarget(t Target) error {
 
 // All returns all faults.
 func All() []Fault {
-	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, raftFaults, memberFaults, crowdFaults, backupFaults, copyFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, blackoutFaults, composedFaults)
+	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, raftFaults, memberFaults, crowdFaults, backupFaults, copyFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, blackoutFaults, rotationFaults, composedFaults)
 }
 
 // Groups returns the names of all groups of faults, in the order in which they appear in All.

@@ -12,6 +12,10 @@ var plants = []plant{
 			if planted.Bug("proof-renewed-by-a-relay") && len(ss.source.Route().Path) > 1 {
 				proof = now
 			}`},
+	{"only-the-signing-ca-reported", "cmd/holdfast/agent/own_conditions.go", `		h.TLS = &command.TLSState{Name: tls.Name, Authorities: tls.Authorities}`, `		h.TLS = &command.TLSState{Name: tls.Name, Authorities: tls.Authorities}
+		if planted.Bug("only-the-signing-ca-reported") {
+			h.TLS.Authorities = tls.Authorities[:min(len(tls.Authorities), 1)]
+		}`},
 	{"withdrawn-keys-stay", "store/edgedb/sync.go", `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held)`, `	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held) && !planted.Bug("withdrawn-keys-stay")`},
 	{"confirmed-by-a-relay", "feature/edges/upstream/server_calls.go", `	info, err := ss.backend.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })`, `	o := command.ReadOptions{Mode: command.ReadConsistent}
 	if planted.Bug("confirmed-by-a-relay") && len(ss.source.Route().Path) > 1 {

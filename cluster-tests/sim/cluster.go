@@ -107,6 +107,9 @@ type Cluster struct {
 	onStateLoss func(name string)
 	// encrypted says that the members use TLS.
 	encrypted bool
+	// enrolled is as in plan, and rotations counts the calls of NewSecret.
+	enrolled  bool
+	rotations int
 	// rolledBack is set once a fault has rolled any disk back to a backup.
 	rolledBack bool
 	// voterRejoined is set once a voter has lost its data. It has no vote until it has caught up.
@@ -131,6 +134,8 @@ type plan struct {
 	spare    bool // whether the cluster has a spare
 	logStore string
 	tls      bool
+	// enrolled gives the secret only to the home site, in files. It needs tls.
+	enrolled bool
 	// shortLog retains little of the log, so that members must catch up by rate-limited state
 	// transfers. shortHistory makes members compact their history early.
 	shortLog, shortHistory bool
@@ -174,7 +179,7 @@ func newCluster(p plan) (*Cluster, error) {
 	if replaying {
 		p.level = hclog.Debug // always, because a change of the level would change the run
 	}
-	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, encrypted: p.tls, died: make(chan string, 64), invariants: newInvariants()}
+	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, encrypted: p.tls, enrolled: p.enrolled, died: make(chan string, 64), invariants: newInvariants()}
 	if c.net == nil {
 		c.net = simnet.New(p.seed, p.links)
 	}
@@ -223,6 +228,11 @@ func newCluster(p plan) (*Cluster, error) {
 		}
 		if p.tls {
 			m.cfg.TLS = agent.TLS{Mode: agent.TLSAuto, Secret: "the secret of a simulated cluster"}
+		}
+		if p.enrolled {
+			if err := c.enroll(m); err != nil {
+				return nil, err
+			}
 		}
 		if p.edit != nil {
 			p.edit(&m.cfg)

@@ -41,6 +41,7 @@ var plantedBugs = []plantedBug{
 	{"clock-in-apply", "cut-site", "set", []string{"parted"}, false},
 	{"proof-renewed-by-a-relay", "relay-from-home", "register", []string{"older than it says"}, false},
 	{"confirmed-by-a-relay", "relay-from-home", "register", []string{"not linearizable", "read of the past"}, false},
+	{"only-the-signing-ca-reported", "rotate-ca", "set", []string{"old secret"}, false},
 	{"withdrawn-keys-stay", "change-subset", "set", []string{"parted"}, false},
 }
 
@@ -84,6 +85,8 @@ func (b plantedBug) finds(failure string) bool {
 		switch kind {
 		case "parted":
 			return strings.HasPrefix(failure, "DIVERGED")
+		case "old secret":
+			return strings.Contains(failure, "admits the old secret") && strings.Contains(failure, "is finished")
 		case "older":
 			return strings.Contains(failure, "is older than what peers have seen")
 		}

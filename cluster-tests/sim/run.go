@@ -115,6 +115,9 @@ func newScenario(seed uint64, o options) *scenario {
 	if o.edgesEvery > 0 && seed%uint64(o.edgesEvery) == 0 || !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return !fault.NeedsEdges(f) }) {
 		s.plan.edges = drawEdges(forEdges)
 	}
+	if len(o.faults) == 1 && o.faults[0].Name == fault.RotateCA {
+		s.plan.tls, s.plan.enrolled, s.plan.edges = true, true, drawEdges(forEdges)
+	}
 	for _, change := range []func(p *plan){ // adjust the plan until a fault is applicable
 		func(p *plan) { p.spare = true },
 		func(p *plan) { p.shortHistory = true },
@@ -170,6 +173,9 @@ func newScenario(seed uint64, o options) *scenario {
 	s.think = between(r, 50*time.Millisecond, 400*time.Millisecond)
 	s.clients = 2 + r.IntN(4)
 	s.workloads = slices.DeleteFunc(workload.All(), func(w workload.Workload) bool {
+		if s.plan.enrolled && workload.Alone(w) {
+			return true // it restores at learners too, which needs a voter's certificate
+		}
 		return o.workloads != nil && !slices.Contains(o.workloads, w.Name())
 	})
 	r.Shuffle(len(s.workloads), func(i, j int) { s.workloads[i], s.workloads[j] = s.workloads[j], s.workloads[i] })
@@ -215,7 +221,7 @@ func isBetweenDataCentres(a, b *simnet.Host) bool {
 
 // supports reports whether a fault can be injected into a cluster with this plan.
 func (p *plan) supports(f fault.Fault) bool {
-	return f.CheckTarget(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.reaches(f.Interrupts) && !(f.NeedsLog && p.shortLog)
+	return f.CheckTarget(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls, enrolled: p.enrolled}) == nil && p.reaches(f.Interrupts) && !(f.NeedsLog && p.shortLog)
 }
 
 // limitDiskFaults removes one of two sets of faults at random, so that a run never has both: disk

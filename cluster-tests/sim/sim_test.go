@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/report"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -60,6 +61,16 @@ func TestSimOnDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	runSeeds(t, (*seeds+19)/20, options{faults: slices.Concat(chosen, more), ownDisks: true})
+}
+
+// TestSimRotations needs clusters of its own, in which only the home site has the secret.
+func TestSimRotations(t *testing.T) {
+	long.Skip(t)
+	chosen, err := fault.Named(fault.RotateCA)
+	if err != nil {
+		t.Fatal(err)
+	}
+	runSeeds(t, (*seeds+39)/40, options{faults: chosen})
 }
 
 func runSeeds(t *testing.T, seeds int, o options) {

@@ -10,11 +10,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
-	"github.com/holdfast-db/holdfast/node"
 )
 
 // checks returns the health checks that the leader runs.
-func (s *Service) checks(n *node.Node) []health.Check {
+func (s *Service) checks() []health.Check {
 	var acls ACLs
 	return []health.Check{
 		s.checkOfState("restrictions", func(v command.View, _ health.Facts) ([]command.Condition, error) {
@@ -31,14 +30,34 @@ func (s *Service) checks(n *node.Node) []health.Check {
 			}
 			return acls.Conditions(v, f.Edges.Edges, time.Now())
 		}),
-		s.checkOfState("certificates", func(v command.View, f health.Facts) ([]command.Condition, error) {
-			lockouts, err := command.Lockouts(v)
-			expired, expiredErr := command.ReadReadmissions(v, time.Now())
-			t := Trust{Facts: f, Lockouts: lockouts, Expired: expired.Waiting, Leading: n.Leading()}
-			edgesErr := v.Settings(command.SettingsOfEdges, "", func(command.Setting) bool { t.HasEdges = true; return false })
-			return t.Conditions(), cmp.Or(err, expiredErr, edgesErr)
-		}),
+		{Name: "certificates", Run: s.checkTrust},
 	}
+}
+
+// checkTrust returns the conditions of Trust. It records the end of a rotation, so that a site which is cut off later is not in doubt again.
+func (s *Service) checkTrust(ctx context.Context, f health.Facts) ([]command.Condition, error) {
+	v, err := s.cfg.View()
+	if err != nil {
+		return nil, err
+	}
+	t := Trust{Facts: f, Leading: s.node.Leading(), Now: time.Now()}
+	lockouts, lockoutsErr := command.Lockouts(v)
+	expired, expiredErr := command.ReadReadmissions(v, t.Now)
+	cas, casErr := s.readAuthorities(v)
+	t.Lockouts, t.Expired, t.CAs = lockouts, expired.Waiting, cas.Authorities
+	var tokensErr error
+	if len(cas.Trusted) > 1 {
+		t.JoinTokens, tokensErr = s.listJoinTokens(v)
+	}
+	edgesErr := v.Settings(command.SettingsOfEdges, "", func(command.Setting) bool { t.HasEdges = true; return false })
+	v.Close()
+
+	err = cmp.Or(lockoutsErr, expiredErr, casErr, tokensErr, edgesErr)
+	if err == nil && cas.Finished.IsZero() && t.isRotationFinished() {
+		cas.Finished, t.CAs.Finished = t.Now, t.Now
+		_ = s.storeAuthorities(ctx, cas) // the next check tries again
+	}
+	return t.Conditions(), err
 }
 
 // checkOfState returns a check that reads the local state.

@@ -52,6 +52,10 @@ func TestTrust_ComparesNodes(t *testing.T) {
 		return &command.NodeHealth{Safeguards: map[string]bool{"https": true}, TLS: &command.TLSState{Lifetime: lifetime, Authorities: []string{"ca"}}}
 	}
 	rotate := func() { n1.TLS.Authorities = []string{"ca", "old"} }
+	remove := func() {
+		f.Now, f.CAs = time.Now(), command.Authorities{Trusted: []string{"ca"}, Removed: []string{"old"}}
+		n1.TLS.Name, n2.TLS.Name, e1.TLS.Name = "n1", "n2", "e1"
+	}
 	for _, c := range []struct {
 		name, want string
 		change     func()
@@ -73,7 +77,12 @@ func TestTrust_ComparesNodes(t *testing.T) {
 		{"edges not surveyed", "", func() { rotate(); f.HasEdges, f.Edges.Edges = true, nil }},
 		{"election during a rotation", "", func() { rotate(); f.Sites[0].Servers[1].Health = nil }},
 		{"silent during a rotation", "rotation_pending:cluster", func() { rotate(); f.Leading, f.Sites[0].Servers[1].Health = time.Minute, nil }},
-		{"retired CA", "ca_retired:e1", func() { n2.TLS.WithRetiredCA = []string{"e1"} }},
+		{"removed CA", "rotation_unfinished:e1", func() { remove(); e1.TLS.Authorities = []string{"ca", "old"} }},
+		{"removed CA and an older edge", "rotation_unfinished:e1", func() { remove(); e1.TLS.Name = "" }},
+		{"finished rotation", "rotation_finished:cluster", func() { remove(); f.CAs.Finished, f.Edges.Edges[0].Health = f.Now, nil }},
+		{"rotation of last week", "", func() { remove(); f.CAs.Finished = f.Now.Add(-7 * 24 * time.Hour) }},
+		{"retired CA", "ca_retired:e2", func() { n2.TLS.WithRetiredCA = []string{"e2"} }},
+		{"retired CA of a node that is back", "", func() { n2.TLS.WithRetiredCA = []string{"e1"} }},
 		{"lockout", "", func() { f.Lockouts = []command.Lockout{{Site: "shop", ExposedCAs: []string{"old"}}} }},
 		{"exposed secret", "lockout_ineffective:shop", func() { f.Lockouts = []command.Lockout{{Site: "shop", ExposedCAs: []string{"ca"}}} }},
 		{"expired", "readmission_needed:shop", func() { f.Expired = []command.ExpiredNode{{Name: "e1", Site: "shop"}} }},

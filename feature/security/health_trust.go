@@ -22,6 +22,10 @@ type Trust struct {
 	health.Facts
 	Lockouts []command.Lockout
 	Expired  []command.ExpiredNode
+	CAs      command.Authorities
+	// JoinTokens is needed only while several CAs are trusted.
+	JoinTokens []command.JoinTokenRecord
+	Now        time.Time
 	// HasEdges is set if any edge is registered. Facts has none if they could not be surveyed.
 	HasEdges bool
 	// Leading is the time since the election.
@@ -34,6 +38,7 @@ type peer struct {
 	command.TLSState
 	safeguards map[string]bool
 	reported   bool
+	connected  bool
 	plain      bool // it is known to connect without TLS
 	remote     bool // it serves HTTPS with a certificate from another node
 }
@@ -56,34 +61,49 @@ func namesOf(peers []peer, match func(peer) bool) (names []string) {
 	return names
 }
 
-// Conditions compares the nodes with each other, and with the cluster's settings.
-func (t Trust) Conditions() []command.Condition {
-	var l condition.List
-	var members []peer
-	versions, usesTLS := map[string]bool{}, false
+// peers returns the members in the order of Facts, and those followed by the edges.
+func (t Trust) peers() (members, all []peer) {
+	versions := map[string]bool{}
 	for _, site := range t.Sites {
 		for _, s := range site.Servers {
 			p := newPeer(s.Name, site.Name, s.Health)
 			p.plain = s.TLS == command.TLSUnused && !p.reported || p.reported && s.Health.TLS == nil
 			p.remote = s.Role == command.RoleLearner && p.safeguards["https"] && p.Lifetime == ""
+			p.connected = p.reported && s.State != "unreachable"
 			members, versions[s.Version] = append(members, p), true
-			usesTLS = usesTLS || p.reported && !p.plain
 		}
-		addSafeguards(&l, members[len(members)-len(site.Servers):], site.Policy)
 	}
-	all := slices.Clip(members)
+	all = slices.Clip(members)
 	for _, e := range t.Edges.Edges {
 		p := newPeer(e.Name, e.Site, e.Health)
 		p.plain = e.Connected() && !e.TLS && !e.Older && len(versions) == 1 // older upstreams do not report TLS
 		p.remote = route.Encrypted(e.HTTP)
+		p.connected = e.Connected()
 		all = append(all, p)
 	}
+	return members, all
+}
+
+// Conditions compares the nodes with each other, and with the cluster's settings.
+func (t Trust) Conditions() []command.Condition {
+	var l condition.List
+	members, all := t.peers()
+	rest := members
+	for _, site := range t.Sites {
+		addSafeguards(&l, rest[:len(site.Servers)], site.Policy)
+		rest = rest[len(site.Servers):]
+	}
+
+	usesTLS := slices.ContainsFunc(members, func(p peer) bool { return p.reported && !p.plain })
+	connected := namesOf(all, func(p peer) bool { return p.connected })
 	for _, p := range all {
 		if p.plain && usesTLS {
 			l.Add(condition.TLSUnused, p.node, "")
 		}
 		for _, name := range p.WithRetiredCA {
-			l.Add(condition.CARetired, condition.Node(name, ""), "the node cannot connect to %s", p.node.Name)
+			if !slices.Contains(connected, name) {
+				l.Add(condition.CARetired, condition.Node(name, ""), "the node cannot connect to %s", p.node.Name)
+			}
 		}
 	}
 	for _, lockout := range t.Lockouts {
@@ -98,6 +118,8 @@ func (t Trust) Conditions() []command.Condition {
 		l.AddFor(names, condition.ReadmissionNeeded, condition.Site(site), "%s")
 	}
 	t.addRotation(&l, members, all)
+	t.addRemoval(&l, members, all)
+	t.addJoinTokens(&l)
 	addLifetimes(&l, members, all)
 	return l
 }
@@ -115,22 +137,6 @@ func addSafeguards(l *condition.List, site []peer, policy *command.SitePolicy) {
 			}
 		}
 		l.AddFor(lacking, condition.SafeguardsDiffer, p.node, "the node runs %s")
-	}
-}
-
-// addRotation finds the nodes that the removal of an old cluster secret could cut off. A node without a
-// report is among them.
-func (t Trust) addRotation(l *condition.List, members, all []peer) {
-	i := slices.IndexFunc(members, func(p peer) bool { return p.Lifetime != "" && len(p.Authorities) > 1 })
-	if i < 0 || t.Leading < reportTime && slices.ContainsFunc(members, func(p peer) bool { return !p.reported }) {
-		return
-	}
-	pending := namesOf(all, func(p peer) bool {
-		return slices.Index(p.Authorities, members[i].Authorities[0]) != 0
-	})
-	l.AddFor(pending, condition.RotationPending, condition.Cluster, "%s")
-	if pending == nil && (!t.HasEdges || len(t.Edges.Edges) > 0) {
-		l.Add(condition.RotationReady, condition.Cluster, "")
 	}
 }
 

@@ -1,10 +1,12 @@
 package security
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -43,16 +45,19 @@ func (s *Service) lockoutHandler(change func(Lockouts, *http.Exchange) (any, err
 
 func listLockouts(v command.View) ([]command.Lockout, error) { return command.Lockouts(v) }
 
-// listJoinTokens returns all join tokens. A token that a lockout covers is marked as revoked.
-func listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
-	lockouts, err := command.Lockouts(v)
-	if err != nil {
+// listJoinTokens returns all join tokens. A token that a lockout covers is marked as revoked, and one whose CA is not trusted as void.
+func (s *Service) listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
+	lockouts, lockoutsErr := command.Lockouts(v)
+	cas, casErr := s.readAuthorities(v)
+	if err := cmp.Or(lockoutsErr, casErr); err != nil {
 		return nil, err
 	}
 	tokens, err := command.JoinTokenRecords(v)
 	for i, t := range tokens {
 		_, lockedOut := t.RevokedBy(lockouts)
 		tokens[i].Revoked, tokens[i].UsedKey = t.Revoked || lockedOut, ""
+		tokens[i].Authority = cas.SignerOf(t)
+		tokens[i].Void = len(cas.Trusted) > 0 && !slices.Contains(cas.Trusted, tokens[i].Authority)
 	}
 	return tokens, err
 }
@@ -108,7 +113,7 @@ func deleteLockout(l Lockouts, x *http.Exchange) (any, error) {
 	return true, l.LiftLockout(x.Context(), name)
 }
 
-func putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
+func (s *Service) putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 	var t command.JoinTokenRecord
 	if err := decodeAdmission(x, &t); err != nil {
 		return nil, err
@@ -119,6 +124,9 @@ func putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 		return nil, http.BadRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
 		return nil, http.BadRequest("UsedBy and UsedKey are read-only")
+	}
+	if own := s.trustedCAs(); t.Authority == "" && len(own) > 0 { // from a client of an earlier release
+		t.Authority = own[0]
 	}
 	if err := l.RecordJoinToken(x.Context(), t); err != nil {
 		return true, err

@@ -132,8 +132,8 @@ func (s *Service) addRoutes() {
 		Effects: http.AlwaysChecked, Action: "an operator added a lockout",
 	})
 	s.api.Handle("DELETE", "/v1/operator/lockouts/*name", s.lockoutHandler(deleteLockout), http.RuleOperatorWrite, http.Options{Action: "lifted a lockout"})
-	s.api.Handle("GET", joinTokensPath, http.SettingsHandler(listJoinTokens), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
-	s.api.Handle("PUT", joinTokensPath, s.lockoutHandler(putJoinToken), http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
+	s.api.Handle("GET", joinTokensPath, http.SettingsHandler(s.listJoinTokens), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
+	s.api.Handle("PUT", joinTokensPath, s.lockoutHandler(s.putJoinToken), http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
 	s.api.Handle("DELETE", "/v1/operator/join-tokens/*id", s.lockoutHandler(deleteJoinToken), http.RuleOperatorWrite, http.Options{
 		Action: "revoked a join token",
 	})

@@ -27,6 +27,8 @@ type Config struct {
 	Login LoginFunc
 	// Lockouts is nil on an edge. Add sets it.
 	Lockouts Lockouts
+	// TrustedCAs returns the fingerprints of the node's CAs. It is nil unless they come from a cluster secret.
+	TrustedCAs func() []string
 	// DataDir, if set, is where AllowBootstrap leaves its request. Role is the role in the node's flags.
 	DataDir string
 	Role    command.Role
@@ -45,6 +47,8 @@ type Service struct {
 	log       hclog.Logger
 	verifier  login.Verifier // used only on the leader
 	workloads workloadLimit  // used only on the leader
+	// firstCAs are the node's CAs at its start.
+	firstCAs []string
 	// initialized is set once the cluster is known not to need Config.Initial.
 	initialized atomic.Bool
 }
@@ -57,13 +61,17 @@ func Add(n *node.Node, api *http.Server, monitor *health.Monitor, cfg Config) Lo
 	s.node = n
 	n.Handle(peerproto.MethodDiagnostics, node.JSON(s.serveDiagnostics))
 	api.Go(s.watchACLBootstrap)
-	monitor.Checks = append(monitor.Checks, s.checks(n)...)
+	if cfg.TrustedCAs != nil {
+		api.Go(s.recordAuthoritiesLoop)
+	}
+	monitor.Checks = append(monitor.Checks, s.checks()...)
 	return s.cfg.Login
 }
 
 // AddToAPI adds the routes and the background tasks, which are all that an edge needs.
 func AddToAPI(api *http.Server, cfg Config) *Service {
 	s := &Service{api: api, cfg: cfg, log: cfg.Log.Named("http")}
+	s.firstCAs = s.trustedCAs()
 	s.verifier.FetchFailed = func(method string, err error) {
 		s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
 	}

@@ -28,6 +28,21 @@ var (
 		Summary: "all members and edges use the first secret's CA, but another secret is still trusted",
 		Remedy:  "if the first line has the new secret, remove the other lines once clients and mirrors have its CA too",
 	})
+	JoinTokenOutdated = declare(Kind{
+		Code: "join_token_outdated", Severity: command.SeverityNote, Area: "certificates",
+		Summary: "the unused join token becomes void when the old cluster secret is removed",
+		Remedy:  "let the node join first, or give it a new token",
+	})
+	RotationUnfinished = declare(Kind{
+		Code: "rotation_unfinished", Severity: command.SeverityWarning, Area: "certificates",
+		Summary: "the node may still admit hosts that have a removed cluster secret",
+		Remedy:  "remove the secret from the node's file if it has one; otherwise connect the node, upgrade it, or remove it from the cluster",
+	})
+	RotationFinished = declare(Kind{
+		Code: "rotation_finished", Severity: command.SeverityNote, Area: "certificates",
+		Summary: "the rotation is finished: every member and edge has reported that it no longer trusts the old CA",
+		Remedy:  "replace any other copies of the old secret and CA; this note ends after a day",
+	})
 	CARetired = declare(Kind{
 		Code: "ca_retired", Severity: command.SeverityCritical, Area: "certificates",
 		Summary: command.RetiredCA,

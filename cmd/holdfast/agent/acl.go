@@ -50,6 +50,9 @@ func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 // security completes a with the settings that members and edges share.
 func (r *nodeRun) security(a security.Config) security.Config {
 	a.DataDir, a.Role, a.Initial, a.Log = r.cfg.DataDir, r.cfg.Role, r.cfg.ACL.Initial, r.log
+	if r.cfg.TLS.Mode == TLSAuto {
+		a.TrustedCAs = r.certificates.caFingerprints
+	}
 	return a
 }
 

@@ -144,7 +144,7 @@ func (r *edgeRun) hostHealth() command.NodeHealth {
 	if c := r.certificates; c != nil {
 		tls := c.durable(new(c.keeper.State()))
 		h.Conditions = health.OfNode(r.ownSubject(), command.ReplicaStatus{Health: &h, TLS: tls})
-		h.TLS = &command.TLSState{Authorities: tls.Authorities[:min(len(tls.Authorities), 1)]} // a rotation needs only the signing CA
+		h.TLS = &command.TLSState{Name: tls.Name, Authorities: tls.Authorities}
 	}
 	return h
 }

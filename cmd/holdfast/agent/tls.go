@@ -418,14 +418,11 @@ func (r *nodeRun) syncTLSSetting() {
 				r.transport.Drop(func(end transport.Endpoint) bool { return !end.Encrypted })
 			}
 			if now := c.caFingerprints(); !slices.Equal(now, authorities) {
-				// Force new handshakes. A node that lacks the cluster secret learns of the new CAs
-				// only in a handshake. Likewise, a node whose CA was removed is rejected only in a
-				// handshake.
 				if len(authorities) > 0 && !slices.ContainsFunc(authorities, func(a string) bool { return slices.Contains(now, a) }) {
 					r.node.NoteSecretReplaced()
+					r.transport.Drop(func(end transport.Endpoint) bool { return end.Encrypted })
 				}
 				authorities = now
-				r.transport.Drop(func(end transport.Endpoint) bool { return end.Encrypted })
 			}
 			if required := setting == command.TLSRequired; setting != "" && required != c.required.Load() {
 				if err := c.setRequired(required); err != nil {

@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -26,6 +27,9 @@ func (f *finder) improve(ctx context.Context, u *uplink) *uplink {
 	for {
 		if better := f.betterSibling(ctx, u); better != nil {
 			return better
+		}
+		if again := f.replaceOutdated(ctx, u); again != nil {
+			return again
 		}
 		r := u.currentRoute()
 		rank := rankOf(r)
@@ -58,6 +62,24 @@ func (f *finder) improve(ctx context.Context, u *uplink) *uplink {
 			return nil
 		}
 	}
+}
+
+// replaceOutdated returns a new link to the upstream of u if u is about to be closed, so that no write is lost with it.
+func (f *finder) replaceOutdated(ctx context.Context, u *uplink) *uplink {
+	if !u.link.IsOutdated() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	again, err := f.connect(ctx, u.address, new(atomic.Int32))
+	if err != nil {
+		return nil
+	}
+	if again.link.Peer.ID != u.link.Peer.ID || !f.leadsHome(again) {
+		again.close()
+		return nil
+	}
+	return again
 }
 
 // betterSibling returns a link to a sibling that follows a member itself, if this edge should follow

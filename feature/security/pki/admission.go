@@ -182,9 +182,14 @@ func (k *Keeper) checkReserved(name Name, hosts, granted []string, from net.Addr
 	}
 	for _, host := range hosts {
 		if site, taken := owners[canonicalHost(host)]; taken && !net.ParseIP(host).IsLoopback() {
-			return fmt.Errorf("clients reach site %s at %s: remove the name from this node, or allow it with 'holdfast operator join-token --allow-host %[2]s'",
-				site, host)
+			return fmt.Errorf("clients reach site %s at %s: remove the name from this node, or %s", site, host, allowHostAdvice(name, host))
 		}
 	}
 	return nil
+}
+
+// allowHostAdvice says how a node gets a certificate with hosts that another site uses.
+func allowHostAdvice(node Name, hosts string) string {
+	const format = "restart it with a token from 'holdfast operator join-token --site %s --role %s --single-use --allow-host %s'"
+	return fmt.Sprintf(format, node.Site, node.Role, hosts)
 }

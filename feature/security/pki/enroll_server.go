@@ -226,8 +226,8 @@ func (k *Keeper) checkNames(name Name, hosts, granted []string, from net.Addr) e
 		host, _, _ := net.SplitHostPort(m.RaftAddr)
 		if host != own && host != "localhost" && !net.ParseIP(host).IsLoopback() &&
 			containsHost(hosts, host) && !containsHost(granted, host) {
-			return fmt.Errorf("%s is the host of %s at site %s: give the node a host name and addresses of its own, or allow it with 'holdfast operator join-token --allow-host %[1]s'",
-				host, m.Name, m.Site)
+			return fmt.Errorf("%s is the host of %s at site %s: give the node a host name and addresses of its own, or %s",
+				host, m.Name, m.Site, allowHostAdvice(name, host))
 		}
 	}
 	return nil

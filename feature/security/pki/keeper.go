@@ -267,7 +267,7 @@ func (k *Keeper) diagnose(renewal error) (warning, problem string) {
 	if s, ok := k.source.(*enrolledSource); ok && s.renewed {
 		if missing := strings.Join(c.missingHosts(k.cfg.Hosts), ","); missing != "" {
 			return notForHTTPS, fmt.Sprintf("the certificate omits %s, which another site uses: let HTTPS clients use a host name, "+
-				"or start the node with a token from 'holdfast operator join-token --allow-host %[1]s'", missing)
+				"or %s", missing, allowHostAdvice(c.Name, missing))
 		}
 	}
 	return "", ""
@@ -317,7 +317,7 @@ func (k *Keeper) State() command.TLSState {
 }
 
 // verify verifies the peer's certificate. It also triggers a refresh if the peer's CAs differ from
-// this node's and may be newer, or if the peer may issue certificates that last longer.
+// this node's, or if the peer may issue certificates that last longer.
 func (k *Keeper) verify(cs tls.ConnectionState) error {
 	c := k.Current()
 	if len(cs.PeerCertificates) == 0 {
@@ -340,7 +340,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 			s.fallback.confirmed.Store(c)
 		}
 	}
-	differs := name.Role == command.RoleVoter && !slices.Equal(caOrderOf(cs.PeerCertificates), c.caOrder())
+	differs := err == nil && !slices.Equal(caOrderOf(cs.PeerCertificates), c.caOrder())
 	if s, ok := k.source.(*enrolledSource); ok && name.Role == command.RoleVoter {
 		s.metVoter.Store(true)
 		differs = differs || lifetimeOf(leaf) > lifetimeOf(c.Certificate.Leaf)

@@ -3,6 +3,8 @@ package pki
 import (
 	"crypto/x509"
 	"slices"
+
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // A caOrder lists the key IDs of the CAs that a node trusts, starting with the signing CA.
@@ -20,6 +22,23 @@ func (c *Credentials) caOrder() (s caOrder) {
 // hasCA reports whether the node trusts the CA with the given fingerprint.
 func (c *Credentials) hasCA(fingerprint string) bool {
 	return slices.ContainsFunc(c.Authorities, func(a *x509.Certificate) bool { return Fingerprint(a) == fingerprint })
+}
+
+// HasSameCAs reports whether both credentials trust the same CAs in the same order.
+func (c *Credentials) HasSameCAs(other *Credentials) bool {
+	sameKey := func(a, b *x509.Certificate) bool { return Fingerprint(a) == Fingerprint(b) }
+	return c == other || slices.EqualFunc(c.Authorities, other.Authorities, sameKey)
+}
+
+// CatchUpWith triggers a renewal if a verified peer is further along in a rotation. The renewal that its handshake has
+// triggered may have reached only voters that were not.
+func (k *Keeper) CatchUpWith(p Peer) {
+	if _, enrolled := k.source.(*enrolledSource); !enrolled {
+		return
+	}
+	if theirs := caOrderOf(p.Chain); len(theirs) > 0 && k.Current().caOrder().olderThan(theirs) {
+		wake.TrySend(k.stale, struct{}{})
+	}
 }
 
 // caOrderOf extracts the issuer's caOrder from a chain that Authorities.Issue created.

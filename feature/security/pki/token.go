@@ -38,7 +38,7 @@ type JoinToken struct {
 
 // Record returns the token in the form that the cluster stores.
 func (t JoinToken) Record() command.JoinTokenRecord {
-	return command.JoinTokenRecord{ID: t.ID, Site: t.Site, Role: t.Role, Issued: t.Issued, Expires: t.Expires, SingleUse: t.SingleUse}
+	return command.JoinTokenRecord{ID: t.ID, Site: t.Site, Role: t.Role, Issued: t.Issued, Expires: t.Expires, SingleUse: t.SingleUse, Authority: t.Authority}
 }
 
 // NewToken returns the text of a reusable token. It needs only the secret, and no server.

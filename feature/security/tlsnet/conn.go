@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
@@ -30,14 +31,29 @@ type Conn struct {
 	enrollment command.Enrollment
 	admit      sync.Once
 	rejection  error // set by admit: why the peer may not connect
-	// peer and rejected belong to Network.Recheck.
+	// began is the start of the handshake, and handshake its duration.
+	began     time.Time
+	handshake time.Duration
+	outdated  chan struct{}
+	replaces  atomic.Bool // Outdated has been called
+
+	// These fields belong to Network.Recheck.
 	peer     pki.Peer
+	own      *pki.Credentials // this node's, with the CAs that it had before the handshake
 	rejected bool
+	closeAt  time.Time // zero unless the connection is outdated
 }
 
-func newConn(raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls.Config) *Conn {
+func (n *Network) newConn(raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls.Config) *Conn {
 	out := &bufferingConn{Conn: raw}
-	return &Conn{Conn: raw, out: out, tls: side(out, conf)}
+	return &Conn{Conn: raw, out: out, tls: side(out, conf), began: time.Now(), outdated: make(chan struct{}), own: n.cfg.Keeper.Current()}
+}
+
+// Outdated returns a channel that is closed when this node's CAs have changed. The connection then stays open for long
+// enough to replace it. If Outdated was never called, it is closed at once.
+func (c *Conn) Outdated() <-chan struct{} {
+	c.replaces.Store(true)
+	return c.outdated
 }
 
 // NetConn returns the underlying connection.

@@ -3,6 +3,7 @@ package tlsnet
 import (
 	"crypto/x509"
 	"errors"
+	"time"
 
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 )
@@ -18,6 +19,7 @@ func (n *Network) track(c *Conn) error {
 	}
 	c.net, c.credential, c.enrollment = n, name.Credential(), pki.EnrollmentOf(chain[0])
 	c.peer = pki.Peer{Chain: chain, Usage: x509.ExtKeyUsageAny}
+	c.handshake = time.Since(c.began)
 	n.open.Store(c, true)
 	return nil
 }
@@ -25,7 +27,7 @@ func (n *Network) track(c *Conn) error {
 // Recheck closes each connection whose peer's certificate has expired, was revoked, is from a CA
 // that is no longer trusted, or belongs to a node that was locked out. If this node's own
 // certificate has expired, Recheck closes all connections, because peers that run an earlier
-// version would leave them open. Calls must not overlap.
+// version would leave them open. It also passes on a change of CAs. Calls must not overlap.
 func (n *Network) Recheck() {
 	own, now := n.cfg.Keeper.Current(), n.cfg.Keeper.Now()
 	n.open.Range(func(key, _ any) bool {
@@ -47,7 +49,32 @@ func (n *Network) Recheck() {
 		if err != nil {
 			n.cfg.Log.Warn("closing a peer connection", "peer", c.credential.Node, "address", c.RemoteAddr(), "reason", err)
 			_ = c.Close()
+			return true
 		}
+		n.followCAs(c, own)
 		return true
 	})
+}
+
+// An outdated connection stays open for replaceTime plus replaceRoundTrips times the duration of its handshake.
+const (
+	replaceTime       = 10 * time.Second
+	replaceRoundTrips = 6
+)
+
+// followCAs ends a connection that was made with other CAs than this node has now. A node without the cluster secret
+// learns of a change only from the certificates in a handshake, so each node that has changed makes its peers change.
+func (n *Network) followCAs(c *Conn, own *pki.Credentials) {
+	if c.closeAt.IsZero() && own.HasSameCAs(c.own) {
+		c.own = own
+		n.cfg.Keeper.CatchUpWith(c.peer)
+		return
+	}
+	if c.closeAt.IsZero() {
+		c.closeAt = time.Now().Add(replaceTime + replaceRoundTrips*c.handshake)
+		close(c.outdated)
+	}
+	if !c.replaces.Load() || time.Now().After(c.closeAt) {
+		_ = c.Close()
+	}
 }

@@ -84,7 +84,7 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, err
 	}
 	netdial.NoteAccepted(ctx)
-	c := newConn(raw, tls.Client, n.cfg.Keeper.ForPeers())
+	c := n.newConn(raw, tls.Client, n.cfg.Keeper.ForPeers())
 	err = c.tls.HandshakeContext(ctx)
 	if err == nil {
 		return c, n.track(c)
@@ -234,7 +234,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		}
 		return nil, nil
 	}
-	c := newConn(begun, tls.Server, conf)
+	c := n.newConn(begun, tls.Server, conf)
 	if err := c.tls.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}

@@ -165,6 +165,8 @@ func joinTokenState(t command.JoinTokenRecord) string {
 		return "revoked"
 	case time.Now().After(t.Expires):
 		return "expired"
+	case t.Void:
+		return "void: its CA was removed"
 	case t.SingleUse:
 		return "valid for one use"
 	}

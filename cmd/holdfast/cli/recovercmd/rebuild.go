@@ -27,6 +27,9 @@ func (r *run) rebuild() error {
 	if err != nil {
 		return problem.New("name one with --from, or omit --config to promote a learner", "%w", err)
 	}
+	if err := r.checkNotRetired(choice.Source); err != nil {
+		return err
+	}
 	checked, err := r.checkSecret()
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package recovercmd
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -41,6 +42,12 @@ func (r *run) rehearse() error {
 		}
 	}
 	_, wrongSecret := r.checkSecret()
+	if err == nil {
+		// A rehearsal does not need the key of an encrypted backup.
+		if retired, ok := errors.AsType[retiredSecretError](r.checkNotRetired(choice.Source)); ok {
+			wrongSecret = retired
+		}
+	}
 	if err != nil && wrongSecret != nil {
 		r.missing(wrongSecret.Error())
 	}

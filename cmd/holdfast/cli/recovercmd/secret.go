@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/nodeflags"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/restorecmd"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
@@ -21,12 +22,16 @@ import (
 
 // secret is the cluster secret, or the reason why it is not available.
 type secret struct {
+	source      string // a file or an environment variable
 	text        []byte
 	authorities pki.Authorities
 	err         error
 }
 
-var errWrongSecret = problem.New("use the secret file that the voters had last", "the cluster secret is not this cluster's current one")
+// wrong returns the error for a secret that the cluster does not use.
+func (s secret) wrong() error {
+	return cmp.Or(s.err, problem.New("replace it with the secret file that the voters had last", "%s is not this cluster's current secret", s.source))
+}
 
 func (r *run) readSecret() (s secret) {
 	file := r.secretFile
@@ -36,6 +41,7 @@ func (r *run) readSecret() (s secret) {
 	} else if file == "" && len(s.text) == 0 && r.conn.TLS.CAFile != "" {
 		file = filepath.Join(filepath.Dir(r.conn.TLS.CAFile), "tls-secret")
 	}
+	s.source = cmp.Or(file, nodeflags.SecretVariable)
 	if file != "" {
 		s.text, s.err = os.ReadFile(file)
 	}
@@ -65,10 +71,36 @@ func (r *run) checkSecret() (checked bool, err error) {
 		}
 	}
 	if len(trusted) > 0 && !slices.ContainsFunc(trusted, r.secret.authorities.Has) {
-		return true, cmp.Or(r.secret.err, errWrongSecret)
+		return true, r.secret.wrong()
 	}
 	return len(trusted) > 0, nil
 }
+
+// checkNotRetired returns an error if the backup at location records a line of the secret as stolen or removed.
+func (r *run) checkNotRetired(location string) error {
+	if len(r.secret.authorities) == 0 || (r.config != nil && r.config.TLS.Mode != agent.TLSAuto) {
+		return nil
+	}
+	files := r.files
+	files.Location = location
+	retired, err := restorecmd.ReadRetiredCAs(r.cmd, files)
+	if err != nil {
+		return err
+	}
+	for i, a := range r.secret.authorities {
+		if reason := retired.Reason(pki.Fingerprint(a.Cert)); reason != "" {
+			return retiredSecretError{problem.New("replace "+r.secret.source+" with the voters' last secret file; if that is lost, create one with "+
+				"holdfast operator tls-secret, renew ca.pem with holdfast operator ca, and give each site a new join token",
+				"the backup records that secret %d of %d in %s %s", i+1, len(r.secret.authorities), r.secret.source, reason)}
+		}
+	}
+	return nil
+}
+
+// retiredSecretError is the result of checkNotRetired for a backup that it could read.
+type retiredSecretError struct{ error }
+
+func (e retiredSecretError) Unwrap() error { return e.error }
 
 // obstacle returns the reason why this command cannot promote a healthy learner, or nil.
 func (r *run) obstacle(m command.Standing) error {
@@ -82,7 +114,7 @@ func (r *run) obstacle(m command.Standing) error {
 	case !route.Encrypted(report.Address):
 		return errors.New("it needs the cluster secret, which is sent only over HTTPS; add its HTTPS address to --http-addr, or start it with --tls-secret-file")
 	case !r.secret.authorities.Has(report.Authorities[0]):
-		return cmp.Or(r.secret.err, errWrongSecret)
+		return r.secret.wrong()
 	}
 	return nil
 }

@@ -281,7 +281,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 }
 
 // withPlainSnapshot opens the snapshot file, which may be encrypted, and calls use with its
-// decrypted contents. It then tells the user the point in time, which use must store in info.
+// decrypted contents. It then tells the user the point in time, which use must store in info, unless that is nil.
 func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *snapfile.Info, use func(io.Reader) error) error {
 	if f.when.given() && f.when.revision == 0 || f.files.Timeline > 0 {
 		return problem.New("specify the location of a backup or journal, or omit the point in time",
@@ -304,7 +304,7 @@ func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *snapfile.Info, u
 	if err = use(plain); errors.Is(err, command.ErrSnapshotFile) {
 		return explainBadSnapshot(err, f.files.Location, recorded.Head)
 	}
-	if err == nil {
+	if err == nil && info != nil {
 		printPointInTime(cmd, command.Found{Moment: command.PointInTime{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
 	}
 	return err

@@ -154,7 +154,7 @@ Its join token stays valid; see holdfast operator lockout.`,
 
 // admitsEdges reports whether a new edge can still join with t.
 func admitsEdges(t command.JoinTokenRecord) bool {
-	return t.Role == command.RoleEdge && !t.Revoked && t.UsedBy == "" && time.Now().Before(t.Expires)
+	return t.Role == command.RoleEdge && t.IsUsable(time.Now())
 }
 
 func warnOfSilentMembers(cmd *cobra.Command, list command.Edges) {

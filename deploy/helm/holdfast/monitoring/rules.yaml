@@ -359,6 +359,16 @@ groups:
         labels:
           code: rotation_pending
           severity: warning
+      - alert: HoldfastWarning
+        annotations:
+          description: remove the secret from the node's file if it has one; otherwise connect the node, upgrade it, or remove it from the cluster
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#rotation_unfinished
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the node may still admit hosts that have a removed cluster secret'
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="rotation_unfinished"})
+        for: 5m
+        labels:
+          code: rotation_unfinished
+          severity: warning
       - alert: HoldfastEdgeProblem
         annotations:
           description: restart the edge with a join token instead, and then replace the secret

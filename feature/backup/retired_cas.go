@@ -1,0 +1,56 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// RetiredCAs holds the settings of a backup that record which CAs were stolen or removed, by name.
+type RetiredCAs map[string][]byte
+
+// Observe records c if it changes such a setting. It never fails.
+func (s RetiredCAs) Observe(c *command.Change) error {
+	name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings)
+	if ok && (name == command.SettingAuthorities || strings.HasPrefix(name, command.SettingsOfLockouts)) {
+		s[strings.Clone(name)] = append([]byte(nil), c.Record.Value...)
+	}
+	return nil
+}
+
+// ObserveNewest observes the newest state of r. If a file is corrupt, it keeps what it has read, because the restore
+// reports that, and may be of an earlier time.
+func (s RetiredCAs) ObserveNewest(ctx context.Context, r *journal.Reader) error {
+	err := r.RetryWithoutCorruptFiles(func() error {
+		newest, incomplete := r.Newest()
+		if newest.Span == nil {
+			return incomplete
+		}
+		_, err := r.Replay(ctx, newest, newest.Revision, nil, s.Observe)
+		return err
+	})
+	if errors.Is(err, command.ErrJournal) || errors.Is(err, command.ErrNoPointInTime) {
+		return nil
+	}
+	return err
+}
+
+// Reason says what has happened to the secret of a CA, or returns "" if it is not retired.
+func (s RetiredCAs) Reason(ca string) string {
+	for name, value := range s {
+		var lockout command.Lockout
+		if name != command.SettingAuthorities && json.Unmarshal(value, &lockout) == nil && lockout.Exposes(ca) {
+			return "was stolen with " + lockout.Name()
+		}
+	}
+	var record command.Authorities
+	if json.Unmarshal(s[command.SettingAuthorities], &record) == nil && record.HasRemoved(ca) {
+		return "was removed"
+	}
+	return ""
+}
