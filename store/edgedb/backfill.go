@@ -102,33 +102,30 @@ func (r *Replica) Backfill(o OlderVersions) error {
 		if err := validateChanges(o.Changes); err != nil || s.Head.Oldest != o.Oldest {
 			return err
 		}
-		add := func(w *writer, c *command.Change) error {
-			w.putIndexed(c)
-			return nil
-		}
-		return r.addHistory(o.Changes, add, func(m *meta) { m.head, m.unfilled = s.successor(o.Head), o.Remaining })
+		return r.addHistory(o.Changes, func(m *meta) { m.head, m.unfilled = s.successor(o.Head), o.Remaining })
 	}); err != nil {
 		return fmt.Errorf("add older history to the replica: %w", err)
 	}
 	return nil
 }
 
-// addHistory calls add for each change, in as many commits as that needs, and finish in the last one. Until then the
-// changes count as missing, so no read uses them, and they are fetched again after a crash.
-func (r *Replica) addHistory(changes []command.Change, add func(*writer, *command.Change) error, finish func(*meta)) error {
+// addHistory stores the changes that the replica lacks, in as many commits as that needs, and calls finish in the last one.
+// Until then the changes count as missing, so no read uses them, and they are fetched again after a crash.
+func (r *Replica) addHistory(changes []command.Change, finish func(*meta)) error {
 	for {
 		var rest []command.Change
 		rd, m, err := r.commit(func(w *writer, m *meta) error {
+			stored := w.committed.versions()
 			for rest = changes; len(rest) > 0 && !w.isFull(); rest = rest[1:] {
-				if err := add(w, &rest[0]); err != nil {
-					return err
+				if c := &rest[0]; !stored.seek(c.Record.Key, c.At) || stored.at != c.At {
+					w.putIndexed(c)
 				}
 			}
 			if len(rest) == 0 {
 				w.putFormat(expiryFormat) // putMeta raises it again if anything remains
 				finish(m)
 			}
-			return nil
+			return stored.err()
 		})
 		if err != nil {
 			return err

@@ -80,3 +80,10 @@ func TestOpen_ReadsFormat3(t *testing.T) {
 	}
 	wantUnfilled(t, openSample(t, sample))
 }
+
+func TestBackfill_CanBeRepeatedAfterAnInterruption(t *testing.T) {
+	r := openUnfilled(t)
+	must(t, r.Backfill(OlderVersions{Changes: olderVersions[:1], Remaining: r.Unfilled(), Head: r.State().Head}))
+	must(t, r.Backfill(OlderVersions{Changes: olderVersions, Head: r.State().Head}))
+	wantContents(t, r, "new/a=2 old/a=2")
+}

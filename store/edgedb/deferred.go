@@ -118,16 +118,11 @@ func (r *Replica) Replay(after, reached command.Position, changes []command.Chan
 		if err := validateChanges(changes); err != nil || d.Until == 0 || d.After != after {
 			return err
 		}
-		add := func(w *writer, c *command.Change) error {
-			stored, key := w.committed.versions(), c.Record.Key
-			// The history of a prefix that was added meanwhile is left to Backfill.
-			wanted := s.Held.Covers(key) && c.At.Revision > s.meta.unfilled.floor(onlyKey(key))
-			if wanted && (!stored.seek(key, c.At) || stored.at != c.At) {
-				w.putIndexed(c)
-			}
-			return stored.err()
-		}
-		return r.addHistory(changes, add, func(m *meta) { m.head, m.deferred = s.Head, d.Beyond(reached) })
+		// The history of a prefix that was added meanwhile is left to Backfill.
+		wanted := slices.DeleteFunc(slices.Clone(changes), func(c command.Change) bool {
+			return !s.Held.Covers(c.Record.Key) || c.At.Revision <= s.meta.unfilled.floor(onlyKey(c.Record.Key))
+		})
+		return r.addHistory(wanted, func(m *meta) { m.head, m.deferred = s.Head, d.Beyond(reached) })
 	}); err != nil {
 		return fmt.Errorf("add deferred changes to the replica: %w", err)
 	}

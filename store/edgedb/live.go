@@ -13,7 +13,8 @@ import (
 
 // eachLive calls fn for each key in the range of sel that exists at sel.Revision, until fn returns false. The cursor that fn
 // gets is at the key's version. It reads only the leaves that have a live version or one after that revision.
-func (t *tree) eachLive(sel command.Versions, fn func(*versionCursor) bool) (more bool, err error) {
+// With forLocks, it may also skip keys that are not locked.
+func (t *tree) eachLive(sel command.Versions, forLocks bool, fn func(*versionCursor) bool) (more bool, err error) {
 	c := t.versions()
 	if t.outline == nil {
 		return c.eachKey(sel, func() bool { return c.deleted || fn(c) }), c.err()
@@ -22,7 +23,7 @@ func (t *tree) eachLive(sel command.Versions, fn func(*versionCursor) bool) (mor
 	if c.err() != nil {
 		return false, c.err()
 	}
-	s := liveScan{sel: sel, fn: fn, at: c, past: t.versions(), more: true}
+	s := liveScan{sel: sel, forLocks: forLocks, fn: fn, at: c, past: t.versions(), more: true}
 	s.visit(t.outline, slices.Clone(c.records.path.Levels), true)
 	if err = c.err(); err == nil {
 		err = s.past.err()
@@ -32,9 +33,10 @@ func (t *tree) eachLive(sel command.Versions, fn func(*versionCursor) bool) (mor
 
 // liveScan is one call of eachLive.
 type liveScan struct {
-	sel  command.Versions
-	fn   func(*versionCursor) bool
-	more bool // fn has not ended the scan
+	sel      command.Versions
+	forLocks bool
+	fn       func(*versionCursor) bool
+	more     bool // fn has not ended the scan
 	// at is moved directly to the versions that the outlines lead to, and past searches the keys that have changed since the revision.
 	at, past *versionCursor
 	previous string // the last key that was found
@@ -56,7 +58,8 @@ func (s *liveScan) visit(o *outline, start []boltfile.Node, beginsKey bool) bool
 		if i > 0 {
 			beginsKey = o.children[i-1].last != child.first
 		}
-		matters := child.isLive(beginsKey) || child.newest > s.sel.Revision
+		wanted := child.isLive(beginsKey) && (child.hasLock || !s.forLocks)
+		matters := wanted || child.newest > s.sel.Revision
 		if matters && !s.visit(child, below(start, i), beginsKey) {
 			return false
 		}

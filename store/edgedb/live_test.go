@@ -124,3 +124,25 @@ func TestPrefixRevision_IgnoresCompactedDeletes(t *testing.T) {
 		}
 	}
 }
+
+func TestLocks_FindsAFewAmongManyKeys(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "")
+	must(t, r.Apply(next(r, numbered("k/", 5000, "v")...)))
+	lock := func(session string, keys ...string) {
+		for _, key := range keys {
+			u := next(r, key, "v")
+			u.Changes[0].Record.Session = session
+			must(t, r.Apply(u))
+		}
+	}
+	lock("s", "k/00000", "k/02500", "k/03000", "k/04999")
+	lock("", "k/03000")
+	for _, r := range []*Replica{r, open(t, crashed(t, r))} {
+		v, got, visited := view(t, r), "", 0
+		must(t, v.Locks("k/", func(key, _ string) bool { got += key + " "; return true }))
+		must(t, v.peekRecords("k/", true, func(command.Record) { visited++ }))
+		if got != "k/00000 k/02500 k/04999 " || visited > 1000 {
+			t.Errorf("found %q after reading %d keys", got, visited)
+		}
+	}
+}

@@ -28,6 +28,8 @@ type outline struct {
 	beginsWithPut bool
 	// hasLive is set if any other version is live, which means that it is a put and the newest version of its key.
 	hasLive bool
+	// hasLock is set if any version that may be live has a session, or is corrupt.
+	hasLock bool
 }
 
 var outlineSeed = maphash.MakeSeed()
@@ -52,13 +54,24 @@ func (o *outline) addLeaf(leaf *boltfile.Node) {
 	for i := range leaf.Count {
 		if v := versionAt(leaf, i); v != nil {
 			key := maphash.Bytes(outlineSeed, v.escapedKey())
-			if leaf.Count <= 64 && v.isPut() && (o.newest == 0 || o.last != key) {
+			mayBeLive := v.isPut() && (o.newest == 0 || o.last != key)
+			if mayBeLive && leaf.Count <= 64 {
 				o.puts |= 1 << i
 			}
+			o.hasLock = o.hasLock || (mayBeLive && mayBeLocked(leaf, i))
 			o.extend(&outline{newest: v.revision(), first: key, last: key, beginsWithPut: v.isPut()})
 		}
 	}
 	o.putsSum = o.sumPuts(leaf)
+}
+
+// mayBeLocked reports whether element i of a leaf, which is a version, has a session or is corrupt.
+func mayBeLocked(leaf *boltfile.Node, i int) bool {
+	_, value, _ := leaf.Record(i)
+	if len(value) < sumsSize || !isBodyIntact(value) {
+		return true
+	}
+	return DecodeChange(&bytesutil.Fields{Left: value[sumsSize:]}).Record.Session != ""
 }
 
 // sumPuts returns the checksum of the keys and the checksums of the records in o.puts. It may panic if the page is corrupt.
@@ -82,6 +95,7 @@ func (o *outline) extend(next *outline) {
 		o.hasLive = o.hasLive || next.isLive(o.last != next.first)
 	}
 	o.newest, o.last = max(o.newest, next.newest), next.last
+	o.hasLock = o.hasLock || next.hasLock
 }
 
 // isLive reports whether any version is live. beginsKey says whether the first one is the newest of its key.

@@ -68,7 +68,7 @@ func (s *Sync) Missing(limit int) (missing []command.Versions, err error) {
 		defer rd.release()
 		c := rd.versions()
 		for _, v := range lost {
-			if !c.seek(v.key, v.at) || c.at != v.at {
+			if staged := v.at.Revision > s.r.State().Head.Revision; !staged && (!c.seek(v.key, v.at) || c.at != v.at) {
 				sel := onlyKey(v.key)
 				sel.Prefix, sel.Revision, sel.Newest = v.key, v.at.Revision, true
 				missing = append(missing, sel)

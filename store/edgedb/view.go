@@ -151,10 +151,15 @@ func (v *View) get(key string, rev uint64) (command.Record, error) {
 // eachLive calls fn for each served key that is under prefix, is greater than after and exists at rev, until fn
 // returns false. The cursor is at the version that was current at rev.
 func (v *View) eachLive(prefix, after string, rev uint64, fn func(*versionCursor) bool) error {
+	return v.eachLiveFor(false, prefix, after, rev, fn)
+}
+
+// eachLiveFor is like eachLive. forLocks is as in tree.eachLive.
+func (v *View) eachLiveFor(forLocks bool, prefix, after string, rev uint64, fn func(*versionCursor) bool) error {
 	parts, err := v.parts(prefix)
 	for _, part := range parts {
 		sel := command.Versions{Revision: rev, Prefix: part, From: after}
-		more, err := v.s.reader.eachLive(sel, func(c *versionCursor) bool { return c.key == after || fn(c) })
+		more, err := v.s.reader.eachLive(sel, forLocks, func(c *versionCursor) bool { return c.key == after || fn(c) })
 		if !more {
 			return err
 		}
@@ -190,8 +195,8 @@ func (v *View) scanKeys(prefix, after string, rev uint64, fn func(key string, mo
 }
 
 // peekRecords passes each record under prefix to fn, which must not keep its value.
-func (v *View) peekRecords(prefix string, fn func(command.Record)) error {
-	return v.eachLive(prefix, "", v.Revision(), func(c *versionCursor) bool {
+func (v *View) peekRecords(prefix string, forLocks bool, fn func(command.Record)) error {
+	return v.eachLiveFor(forLocks, prefix, "", v.Revision(), func(c *versionCursor) bool {
 		return c.records.decode(func(f *bytesutil.Fields) { fn(DecodeChange(f).Record) })
 	})
 }
@@ -211,7 +216,7 @@ func (v *View) ScanKeys(prefix, after string, fn func(key string, modifyRevision
 // values.
 func (v *View) TreeSize(prefix string) (keys, bytes uint64, err error) {
 	sum, err := v.summarize(summaryKey{prefix: prefix, revision: v.Revision(), ofSize: true}, func(sum *prefixSummary) error {
-		return v.peekRecords(prefix, func(r command.Record) {
+		return v.peekRecords(prefix, false, func(r command.Record) {
 			sum.keys++
 			sum.bytes += uint64(len(r.Key) + len(r.Value))
 		})
@@ -260,7 +265,7 @@ func (v *View) lastChangeUnder(prefix string, rev, limit uint64) (last uint64, e
 		case newest < h.Oldest && newest > h.Buried: // It is not a delete.
 			return newest, nil
 		case newest < h.Oldest: // The caller raises any result but 0 to Buried, so any live key will do.
-			_, err = t.eachLive(sel, func(c *versionCursor) bool {
+			_, err = t.eachLive(sel, false, func(c *versionCursor) bool {
 				last = c.at.Revision
 				return false
 			})
@@ -288,11 +293,14 @@ func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 			locks = append(locks, lock{r.Key, r.Session})
 		}
 	}
-	err := v.peekRecords(prefix, add)
+	err := v.peekRecords(prefix, true, add)
 	if errors.Is(err, command.ErrCorrupt) {
 		locks = nil
 		last := ""
 		salvage(v.s.reader.tree, v.s.meta.totals, func(c command.Change) bool {
+			if c.At.Revision > v.Revision() {
+				return true // it is staged
+			}
 			if key := c.Record.Key; key != last && c.Record.Session != "" && strings.HasPrefix(key, prefix) {
 				current, _ := v.Get(key) // empty if the key is not served, or a newer version is lost
 				add(current)

@@ -449,8 +449,10 @@ func (f *follower) store(ctx context.Context, s step, u *protocol.Update) error 
 	if u.ChangesCatalog() {
 		f.finder.knownSiblings() // saves them
 	}
+	if err != nil {
+		f.unfinished.dropChanges() // the replica may have staged other changes than these
+	}
 	if errors.Is(err, edgedb.ErrNotStaged) {
-		f.unfinished.dropChanges()
 		return errRestart
 	}
 	return err

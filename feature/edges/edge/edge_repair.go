@@ -61,7 +61,8 @@ func (s *syncer) atBase(sel command.Versions) command.Versions {
 }
 
 // postponesUpdates reports whether waiting updates are better fetched after the synchronization. That is so if
-// the replica is corrupt, because until then clients cannot see them, and a broken link discards them.
+// the replica is corrupt, because until then clients cannot see them, and a broken link discards them. A revision
+// that is partly staged must be completed first, or the synchronization would remove that part from the working copy.
 func (s *syncer) postponesUpdates() bool {
 	return s != nil && s.unfinished.staged.Revision == 0 && s.shared && s.head.Revision >= s.latest && s.cfg.Replica.Corruptions() != nil
 }

@@ -23,7 +23,7 @@ func cutPart(encoded []byte, maxBytes int) (part, rest []byte) {
 // resume moves the feed past the changes that the edge has received after its head, and reports whether
 // it has.
 func (f *feed) resume(o *Offer, p protocol.ResumePoint) bool {
-	if p.Size <= 0 || p.Size > protocol.MaxParted {
+	if p.Size <= 0 {
 		return false
 	}
 	if f.resumeWith(o, p, shortcut{}) || f.resumeWith(o, p, f.findShortcut(o, protocol.MinPage)) {
