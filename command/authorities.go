@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -11,13 +12,15 @@ type Authorities struct {
 	Trusted []string
 	// Removed holds the CAs that were trusted before, the oldest first.
 	Removed []string `json:",omitempty"`
+	// Original is the oldest CA of the first record. It has signed the join tokens of earlier releases, which name none.
+	Original string
 	// Finished is when all nodes had reported that they trust none of Removed. It is zero until then.
 	Finished time.Time `json:",omitzero"`
 }
 
-// Trusting returns the record after the leader has changed to the given CAs.
+// Trusting returns the record after the leader has changed to the given CAs, of which there must be at least one.
 func (a Authorities) Trusting(trusted []string) Authorities {
-	next := Authorities{Trusted: trusted, Finished: a.Finished}
+	next := Authorities{Trusted: trusted, Original: cmp.Or(a.Original, trusted[len(trusted)-1]), Finished: a.Finished}
 	for _, ca := range slices.Concat(a.Removed, a.Trusted) {
 		if slices.Contains(trusted, ca) {
 			continue
@@ -32,15 +35,3 @@ func (a Authorities) Trusting(trusted []string) Authorities {
 
 // HasRemoved reports whether Removed has a CA.
 func (a Authorities) HasRemoved(ca string) bool { return slices.Contains(a.Removed, ca) }
-
-// SignerOf returns the CA of a join token, or "" if it is unknown. Earlier releases did not record it, so
-// their tokens are from the oldest CA.
-func (a Authorities) SignerOf(t JoinTokenRecord) string {
-	switch {
-	case t.Authority != "" || len(a.Trusted) == 0:
-		return t.Authority
-	case len(a.Removed) > 0:
-		return a.Removed[0]
-	}
-	return a.Trusted[len(a.Trusted)-1]
-}

@@ -146,7 +146,7 @@ const SettingsOfSiteChoices = SettingsOfKeyChoices + "s/"
 // SettingAutopilot names the setting that holds an Autopilot as JSON.
 const SettingAutopilot = "autopilot"
 
-// SettingAuthorities names the setting that holds an Authorities as JSON. It exists once the cluster has changed its CAs.
+// SettingAuthorities names the setting that holds an Authorities as JSON. Only a cluster with a secret has it.
 const SettingAuthorities = "authorities"
 
 // SettingTLS names the setting that decides whether connections between nodes require TLS.

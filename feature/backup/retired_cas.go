@@ -40,6 +40,9 @@ func (s RetiredCAs) ObserveNewest(ctx context.Context, r *journal.Reader) error 
 	return err
 }
 
+// Has reports whether a CA is retired.
+func (s RetiredCAs) Has(ca string) bool { return s.Reason(ca) != "" }
+
 // Reason says what has happened to the secret of a CA, or returns "" if it is not retired.
 func (s RetiredCAs) Reason(ca string) string {
 	for name, value := range s {

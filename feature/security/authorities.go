@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -35,13 +36,23 @@ func (s *Service) readAuthorities(v command.View) (authorities, error) {
 		return authorities{}, nil
 	}
 	record, at, err := command.ReadJSONSetting[command.Authorities](v, command.SettingAuthorities)
-	if at == 0 {
-		record.Trusted = s.firstCAs
+	if slices.Equal(record.Trusted, own) {
+		return authorities{Authorities: record, stored: at}, err
 	}
-	next := record.Trusting(own)
-	changed := at > 0 && !slices.Equal(record.Trusted, own)
-	begun := at == 0 && len(next.Trusted)+len(next.Removed) > 1
-	return authorities{Authorities: next, stored: at, changed: changed || begun}, err
+	if len(record.Trusted) > 0 && !slices.Contains(own, record.Trusted[0]) && s.isInUse(record.Trusted[0]) {
+		return authorities{Authorities: record, stored: at}, err // this node's file has not been updated yet
+	}
+	return authorities{Authorities: record.Trusting(own), stored: at, changed: true}, err
+}
+
+// isInUse reports whether a connected member has a secret file that begins with the secret of ca.
+func (s *Service) isInUse(ca string) bool {
+	if s.node == nil {
+		return false
+	}
+	sites, _, _ := s.node.LocalSites() // without them, no member is known to use it
+	members, _ := Trust{Facts: health.Facts{Sites: sites}}.peers()
+	return slices.ContainsFunc(members, func(p peer) bool { return p.connected && p.Lifetime != "" && slices.Index(p.Authorities, ca) == 0 })
 }
 
 // storeAuthorities writes the record, unless the setting has changed since it was read.

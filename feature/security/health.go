@@ -34,7 +34,8 @@ func (s *Service) checks() []health.Check {
 	}
 }
 
-// checkTrust returns the conditions of Trust. It records the end of a rotation, so that a site which is cut off later is not in doubt again.
+// checkTrust returns the conditions of Trust. Unlike other checks it writes, once for each rotation: it records the end, so that
+// a site which is cut off later is not in doubt again.
 func (s *Service) checkTrust(ctx context.Context, f health.Facts) ([]command.Condition, error) {
 	v, err := s.cfg.View()
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
@@ -73,7 +74,9 @@ func (t Trust) addRemoval(l *condition.List, members, all []peer) {
 		}
 	}
 	isRecent := !t.CAs.Finished.IsZero() && t.Now.Sub(t.CAs.Finished) < finishedNote
-	if isRecent && len(t.CAs.Trusted) == 1 && !slices.ContainsFunc(all, t.trustsRemovedCA) {
+	isExposed := func(l command.Lockout) bool { return slices.ContainsFunc(t.CAs.Trusted, l.Exposes) }
+	isNeededAgain := len(t.CAs.Trusted) > 1 || slices.ContainsFunc(t.Lockouts, isExposed)
+	if isRecent && !isNeededAgain && !slices.ContainsFunc(all, t.trustsRemovedCA) {
 		l.Add(condition.RotationFinished, condition.Cluster, "")
 	}
 }

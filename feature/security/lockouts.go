@@ -56,7 +56,7 @@ func (s *Service) listJoinTokens(v command.View) ([]command.JoinTokenRecord, err
 	for i, t := range tokens {
 		_, lockedOut := t.RevokedBy(lockouts)
 		tokens[i].Revoked, tokens[i].UsedKey = t.Revoked || lockedOut, ""
-		tokens[i].Authority = cas.SignerOf(t)
+		tokens[i].Authority = cmp.Or(t.Authority, cas.Original)
 		tokens[i].Void = len(cas.Trusted) > 0 && !slices.Contains(cas.Trusted, tokens[i].Authority)
 	}
 	return tokens, err
@@ -125,6 +125,7 @@ func (s *Service) putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 	case t.UsedBy != "" || t.UsedKey != "":
 		return nil, http.BadRequest("UsedBy and UsedKey are read-only")
 	}
+	t.Void = false
 	if own := s.trustedCAs(); t.Authority == "" && len(own) > 0 { // from a client of an earlier release
 		t.Authority = own[0]
 	}

@@ -47,8 +47,6 @@ type Service struct {
 	log       hclog.Logger
 	verifier  login.Verifier // used only on the leader
 	workloads workloadLimit  // used only on the leader
-	// firstCAs are the node's CAs at its start.
-	firstCAs []string
 	// initialized is set once the cluster is known not to need Config.Initial.
 	initialized atomic.Bool
 }
@@ -71,7 +69,6 @@ func Add(n *node.Node, api *http.Server, monitor *health.Monitor, cfg Config) Lo
 // AddToAPI adds the routes and the background tasks, which are all that an edge needs.
 func AddToAPI(api *http.Server, cfg Config) *Service {
 	s := &Service{api: api, cfg: cfg, log: cfg.Log.Named("http")}
-	s.firstCAs = s.trustedCAs()
 	s.verifier.FetchFailed = func(method string, err error) {
 		s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
 	}

@@ -134,7 +134,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 		return err
 	}
 	c.warnOfEmptyPrefixes(cmd, f.site, f.prefixes)
-	secret, token, err := c.issueToken(cmd.Context(), role, f.site, f.ttl)
+	secret, token, err := c.issueToken(cmd.Context(), pki.JoinToken{Role: role, Site: f.site}, f.ttl)
 	if err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func (f *addFlags) renewToken(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	secret, token, err := c.issueToken(cmd.Context(), old.Role, old.Site, f.ttl)
+	secret, token, err := c.issueToken(cmd.Context(), old, f.ttl)
 	if err != nil {
 		return err
 	}

@@ -196,9 +196,9 @@ func (c *cluster) checkNew(n node, role command.Role) (err error) {
 	return err
 }
 
-// issueToken creates and registers a single-use join token.
-func (c *cluster) issueToken(ctx context.Context, role command.Role, site string, ttl time.Duration) (text string, token pki.JoinToken, err error) {
-	text, err = c.authorities.SignToken(pki.JoinToken{Role: role, Site: site, Expires: time.Now().Add(ttl), SingleUse: true})
+// issueToken creates and registers a single-use join token with the role, the site and the hosts of t.
+func (c *cluster) issueToken(ctx context.Context, t pki.JoinToken, ttl time.Duration) (text string, token pki.JoinToken, err error) {
+	text, err = c.authorities.SignToken(pki.JoinToken{Role: t.Role, Site: t.Site, Hosts: t.Hosts, Expires: time.Now().Add(ttl), SingleUse: true})
 	if err == nil {
 		token, err = pki.ParseToken(text)
 	}
@@ -211,9 +211,7 @@ func (c *cluster) issueToken(ctx context.Context, role command.Role, site string
 // revokeIfUnused revokes a join token that could still admit a node.
 func (c *cluster) revokeIfUnused(ctx context.Context, id string) error {
 	all, _, err := c.JoinTokens(ctx)
-	if slices.ContainsFunc(all, func(t command.JoinTokenRecord) bool {
-		return t.ID == id && t.UsedBy == "" && !t.Revoked && t.Expires.After(time.Now())
-	}) {
+	if slices.ContainsFunc(all, func(t command.JoinTokenRecord) bool { return t.ID == id && t.IsUsable(time.Now()) }) {
 		_, err = c.RevokeJoinToken(ctx, id)
 	}
 	return err

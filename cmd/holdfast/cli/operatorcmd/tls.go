@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -142,6 +143,17 @@ func (f *secretFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.file, "tls-secret-file", "", "file with the cluster secret (default: the value of "+nodeflags.SecretVariable+")")
 }
 
+// defaultToInitDirectory selects the secret beside the CA file of admin.env, unless a secret was given.
+func (f *secretFlags) defaultToInitDirectory(caFile string) {
+	if f.file != "" || os.Getenv(nodeflags.SecretVariable) != "" || caFile == "" {
+		return
+	}
+	beside := filepath.Join(filepath.Dir(caFile), "tls-secret")
+	if _, err := os.Stat(beside); err == nil {
+		f.file = beside
+	}
+}
+
 func (f *secretFlags) loadCAs() (pki.Authorities, error) {
 	b := []byte(os.Getenv(nodeflags.SecretVariable))
 	if f.file != "" {
@@ -175,8 +187,8 @@ that uses --tls auto. The token names the node's site and role, and identifies
 the cluster's CA. Pass it to the new node in HOLDFAST_JOIN_TOKEN. A token for an
 edge cannot be used to join as a learner, which would receive all keys.
 
-Creating a token requires the cluster secret. It requires a running cluster only
-with --register.`,
+Creating a token requires the cluster secret; with admin.env, the default is the
+one in its directory. It requires a running cluster only with --register.`,
 		Example: `  holdfast operator join-token --site east --single-use --register \
     --tls-secret-file /etc/holdfast/tls-secret
   holdfast operator join-token --site shop-17 --role edge \
@@ -189,6 +201,7 @@ with --register.`,
 			case ttl < time.Minute || ttl > 30*24*time.Hour:
 				return problem.New("use a duration from 1m to 720h", "--ttl %v is out of range", ttl)
 			}
+			secret.defaultToInitDirectory(conn.TLS.CAFile)
 			authorities, err := secret.loadCAs()
 			if err != nil {
 				return err

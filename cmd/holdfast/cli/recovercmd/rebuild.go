@@ -27,10 +27,11 @@ func (r *run) rebuild() error {
 	if err != nil {
 		return problem.New("name one with --from, or omit --config to promote a learner", "%w", err)
 	}
-	if err := r.checkNotRetired(choice.Source); err != nil {
+	retired, err := r.readRetired(choice.Source)
+	if err != nil {
 		return err
 	}
-	checked, err := r.checkSecret()
+	checked, err := r.checkSecret(retired)
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package recovercmd
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/backup"
 	"github.com/holdfast-db/holdfast/feature/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -41,13 +41,11 @@ func (r *run) rehearse() error {
 			r.say("This host does not have the directory %s. If only the members mount it, rehearse the rebuild on one of them, with --config.", a.Location)
 		}
 	}
-	_, wrongSecret := r.checkSecret()
+	var retired backup.RetiredCAs
 	if err == nil {
-		// A rehearsal does not need the key of an encrypted backup.
-		if retired, ok := errors.AsType[retiredSecretError](r.checkNotRetired(choice.Source)); ok {
-			wrongSecret = retired
-		}
+		retired, _ = r.readRetired(choice.Source) // a rehearsal does not need the key of an encrypted backup
 	}
+	_, wrongSecret := r.checkSecret(retired)
 	if err != nil && wrongSecret != nil {
 		r.missing(wrongSecret.Error())
 	}

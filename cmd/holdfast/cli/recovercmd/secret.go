@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/restorecmd"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/backup"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -30,7 +31,8 @@ type secret struct {
 
 // wrong returns the error for a secret that the cluster does not use.
 func (s secret) wrong() error {
-	return cmp.Or(s.err, problem.New("replace it with the secret file that the voters had last", "%s is not this cluster's current secret", s.source))
+	const remedy = "replace it with the secret file that the voters had last; to rebuild with a new secret instead, also renew ca.pem with holdfast operator ca"
+	return cmp.Or(s.err, problem.New(remedy, "%s is not this cluster's current secret", s.source))
 }
 
 func (r *run) readSecret() (s secret) {
@@ -54,8 +56,12 @@ func (r *run) readSecret() (s secret) {
 	return s
 }
 
-// checkSecret compares the secret with the CAs of the nodes that have responded, or else with --ca-file. checked is false if there are neither.
-func (r *run) checkSecret() (checked bool, err error) {
+// checkSecret compares the secret with the CAs of the nodes that have responded, or else with --ca-file. checked is false if there are neither,
+// or if all those CAs are retired.
+func (r *run) checkSecret(retired backup.RetiredCAs) (checked bool, err error) {
+	if err := r.secret.checkNotRetired(retired); err != nil {
+		return true, err
+	}
 	var trusted []string
 	for _, report := range r.survey.Reports {
 		if report.Cluster != "" {
@@ -70,37 +76,38 @@ func (r *run) checkSecret() (checked bool, err error) {
 			}
 		}
 	}
+	trusted = slices.DeleteFunc(trusted, retired.Has)
 	if len(trusted) > 0 && !slices.ContainsFunc(trusted, r.secret.authorities.Has) {
 		return true, r.secret.wrong()
 	}
 	return len(trusted) > 0, nil
 }
 
-// checkNotRetired returns an error if the backup at location records a line of the secret as stolen or removed.
-func (r *run) checkNotRetired(location string) error {
+// readRetired returns the CAs that the backup at location records as stolen or removed.
+func (r *run) readRetired(location string) (backup.RetiredCAs, error) {
 	if len(r.secret.authorities) == 0 || (r.config != nil && r.config.TLS.Mode != agent.TLSAuto) {
-		return nil
+		return nil, nil
 	}
 	files := r.files
 	files.Location = location
-	retired, err := restorecmd.ReadRetiredCAs(r.cmd, files)
-	if err != nil {
-		return err
-	}
-	for i, a := range r.secret.authorities {
-		if reason := retired.Reason(pki.Fingerprint(a.Cert)); reason != "" {
-			return retiredSecretError{problem.New("replace "+r.secret.source+" with the voters' last secret file; if that is lost, create one with "+
-				"holdfast operator tls-secret, renew ca.pem with holdfast operator ca, and give each site a new join token",
-				"the backup records that secret %d of %d in %s %s", i+1, len(r.secret.authorities), r.secret.source, reason)}
-		}
-	}
-	return nil
+	return restorecmd.ReadRetiredCAs(r.cmd, files)
 }
 
-// retiredSecretError is the result of checkNotRetired for a backup that it could read.
-type retiredSecretError struct{ error }
-
-func (e retiredSecretError) Unwrap() error { return e.error }
+// checkNotRetired returns an error if any line of the secret is retired.
+func (s secret) checkNotRetired(retired backup.RetiredCAs) error {
+	isRetired := func(a *pki.Authority) bool { return retired.Has(pki.Fingerprint(a.Cert)) }
+	i := slices.IndexFunc(s.authorities, isRetired)
+	if i < 0 {
+		return nil
+	}
+	remedy := "replace " + s.source + " with the voters' current secret; if there is none, create one with holdfast operator tls-secret, " +
+		"renew ca.pem with holdfast operator ca, and give each site a new join token"
+	if i > 0 {
+		remedy = "remove that line from " + s.source
+	}
+	reason := retired.Reason(pki.Fingerprint(s.authorities[i].Cert))
+	return problem.New(remedy, "the backup records that secret %d of %d in %s %s", i+1, len(s.authorities), s.source, reason)
+}
 
 // obstacle returns the reason why this command cannot promote a healthy learner, or nil.
 func (r *run) obstacle(m command.Standing) error {
