@@ -94,50 +94,34 @@ func (b baseline) isLeftOver(rep command.SiteReport, reports []command.SiteRepor
 	})
 }
 
-// keyless says how the programs of a fleet fare while their target is empty. The numbers are stored.
+// keyless says how the programs of a fleet fare while their target is empty. The numbers are stored, and an earlier release has also stored 2.
 type keyless int
 
 const (
 	waitsForKeys    keyless = iota // they report the lack of keys as a failure, and a failed health check at loop.NoVersion
 	runsWithoutKeys                // some site is healthy without keys, so the lack of keys explains no failure
-	needsKeys                      // no site is known to work, so the lack of keys explains every failure
 )
 
 // findKeyless returns the Keyless of the new rollout r.
 func (d *round) findKeyless(r *record) keyless {
-	// Sites keep the files of a first release that was rolled back, so their health no longer shows whether they need keys.
-	for _, o := range slices.Backward(d.rollouts) {
-		if o.To != r.To {
-			continue
-		}
-		if o.State == command.RolloutRolledBack && o.Keyless == needsKeys {
-			return needsKeys
-		}
-		break
-	}
-	found, rank := needsKeys, d.rank(r)
+	rank := d.rank(r)
 	for _, site := range d.unwritten(r) {
-		if n := rank(site); n == rankHealthy && d.isEmpty(r.prefix(site)) && !slices.ContainsFunc(d.reports(site), isFailing) {
+		if rank(site) == rankHealthy && d.isEmpty(r.prefix(site)) && !slices.ContainsFunc(d.reports(site), isFailing) {
 			return runsWithoutKeys
-		} else if n <= rankWaiting {
-			found = waitsForKeys
 		}
 	}
-	return found
+	return waitsForKeys
 }
 
 // healthReports returns the reports that show how a site's programs fare with their present keys. A failure that the lack
 // of keys explains is left out, and a program that has rejected a version is healthy again once that has been rolled back.
 func (d *round) healthReports(r *record, site string) (reports []command.SiteReport) {
 	for _, rep := range d.reportsFor(r, site) {
-		empty := isFailing(rep) && r.Keyless != runsWithoutKeys && d.isEmpty(r.prefix(site))
-		explained := empty && (rep.Index != loop.NoVersion || r.Keyless == needsKeys)
-		// The first wave waits for a running program as for a healthy one, because nothing else has tested the version.
-		awaited := explained && rep.Index == loop.NoVersion && rep.State != command.SiteSilent && r.Passed == 0
-		if !overlap(rep.Prefix, r.prefix(site)) || explained && !awaited {
+		lacksKeys := isFailing(rep) && rep.Index != loop.NoVersion && r.Keyless != runsWithoutKeys && d.isEmpty(r.prefix(site))
+		if !overlap(rep.Prefix, r.prefix(site)) || lacksKeys {
 			continue
 		}
-		if awaited || d.failureIsUndone(site, rep) {
+		if d.failureIsUndone(site, rep) {
 			rep.State = command.SiteApplied
 		} else if d.failsSinceFirstRelease(site, r.prefix(site), rep) {
 			continue
@@ -219,8 +203,8 @@ func (d *round) takeBaseline(r *record, site string, have version) (b baseline) 
 	return b
 }
 
-// alreadyFailing reports whether rep, which is one of a site's reports, is a failure that does not count. Such a failure
-// is listed, but affects no wave, completed rollout or rollback.
+// alreadyFailing reports whether rep, which is one of a site's reports, is a failure that the site also had before. Once
+// another site is healthy with the version, such a failure is listed, but affects no wave, completed rollout or rollback.
 func (b siteRecord) alreadyFailing(rep command.SiteReport, reports []command.SiteReport) bool {
 	return isFailing(rep) && !b.failureCounts(rep, reports)
 }

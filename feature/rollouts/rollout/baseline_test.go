@@ -118,7 +118,6 @@ func TestEngine_NeedsOneSuccessInAFailingFleet(t *testing.T) {
 			}
 			f.start(spec("r", "1"))
 			f.tills("s1", "a=failed")
-			f.apply()
 			f.wantKeys("s1/a=1 s2/a=0 s3/a=0")
 			for range 3 {
 				f.tills(recovers, "a=applied")
@@ -217,43 +216,61 @@ func TestEngine_DoesNotAwaitTheFormerNameOfAnUpgradedCommand(t *testing.T) {
 	}
 }
 
-func TestBaseline_DecidesWhichFailuresCountInAFirstRelease(t *testing.T) {
+// The site s2 fails with the release, and s1 is the other site.
+func TestBaseline_ExcusesASiteThatFailedBeforeOnlyIfAnotherIsHealthy(t *testing.T) {
 	const passes, halts = command.RolloutComplete, command.RolloutRolledBack
+	const first, later = true, false
 	for name, c := range map[string]struct {
-		waves, others, before, after string // others is the earlier state of the sites at which the release works
-		want                         command.RolloutState
+		first         bool   // the sites have no keys, so "failed" may mean only that
+		waves         string // "1" makes s1 the first wave
+		other, before string // the states of s1 and s2 before the release
+		after         string
+		otherAfter    string
+		want          command.RolloutState
 	}{
-		"down":                        {"1", "failed", "down", "failed", passes},
-		"down, in a single wave":      {"100%", "failed", "down", "failed", passes},
-		"stays down":                  {"1", "failed", "down", "down", passes},
-		"found to be down":            {"100%", "failed", "failed", "down", passes},
-		"only lacked keys":            {"100%", "failed", "failed", "failed", halts},
-		"fails, unlike the others":    {"100%", "applied", "failed", "failed", passes},
-		"worked without keys":         {"100%", "applied", "applied", "failed", halts},
-		"all need keys, a first wave": {"100%", "down", "down", "failed", halts},
-		"all need keys, a later wave": {"1", "down", "down", "failed", halts},
-		"all need keys, one is down":  {"1", "down", "down", "down", passes},
-		"all need keys, one rejects":  {"1", "down", "down", "rejects", halts},
-		"one needs keys, and rejects": {"1", "failed", "down", "rejects", halts},
-		"rejects, unlike the others":  {"1", "applied", "failed", "rejects", halts},
+		"stays broken":                    {later, "1", "applied", "failed", "failed", "applied", passes},
+		"is broken, like the other":       {later, "100%", "failed", "failed", "failed", "applied", passes},
+		"stays broken, like the other":    {later, "100%", "failed", "failed", "failed", "failed", halts},
+		"is the first wave":               {later, "s2", "applied", "failed", "failed", "applied", halts},
+		"down":                            {first, "1", "failed", "down", "failed", "applied", passes},
+		"down, in a single wave":          {first, "100%", "failed", "down", "failed", "applied", passes},
+		"stays down":                      {first, "1", "failed", "down", "down", "applied", passes},
+		"found to be down":                {first, "100%", "failed", "failed", "down", "applied", passes},
+		"only lacked keys":                {first, "100%", "failed", "failed", "failed", "applied", halts},
+		"fails, unlike the others":        {first, "100%", "applied", "failed", "failed", "applied", passes},
+		"worked without keys":             {first, "100%", "applied", "applied", "failed", "applied", halts},
+		"all need keys, a first wave":     {first, "100%", "down", "down", "failed", "applied", passes},
+		"all need keys, a later wave":     {first, "1", "down", "down", "failed", "applied", passes},
+		"all need keys, one is down":      {first, "1", "down", "down", "down", "applied", passes},
+		"all need keys, and none works":   {first, "100%", "down", "down", "failed", "failed", halts},
+		"all need keys, and all are down": {first, "100%", "down", "down", "down", "down", halts},
+		"all need keys, one rejects":      {first, "1", "down", "down", "rejects", "applied", halts},
+		"one needs keys, and rejects":     {first, "1", "failed", "down", "rejects", "applied", halts},
+		"rejects, unlike the others":      {first, "1", "applied", "failed", "rejects", "applied", halts},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 2, func(f *fleet) {
-				f.commit(&command.DeleteTree{Prefix: "shops/"})
-				f.tills("s1", "a="+c.others)
+				if c.first {
+					f.commit(&command.DeleteTree{Prefix: "shops/"})
+				}
+				f.tills("s1", "a="+c.other)
 				f.tills("s2", "a="+c.before)
 				f.start(spec("r", c.waves))
-				f.tills("s1", "a=applied")
+				f.tills("s1", "a="+c.otherAfter)
 				if c.waves == "1" {
 					f.apply()
 				}
 				f.tills("s2", "a="+c.after)
 				for range 5 {
-					f.tills("s1", "a=applied")
+					f.tills("s1", "a="+c.otherAfter)
 					f.apply()
 				}
-				r := f.wantState("r", c.want, "s2")
-				if s2 := r.Targets[1]; c.want == passes && (s2.State != command.SiteAlreadyFailing || !strings.Contains(s2.Reason, "out of paper") || f.engine.Metrics() != Metrics{}) {
+				r := f.wantState("r", c.want, "")
+				if c.want == halts {
+					return
+				}
+				s2 := r.Targets[1]
+				if s2.State != command.SiteAlreadyFailing || !strings.Contains(s2.Reason, "out of paper") || f.engine.Metrics() != (Metrics{}) {
 					f.t.Errorf("got %+v and %+v", s2, f.engine.Metrics())
 				}
 			})
@@ -261,24 +278,7 @@ func TestBaseline_DecidesWhichFailuresCountInAFirstRelease(t *testing.T) {
 	}
 }
 
-func TestEngine_HaltsAFirstReleaseThatFailsAtMostOfALaterWave(t *testing.T) {
-	withFleet(t, 3, func(f *fleet) {
-		f.commit(&command.DeleteTree{Prefix: "shops/"})
-		for _, site := range []string{"s1", "s2", "s3"} {
-			f.tills(site, "a=down")
-		}
-		f.start(spec("r", "1"))
-		f.tills("s1", "a=applied")
-		f.apply()
-		for range 5 { // s2 and s3 do not blame the version, because they also failed with the files that they had before.
-			f.tills("s1", "a=applied")
-			f.apply()
-		}
-		f.wantState("r", command.RolloutRolledBack, "s3")
-	})
-}
-
-func TestEngine_HaltsEachAttemptAtAFirstReleaseThatFailsAtOneSite(t *testing.T) {
+func TestEngine_HaltsEachAttemptAtAFirstReleaseThatOneSiteRejects(t *testing.T) {
 	withFleet(t, 2, func(f *fleet) {
 		f.commit(&command.DeleteTree{Prefix: "shops/"})
 		f.tills("s1", "a=down")
@@ -287,7 +287,7 @@ func TestEngine_HaltsEachAttemptAtAFirstReleaseThatFailsAtOneSite(t *testing.T) 
 			f.start(spec(id, "1"))
 			f.tills("s1", "a=applied")
 			f.apply()
-			f.tills("s2", "a=failed")
+			f.tills("s2", "a=rejects")
 			f.apply()
 			f.wantState(id, command.RolloutRolledBack, "s2")
 			f.tills("s1", "a=failed") // It keeps the files, and so reports only the lack of keys.

@@ -153,8 +153,8 @@ func (d *round) bake(r *record, forecast map[int][]string) ([]*step, error) {
 		return d.wait(r, true, heldReason)
 	case doubted && t.size == 0 && t.checking == 0:
 		return d.halt(*r, fmt.Sprintf("wave %d has failed at %s, and succeeded nowhere", r.Wave, &t.failed), t.failed.count), nil
-	case t.unproven.count > max(1, t.size) && t.checking == 0:
-		return d.halt(*r, fmt.Sprintf("most of wave %d does not work with its first keys: %s", r.Wave, &t.unproven), t.unproven.count), nil
+	case r.Passed == 0 && t.size == 0 && t.checking == 0 && len(t.stillFailing) > 0:
+		return d.haltUnexcused(r, t.stillFailing), nil
 	case t.applied < need:
 		reason := fmt.Sprintf("wave %d is waiting for reports: %d of %s applied, %d offline, %d needed",
 			r.Wave, t.applied, units.Plural(t.size, "site"), t.offline, need)
@@ -193,8 +193,8 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 			if v.checking || d.now.Sub(d.memory[r.ID].site(site).written) < bake {
 				t.checking++
 			}
-			if r.Keyless == needsKeys && r.sites[site].Previous == emptyVersion && d.online[site] {
-				t.unproven.add(site)
+			if len(r.sites[site].Failing) > 0 && d.online[site] && d.priorFailure(r, site) != "" {
+				t.stillFailing = append(t.stillFailing, site)
 			}
 			continue
 		}

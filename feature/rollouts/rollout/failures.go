@@ -66,7 +66,22 @@ func (d *round) noteFailures(r *record) ([]*step, error) {
 		}
 		cause += fmt.Sprintf("; %d sites have failed, and the limit is %d", failed, allowed)
 	}
+	if allowed == 0 {
+		cause += "; --max-failures can allow for some failed sites"
+	}
 	return d.halt(*r, cmp.Or(canary, cause), failed, changes...), nil
+}
+
+// haltUnexcused halts r for sites that have failed both before and with its version, because no other site is healthy with it.
+func (d *round) haltUnexcused(r *record, sites []string) []*step {
+	var changes []command.SettingChange
+	for _, site := range sites {
+		rec := r.sites[site]
+		rec.Failure = d.priorFailure(r, site)
+		changes = append(changes, r.putSite(site, rec))
+	}
+	cause := fmt.Sprintf("site %s still fails, and no other site has shown that the version works: %s", sites[0], d.priorFailure(r, sites[0]))
+	return d.halt(*r, cause, len(sites), changes...)
 }
 
 // halt returns the step that begins the rollback of r, because a number of sites have failed.

@@ -113,9 +113,8 @@ type tally struct {
 	unwritten int
 	// alreadyFailing counts the sites in that state, which are not part of size.
 	alreadyFailing int
-	// unproven names the sites that were failing before they had any keys, in a fleet where no program works without
-	// keys. The missing keys explain the earlier failure, so the new version may be the cause of the current one.
-	unproven sample
+	// stillFailing names those of them that had a failure at their write, and report one now.
+	stillFailing []string
 	// failed names the sites whose failure was tolerated, which are not part of size either.
 	failed sample
 	// holdup names a site from which no report can be expected soon, and the reason.
