@@ -13,9 +13,10 @@ import (
 const maxSearchedRevisions = 10_000
 
 // keepWaitingIfAbsent follows a read that has found nothing. It treats the result's index as known to the client if the
-// history reaches back to the client's index, and stayedAbsent finds no change since then.
+// history reaches back to the client's index, and stayedAbsent finds no change since then. Programs send the index 1 to get
+// the current state at once.
 func (x *Exchange) keepWaitingIfAbsent(v command.View, stayedAbsent func(command.View) bool) {
-	if x.known == 0 || x.knows(x.read.index) {
+	if x.known <= 1 || x.knows(x.read.index) {
 		return
 	}
 	if x.known >= max(v.OldestRevision(), v.Restored(), v.Advanced()) && v.Given(x.known) == nil && stayedAbsent(v) {

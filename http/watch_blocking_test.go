@@ -375,3 +375,18 @@ func TestBlockingQuery_OutlastsServerTimeouts(t *testing.T) {
 		}
 	})
 }
+
+func TestBlockingQuery_WithIndex1ReturnsWhatIsMissingAtOnce(t *testing.T) {
+	for _, target := range []string{"/v1/kv/none?", "/v1/kv/none/?recurse&", "/v1/kv/none/?keys&"} {
+		blocking(t, func(t *testing.T, _ *fakeNode, s *Server) {
+			began := time.Now()
+			w := ask(t, s, "GET", target+"index=1", "")
+			if w.Code != 404 || time.Since(began) > 0 {
+				t.Errorf("%s: status %d after %v", target, w.Code, time.Since(began))
+			}
+			b := begin(s, target+"index="+w.Header().Get("X-Consul-Index")) // the client does not loop
+			b.sleeps(t)
+			b.cancel()
+		})
+	}
+}

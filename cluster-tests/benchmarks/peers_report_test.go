@@ -88,7 +88,8 @@ func (c *comparison) markdown() string {
 	}
 	fmt.Fprintf(&b, "%s. %s.\n", strings.Join(names, ", "), c.Method)
 	for _, a := range c.Absent {
-		fmt.Fprintf(&b, "Not measured: %s.\n", a)
+		name, _, _ := strings.Cut(a, ":") // the reason is in the test's log
+		fmt.Fprintf(&b, "%s was not measured.\n", name)
 	}
 	for _, m := range metrics {
 		if c.table(&b, m); m.picture && len(c.with(m)) > 0 {
@@ -232,7 +233,7 @@ func TestComparison_ShowsMediansAndRatiosToBestPeer(t *testing.T) {
 	c.Failures = []string{"fast failed"}
 	text := c.markdown()
 	for _, want := range []string{
-		"Holdfast, fast v1, a<b. how.\nNot measured: gone: why.\n",
+		"Holdfast, fast v1, a<b. how.\ngone was not measured.\n",
 		"| Operations per second | Holdfast | fast | a<b | Ratio to the best other |\n|---|--:|--:|--:|--:|\n",
 		"| writes | 2,000 | 4,000 | 1,000 | 0.50 |\n",                         // best means highest throughput
 		"| writes | 3.00 | 12.0 | 6.00 | 0.50 |\n",                            // or lowest latency

@@ -10,8 +10,8 @@ import (
 var (
 	NoQuorum = declare(Kind{
 		Code: "no_quorum", Severity: command.SeverityCritical, Area: "quorum", Alert: "HoldfastNoLeader", For: 30 * time.Second,
-		Summary: "the voters have no leader, so writes fail",
-		Remedy:  "start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover",
+		Summary: "the reporting node reaches no leader, so writes there fail",
+		Remedy:  "ask another voter; if none has a leader, start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover",
 	})
 	VoterUnreachable = declare(Kind{
 		Code: "voter_unreachable", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastVoterMissing", For: 2 * time.Minute,
@@ -22,13 +22,13 @@ var (
 	LearnerUnreachable = declare(Kind{
 		Code: "learner_unreachable", Severity: command.SeverityWarning, Area: "members", Alert: "HoldfastLearnerUnreachable", For: 5 * time.Minute,
 		Summary:     "the learner has no contact with a leader",
-		Remedy:      "check that the learner and the voters are running, and repair the link between them; meanwhile, only stale reads work there",
+		Remedy:      "check that the learner and the voters are running, and repair the link between them, or its MTU if the peer port is open; meanwhile, only stale reads work there",
 		ExplainedBy: []*Kind{NoQuorum, SiteUnreachable, ForeignNode, ReadmissionNeeded, CertificateInvalid, NodeRefused},
 	})
 	SiteUnreachable = declare(Kind{
 		Code: "site_unreachable", Severity: command.SeverityWarning, Area: "links", Alert: "HoldfastEdgeSiteUnreachable", For: 10 * time.Minute,
 		Summary:     "the site's edges have no contact with the cluster",
-		Remedy:      "repair the site's link, or start its edges; meanwhile, only stale reads work there",
+		Remedy:      "start the site's edges, or repair its link, or the link's MTU if the peer port is open; meanwhile, only stale reads work there",
 		ExplainedBy: []*Kind{NoQuorum, ForeignNode, ReadmissionNeeded, NodeRefused},
 	})
 	EdgeUnreachable = declare(Kind{

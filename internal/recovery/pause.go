@@ -30,7 +30,7 @@ type Pause struct {
 	Withheld []string
 }
 
-// PauseFor applies the five rules of "Locks after a recovery" in docs/use/locks.md.
+// PauseFor applies the five rules of docs/recover/locks.md.
 func PauseFor(e Evidence) (p Pause) {
 	p.Length = e.Longest // rule 1
 	if !e.Additional {

@@ -24,7 +24,7 @@ const viaRemoteMember = 60_000;
 
 /**
  * survey combines the list of sites with this node's own status. If the node has no recent report from a leader, the
- * state of all other members, including the last known leader, is unknown.
+ * state of all other members, including the last known leader, is unknown, unless the node's own link to one has failed.
  */
 function survey(sites, copy) {
   const servers = sites.flatMap((site) => site.Servers);
@@ -32,7 +32,8 @@ function survey(sites, copy) {
   const led = servers.some((s) => s.Leader && s.Lag.Seconds >= 0);
   for (const s of servers) {
     s.age = s.Lag.Seconds >= 0 ? s.Lag.Seconds * 1000 : NaN;
-    if (!led) Object.assign(s, s === self ? { age: state.staleness } : { State: "unknown" });
+    const silent = copy?.FaultyLinks?.some((link) => link.To === s.Name) && self?.State !== "paused";
+    if (!led) Object.assign(s, s === self ? { age: state.staleness } : { State: silent ? "unreachable" : "unknown" });
   }
   return { sites, servers, self, led };
 }
@@ -165,7 +166,7 @@ export default async function showCluster({ root, query, signal, live }) {
   }
 
   async function refreshMembers() {
-    const copy = state.edge && maySeeCopy ? get("replica/status", {}, signal).catch(() => null) : null;
+    const copy = (state.edge || !known.led) && maySeeCopy ? get("replica/status", {}, signal).catch(() => null) : null;
     Object.assign(known, survey(...await Promise.all([get("sites", {}, signal), copy])), { time: Date.now() });
     return 0;
   }

@@ -246,7 +246,7 @@ Several commands have these flags. Each command names those that it accepts.
 ## Empty values
 
 A flag with an empty value usually comes from an unset shell variable. It causes a warning, or an error in
-[strict mode](../safeguards.md#strict-mode). The following tables list the exceptions.
+[strict mode](../safeguards.md#strict-mode). Where it could do harm, it is always an error.
 `))
 	for _, table := range []struct {
 		intro string
@@ -254,8 +254,6 @@ A flag with an empty value usually comes from an unset shell variable. It causes
 	}{
 		{"These flags accept an empty value, which means none:", flagsThatMayBeEmpty},
 		{"For these flags, an empty value clears a setting. Confirm it with `--allow-empty`:", flagsThatClearSettings},
-		{"For these flags, the command checks an empty value before it changes anything, and says how to proceed:", flagsWithOwnEmptyCheck},
-		{"These flags reject an empty value even outside strict mode:", flagsThatNeedValues},
 	} {
 		b.WriteString("\n" + table.intro + "\n\n| Command | Flags |\n|---|---|\n")
 		row := func(command string, flags []string) {
@@ -272,14 +270,6 @@ A flag with an empty value usually comes from an unset shell variable. It causes
 		"skip a target or a condition: `--" + strings.Join(selectingFlags, "`, `--") + "`."))
 	b.WriteString(paragraph("There are three exceptions, which use the last value: all flags of `holdfast agent`; `--node` and `--site` of " +
 		"`holdfast restore`; and `--from`, `--to` and `--keys` where they take a number."))
-	b.WriteString("## Earlier names\n\n")
-	b.WriteString(paragraph("These commands and their subcommands keep working, with their flags and output, but the help does not list them."))
-	b.WriteString("| Earlier name | Current name |\n|---|---|\n")
-	for _, e := range earlierNames {
-		current, _, _ := root.Find(strings.Fields(e.current))
-		b.WriteString(tableRow(code(e.build().Name()), commandLink(current)))
-	}
-	b.WriteString(tableRow("`sites` without a subcommand", commandLink(subcommand(root, "nodes"))) + "\n")
 	b.WriteString(ticks(`## Exit statuses
 
 | Status | Meaning |

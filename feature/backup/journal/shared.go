@@ -25,7 +25,7 @@ func (d Dir) IsOtherStorage(ctx context.Context, reached uint64) bool {
 // DeniesAccess reports whether this process may not write to d, or may not read one of the journal's files.
 func (d Dir) DeniesAccess() bool {
 	denies := func(name string, rights uint32) bool {
-		err := unix.Faccessat(unix.AT_FDCWD, filepath.Join(string(d), name), rights, unix.AT_EACCESS)
+		err := access(filepath.Join(string(d), name), rights)
 		return errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)
 	}
 	entries, _ := os.ReadDir(string(d))

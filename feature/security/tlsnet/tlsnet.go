@@ -70,6 +70,9 @@ const (
 	maxHandshakes = 256
 )
 
+// stallCauses explains a handshake that has not finished in time. Its messages are the first large packets of a connection.
+const stallCauses = "the link may drop large packets because of a wrong MTU, or that node may hang"
+
 // Dial connects to the node port at address. If the peer does not use TLS and Config.Plain allows
 // it, Dial returns an unencrypted connection.
 func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -93,8 +96,14 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(header.RecordHeader[:4]) == "HTTP" {
 		return nil, fmt.Errorf("%s is a client port: use the node's peer port (--raft)", address)
 	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("the TLS handshake with %s has stalled although the port is open: %s (%w)", address, stallCauses, err)
+	}
 	if ctx.Err() != nil || !speaksNoTLS(err) {
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
+	}
+	if !n.cfg.Plain() && time.Since(c.began) >= handshakeTimeout/2 { // the peer has given up first
+		return nil, fmt.Errorf("the TLS handshake with %s has stalled although the port is open: %s", address, stallCauses)
 	}
 	if !n.cfg.Plain() {
 		// A proxy whose backend is down closes the connection just as a node without TLS does.

@@ -438,3 +438,21 @@ func TestListener_ClosesWithoutWaitingForASilentPeer(t *testing.T) {
 		}
 	})
 }
+
+func TestDial_NamesTheMTUIfTheHandshakeStalls(t *testing.T) {
+	inVirtualTime(t, func(w *world) {
+		dialing, silent := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", nil)
+		for _, limit := range []time.Duration{time.Second, time.Minute} { // either side gives up first
+			go func() {
+				if c, err := silent.Accept(); err == nil {
+					time.AfterFunc(20*time.Second, func() { c.Close() })
+				}
+			}()
+			ctx, cancel := context.WithTimeout(w.Context(), limit)
+			if _, err := dialing.Dial(ctx, "n2:1"); err == nil || !strings.Contains(err.Error(), "MTU") {
+				w.Errorf("within %v: %v", limit, err)
+			}
+			cancel()
+		}
+	})
+}

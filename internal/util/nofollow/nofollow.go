@@ -4,14 +4,27 @@ package nofollow
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"syscall"
 )
 
 // OpenFile is like os.OpenFile, but fails if path is a symbolic link.
 func OpenFile(path string, flag int, perm os.FileMode) (*os.File, error) {
-	return os.OpenFile(path, flag|syscall.O_NOFOLLOW, perm)
+	f, err := os.OpenFile(path, flag|syscall.O_NOFOLLOW, perm)
+	if errors.Is(err, syscall.ELOOP) {
+		return nil, linkError{path}
+	}
+	return f, err
 }
+
+type linkError struct{ path string }
+
+func (e linkError) Error() string {
+	return e.path + " is a symbolic link: replace it with the file that it points to, or mount that file there"
+}
+
+func (linkError) Unwrap() error { return syscall.ELOOP }
 
 // WriteFile is like os.WriteFile, but fails if path is a symbolic link.
 func WriteFile(path string, data []byte, perm os.FileMode) error {

@@ -359,7 +359,7 @@ func (s *Source) Spool(cmd *cobra.Command) error {
 	}
 	f, err := os.CreateTemp("", "holdfast-*")
 	if err != nil {
-		return problem.File(os.TempDir(), err)
+		return problem.New("set TMPDIR to a writable directory", "cannot store the input in a temporary file: %w", err)
 	}
 	_ = os.Remove(f.Name())
 	if s.Size, err = io.Copy(f, s.Reader); err == nil {

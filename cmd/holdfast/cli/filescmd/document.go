@@ -77,7 +77,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		return nil, err
 	}
 	if format == "" {
-		return nil, problem.New("set --format to "+formatNames, "cannot tell the format of %s from its name", name)
+		return nil, problem.New("set --format if it is one of them", "the name of %s shows none of the formats that can be read: %s", name, formatNames)
 	}
 	file, err := io.ReadAll(io.LimitReader(in, origin.MaxDocument+1))
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -30,6 +31,45 @@ func fetchConditions(cmd *cobra.Command, c *client.Client, own command.ReplicaSt
 		cliutil.Warner(cmd)(cliutil.Plain(fmt.Sprintf("cannot list the cluster's problems: %v", err)))
 	}
 	return ownConditions(self.Node, self.Site, own)
+}
+
+// bestInformed returns a client of the first address whose node has a report from a leader, because a node that is cut off
+// knows only its own view. If there is no such address, it returns c. The caller must call done.
+func bestInformed(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) (best *client.Client, done func()) {
+	_, addresses, _ := conn.Secure() // c was opened with the same settings
+	if len(addresses) < 2 || hearsLeader(cmd.Context(), c) {
+		return c, func() {}
+	}
+	others := make([]*client.Client, len(addresses))
+	var asking sync.WaitGroup
+	for i, address := range addresses {
+		conn.Addresses = []string{address}
+		other, err := conn.Open()
+		if err != nil {
+			continue
+		}
+		asking.Go(func() {
+			if hearsLeader(cmd.Context(), other) {
+				others[i] = other
+			} else {
+				other.Close()
+			}
+		})
+	}
+	asking.Wait()
+	others = slices.DeleteFunc(others, func(other *client.Client) bool { return other == nil })
+	return append(others, c)[0], func() {
+		for _, other := range others {
+			other.Close()
+		}
+	}
+}
+
+func hearsLeader(ctx context.Context, c *client.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
+	defer cancel()
+	sites, _, _ := c.Sites(ctx)
+	return reportingLeader(sites) != ""
 }
 
 // ownConditions returns the problems in one node's status, or nil if the status is unknown.

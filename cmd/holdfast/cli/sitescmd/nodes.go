@@ -90,6 +90,8 @@ func (f *nodesFlags) run(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if err := f.validate(cmd); err != nil {
 		return err
 	}
+	c, done := bestInformed(cmd, *conn, c)
+	defer done()
 	list, err := f.survey(cmd, c, conn.JSON || !f.checks())
 	if err != nil {
 		return err

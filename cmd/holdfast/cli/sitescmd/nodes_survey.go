@@ -113,8 +113,7 @@ func (l *nodeList) warn(format string, args ...any) {
 // findLeader returns the name of the leader. If the responding node has no current report from one, it
 // marks the list as partial, says why, and returns "".
 func (l *nodeList) findLeader(sites []command.Site, own command.ReplicaStatus) string {
-	// A node that is cut off may still name a leader, but does not know that leader's lag.
-	leader := findMember(sites, func(s command.Server) bool { return s.Leader && s.Lag.Seconds >= 0 }).Name
+	leader := reportingLeader(sites)
 	switch {
 	case own.Status == "paused":
 		l.paused = true
@@ -126,6 +125,11 @@ func (l *nodeList) findLeader(sites []command.Site, own command.ReplicaStatus) s
 	}
 	l.Partial = true
 	return ""
+}
+
+// reportingLeader returns the leader's name, or "". A node that is cut off may still name a leader, but does not know its lag.
+func reportingLeader(sites []command.Site) string {
+	return findMember(sites, func(s command.Server) bool { return s.Leader && s.Lag.Seconds >= 0 }).Name
 }
 
 // markUnverified replaces the states that mislead without a leader. An edge may have caught up with an

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -135,4 +136,22 @@ func TestRoleRows_BeginWithTheReleasedValue(t *testing.T) {
 			t.Errorf("got %q, want %q", got, tt[2])
 		}
 	}
+}
+
+func TestNodes_AsksAnotherAddressIfTheFirstIsCutOff(t *testing.T) {
+	serve := func(lag float64) string {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/v1/sites" {
+				http.NotFound(w, r)
+				return
+			}
+			leader := command.Server{Name: "n2", Role: "voter", Voter: true, Leader: true, State: "leader", Lag: command.Lag{Seconds: lag}}
+			_ = json.NewEncoder(w).Encode([]command.Site{{Name: "home", Servers: []command.Server{leader}}})
+		}))
+		t.Cleanup(node.Close)
+		return node.URL
+	}
+	cutOff := "--role voter --http-addr " + serve(-1) + ","
+	wantNodes(t, cutOff+serve(0), 0, "n2 voter (leader)", "!own view")
+	wantNodes(t, cutOff+serve(-1), 0, "!(leader)", "own view")
 }

@@ -440,7 +440,7 @@ groups:
           severity: warning
       - alert: HoldfastEdgeSiteUnreachable
         annotations:
-          description: repair the site's link, or start its edges; meanwhile, only stale reads work there
+          description: start the site's edges, or repair its link, or the link's MTU if the peer port is open; meanwhile, only stale reads work there
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#site_unreachable
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the site''s edges have no contact with the cluster'
         expr: |-
@@ -632,7 +632,7 @@ groups:
           severity: warning
       - alert: HoldfastLearnerUnreachable
         annotations:
-          description: check that the learner and the voters are running, and repair the link between them; meanwhile, only stale reads work there
+          description: check that the learner and the voters are running, and repair the link between them, or its MTU if the peer port is open; meanwhile, only stale reads work there
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#learner_unreachable
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the learner has no contact with a leader'
         expr: |-
@@ -721,9 +721,9 @@ groups:
           severity: critical
       - alert: HoldfastNoLeader
         annotations:
-          description: start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover
+          description: ask another voter; if none has a leader, start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#no_quorum
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the voters have no leader, so writes fail'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the reporting node reaches no leader, so writes there fail'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="no_quorum"})
         for: 30s
         labels:
