@@ -386,7 +386,8 @@ func TestBlockingQuery_WithIndex1ReturnsWhatIsMissingAtOnce(t *testing.T) {
 			}
 			b := begin(s, target+"index="+w.Header().Get("X-Consul-Index")) // the client does not loop
 			b.sleeps(t)
-			b.cancel()
+			time.Sleep(10 * time.Minute)
+			want(t, b.response(t), 404, "")
 		})
 	}
 }
