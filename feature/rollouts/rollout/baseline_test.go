@@ -261,7 +261,7 @@ func TestBaseline_ExcusesASiteThatFailedBeforeOnlyIfAnotherIsHealthy(t *testing.
 					f.apply()
 				}
 				f.tills("s2", "a="+c.after)
-				for range 5 {
+				for range 20 {
 					f.tills("s1", "a="+c.otherAfter)
 					f.apply()
 				}
@@ -365,4 +365,22 @@ func TestRollback_AwaitsOnlyTheProgramsThatWereHealthy(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestEngine_BeginsAFirstReleaseWhereAProgramRuns(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		f.commit(&command.DeleteTree{Prefix: "shops/"})
+		f.tills("s2", "a=down")
+		f.start(spec("r", "1"))
+		f.wantKeys("s2/a=1")
+	})
+}
+
+func TestEngine_LetsAFailingSiteTryTheVersionBeforeItHalts(t *testing.T) {
+	withFleet(t, 1, func(f *fleet) {
+		f.tills("s1", "a=failed")
+		f.start(spec("r", "1"))
+		f.apply()
+		f.wantState("r", command.RolloutRunning, "")
+	})
 }

@@ -9,8 +9,9 @@ import (
 
 // A wave takes sites in the order of these ranks.
 const (
-	rankHealthy = iota
-	rankWaiting // a program is running, but has had no version
+	rankHealthy            = iota
+	rankWaiting            // a program is running, but has had no version
+	rankFailingWithoutKeys // it may work once it has some
 	rankUnreported
 	rankFailing
 	rankOffline
@@ -23,6 +24,9 @@ func (d *round) rank(r *record) func(site string) int {
 		case !d.online[site]:
 			return rankOffline
 		case d.priorFailure(r, site) != "":
+			if d.isEmpty(r.prefix(site)) {
+				return rankFailingWithoutKeys
+			}
 			return rankFailing
 		case slices.ContainsFunc(d.healthReports(r, site), func(rep command.SiteReport) bool { return rep.State == command.SiteApplied }):
 			return rankHealthy

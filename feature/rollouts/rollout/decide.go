@@ -193,7 +193,7 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 			if v.checking || d.now.Sub(d.memory[r.ID].site(site).written) < bake {
 				t.checking++
 			}
-			if len(r.sites[site].Failing) > 0 && d.online[site] && d.priorFailure(r, site) != "" {
+			if d.failsAsBefore(r, site) {
 				t.stillFailing = append(t.stillFailing, site)
 			}
 			continue

@@ -72,6 +72,16 @@ func (d *round) noteFailures(r *record) ([]*step, error) {
 	return d.halt(*r, cmp.Or(canary, cause), failed, changes...), nil
 }
 
+// failsAsBefore reports whether a site that was failing at its write has also failed with r's version, or has had the time to try it.
+func (d *round) failsAsBefore(r *record, site string) bool {
+	rec := r.sites[site]
+	if len(rec.Failing) == 0 || !d.online[site] || d.priorFailure(r, site) == "" {
+		return false
+	}
+	tried := slices.ContainsFunc(d.reportsFor(r, site), func(rep command.SiteReport) bool { return isFailing(rep) && rep.Index >= rec.Index })
+	return tried || d.now.Sub(d.memory[r.ID].site(site).written) >= checkTimeout
+}
+
 // haltUnexcused halts r for sites that have failed both before and with its version, because no other site is healthy with it.
 func (d *round) haltUnexcused(r *record, sites []string) []*step {
 	var changes []command.SettingChange
@@ -80,7 +90,8 @@ func (d *round) haltUnexcused(r *record, sites []string) []*step {
 		rec.Failure = d.priorFailure(r, site)
 		changes = append(changes, r.putSite(site, rec))
 	}
-	cause := fmt.Sprintf("site %s still fails, and no other site has shown that the version works: %s", sites[0], d.priorFailure(r, sites[0]))
+	cause := fmt.Sprintf("site %s still fails, and no other site has shown that the version works: %s; if that site is at fault, name another in --waves",
+		sites[0], d.priorFailure(r, sites[0]))
 	return d.halt(*r, cause, len(sites), changes...)
 }
 
