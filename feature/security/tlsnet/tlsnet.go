@@ -96,14 +96,12 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(header.RecordHeader[:4]) == "HTTP" {
 		return nil, fmt.Errorf("%s is a client port: use the node's peer port (--raft)", address)
 	}
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	peerGaveUp := hungUp(err) && !n.cfg.Plain() && time.Since(c.began) >= handshakeTimeout/2
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) || peerGaveUp {
 		return nil, fmt.Errorf("the TLS handshake with %s has stalled although the port is open: %s (%w)", address, stallCauses, err)
 	}
 	if ctx.Err() != nil || !speaksNoTLS(err) {
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
-	}
-	if !n.cfg.Plain() && time.Since(c.began) >= handshakeTimeout/2 { // the peer has given up first
-		return nil, fmt.Errorf("the TLS handshake with %s has stalled although the port is open: %s", address, stallCauses)
 	}
 	if !n.cfg.Plain() {
 		// A proxy whose backend is down closes the connection just as a node without TLS does.

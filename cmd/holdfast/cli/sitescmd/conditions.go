@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -33,36 +32,40 @@ func fetchConditions(cmd *cobra.Command, c *client.Client, own command.ReplicaSt
 	return ownConditions(self.Node, self.Site, own)
 }
 
-// bestInformed returns a client of the first address whose node has a report from a leader, because a node that is cut off
-// knows only its own view. If there is no such address, it returns c. The caller must call done.
-func bestInformed(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) (best *client.Client, done func()) {
+// withInformedClient is like cliutil.WithClient, for a command that shows the state of other nodes.
+func withInformedClient(cmd *cobra.Command, run func(*cliutil.Conn, *client.Client, []string) error) *cobra.Command {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		informed := bestInformed(cmd, *conn, c)
+		defer informed.Close()
+		return run(conn, informed, args)
+	})
+}
+
+// bestInformed returns c if its node has a report from a leader. Otherwise that node knows only its own view, so bestInformed
+// returns a client of the first other address that has one, and that may get the token. The caller must close the result.
+func bestInformed(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) *client.Client {
+	ctx := cmd.Context()
 	_, addresses, _ := conn.Secure() // c was opened with the same settings
-	if len(addresses) < 2 || hearsLeader(cmd.Context(), c) {
-		return c, func() {}
+	if len(addresses) < 2 || hearsLeader(ctx, c) {
+		return c
 	}
-	others := make([]*client.Client, len(addresses))
-	var asking sync.WaitGroup
-	for i, address := range addresses {
+	home := conn.FindHome(ctx, 0)
+	for _, address := range addresses[1:] {
+		if home.Withholds(ctx, address) != nil {
+			continue
+		}
 		conn.Addresses = []string{address}
 		other, err := conn.Open()
 		if err != nil {
-			continue
+			break
 		}
-		asking.Go(func() {
-			if hearsLeader(cmd.Context(), other) {
-				others[i] = other
-			} else {
-				other.Close()
-			}
-		})
-	}
-	asking.Wait()
-	others = slices.DeleteFunc(others, func(other *client.Client) bool { return other == nil })
-	return append(others, c)[0], func() {
-		for _, other := range others {
-			other.Close()
+		if hearsLeader(ctx, other) {
+			cliutil.Warner(cmd)(fmt.Sprintf("the first node that responds has no report from a leader, so the cluster's state is from %s", address))
+			return other
 		}
+		other.Close()
 	}
+	return c
 }
 
 func hearsLeader(ctx context.Context, c *client.Client) bool {

@@ -34,7 +34,7 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 		Args:    cliutil.Args(2, 2),
 	}
 	cmd.Flags().BoolVar(&remove, "delete", false, "delete each file at the edge once its copy is on disk")
-	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return withInformedClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		ctx, edge, dir := cmd.Context(), args[0], args[1]
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			return problem.New("give an existing directory", "%q is not a directory", dir)

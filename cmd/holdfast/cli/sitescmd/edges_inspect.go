@@ -27,7 +27,7 @@ With ACLs, the token needs agent read permission for the edge's name.`,
 		Example: `  holdfast nodes status shop-17-a`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return withInformedClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if err := rejectMember(cmd, c, args[0], "run holdfast status with its address in --http-addr, or see holdfast nodes --wide"); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ also be allowed to read all keys, because a log can name any key.`,
 		Args: cliutil.Args(1, 1),
 	}
 	cmd.Flags().IntVarP(&lines, "lines", "n", 100, fmt.Sprintf("maximum `number` of lines to print, up to %d", command.MaxEdgeLogLines))
-	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return withInformedClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if lines < 1 || lines > command.MaxEdgeLogLines {
 			return problem.New(fmt.Sprintf("use a number from 1 to %d", command.MaxEdgeLogLines), "--lines %d is out of range", lines)
 		}

@@ -82,7 +82,7 @@ matches, and otherwise 2 if the list is partial.`,
 	fs.BoolVar(&f.outdated, "outdated", false, "list only the nodes that run an older release than the newest member, and fail if there are any")
 	fs.BoolVar(&f.all, "all", false, "list every node, however many sites there are")
 	fs.BoolVar(&f.wide, "wide", false, "also show addresses, disks and the details of replication")
-	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error { return f.run(cmd, conn, c) })
+	withInformedClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error { return f.run(cmd, conn, c) })
 	return cliutil.Group(cmd, edgeCommands()...)
 }
 
@@ -90,8 +90,6 @@ func (f *nodesFlags) run(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if err := f.validate(cmd); err != nil {
 		return err
 	}
-	c, done := bestInformed(cmd, *conn, c)
-	defer done()
 	list, err := f.survey(cmd, c, conn.JSON || !f.checks())
 	if err != nil {
 		return err

@@ -32,9 +32,7 @@ func NewCommand() *cobra.Command {
 To list the sites and their nodes, use "holdfast nodes".`,
 		Example: `  holdfast sites policies`,
 	}
-	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		c, done := bestInformed(cmd, *conn, c)
-		defer done()
+	withInformedClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		sites, meta, err := allSites(cmd, c)
 		if err != nil {
 			return err

@@ -58,7 +58,7 @@ func NewStatusCommand() *cobra.Command {
 "Staleness" is an upper bound on how out of date the node's replica may be, so
 even the leader shows a small value. "Last probe" is when the node last
 confirmed that its replica was current. The cluster's problems follow the table.
-If the node is cut off, they come from another address in --http-addr.
+If the node has no leader, they come from an address in --http-addr that has one.
 For a site's write policy, see "holdfast sites policies".
 
 At an edge, "Subset" lists the prefixes that it holds, "Path" the nodes from its
@@ -119,12 +119,8 @@ func fetchNodeReport(cmd *cobra.Command, c *client.Client, conn cliutil.Conn) (n
 	if err != nil {
 		return nodeReport{}, err
 	}
-	informed, done := c, func() {}
-	if replica.Status == "cut-off" || replica.Degraded != "" {
-		informed, done = bestInformed(cmd, conn, c)
-	}
-	defer done()
 	// Send all further requests to the same node.
+	all := conn
 	conn.Addresses = []string{meta.Address}
 	if c, err = conn.Open(); err != nil {
 		return nodeReport{}, err
@@ -147,6 +143,8 @@ func fetchNodeReport(cmd *cobra.Command, c *client.Client, conn cliutil.Conn) (n
 	r.Level, r.HeldBackBy = levelOf(sites)
 	r.Stalled, r.joining = stalledIn(sites), len(sites) == 0
 	r.role = memberNamed(sites, r.Node).Role
+	informed := bestInformed(cmd, all, c)
+	defer informed.Close()
 	r.Conditions = fetchConditions(cmd, informed, replica, client.Meta{Node: r.Node, Site: r.Site})
 	var named *client.Error
 	switch err := c.Ready(ctx); {
