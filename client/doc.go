@@ -1,6 +1,16 @@
 // Package client is the Go client for Holdfast, a replicated key-value store whose HTTP API is
 // compatible with Consul's KV API.
 //
+// An application imports only this package, and needs ten of its methods:
+//
+//   - [Client.Get] and [Client.List] read a key or a prefix, and return each key as a [Record].
+//   - [Client.Put] and [Client.Delete] write a key. The option [CAS] makes them conditional.
+//   - [Client.Txn] changes several keys atomically.
+//   - [Client.Cache] keeps a prefix in memory, up to date and readable during an outage.
+//   - [Client.Watch] calls a function for every change under a prefix.
+//   - [Client.Lock] and [Client.Campaign] provide locks and leader election.
+//   - [Client.Close] releases the client's connections.
+//
 // Create one [Client] and share it among goroutines:
 //
 //	c, err := client.New(client.Config{Addresses: []string{"n1:8500", "n2:8500", "n3:8500"}})
@@ -17,16 +27,7 @@
 //		// The key does not exist. No other error means that.
 //	}
 //
-// # Methods for applications
-//
-// An application imports only this package, and needs few of its methods:
-//
-//   - [Client.Get] and [Client.List] read a key or a prefix, and return each key as a [Record].
-//   - [Client.Put] and [Client.Delete] write a key. The option [CAS] makes them conditional.
-//   - [Client.Txn] changes several keys atomically.
-//   - [Client.Cache] keeps a prefix in memory, up to date and readable during an outage.
-//   - [Client.Watch] calls a function for every change under a prefix.
-//   - [Client.Lock] and [Client.Campaign] provide locks and leader election.
+// Package [github.com/holdfast-db/holdfast/holdfasttest] starts a cluster for your tests.
 //
 // # Connecting to a secure cluster
 //

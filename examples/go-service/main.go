@@ -13,6 +13,7 @@ import (
 	"encoding/json"
 	"flag"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -40,7 +41,11 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err = new(service).run(ctx, c, *listen)
+	listener, err := net.Listen("tcp", *listen)
+	if err != nil {
+		log.Fatal(err)
+	}
+	err = new(service).run(ctx, c, listener)
 	if ctx.Err() == nil {
 		log.Fatal(err)
 	}
@@ -53,7 +58,8 @@ type service struct {
 	leading  atomic.Bool
 }
 
-func (s *service) run(ctx context.Context, c *client.Client, listen string) (err error) {
+func (s *service) run(ctx context.Context, c *client.Client, listener net.Listener) (err error) {
+	defer listener.Close()
 	s.settings, err = c.Cache(ctx, settingsPrefix, client.CacheOptions{OnError: func(err error) {
 		if err != nil {
 			log.Print("cannot update the settings: ", err)
@@ -64,10 +70,10 @@ func (s *service) run(ctx context.Context, c *client.Client, listen string) (err
 	}
 	defer s.settings.Close()
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return c.Campaign(ctx, "shop/leader", listen, client.LockOptions{}, s.lead) })
-	server := &http.Server{Addr: listen, Handler: s, ReadHeaderTimeout: 10 * time.Second}
+	g.Go(func() error { return c.Campaign(ctx, "shop/leader", listener.Addr().String(), client.LockOptions{}, s.lead) })
+	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
-	g.Go(server.ListenAndServe)
+	g.Go(func() error { return server.Serve(listener) })
 	return g.Wait()
 }
 

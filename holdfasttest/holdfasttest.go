@@ -1,0 +1,131 @@
+// Package holdfasttest runs real Holdfast nodes inside a Go test. It needs no installed binary, no
+// root and no fixed port, so tests can run in parallel.
+//
+//	cluster := holdfasttest.Start(t, holdfasttest.Edge("shop"))
+//	shop := cluster.Client("shop")
+//	cluster.Cut("shop")  // reads go on and get older, and writes fail
+//	cluster.Heal("shop") // the shop has caught up
+//
+// Each call returns when its effect holds, or fails the test. Call them from the test's goroutine. The
+// nodes of a site are named SITE-1, SITE-2 and so on. They stop when the test ends, and a failed test prints their logs.
+package holdfasttest
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Home is the site of the voters.
+const Home = "home"
+
+// An Option adds something to the cluster of [Start].
+type Option struct{ apply func(*Cluster) }
+
+// ThreeVoters gives the home site three voters, so that it survives the loss of one.
+func ThreeVoters() Option { return Option{func(c *Cluster) { c.voters = 3 }} }
+
+// Learner adds a learner at a site. It holds all keys.
+func Learner(site string) Option {
+	return Option{func(c *Cluster) { c.remote = append(c.remote, placement{site, command.RoleLearner}) }}
+}
+
+// Edge adds an edge at a site. The site holds only the keys under the prefixes, or all keys if there are none.
+func Edge(site string, prefixes ...string) Option {
+	return Option{func(c *Cluster) {
+		c.remote = append(c.remote, placement{site, command.RoleEdge})
+		c.prefixes[site] = append(c.prefixes[site], prefixes...)
+	}}
+}
+
+// ACLs makes the cluster reject requests without a token. See [Cluster.Token].
+func ACLs() Option { return Option{func(c *Cluster) { c.token = managementToken() }} }
+
+// A Cluster is a set of running nodes.
+type Cluster struct {
+	t        testing.TB
+	voters   int
+	remote   []placement
+	prefixes map[string][]string // by site
+	token    string
+
+	nodes   []*node
+	cut     []string                  // the sites that are cut off
+	clients map[string]*client.Client // by site
+}
+
+// Start starts a cluster, which has one voter unless the options say otherwise. It returns when all nodes are ready.
+func Start(t testing.TB, options ...Option) *Cluster {
+	t.Helper()
+	c := &Cluster{t: t, voters: 1, prefixes: map[string][]string{}, clients: map[string]*client.Client{}}
+	for _, o := range options {
+		o.apply(c)
+	}
+	c.form()
+	return c
+}
+
+// Client returns the client of a site's nodes. It has the management token, and is closed when the test ends.
+func (c *Cluster) Client(site string) *client.Client {
+	c.t.Helper()
+	if c.clients[site] == nil {
+		c.clients[site] = c.newClient(c.Addresses(site)...)
+	}
+	return c.clients[site]
+}
+
+// Addresses returns the HTTP addresses of a site's nodes, as host:port. They never change.
+func (c *Cluster) Addresses(site string) (addresses []string) {
+	c.t.Helper()
+	for _, n := range c.at(site) {
+		addresses = append(addresses, n.config.HTTP)
+	}
+	return addresses
+}
+
+// Token returns the management token, or "" without [ACLs]. Create your program's token with [client.Client.PutToken].
+func (c *Cluster) Token() string { return c.token }
+
+// Cut silently drops all traffic between a site's nodes and those of other sites. Clients still reach all nodes.
+// It returns when the nodes have noticed, which takes a few seconds.
+func (c *Cluster) Cut(site string) {
+	c.t.Helper()
+	c.at(site)
+	c.setCut(append(c.cut, site))
+}
+
+// Heal undoes Cut, and returns when the nodes that can reach a leader have caught up.
+func (c *Cluster) Heal(site string) {
+	c.t.Helper()
+	c.at(site)
+	c.setCut(slices.DeleteFunc(c.cut, func(cut string) bool { return cut == site }))
+}
+
+// Leader returns the name of the leader, or "" if no majority of the voters is running.
+func (c *Cluster) Leader() string {
+	c.t.Helper()
+	var leader string
+	c.await("a leader", func() (err error) {
+		if c.hasQuorum() {
+			leader, err = c.findLeader()
+		}
+		return err
+	})
+	return leader
+}
+
+// StopNode shuts a node down. It returns when the others have a leader again, or have noticed that they cannot have one.
+func (c *Cluster) StopNode(name string) {
+	c.t.Helper()
+	c.must(c.named(name).stop())
+	c.settle()
+}
+
+// StartNode starts a stopped node with its data. It returns when the nodes that can reach a leader have caught up.
+func (c *Cluster) StartNode(name string) {
+	c.t.Helper()
+	c.named(name).start()
+	c.settle()
+}

@@ -1,0 +1,152 @@
+package holdfasttest_test
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os/exec"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/holdfasttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
+)
+
+func put(t *testing.T, c *client.Client, key, value string) {
+	t.Helper()
+	if _, _, err := c.Put(t.Context(), key, []byte(value)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantLocal(t *testing.T, c *client.Client, key, want string) {
+	t.Helper()
+	if r, _, err := c.Get(t.Context(), key, client.Stale()); err != nil || string(r.Value) != want {
+		t.Fatalf("%s is %q, %v; want %q", key, r.Value, err, want)
+	}
+}
+
+func TestStart_GivesEachTestItsOwnCluster(t *testing.T) {
+	for i := range 3 {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Parallel()
+			home := holdfasttest.Start(t).Client(holdfasttest.Home)
+			if created, _, err := home.Put(t.Context(), "k", nil, client.CAS(0)); err != nil || !created {
+				t.Errorf("created %t, %v", created, err)
+			}
+		})
+	}
+}
+
+func TestCut_LeavesASiteWithItsOldDataUntilHeal(t *testing.T) {
+	long.Skip(t)
+	for name, option := range map[string]holdfasttest.Option{"learner": holdfasttest.Learner("far"), "edge": holdfasttest.Edge("far", "app/")} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := holdfasttest.Start(t, option, holdfasttest.ACLs())
+			home, far := cluster.Client(holdfasttest.Home), cluster.Client("far")
+			put(t, far, "app/k", "old")
+			cluster.Cut("far")
+			put(t, home, "app/k", "new")
+			wantLocal(t, far, "app/k", "old")
+			if _, _, err := far.Put(t.Context(), "app/other", nil); !errors.Is(err, client.ErrNoLeader) {
+				t.Errorf("a write during the cut: %v", err)
+			}
+
+			cluster.StopNode("far-1")
+			cluster.StartNode("far-1")
+			wantLocal(t, far, "app/k", "old")
+			cluster.Heal("far")
+			wantLocal(t, far, "app/k", "new")
+		})
+	}
+}
+
+func TestStopNode_MovesTheLeaderUntilTheQuorumIsLost(t *testing.T) {
+	long.Skip(t)
+	t.Parallel()
+	cluster := holdfasttest.Start(t, holdfasttest.ThreeVoters(), holdfasttest.Learner("east"), holdfasttest.Edge("shop"))
+	home, first := cluster.Client(holdfasttest.Home), cluster.Leader()
+	cluster.StopNode(first)
+	put(t, home, "k", "1")
+	put(t, cluster.Client("shop"), "k", "2")
+	second := cluster.Leader()
+	if second == first {
+		t.Fatalf("%s still leads", first)
+	}
+
+	cluster.StopNode(second)
+	if _, _, err := home.Put(t.Context(), "k", nil); err == nil || cluster.Leader() != "" {
+		t.Errorf("without a quorum: %v, and the leader is %q", err, cluster.Leader())
+	}
+	cluster.StartNode(first)
+	wantLocal(t, cluster.Client("east"), "k", "2")
+	put(t, cluster.Client("east"), "k", "3")
+}
+
+func TestStopNode_RefusesConnectionsAndKeepsTheData(t *testing.T) {
+	t.Parallel()
+	cluster := holdfasttest.Start(t)
+	home := cluster.Client(holdfasttest.Home)
+	put(t, home, "k", "v")
+	cluster.StopNode("home-1")
+	if conn, err := net.Dial("tcp", cluster.Addresses(holdfasttest.Home)[0]); err == nil {
+		conn.Close()
+		t.Error("a stopped node accepts connections")
+	}
+	cluster.StartNode("home-1")
+	wantLocal(t, home, "k", "v")
+}
+
+func TestOptions_LimitTokensAndKeys(t *testing.T) {
+	t.Parallel()
+	cluster := holdfasttest.Start(t, holdfasttest.ACLs(), holdfasttest.Edge("shop", "app/"))
+	anonymous, err := client.New(client.Config{Addresses: cluster.Addresses("shop")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer anonymous.Close()
+	if _, _, err := anonymous.Get(t.Context(), "app/k"); !errors.Is(err, client.ErrForbidden) {
+		t.Errorf("without a token: %v", err)
+	}
+	if _, _, err := cluster.Client("shop").Get(t.Context(), "other/k"); !errors.Is(err, client.ErrOutsideSubset) {
+		t.Errorf("outside the prefixes: %v", err)
+	}
+}
+
+// recorder is a test that fails without failing the real one.
+type recorder struct {
+	testing.TB
+	output   strings.Builder
+	cleanups []func()
+}
+
+func (r *recorder) Failed() bool                    { return true }
+func (r *recorder) Cleanup(f func())                { r.cleanups = append(r.cleanups, f) }
+func (r *recorder) Logf(format string, args ...any) { fmt.Fprintf(&r.output, format, args...) }
+
+// This test is not parallel, because it looks at all goroutines.
+func TestStart_EndsItsNodesAndPrintsTheirLogsAfterAFailure(t *testing.T) {
+	failed := &recorder{TB: t}
+	holdfasttest.Start(failed, holdfasttest.Learner("east"))
+	for _, cleanup := range failed.cleanups {
+		cleanup()
+	}
+	if got := failed.output.String(); !strings.Contains(got, "home-1: ") || !strings.Contains(got, "east-1: ") {
+		t.Errorf("the test has printed %q", got)
+	}
+	stacks := make([]byte, 1<<20)
+	stacks = stacks[:runtime.Stack(stacks, true)]
+	if strings.Contains(string(stacks), "agent.Run") {
+		t.Errorf("a node still runs:\n%s", stacks)
+	}
+}
+
+func TestClient_DoesNotDependOnTheServer(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", "../client").Output()
+	if err != nil || strings.Contains(string(out), "hashicorp/raft") || strings.Contains(string(out), "holdfasttest") {
+		t.Errorf("%v: %s", err, out)
+	}
+}
